@@ -14,11 +14,11 @@ import (
 // The error is cache.ErrNoHost for an unknown name, and cache.ErrHostsUnchanged without a primary, or for the only
 // host that has all writes.
 func (n *Node) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
-	return n.n.RemoveHost(ctx, name)
+	return n.n.Hosts().RemoveHost(ctx, name)
 }
 
 // Leave is RemoveHost for this host, and is followed by Close. A node that is ephemeral needs only Close.
-func (n *Node) Leave(ctx context.Context) error { return n.n.Leave(ctx) }
+func (n *Node) Leave(ctx context.Context) error { return n.n.Hosts().Leave(ctx) }
 
 // Reset makes the next Open with this state directory that of a new host, which sets the present files aside. With
 // rejoin that host keeps the addresses of the cluster, and serves nothing before it has reached it.
@@ -28,12 +28,12 @@ func (n *Node) Reset(rejoin bool) error { return n.n.Reset(rejoin) }
 // so. Make sure first that they have ended. It fails with cache.ErrHostsUnchanged if there is a primary, or if a reachable
 // host has later writes.
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
-	return n.n.Takeover(ctx, confirm)
+	return n.n.Hosts().Takeover(ctx, confirm)
 }
 
 // Failover has the primary hand its role to a host, which is named as for RemoveHost, or with "" to the fastest other
 // copy. It returns the new primary. No write is lost, and commands wait meanwhile. It fails with cache.ErrHostsUnchanged
 // if that host cannot take over now.
 func (n *Node) Failover(ctx context.Context, name string) (cache.HostStatus, error) {
-	return n.n.Failover(ctx, name)
+	return n.n.Hosts().Failover(ctx, name)
 }

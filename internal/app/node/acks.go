@@ -9,28 +9,29 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/storage/store"
 )
 
 // await waits for the acknowledgements that a write of the application is to
 // have. Peers hold what was written only where values are replicated, so elsewhere
 // a caller that asks for any gets an error. began is that of mesh.Write.
 func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
-	if m.strict != nil && removes(op) && want != cache.NoAcks {
-		return m.strict.settle(ctx)
+	if m.cached.strict != nil && removes(op) && want != cache.NoAcks {
+		return m.cached.strict.settle(ctx)
 	}
-	if b := m.Backing(); b != nil && want != cache.NoAcks && writes(op) {
+	if b := m.hosted.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
 		b.Await(ctx, began)
 	}
-	if m.through() && want != cache.NoAcks && writes(op) {
-		if err := m.written(ctx); err != nil {
+	if m.cached.through() && want != cache.NoAcks && store.Writes(op) {
+		if err := m.cached.written(ctx); err != nil {
 			return err
 		}
 	}
-	if m.digest == nil && writes(op) {
-		return m.checkAcks(want)
+	if m.cached.digest == nil && store.Writes(op) {
+		return m.cached.checkAcks(want)
 	}
-	want = m.acksOf(want)
-	if want == cache.NoAcks || !writes(op) {
+	want = m.cached.acksOf(want)
+	if want == cache.NoAcks || !store.Writes(op) {
 		return nil
 	}
 	if least := leastReplicas(want); m.ackedByOrder(least) {
@@ -39,7 +40,7 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 	for _, e := range m.endpoints {
 		// The change is in the log by now, perhaps with others behind it:
 		// waiting for these too costs next to nothing, as acks are cumulative.
-		w := mesh.Write{Region: m.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.ackTimeout}
+		w := mesh.Write{Region: m.Region.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.cached.ackTimeout}
 		if err := e.mesh.Supervisor().WaitWrite(ctx, w); err != nil {
 			return err
 		}
@@ -65,52 +66,36 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 	if want <= m.order.Replicas() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.ackTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.cached.ackTimeout)
 	defer cancel()
 	if have := m.order.AwaitReplicas(ctx, want); have < want {
-		return fmt.Errorf("%w: %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, textfmt.Region(m.Name()), have, want)
+		return fmt.Errorf("%w: %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, textfmt.Region(m.Region.Name()), have, want)
 	}
 	return nil
-}
-
-// checkAcks returns an error if a caller asks for acknowledgements in a region that sends no values.
-// A local region has no linked peer, so it has the acknowledgements of all of those.
-func (m *memoryEngine) checkAcks(want cache.Acks) error {
-	switch {
-	case want == cache.RegionAcks, want == cache.NoAcks, m.digest != nil:
-		return nil
-	case len(m.endpoints) > 0:
-		return fmt.Errorf("%w: region %s is invalidated, so peers hold no values and acknowledge none; use Mode=ordered or Mode=replicate",
-			cache.ErrNotReplicated, m.Name())
-	case want == cache.LinkedAcks:
-		return nil
-	}
-	return fmt.Errorf("%w: region %s is local, so no peer can acknowledge a write; use Mode=ordered or Mode=replicate",
-		cache.ErrNotReplicated, m.Name())
 }
 
 // Awaits reports whether writes are to be acknowledged by peers or a remote tier, or, in
 // a strict region, waited for until nothing serves what they replaced.
 func (m *memoryEngine) Awaits() bool {
-	return m.strict != nil || m.through() || m.session || m.Backing() != nil
+	return m.cached.strict != nil || m.cached.through() || m.cached.session || m.hosted.Backing() != nil
 }
 
 func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {
-	if m.strict != nil {
-		return m.strict.settle(ctx)
+	if m.cached.strict != nil {
+		return m.cached.strict.settle(ctx)
 	}
 	return m.await(ctx, cache.Put, cache.RegionAcks, began)
 }
 
 func (m *memoryEngine) Acked(ctx context.Context, want int) (have int) {
-	if m.digest == nil {
+	if m.cached.digest == nil {
 		return 0
 	}
 	if m.ackedByOrder(want) {
 		return m.order.AwaitReplicas(ctx, want)
 	}
 	for _, e := range m.endpoints {
-		have = max(have, e.mesh.Supervisor().Acked(ctx, m.Name(), e.mesh.Logged(), want))
+		have = max(have, e.mesh.Supervisor().Acked(ctx, m.Region.Name(), e.mesh.Logged(), want))
 	}
 	return have
 }
@@ -119,4 +104,19 @@ func (m *memoryEngine) Tell() {
 	for _, e := range m.endpoints {
 		e.mesh.Tell()
 	}
+}
+
+func (m *memoryEngine) unwritable() string {
+	if !m.cached.session || m.cached.acks == cache.LinkedAcks || m.cached.observed != "" {
+		return ""
+	}
+	need := max(int(m.cached.acks), 1) // all: at least one
+	for _, e := range m.endpoints {
+		have := e.mesh.Roster().Replicas(m.Region.Name())
+		if have < need {
+			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
+				m.cached.acks, m.n.local.ccf.Position(m.Region.Name(), "Acks"), need, have)
+		}
+	}
+	return ""
 }

@@ -2,7 +2,9 @@
 
 package node
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+)
 
 // renews is region.Settings.Renews, which the builds up to c582e3b need. It is asked only in a region with a stable
 // time, and so with one endpoint.
@@ -10,6 +12,3 @@ func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
 	return m.order == nil && peers.Roster().DropsByAge() && peers.Roster().Owns(writer)
 }
-
-// predatesViews reports whether the files were those of a member of the cluster under c582e3b.
-func (m membership) predatesViews() bool { return m.Met && !m.Views }

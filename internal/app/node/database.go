@@ -34,19 +34,19 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 		return
 	}
 	if e := m.endpoints[0]; !e.c.Standalone { // so that a scan may go on at any host
-		c.Seed = xxh3.HashString("lateral keys " + e.cluster() + " " + name)
+		c.Seed = xxh3.HashString("lateral keys " + e.net.cluster() + " " + name)
 	}
 	if m.isLight() {
-		m.completeLightTable(name, c)
+		m.hosted.completeLightTable(name, c)
 		return
 	}
 	if !c.HasCopies {
-		c.Order = evictionOrder{m.order, &m.n.persistence}
+		c.Order = evictionOrder{set: &m.n.dbs}
 	}
 	ofMirror := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.order.Ticks.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
-		if m.merges() && m.Backing() == nil {
+		if m.merges() && m.hosted.Backing() == nil {
 			ofMirror.Expire(now, key, hash, fields)
 		} else {
 			m.db.Expire(now, key, hash, fields)
@@ -63,7 +63,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 
 // openDatabase follows region.New. files may be nil.
 func (m *memoryEngine) openDatabase(files *persist.Journal) {
-	c := db.Config{Dataset: m.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: m.hasTiers(), Flushing: m.beginFlush}
+	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: m.hosted.hasTiers(), Flushing: m.beginFlush}
 	if files != nil {
 		c.Files = files
 	}
@@ -90,9 +90,9 @@ func (m *memoryEngine) chooseEngine() {
 	m.choosing.Lock()
 	defer m.choosing.Unlock()
 	e := m.endpoints[0]
-	peer := e.mesh.Merger(m.Name())
+	peer := e.mesh.Merger(m.Region.Name())
 	if e.java != nil {
-		peer = cmp.Or(peer, e.java.links.Sharer(m.Name(), m.forJava.Load()))
+		peer = cmp.Or(peer, e.java.links.Sharer(m.Region.Name(), m.forJava.Load()))
 	}
 	if len(m.endpoints) > 1 {
 		peer = "the peers of " + m.endpoints[1].name
@@ -114,18 +114,11 @@ func (n *Node) anyMerges() bool {
 	return slices.ContainsFunc(n.regions.memories(), (*memoryEngine).merges)
 }
 
-func (m *memoryEngine) Database() *db.DB {
-	if m.merges() {
-		return nil
-	}
-	return m.db
-}
-
 // isForDatabase reports whether the engine takes a command, in place of the mirror.
 func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.order == nil)
 	switch {
-	case m.db == nil, !own, !writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
+	case m.db == nil, !own, !store.Writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
 		return false
 	case c.Op == cache.Expire:
 	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
@@ -144,7 +137,7 @@ func (m *memoryEngine) exceedsPeers(c *cache.Command) bool {
 	if c.Op != cache.Expire {
 		return false
 	}
-	rec, _ := m.Table().Lookup(c.Key)
+	rec, _ := m.Region.Table().Lookup(c.Key)
 	return rec.Value.Size() > cache.MaxValue
 }
 
@@ -158,7 +151,7 @@ func (m *memoryEngine) ApplyOwned(now int64, c *cache.Command) (cache.Reply, err
 	if m.isForDatabase(c) {
 		return m.db.Apply(&db.Writer{Now: now, Began: c.Now, Caller: c.Caller, More: c.More}, c)
 	}
-	if m.order != nil && writes(c.Op) {
+	if m.order != nil && store.Writes(c.Op) {
 		m.order.NoteOwnValue()
 	}
 	rep, err := m.Region.ApplyOwned(now, c)
@@ -178,7 +171,7 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	switch {
 	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
 		return err
-	case m.hasTiers():
+	case m.hosted.hasTiers():
 		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
 	case m.merges():
 		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)
@@ -193,14 +186,14 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 	}
 	e := &c.Element
 	if changelog.IsMark(&c.Change) {
-		return m.followPosition(e.Value.Bytes)
+		return m.hosted.followPosition(e.Value.Bytes)
 	}
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
 	if !ofMirror || isNotice || changelog.IsEffect(&c.Change) {
 		return m.db.Follow(now, &c.Change, c.Head, c.Caller)
 	}
-	m.Dataset().Observe(e)
+	m.Region.Dataset().Observe(e)
 	key, value := strings.Clone(e.Key), e.Value
 	value.Bytes = borrow.Join("", value.Bytes)
 	_, err := m.Region.ApplyOwned(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: key, Value: value, Attr: e.Attr,
@@ -211,23 +204,23 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 // admitsDelta is region.Settings.Admits.
 func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
-	return !isDelta || !m.follows() || m.db.AdmitsDelta(m.n.now(), c, found)
+	return !isDelta || !m.follows() || m.db.AdmitsDelta(m.n.local.now(), c, found)
 }
 
 // follows reports whether only the primary's log may change the keys.
 func (m *memoryEngine) follows() bool {
-	return m.order != nil && evictionOrder{m.order, &m.n.persistence}.Role() == store.Follower
+	return m.order != nil && evictionOrder{set: &m.n.dbs}.Role() == store.Follower
 }
 
 // shrink removes what has expired.
 func (m *memoryEngine) shrink(now int64) {
 	if m.order == nil || m.merges() {
-		m.Shrink(now)
+		m.Region.Shrink(now)
 		return
 	}
-	m.ExpireDue(now)
+	m.Region.ExpireDue(now)
 	if !m.follows() {
-		m.Dataset().DropParts()
+		m.Region.Dataset().DropParts()
 	}
 }
 
@@ -253,10 +246,10 @@ type databaseLog struct {
 
 // Append also serves the peers that share the region outside the order.
 func (l databaseLog) Append(c *cache.Change, record string) {
-	l.m.n.noteOrdered(&c.Element)
+	l.m.n.dbs.noteOrdered(&c.Element)
 	l.Order.Executor.Append(c, record)
 	if c.Op == cache.Put {
-		l.m.n.coverage.raise(c.Element.Stamp)
+		l.m.n.dbs.coverage.raise(c.Element.Stamp)
 	}
 	if l.m.merges() && !changelog.IsEffect(c) {
 		l.mesh.Append(c)

@@ -5,26 +5,13 @@ package node
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"slices"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/regions/jcs/link"
 )
-
-// dial is how the mesh reaches a peer.
-func (e *endpoint) dial(ctx context.Context, addr string) (net.Conn, error) {
-	if err := e.mayDial(ctx, addr); err != nil {
-		return nil, err
-	}
-	conn, err := e.n.network.Dial(ctx, addr)
-	conn, err = e.auth.client(ctx, conn, err)
-	if e.auth.mayGoPlain(err) {
-		return e.n.network.Dial(ctx, addr)
-	}
-	return conn, err
-}
 
 // justHeard is for how long a member's word counts that it listens at an address.
 // It is less than a JVM takes from its start to its listener, so that no Java node
@@ -35,7 +22,7 @@ const justHeard = 300 * time.Millisecond
 // would end the listener of a Java node. An address of the configuration or of DNS
 // may be a Java node's, and that of a member may have become one's.
 func (e *endpoint) mayDial(ctx context.Context, addr string) error {
-	if time.Since(e.disc.HeardAt(addr)) < justHeard {
+	if time.Since(e.net.disc.HeardAt(addr)) < justHeard {
 		return nil
 	}
 	if e.java != nil && slices.Contains(e.c.TcpServers, addr) {
@@ -57,20 +44,17 @@ func (e *endpoint) expectsJava() bool {
 // errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
 var errMute = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
-// dialJava connects to a Java node, if one may be where the address leads to.
-func (e *endpoint) dialJava(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := e.n.network.Dial(ctx, addr)
-	if err != nil || !e.c.Secured() {
-		return conn, err
-	}
-	if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err != nil || !javaFrom(e.c, a.Addr()) {
-		conn.Close()
-		return nil, link.ErrUnspoken
-	}
-	return conn, nil
-}
-
 // javaNodes filters out the members that Java nodes turned out to be.
 func (e *endpoint) javaNode(addrs []string) bool {
 	return e.java != nil && len(addrs) == 1 && e.java.links.Java(addrs[0])
 }
+
+// refusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
+func (e *endpoint) refusedAt(addr string) {
+	if e.order != nil {
+		e.order.Views.Refused(addr)
+	}
+}
+
+func (e *endpoint) refusedDial(from netip.Addr, why error) { e.hosts.noteForeignDial(from, why) }
+func (e *endpoint) faults() []cache.Fault                  { return e.n.Mesh().Faults }

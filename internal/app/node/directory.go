@@ -3,7 +3,6 @@
 package node
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/regions/repair"
 )
 
 // bound returns the replicas of this endpoint: its regions, and the carriers of its exact ones.
@@ -55,7 +55,7 @@ func (e *endpoint) replica(name string) *memoryEngine {
 
 // mayCreate reports whether a region is created because a peer of this endpoint names it.
 func (e *endpoint) mayCreate(name string) bool {
-	settings, declared := e.n.ccf.Region(name)
+	settings, declared := e.n.local.ccf.Region(name)
 	switch {
 	case !slices.Contains(settings.Auxiliaries, e.name):
 		return false
@@ -79,17 +79,7 @@ func (e *endpoint) offered(name string) (created bool) {
 		return e.replica(name) != nil
 	}
 	r := e.n.regions.lookup(name)
-	return r != nil && r.offeredBy(e)
-}
-
-// advertise is the host that peers are told to dial: without it they take the
-// address that our links come from, which is another's where a listener is
-// bound to one of several addresses of a machine.
-func (e *endpoint) advertise() string {
-	if a, err := netip.ParseAddr(e.c.TcpListenerHost); e.c.AdvertiseHost == "" && err == nil && !a.IsUnspecified() {
-		return a.String()
-	}
-	return e.c.AdvertiseHost
+	return r != nil && r.group != nil && r.replica(e) != nil
 }
 
 // directory lets the mesh ask discovery in its own words.
@@ -135,3 +125,40 @@ func (d directory) Rename(id cache.NodeID) {
 
 func (d directory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
 func (d directory) Unreachable(addr string, reason error) { d.Refresh() }
+
+// unidentified is mesh.Config.Unidentified. The inviting host counts until the first link even if it refuses
+// connections: it may be restarting, while hosts that this node cannot know of go on with the data.
+func (e *endpoint) unidentified() string {
+	for _, address := range e.hosts.required() {
+		if e.mesh.Dialer().Led(address) == mesh.NotYet {
+			return address
+		}
+	}
+	if e.java == nil {
+		return ""
+	}
+	return e.java.links.Unidentified()
+}
+
+// keys is mesh.Config.Keys.
+func (e *endpoint) keys() (sum int64) {
+	if e.c.Witness || e.c.Light {
+		return -1
+	}
+	for _, r := range e.n.regions.all() {
+		sum += int64(r.Status().Elements)
+	}
+	return sum
+}
+
+// memberAddresses returns those of the members that discovery knows, by both of the names that a record may have.
+func (e *endpoint) memberAddresses() map[string][]string {
+	known := map[string][]string{}
+	for _, peer := range e.net.disc.Members() {
+		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
+			known[peer.Host+"/"+peer.Service] = peer.Addrs
+			known[repair.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
+		}
+	}
+	return known
+}

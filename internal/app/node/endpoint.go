@@ -3,18 +3,13 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
-	"net/netip"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral/beacon"
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/cluster/discovery"
@@ -35,73 +30,54 @@ import (
 // An endpoint is one lateral auxiliary of the node: a listener, a discovery
 // group, the log of changes in the regions bound to it, and its links.
 type endpoint struct {
-	n    *Node
-	name string
-	c    *ccf.Lateral
+	regionPeers
+	hosts hostList
+	n     *Node
+	name  string
+	c     *ccf.Lateral
 
-	group     netip.AddrPort // invalid without discovery
-	listener  net.Listener   // nil with Receive=false or Standalone=true
-	conn      beacon.Conn    // nil without discovery
-	runConn   func(context.Context) error
-	disc      *discovery.Discoverer
-	doubt     *mesh.OutageTracker // since when something may have been missed
-	mesh      *mesh.Mesh
-	order     *order.Order   // nil unless isOrdered
-	gossip    *shared.Gossip // likewise
-	repairer  *repair.Repairer
-	fetcher   *fetch.Fetcher
-	leases    *lease.Leases
-	voters    *lease.Voters
-	inspector *survey.Inspector
-	log       *changelog.Log
-	orderLog  *changelog.Log // nil without an order
-	java      *javaSide      // nil: Java nodes are not spoken to
-	prober    link.Prober
-	auth      *authenticator
-	rotator   *rotation.Rotator // nil unless rotates
-	survey    surveying
+	mesh     *mesh.Mesh
+	order    *order.Order   // nil unless isOrdered
+	gossip   *shared.Gossip // likewise
+	log      *changelog.Log
+	orderLog *changelog.Log // nil without an order
+	prober   link.Prober
+	rotator  *rotation.Rotator // nil unless rotates
 
-	rejections rejections
-	hadRecord  bool // there was a viewFile at the start
-	lostView   bool // the files are those of one of several hosts, but their list cannot be read
+	hadRecord bool // there was a viewFile at the start
 
-	recordedPeers atomic.Pointer[map[string][]string] // membership.Peers; nil before it is renewed
-
-	linkings atomic.Uint64 // links that began to come up
 }
-
-func (e *endpoint) cluster() string { return clusterOf(e.c) }
-
-func clusterOf(c *ccf.Lateral) string { return cmp.Or(c.ClusterName, "default") }
 
 // openEndpoint opens the sockets of a lateral auxiliary.
 func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
-	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.network.Dial}}
+	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.local.network.Dial}}
+	e.net = netEndpoint{owner: e, n: &n.local, name: e.name, c: e.c}
+	e.hosts = hostList{net: &e.net, registry: &n.registry, owner: e, persists: e.orderedFiles() != nil}
 	e.prober.ExpectsJava = e.expectsJava
 	var err error
-	e.auth, err = e.openAuthenticator()
+	e.net.auth, err = e.net.openAuthenticator()
 	if err != nil {
 		return nil, err
 	}
-	port, err := e.openSockets()
+	port, err := e.net.openSockets()
 	if err != nil {
-		e.closeSockets()
+		e.net.closeSockets()
 		return nil, err
 	}
 	id := e.newID()
-	self := discovery.Self{ID: id, Node: n.clock.Node, Cluster: e.cluster(), Host: n.host, Service: n.service, Endpoint: e.name,
-		PID: n.pid, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.listener != nil && !e.isSpoke()}
+	self := discovery.Self{ID: id, Node: n.local.clock.Node, Cluster: e.net.cluster(), Host: n.local.host, Service: n.local.service, Endpoint: e.name,
+		PID: n.local.pid, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.net.listener != nil && !e.isSpoke()}
 	if javaMay(e.c) {
-		e.openJava(a, id, port)
+		e.java = openJava(&e.net, javaRegions{all: e.javaRegions, find: e.javaRegion, changed: n.chooseEngines}, a, id, port)
 	}
 	if e.java == nil && e.c.ListenOnly {
-		e.closeSockets()
+		e.net.closeSockets()
 		return nil, fmt.Errorf("%s: ListenOnly: %s cannot hear Java nodes with these settings; the log says why", e.c.Where["ListenOnly"], e.name)
 	}
-	dc := discovery.Config{Self: self, Conn: e.conn, Static: e.c.TcpServers, DNS: e.c.DnsPeers,
-		Ring: e.auth.ring, Refuse: e.auth.refuse, AnnounceInterval: e.c.AnnounceInterval, MemberTimeout: e.c.MemberTimeout, Log: n.log.With("endpoint", e.name)}
-	dc.Rejected, dc.AllowPlain = e.reject, e.auth.optional()
-	dc.Resolver, _ = n.network.(discovery.Resolver) // a simulated network has its own DNS
+	dc := discovery.Config{Self: self, Conn: e.net.conn, Static: e.c.TcpServers, DNS: e.c.DnsPeers,
+		Ring: e.net.auth.ring, Refuse: e.net.auth.refuse, AnnounceInterval: e.c.AnnounceInterval, MemberTimeout: e.c.MemberTimeout, Log: n.local.log.With("endpoint", e.name)}
+	dc.Rejected, dc.AllowPlain = e.net.reject, e.net.auth.optional()
+	dc.Resolver, _ = n.local.network.(discovery.Resolver) // a simulated network has its own DNS
 	if e.java != nil {
 		dc.Also, dc.Alien = e.java.also, e.java.hear
 	}
@@ -112,22 +88,25 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if dc.Observe {
 		dc.Static, dc.DNS = nil, nil // it does not dial
 	}
-	e.disc = discovery.New(dc)
-	e.disc.Suggest(e.required())
-	e.doubt = &mesh.OutageTracker{Directory: directory{e.disc, e}, Settle: e.c.HeartbeatInterval}
-	e.log = changelog.New(n.clock.Node, int(e.c.LogBytes))
+	e.net.disc = discovery.New(dc)
+	e.net.disc.Suggest(e.hosts.required())
+	e.net.doubt = &mesh.OutageTracker{Directory: directory{e.net.disc, e}, Settle: e.c.HeartbeatInterval}
+	e.log = changelog.New(n.local.clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
+	e.net.mesh = e.mesh
 	if e.isOrdered() {
 		e.orderLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
+		n.dbs.owner, n.dbs.net, n.dbs.order, n.dbs.files = e, &e.net, e.order, e.orderedFiles()
+		e.hosts.order = e.order
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
-		e.mesh.On.LinkReleased.Add(e.forgetRemoved)
+		e.mesh.On.LinkReleased.Add(e.hosts.forgetRemoved)
 		e.mesh.On.SharesChanged.Add(n.chooseEngines)
 		e.serveRequests()
-		e.order.Executor.Handle(order.Revocations, e.serveRevocation)
+		e.order.Executor.Handle(order.Revocations, e.n.dbs.serveRevocation)
 	}
-	e.mesh.On.LinkUp.Add(e.auth.forgetLinked)
+	e.mesh.On.LinkUp.Add(e.net.auth.forgetLinked)
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)
 		e.mesh.On.LinkUp.Add(func(l *mesh.Link) { e.java.links.Recheck(l.Addrs()) })
@@ -138,13 +117,13 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 
 // registerProtocols adds to the mesh what runs on its links.
 func (e *endpoint) registerProtocols() {
-	e.leases = lease.New(e.mesh, leaseOf(e.n.ccf, e.name))
+	e.leases = lease.New(e.mesh, leaseOf(e.n.local.ccf, e.name))
 	e.voters = lease.NewVoters(e.mesh)
 	e.n.channels.bus.Attach(e.mesh)
 	e.registerRotation()
 	e.repairer = repair.New(e.mesh, e.repairConfig())
 	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.repairer.Unmerged})
-	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
+	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.net.surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
 }
 
 // newID returns the id by which others know the endpoint.
@@ -159,43 +138,15 @@ func (e *endpoint) newID() cache.NodeID {
 	}
 }
 
-// openSockets opens the listener, whose port it returns, and the group.
-func (e *endpoint) openSockets() (port int, err error) {
-	if e.c.Receive && !e.c.Standalone {
-		e.listener, err = e.n.network.Listen(e.c.TcpListenerHost, e.c.TcpListenerPort)
-		if err != nil {
-			return 0, portError(e.c, err)
-		}
-		if a, ok := e.listener.Addr().(*net.TCPAddr); ok {
-			port = a.Port
-		}
-	}
-	if e.c.UdpDiscoveryEnabled {
-		err = e.openGroup()
-	}
-	return port, err
-}
-
-func (e *endpoint) openGroup() (err error) {
-	e.group = netip.AddrPortFrom(e.c.UdpDiscoveryAddr, uint16(e.c.UdpDiscoveryPort))
-	source, _ := netip.ParseAddr(e.c.TcpListenerHost) // invalid: the interface's own
-	e.conn, e.runConn, err = e.n.network.Multicast(beacon.Config{Group: e.group, Interfaces: e.c.Interface,
-		Source: source, TTL: e.c.UdpTTL, Log: e.n.log.With("endpoint", e.name)})
-	if err != nil {
-		return fmt.Errorf("%s: discovery group %s: %w", e.c.Where["UdpDiscoveryPort"], e.group, err)
-	}
-	return nil
-}
-
 func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	n, c := e.n, e.c
-	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.clock.Node, Cluster: e.cluster(), Host: n.host, Service: n.service, Endpoint: e.name,
-		PID: n.pid, Advertise: e.advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.listener, Dial: e.dial,
-		Log: e.log, Directory: e.doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
-		Started: n.started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
-		Clock: &n.clock, MaxSkew: c.MaxClockSkew, Now: n.wall, HeardClock: n.receiveClock, Logger: n.log.With("endpoint", e.name)}
+	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.local.clock.Node, Cluster: e.net.cluster(), Host: n.local.host, Service: n.local.service, Endpoint: e.name,
+		PID: n.local.pid, Advertise: e.net.advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.net.listener, Dial: e.net.dial,
+		Log: e.log, Directory: e.net.doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
+		Started: n.local.started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
+		Clock: &n.local.clock, MaxSkew: c.MaxClockSkew, Now: n.local.wall, HeardClock: n.receiveClock, Logger: n.local.log.With("endpoint", e.name)}
 	if e.java != nil {
-		mc.Other, mc.Followed = e.serveJava, func() bool { return e.java.links.Any() }
+		mc.Other, mc.Followed = e.java.serveJava, func() bool { return e.java.links.Any() }
 	}
 	if c.ListenOnly {
 		mc.Listener, mc.Receive = nil, false // javaSide.run accepts
@@ -203,28 +154,28 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	if e.isSpoke() {
 		mc.Spoke, mc.Receive = true, false
 	}
-	if e.auth.guard != nil {
-		mc.Guard, mc.AllowPlain = e.auth.guard, e.auth.optional()
+	if e.net.auth.guard != nil {
+		mc.Guard, mc.AllowPlain = e.net.auth.guard, e.net.auth.optional()
 	}
 	if e.isOrdered() {
-		mc.Shared = &n.time
+		mc.Shared = &n.local.time
 	}
-	mc.Rejected, mc.Refused, mc.MemoryChanged = e.reject, e.refusedAt, n.limiter.wake
-	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question
-	mc.Keys, mc.Rotates = e.keys, e.rotates()
+	mc.Rejected, mc.Refused, mc.MemoryChanged = e.net.reject, e.refusedAt, n.local.limiter.wake
+	mc.Refuse, mc.Linking, mc.Question = e.net.auth.refuseLink, e.linking, link.Question
+	mc.Keys, mc.Rotates = e.keys, e.net.rotates()
 	mc.Settings = e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil
-	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, e.inForce
-	if e.group.IsValid() {
-		mc.Group = e.group.String()
+	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, func() []string { return n.exact.inForce(&e.net) }
+	if e.net.group.IsValid() {
+		mc.Group = e.net.group.String()
 	}
 	return mc
 }
 
 func (e *endpoint) repairConfig() repair.Config {
 	c := repair.Config{Unidentified: e.unidentified}
-	if network, ok := e.n.network.(promptNetwork); ok {
+	if network, ok := e.n.local.network.(promptNetwork); ok {
 		c.Settle = network.DiscoveryTime()
 	}
 	if e.c.Standalone {
@@ -235,7 +186,7 @@ func (e *endpoint) repairConfig() repair.Config {
 
 // siblings are the node's other endpoints that are found by discovery.
 func (n *Node) siblings(of string) (out []cache.Sibling) {
-	for _, a := range n.ccf.Auxiliaries {
+	for _, a := range n.local.ccf.Auxiliaries {
 		if a.Lateral != nil && a.Name != of && a.Lateral.UdpDiscoveryEnabled && !a.Lateral.ListenOnly {
 			out = append(out, cache.Sibling{Endpoint: a.Name, Cluster: clusterOf(a.Lateral),
 				Group: a.Lateral.Group(), Receive: a.Lateral.Receive})
@@ -246,27 +197,27 @@ func (n *Node) siblings(of string) (out []cache.Sibling) {
 
 // run serves the endpoint until ctx ends.
 func (e *endpoint) run(ctx context.Context) error {
-	defer e.closeSockets()
+	defer e.net.closeSockets()
 	defer e.prober.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	// Discovery and its sockets outlive the links by the goodbye.
 	found, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	if e.runConn != nil {
-		g.Go(func() error { return e.runConn(found) })
+	if e.net.runConn != nil {
+		g.Go(func() error { return e.net.runConn(found) })
 	}
 	g.Go(func() error {
-		err := e.disc.Run(found)
+		err := e.net.disc.Run(found)
 		if err != nil {
-			e.n.log.Error("discovery stopped", "endpoint", e.name, "error", err)
+			e.n.local.log.Error("discovery stopped", "endpoint", e.name, "error", err)
 		}
 		return err
 	})
-	g.Go(func() error { return e.auth.run(ctx) })
-	g.Go(func() error { e.keepMembership(ctx); return nil })
-	g.Go(func() error { e.seekHosts(ctx); return nil })
-	g.Go(func() error { e.forgetDeparted(ctx); return nil })
-	e.auth.logStart()
+	g.Go(func() error { return e.net.auth.run(ctx) })
+	g.Go(func() error { e.hosts.keepMembership(ctx); return nil })
+	g.Go(func() error { e.hosts.seekHosts(ctx); return nil })
+	g.Go(func() error { e.hosts.forgetDeparted(ctx); return nil })
+	e.net.auth.logStart()
 	if e.java != nil {
 		g.Go(func() error { return e.java.run(ctx) })
 	}
@@ -275,26 +226,4 @@ func (e *endpoint) run(ctx context.Context) error {
 		return fmt.Errorf("endpoint %s: %w", e.name, err)
 	}
 	return nil
-}
-
-func (e *endpoint) closeSockets() {
-	if e.listener != nil {
-		e.listener.Close()
-	}
-	if e.conn != nil {
-		e.conn.Close()
-	}
-}
-
-// leaseOf is the shortest lease that a strict region wants of an endpoint, 0
-// if it has none.
-func leaseOf(c *ccf.Config, endpoint string) (lease time.Duration) {
-	for _, r := range append([]ccf.Region{c.Default}, c.Regions...) {
-		for _, name := range r.Auxiliaries {
-			if r.Strict && name == endpoint && (lease == 0 || r.Lease < lease) {
-				lease = r.Lease
-			}
-		}
-	}
-	return lease
 }

@@ -8,15 +8,9 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
-	"lateral/internal/db"
-	"lateral/internal/db/backing"
-	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
-	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/merge"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
-	"lateral/internal/transfer/bulk"
 )
 
 // An engine holds the elements of one region. A memoryEngine has them in package region, with
@@ -35,16 +29,15 @@ type engine interface {
 	writer
 	loader
 	inspector
-	participant
 	importTarget
+	// housekeep is called once a second, always by the same goroutine.
+	housekeep(now time.Time)
 }
 
 // A reader answers what Region.Read and Region.Get do not find in memory.
 type reader interface {
 	// Asks reports whether Find can find a key that memory does not have.
 	Asks() bool
-	// Backing returns the remote tier that has all keys, or nil.
-	Backing() *backing.Database
 	// Find is the second half of a get, after a miss in memory.
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
 	// Current is a get that sees the write of the token in ctx. If asked is false, it has done
@@ -65,12 +58,7 @@ type reader interface {
 
 	// Timeless reports whether Region.Read may be given 0 in place of the time.
 	Timeless() bool
-	// DirectMemory returns memory that the caller may read while the region is loaded, and write
-	// while it is also Writable. It is nil if every access needs the engine's checks.
-	DirectMemory() *region.Region
 
-	// Database returns the engine that takes the writes to that memory at present, or nil if the region does.
-	Database() *db.DB
 	// Exact returns the state of the Raft group; a listener forwards its commands to the
 	// leader. It is nil if they run on this node.
 	Exact() *exact.Region
@@ -133,8 +121,6 @@ type loader interface {
 	// loadSignal returns a channel that is closed when LoadedNow may have become true. It may be
 	// nil, and not every change is signalled, so the caller also polls.
 	loadSignal() <-chan struct{}
-	// ordering returns the order of an ordered region, and else nil.
-	ordering() *order.Order
 	// whyLoading says why LoadedNow is false, or returns "" if there is no particular reason.
 	whyLoading() string
 	// modeRefusal says why clients are refused because other nodes serve the region in another
@@ -177,46 +163,7 @@ type inspector interface {
 	// Fronted notes that a listener serves the region, which logs evictions by itself.
 	Fronted()
 
-	// explain, verify and askJava are Node.Explain, Node.Verify and Node.AskJava for this region.
+	// explain and verify are Node.Explain and Node.Verify for this region.
 	explain(ctx context.Context, key string, out *cache.Explanation) error
 	verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
-	askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
-	// javaLinks returns the connections with Java nodes of the endpoints that the region is bound to.
-	javaLinks() []*link.Links
-	// hasKey reports whether a key is in memory or on disk. It notes no access.
-	hasKey(key string) bool
-	isDatabase() bool
-}
-
-// A participant is the region as the node's endpoints and goroutines use it.
-type participant interface {
-	// replica returns what an endpoint applies its peers' changes to, or nil if it ignores them.
-	replica(e *endpoint) *memoryEngine
-	// offeredBy is called when a peer's hello names the region. It reports whether that gives the
-	// endpoint a replica which its own hello may lack.
-	offeredBy(e *endpoint) bool
-	// housekeep is called once a second, always by the same goroutine.
-	housekeep(now time.Time)
-	// recover is Node.Recover for this region.
-	recover(ctx context.Context, confirm bool) (risk string, err error)
-}
-
-// An importTarget is the region as an import uses it (package bulk).
-type importTarget interface {
-	// setHeld makes clients wait, or ends that. whyImporting says why they do, or returns "".
-	setHeld(held bool)
-	whyImporting() string
-	// Marked and Evictable are those of store.Table.
-	Marked() bool
-	Evictable() int64
-	// maxBytes is 0 without a limit. So is ownLimit, which is that of eviction.Rule.
-	maxBytes() int64
-	ownLimit() int64
-	// sizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of
-	// store.EntryWeight.
-	sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)
-	// pace waits until peers and tiers can take more writes.
-	pace(ctx context.Context)
-	// settleImport is bulk.Node.Settle for this region. It waits for slow peers until ctx ends.
-	settleImport(ctx context.Context) (version uint64, err error)
 }

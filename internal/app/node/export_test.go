@@ -12,9 +12,9 @@ import (
 // Stopped reports whether a get of a strict region would serve what it read
 // from memory, had the process been stopped right after.
 func (r *Region) Stopped(stop func()) bool {
-	l := r.hits.strict.take()
+	l := r.hits.cached.strict.take()
 	stop()
-	return r.hits.strict.good(l)
+	return r.hits.cached.strict.good(l)
 }
 
 // Auxiliary returns an endpoint as its regions see it.

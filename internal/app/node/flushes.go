@@ -3,13 +3,10 @@
 package node
 
 import (
-	"path/filepath"
-
 	"lateral/cache"
 	"lateral/internal/db/order/fork"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/persist"
-	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/archive/retention"
@@ -19,10 +16,10 @@ import (
 
 // openFlushes returns nil for a node without Redis databases.
 func (n *Node) openFlushes() persist.Keeper {
-	if len(n.ccf.Databases) == 0 {
+	if len(n.local.ccf.Databases) == 0 {
 		return nil
 	}
-	n.flushes = flushed.Open(flushed.Config{FS: n.fs, DataDir: n.dataDir(), Now: n.wall, Log: n.log,
+	n.flushes = flushed.Open(flushed.Config{FS: n.local.fs, DataDir: n.local.dataDir(), Now: n.local.wall, Log: n.local.log,
 		Setting: n.keepFlushed, Bytes: n.persistBytes, Compact: func() { n.persistence.store.Compact() }})
 	return n.flushes
 }
@@ -31,7 +28,7 @@ func (n *Node) openFlushes() persist.Keeper {
 func (n *Node) keepFlushed() retention.Flushed {
 	text, ofCluster := n.shared.Get(shared.ConfigPrefix + retention.FlushedName)
 	if !ofCluster {
-		text = n.ccf.Directives[retention.FlushedName].Value
+		text = n.local.ccf.Directives[retention.FlushedName].Value
 	}
 	setting, err := retention.ParseFlushed(text)
 	if err != nil {
@@ -42,8 +39,8 @@ func (n *Node) keepFlushed() retention.Flushed {
 
 // describeFlush precedes the removal of all keys.
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
-	f = flushed.Flush{Region: m.Name(), Database: m.n.databaseOf(m.Name()), Replicated: m.Mode().Replicated(),
-		Keys: keys, Bytes: bytes, Tiered: m.hasTiers()}
+	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.databaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
+		Keys: keys, Bytes: bytes, Tiered: m.hosted.hasTiers()}
 	return f, m.n.flushes != nil && m.persists && f.Database != fork.NoDatabase
 }
 
@@ -56,7 +53,7 @@ type flush struct {
 // beginFlush is region.Settings.Flushing.
 func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
 	note := func(recorded cache.Stamp) {
-		if m.digest != nil && keys > 0 && !recorded.IsZero() {
+		if m.cached.digest != nil && keys > 0 && !recorded.IsZero() {
 			m.flush.Store(&flush{keys, recorded.Node})
 		}
 	}
@@ -78,25 +75,18 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 
 // replayFlush precedes a flush that the files have.
 func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
-	if f, kept := m.describeFlush(m.Len(), m.Dataset().Bytes(false)); kept && !f.Tiered {
+	if f, kept := m.describeFlush(m.Region.Len(), m.Region.Dataset().Bytes(false)); kept && !f.Tiered {
 		f.Stamp = stamp
 		m.n.flushes.Replayed(f)
 	}
 }
 
-// dropFlushes deletes the kept states of a data directory in which they would never expire.
-func (n *Node) dropFlushes(dataDir string) {
-	if err := vfs.RemoveAll(n.fs, filepath.Join(dataDir, flushed.DirName)); err != nil {
-		n.log.Warn("flushed data cannot be deleted", "error", err)
-	}
-}
-
 // ArchiveHost returns the node as its archive uses it.
 func (n *Node) ArchiveHost() archive.Host {
-	h := archive.Host{Name: n.host, Service: n.service, Node: n.clock.Node, FS: n.fs, Flushes: n.flushes, Now: n.wall, Ahead: n.Ahead, Bytes: n.persistBytes,
+	h := archive.Host{Name: n.local.host, Service: n.local.service, Node: n.local.clock.Node, FS: n.local.fs, Flushes: n.flushes, Now: n.local.wall, Ahead: n.Ahead, Bytes: n.persistBytes,
 		KeepFlushed: n.keepFlushed, Attach: n.archive.Store}
-	if n.stateDir != "" {
-		h.DataDir = n.dataDir()
+	if n.local.stateDir != "" {
+		h.DataDir = n.local.dataDir()
 	}
 	return h
 }

@@ -5,8 +5,10 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/order/fork"
 	"lateral/internal/ops/history"
 )
 
@@ -30,9 +33,9 @@ func (n *Node) History() *history.Monitor {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.monitor.Load() == nil {
-		m := history.New(n.host+"/"+n.service, n.version, monitored{n})
+		m := history.New(n.local.host+"/"+n.local.service, n.version, monitored{n})
 		r.monitor.Store(m)
-		r.running.Go(func() { m.Run(n.life) })
+		r.running.Go(func() { m.Run(n.local.life) })
 	}
 	return r.monitor.Load()
 }
@@ -52,12 +55,18 @@ func (r *recording) answer(ctx context.Context, asker role.Role, request []byte)
 }
 
 // monitored is a node as a history.Source.
-type monitored struct{ *Node }
+type monitored struct{ n *Node }
 
-func (n monitored) Now() time.Time { return n.wall() }
+func (m monitored) Status() cache.Status { return m.n.Status() }
 
-func (n monitored) Endpoints() (out []history.Endpoint) {
-	for _, e := range n.endpoints {
+func (m monitored) Verify(ctx context.Context, region string, repair bool) (cache.Verification, error) {
+	return m.n.Verify(ctx, region, repair)
+}
+
+func (m monitored) Now() time.Time { return m.n.local.wall() }
+
+func (m monitored) Endpoints() (out []history.Endpoint) {
+	for _, e := range m.n.endpoints {
 		if e.c.ListenOnly {
 			continue
 		}
@@ -67,7 +76,7 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 			h.Stable = cache.StableStatus{Known: true}
 		}
 		h.Stalls = e.order != nil && e.order.Stalls.Stalls()
-		h.Apart, _ = e.apart()
+		h.Apart, _ = e.net.apart()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, e.historyLink(l))
 		}
@@ -81,8 +90,8 @@ func (e *endpoint) hasOnlyOrder() bool {
 	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), func(m *memoryEngine) bool { return m.order == nil })
 }
 
-func (n monitored) Describe(l *history.Load) {
-	st := n.Status()
+func (m monitored) Describe(l *history.Load) {
+	st := m.n.Status()
 	l.PID = st.PID
 	l.Limit, l.DataLimit = st.Memory.Limit, st.Memory.DataLimit
 	l.Data = st.Memory.Used()
@@ -96,8 +105,8 @@ func (n monitored) Describe(l *history.Load) {
 	}
 }
 
-func (n monitored) Regions() (out []history.Region) {
-	for _, r := range n.regions.all() {
+func (m monitored) Regions() (out []history.Region) {
+	for _, r := range m.n.regions.all() {
 		out = append(out, monitoredRegion{r})
 	}
 	return out
@@ -117,22 +126,22 @@ func (r monitoredRegion) Footprints(yield func(history.Footprint) bool) {
 func (m *memoryEngine) Counters() cache.RegionStatus {
 	st := m.Region.Status()
 	st.Mode = m.Mode().String()
-	st.Disks, st.Remotes = m.diskStatus(), m.remoteStatus()
+	st.Disks, st.Remotes = m.cached.diskStatus(), m.remoteStatus()
 	if len(st.Collisions) > 0 {
-		st.ModeAt = m.modeAt()
+		st.ModeAt = m.cached.modeAt()
 	}
-	if m.outage != nil {
-		st.Stats.Bypassed = m.outage.bypassed.Load()
+	if m.cached.outage != nil {
+		st.Stats.Bypassed = m.cached.outage.bypassed.Load()
 	}
-	if m.strict != nil {
-		st.Strict, st.Stats.Unleased = true, m.strict.unleased.Load()
+	if m.cached.strict != nil {
+		st.Strict, st.Stats.Unleased = true, m.cached.strict.unleased.Load()
 	}
 	return st
 }
 
 // Checksum returns 64 bits of the summary, "" unless the region is replicated.
 func (m *memoryEngine) Checksum() string {
-	if m.digest == nil {
+	if m.cached.digest == nil {
 		return ""
 	}
 	return strconv.FormatUint(m.summary()[0], 36)
@@ -143,11 +152,45 @@ func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 	if v.Link != nil {
 		l.Spoke, l.Address = v.Link.IsSpoke(), cmp.Or(v.Link.Addrs()...)
 		if v.Node == e.n.hub() {
-			l.HubOf = e.n.clock.Node
+			l.HubOf = e.n.local.clock.Node
 		}
 		l.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
 			return e.inspector.History(ctx, v.Link, request)
 		}
 	}
 	return l
+}
+
+func (n *Node) reportFork(p cache.Partition) {
+	if p.Acknowledged {
+		return
+	}
+	n.local.log.Warn("two histories have met, and one was given up", "kept", p.With, "given_up", p.Loser, "changed_keys", p.Changed, "files", strings.Join(p.Files, ", "))
+	if monitor := n.recording.monitor.Load(); monitor != nil {
+		monitor.Partition(p)
+	}
+}
+
+func (n *Node) spreadForks(ctx context.Context) {
+	if e := n.orderedEndpoint(); e != nil {
+		n.dbs.forks.records.Spread(ctx, e.linkedPeers)
+	}
+}
+
+func (e *endpoint) linkedPeers() map[string]fork.Peer {
+	peers := map[string]fork.Peer{}
+	for _, l := range e.mesh.Vitals().Links {
+		if l.Down == "" && l.Link != nil {
+			peers[fmt.Sprint(l.Node)] = e.historyLink(l).Ask
+		}
+	}
+	return peers
+}
+
+// answerPeer answers a peer's request for history, or takes its record of a partition.
+func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
+	if fork.IsMessage(request) {
+		return nil, n.dbs.forks.records.Receive(request)
+	}
+	return n.recording.answer(ctx, asker, request)
 }

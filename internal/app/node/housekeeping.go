@@ -19,21 +19,21 @@ const stoodStill = 2 * time.Second
 func (rs *regions) housekeep(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for last := rs.n.now(); ; {
+	for last := rs.n.local.now(); ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
-		now := rs.n.now()
+		now := rs.n.local.now()
 		if now-last < stoodStill.Milliseconds() {
-			rs.awake.Store(now)
+			rs.n.local.awake.Store(now)
 		}
 		last = now
 		rs.n.rewind()
 		rs.n.holds.Expire()
 		for _, r := range rs.all() {
-			r.housekeep(rs.n.wall())
+			r.housekeep(rs.n.local.wall())
 		}
 	}
 }
@@ -42,22 +42,23 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	if m.isRestoring() {
 		return
 	}
-	if timed, _ := m.FieldStats(); timed > 0 || m.reportsExpiry() {
+	if timed, _ := m.Region.Table().FieldStats(); timed > 0 || m.reportsExpiry() {
 		select {
 		case m.n.regions.watched <- struct{}{}:
 		default:
 		}
 	}
-	m.dropLost()
-	m.warn()
+	m.cached.dropLost()
+	m.cached.warn()
 	m.chooseEngine() // Java nodes leave without an event
-	m.Settle(now.UnixMilli())
-	m.compare()
-	m.watchDisks()
-	m.tellAlone()
-	m.refill()
-	m.warnFull()
-	m.logCollisions(now)
+	m.Region.Settle(now.UnixMilli())
+	m.cached.compare()
+	m.cached.watchDisks()
+	m.reviewDiskLoss()
+	m.cached.tellAlone()
+	m.cached.refill()
+	m.cached.warnFull()
+	m.cached.logCollisions(now)
 	m.logFlush()
 	m.checkMode()
 	m.shrinkIfDue(now)
@@ -65,7 +66,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 
 // reportsExpiry reports whether a watcher, or the client of a light host, may wait to hear that a key has expired.
 func (m *memoryEngine) reportsExpiry() bool {
-	return m.Watchers().Want(store.Losses) || (m.order != nil && m.order.Grants.HasGrants())
+	return m.Region.Watchers().Want(store.Losses) || (m.order != nil && m.order.Grants.HasGrants())
 }
 
 // logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
@@ -78,7 +79,7 @@ func (m *memoryEngine) logFlush() {
 	for _, e := range m.endpoints {
 		writer = cmp.Or(writer, e.mesh.Roster().WriterName(flush.writer))
 	}
-	m.n.log.Info(textfmt.NounsFor(m.Name()).Region()+" flushed", "region", m.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
+	m.n.local.log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
@@ -86,7 +87,7 @@ func (m *memoryEngine) shrinkIfDue(now time.Time) {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
 	}
-	if m.nextShrink.Load() <= now.UnixMilli() || m.Table().ManyExpired(now.UnixMilli()) {
+	if m.nextShrink.Load() <= now.UnixMilli() || m.Region.Table().ManyExpired(now.UnixMilli()) {
 		m.shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
 	}
@@ -111,12 +112,12 @@ func (rs *regions) expire(ctx context.Context) error {
 		for watched := true; watched && ctx.Err() == nil; {
 			watched = false
 			for _, m := range rs.memories() { // this costs by what is due, so a longer pause would save nothing
-				watched = m.Table().ExpireFields(rs.n.now(), -1) || watched
+				watched = m.Region.Table().ExpireFields(rs.n.local.now(), -1) || watched
 			}
 			began := time.Now()
 			for _, m := range rs.memories() {
 				if m.reportsExpiry() { // otherwise reads and shrink are soon enough
-					m.Table().ExpireDue(rs.n.now())
+					m.Region.Table().ExpireDue(rs.n.local.now())
 					watched = true
 				}
 			}
@@ -128,51 +129,4 @@ func (rs *regions) expire(ctx context.Context) error {
 			pause.Stop()
 		}
 	}
-}
-
-// compareEvery bounds how often a bounded region has its replicas compared
-// because there is room again; a busy one has room every other moment.
-const compareEvery = 10 * time.Second
-
-// compare has replicas compared where something shows that they may differ: peers may have
-// what this node has no longer, or has room for only now. The latter twice: the first
-// comparison brings elements here, the second takes them to peers that could not get them
-// while this node had no room.
-func (m *memoryEngine) compare() {
-	due := m.Built().ResyncDue() || m.compareAgain
-	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Built().Lacks()
-	if m.compareAgain {
-		m.compared = time.Now()
-	}
-	if !due && !m.compareAgain {
-		return
-	}
-	for _, e := range m.endpoints {
-		e.repairer.Compare()
-	}
-}
-
-// warnFull logs the first eviction of a region whose values are replicated: what
-// was written there is found nowhere else.
-func (m *memoryEngine) warnFull() {
-	if m.loggedFull || m.digest == nil || m.fronted.Load() {
-		return
-	}
-	if m.Table().EvictedForBounds() {
-		m.loggedFull = true
-		m.n.log.Warn("a "+textfmt.NounsFor(m.Name()).Region()+" whose values are replicated is full and evicts keys; if they are sessions, raise its MaxObjects or MaxBytes",
-			"region", m.Name(), "elements", m.Len(), "max_objects", m.Settings().MaxObjects, "max_bytes", m.Settings().MaxBytes)
-	}
-}
-
-// warn tells the watchers of a region whose memory is not looked at any more,
-// because removals may be missing, that what they keep of it may be stale, too.
-// Those that arrive when the link is back they hear one by one. Only the
-// housekeeper calls it.
-func (m *memoryEngine) warn() {
-	now := m.bypass()
-	if now && !m.warned {
-		m.Watchers().Doubt()
-	}
-	m.warned = now
 }

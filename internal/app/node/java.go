@@ -5,110 +5,70 @@ package node
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/netip"
-	"sync"
-	"sync/atomic"
-	"time"
-
-	"golang.org/x/sync/errgroup"
+	"slices"
 
 	"lateral/cache"
-	"lateral/ccf"
-	"lateral/internal/cluster/discovery"
-	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/jcs/link"
+	"lateral/internal/regions/jcs/resolve"
+	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 
-// A javaSide is an endpoint's part in a cluster of Java nodes: what is announced to them, the
-// nodes they announce, and the links.
-type javaSide struct {
-	e         *endpoint
-	links     *link.Links
-	requester atomic.Int64 // by which announcements name this node: the endpoint's id
-	ser       jcs.Serializer
-	gen       *jcs.Generation // that of the ccf
-
-	mu    sync.Mutex        // guards what follows
-	gens  []*jcs.Generation // announced to: the ccf's, and those heard
-	nodes map[string]javaNode
-	mute  map[int64]*muteNode       // by requester
-	seen  map[int64]*cache.JavaNode // by requester, see java_nodes.go
-	port  int                       // announced to JCS 2 and later
-	fresh net.Listener              // of that port, if it is not the endpoint's
-
-	heardOwnFamily bool // a datagram of the family of gen has arrived
+func (n *Node) javaSamples() (all []link.Sample) {
+	for _, e := range n.endpoints {
+		if e.java != nil {
+			all = append(all, e.java.links.Samples()...)
+		}
+	}
+	return all
 }
 
-// A javaNode is what was heard of one that shares a region with us.
-type javaNode struct {
-	gen   *jcs.Generation
-	ip    netip.Addr
-	first time.Time // when this process was first heard
-	id    int64
-}
-
-// A muteNode has said that it is there, but no region: it has not made any
-// yet, and would not say more for 15 to 30 s. It is asked until it does.
-type muteNode struct {
-	until, next time.Time
-	pause       time.Duration
-}
-
-// How a muteNode is asked.
-const (
-	askFirst = 100 * time.Millisecond
-	askMost  = 2 * time.Second
-	askFor   = 30 * time.Second // by then it has spoken by itself
-)
-
-// maxJavaNodes bounds what strangers can have us remember.
-const maxJavaNodes = 512
-
-// openJava prepares it. A serializer that can't be spoken turns it off: the
-// mesh does not need it.
-func (e *endpoint) openJava(a ccf.Auxiliary, id cache.NodeID, port int) {
-	ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
+// Resolve returns the keys that the typed key of a command stands for. See package lateral.
+func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
+	if n.local.closed.Load() {
+		return cache.Resolution{}, cache.ErrClosed
+	}
+	r, err := n.regions.get(c.Region)
 	if err != nil {
-		e.n.log.Error("Java nodes are not spoken to: "+err.Error(), "endpoint", e.name, "at", a.Where.String())
-		return
+		return cache.Resolution{}, err
 	}
-	j := &javaSide{e: e, ser: ser, nodes: map[string]javaNode{}, mute: map[int64]*muteNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
-	j.requester.Store(int64(id))
-	switch a.Generation {
-	case "2":
-		j.gen = jcs.JCS2
-	case "3":
-		j.gen = jcs.JCS3
-	case "4":
-		j.gen = jcs.JCS4
-	default:
-		j.gen = jcs.JCS133
-		j.gens = append(j.gens, jcs.JCS13) // whose discovery has another class
+	known := resolve.Region{Name: c.Region, OpenXchange: n.HasRegion(openxchange.MarkerRegion), Samples: n.javaSamples, Do: n.Do,
+		Holds: r.hasKey, Database: r.isDatabase()}
+	for _, links := range r.javaLinks() {
+		known.Java = append(known.Java, links)
 	}
-	j.gens = append(j.gens, j.gen)
-	c := e.c
-	j.links = link.New(link.Config{Requester: int64(id), Gen: j.gen, Serializer: ser, Receive: c.Receive, Filter: c.FilterRemoveByHashCode, Bridge: c.Bridge, ListenOnly: c.ListenOnly,
-		Regions: j.regions, Region: j.region, Clock: &e.n.clock, Now: e.n.wall, Dial: e.dialJava,
-		OpenTime: c.OpenTimeOut, AnswerTime: c.SocketTimeOut, Settle: javaSettle, Changed: e.n.chooseEngines, Freed: func() { e.disc.Reconsider() }, Logger: e.n.log.With("endpoint", e.name)})
-	e.java = j
+	return known.Resolve(ctx, c)
 }
 
-// javaSettle is more than a host takes from a Java node's listener to the last
-// of its regions. Measured on 2 cores with a load of 20 to 28, ten starts each, 2
-// and 40 regions: JCS 1.3 at most 0.18 s, 2.2.1 0.26 s and 1.35 s, 3.2.1 0.19 s and
-// 1.0 s. One that waits for peers which do not answer at all takes longer.
-const javaSettle = 2 * time.Second
+// JavaRemovals returns the latest removals that Java nodes have sent for a region. See package lateral.
+func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error) {
+	if n.local.closed.Load() {
+		return nil, cache.ErrClosed
+	}
+	matches, err := cache.KeyPattern(pattern)
+	if err != nil {
+		return nil, err
+	}
+	r, err := n.regions.get(region)
+	if err != nil {
+		return nil, err
+	}
+	all := []cache.JavaRemoval{}
+	for _, links := range r.javaLinks() {
+		all = append(all, links.Removals(region, matches)...)
+	}
+	slices.SortStableFunc(all, func(a, b cache.JavaRemoval) int { return a.At.Compare(b.At) })
+	return all, nil
+}
 
-func (j *javaSide) regions() (out []link.Region) {
-	for _, m := range j.e.bound() {
-		out = append(out, javaRegion{m})
+func (e *endpoint) javaRegions() (out []link.Region) {
+	for _, m := range e.bound() {
+		out = append(out, javaRegion{m, m})
 	}
 	return out
 }
 
-func (j *javaSide) region(name string) (link.Region, bool) {
-	m := j.e.replica(name)
+func (e *endpoint) javaRegion(name string) (link.Region, bool) {
+	m := e.replica(name)
 	if m == nil {
 		return nil, false
 	}
@@ -116,119 +76,18 @@ func (j *javaSide) region(name string) (link.Region, bool) {
 		m.forJava.Store(true)
 		m.chooseEngine()
 	}
-	return javaRegion{m}, true
+	return javaRegion{m, m}, true
 }
 
 // A javaRegion is a region as Java nodes ask it: for what is in memory and on
 // disk (JCS: localGet, and getMatching and getKeySet of LateralTCPListener).
-type javaRegion struct{ *memoryEngine }
-
-func (r javaRegion) Apply(now int64, c cache.Command) (cache.Reply, error) { return r.perform(now, &c) }
-
-// run serves the Java side until ctx ends.
-func (j *javaSide) run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return j.links.Run(ctx) })
-	g.Go(func() error { j.watch(ctx, g); return nil })
-	if j.e.c.ListenOnly {
-		g.Go(func() error { return j.links.Accept(ctx, allowed{j.e.listener, j.e}) })
-	}
-	return g.Wait()
+type javaRegion struct {
+	link.Region
+	m *memoryEngine
 }
 
-// watchEvery is how often Java nodes are looked after. One that has heard of us
-// dials within freshAfter, unless it believes that it has a connection already.
-const (
-	watchEvery = 100 * time.Millisecond
-	freshAfter = 5 * time.Second
-)
-
-// watch forgets Java nodes that fell silent, and announces a fresh port if some
-// do not dial the one we have.
-func (j *javaSide) watch(ctx context.Context, g *errgroup.Group) {
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if j.askAgain(time.Now()) {
-			j.e.disc.Solicit()
-		}
-		j.links.Expire(j.silence())
-		j.forget(j.silence())
-		if !j.shunned() {
-			continue
-		}
-		ln, err := j.e.n.network.Listen(j.e.c.TcpListenerHost, 0)
-		if err != nil {
-			j.e.n.log.Warn("cannot open a fresh port for Java nodes that do not reconnect", "endpoint", j.e.name, "error", err)
-			continue
-		}
-		j.move(ln)
-		g.Go(func() error { return j.links.Accept(ctx, allowed{ln, j.e}) })
-	}
-}
-
-// shunned reports whether Java nodes of JCS 2 or later know of us and do not
-// dial. That is what they do with a port at which they once had a connection,
-// whatever became of it.
-func (j *javaSide) shunned() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.fresh != nil || !j.e.c.Receive {
-		return false
-	}
-	waiting := map[netip.Addr]int{}
-	for _, n := range j.nodes {
-		if n.gen.Family != jcs.JCS13.Family && !jcs.IsObserver(n.id) && time.Since(n.first) > freshAfter {
-			waiting[n.ip]++
-		}
-	}
-	for ip, n := range waiting {
-		if j.links.From(ip) < n {
-			return true
-		}
-	}
-	return false
-}
-
-// move withdraws the port that Java nodes know and announces another.
-func (j *javaSide) move(ln net.Listener) {
-	front, alone := j.also(discovery.Withdraw)
-	for _, b := range append(front, alone...) {
-		j.e.conn.Send(b)
-	}
-	j.mu.Lock()
-	j.fresh = ln
-	if a, ok := ln.Addr().(*net.TCPAddr); ok {
-		j.port = a.Port
-	}
-	j.mu.Unlock()
-	j.e.n.log.Info("Java nodes do not reconnect after this node's restart: a fresh port is announced to them",
-		"endpoint", j.e.name, "port", j.port)
-	j.e.disc.Announce()
-}
-
-// status adds the Java nodes to what the mesh says.
-func (j *javaSide) status(st *cache.EndpointStatus) {
-	links, down := j.links.Status()
-	for i := range links {
-		links[i].From = cache.Party{Host: j.e.n.host, Service: j.e.n.service, Endpoint: j.e.name, Addr: links[i].Local, PID: j.e.n.pid}
-	}
-	st.Links = append(st.Links, links...)
-	st.JavaDown, st.JavaNodes = down, j.known()
-	if j.e.c.ListenOnly {
-		st.ListenOnly, st.Observed = true, j.links.Observed()
-		st.Listen = j.e.listener.Addr().String()
-		st.Members[0].Addr, st.Members[0].Receive, st.Members[0].Role = st.Listen, true, "observer"
-	}
-	st.JavaLosses, st.Relayed = j.links.Losses()
-	for k, v := range j.links.Counters() {
-		st.Counters[k] = v
-	}
+func (r javaRegion) Apply(now int64, c cache.Command) (cache.Reply, error) {
+	return r.m.perform(now, &c)
 }
 
 // AskJava asks every Java node that shares a region what it holds in memory and on disk, which
@@ -237,7 +96,7 @@ func (j *javaSide) status(st *cache.EndpointStatus) {
 //
 // It ignores those two settings, as getKeySet of JCS does: they limit the cost of a miss.
 func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
-	if n.closed.Load() {
+	if n.local.closed.Load() {
 		return nil, cache.ErrClosed
 	}
 	if c.Op != cache.Keys && c.Op != cache.GetMatching {
@@ -248,20 +107,4 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 		return nil, err
 	}
 	return r.askJava(ctx, c)
-}
-
-func (m *memoryEngine) askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
-	if m.observed != "" {
-		return nil, fmt.Errorf("%w: endpoint %s only observes the cluster of region %s (ListenOnly); ask on one of that cluster's own nodes",
-			cache.ErrObserved, m.observed, c.Region)
-	}
-	out := []cache.JavaHeld{}
-	for _, links := range m.javaLinks() {
-		held, err := links.Held(ctx, c)
-		if err != nil {
-			return nil, fmt.Errorf("%s in region %s: %w", c.Op, c.Region, err)
-		}
-		out = append(out, held...)
-	}
-	return out, nil
 }

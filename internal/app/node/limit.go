@@ -6,15 +6,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/base/textfmt"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/backing"
 	"lateral/internal/storage/changelog"
@@ -22,95 +19,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The shares of the memory limit, in percent. The rest is for the runtime, syncs in
-// progress, and garbage between two collections. A Heap raises that of data.
-const (
-	dataShare   = 57
-	logShare    = 4
-	clientShare = 10
-)
-
 // minLog is the size below which the limit does not shrink a change log.
 const minLog = 1 << 20
-
-// share is never 0 for a limit, as that would mean none.
-func share(limit, percent int64) int64 { return max(limit/100*percent, min(limit, 1)) }
-
-// ClientLimit returns the part of a memory limit that is left to the buffers and scripts of clients.
-func ClientLimit(limit int64) int64 { return share(limit, clientShare) }
-
-// A limiter keeps the node within its memory limit, and the cluster within that of its smallest
-// member. The regions evict by themselves (store.Budget); this adds what peers report.
-type limiter struct {
-	budget *store.Budget
-	heap   Heap          // may be nil
-	poke   chan struct{} // has room for one: a report has changed
-
-	limit     atomic.Int64                 // 0 is none
-	fullPeer  atomic.Pointer[string]       // the peer for which writes are refused, or nil
-	smallest  atomic.Pointer[smallestCopy] // never nil
-	peers     atomic.Uint32                // the highest store.Pressure of a peer
-	shortfall atomic.Pointer[shortfall]    // nil unless the limit is too low for this follower's copy
-	overhead  atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
-	refusals  atomic.Uint64
-	reviewed  atomic.Uint64 // refusals, at the last exchange of reports
-	refusedAt atomic.Int64  // when (ms) this node or a peer last had nothing to evict
-
-	setting  sync.Mutex // held to change the limit
-	copyRoom sync.Mutex // held by limitCopy
-}
-
-func (l *limiter) open(now func() int64) {
-	l.budget = store.NewBudget(now)
-	l.smallest.Store(new(smallestCopy))
-	l.poke = make(chan struct{}, 1)
-}
-
-// logLimit returns the part of a memory limit that the logs may take. A Heap may allow less than the limit says.
-func (l *limiter) logLimit(limit int64) int64 {
-	if l.heap != nil {
-		limit = min(limit, 2*min(l.heap.DataLimit(limit), math.MaxInt64/2))
-	}
-	return share(limit, logShare)
-}
-
-func (l *limiter) wake() {
-	select {
-	case l.poke <- struct{}{}:
-	default:
-	}
-}
-
-// admits makes room for a write. With shared, peers need room for it, too.
-func (l *limiter) admits(shared bool) bool {
-	return l.budget.Admit() && (!shared || l.fullPeer.Load() == nil)
-}
-
-// check is admits with an error, which it counts.
-func (l *limiter) check(shared bool) error {
-	if l.admits(shared) {
-		return nil
-	}
-	l.refusals.Add(1)
-	if peer := l.fullPeer.Load(); peer != nil && shared {
-		return fmt.Errorf("%w on %s", cache.ErrMemory, textfmt.Host(*peer))
-	}
-	return cache.ErrMemory
-}
-
-// roomForCopy is exact.Config.Room.
-func (l *limiter) roomForCopy(bytes int64) error {
-	fits := l.budget.MakeRoom(bytes)
-	if fits {
-		return nil
-	}
-	return fmt.Errorf("%w; this host is too small for the data: raise its maxmemory", cache.ErrMemory)
-}
-
-// stores reports whether an operation may need memory.
-func stores(op cache.Op) bool {
-	return op == cache.Put || op == cache.PutIfAbsent || op == cache.Update
-}
 
 func (m *memoryEngine) CheckMemory() error {
 	if m.isRestoring() || m.isLight() { // the write goes to the primary, which checks it
@@ -119,24 +29,24 @@ func (m *memoryEngine) CheckMemory() error {
 	if err := m.checkDisks(); err != nil {
 		return err
 	}
-	fits := m.Table().Admit() && !m.fillsTier()
+	fits := m.Region.Table().Admit() && !m.fillsTier()
 	if !fits && (m.order == nil || !m.order.Reads.Relays()) { // the copy of a host that relays may be outdated
-		m.n.limiter.refusals.Add(1)
+		m.n.local.limiter.refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
-	if b := m.backing.Load(); b != nil && b.stage == backing.On && !m.n.limiter.budget.OverCeiling(false) {
-		m.n.limiter.budget.Admit() // what it cannot evict yet, it can when Valkey has it
+	if b := m.hosted.backing.Load(); b != nil && b.stage == backing.On && !m.n.local.limiter.budget.OverCeiling(false) {
+		m.n.local.limiter.budget.Admit() // what it cannot evict yet, it can when Valkey has it
 		return nil
 	}
 	if m.order != nil {
-		return m.n.limiter.checkOrdered(m.Table().Role())
+		return m.n.local.limiter.checkOrdered(m.Region.Table().Role())
 	}
-	return m.n.limiter.check(m.digest != nil)
+	return m.n.local.limiter.check(m.cached.digest != nil)
 }
 
 // fillsTier reports whether the keys of the backing tier exceed the database's own limit.
 func (m *memoryEngine) fillsTier() bool {
-	b := m.Backing()
+	b := m.hosted.Backing()
 	return b != nil && b.Full()
 }
 
@@ -148,18 +58,18 @@ func (m *memoryEngine) checkRoom(c *cache.Command, ofApplication bool) error {
 	if ofApplication {
 		return m.CheckMemory()
 	}
-	if c.Origin == cache.Application && m.Table().NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
+	if c.Origin == cache.Application && m.Region.Table().NoRoomFor(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
 		return errOnlyPermanent
 	}
 	return nil
 }
 
 // MaxMemory returns the memory limit, 0 if there is none.
-func (n *Node) MaxMemory() int64 { return n.limiter.limit.Load() }
+func (n *Node) MaxMemory() int64 { return n.local.limiter.limit.Load() }
 
 // SetMaxMemory changes the memory limit. See package lateral.
 func (n *Node) SetMaxMemory(limit int64) {
-	l := &n.limiter
+	l := &n.local.limiter
 	l.setting.Lock()
 	defer l.setting.Unlock()
 	limit = max(limit, 0)
@@ -174,14 +84,14 @@ func (n *Node) SetMaxMemory(limit int64) {
 			e.orderLog.SetLimit(int(size))
 		}
 	}
-	n.setDataLimit(n.dataLimit(limit))
+	n.dbs.setDataLimit(n.local.limiter.dataLimit(limit))
 	l.wake()
 }
 
 // SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
-	l := &n.limiter
-	bytes = min(max(bytes, 0), n.dataLimit(l.limit.Load())/2)
+	l := &n.local.limiter
+	bytes = min(max(bytes, 0), n.local.limiter.dataLimit(l.limit.Load())/2)
 	l.budget.Add(bytes - l.overhead.Swap(bytes))
 }
 
@@ -193,7 +103,7 @@ const (
 
 // watchMemory exchanges reports with the peers until ctx ends.
 func (n *Node) watchMemory(ctx context.Context) {
-	l := &n.limiter
+	l := &n.local.limiter
 	review := time.NewTimer(memoryReviewEvery)
 	defer review.Stop()
 	for refusing := false; ; {
@@ -219,7 +129,7 @@ func (n *Node) watchMemory(ctx context.Context) {
 
 // exchangeReports sends the peers this node's pressure, which it returns, and follows theirs.
 func (n *Node) exchangeReports() store.Pressure {
-	l := &n.limiter
+	l := &n.local.limiter
 	limit, own := l.limit.Load(), l.budget.Pressure()
 	report := mesh.Memory{Overflowed: n.overflowed()}
 	if own > store.Relaxed {
@@ -242,12 +152,12 @@ func (n *Node) exchangeReports() store.Pressure {
 		}
 	}
 	for _, m := range n.regions.memories() {
-		m.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Name()+"\n"))
+		m.Region.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
 	}
 	refusals := l.refusals.Load()
 	refused := l.reviewed.Swap(refusals) != refusals // a burst may be over before the pressure is read
 	if refused || max(own, highest) >= store.Refusing {
-		l.refusedAt.Store(n.now())
+		l.refusedAt.Store(n.local.now())
 	}
 	l.fullPeer.Store(full)
 	l.peers.Store(uint32(highest))
@@ -261,8 +171,8 @@ const maxOverflowed = 8 << 10
 // overflowed is mesh.Memory.Overflowed.
 func (n *Node) overflowed() (names string) {
 	for _, m := range n.regions.memories() {
-		if m.digest != nil && m.Table().Overflowed() && len(names) < maxOverflowed {
-			names += m.Name() + "\n"
+		if m.cached.digest != nil && m.Region.Table().Overflowed() && len(names) < maxOverflowed {
+			names += m.Region.Name() + "\n"
 		}
 	}
 	return names
@@ -281,14 +191,14 @@ const refusalMemory = 10 * time.Second
 
 // Memory returns the memory limit and what counts against it.
 func (n *Node) Memory() cache.MemoryStatus {
-	l := &n.limiter
+	l := &n.local.limiter
 	limit, pressure := l.limit.Load(), l.budget.Pressure()
 	highest := max(pressure, store.Pressure(l.peers.Load()))
 	if n.isLight() { // it holds only what it reads, however full the others are
 		highest = pressure
 	}
 	st := cache.MemoryStatus{
-		Limit: limit, DataLimit: n.dataLimit(limit), LogLimit: l.logLimit(limit), ClientLimit: ClientLimit(limit),
+		Limit: limit, DataLimit: n.local.limiter.dataLimit(limit), LogLimit: l.logLimit(limit), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing, Backed: n.isAllBacked(),
 	}
@@ -298,7 +208,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	if !l.budget.AdmitCopy() && !st.Refusing {
 		st.Full, st.Refusing, st.Peer = true, true, l.smallest.Load().host
 	}
-	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.now()-l.refusedAt.Load() < refusalMemory.Milliseconds()
+	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.now()-l.refusedAt.Load() < refusalMemory.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.budget.Evictions()
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}
@@ -328,9 +238,95 @@ func (n *Node) policy() string {
 		return chosen
 	}
 	for _, m := range n.regions.memories() {
-		if m.fronted.Load() && m.Table().Overflowed() {
+		if m.cached.fronted.Load() && m.Region.Table().Overflowed() {
 			return "allkeys-lru"
 		}
 	}
 	return "volatile-lru"
+}
+
+// applyEviction gives regions their rules. Those that Redis clients do not use keep the default.
+func (n *Node) applyEviction(regions ...*memoryEngine) {
+	n.rules.Lock()
+	defer n.rules.Unlock()
+	settings := eviction.Settings{}
+	for name, s := range n.Eviction() {
+		settings[name] = s.Value
+	}
+	for _, m := range regions {
+		switch databases, used := n.local.databasesOf(m.Region.Name()); {
+		case m.isLight():
+			m.Region.Table().SetRule(lightRule(settings.Rule(databases...)))
+		case used:
+			m.Region.Table().SetRule(settings.Rule(databases...))
+		}
+		m.reviewProtection()
+		if b := m.hosted.Backing(); b != nil {
+			b.RuleChanged()
+		}
+	}
+}
+
+// usesInterval is how long reads are collected for the peers.
+const usesInterval = 2 * time.Millisecond
+
+// lightUsesInterval takes its place on a light host, of which there may be hundreds.
+const lightUsesInterval = 250 * time.Millisecond
+
+// sendUses runs until ctx ends.
+func (n *Node) sendUses(ctx context.Context) {
+	var uses []byte
+	interval := usesInterval
+	if n.isLight() {
+		interval = lightUsesInterval
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.local.limiter.budget.Reported():
+		}
+		for _, m := range n.regions.memories() {
+			uses = m.Region.Table().TakeUses(uses[:0])
+			if len(uses) == 0 {
+				continue
+			}
+			for _, e := range m.endpoints {
+				e.fetcher.SendUses(m.Region.Name(), uses)
+			}
+		}
+		sleep.For(ctx, interval)
+	}
+}
+
+func (n *Node) applyRules() { n.applyEviction(n.regions.memories()...) }
+
+// sharesMemoryWith reports whether the memory of a peer may concern this node's writes. It does not if they
+// share only ordered regions, of which the peer is no current copy.
+func (e *endpoint) sharesMemoryWith(peer string) bool {
+	regions := &e.n.regions
+	hasExact := len(regions.all()) > len(regions.memories())
+	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.order == nil && m.cached.digest != nil })
+	return hasExact || merges || e.countsAsCopy(peer)
+}
+
+func (e *endpoint) countsAsCopy(peer string) bool {
+	if e.order == nil || !e.order.HasViews() {
+		return true
+	}
+	for _, h := range e.order.View().Hosts {
+		if h.Current && h.Name == peer {
+			return true
+		}
+	}
+	return false
+}
+
+// isAllBacked is cache.MemoryStatus.Backed.
+func (n *Node) isAllBacked() bool {
+	memories := n.regions.memories()
+	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *memoryEngine) bool {
+		b := m.hosted.backing.Load()
+		return b == nil || b.stage != backing.On
+	})
 }

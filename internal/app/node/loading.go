@@ -27,30 +27,30 @@ const vacancyTimeout = 35 * time.Second
 // loadPoll is how often a waiting command checks for what no gate announces.
 const loadPoll = 10 * time.Millisecond
 
-// awaitLoaded is Region.AwaitLoaded.
-func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
+// awaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
+func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Order) error {
 	if e.LoadedNow() {
 		return nil
 	}
 	if n.isWitnessed(e) {
 		return cache.ErrWitness
 	}
-	if o := e.ordering(); o != nil && o.IsLight() && !order.MayRelay(ctx) {
+	if o != nil && o.IsLight() && !order.MayRelay(ctx) {
 		return cache.ErrLight
 	}
-	timeout := time.NewTimer(loadTimeout(e))
+	timeout := time.NewTimer(loadTimeout(o))
 	defer timeout.Stop()
 	tick := time.NewTicker(loadPoll)
 	defer tick.Stop()
 	for {
 		signal := e.loadSignal() // before the check, so that no signal is missed
-		if loadedFor(ctx, e) || (order.MayRelay(ctx) && relays(e)) {
+		if loadedFor(ctx, e) || (order.MayRelay(ctx) && relays(o)) {
 			return nil
 		}
 		select {
 		case <-signal:
 		case <-tick.C:
-		case <-n.done:
+		case <-n.local.done:
 			return cache.ErrClosed
 		case <-timeout.C:
 			return loadingError(e)
@@ -65,15 +65,14 @@ func (n *Node) isWitnessed(e engine) bool {
 	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
 }
 
-func loadTimeout(e engine) time.Duration {
-	if o := e.ordering(); o != nil && (o.Reads.Interrupted() || o.Loading()) {
+func loadTimeout(o *order.Order) time.Duration {
+	if o != nil && (o.Reads.Interrupted() || o.Loading()) {
 		return vacancyTimeout
 	}
 	return LoadTimeout
 }
 
-func relays(e engine) bool {
-	o := e.ordering()
+func relays(o *order.Order) bool {
 	return o != nil && o.Reads.Relays()
 }
 
@@ -87,7 +86,7 @@ func loadingError(e engine) error {
 // whySeparated says why a node that has just started may be cut off from its cluster, or returns
 // "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
 func (n *Node) whySeparated() string {
-	if time.Since(n.started) >= nameless {
+	if time.Since(n.local.started) >= nameless {
 		return ""
 	}
 	return strings.Join(n.separated(), "; ")
@@ -100,11 +99,11 @@ func (m *memoryEngine) LoadedNow() bool {
 		m.starting.Store(false)
 	}
 	until := m.loadedUntil()
-	return until == mesh.Always || m.n.now() < until
+	return until == mesh.Always || m.n.local.now() < until
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.held.Load() || m.Table().Marked() || (m.order != nil && !m.order.Reads.Current()) {
+	if m.starting.Load() || m.held.Load() || m.Region.Table().Marked() || (m.order != nil && !m.order.Reads.Current()) {
 		return 0
 	}
 	until := int64(mesh.Always)
@@ -124,7 +123,7 @@ func (m *memoryEngine) whyStarting() string {
 			return "it is being loaded"
 		}
 	}
-	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.linkings.Load() > 0 })
+	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.net.linkings.Load() > 0 })
 	if linkedOnce {
 		return ""
 	}
@@ -134,7 +133,7 @@ func (m *memoryEngine) whyStarting() string {
 // loadSignal is that of the first closed gate.
 func (m *memoryEngine) loadSignal() <-chan struct{} {
 	for i, g := range m.gates {
-		if g.Until() <= m.n.now() {
+		if g.Until() <= m.n.local.now() {
 			return m.endpoints[i].mesh.Supervisor().GateOpened()
 		}
 	}
@@ -159,15 +158,15 @@ func (m *memoryEngine) unready() string {
 		}
 	}
 	if m.order != nil {
-		return cmp.Or(m.n.orderedEndpoint().whyOrderUnready(), m.stalledDisk())
+		return cmp.Or(m.n.orderedEndpoint().hosts.whyOrderUnready(), m.cached.stalledDisk())
 	}
-	return m.stalledDisk()
+	return m.cached.stalledDisk()
 }
 
 // modeRefusal is one half of the rules at modeChange.
 func (m *memoryEngine) modeRefusal() string {
 	for _, e := range m.endpoints {
-		if names := e.mesh.Holders(m.Name()).InForce; len(names) > 0 {
+		if names := e.mesh.Holders(m.Region.Name()).InForce; len(names) > 0 {
 			return fmt.Sprintf("it has Mode=%s here, but is served with Mode=exact by %s; give all nodes the same mode",
 				m.Mode(), strings.Join(names, ", "))
 		}
@@ -190,10 +189,8 @@ func (n *Node) Progress() (sum uint64) {
 			sum += e.order.Transferred()
 		}
 	}
-	if store := n.persistence.store; store != nil && n.closed.Load() { // earlier, its writes would hide a sync that is stuck
+	if store := n.persistence.store; store != nil && n.local.closed.Load() { // earlier, its writes would hide a sync that is stuck
 		sum += store.Progress()
 	}
-	return sum + n.exactProgress()
+	return sum + n.exact.exactProgress()
 }
-
-func (m *memoryEngine) ordering() *order.Order { return m.order }

@@ -3,12 +3,15 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/regions/repair"
 )
 
 // Silent returns the members of this node's meshes that count though no link leads to them.
@@ -24,8 +27,8 @@ func (n *Node) Silent() []cache.SilentMember {
 				out = append(out, cache.SilentMember{Endpoint: e.name, Name: name})
 			}
 		}
-		for _, h := range e.missingHosts() {
-			out = e.withHost(out, h)
+		for _, h := range e.hosts.missingHosts() {
+			out = e.hosts.withHost(out, h)
 		}
 	}
 	return out
@@ -35,15 +38,15 @@ func (n *Node) Silent() []cache.SilentMember {
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	gone := n.forgetMember(member)
 	for _, e := range n.endpoints {
-		for _, h := range e.missingHosts() {
+		for _, h := range e.hosts.missingHosts() {
 			byMemberID := slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.ID == member && s.Name == h.Name+"."+e.name })
-			if !byMemberID && !e.isCalled(h, member) {
+			if !byMemberID && !e.hosts.isCalled(h, member) {
 				continue
 			}
-			if err := e.remove(n.life, h); err != nil {
+			if err := e.hosts.remove(n.local.life, h); err != nil {
 				return gone, err
 			}
-			gone = e.withHost(gone, h)
+			gone = e.hosts.withHost(gone, h)
 		}
 	}
 	if len(gone) == 0 {
@@ -56,12 +59,12 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
-			n.log.Warn("peer removed by operator",
+			n.local.log.Warn("peer removed by operator",
 				"member", s.Name, "id", s.ID, "endpoint", e.name, "dropped", s.Dropped)
 			gone = append(gone, s)
 		}
 	}
-	gone = n.forgetExact(member, gone)
+	gone = n.exact.forgetExact(member, gone)
 	for _, e := range n.endpoints {
 		for _, name := range e.repairer.ForgetStored(member) {
 			name += "." + e.name
@@ -79,77 +82,74 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 // then what was restored cannot be told from what was removed. A peer that was linked before
 // has kept the tombstones that this node lacks.
 func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
-	e.linkings.Add(1)
-	e.rejections.linked()
+	e.net.linkings.Add(1)
+	e.n.local.linkings.Add(1)
+	e.net.rejections.linked()
 	for _, m := range e.bound() {
-		if m.released() {
-			for _, d := range m.disks {
-				d.Alone(false)
-			}
-			continue
-		}
-		f := forgot[m.Name()]
-		if meeting == mesh.First {
-			m.dropForgotten(f.Removed)
-		}
-		m.Table().Forgot().Raise(f.Removed)
-		for _, d := range m.disks {
-			d.Alone(false)
-			if d.c.Restore != "ALWAYS" && m.digest != nil && meeting == mesh.First {
-				m.doubt(d, f.Removed)
-			}
-		}
-		if meeting == mesh.AfterGap { // a first link is with a peer that has only what it was given, or restored
-			m.doubtMore(f.Unseen)
-		}
+		m.cached.linking(forgot[m.Region.Name()], meeting, m.released())
 	}
 }
-
-// dropForgotten drops what may have been removed while this node was not counted, if a
-// peer does not remember all removals of that time any more. What was written by others,
-// or has arrived at some peer, comes back by the comparison that follows unless it was
-// removed.
-func (m *memoryEngine) dropForgotten(forgot uint64) {
-	was := m.absence.Load()
-	if was == nil {
-		return
-	}
-	remembered := forgot+cache.StampAt(clocks.Milliseconds(), 0).Time <= was.Heard
-	if remembered && time.Since(was.ended) < doubtful {
-		return
-	}
-	if !m.absence.CompareAndSwap(was, nil) || time.Since(was.ended) >= doubtful {
-		return
-	}
-	own := m.n.clock.Node
-	for _, e := range m.endpoints {
-		e.repairer.WithdrawCoverage(m.Name())
-	}
-	n := m.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
-	m.wipeDisks()
-	m.n.log.Info("keys are fetched again: they may have been removed while peers took this host for dead", "region", m.Name(), "dropped", n)
-}
-
-// An absence is a time in which members did not count this node, as they took it for dead.
-type absence struct {
-	mesh.Absence
-	ended time.Time
-}
-
-// doubtful is for how long after an absence regions are held against what peers have
-// forgotten: by then this node counts with all, and has been compared with some.
-const doubtful = 30 * time.Second
 
 // rejoined is called when this node is about to join as a new member, since others
 // took it for dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	for _, m := range e.bound() {
-		if m.digest != nil && !was.All {
-			m.absence.Store(&absence{was, time.Now()})
+		if m.cached.digest != nil && !was.All {
+			m.cached.absence.Store(&absence{Absence: was, ended: time.Now()})
 		}
 	}
-	directory{e.disc, e}.Rename(id)
+	directory{e.net.disc, e}.Rename(id)
 }
 
 // released reports whether the region follows the log of a view, and so must not change its copy by itself.
 func (m *memoryEngine) released() bool { return m.order != nil && m.endpoints[0].mesh.Released(m) }
+
+// listsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
+func (e *endpoint) listsAllMembers() bool {
+	merges := func(m *memoryEngine) bool { return m.persists && m.order == nil }
+	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), merges)
+}
+
+// storedMembers returns the peers whose files may have to be merged with this node's.
+func (e *endpoint) storedMembers() []repair.StoredMember {
+	if e.listsAllMembers() {
+		return nil
+	}
+	return e.repairer.Members()
+}
+
+// forgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
+func (e *endpoint) forgetHost(name string) {
+	unordered := func(m *memoryEngine) bool { return m.order == nil }
+	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
+		e.mesh.Forget(name)
+	}
+}
+
+func (e *endpoint) storedNames() (names []string) {
+	for _, member := range e.storedMembers() {
+		names = append(names, member.Name)
+	}
+	return names
+}
+
+func (e *endpoint) forgetStored(name string)                     { e.repairer.ForgetStored(name) }
+func (e *endpoint) forgetEverywhere(name string)                 { e.n.forgetMember(name) }
+func (e *endpoint) knock(ctx context.Context, addr string) error { return e.prober.Probe(ctx, addr) }
+
+// Hosts returns the list of hosts, for the requests of an operator. It is nil, and refuses them, without ordered regions.
+func (n *Node) Hosts() *hostList {
+	if e := n.orderedEndpoint(); e != nil {
+		return &e.hosts
+	}
+	return nil
+}
+
+// Reset makes the next start that of a new host. See package lateral.
+func (n *Node) Reset(rejoin bool) error { return n.registry.Reset(n.Hosts(), rejoin) }
+
+// Acknowledge ends the alerts about partitions, and about a loss in the tier. See package lateral.
+func (n *Node) Acknowledge() ([]cache.Partition, error) {
+	ended, err := n.dbs.forks.records.Acknowledge()
+	return ended, errors.Join(err, n.tier.setTierLoss(n.local.life, ""))
+}

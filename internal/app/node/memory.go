@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,10 +17,8 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
 	"lateral/internal/db/order"
-	"lateral/internal/db/order/commands"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/region"
-	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -29,65 +26,39 @@ import (
 // region.Region its endpoints, disks and remote tiers, and the rules for when memory may be read.
 // The mesh, Java nodes and remote tiers apply their changes to it directly.
 type memoryEngine struct {
-	*region.Region
+	regionView
 	tableView
+	cacheView
+
+	cached cacheEngine
+	hosted orderedDB
+	Region *region.Region
 
 	// These fields do not change after openMemory.
 	n           *Node
-	attr        *cache.Attributes
-	endpoints   []*endpoint      // not empty unless the region is local
-	gates       []*mesh.Gate     // in a replicated region, gates[i] belongs to endpoints[i]; else empty
-	digest      *converge.Digest // nil unless the region is replicated
-	disks       []*regionDisk
-	tiers       []*regionTier // the remote ones, without a backing tier
-	ownBacking  string        // the name of a backing tier of the ccf that is not the cluster's
-	files       journal.Sink  // nil unless the region persists
-	useRemote   bool          // puts may go to the remote tiers
-	observed    string        // the endpoint with ListenOnly through which a cluster writes here, "" if none
-	acks        cache.Acks    // never RegionAcks
-	ackTimeout  time.Duration
-	session     bool    // replicated, and acks is not NoAcks
-	strict      *strict // nil without Strict
-	outage      *outage // nil with strict, and where a link that is down makes no difference
+	endpoints   []*endpoint  // not empty unless the region is local
+	gates       []*mesh.Gate // in a replicated region, gates[i] belongs to endpoints[i]; else empty
 	shrinkEvery time.Duration
 	persists    bool         // it has a journal
 	order       *order.Order // nil unless the region is ordered; see orderedEngine
 	db          *db.DB       // nil for a cache region; see database.go
 	tx          *db.Tx       // nil unless transactions write to db in place
 
-	merger       atomic.Pointer[string]       // see merges; the name of such a peer, or nil
-	choosing     sync.Mutex                   // held to set merger
-	forJava      atomic.Bool                  // listed Java nodes are sent it. A Redis database is not, unless the ccf or one of them has named it
-	backing      atomic.Pointer[backedRegion] // nil without such a tier
-	resumed      resumedWrite
-	tierWatchers []func() // guarded by regions.mu
+	merger   atomic.Pointer[string] // see merges; the name of such a peer, or nil
+	choosing sync.Mutex             // held to set merger
+	forJava  atomic.Bool            // listed Java nodes are sent it. A Redis database is not, unless the ccf or one of them has named it
 
 	protection atomic.Uint32 // a disk.Protection
 	diskLoss   diskLoss
 
-	flights flights
-	votes   votes
-	absence atomic.Pointer[absence] // the last one, as long as it may matter
-
 	starting   atomic.Bool           // clients are refused until whyStarting returns ""
 	held       atomic.Bool           // by an import
 	nextShrink atomic.Int64          // ms of Node.Now
-	leftover   atomic.Bool           // it has sessions that no peer took over, see Node.drain
-	kept       atomic.Bool           // all of memory is on disk, for the next start
-	fronted    atomic.Bool           // a listener serves it, and logs evictions by itself
 	flush      atomic.Pointer[flush] // the last one, until it is logged
 
 	// Only housekeep uses these fields.
-	warned       bool      // watchers know that memory is bypassed, see warn
-	expiryDue    bool      // the files may have had expired keys, which wait for the time of the log
-	loggedFull   bool      // the first eviction has been logged
-	compared     time.Time // when replicas were last compared because there was room again
-	compareAgain bool      // the second of the two comparisons is due, see compare
-	collisionLog collisionLog
+	expiryDue bool // the files may have had expired keys, which wait for the time of the log
 }
-
-// writes reports whether an operation changes a region.
-func writes(op cache.Op) bool { return commands.Writes(op) }
 
 // removes reports whether an operation of the application promises that what
 // was there is served no more.
@@ -100,8 +71,8 @@ func removes(op cache.Op) bool {
 }
 
 func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	if await && !m.LoadedNow() && !m.n.closed.Load() {
-		if err := m.n.awaitLoaded(ctx, m); err != nil {
+	if await && !m.LoadedNow() && !m.n.local.closed.Load() {
+		if err := m.n.awaitLoaded(ctx, m, m.order); err != nil {
 			return rep, err
 		}
 	}
@@ -109,43 +80,43 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 		return rep, err
 	}
 	if c.Stamp.IsZero() || c.Op == cache.Expire {
-		c.Key = m.StoredKey(c.Key)
+		c.Key = m.Region.StoredKey(c.Key)
 	}
-	if stores(c.Op) && !c.Checked {
+	if store.Stores(c.Op) && !c.Checked {
 		if err := m.checkRoom(&c, await); err != nil {
-			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
+			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 		}
 	}
 	if c.Op == cache.Take {
-		e, found, err := m.take(ctx, &c)
+		e, found, err := m.cached.take(ctx, &c)
 		return cache.Reply{Found: found, Element: e, Stamp: e.Stamp}, err
 	}
-	if c.Op == cache.Get && c.Origin != cache.LocalOnly && m.digest != nil {
+	if c.Op == cache.Get && c.Origin != cache.LocalOnly && m.cached.digest != nil {
 		token, err := tokenOf(ctx, c.Token)
 		if err != nil {
 			return rep, err
 		}
 		if !token.IsZero() {
-			e, found, err := m.current(ctx, c.Key, token)
+			e, found, err := m.cached.current(ctx, c.Key, token)
 			return cache.Reply{Found: found, Element: e}, err
 		}
 	}
 	reads := c.Op == cache.Get || c.Op == cache.Touch
-	now := m.n.now()
+	now := m.n.local.now()
 	if c.Now != 0 && c.Now < now {
-		m.n.clock.Reached(now)    // the version is of the present
-		if !m.isForDatabase(&c) { // a database counts from c.Now by itself
+		m.n.local.clock.Reached(now) // the version is of the present
+		if !m.isForDatabase(&c) {    // a database counts from c.Now by itself
 			c.Attr = store.Shortened(c.Attr, now-c.Now)
 		}
 		now = c.Now
 	}
 	switch {
-	case m.strict != nil:
+	case m.cached.strict != nil:
 		rep, err = m.strictApply(now, c)
-	case !reads || !m.bypassAt(now):
+	case !reads || !m.cached.bypassAt(now):
 		rep, err = m.perform(now, &c)
 	case c.Op == cache.Get:
-		m.outage.bypassed.Add(1)
+		m.cached.outage.bypassed.Add(1)
 	}
 	if err == nil && c.Origin == cache.Application {
 		err = m.await(ctx, c.Op, c.Acks, now)
@@ -165,23 +136,23 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 // the handover of sessions is refused so that the client repeats it on another node.
 func (m *memoryEngine) refuses(c *cache.Command) error {
 	switch {
-	case m.n.closed.Load():
+	case m.n.local.closed.Load():
 		return cache.ErrClosed
-	case !writes(c.Op):
+	case !store.Writes(c.Op):
 		return nil
-	case m.observed != "":
+	case m.cached.observed != "":
 		return fmt.Errorf("%w: %s in region %s: endpoint %s listens to its cluster (ListenOnly) and must not change it; "+
-			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Name(), m.observed)
+			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Region.Name(), m.cached.observed)
 	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
-		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Name()))
+		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Region.Name()))
 	}
-	if b := m.Backing(); b != nil && c.Origin == cache.Application && !c.Checked {
+	if b := m.hosted.Backing(); b != nil && c.Origin == cache.Application && !c.Checked {
 		return b.CheckWrite(c.Op, c.Key)
 	}
 	return nil
 }
 
-func (m *memoryEngine) handingOver() bool { return m.session && m.n.stopping.Load() }
+func (m *memoryEngine) handingOver() bool { return m.cached.session && m.n.local.stopping.Load() }
 
 func (m *memoryEngine) check(c cache.Command) error {
 	if err := m.Check(c); err != nil {
@@ -191,22 +162,22 @@ func (m *memoryEngine) check(c cache.Command) error {
 }
 
 func (m *memoryEngine) CheckWrite(c cache.Command) error {
-	if err := m.check(c); err != nil || !stores(c.Op) {
+	if err := m.check(c); err != nil || !store.Stores(c.Op) {
 		return err
 	}
 	if err := m.checkRoom(&c, false); err != nil {
-		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
+		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 	}
 	return nil
 }
 
 func (m *memoryEngine) Writable() bool {
-	return !m.n.closed.Load() && m.observed == "" && !m.handingOver()
+	return !m.n.local.closed.Load() && m.cached.observed == "" && !m.handingOver()
 }
 
 // Outdated ignores the peers of a region that is ordered or not replicated, since the older ones are sent no values.
 func (m *memoryEngine) Outdated() string {
-	if m.digest == nil || m.order != nil {
+	if m.cached.digest == nil || m.order != nil {
 		return ""
 	}
 	for _, e := range m.endpoints {
@@ -224,19 +195,19 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if value == "" || len(key)+len(value) > maxPutText {
 		return false
 	}
-	if (m.db == nil && !m.InPlace()) || !m.direct() {
+	if (m.db == nil && !m.Region.InPlace()) || !m.direct() {
 		return false
 	}
-	if m.acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
+	if m.cached.acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
 		return false
 	}
-	if !m.Writable() || !m.n.limiter.admits(m.digest != nil) { // do has the error
+	if !m.Writable() || !m.n.local.limiter.admits(m.cached.digest != nil) { // do has the error
 		return false
 	}
 	if m.db == nil {
-		return m.PutBytes(m.n.now(), key, value, nil, false)
+		return m.Region.PutBytes(m.n.local.now(), key, value, nil, false)
 	}
-	w := m.db.Begin(&db.Writer{Now: m.n.now()}, key)
+	w := m.db.Begin(&db.Writer{Now: m.n.local.now()}, key)
 	defer w.End()
 	admitted := w.Admits(len(value), nil)
 	if admitted {
@@ -246,14 +217,7 @@ func (m *memoryEngine) PutText(key, value string) bool {
 }
 
 // direct reports whether memory may be read whatever the state of leases and links.
-func (m *memoryEngine) direct() bool { return m.strict == nil && m.outage == nil }
-
-func (m *memoryEngine) DirectMemory() *region.Region {
-	if !m.direct() {
-		return nil
-	}
-	return m.Region
-}
+func (m *memoryEngine) direct() bool { return m.cached.strict == nil && m.cached.outage == nil }
 
 // Timeless is false with an outage, because the decision to bypass memory needs the time.
 func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.direct() }
@@ -266,62 +230,48 @@ func (m *memoryEngine) Mode() coherence.Mode {
 	return m.Region.Mode()
 }
 
-func (m *memoryEngine) Attributes() *cache.Attributes { return m.attr }
-func (m *memoryEngine) Strict() bool                  { return m.strict != nil }
-func (m *memoryEngine) Fronted()                      { m.fronted.Store(true) }
+func (m *memoryEngine) Attributes() *cache.Attributes { return m.cached.attr }
+func (m *memoryEngine) Strict() bool                  { return m.cached.strict != nil }
+func (m *memoryEngine) Fronted()                      { m.cached.fronted.Store(true) }
 
 // Each node decides on its own writes, so there is no group, and nothing is atomic across nodes.
 
 func (m *memoryEngine) Exact() *exact.Region { return nil }
 
 func (m *memoryEngine) CheckAtomic() error {
-	return fmt.Errorf("%w: region %s needs Mode=ordered or Mode=exact", errors.ErrUnsupported, m.Name())
+	return fmt.Errorf("%w: region %s needs Mode=ordered or Mode=exact", errors.ErrUnsupported, m.Region.Name())
 }
 
 func (m *memoryEngine) Changes(string) (<-chan struct{}, func(), error) {
 	return nil, nil, m.CheckAtomic()
 }
 
-func (m *memoryEngine) recover(context.Context, bool) (string, error) {
-	return "", errNoExactRegion(m.Name())
-}
-
-func (m *memoryEngine) replica(e *endpoint) *memoryEngine {
-	if !slices.Contains(m.endpoints, e) {
-		return nil
-	}
-	return m
-}
-
-// offeredBy has nothing to create: the region is its own replica from the start.
-func (m *memoryEngine) offeredBy(*endpoint) bool { return false }
-
 // SessionAcks is that of mesh.SessionRegion.
 func (m *memoryEngine) SessionAcks() cache.Acks {
-	if !m.session {
+	if !m.cached.session {
 		return cache.NoAcks
 	}
-	return m.acks
+	return m.cached.acks
 }
 
 // AckTimeout is that of mesh.SessionRegion.
-func (m *memoryEngine) AckTimeout() time.Duration { return m.ackTimeout }
+func (m *memoryEngine) AckTimeout() time.Duration { return m.cached.ackTimeout }
 
 // Digest is that of mesh.Region.
 func (m *memoryEngine) Digest() *converge.Digest {
-	if m.digest != nil {
-		m.Merge().Count(m.n.now())
+	if m.cached.digest != nil {
+		m.Region.Merge().Count(m.n.local.now())
 	}
-	return m.digest
+	return m.cached.digest
 }
 
 // Empty is that of mesh.Region.
 func (m *memoryEngine) Empty() bool {
 	if m.order == nil {
-		return m.digest.Root().IsZero()
+		return m.cached.digest.Root().IsZero()
 	}
-	ranges, _ := m.Built().Counts()
-	return m.Size()+ranges == 0
+	ranges, _ := m.Region.Built().Counts()
+	return m.Region.Table().Size()+ranges == 0
 }
 
 // summary is equal on equal replicas. A database keeps no digest unless a peer merges, and is compared by its content.
@@ -329,8 +279,29 @@ func (m *memoryEngine) summary() converge.Sum {
 	if m.order == nil || m.merges() {
 		return m.Digest().Root()
 	}
-	return converge.Sum{m.Table().Fingerprint()}
+	return converge.Sum{m.Region.Table().Fingerprint()}
 }
 
-// Gap drops everything, because removals may have been missed.
-func (m *memoryEngine) Gap() int { return m.DropAll(m.n.now()) }
+// perform is Apply on memory, and for lists of keys on disks as well.
+func (m *memoryEngine) perform(now int64, c *cache.Command) (cache.Reply, error) {
+	if c.Op == cache.Keys || c.Op == cache.GetMatching {
+		return m.cached.list(now, c)
+	}
+	return m.ApplyOwned(now, c)
+}
+
+// strictApply is Apply for commands that may be answered from memory.
+func (m *memoryEngine) strictApply(now int64, c cache.Command) (cache.Reply, error) {
+	l := m.cached.strict.take()
+	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !m.cached.strict.good(l) { // what is there may be old
+		if _, err := m.Apply(now, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: c.Key}); err != nil {
+			return cache.Reply{}, err
+		}
+	}
+	rep, err := m.perform(now, &c)
+	if err == nil && (c.Op == cache.Get || c.Op == cache.Touch || c.Op == cache.GetMatching) && !m.cached.strict.good(l) {
+		m.cached.strict.unleased.Add(1)
+		return cache.Reply{}, nil
+	}
+	return rep, err
+}

@@ -3,7 +3,6 @@
 package node
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"lateral/fields"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/converge"
-	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/journal"
@@ -38,24 +36,18 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		MaxMemoryIdle: c.MaxMemoryIdle,
 		MaxPerShrink:  c.MaxSpoolPerRun,
 		Join:          fields.Merge,
-		Copies:        &n.copies,
+		Copies:        &n.dbs.copies,
 	}
-	m := &memoryEngine{
-		n:           n,
-		attr:        &s.Attr,
-		useRemote:   c.UseRemote,
-		acks:        cache.Acks(c.Acks),
-		ackTimeout:  c.AckTimeout,
-		shrinkEvery: defaultShrink,
-		flights:     flights{failed: n.loaderFailed},
-	}
+	m := &memoryEngine{n: n, shrinkEvery: defaultShrink}
+	m.cached = cacheEngine{owner: m, n: &n.local, attr: &s.Attr, useRemote: c.UseRemote, acks: cache.Acks(c.Acks), ackTimeout: c.AckTimeout,
+		flights: flights{failed: n.loaderFailed}}
 	if c.Acks == 0 {
-		m.acks = cache.NoAcks
+		m.cached.acks = cache.NoAcks
 	}
 	if c.UseShrinker && c.ShrinkerInterval > 0 {
 		m.shrinkEvery = c.ShrinkerInterval
 	}
-	m.nextShrink.Store(n.wall().Add(m.shrinkEvery).UnixMilli())
+	m.nextShrink.Store(n.local.wall().Add(m.shrinkEvery).UnixMilli())
 
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
@@ -64,24 +56,25 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 
 	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {
-		m.session = m.acks != cache.NoAcks
-		m.digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].cluster()))
-		digest = m.digest
+		m.cached.session = m.cached.acks != cache.NoAcks
+		m.cached.digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].net.cluster()))
+		digest = m.cached.digest
 		for _, e := range m.endpoints {
 			m.gates = append(m.gates, e.mesh.Supervisor().Gate(c.Name))
 		}
 	}
 	var err error
-	m.strict, err = n.strictOf(c, mode, m.endpoints)
+	m.cached.strict, err = strictOf(&n.local, c, mode, m.cached.endpoints)
 	if err != nil {
 		return nil, err
 	}
-	m.outage = outageOf(c, mode, &s, m.endpoints, n.remotes.servers) // it also sets s.Quiet
-	if m.strict != nil {
-		m.outage = nil // leases cover it
+	m.cached.outage = outageOf(c, mode, &s, m.cached.endpoints, n.servers) // it also sets s.Quiet
+	if m.cached.strict != nil {
+		m.cached.outage = nil // leases cover it
 	}
-	s.Budget, s.Session = n.limiter.budget, m.session
-	m.persists = c.Persist && !mode.Invalidated() && m.observed == "" && n.persistence.store != nil
+	s.Budget, s.Session = n.local.limiter.budget, m.cached.session
+	m.persists = c.Persist && !mode.Invalidated() && m.cached.observed == "" && n.persistence.store != nil
+	m.cached.fromFiles = m.persists && n.persistence.found
 	var files *persist.Journal
 	switch {
 	case m.persists && m.order != nil:
@@ -90,35 +83,42 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		files = n.persistence.store.Journal(c.Name)
 	}
 	if files != nil {
-		s.Journal, m.files = files, files
+		s.Journal, m.hosted.files = files, files
 	}
 	s.Flushing = m.beginFlush
-	m.askMembers(&s, cache.Acks(c.Acks))
+	m.cached.askMembers(&s, cache.Acks(c.Acks))
+	s.Renews = m.renews
+	if m.order != nil {
+		s.Stable, s.Direct = m.orderedStable, nil
+	}
 	m.bind(c, &s, mode)
 	if m.order != nil || len(s.Auxiliaries) == 0 {
 		s.Mirror, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
 	}
+	m.hosted.mirror, m.hosted.set, m.hosted.order = m, &n.dbs, m.order
+	m.hosted.hasDisks, m.hosted.hasRemotes = len(m.cached.disks) > 0, len(m.cached.tiers) > 0
 	s.Pinned = m.pinnedHook()
-	m.Region, err = region.New(s, &n.clock, digest)
+	m.Region, err = region.New(s, &n.local.clock, digest)
 	if err != nil {
-		for _, d := range m.disks {
+		for _, d := range m.cached.disks {
 			d.Close()
 		}
 		return nil, err
 	}
-	m.tableView = m.Table()
-	declared := c.Where != ccf.Pos{} && c.Where != n.ccf.Default.Where
+	m.cached.Region, m.regionView, m.tableView, m.cacheView = m.Region, m.Region, m.Region.Table(), &m.cached
+	declared := c.Where != ccf.Pos{} && c.Where != n.local.ccf.Default.Where
 	m.forJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
 	m.chooseEngine()
 	if s.Mirror != nil {
 		m.openDatabase(files)
 	}
-	m.followTier(n.tier.state.Load())
+	m.hosted.keys, m.hosted.db = m.Region.Dataset(), m.db
+	n.tier.giveTier(&m.hosted)
 	n.applyEviction(m) // before a disk drops anything
-	if err := m.restore(); err != nil {
+	if err := m.cached.restore(); err != nil {
 		return nil, err
 	}
-	return m, m.runTiers()
+	return m, m.cached.runTiers()
 }
 
 // chooseEndpoints notes the region's lateral auxiliaries, and returns the mode that they give it.
@@ -130,49 +130,13 @@ func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
 			continue
 		}
 		m.endpoints = append(m.endpoints, e)
-		gates = append(gates, e.gates(c))
+		m.cached.endpoints = append(m.cached.endpoints, &e.regionPeers)
+		gates = append(gates, gatesOf(e.c, c))
 		if e.c.ListenOnly {
-			m.observed = e.name
+			m.cached.observed = e.name
 		}
 	}
 	return region.ModeOf(&c.Attr, gates)
-}
-
-// askMembers sets the questions that a replicated region has about the other members.
-// Which changes are stable is known within one endpoint only: members of two that share a
-// region would have to wait for each other.
-func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
-	var meshes []*mesh.Mesh
-	for _, e := range m.endpoints {
-		meshes = append(meshes, e.mesh)
-	}
-	if len(meshes) == 1 {
-		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
-	}
-	if m.order != nil {
-		s.Stable, s.Direct = m.orderedStable, nil
-	}
-	s.Had = func(at cache.Stamp) bool {
-		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.Had(at) })
-	}
-	s.Alone = func() bool {
-		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Single() })
-	}
-	if acks == cache.AllAcks || acks == cache.LinkedAcks {
-		s.Unanswered = func(writer cache.NodeID) (d time.Duration) {
-			for _, peers := range meshes {
-				d = max(d, peers.Roster().RoundTrip(writer))
-			}
-			return d
-		}
-	}
-	s.Plain = func() bool {
-		return slices.ContainsFunc(meshes, (*mesh.Mesh).Plain)
-	}
-	s.TakesNotices = func() bool {
-		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Supervisor().TakesNotices() })
-	}
-	s.MaxAbsence, s.Renews = mesh.MaxAbsence, m.renews
 }
 
 // bind decides what a region writes to, and asks on a miss, in the order of the ccf.
@@ -180,56 +144,39 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 	n := m.n
 	for _, name := range c.Auxiliaries {
 		to := region.Binding{Name: name}
-		a, _ := n.ccf.Auxiliary(name)
-		switch e, server := n.endpoint(name), n.remotes.servers[name]; {
+		a, _ := n.local.ccf.Auxiliary(name)
+		switch e, server := n.endpoint(name), n.servers[name]; {
 		case e == nil && m.isLight(): // the tiers are the primary's
 			continue
 		case a.Disk != nil:
-			d := m.openDisk(&a, s, mode, !c.DiskUpdate)
-			m.disks = append(m.disks, d)
+			d := m.cached.openDisk(&a, s, mode, !c.DiskUpdate, m.diskProtection, m.noteDiskLoss)
+			m.cached.disks = append(m.cached.disks, d)
 			to.Kind, to.Aux = cache.Disk, d
 			to.Gates = region.Gates{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
-		case server != nil && server.c.Backing && m.order != nil && m.useRemote:
+		case server != nil && server.c.Backing && m.order != nil && m.cached.useRemote:
 			if name != n.tier.ofFile.Auxiliary {
-				m.ownBacking = name
+				m.hosted.ownBacking = name
 			}
-			continue // see followTier
+			continue // the cluster's tier binds itself
 		case server != nil:
-			t := m.openTier(name, server, s, mode)
-			m.tiers = append(m.tiers, t)
+			t := m.cached.openTier(name, server, s, mode)
+			m.cached.tiers = append(m.cached.tiers, t)
 			to.Kind, to.Aux = cache.RemoteTier, t
 			to.MergesMembers = true
 			to.Gates = region.Gates{UseRemote: c.UseRemote}
 		case e != nil:
-			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)
-			to.Gates = e.gates(c)
+			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.cached.session)
+			to.Gates = gatesOf(e.c, c)
 			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.peers(), databaseLog{m.order, e.mesh, m}, e.orderLog}, false
+				to.Aux, to.AllowGet = orderedLog{e.fetcher, databaseLog{m.order, e.mesh, m}, e.orderLog}, false
 			}
-			if m.session && !e.c.ListenOnly {
+			if m.cached.session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false
 			}
 		default:
 			continue // a kind that is not offered; config check says so
 		}
 		s.Auxiliaries = append(s.Auxiliaries, to)
-	}
-}
-
-// gates are the settings of a region and an endpoint that decide what passes between them.
-func (e *endpoint) gates(c *ccf.Region) region.Gates {
-	replicate := coherence.Mode(c.Mode).Replicated()
-	return region.Gates{
-		UseLateral:             c.UseLateral,
-		UseRemote:              c.UseRemote,
-		UseDisk:                c.UseDisk,
-		DiskUpdate:             c.DiskUpdate,
-		AllowPut:               e.c.AllowPut || replicate,
-		IssueRemoveOnPut:       e.c.IssueRemoveOnPut && !replicate,
-		AllowGet:               e.c.AllowGet,
-		PutOnlyMode:            e.c.PutOnlyMode,
-		Receive:                e.c.Receive,
-		FilterRemoveByHashCode: e.c.FilterRemoveByHashCode,
 	}
 }
 

@@ -3,8 +3,17 @@
 package node
 
 import (
+	"context"
+	"time"
+
 	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/mesh/survey"
+	"lateral/internal/regions/fetch"
+	"lateral/internal/regions/lease"
 	"lateral/internal/regions/merge"
+	"lateral/internal/regions/repair"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -25,33 +34,72 @@ type tableView interface {
 
 // The mesh asks these of the merge layer. What it asks of every region does not build one.
 
-func (m *memoryEngine) Each(yield func(cache.Element) bool)     { m.Merge().Each(yield) }
-func (m *memoryEngine) Shared(key string) (cache.Element, bool) { return m.Merge().Shared(key) }
+func (m *memoryEngine) Each(yield func(cache.Element) bool)     { m.Region.Merge().Each(yield) }
+func (m *memoryEngine) Shared(key string) (cache.Element, bool) { return m.Region.Merge().Shared(key) }
 func (m *memoryEngine) Common(now int64, key string) (cache.Element, bool) {
-	return m.Merge().Common(now, key)
+	return m.Region.Merge().Common(now, key)
 }
 func (m *memoryEngine) Covering(key, tags string, s cache.Stamp) []cache.Element {
-	return m.Built().Covering(key, tags, s)
+	return m.Region.Built().Covering(key, tags, s)
 }
-func (m *memoryEngine) SetMerger(f merge.Merger) { m.Merge().SetMerger(f) }
-func (m *memoryEngine) Evicted() uint64          { return m.Built().Evicted() }
-func (m *memoryEngine) Unseen() uint64           { return m.Built().Unseen() }
+func (m *memoryEngine) SetMerger(f merge.Merger) { m.Region.Merge().SetMerger(f) }
+func (m *memoryEngine) Evicted() uint64          { return m.Region.Built().Evicted() }
+func (m *memoryEngine) Unseen() uint64           { return m.Region.Built().Unseen() }
 
 func (m *memoryEngine) Forgot() uint64 {
-	if m.digest == nil {
+	if m.cached.digest == nil {
 		return 0
 	}
-	return max(m.Built().Forgot(), m.Table().Forgot().Load())
+	return max(m.Region.Built().Forgot(), m.Region.Table().Forgot().Load())
 }
 
-func (m *memoryEngine) Watch(room int) *store.Watcher { return m.Watchers().Watch(room) }
+func (m *memoryEngine) Watch(room int) *store.Watcher { return m.Region.Watchers().Watch(room) }
 
-func (m *memoryEngine) Gone() (expired, evicted uint64) { return m.Watchers().Gone() }
+func (m *memoryEngine) Gone() (expired, evicted uint64) { return m.Region.Watchers().Gone() }
 
 func (m *memoryEngine) SampleReads() (stop func() (keys []string, weight int)) {
-	return m.Table().Sampler().Start()
+	return m.Region.Table().Sampler().Start()
 }
 
 func (m *memoryEngine) SampleWrites() (stop func() (keys []string, weight int)) {
-	return m.Table().WriteSampler().Start()
+	return m.Region.Table().WriteSampler().Start()
 }
+
+// A regionView is what an engine offers of its region.Region as it is.
+type regionView interface {
+	lease.Holder
+	fetch.Toucher
+	Name() string
+	Asks() bool
+	Len() int
+	Peek(now int64, key string) (cache.Element, bool)
+	Lookup(key string) (e cache.Element, shared bool)
+	Generation(key string) uint64
+	Expire(now int64, key string)
+	Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool)
+	DropIf(gone func(cache.Stamp) bool) int
+	DropChanges(gone func(cache.Stamp) bool) int
+}
+
+// A cacheView is what an engine offers of its cacheEngine as it is.
+type cacheView interface {
+	lease.Elector
+	Get(now int64, key string) (cache.Element, bool)
+	Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error)
+	ScanAll(now int64, from uint64, n int) (keys []string, next uint64)
+	Known(now int64, key string) cache.Known
+	Gap() int
+	hold(ctx context.Context, key string) (release func(), err error)
+	awaitDisks(patience time.Duration)
+	exportDisks(to journal.Output) error
+}
+
+// The protocols of the mesh ask for these at run time, and go on without a word if a method is missing.
+var _ interface {
+	mesh.SessionRegion
+	repair.PersistentRegion
+	survey.Knower
+	fetch.Common
+	fetch.UseMerger
+	lease.Elector
+} = (*memoryEngine)(nil)

@@ -7,10 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +20,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/db"
 	"lateral/internal/db/shared"
-	"lateral/internal/storage/journal"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
@@ -52,122 +51,105 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
+	local            process
+	servers          map[string]*remoteServer // the remote tiers of the ccf, by auxiliary
 	version          string
 	loaderFailed     func(value any, stack []byte) error
-	service, host    string
-	pid              int
 	files            []string
-	started          time.Time
-	ccf              *ccf.Config
-	network          Network
-	log              *slog.Logger
-	wall             func() time.Time // of time
-	time             sharedClock
-	timekeeping      timekeeping
-	clock            cache.Clock
 	regions          regions
 	channels         Channels
+	importer         importWriter
 	holds            *bulk.Holds
 	shared           *shared.Store
 	overriddenLogins atomic.Pointer[[]cache.Override] // see ReportSettings
 	endpoints        []*endpoint
-	disks            disks
-	remotes          remotes
 	tier             clusterTier
 	recording        recording
-	limiter          limiter
-	copies           journal.Copies
 	tx               db.Tx // of the ordered regions
 
-	coverage    orderedCoverage
+	dbs         orderedSet
+	exact       exactSet
+	registry    registry
+	rules       sync.Mutex // held while the rules of eviction are derived and set
+	rewinding   sync.Mutex // held by rewind
 	eviction    evictionState
-	forks       forks
-	stateDir    string
-	fs          vfs.FS
 	persistence persistence
-	startup     startup
 	flushes     *flushed.Keeper // nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
 	access      atomic.Pointer[func() cache.ClientAccess] // see ReportAccess
-	dataLock    io.Closer                                 // nil unless a region has Persist
-	membership  membership                                // as it was at the start
-	recorder    membershipRecorder
-	founding    founding
-	roster      *roster // nil without stateDir or exact regions
 
-	stopping atomic.Bool // sessions are being handed over
-	closed   atomic.Bool
-	stop     context.CancelFunc
-	life     context.Context // of everything that the node runs; set by start
-	done     chan struct{}   // closed when every goroutine of the node has ended
-	err      error           // why, once done is closed
+	stop context.CancelFunc
+	err  error // why, once done is closed
 }
 
 // Open reads the configuration, opens the listeners and joins the cluster. See package
 // lateral.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	n := &Node{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), files: c.Files, stateDir: c.StateDir, started: time.Now(),
-		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, done: make(chan struct{})}
-	n.clock.Node = cache.NodeID(rand.Uint64() | 1)
-	n.regions.n = n
-	n.startup.done = make(chan struct{})
+	n := &Node{files: c.Files, version: c.Version, loaderFailed: c.LoaderFailed}
+	n.local = process{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), stateDir: c.StateDir, started: time.Now(),
+		ccf: c.CCF, network: c.Network, log: c.Logger, done: make(chan struct{})}
+	n.dbs.n, n.dbs.creating = &n.local, &n.regions.mu
+	n.local.clock.Node = cache.NodeID(rand.Uint64() | 1)
+	n.regions.n, n.registry.n, n.servers = n, &n.local, map[string]*remoteServer{}
+	n.local.startup.done = make(chan struct{})
 	n.channels.open(n)
-	n.disks.life, n.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
-	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.local.disks.life, n.local.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.local.remotes.life, n.local.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
-	n.time.steady.wall, n.time.suspended = c.Now, suspensionOf(c.Network)
-	n.wall = n.time.now
-	n.limiter.open(n.now)
-	n.copies.Dataset = n.copySource
-	n.limiter.adoptHeap(ctx)
-	n.founding.open(ctx)
+	n.local.time.steady.wall, n.local.time.suspended = c.Now, suspensionOf(c.Network)
+	n.local.wall = n.local.time.now
+	n.local.limiter.open(n.local.now)
+	n.dbs.copies.Dataset = n.copySource
+	n.local.limiter.adoptHeap(ctx)
+	n.registry.founding.open(ctx)
 	n.openHolds()
-	n.regions.awake.Store(n.now())
+	n.local.awake.Store(n.local.now())
 	n.regions.watched = make(chan struct{}, 1)
-	if n.log == nil {
-		n.log = slog.Default()
+	if n.local.log == nil {
+		n.local.log = slog.Default()
 	}
-	if n.network == nil {
-		n.network = machine{}
+	if n.local.network == nil {
+		n.local.network = machine{}
 	}
-	n.fs = cmp.Or[vfs.FS](c.FS, fileSystemOf(n.network))
+	n.local.fs = cmp.Or[vfs.FS](c.FS, fileSystemOf(n.local.network))
 	if err := n.configure(); err != nil {
 		return nil, err
 	}
-	if err := n.lockDataDir(); err != nil {
+	if err := n.local.lockDataDir(); err != nil {
 		return nil, err
 	}
-	if err := n.claimDataDir(); err != nil {
-		n.unlockDataDir()
+	if err := n.registry.claimDataDir(); err != nil {
+		n.local.unlockDataDir()
 		return nil, err
 	}
 	if err := n.openShared(); err != nil {
-		n.unlockDataDir()
+		n.local.unlockDataDir()
 		return nil, err
 	}
-	if c.MaxMemory == 0 && n.ccf.MaxMemory != nil {
-		c.MaxMemory = *n.ccf.MaxMemory
+	if c.MaxMemory == 0 && n.local.ccf.MaxMemory != nil {
+		c.MaxMemory = *n.local.ccf.MaxMemory
 	}
 	n.openPersistence(c.MaxMemory)
-	n.openForks()
-	for _, a := range n.ccf.Auxiliaries {
+	n.dbs.openForks(n.reportFork)
+	for _, a := range n.local.ccf.Auxiliaries {
 		if a.Lateral == nil {
 			continue
 		}
 		e, err := n.openEndpoint(a)
 		if err != nil {
 			for _, e := range n.endpoints {
-				e.closeSockets()
+				e.net.closeSockets()
 			}
-			n.unlockDataDir()
+			n.local.unlockDataDir()
 			return nil, err
 		}
 		n.endpoints = append(n.endpoints, e)
 	}
+	n.connectParts()
 	n.SetMaxMemory(c.MaxMemory)
-	err := n.openRemotes()
+	err := openRemotes(&n.local, n.servers)
 	if err == nil {
-		err = n.openClusterTier()
+		err = n.tier.openClusterTier()
 	}
 	if err == nil {
 		err = n.openRegions()
@@ -179,40 +161,52 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		err = n.beginLoad(ctx)
 	}
 	if err != nil {
-		n.endRemotes()
-		n.disks.end()
-		n.closeExact()
+		endRemotes(&n.local, n.regions.caches())
+		n.local.disks.end()
+		n.exact.closeExact()
 		for _, e := range n.endpoints {
-			e.closeSockets()
+			e.net.closeSockets()
 		}
-		n.unlockDataDir()
+		n.local.unlockDataDir()
 		return nil, err
 	}
 	n.start(ctx)
 	return n, nil
 }
 
+// connectParts follows the endpoints, and precedes the regions.
+func (n *Node) connectParts() {
+	n.local.limiter.light = n.isLight()
+	n.tier = clusterTier{n: &n.local, dbs: &n.dbs, shared: n.shared, changed: n.applyRules}
+	if n.persistence.store != nil {
+		n.tier.compact = n.persistence.store.Compact
+	}
+	n.connectExact()
+	n.importer = importWriter{n: &n.local, order: n.Order(), holds: n.holds, prepare: n.prepareBatch,
+		region: func(name string) importRegion { return n.regions.lookup(name) }}
+}
+
 func (n *Node) configure() (err error) {
-	if n.host == "" {
-		n.host, err = os.Hostname()
+	if n.local.host == "" {
+		n.local.host, err = os.Hostname()
 		if err != nil {
 			return fmt.Errorf("the name of this host: %w", err)
 		}
 	}
-	if n.ccf == nil {
-		n.ccf, err = ccf.Load(n.files...)
+	if n.local.ccf == nil {
+		n.local.ccf, err = ccf.Load(n.files...)
 		if err != nil {
 			return err
 		}
 	}
 	if n.files == nil {
-		n.files = n.ccf.Files
+		n.files = n.local.ccf.Files
 	}
-	for _, f := range n.ccf.Findings {
-		n.log.Log(context.Background(), levelOf(f.Severity), f.String())
+	for _, f := range n.local.ccf.Findings {
+		n.local.log.Log(context.Background(), levelOf(f.Severity), f.String())
 	}
-	if f, ok := n.ccf.Unlinked(); ok {
-		n.log.Log(context.Background(), levelOf(f.Severity), f.String())
+	if f, ok := n.local.ccf.Unlinked(); ok {
+		n.local.log.Log(context.Background(), levelOf(f.Severity), f.String())
 	}
 	return nil
 }
@@ -231,37 +225,34 @@ func levelOf(s ccf.Severity) slog.Level {
 func (n *Node) start(ctx context.Context) {
 	ctx, n.stop = context.WithCancel(ctx)
 	g, ctx := errgroup.WithContext(ctx)
-	n.life = ctx
+	n.local.life = ctx
 	for _, e := range n.endpoints {
-		if e.listener != nil {
-			n.log.Info("listening", "endpoint", e.name, "addr", e.listener.Addr().String(), "cluster", e.cluster())
+		if e.net.listener != nil {
+			n.local.log.Info("listening", "endpoint", e.name, "addr", e.net.listener.Addr().String(), "cluster", e.net.cluster())
 		}
 		g.Go(func() error { return e.run(ctx) })
 	}
-	g.Go(n.awaitFiles)
+	g.Go(n.local.awaitFiles)
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.spreadForks(ctx); return nil })
 	g.Go(func() error { n.keepShared(ctx); return nil })
-	g.Go(func() error { n.publishFlags(ctx); return nil })
-	g.Go(func() error { n.followTier(ctx); return nil })
-	g.Go(func() error { n.steerTier(ctx); return nil })
+	g.Go(func() error { n.eviction.publishFlags(ctx, n.Order()); return nil })
+	g.Go(func() error { n.tier.followTier(ctx); return nil })
+	g.Go(func() error { n.tier.steerTier(ctx); return nil })
 	g.Go(func() error { n.sendUses(ctx); return nil })
-	g.Go(func() error { n.runExact(ctx); return nil })
-	if n.roster != nil {
-		g.Go(func() error { n.roster.run(ctx); return nil })
-	}
+	g.Go(func() error { n.exact.runExact(ctx); return nil })
 	go func() {
 		n.err = g.Wait()
-		n.closed.Store(true)
+		n.local.closed.Store(true)
 		n.recording.wait()
-		n.endRemotes()
+		endRemotes(&n.local, n.regions.caches())
 		n.err = errors.Join(n.err, n.closePersistence())
-		n.keepOnDisk()
-		n.closeExact()
-		n.unlockDataDir()
-		close(n.done)
+		keepOnDisk(&n.local, n.regions.caches())
+		n.exact.closeExact()
+		n.local.unlockDataDir()
+		close(n.local.done)
 	}()
 }
 
@@ -269,23 +260,23 @@ func (n *Node) start(ctx context.Context) {
 func (n *Node) Close() error {
 	var left []leftover
 	var leaveErr error
-	n.awaitFiles() // its error is that of the node
-	if !n.stopping.Swap(true) {
-		n.drainTiers()
-		leaveErr = errors.Join(n.leaveExact(), n.leaveOrder())
+	n.local.awaitFiles() // its error is that of the node
+	if !n.local.stopping.Swap(true) {
+		n.tier.drainTiers()
+		leaveErr = errors.Join(n.exact.leaveExact(), n.dbs.leaveOrder())
 		left = n.drain()
 		n.stop()
 	}
-	<-n.done
+	<-n.local.done
 	return errors.Join(n.err, leaveErr, n.lost(left))
 }
 
 // Closed reports whether the node has ended, or is about to.
-func (n *Node) Closed() bool { return n.closed.Load() }
+func (n *Node) Closed() bool { return n.local.closed.Load() }
 
 // Done is closed when the node has ended, by Close, by the context of Open or
 // by a failure, which Close then returns.
-func (n *Node) Done() <-chan struct{} { return n.done }
+func (n *Node) Done() <-chan struct{} { return n.local.done }
 
 // Barrier returns when every linked peer has applied what was written on this
 // node before the call, or when ctx ends.

@@ -3,7 +3,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,7 +14,10 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
+	"lateral/internal/db/order/commands"
+	"lateral/internal/regions/fetch"
 	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/store"
 )
 
 // An orderedEngine is the engine of a region with Mode=ordered: a database (database.go) that runs its writes
@@ -40,7 +45,7 @@ func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
 
 // orderedLog is the auxiliary by which the writes of a mirror reach the log.
 type orderedLog struct {
-	meshPeers
+	*fetch.Fetcher
 	log     databaseLog
 	records *changelog.Log
 }
@@ -56,43 +61,43 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 	if order.Entered(ctx) {
 		return m.do(ctx, c, await)
 	}
-	if !writes(c.Op) || c.Origin != cache.Application {
+	if !store.Writes(c.Op) || c.Origin != cache.Application {
 		return x.read(ctx, c, await)
 	}
 	if err := x.admit(ctx, &c); err != nil {
 		return cache.Reply{}, err
 	}
-	began := m.n.now()
-	rep, err := m.write(ctx, &c)
+	began := m.n.local.now()
+	rep, err := m.hosted.write(ctx, requestCopy{m}, &c)
 	if err != nil {
-		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
+		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 	}
 	return rep, m.await(ctx, c.Op, c.Acks, began)
 }
 
 // admit returns why this node refuses a write, once the region is loaded.
 func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
-	if x.n.closed.Load() {
+	if x.n.local.closed.Load() {
 		return cache.ErrClosed
 	}
-	if err := x.n.awaitLoaded(order.WithRelay(ctx), x); err != nil {
+	if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.order); err != nil {
 		return err
 	}
 	if err := x.check(*c); err != nil {
 		return err
 	}
-	if !stores(c.Op) {
+	if !store.Stores(c.Op) {
 		return nil
 	}
 	if err := x.checkRoom(c, true); err != nil {
-		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(x.Name()), err)
+		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(x.Region.Name()), err)
 	}
 	return nil
 }
 
 func (x orderedEngine) check(c cache.Command) error {
-	if x.n.stopping.Load() && !x.n.closed.Load() && writes(c.Op) {
-		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(x.Name()))
+	if x.n.local.stopping.Load() && !x.n.local.closed.Load() && store.Writes(c.Op) {
+		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(x.Region.Name()))
 	}
 	if c.Op == cache.Take {
 		c.Op = cache.Put // it takes one key, never a prefix
@@ -116,11 +121,11 @@ const freePoll = 5 * time.Millisecond
 // Changes polls whether the key is free, which costs the writes of other keys nothing.
 func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
 	free := make(chan struct{})
-	ctx, stop := context.WithCancel(x.n.life)
+	ctx, stop := context.WithCancel(x.n.local.life)
 	go func() {
 		for ctx.Err() == nil {
 			sleep.For(ctx, freePoll)
-			if _, held := x.Peek(x.n.now(), key); held {
+			if _, held := x.Region.Peek(x.n.local.now(), key); held {
 				continue
 			}
 			select {
@@ -135,7 +140,7 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 // unwritable leaves an obstacle to the condition that reports it once for all regions.
 func (x orderedEngine) unwritable() string {
 	st := x.order.Status()
-	if st.Obstacle != "" || x.n.orderedEndpoint().isUnadmitted() {
+	if st.Obstacle != "" || x.n.orderedEndpoint().hosts.isUnadmitted() {
 		return ""
 	}
 	return st.Problem
@@ -148,11 +153,92 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	}
 	e := n.orderedEndpoint()
 	st := e.order.Status()
-	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
+	st.Endpoint, st.Partitions = e.name, n.dbs.forks.records.List(n.local.host+"/"+n.local.service)
 	st.TierLoss, _ = n.shared.Get(tierLossSetting)
-	st.Resetting, st.Brought = n.recorder.resetting.Load(), n.broughtSettings()
-	if obstacle, problem := e.whyUnadmitted(); obstacle != "" {
+	st.Resetting, st.Brought = n.registry.recorder.resetting.Load(), n.broughtSettings()
+	if obstacle, problem := e.hosts.whyUnadmitted(); obstacle != "" {
 		st.Obstacle, st.Problem = obstacle, problem
 	}
 	return &st
+}
+
+// Tier returns the backing tier of the cluster.
+func (n *Node) Tier() *clusterTier { return &n.tier }
+
+// The reads of Go programs and of the HTTP API in an ordered region. They use this node's copy while it is current,
+// and wait for the commit of a write that they have seen. Otherwise they go to the primary.
+
+// maxRereads bounds how often a read starts again because the write that it has seen was not committed.
+const maxRereads = 3
+
+func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
+	if c.Origin != cache.Application { // it is about this node's copy
+		return x.readHere(ctx, c, await)
+	}
+	for range maxRereads {
+		if await && !x.LoadedNow() && !x.n.local.closed.Load() {
+			if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.order); err != nil {
+				return cache.Reply{}, err
+			}
+			if !x.LoadedNow() {
+				return commands.Forward(ctx, x.order, x.Region.Name(), &c)
+			}
+		}
+		rep, err = x.readHere(ctx, c, false)
+		ticket := x.ticketOf(&c)
+		if err != nil || ticket == 0 {
+			return rep, err
+		}
+		err = x.order.AwaitRead(ctx, ticket)
+		if err == nil {
+			return rep, nil
+		}
+	}
+	return cache.Reply{}, fmt.Errorf("%w: %w", loadingError(x), cmp.Or(context.Cause(ctx), errors.New("a write of the key has not been committed")))
+}
+
+// readHere sees no part of a group or a transaction.
+func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
+	x.order.Executor.AwaitWhole()
+	if store.Writes(c.Op) || await { // it stays on this node, or must not wait under the gate
+		return x.memoryEngine.do(ctx, c, await)
+	}
+	key := c.Key
+	if c.Op != cache.Get && c.Op != cache.Touch {
+		key = ""
+	}
+	x.isolate(key, func() { rep, err = x.memoryEngine.do(ctx, c, false) })
+	return rep, err
+}
+
+func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
+	if read.Op == cache.Get || read.Op == cache.Touch {
+		return x.order.Reads.Uncommitted(read.Key)
+	}
+	return x.order.Reads.UncommittedAny()
+}
+
+// Load gives the region LoadTimeout, as the source is a better choice than a long wait.
+func (x orderedEngine) Load(ctx context.Context, key string, from source) (cache.Element, error) {
+	brief, cancel := context.WithTimeoutCause(ctx, LoadTimeout, cache.ErrLoading)
+	defer cancel()
+	rep, err := x.read(brief, cache.Command{Op: cache.Get, Key: key}, true)
+	switch {
+	case rep.Found:
+		return rep.Element, err
+	case x.n.local.closed.Load():
+		return cache.Element{}, cache.ErrClosed
+	case errors.Is(err, cache.ErrLoading) || !x.LoadedNow():
+		return loadUncached(ctx, key, from, errors.Join(cache.ErrLoading, err))
+	}
+	e, err := x.memoryEngine.Load(ctx, key, from)
+	if ticket := x.order.Reads.Uncommitted(key); err == nil && ticket != 0 { // it may have found a write that came meanwhile
+		err = x.order.AwaitRead(ctx, ticket)
+	}
+	return e, err
+}
+
+func (r *Region) lookupOrdered(ctx context.Context, key string) (cache.Element, bool, error) {
+	rep, err := r.do(ctx, cache.Command{Op: cache.Get, Key: key}, true)
+	return rep.Element, rep.Found, err
 }

@@ -31,8 +31,7 @@ type persistence struct {
 	unused        bool   // the files have regions that were not restored
 	damaged       bool
 
-	restoresCopy atomic.Bool                 // the ordered regions have a position in the log, and the view is not read yet
-	outdated     atomic.Pointer[diskWarning] // that of SetFilesAside
+	outdated atomic.Pointer[diskWarning] // that of SetFilesAside
 }
 
 // The bounds of the queue for the disk, which is a sixteenth of the memory limit.
@@ -40,7 +39,7 @@ const minPersistQueue, maxPersistQueue = 2 << 20, 64 << 20
 
 // openPersistence precedes the endpoints and regions.
 func (n *Node) openPersistence(maxMemory int64) {
-	if n.dataLock == nil {
+	if n.local.dataLock == nil {
 		n.setFilesAside()
 		return
 	}
@@ -48,8 +47,8 @@ func (n *Node) openPersistence(maxMemory int64) {
 	if maxMemory > 0 {
 		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
 	}
-	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Owner: n.clock.Node, MaxQueue: int(queue), Now: n.wall, Log: n.log,
-		Spare: n.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
+	store := persist.New(persist.Config{FS: n.local.fs, Dir: n.local.dataDir(), Owner: n.local.clock.Node, MaxQueue: int(queue), Now: n.local.wall, Log: n.local.log,
+		Spare: n.local.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
@@ -74,9 +73,9 @@ func (m *memoryEngine) SetFilesAside(end time.Time) {
 	dir := p.store.Supersede()
 	warning := fmt.Sprintf("this host has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
 		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
-	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).while(&asideDir{fs: m.n.fs, path: dir})))
+	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).while(&asideDir{fs: m.n.local.fs, path: dir})))
 	if first {
-		m.n.log.Warn(warning)
+		m.n.local.log.Warn(warning)
 	}
 }
 
@@ -86,12 +85,12 @@ func (n *Node) persistent() []*memoryEngine {
 
 // keepsTombstones reports whether any other node may hold what a region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
-	return m.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
+	return m.hosted.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {
 	for _, m := range n.persistent() {
-		sum += m.Dataset().Bytes(m.keepsTombstones())
+		sum += m.Region.Dataset().Bytes(m.keepsTombstones())
 	}
 	return sum
 }
@@ -119,13 +118,13 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 	if o := n.Order(); o != nil {
 		to.gate = o.Gate()
 	}
-	pass := n.copies.Begin()
+	pass := n.dbs.copies.Begin()
 	defer pass.Close()
 	for _, m := range n.persistent() {
-		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
+		if err := s.Region(n.storedName(m.Region.Name(), m.order != nil)); err != nil {
 			return err
 		}
-		if err := m.export(to, m.keepsTombstones()); err != nil {
+		if err := m.hosted.export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
 	}
@@ -137,7 +136,7 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 		if !m.persists {
 			continue
 		}
-		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
+		if err := s.Region(n.storedName(m.Region.Name(), m.order != nil)); err != nil {
 			return err
 		}
 		if err := copied.From.ExportElements(to, copied.Element); err != nil {
@@ -169,16 +168,16 @@ const (
 const dayNote = "day"
 
 func (n *Node) persistNotes() map[string]string {
-	notes := map[string]string{dayNote: n.wall().UTC().Format(time.DateOnly)}
-	if n.time.isDetached() {
-		notes[offsetNote] = strconv.FormatInt(n.time.Offset().Milliseconds(), 10)
+	notes := map[string]string{dayNote: n.local.wall().UTC().Format(time.DateOnly)}
+	if n.local.time.isDetached() {
+		notes[offsetNote] = strconv.FormatInt(n.local.time.Offset().Milliseconds(), 10)
 	}
-	boundary := cache.StampAt(n.wall().Truncate(time.Hour).UnixMilli(), 0).Time
+	boundary := cache.StampAt(n.local.wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
 		members, _ := json.Marshal(e.repairer.Members())
 		notes[membersNote+e.name] = string(members)
 		for region, recent := range e.repairer.Coverages() {
-			if settings, _ := n.ccf.Region(region); !settings.Persist {
+			if settings, _ := n.local.ccf.Region(region); !settings.Persist {
 				continue
 			}
 			earlier := converge.Coverage{Writers: maps.Clone(recent.Writers)}
@@ -194,12 +193,12 @@ func (n *Node) persistNotes() map[string]string {
 // closePersistence writes the last changes, when nothing changes the regions any more.
 func (n *Node) closePersistence() error {
 	store := n.persistence.store
-	if store == nil || n.startup.err != nil {
+	if store == nil || n.local.startup.err != nil {
 		return nil
 	}
 	for _, m := range n.persistent() {
-		m.SendAllHeld()
-		if m.digest == nil && !m.attr.Eternal && m.attr.MaxIdle > 0 {
+		m.Region.SendAllHeld()
+		if m.cached.digest == nil && !m.cached.attr.Eternal && m.cached.attr.MaxIdle > 0 {
 			store.Compact() // the log of a local region has no accesses
 		}
 	}
@@ -207,12 +206,12 @@ func (n *Node) closePersistence() error {
 		return fmt.Errorf("%w: %w", cache.ErrNotPersisted, err)
 	}
 	for _, m := range n.persistent() {
-		m.kept.Store(true)
+		m.cached.kept.Store(true)
 	}
 	if o := n.Order(); o != nil {
 		o.Views.FilesClosed()
 	}
-	n.saveBacklog()
+	n.dbs.saveBacklog()
 	return nil
 }
 
@@ -221,17 +220,17 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	if p.store == nil {
 		return nil
 	}
-	if n.readsFiles() {
-		return &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}}
+	if n.local.readsFiles() {
+		return &cache.PersistenceStatus{Dir: n.local.dataDir(), Regions: []string{}}
 	}
 	files := p.store.Status()
-	st := &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
+	st := &cache.PersistenceStatus{Dir: n.local.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
 		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot}
 	for _, w := range p.warnings {
 		w.addTo(st)
 	}
 	for _, m := range n.persistent() {
-		st.Regions = append(st.Regions, m.Name())
+		st.Regions = append(st.Regions, m.Region.Name())
 	}
 	if warning := p.outdated.Load(); warning != nil {
 		warning.addTo(st)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,26 +35,26 @@ type restoring struct {
 }
 
 func (r restoring) Restore(kind byte, c *cache.Change) error {
-	if err := r.m.restoreBacking(kind, c); err != nil {
+	if err := r.m.hosted.restoreBacking(kind, c); err != nil {
 		return err
 	}
 	if r.m.order != nil {
-		r.m.n.noteOrdered(&c.Element)
+		r.m.n.dbs.noteOrdered(&c.Element)
 		p := &r.m.n.persistence
 		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
 	}
 	if c.Op == cache.RemoveAll {
 		r.m.replayFlush(c.Element.Stamp)
 	}
-	return r.m.Dataset().Restore(r.now, kind, c, journal.Files)
+	return r.m.Region.Dataset().Restore(r.now, kind, c, journal.Files)
 }
 func (r restoring) Salvage(kind byte, c *cache.Change) error {
-	if err := r.m.restoreBacking(kind, c); err != nil {
+	if err := r.m.hosted.restoreBacking(kind, c); err != nil {
 		return err
 	}
-	return r.m.Dataset().Restore(r.now, kind, c, journal.Damaged)
+	return r.m.Region.Dataset().Restore(r.now, kind, c, journal.Damaged)
 }
-func (r restoring) EndBlock(stable uint64) { r.m.LimitRestore(stable) }
+func (r restoring) EndBlock(stable uint64) { r.m.Region.LimitRestore(stable) }
 
 // loadFiles restores the regions, which have been opened and serve no client yet, and begins to write.
 func (n *Node) loadFiles() error {
@@ -64,7 +65,7 @@ func (n *Node) loadFiles() error {
 	began := time.Now()
 	loaded, err := p.store.Load(func(name string) persist.Target {
 		if m := n.openPersistent(name); m != nil {
-			return restoring{m, n.now()}
+			return restoring{m, n.local.now()}
 		}
 		return nil
 	})
@@ -72,11 +73,11 @@ func (n *Node) loadFiles() error {
 		return fmt.Errorf("state directory: %w", err)
 	}
 	n.resumeClock(loaded.Notes)
-	stopped := n.wall().Sub(loaded.End)
-	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.time.isDetached() {
+	stopped := n.local.wall().Sub(loaded.End)
+	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.local.time.isDetached() {
 		p.store.Abandon()
 		return fmt.Errorf("the clock says %s, but the data in %s is from %s: set the clock; or if it was wrong then, move that directory away",
-			n.wall().UTC().Format(time.DateTime), n.dataDir(), loaded.End.UTC().Format(time.DateTime))
+			n.local.wall().UTC().Format(time.DateTime), n.local.dataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = len(loaded.Damage) > 0
@@ -95,21 +96,21 @@ func (n *Node) loadFiles() error {
 		e.repairer.Restore(e.stored(&loaded))
 	}
 	n.startFiles(loaded.Holes)
-	p.restoresCopy.Store(p.mark != "")
-	defer p.restoresCopy.Store(false)
+	n.dbs.restoresCopy.Store(p.mark != "")
+	defer n.dbs.restoresCopy.Store(false)
 	keys := 0
 	for _, m := range n.persistent() {
-		m.EndRestore(n.now())
+		m.Region.EndRestore(n.local.now())
 		m.expiryDue = m.order != nil
-		keys += m.Len()
+		keys += m.Region.Len()
 		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
 			p.store.Compact()
 		}
-		if len(m.disks) > 0 {
-			m.NoteWipedDisks() // they may lack what memory has now
+		if len(m.cached.disks) > 0 {
+			m.Region.NoteWipedDisks() // they may lack what memory has now
 		}
 	}
-	n.log.Info("data restored", "dir", n.dataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
+	n.local.log.Info("data restored", "dir", n.local.dataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
 		"torn_bytes", loaded.Torn, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
@@ -118,7 +119,7 @@ func (n *Node) loadFiles() error {
 const loggedPrefix = flushed.LoggedPrefix
 
 func (n *Node) storedName(region string, ordered bool) string {
-	if settings, _ := n.ccf.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
+	if settings, _ := n.local.ccf.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
 		return loggedPrefix + region
 	}
 	return region
@@ -126,7 +127,7 @@ func (n *Node) storedName(region string, ordered bool) string {
 
 // keeps reports whether the configuration has a region kept in files.
 func (n *Node) keeps(region string) bool {
-	settings, declared := n.ccf.Region(region)
+	settings, declared := n.local.ccf.Region(region)
 	unservedDatabase := !declared && strings.HasPrefix(region, ccf.DatabasePrefix)
 	return settings.Persist && !unservedDatabase
 }
@@ -150,7 +151,7 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 
 func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	p := &n.persistence
-	aside := &asideDir{fs: n.fs, path: loaded.AsideDir}
+	aside := &asideDir{fs: n.local.fs, path: loaded.AsideDir}
 	if len(loaded.Damage) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
 			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).while(aside))
@@ -159,12 +160,12 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
 			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).while(aside))
 	}
-	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {
-		text := n.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
-		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.dataDir()}})
+	if _, real := n.local.fs.(vfs.OS); real && host.InMemory(n.local.dataDir()) {
+		text := n.local.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
+		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.local.dataDir()}})
 	}
 	for _, warning := range p.warnings {
-		n.log.Warn(warning.text)
+		n.local.log.Warn(warning.text)
 	}
 }
 
@@ -184,47 +185,47 @@ func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
 		}
 	}
 	for _, m := range e.n.persistent() {
-		if m.digest == nil || m.replica(e) == nil {
+		if m.cached.digest == nil || !slices.Contains(m.endpoints, e) {
 			continue
 		}
 		var all converge.Coverage
 		for _, prefix := range []string{earlierNote, recentNote} {
-			part := converge.ReadCoverage(&valuecodec.Reader{Rest: loaded.Notes[prefix+e.name+"\x00"+m.Name()]})
+			part := converge.ReadCoverage(&valuecodec.Reader{Rest: loaded.Notes[prefix+e.name+"\x00"+m.Region.Name()]})
 			all.Merge(&part)
 		}
 		if loaded.Holes {
 			all = converge.Coverage{}
 		}
-		settings, _ := e.n.ccf.Region(m.Name())
-		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
+		settings, _ := e.n.local.ccf.Region(m.Region.Name())
+		s.Coverages[m.Region.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
 	}
 	return s
 }
 
 // setFilesAside is loadFiles for a node without Persist.
 func (n *Node) setFilesAside() {
-	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Now: n.wall})
-	if n.stateDir == "" || !store.HasFiles() {
+	store := persist.New(persist.Config{FS: n.local.fs, Dir: n.local.dataDir(), Now: n.local.wall})
+	if n.local.stateDir == "" || !store.HasFiles() {
 		return
 	}
-	lock, err := n.fs.Lock(filepath.Join(n.dataDir(), "lock"))
+	lock, err := n.local.fs.Lock(filepath.Join(n.local.dataDir(), "lock"))
 	if err != nil { // they are another node's
 		return
 	}
 	defer lock.Close()
-	n.dropFlushes(n.dataDir())
+	n.registry.dropFlushes(n.local.dataDir())
 	dir, err := store.SetAside()
 	if err != nil {
-		n.log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.dataDir(), "error", err)
+		n.local.log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.local.dataDir(), "error", err)
 		return
 	}
-	n.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
+	n.local.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
 }
 
 // startFiles begins to write the files that have been read.
 func (n *Node) startFiles(holes bool) {
 	for _, m := range n.persistent() {
-		if b := m.Backing(); b != nil && holes {
+		if b := m.hosted.Backing(); b != nil && holes {
 			b.NoteDamage()
 		}
 	}

@@ -6,14 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"lateral/cache"
-	"lateral/ccf"
-	"lateral/internal/cluster/mesh"
 	"lateral/internal/ops/health"
 )
 
@@ -65,7 +62,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case <-n.done:
+		case <-n.local.done:
 			return cache.ErrClosed
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
@@ -73,62 +70,10 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	}
 }
 
-// nameless is for how long a node without a link is not ready as the names of its peers have
-// no address. Longer would wait for ever where DNS lists a member only once it is ready, as a
-// Service of Kubernetes does without publishNotReadyAddresses, and have no host serve while DNS fails.
-const nameless = 30 * time.Second
-
-// apart says why this endpoint may be apart from other members, although it misses none that it
-// knows of; "" if nothing speaks for that. served: the node may be given work all the same.
-func (e *endpoint) apart() (why string, served bool) {
-	if e.c.ListenOnly {
-		return "", false
-	}
-	if why := e.mesh.Dialer().Refused(); why != "" {
-		return "other hosts refuse this host: " + why, false
-	}
-	if why, served := e.rejected(); why != "" && e.mesh.Roster().Lonely() {
-		return why, served
-	}
-	if !e.mesh.Roster().Lonely() || (len(e.disc.Members()) > 0 && !e.unnamed()) {
-		return "", false
-	}
-	addrs, unresolved := e.disc.Configured()
-	waited := time.Since(e.n.started) >= nameless
-	for _, name := range slices.Sorted(maps.Keys(unresolved)) {
-		if len(addrs) == 0 {
-			return fmt.Sprintf("no peer is known, as the name %s in DnsPeers has no address: %v", name, unresolved[name]), waited
-		}
-	}
-	switch {
-	case len(addrs) > 0 && all(addrs, func(a string) bool { return e.mesh.Dialer().Led(a) == mesh.ToSelfOnly }):
-		return fmt.Sprintf("the only listed peer, %s, leads to this service itself, by an address that is not its own: that of a load balancer, or of a Service of Kubernetes "+
-			"which is not headless (set clusterIP: None); list addresses of the hosts themselves", strings.Join(addrs, ", ")), false
-	case len(addrs) > 0 && e.unnamed():
-		return fmt.Sprintf("no peer is known, as no name in TcpServers has an address: %s", strings.Join(addrs, ", ")), waited
-	case len(addrs) == 0 && len(e.c.DnsPeers) == 0 && !e.group.IsValid():
-		for _, f := range e.n.ccf.Findings {
-			if strings.HasSuffix(f.Key, "."+e.name+".attributes.TcpServers") && f.Code == ccf.CodeUnreadablePeer {
-				return "no peer is known, as TcpServers can't be read: " + f.String(), false
-			}
-		}
-	}
-	return "", false
-}
-
-// unnamed reports whether no configured address could be resolved.
-func (e *endpoint) unnamed() bool {
-	return len(e.c.TcpServers) > 0 && all(e.c.TcpServers, func(a string) bool { return e.mesh.Dialer().Led(a) == mesh.ToNoName })
-}
-
-func all(addrs []string, ok func(string) bool) bool {
-	return !slices.ContainsFunc(addrs, func(a string) bool { return !ok(a) })
-}
-
 // separated are the reasons of endpoints for which the node is not ready.
 func (n *Node) separated() (why []string) {
 	for _, e := range n.endpoints {
-		if w, served := e.apart(); w != "" && !served {
+		if w, served := e.net.apart(); w != "" && !served {
 			why = append(why, w)
 		}
 	}

@@ -6,10 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/db"
 	"lateral/internal/db/order"
+	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
 )
@@ -23,7 +28,9 @@ type Region struct {
 	// hits is the engine's memory, for the lookups below. They are direct calls, because an
 	// interface would cost time on every hit and move the caller's key to the heap. If the engine
 	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
-	hits *memoryEngine
+	hits    *memoryEngine
+	group   *exactEngine                 // nil unless hits is
+	carrier atomic.Pointer[memoryEngine] // the last that was opened for group
 }
 
 // Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
@@ -33,13 +40,13 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	if m == nil || !m.LoadedNow() {
 		return "", nil, store.UseGet, false
 	}
-	if m.digest != nil && hasToken(ctx) { // memory may be older than the token's write
+	if m.cached.digest != nil && hasToken(ctx) { // memory may be older than the token's write
 		return "", nil, store.UseGet, false
 	}
-	if m.strict != nil { // the lease is checked after the read
+	if m.cached.strict != nil { // the lease is checked after the read
 		return "", nil, store.UseGet, true
 	}
-	if m.outage != nil && m.bypassAt(now) {
+	if m.cached.outage != nil && m.cached.bypassAt(now) {
 		return "", nil, store.UseGet, true
 	}
 	if m.order != nil {
@@ -83,14 +90,14 @@ func (r *Region) Lookup(ctx context.Context, now func() int64, key string, resul
 // that has written the key in place.
 func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 	if r.hits != nil {
-		r.hits.isolate(key, func() { e, found = r.hits.Get(now, key) })
+		r.hits.isolate(key, func() { e, found = r.hits.cached.Get(now, key) })
 	}
 	return e, found
 }
 
 // ScanCommitted is ScanAll for a caller outside the gate. It returns when all that it has seen may be shown.
 func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []string, next uint64) {
-	scan := func() { keys, next = r.ScanAll(r.n.now(), from, n) }
+	scan := func() { keys, next = r.ScanAll(r.n.local.now(), from, n) }
 	if o := r.ordering(); o != nil {
 		r.hits.isolate("", scan)
 		o.AwaitRead(ctx, o.Reads.UncommittedAny()) // the caller goes on in any case
@@ -108,7 +115,7 @@ func (r *Region) Committed(key string) bool {
 // Warm prefetches what Get and Do need for some keys.
 func (r *Region) Warm(keys []string) {
 	if r.hits != nil {
-		r.hits.Table().Warm(keys)
+		r.hits.Region.Table().Warm(keys)
 	}
 }
 
@@ -117,7 +124,7 @@ func (r *Region) Removals(key string) uint64 {
 	if r.hits == nil {
 		return 0
 	}
-	return r.hits.Removals(key)
+	return r.hits.Region.Removals(key)
 }
 
 // Generation is that of region.Region.
@@ -125,7 +132,7 @@ func (r *Region) Generation(key string) uint64 {
 	if r.hits == nil {
 		return 0
 	}
-	return r.hits.Generation(key)
+	return r.hits.Region.Generation(key)
 }
 
 // Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
@@ -142,7 +149,9 @@ func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, e
 
 // AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
 // and the reason after LoadTimeout, or when ctx ends.
-func (r *Region) AwaitLoaded(ctx context.Context) error { return r.n.awaitLoaded(ctx, r.engine) }
+func (r *Region) AwaitLoaded(ctx context.Context) error {
+	return r.n.awaitLoaded(ctx, r.engine, r.ordering())
+}
 
 // Change runs fn, which changes a key at its source and returns the key's version there
 // (0: none). Then it invalidates the key here and at the peers, even if ctx has ended. If fn fails,
@@ -203,5 +212,87 @@ func OfNode(n interface{ node() *Node }) *Node { return n.node() }
 
 // BackingView returns false unless the region is ordered.
 func (r *Region) BackingView() (BackingView, bool) {
-	return BackingView{r.hits}, r.ordering() != nil
+	return BackingView{Of: databaseIn(r.hits)}, r.ordering() != nil
+}
+
+// DirectMemory returns memory that the caller may read while the region is loaded, and write while it is also
+// Writable. It is nil if every access needs the engine's checks.
+func (r *Region) DirectMemory() *region.Region {
+	if r.hits == nil || !r.hits.direct() {
+		return nil
+	}
+	return r.hits.Region
+}
+
+// Database returns the engine that takes the writes to DirectMemory at present, or nil if the region does.
+func (r *Region) Database() *db.DB {
+	if r.hits == nil || r.hits.merges() {
+		return nil
+	}
+	return r.hits.db
+}
+
+// ordering returns the order of an ordered region, and else nil.
+func (r *Region) ordering() *order.Order {
+	if r.hits == nil {
+		return nil
+	}
+	return r.hits.order
+}
+
+// replica returns what an endpoint applies its peers' changes to, or nil if it ignores them. An exact region is
+// asked when a peer has it in another mode.
+func (r *Region) replica(e *endpoint) *memoryEngine {
+	if r.hits != nil && slices.Contains(r.hits.endpoints, e) {
+		return r.hits
+	}
+	if r.group == nil || r.group.e != &e.net {
+		return nil
+	}
+	carrier := r.group.carry()
+	if carrier == nil {
+		return nil
+	}
+	return r.carrier.Load()
+}
+
+// MeanLifetime estimates how long the elements that expire have left. It is 0 if its sample has none.
+func (r *Region) MeanLifetime() time.Duration {
+	const sample = 200
+	now := r.n.local.now()
+	keys, _ := r.Scan(now, 0, sample) // they are in the order of their hashes
+	var millis, expiring int64
+	for _, key := range keys {
+		e, found := r.Peek(now, key)
+		if at, expires := e.Ends(); found && expires {
+			millis += max(at-1-now, 0) // Ends is the first ms after its life
+			expiring++
+		}
+	}
+	return time.Duration(millis/max(expiring, 1)) * time.Millisecond
+}
+
+// hasKey reports whether a key is in memory or on disk. It notes no access.
+func (r *Region) hasKey(key string) bool {
+	_, held := r.Peek(r.n.local.now(), key)
+	if !held && r.hits != nil && len(r.hits.cached.disks) > 0 {
+		_, held = r.hits.Region.Stored(key)
+	}
+	return held
+}
+
+func (r *Region) javaLinks() []*link.Links {
+	if r.hits == nil {
+		return nil
+	}
+	return r.hits.cached.javaLinks()
+}
+
+func (r *Region) isDatabase() bool { return r.hits != nil && r.hits.db != nil }
+
+func (r *Region) askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
+	if r.hits == nil {
+		return []cache.JavaHeld{}, nil
+	}
+	return r.hits.cached.askJava(ctx, c)
 }

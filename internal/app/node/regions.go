@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -24,24 +25,16 @@ type regions struct {
 	mu    sync.Mutex                  // held to create one
 	table atomic.Pointer[regionTable] // never nil after Open has begun
 
-	// awake is when housekeeping last ran (ms), unless it had not run for long
-	// before that: a process that was stopped, or whose machine was suspended, has not
-	// yet noticed which links have gone meanwhile.
-	awake atomic.Int64
-
 	wasReady atomic.Bool // Ready has returned nil
 
 	watched chan struct{} // has room for one: see expire
 }
 
-// A regionTable is immutable, and its lists are sorted by name. The engine of each region is in
-// memories or in groups, for the parts of the node that serve only such engines: the change log,
-// the clock, disks and remote tiers, or Raft.
+// A regionTable is immutable, and its lists are sorted by name.
 type regionTable struct {
 	byName   map[string]*Region
 	all      []*Region
 	memories []*memoryEngine // without the carriers of exact regions
-	groups   []*exactEngine  // complete when Open returns, as exact regions are declared
 }
 
 // maxRegions bounds the regions that peers can create here by naming them.
@@ -51,7 +44,6 @@ const maxRegions = 4096
 
 func (rs *regions) all() []*Region            { return rs.table.Load().all }
 func (rs *regions) memories() []*memoryEngine { return rs.table.Load().memories }
-func (rs *regions) groups() []*exactEngine    { return rs.table.Load().groups }
 
 // lookup returns a region, or nil if it has not been created.
 func (rs *regions) lookup(name string) *Region { return rs.table.Load().byName[name] }
@@ -61,7 +53,7 @@ func (rs *regions) get(name string) (*Region, error) {
 	if r := rs.lookup(name); r != nil {
 		return r, nil
 	}
-	settings, _ := rs.n.ccf.Region(name)
+	settings, _ := rs.n.local.ccf.Region(name)
 	return rs.getWith(name, settings)
 }
 
@@ -82,18 +74,21 @@ func (rs *regions) getWith(name string, settings ccf.Region) (*Region, error) {
 func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	next := *rs.table.Load()
 	if coherence.Mode(c.Mode).Consensus() {
-		x, err := rs.n.openExact(c)
+		var candidates []*netEndpoint
+		for _, e := range rs.n.endpoints {
+			candidates = append(candidates, &e.net)
+		}
+		x, err := rs.n.exact.openExact(c, candidates)
 		if err != nil {
 			return nil, err
 		}
-		next.groups = withSorted(next.groups, x)
-		return rs.publish(&next, &Region{engine: x, n: rs.n}), nil
+		return rs.publish(&next, &Region{engine: x, group: x, n: rs.n}), nil
 	}
 	m, err := rs.n.openMemory(c)
 	if err != nil {
 		return nil, err
 	}
-	m.starting.Store(m.digest != nil) // an empty replica is not the cluster's data
+	m.starting.Store(m.cached.digest != nil) // an empty replica is not the cluster's data
 	next.memories = withSorted(next.memories, m)
 	r := &Region{engine: m, n: rs.n, hits: m}
 	if m.order != nil {
@@ -103,7 +98,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	rs.n.applyEviction(m)
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
-		e.disc.Announce() // Java nodes know regions by name
+		e.net.disc.Announce() // Java nodes know regions by name
 	}
 	return r, nil
 }
@@ -124,7 +119,7 @@ func withSorted[T interface{ Name() string }](list []T, item T) []T {
 }
 
 func (n *Node) openRegions() error {
-	for _, r := range n.ccf.Regions {
+	for _, r := range n.local.ccf.Regions {
 		if _, err := n.regions.get(r.Name); err != nil {
 			return fmt.Errorf("%s: %w", r.Where, err)
 		}
@@ -140,7 +135,7 @@ func (n *Node) HasRegion(name string) bool { return n.regions.lookup(name) != ni
 
 // onDemand reports whether a region is one of ccf.Config.OnDemand.
 func (n *Node) onDemand(name string) bool {
-	return slices.ContainsFunc(n.ccf.OnDemand, func(r ccf.Region) bool { return r.Name == name })
+	return slices.ContainsFunc(n.local.ccf.OnDemand, func(r ccf.Region) bool { return r.Name == name })
 }
 
 // Attributes returns those that a region gives elements put without their own.
@@ -154,7 +149,7 @@ func (n *Node) Attributes(name string) (cache.Attributes, error) {
 
 // Do carries out a command on the region that it names.
 func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	if n.closed.Load() { // else a region might be made still
+	if n.local.closed.Load() { // else a region might be made still
 		return cache.Reply{}, cache.ErrClosed
 	}
 	r, err := n.regions.get(c.Region)
@@ -174,4 +169,29 @@ func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 		return nil, err
 	}
 	return r.Watch(room), nil
+}
+
+func (rs *regions) caches() (list []*cacheEngine) {
+	for _, m := range rs.memories() {
+		list = append(list, &m.cached)
+	}
+	return list
+}
+
+// copySource is journal.Copies.Dataset.
+func (n *Node) copySource(name string) *journal.Dataset {
+	if m := n.memoryNamed(name); m != nil {
+		return m.Region.Dataset()
+	}
+	return nil
+}
+
+// memoryNamed returns nil if no memory engine has the name.
+func (n *Node) memoryNamed(name string) *memoryEngine {
+	for _, m := range n.regions.memories() {
+		if m.Region.Name() == name {
+			return m
+		}
+	}
+	return nil
 }

@@ -34,10 +34,10 @@ func (n *Node) aheadTooFar() (d time.Duration) {
 // mayRewind reports whether stamps are too far ahead of a clock that is known to be right. Those of the order's log
 // stay as they are, so the clock cannot go back behind them.
 func (n *Node) mayRewind(now, by int64) bool {
-	if o := n.Order(); o != nil && o.HasViews() && (o.Acts() || n.timekeeping.newest.Load()-now > clocks.Milliseconds()) {
+	if o := n.Order(); o != nil && o.HasViews() && (o.Acts() || n.dbs.newest.Load()-now > clocks.Milliseconds()) {
 		return false
 	}
-	if n.time.isDetached() {
+	if n.local.time.isDetached() {
 		return by > max(n.aheadTooFar(), rewindMargin).Milliseconds()
 	}
 	far := n.aheadTooFar()
@@ -46,20 +46,20 @@ func (n *Node) mayRewind(now, by int64) bool {
 
 // rewind replaces the stamps that are ahead, if it may.
 func (n *Node) rewind() {
-	n.timekeeping.rewinding.Lock()
-	defer n.timekeeping.rewinding.Unlock()
-	now := n.now()
-	by := n.clock.Ahead(now)
+	n.rewinding.Lock()
+	defer n.rewinding.Unlock()
+	now := n.local.now()
+	by := n.local.clock.Ahead(now)
 	if !n.mayRewind(now, by) {
 		return
 	}
-	if n.time.isDetached() && n.isAllOrdered() { // the mesh has nothing to withdraw
+	if n.local.time.isDetached() && n.isAllOrdered() { // the mesh has nothing to withdraw
 		n.restartStamps(now)
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
 	for _, m := range n.regions.memories() {
-		m.Built().RecordStable()
+		m.Region.Built().RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)
@@ -70,7 +70,7 @@ func (n *Node) rewind() {
 			if m.released() {
 				continue
 			}
-			els := m.TakeAfter(limit)
+			els := m.Region.TakeAfter(limit)
 			taken[m] = append(taken[m], els...)
 			count += len(els)
 		}
@@ -79,11 +79,11 @@ func (n *Node) rewind() {
 	// Stamps from now on are those of what was taken out, and later ones of what is written next.
 	n.restartStamps(now + int64(2+2*count>>16))
 	take() // what was written until then
-	at := cache.StampAt(now, n.clock.Node)
+	at := cache.StampAt(now, n.local.clock.Node)
 	for m, els := range taken {
 		n.rewrite(m, els, now, &at)
 	}
-	n.log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
+	n.local.log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
 	for _, e := range n.endpoints {
 		e.mesh.Rejoin(limit)
 	}
@@ -94,9 +94,9 @@ func (n *Node) isAllOrdered() bool {
 }
 
 func (n *Node) restartStamps(now int64) {
-	n.clock.Restart(now)
+	n.local.clock.Restart(now)
 	if o := n.Order(); o != nil && o.HasViews() {
-		n.clock.Reached(n.timekeeping.newest.Load() + 1)
+		n.local.clock.Reached(n.dbs.newest.Load() + 1)
 	}
 }
 
@@ -127,6 +127,6 @@ func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cach
 		n.persistence.store.Compact() // the log has range tombstones with the later stamps
 	}
 	if len(els) > 0 {
-		m.wipeDisks() // they would keep the later stamps
+		m.cached.wipeDisks() // they would keep the later stamps
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -17,39 +18,25 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// SharedFile has the shared settings, in the directory of DataDir.
-const SharedFile = "settings"
-
 // Shared returns the settings that the hosts have in common. Without ordered regions they are the node's own.
 func (n *Node) Shared() *shared.Store { return n.shared }
 
 // openShared fails if the file cannot be read, because the node might serve without its password.
 func (n *Node) openShared() error {
 	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
-	if n.dataLock != nil {
-		path := filepath.Join(n.dataDir(), SharedFile)
+	if n.local.dataLock != nil {
+		path := filepath.Join(n.local.dataDir(), SharedFile)
 		var err error
-		c.Entries, err = ReadShared(n.fs, n.dataDir())
+		c.Entries, err = ReadShared(n.local.fs, n.local.dataDir())
 		if err != nil {
 			return fmt.Errorf("%s: %w; without this file the host takes the settings of the others, or else those of its flags", path, err)
 		}
-		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.fs, path, file) }
+		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.local.fs, path, file) }
 	}
 	n.shared = shared.New(c)
-	n.shared.Watch(func(shared.Change) { n.applyEviction(n.regions.memories()...) })
+	n.eviction = evictionState{n: &n.local, shared: n.shared, changed: n.applyRules}
+	n.shared.Watch(func(shared.Change) { n.applyRules() })
 	return nil
-}
-
-// ReadShared returns the settings that a node has stored in its DataDir; none if there is no such file.
-func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
-	file, err := vfs.ReadFile(files, filepath.Join(dataDir, SharedFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return shared.DecodeFile(file)
 }
 
 // awaitCurrentHosts returns when all current hosts have received what the primary has sent them so far.
@@ -58,7 +45,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	switch {
 	case e == nil:
 		return nil
-	case e.isUnadmitted() && len(e.orderedRegions()) > 0, e.isRemoved():
+	case e.hosts.isUnadmitted() && len(e.orderedRegions()) > 0, e.hosts.isRemoved():
 		return errors.New(e.order.Unready())
 	case !e.order.HasViews():
 		return nil
@@ -87,7 +74,7 @@ func (n *Node) confirmShared(ctx context.Context) error {
 
 // keepShared settles the proposals, and stores the changes that no caller waits for, until ctx ends.
 func (n *Node) keepShared(ctx context.Context) {
-	changed, stop := n.sharedChanges()
+	changed, stop := n.shared.Changes()
 	defer stop()
 	var retry <-chan time.Time
 	var reported []string
@@ -106,24 +93,14 @@ func (n *Node) keepShared(ctx context.Context) {
 			continue
 		}
 		if retry == nil {
-			n.log.Warn("the shared settings cannot be stored; it is tried again", "error", err)
+			n.local.log.Warn("the shared settings cannot be stored; it is tried again", "error", err)
 		}
 		retry = time.After(time.Second)
 	}
 }
 
-func (n *Node) sharedChanges() (_ <-chan struct{}, stop func()) {
-	changed := make(chan struct{}, 1)
-	return changed, n.shared.Watch(func(shared.Change) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})
-}
-
 // Directives returns those of the node's ccf.Config.
-func (n *Node) Directives() map[string]cache.Setting { return n.ccf.Directives }
+func (n *Node) Directives() map[string]cache.Setting { return n.local.ccf.Directives }
 
 // ReportSettings has the other hosts compare their settings with these. logins are the host's passwords and users that
 // have no effect.
@@ -140,9 +117,68 @@ func (n *Node) overridden() []cache.Override {
 	for name, value := range n.shared.All(shared.ConfigPrefix) {
 		chosen[name] = cache.Setting{Value: value, Where: shared.Source}
 	}
-	list := setting.Overridden(n.ccf.Directives, chosen)
+	list := setting.Overridden(n.local.ccf.Directives, chosen)
 	if logins := n.overriddenLogins.Load(); logins != nil {
 		list = append(list, *logins...)
 	}
 	return list
+}
+
+// Eviction returns the settings of package eviction that are in force and have no default.
+func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Eviction() }
+
+// What becomes of the settings that a host has had before it joined. Package shared describes the rule.
+
+func (n *Node) awaitsCluster() bool {
+	e := n.orderedEndpoint()
+	return e != nil && len(e.c.InvitedBy) > 0 && !e.order.HasViews()
+}
+
+func (n *Node) awaitsFounding() bool {
+	if !n.awaitsCluster() {
+		return false
+	}
+	obstacle, _ := n.orderedEndpoint().hosts.whyUnadmitted()
+	return obstacle == cache.ObstacleFounding
+}
+
+// settleProposals adopts or withdraws the proposals once the host has a view. Until then it returns a channel that
+// says when to try again.
+func (n *Node) settleProposals() (again <-chan struct{}) {
+	e := n.orderedEndpoint()
+	if brought, _ := n.shared.Brought(); len(brought) == 0 || e == nil {
+		return nil
+	}
+	again = e.order.Changed()
+	v := e.order.View()
+	if v == nil {
+		return again
+	}
+	first := v.Epochs[0]
+	isFounder := first.First == 1 && (first.Process == n.local.clock.Node || e.gossip.WaitedWith(first.Process))
+	if isFounder {
+		n.shared.AdoptProposals()
+	} else {
+		n.shared.WithdrawProposals()
+	}
+	n.registry.founding.settled.Store(true)
+	return nil
+}
+
+// logReplaced warns of the proposals that have lost their effect, unless they are the ones reported, and returns them.
+func (n *Node) logReplaced(reported []string) []string {
+	_, replaced := n.shared.Brought()
+	if len(replaced) > 0 && !slices.Equal(replaced, reported) {
+		n.local.log.Warn("the cluster's settings take the place of some that this host has had before it joined", "settings", strings.Join(replaced, ", "))
+	}
+	return replaced
+}
+
+func (n *Node) broughtSettings() *cache.BroughtSettings {
+	settled := n.registry.founding.settled.Load()
+	all, replaced := n.shared.Brought()
+	if len(all) == 0 {
+		return nil
+	}
+	return &cache.BroughtSettings{Names: all, Pending: !settled, Replaced: replaced, OwnPassword: n.shared.IsProposed(shared.Password)}
 }

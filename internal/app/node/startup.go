@@ -22,12 +22,6 @@ func WithLinkFirst(ctx context.Context, filesRead func()) context.Context {
 	return context.WithValue(ctx, linkFirstKey{}, filesRead)
 }
 
-// A startup is the reading of the files.
-type startup struct {
-	done chan struct{}
-	err  error // valid when done is closed
-}
-
 // quickLoad is how long Open waits for the files in any case. It spares small ones the detour by the primary.
 const quickLoad = 50 * time.Millisecond
 
@@ -38,7 +32,7 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	if linksFirst && n.mayLinkFirst() {
 		patience = time.After(quickLoad)
 	}
-	s := &n.startup
+	s := &n.local.startup
 	go func() {
 		defer close(s.done)
 		s.err = n.loadFiles()
@@ -53,7 +47,7 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	case <-s.done:
 		return s.err
 	case <-patience:
-		n.log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.dataDir())
+		n.local.log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.local.dataDir())
 		return nil
 	}
 }
@@ -61,28 +55,12 @@ func (n *Node) beginLoad(ctx context.Context) error {
 // mayLinkFirst reports whether the files have only ordered regions, which other hosts hold too. A region that merges
 // must know its files before it meets a peer.
 func (n *Node) mayLinkFirst() bool {
-	e, c := n.orderedEndpoint(), n.ccf
+	e, c := n.orderedEndpoint(), n.local.ccf
 	if e == nil || len(n.endpoints) > 1 || e.java != nil || !e.order.HasViews() {
 		return false
 	}
 	merges := func(r ccf.Region) bool { return r.Persist && r.Mode != ccf.ModeOrdered }
 	return len(e.order.View().Hosts) > 1 && !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
-}
-
-// readsFiles reports whether the node is still reading its files.
-func (n *Node) readsFiles() bool {
-	select {
-	case <-n.startup.done:
-		return false
-	default:
-		return true
-	}
-}
-
-// awaitFiles returns when the files have been read, with the error of that.
-func (n *Node) awaitFiles() error {
-	<-n.startup.done
-	return n.startup.err
 }
 
 // isRestoring reports whether the region belongs to the goroutine that reads the files.
@@ -93,7 +71,7 @@ var errRelink = errors.New("this host has read its files, and links anew")
 // relink repeats the handshakes that have needed the files. Hosts that start together agree on the time in them, and a
 // peer that merges has not been shown the regions.
 func (e *endpoint) relink() {
-	if e.n.time.Synced() && !e.n.anyMerges() {
+	if e.n.local.time.Synced() && !e.n.anyMerges() {
 		return
 	}
 	for _, l := range e.mesh.Roster().Links() {

@@ -8,21 +8,19 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
-	"lateral/internal/regions/lease"
 )
 
 // Status returns the node as it sees itself and its cluster.
 func (n *Node) Status() cache.Status {
-	st := cache.Status{Version: n.version, Host: n.host, Service: n.service, PID: n.pid, Node: n.clock.Node.String(),
-		Started: n.started, Now: n.wall(), Stopping: n.stopping.Load() || n.closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
-	for _, f := range n.ccf.Findings {
+	st := cache.Status{Version: n.version, Host: n.local.host, Service: n.local.service, PID: n.local.pid, Node: n.local.clock.Node.String(),
+		Started: n.local.started, Now: n.local.wall(), Stopping: n.local.stopping.Load() || n.local.closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
+	for _, f := range n.local.ccf.Findings {
 		st.Warnings = append(st.Warnings, f.String())
 		if f.Code == ccf.CodeUnknownVariable {
 			st.UnknownVariables = append(st.UnknownVariables, f.File+": "+f.Saw)
@@ -51,11 +49,11 @@ func (n *Node) Status() cache.Status {
 func (n *Node) ReportAccess(access func() cache.ClientAccess) { n.access.Store(&access) }
 
 func (n *Node) databaseRegions() map[string]string {
-	if len(n.ccf.Databases) == 0 {
+	if len(n.local.ccf.Databases) == 0 {
 		return nil
 	}
-	regions := make(map[string]string, len(n.ccf.Databases))
-	for _, d := range n.ccf.Databases {
+	regions := make(map[string]string, len(n.local.ccf.Databases))
+	for _, d := range n.local.ccf.Databases {
 		regions[d.Name] = d.Region
 	}
 	return regions
@@ -81,36 +79,12 @@ func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 }
 
 func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
-	if m.digest != nil {
+	if m.cached.digest != nil {
 		st.Digest = m.summary().String()
 	}
 	for _, e := range m.endpoints {
-		st.Incomplete = cmp.Or(st.Incomplete, e.repairer.Incomplete(m.Name()))
+		st.Incomplete = cmp.Or(st.Incomplete, e.repairer.Incomplete(m.Region.Name()))
 	}
-}
-
-// status adds what discovery knows to what the mesh says.
-func (e *endpoint) status() cache.EndpointStatus {
-	st := e.mesh.Status()
-	st.Discovery, st.Standalone, st.MissingRoute = e.discovery(), e.c.Standalone, e.missingRoute()
-	if e.java != nil {
-		e.java.status(&st)
-	}
-	h := e.disc.Heard()
-	st.Counters["packets"], st.Counters["packets_own"] = int64(h.Packets), int64(h.Own)
-	st.Counters["packets_foreign"], st.Counters["packets_alien"] = int64(h.Foreign), int64(h.Alien)
-	st.Counters["packets_undecodable"], st.Counters["packets_sent"] = int64(h.Undecodable), int64(h.Sent)
-	st.Counters["packets_failed"], st.Counters["packets_unproven"] = int64(h.Failed), int64(h.Unproven)
-	st.Security = e.auth.status()
-	st.Security.Rotation = e.rotationStatus()
-	st.Apart, st.Served = e.apart()
-	for addr, cluster := range e.disc.Foreigners() {
-		if st.Others == nil {
-			st.Others = map[string]string{}
-		}
-		st.Others[addr.Unmap().String()] = cluster
-	}
-	return st
 }
 
 // needsMulticast reports whether only discovery can find the other hosts of some region. Invited hosts and the hosts
@@ -127,93 +101,35 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 
 // missingRoute is cache.EndpointStatus.MissingRoute.
 func (e *endpoint) missingRoute() (command string) {
-	if e.conn == nil || !e.needsMulticast(e.bound()) {
+	if e.net.conn == nil || !e.needsMulticast(e.bound()) {
 		return ""
 	}
-	for _, s := range e.conn.Status() {
+	for _, s := range e.net.conn.Status() {
 		command = cmp.Or(command, s.MissingRoute)
 	}
 	return command
 }
 
-// discovery says in words how members are found, and what is in the way.
-func (e *endpoint) discovery() string {
-	var parts []string
-	if e.conn != nil {
-		for _, s := range e.conn.Status() {
-			p := "multicast " + e.group.String() + " on " + s.Interface
-			if s.Reason != "" {
-				p += ": " + s.Reason
-			}
-			parts = append(parts, p)
-		}
-		if len(parts) == 0 {
-			parts = append(parts, "multicast "+e.group.String()+": no interface")
-		}
-	}
-	if len(e.c.TcpServers) > 0 {
-		parts = append(parts, "static "+strings.Join(e.c.TcpServers, ", "))
-	}
-	if len(e.c.InvitedBy) > 0 {
-		parts = append(parts, "invited by "+strings.Join(e.c.InvitedBy, ", "))
-	}
-	if len(e.c.DnsPeers) > 0 {
-		parts = append(parts, "DNS "+strings.Join(e.c.DnsPeers, ", "))
-	}
-	return cmp.Or(strings.Join(parts, "; "), "off")
-}
-
 func (m *memoryEngine) Status() cache.RegionStatus {
 	st := m.Counters()
-	if (m.Table().Refuses() && !m.isLight()) || m.fillsTier() {
+	if (m.Region.Table().Refuses() && !m.isLight()) || m.fillsTier() {
 		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
 	}
 	if peer := m.merger.Load(); peer != nil {
 		st.MergesWith = *peer
-	} else if m.order != nil && len(m.disks)+len(m.tiers) > 0 {
+	} else if m.order != nil && len(m.cached.disks)+len(m.cached.tiers) > 0 {
 		st.MergesWith = "its disk or remote cache"
 	}
 	if m.fillsDisk() {
 		st.Full = "its disk tier has reached MaxDiskBytes or MaxKeySize, and nothing can be evicted"
 	}
-	if m.outage != nil {
-		st.StaleMost, st.StaleNow = m.stale()
+	if m.cached.outage != nil {
+		st.StaleMost, st.StaleNow = m.cached.stale()
 	}
-	if s := m.strict; s != nil {
-		if l := s.take(); s.good(l) {
-			st.Lease = time.Duration(min(l, leaseEnd(lease.MaxLease)+leaseEnd(time.Since(s.started)))) - time.Since(s.started)
-		}
+	if m.cached.strict != nil {
+		st.Lease = m.cached.strict.left()
 	}
 	return st
-}
-
-// stale returns how stale at most what an invalidated region serves from memory
-// may be, whatever link fails, and as things are.
-func (m *memoryEngine) stale() (most, now time.Duration) {
-	if m.bypass() {
-		return 0, 0
-	}
-	most = m.Settings().Quiet
-	for _, d := range m.outage.doubts {
-		if since, ok := d.Since(); ok {
-			return most, most - m.outage.staleMax + min(time.Since(since), m.outage.staleMax)
-		}
-	}
-	var silent []func() (time.Duration, bool)
-	for _, e := range m.endpoints {
-		silent = append(silent, e.mesh.Silence)
-	}
-	for _, t := range m.tiers {
-		silent = append(silent, t.s.Silence)
-	}
-	for _, f := range silent {
-		d, ok := f()
-		if !ok {
-			return most, most
-		}
-		now = max(now, d)
-	}
-	return most, min(now, most)
 }
 
 // Mesh returns whether the mesh is complete, as far as this node can tell.
@@ -231,7 +147,7 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 		}
 		select {
 		case <-tick.C:
-		case <-n.done:
+		case <-n.local.done:
 			return cache.ErrClosed
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), Incomplete(st, nodes))
@@ -259,4 +175,25 @@ func partyText(p cache.Party) string {
 		return p.Addr
 	}
 	return p.Host + "/" + p.Service + "." + p.Endpoint
+}
+
+func (e *endpoint) status() cache.EndpointStatus {
+	st := e.net.status()
+	st.MissingRoute, st.Security.Rotation = e.missingRoute(), e.rotationStatus()
+	if e.java != nil {
+		e.java.status(&st)
+	}
+	return st
+}
+
+func (m *memoryEngine) remoteStatus() (out []cache.RemoteStatus) {
+	for _, t := range m.cached.tiers {
+		out = append(out, t.status())
+	}
+	if b := m.hosted.backing.Load(); b != nil {
+		st := b.Status()
+		st.Name, st.Stage = b.name, string(b.stage)
+		out = append(out, st)
+	}
+	return out
 }

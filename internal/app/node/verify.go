@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
@@ -32,7 +33,7 @@ func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.
 
 func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verification) {
 	for _, m := range n.regions.memories() {
-		if m.digest != nil || m.observed != "" {
+		if m.cached.digest != nil || m.cached.observed != "" {
 			out.Regions = append(out.Regions, m.verdicts(ctx, repair)...)
 		}
 	}
@@ -43,7 +44,7 @@ func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verificati
 func (m *memoryEngine) verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error) {
 	if len(m.endpoints) == 0 {
 		why := []string{"this region has no lateral auxiliary: no other node holds it"}
-		return []cache.RegionVerdict{{Region: m.Name(), Verdict: cache.Unknown, At: m.n.wall().UTC(), Why: why}}, nil
+		return []cache.RegionVerdict{{Region: m.Region.Name(), Verdict: cache.Unknown, At: m.n.local.wall().UTC(), Why: why}}, nil
 	}
 	return m.verdicts(ctx, repair), nil
 }
@@ -57,32 +58,32 @@ func (m *memoryEngine) verdicts(ctx context.Context, repair bool) (list []cache.
 }
 
 func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cache.RegionVerdict {
-	if m.observed == e.name {
-		return e.verifyObserved(m)
+	if m.cached.observed == e.name {
+		return e.verifyObserved(&m.cached)
 	}
-	if m.Backing() != nil {
+	if m.hosted.Backing() != nil {
 		why := []string{"the remote tier has its keys, and each host caches other ones, so there is nothing to compare"}
-		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Why: why}
+		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.wall().UTC(), Why: why}
 	}
 	if m.isLight() {
-		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Why: []string{cache.ErrLight.Error()}}
+		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.wall().UTC(), Why: []string{cache.ErrLight.Error()}}
 	}
-	v := e.inspector.Verify(ctx, m.Name())
+	v := e.inspector.Verify(ctx, m.Region.Name())
 	if repair && v.Verdict == cache.Different {
-		err := e.repairer.Repair(ctx, m.Name())
-		v = e.inspector.Verify(ctx, m.Name())
+		err := e.repairer.Repair(ctx, m.Region.Name())
+		v = e.inspector.Verify(ctx, m.Region.Name())
 		v.Repaired = v.Verdict == cache.Equal
 		if err != nil {
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
 	if v.Verdict == cache.Equal && m.order != nil && m.order.Reads.Current() {
-		e.compareContent(ctx, &v)
+		e.n.dbs.compareContent(ctx, &v)
 	}
 	if v.Verdict == cache.Different {
-		v.Settings = e.n.differingSettings(m.Name())
+		v.Settings = e.n.differingSettings(m.Region.Name())
 	}
-	if e.java == nil || m.digest == nil {
+	if e.java == nil || m.cached.digest == nil {
 		return v
 	}
 	links, _ := e.java.links.Status()
@@ -116,22 +117,59 @@ func (e *endpoint) awaitCommitted(ctx context.Context) error {
 	return e.order.AwaitRead(ctx, e.order.Reads.UncommittedAny())
 }
 
-// verifyObserved says what Java nodes disagree on, as far as can be heard.
-func (e *endpoint) verifyObserved(m *memoryEngine) cache.RegionVerdict {
-	v := cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Members: []cache.VerifyMember{}, Observed: true}
-	nodes := e.java.links.Observed().Nodes
-	for _, n := range nodes {
-		if slices.ContainsFunc(n.Regions, func(r cache.ObservedRegion) bool { return r.Region == m.Name() }) {
-			v.Members = append(v.Members, cache.VerifyMember{Name: n.Addr + " " + n.Generation, ID: n.ID})
+// Survey has all members of each of this node's groups send, listen and dial at one time, over
+// the links that there are, and returns what each heard and reached. See package lateral.
+func (n *Node) Survey(ctx context.Context) []cache.Survey {
+	members := slices.DeleteFunc(slices.Clone(n.endpoints), func(e *endpoint) bool { return e.c.ListenOnly })
+	out := make([]cache.Survey, len(members))
+	var all sync.WaitGroup
+	for i, e := range members {
+		all.Go(func() { out[i] = e.inspector.Survey(ctx) })
+	}
+	all.Wait()
+	return out
+}
+
+// differingSettings describes the settings of a region that differ at peers and change answers.
+func (n *Node) differingSettings(region string) (list []string) {
+	for _, f := range n.Mesh().Faults {
+		if f.Kind == cache.FaultSettings && f.Region == region {
+			list = append(list, f.Text)
 		}
 	}
-	list, crossed, inTurn := e.java.links.Disputes(m.Name())
-	v.Disputes, v.Total, v.InTurn = list, crossed, inTurn
-	if crossed > 0 {
-		v.Verdict = cache.Different
-		return v
+	return list
+}
+
+// Explain tells what this node and every linked peer, its disks and remote tiers know of a
+// key, and which rules decide what a get is answered with. See package lateral.
+func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanation, error) {
+	out := cache.Explanation{Region: region, At: n.local.wall().UTC(), KeyName: cache.NameKey(key)}
+	r := n.regions.lookup(region)
+	if r == nil {
+		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
 	}
-	v.Why = append(v.Why, fmt.Sprintf("no conflicting writes were observed from %d nodes; "+
-		"their contents are unknown, because an observer sends no queries", len(v.Members)))
-	return v
+	err := r.explain(ctx, key, &out)
+	return out, err
+}
+
+func (m *memoryEngine) explain(ctx context.Context, key string, out *cache.Explanation) error {
+	out.Mode = m.Mode().String()
+	var backed []lookedTier
+	if b := m.hosted.backing.Load(); b != nil {
+		backed = []lookedTier{{name: b.name, servers: b.Status().Servers, read: b.Look}}
+	}
+	tiers := m.cached.lookTiers(ctx, key, backed...)
+	for _, e := range m.endpoints {
+		held := e.inspector.Explain(ctx, m.Region.Name(), key)
+		if len(out.Held) > 0 {
+			held = held[1:] // the first is this node, which is listed already
+		}
+		out.Held = append(out.Held, held...)
+	}
+	if len(out.Held) == 0 {
+		out.Held = []cache.Holding{{Member: m.n.local.host + "/" + m.n.local.service, Own: true, Known: m.cached.Known(m.n.local.now(), key)}}
+	}
+	out.Remote = <-tiers
+	out.Why = slices.Concat(reasons(out), m.cached.capacityReasons(&out.Held[0].Known), m.cached.diskReasons(key), tierReasons(out.Remote))
+	return nil
 }

@@ -159,7 +159,8 @@ func (r rig) awaitBeacons() {
 		lab.Eventually(r.T, time.Minute, func() (err error) {
 			for _, n := range r.Nodes { // it succeeds only on the primary
 				opened, _ := n.Store("RespDB0")
-				d := node.OfStore(opened).Backing()
+				view, _ := node.OfStore(opened).BackingView()
+				d := view.Of.Backing()
 				err = errors.Join(d.Tier().Verify(r.T.Context()), d.Confirm(r.T.Context()))
 				if err == nil {
 					break

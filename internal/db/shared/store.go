@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // MaxBytes bounds all entries together, because each change writes them all.
@@ -223,3 +225,12 @@ func (s *Store) Save() error {
 
 // IsKept reports whether the store has a file.
 func (s *Store) IsKept() bool { return s.config.Save != nil }
+
+// Changes returns a channel that receives after a change, until stop is called.
+func (s *Store) Changes() (_ <-chan struct{}, stop func()) {
+	changed := make(chan struct{}, 1)
+	return changed, s.Watch(func(Change) { sleep.Wake(changed) })
+}
+
+// ChangeTimeout bounds one attempt at a change, which waits for the disks of all hosts.
+const ChangeTimeout = 10 * time.Second

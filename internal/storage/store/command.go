@@ -153,3 +153,13 @@ func Shortened(a *cache.Attributes, ms int64) *cache.Attributes {
 	rest.MaxLife = max(a.MaxLife-time.Duration(ms)*time.Millisecond, time.Millisecond)
 	return &rest
 }
+
+// Writes reports whether an operation changes a region.
+func Writes(op cache.Op) bool {
+	return op != cache.Get && op != cache.Touch && op != cache.Keys && op != cache.GetMatching
+}
+
+// Stores reports whether an operation may need memory.
+func Stores(op cache.Op) bool {
+	return op == cache.Put || op == cache.PutIfAbsent || op == cache.Update
+}

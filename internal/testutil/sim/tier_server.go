@@ -73,7 +73,7 @@ func (c *cluster) withTier(l *life, config resp.Config) resp.Config {
 		return config
 	}
 	config.OnDemand[2] = flushedDatabase
-	config.Exists = func(name string) bool { return node.OfNode(l.node).Backed() || l.node.HasRegion(name) }
+	config.Exists = func(name string) bool { return node.OfNode(l.node).Tier().Backed() || l.node.HasRegion(name) }
 	config.Backing = func(name string) keyspace.Backing {
 		store, _ := l.node.Store(name) // the server has opened it
 		view, _ := node.OfStore(store).BackingView()
@@ -98,7 +98,7 @@ func (c *cluster) askTier(s Step, r backing.Request) (report backing.Report) {
 	ctx, cancel := context.WithTimeout(c.ctx(), time.Minute)
 	defer cancel()
 	request, _ := json.Marshal(r) // it has only texts and numbers
-	reply, err := node.OfNode(hosts[int(s.At)%len(hosts)].node).AskTier(ctx, request)
+	reply, err := node.OfNode(hosts[int(s.At)%len(hosts)].node).Tier().AskTier(ctx, request)
 	if err == nil {
 		json.Unmarshal(reply, &report) // the node has encoded it
 	}

@@ -119,3 +119,9 @@ func Exempt(ctx context.Context) context.Context { return context.WithValue(ctx,
 
 // IsExempt reports whether a context derives from a result of Exempt.
 func IsExempt(ctx context.Context) bool { return ctx.Value(exemption{}) != nil }
+
+// The reasons for which an import keeps clients from a region.
+const (
+	WhyHeld   = "an import is loading it"
+	WhyMarked = "an import was cut off and has left a part of its keys; bring its host back, or repeat it with --flush or --merge"
+)

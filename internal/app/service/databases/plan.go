@@ -122,11 +122,11 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		return node.OfStore(s)
 	}
 	return resp.Config{
-		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return inner.Backed() || n.HasRegion(name) },
+		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return inner.Tier().Backed() || n.HasRegion(name) },
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
-		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: inner.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
-		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.AskTier,
+		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: n.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
+		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.Tier().AskTier,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },

@@ -17,6 +17,7 @@ import (
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
 )
 
 // A Region is this member's copy of an ordered region.
@@ -167,7 +168,7 @@ func Serve(ctx context.Context, o *order.Order, request *order.Request, find fun
 		request.Decline()
 	case !r.LoadedNow():
 		request.Defer()
-	case !Writes(c.Op): // it may wait for a tier
+	case !store.Writes(c.Op): // it may wait for a tier
 		request.ReadAfter(func() ([]byte, bool) { return serveRead(ctx, o, r, c) })
 	case o.LacksReplicas():
 		request.Answer(outcome(cache.Reply{}, order.ErrNoReplicas))
@@ -210,9 +211,4 @@ func outcome(rep cache.Reply, err error) []byte {
 		return keptErrors.Join(nil, collection.ErrOversized)
 	}
 	return keptErrors.Join(commandcodec.EncodeReply(&rep), err)
-}
-
-// Writes reports whether an operation changes a region.
-func Writes(op cache.Op) bool {
-	return op != cache.Get && op != cache.Touch && op != cache.Keys && op != cache.GetMatching
 }

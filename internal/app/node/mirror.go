@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/db/backing"
+	"lateral/internal/db/order/replica"
+	"lateral/internal/regions/merge"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/disk"
+)
+
+func (e *endpoint) orderedRegions() []*memoryEngine {
+	return slices.DeleteFunc(slices.Clone(e.n.regions.memories()), func(m *memoryEngine) bool { return m.order == nil })
+}
+
+// orderedRegion returns a region of the log, or nil if this node gives it another mode. Any current copy may
+// become the primary, so it also holds those that it does not use.
+func (e *endpoint) orderedRegion(name string) *memoryEngine {
+	r := e.n.regions.lookup(name)
+	if r == nil {
+		r, _ = e.n.regions.getWith(name, e.orderedSettings(name))
+	}
+	if r == nil || r.Mode() != coherence.Ordered {
+		return nil
+	}
+	return r.replica(e)
+}
+
+func (e *endpoint) orderedSettings(name string) ccf.Region {
+	settings, declared := e.n.local.ccf.Region(name)
+	if declared || (settings.Mode == ccf.ModeOrdered && !strings.HasPrefix(name, ccf.DatabasePrefix)) {
+		return settings
+	}
+	settings = (&ccf.Config{}).DatabaseRegion()
+	settings.Name, settings.Mode, settings.Auxiliaries = name, ccf.ModeOrdered, []string{e.name}
+	settings.Persist = e.orderedFiles() != nil
+	return settings
+}
+
+// checkShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
+// without them must not count as a copy: as the primary it would refill the others with nothing.
+func (e *endpoint) checkShared(name string) error {
+	r := e.n.regions.lookup(name)
+	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
+		return nil
+	}
+	return fmt.Errorf("%.200s is ordered in the cluster, and not here; give it Mode=ordered", textfmt.Region(name))
+}
+
+func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
+	if m.diskProtection() != disk.ProtectNone {
+		m.cached.awaitDisks(diskPatience)
+	}
+	for i := range changes {
+		c, e := &changes[i], &changes[i].Element
+		m.n.dbs.noteOrdered(e)
+		if err := m.follow(now, c); err != nil {
+			return err
+		}
+		if c.Op == cache.Put {
+			m.n.dbs.coverage.raise(e.Stamp)
+		}
+	}
+	return nil
+}
+
+// holdsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
+// or if nodes without the order write.
+func (m *memoryEngine) holdsOnlyTheLog() bool {
+	otherWriters := m.endpoints[0].java != nil || m.merges()
+	return !m.hosted.hasTiers() && !otherWriters
+}
+
+func (m *memoryEngine) empty() {
+	m.endpoints[0].repairer.WithdrawCoverage(m.Region.Name())
+	m.db.Reset()
+	region.Mirror{Region: m.Region}.Rewind()
+	m.cached.wipeDisks()
+	m.diskLoss.Store(noLoss)
+}
+
+func (m *memoryEngine) isOnlyAck() bool { return !m.cached.session && !m.cached.through() }
+func (m *memoryEngine) ownImage() Image { return m.cached.newImage() }
+
+func (m *memoryEngine) bindBacking(name string, tier *backing.Database, evicts bool) {
+	var bound region.Backing // stays a nil interface without a tier
+	if tier != nil {
+		bound = tier
+	}
+	m.Region.SetBacking(m.n.local.now(), name, bound, evicts)
+}
+
+func (e *endpoint) databases() (list []*orderedDB) {
+	for _, m := range e.orderedRegions() {
+		list = append(list, &m.hosted)
+	}
+	return list
+}
+
+func (e *endpoint) existing(name string) *orderedDB { return databaseIn(e.n.memoryNamed(name)) }
+func (e *endpoint) database(name string) *orderedDB { return databaseIn(e.orderedRegion(name)) }
+func (e *endpoint) redact(key string) string        { return merge.Redacted(key) }
+func (e *endpoint) cleared()                        { e.n.rewind() }
+
+func databaseIn(m *memoryEngine) *orderedDB {
+	if m == nil || m.order == nil {
+		return nil
+	}
+	return &m.hosted
+}
+
+func (e *endpoint) refilled() {
+	if e.n.anyMerges() {
+		e.repairer.Compare()
+	}
+}
+
+// AddOrdered is that of repair.PersistentRegion.
+func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
+	return m.order != nil && m.order.HasViews() && m.n.dbs.coverage.addTo(coverage)
+}
+
+// mayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that
+// would make the copies differ in the stages in which they have to be equal.
+func (m *memoryEngine) mayKeepFetched() bool {
+	b := m.hosted.backing.Load()
+	return !m.follows() && (b == nil || b.stage == backing.On)
+}
+
+// removalsKeptFor is how long a copy keeps tombstones that Valkey has. They answer for a queue that is often empty.
+const removalsKeptFor = time.Minute
+
+// orderedStable is region.Settings.Stable for an ordered region.
+func (m *memoryEngine) orderedStable() uint64 {
+	stable := m.endpoints[0].orderedStable(m.merges())
+	if m.hosted.Backing() == nil {
+		return stable
+	}
+	kept := cache.StampAt(removalsKeptFor.Milliseconds(), 0).Time
+	return max(stable, kept) - kept
+}

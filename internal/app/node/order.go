@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/ccf"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/order"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
+)
+
+// orderedConfigs returns the settings of the ordered regions that the endpoint has, or may create.
+func (e *endpoint) orderedConfigs() []ccf.Region {
+	c := e.n.local.ccf
+	return slices.DeleteFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), func(r ccf.Region) bool {
+		return r.Mode != ccf.ModeOrdered || !slices.Contains(r.Auxiliaries, e.name)
+	})
+}
+
+// orderedFiles is nil unless an ordered region has Persist.
+func (e *endpoint) orderedFiles() *persist.Store {
+	if !slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return r.Persist }) {
+		return nil
+	}
+	return e.n.persistence.store
+}
+
+// openOrder precedes loadFiles.
+func (n *Node) openOrder() error {
+	e := n.orderedEndpoint()
+	if e == nil {
+		return nil
+	}
+	h := order.Host{
+		Name: n.local.host + "/" + n.local.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
+		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.orderLog,
+		Spare: n.local.limiter.spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
+		HasIP: n.local.hasIP, MayFound: e.hosts.foundsViews, Awaits: e.awaitedByFounder, Room: n.dbs.room, LacksRoom: n.local.limiter.lacksRoom,
+		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.time.setPrimary,
+	}
+	h.MayGrant, h.PeerRoom = e.mayGrant, n.dbs.setPeerRoom
+	if n.local.limiter.heap == nil { // an application may be loading a value at any time, and that stays on its node
+		e.order.NoteOwnValue()
+	}
+	if e.c.Light {
+		h.Light = lightCopy{set: &n.dbs}
+	}
+	if simulated, ok := n.local.network.(interface{ Stall() time.Duration }); ok {
+		h.Stall = simulated.Stall
+	}
+	if len(e.c.DnsPeers) > 0 {
+		h.Resolved = e.net.disc.Resolved
+	}
+	for _, r := range e.orderedConfigs() {
+		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
+	}
+	if store := e.orderedFiles(); store != nil {
+		path := filepath.Join(n.local.dataDir(), viewFile)
+		record, err := vfs.ReadFile(n.local.fs, path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%w: %w", ErrStateDir, err)
+		}
+		e.hadRecord = record != nil
+		h.Record, h.Save = record, func(text []byte) error {
+			store.WriteOut() // the record may make this copy the only one that counts
+			return writeRecord(n.local.fs, path, text)
+		}
+		h.Files, h.Ephemeral = store, e.c.Ephemeral
+		h.FilesLag = func() bool { return store.Status().Lagging }
+		h.Merged = e.hosts.hasMergedFiles()
+	}
+	e.order.Open(h)
+	return nil
+}
+
+// startOrder follows loadFiles.
+func (n *Node) startOrder() {
+	e, p := n.orderedEndpoint(), &n.persistence
+	if e == nil {
+		return
+	}
+	var r order.Restored
+	if e.orderedFiles() != nil {
+		r = order.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
+			Newest: p.newestOrdered, Backlog: n.dbs.takeBacklog()}
+		n.dbs.forks.incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
+	}
+	if e.orderedFiles() != nil && !e.order.HasViews() { // so the endpoint is not running yet
+		e.hosts.lostView = (e.hadRecord || p.mark != "") && len(e.hosts.startMembership().Peers) > 0
+	}
+	e.relink()
+	e.order.Start(r)
+}
+
+// lostAtRestart reports whether the ordered regions may have had keys that the files have not brought back.
+func (e *endpoint) lostAtRestart() bool {
+	volatile := slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return !r.Persist })
+	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.cached.disks) > 0 })
+}
+
+// orderedStable is region.Settings.Stable.
+func (e *endpoint) orderedStable(merges bool) uint64 {
+	switch {
+	case !e.order.HasViews():
+		return e.mesh.Stable()
+	case merges:
+		return min(e.mesh.Stable(), e.order.Ticks.Settled())
+	}
+	return e.order.Ticks.Settled()
+}
+
+// awaitedByFounder is order.Host.Awaits. Files without a view do not say which host has written last, so all
+// that they record have to be compared.
+func (e *endpoint) awaitedByFounder() string {
+	if refusal := e.mesh.Roster().Refusal(); refusal != "" {
+		return refusal
+	}
+	// No host can reach a standalone node, such as the one that reads a directory for lateral restore.
+	if e.c.Standalone || e.orderedFiles() == nil || !e.n.persistence.found {
+		return ""
+	}
+	var absent []string
+	for _, member := range e.repairer.Members() {
+		if member.Until != 0 {
+			absent = append(absent, textfmt.Host(member.Name))
+		}
+	}
+	if len(absent) == 0 {
+		return ""
+	}
+	return "waiting for " + strings.Join(absent, ", ") + ", which may have newer data on disk; lateral takeover goes on with the data here"
+}

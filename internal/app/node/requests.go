@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/order"
+	"lateral/internal/db/order/commands"
+	"lateral/internal/storage/store"
+)
+
+// serveRequests lets this node run the commands and imports of others while it is the primary.
+func (e *endpoint) serveRequests() {
+	find := func(name string) commands.Region {
+		if m := e.copyForRequest(name); m != nil {
+			return requestCopy{m}
+		}
+		return nil
+	}
+	e.order.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.local.life, e.order, r, find) })
+	e.order.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, e.n.importer.writeAsPrimary) })
+	e.order.Executor.Handle(order.Tiers, e.n.tier.serveTier)
+	e.order.Executor.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
+}
+
+// copyForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of
+// modes it may be a replicated one.
+func (e *endpoint) copyForRequest(name string) *memoryEngine {
+	if m := e.orderedRegion(name); m != nil {
+		return m
+	}
+	m := e.replica(name)
+	if m == nil || !m.Mode().Replicated() {
+		return nil
+	}
+	return m
+}
+
+// CreateOrdered makes a region that another node has as ordered, unless this one has it.
+func (n *Node) CreateOrdered(name string) { n.orderedEndpoint().orderedRegion(name) }
+
+// A requestCopy is a commands.Region.
+type requestCopy struct{ m *memoryEngine }
+
+func (r requestCopy) Name() string                 { return r.m.Region.Name() }
+func (r requestCopy) LoadedNow() bool              { return r.m.LoadedNow() }
+func (r requestCopy) Generation(key string) uint64 { return r.m.Region.Generation(key) }
+
+func (r requestCopy) Prepare(request *order.Request, c *cache.Command) (postponed bool, err error) {
+	return r.m.hosted.Prepare(request, c)
+}
+
+func (r requestCopy) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if c.Op == cache.Get {
+		if err := r.m.hosted.checkPinned(c.Key); err != nil {
+			return cache.Reply{}, err
+		}
+	}
+	if store.Stores(c.Op) {
+		if err := r.m.CheckMemory(); err != nil {
+			return cache.Reply{}, err
+		}
+	}
+	return r.m.do(ctx, c, false)
+}
+
+func (r requestCopy) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	return r.m.n.regions.lookup(r.m.Region.Name()).Do(ctx, &c)
+}
+
+func (r requestCopy) Awaits() bool { return r.m.order == nil || r.m.cached.through() }
+
+// barrierTime bounds the wait for the peers of a region that the primary only replicates.
+const barrierTime = time.Second
+
+func (r requestCopy) AwaitWrites(ctx context.Context) error {
+	if r.m.order == nil { // the origin is to read its own write
+		r.m.cached.awaitPeers(ctx, barrierTime)
+	}
+	return r.m.cached.written(ctx)
+}
+
+func (r requestCopy) Delay() func() {
+	b, began := r.m.hosted.Backing(), r.m.n.local.now()
+	if b == nil {
+		return nil
+	}
+	return func() { b.Await(r.m.n.local.life, began) }
+}

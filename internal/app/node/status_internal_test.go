@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package node
+
+import (
+	"testing"
+
+	"lateral/ccf"
+	"lateral/internal/db/order"
+)
+
+func TestWhoNeedsMulticast(t *testing.T) {
+	peers, ordered := []string{"peer:1"}, new(order.Order)
+	mixed := []*memoryEngine{{order: ordered}, {}}
+	for name, c := range map[string]struct {
+		lateral ccf.Lateral
+		regions []*memoryEngine
+		want    bool
+	}{
+		"cache region": {ccf.Lateral{}, mixed[1:], true},
+		"database":     {ccf.Lateral{}, mixed[:1], false},
+		"both":         {ccf.Lateral{}, mixed, true},
+		"static":       {ccf.Lateral{TcpServers: peers}, mixed[1:], false},
+		"DNS":          {ccf.Lateral{DnsPeers: peers}, mixed[1:], false},
+		"invited":      {ccf.Lateral{InvitedBy: peers}, mixed, false},
+		"inviting":     {ccf.Lateral{ClusterSecretFile: "secret"}, mixed, false},
+	} {
+		e := &endpoint{c: &c.lateral, order: c.regions[0].order}
+		if got := e.needsMulticast(c.regions); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
