@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"lateral/cache"
-	"lateral/internal/app/node"
+	"lateral/internal/regions/cached"
 )
 
 // A token names a write, for reads elsewhere that are to see it: a session
@@ -19,7 +19,7 @@ import (
 // for the error is cache.ErrNotCurrent. A text that is no token makes the
 // reads fail with cache.ErrToken; "" asks for nothing.
 func WithToken(ctx context.Context, token string) context.Context {
-	return node.WithToken(ctx, token)
+	return cached.WithToken(ctx, token)
 }
 
 // PutToken is Put, and returns a token for reads elsewhere that are to see the

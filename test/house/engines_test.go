@@ -16,13 +16,12 @@ import (
 // engineNames lists the identifiers by which code could find out which engine a region has, with
 // the files of internal/app/node that may use them. The root package may use none.
 var engineNames = map[string][]string{
-	"exactEngine":  {"exact*.go", "regions.go"},
-	"groups":       {"exact*.go", "regions.go"},
+	"groups":       {"exact.go", "region.go", "node.go"},
 	"hits":         {"region.go", "regions.go"},
-	"Consensus":    {"regions.go", "exact_group.go", "settings.go"}, // the last two describe the ccf for the hello
+	"Consensus":    {"regions.go"},
 	"ModeExact":    {},
-	"Exact":        {"exact*.go", "engine.go", "memory.go", "endpoint.go", "directory.go"}, // the last two: fields of the mesh
-	"DirectMemory": {"exact.go", "engine.go", "memory.go"},
+	"Exact":        {"exact.go", "engine.go", "memory.go", "endpoint.go", "directory.go"}, // the last two: fields of the mesh
+	"DirectMemory": {"region.go"},
 }
 
 // engineTests finds the places in a file that could depend on the kind of an engine.

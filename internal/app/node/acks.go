@@ -12,25 +12,25 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// await waits for the acknowledgements that a write of the application is to
+// Await waits for the acknowledgements that a write of the application is to
 // have. Peers hold what was written only where values are replicated, so elsewhere
 // a caller that asks for any gets an error. began is that of mesh.Write.
-func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
-	if m.cached.strict != nil && removes(op) && want != cache.NoAcks {
-		return m.cached.strict.settle(ctx)
+func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
+	if m.cached.Strict != nil && removes(op) && want != cache.NoAcks {
+		return m.cached.Strict.Settle(ctx)
 	}
 	if b := m.hosted.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
 		b.Await(ctx, began)
 	}
-	if m.cached.through() && want != cache.NoAcks && store.Writes(op) {
-		if err := m.cached.written(ctx); err != nil {
+	if m.cached.Through() && want != cache.NoAcks && store.Writes(op) {
+		if err := m.cached.Written(ctx); err != nil {
 			return err
 		}
 	}
-	if m.cached.digest == nil && store.Writes(op) {
-		return m.cached.checkAcks(want)
+	if m.cached.Digest == nil && store.Writes(op) {
+		return m.cached.CheckAcks(want)
 	}
-	want = m.cached.acksOf(want)
+	want = m.cached.AcksOf(want)
 	if want == cache.NoAcks || !store.Writes(op) {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 	for _, e := range m.endpoints {
 		// The change is in the log by now, perhaps with others behind it:
 		// waiting for these too costs next to nothing, as acks are cumulative.
-		w := mesh.Write{Region: m.Region.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.cached.ackTimeout}
+		w := mesh.Write{Region: m.Region.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.cached.AckTimeout}
 		if err := e.mesh.Supervisor().WaitWrite(ctx, w); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 	if want <= m.order.Replicas() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.cached.ackTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.cached.AckTimeout)
 	defer cancel()
 	if have := m.order.AwaitReplicas(ctx, want); have < want {
 		return fmt.Errorf("%w: %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, textfmt.Region(m.Region.Name()), have, want)
@@ -77,18 +77,18 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 // Awaits reports whether writes are to be acknowledged by peers or a remote tier, or, in
 // a strict region, waited for until nothing serves what they replaced.
 func (m *memoryEngine) Awaits() bool {
-	return m.cached.strict != nil || m.cached.through() || m.cached.session || m.hosted.Backing() != nil
+	return m.cached.Strict != nil || m.cached.Through() || m.cached.Session || m.hosted.Backing() != nil
 }
 
 func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {
-	if m.cached.strict != nil {
-		return m.cached.strict.settle(ctx)
+	if m.cached.Strict != nil {
+		return m.cached.Strict.Settle(ctx)
 	}
-	return m.await(ctx, cache.Put, cache.RegionAcks, began)
+	return m.Await(ctx, cache.Put, cache.RegionAcks, began)
 }
 
 func (m *memoryEngine) Acked(ctx context.Context, want int) (have int) {
-	if m.cached.digest == nil {
+	if m.cached.Digest == nil {
 		return 0
 	}
 	if m.ackedByOrder(want) {
@@ -106,16 +106,16 @@ func (m *memoryEngine) Tell() {
 	}
 }
 
-func (m *memoryEngine) unwritable() string {
-	if !m.cached.session || m.cached.acks == cache.LinkedAcks || m.cached.observed != "" {
+func (m *memoryEngine) Unwritable() string {
+	if !m.cached.Session || m.cached.Acks == cache.LinkedAcks || m.cached.Observed != "" {
 		return ""
 	}
-	need := max(int(m.cached.acks), 1) // all: at least one
+	need := max(int(m.cached.Acks), 1) // all: at least one
 	for _, e := range m.endpoints {
 		have := e.mesh.Roster().Replicas(m.Region.Name())
 		if have < need {
 			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
-				m.cached.acks, m.n.local.ccf.Position(m.Region.Name(), "Acks"), need, have)
+				m.cached.Acks, m.n.local.CCF.Position(m.Region.Name(), "Acks"), need, have)
 		}
 	}
 	return ""

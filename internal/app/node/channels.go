@@ -55,7 +55,7 @@ func (n *Node) Channels() *Channels { return &n.channels }
 // Publish sends a message to every linked node, and returns to how many. It is not delivered
 // on this node.
 func (c *Channels) Publish(channel, message string) int {
-	told := map[cache.NodeID]bool{c.n.local.clock.Node: true}
+	told := map[cache.NodeID]bool{c.n.local.Clock.Node: true}
 	for _, e := range c.n.endpoints {
 		e.mesh.Publish(channel, message, told)
 	}
@@ -107,7 +107,7 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 		defer c.mu.Unlock()
 		delete(c.waiting, id)
 	}()
-	head := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.clock.Node)), id)
+	head := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.Clock.Node)), id)
 	asked := c.Publish(channelAsk, string(head)+question)
 	for range asked {
 		select {
@@ -139,7 +139,7 @@ func (c *Channels) deliver(channel, message string) {
 			text = answer(message[askHead:])
 		}
 		c.Publish(channelAnswer, message[:askHead]+text)
-	case strings.HasPrefix(message, string(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.clock.Node)))):
+	case strings.HasPrefix(message, string(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.Clock.Node)))):
 		c.mu.RLock()
 		in := c.waiting[binary.BigEndian.Uint64([]byte(message[8:askHead]))]
 		c.mu.RUnlock()

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
+	"lateral/internal/db/hosted"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/regions/region"
@@ -34,14 +35,14 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 		return
 	}
 	if e := m.endpoints[0]; !e.c.Standalone { // so that a scan may go on at any host
-		c.Seed = xxh3.HashString("lateral keys " + e.net.cluster() + " " + name)
+		c.Seed = xxh3.HashString("lateral keys " + e.Net.Cluster() + " " + name)
 	}
 	if m.isLight() {
-		m.hosted.completeLightTable(name, c)
+		m.hosted.CompleteLightTable(name, c)
 		return
 	}
 	if !c.HasCopies {
-		c.Order = evictionOrder{set: &m.n.dbs}
+		c.Order = hosted.EvictionOrder{Set: &m.n.dbs}
 	}
 	ofMirror := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.order.Ticks.LogTime, nil
@@ -63,7 +64,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 
 // openDatabase follows region.New. files may be nil.
 func (m *memoryEngine) openDatabase(files *persist.Journal) {
-	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: m.hosted.hasTiers(), Flushing: m.beginFlush}
+	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: m.hosted.HasTiers(), Flushing: m.beginFlush}
 	if files != nil {
 		c.Files = files
 	}
@@ -91,8 +92,8 @@ func (m *memoryEngine) chooseEngine() {
 	defer m.choosing.Unlock()
 	e := m.endpoints[0]
 	peer := e.mesh.Merger(m.Region.Name())
-	if e.java != nil {
-		peer = cmp.Or(peer, e.java.links.Sharer(m.Region.Name(), m.forJava.Load()))
+	if e.Java != nil {
+		peer = cmp.Or(peer, e.Java.Links.Sharer(m.Region.Name(), m.forJava.Load()))
 	}
 	if len(m.endpoints) > 1 {
 		peer = "the peers of " + m.endpoints[1].name
@@ -171,7 +172,7 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	switch {
 	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
 		return err
-	case m.hosted.hasTiers():
+	case m.hosted.HasTiers():
 		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
 	case m.merges():
 		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)
@@ -186,7 +187,7 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 	}
 	e := &c.Element
 	if changelog.IsMark(&c.Change) {
-		return m.hosted.followPosition(e.Value.Bytes)
+		return m.hosted.FollowPosition(e.Value.Bytes)
 	}
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
@@ -204,12 +205,12 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 // admitsDelta is region.Settings.Admits.
 func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
-	return !isDelta || !m.follows() || m.db.AdmitsDelta(m.n.local.now(), c, found)
+	return !isDelta || !m.follows() || m.db.AdmitsDelta(m.n.local.Now(), c, found)
 }
 
 // follows reports whether only the primary's log may change the keys.
 func (m *memoryEngine) follows() bool {
-	return m.order != nil && evictionOrder{set: &m.n.dbs}.Role() == store.Follower
+	return m.order != nil && hosted.EvictionOrder{Set: &m.n.dbs}.Role() == store.Follower
 }
 
 // shrink removes what has expired.
@@ -246,10 +247,10 @@ type databaseLog struct {
 
 // Append also serves the peers that share the region outside the order.
 func (l databaseLog) Append(c *cache.Change, record string) {
-	l.m.n.dbs.noteOrdered(&c.Element)
+	l.m.n.dbs.NoteOrdered(&c.Element)
 	l.Order.Executor.Append(c, record)
 	if c.Op == cache.Put {
-		l.m.n.dbs.coverage.raise(c.Element.Stamp)
+		l.m.n.dbs.Coverage.Raise(c.Element.Stamp)
 	}
 	if l.m.merges() && !changelog.IsEffect(c) {
 		l.mesh.Append(c)

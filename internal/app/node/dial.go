@@ -18,15 +18,15 @@ import (
 // has the address by then.
 const justHeard = 300 * time.Millisecond
 
-// mayDial returns nil if the mesh may send its own first bytes to an address, which
+// MayDial returns nil if the mesh may send its own first bytes to an address, which
 // would end the listener of a Java node. An address of the configuration or of DNS
 // may be a Java node's, and that of a member may have become one's.
-func (e *endpoint) mayDial(ctx context.Context, addr string) error {
-	if time.Since(e.net.disc.HeardAt(addr)) < justHeard {
+func (e *endpoint) MayDial(ctx context.Context, addr string) error {
+	if time.Since(e.Net.Discoverer.HeardAt(addr)) < justHeard {
 		return nil
 	}
-	if e.java != nil && slices.Contains(e.c.TcpServers, addr) {
-		if err := e.java.links.Probe(ctx, addr); !errors.Is(err, link.ErrUnspoken) {
+	if e.Java != nil && slices.Contains(e.c.TcpServers, addr) {
+		if err := e.Java.Links.Probe(ctx, addr); !errors.Is(err, link.ErrUnspoken) {
 			return err
 		}
 	}
@@ -38,23 +38,23 @@ func (e *endpoint) mayDial(ctx context.Context, addr string) error {
 }
 
 func (e *endpoint) expectsJava() bool {
-	return e.java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
+	return e.Java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
 }
 
 // errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
 var errMute = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
 // javaNodes filters out the members that Java nodes turned out to be.
-func (e *endpoint) javaNode(addrs []string) bool {
-	return e.java != nil && len(addrs) == 1 && e.java.links.Java(addrs[0])
+func (e *endpoint) JavaNode(addrs []string) bool {
+	return e.Java != nil && len(addrs) == 1 && e.Java.Links.Java(addrs[0])
 }
 
-// refusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
-func (e *endpoint) refusedAt(addr string) {
+// RefusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
+func (e *endpoint) RefusedAt(addr string) {
 	if e.order != nil {
 		e.order.Views.Refused(addr)
 	}
 }
 
-func (e *endpoint) refusedDial(from netip.Addr, why error) { e.hosts.noteForeignDial(from, why) }
-func (e *endpoint) faults() []cache.Fault                  { return e.n.Mesh().Faults }
+func (e *endpoint) RefusedDial(from netip.Addr, why error) { e.hosts.NoteForeignDial(from, why) }
+func (e *endpoint) Faults() []cache.Fault                  { return e.n.Mesh().Faults }

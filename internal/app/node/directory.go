@@ -55,7 +55,7 @@ func (e *endpoint) replica(name string) *memoryEngine {
 
 // mayCreate reports whether a region is created because a peer of this endpoint names it.
 func (e *endpoint) mayCreate(name string) bool {
-	settings, declared := e.n.local.ccf.Region(name)
+	settings, declared := e.n.local.CCF.Region(name)
 	switch {
 	case !slices.Contains(settings.Auxiliaries, e.name):
 		return false
@@ -92,7 +92,7 @@ func (d directory) Peers() []mesh.Peer {
 	members := d.Members()
 	out := make([]mesh.Peer, 0, len(members))
 	for _, m := range members {
-		if m.ID == 0 && d.e.javaNode(m.Addrs) {
+		if m.ID == 0 && d.e.JavaNode(m.Addrs) {
 			continue
 		}
 		out = append(out, peerOf(m))
@@ -117,8 +117,8 @@ func (d directory) Learn(p mesh.Peer) {
 
 // Rename has the endpoint be another member, to Java nodes too.
 func (d directory) Rename(id cache.NodeID) {
-	if d.e.java != nil {
-		d.e.java.requester.Store(int64(id))
+	if d.e.Java != nil {
+		d.e.Java.Requester.Store(int64(id))
 	}
 	d.Discoverer.Rename(id)
 }
@@ -129,15 +129,15 @@ func (d directory) Unreachable(addr string, reason error) { d.Refresh() }
 // unidentified is mesh.Config.Unidentified. The inviting host counts until the first link even if it refuses
 // connections: it may be restarting, while hosts that this node cannot know of go on with the data.
 func (e *endpoint) unidentified() string {
-	for _, address := range e.hosts.required() {
+	for _, address := range e.hosts.Required() {
 		if e.mesh.Dialer().Led(address) == mesh.NotYet {
 			return address
 		}
 	}
-	if e.java == nil {
+	if e.Java == nil {
 		return ""
 	}
-	return e.java.links.Unidentified()
+	return e.Java.Links.Unidentified()
 }
 
 // keys is mesh.Config.Keys.
@@ -151,10 +151,10 @@ func (e *endpoint) keys() (sum int64) {
 	return sum
 }
 
-// memberAddresses returns those of the members that discovery knows, by both of the names that a record may have.
-func (e *endpoint) memberAddresses() map[string][]string {
+// MemberAddresses returns those of the members that discovery knows, by both of the names that a record may have.
+func (e *endpoint) MemberAddresses() map[string][]string {
 	known := map[string][]string{}
-	for _, peer := range e.net.disc.Members() {
+	for _, peer := range e.Net.Discoverer.Members() {
 		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
 			known[peer.Host+"/"+peer.Service] = peer.Addrs
 			known[repair.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs

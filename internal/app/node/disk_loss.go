@@ -50,17 +50,17 @@ func (m *memoryEngine) reviewDiskLoss() {
 		m.diskLoss.Store(noLoss)
 	case state == lossFound:
 		m.diskLoss.Store(lossHandingOver)
-		m.n.local.disks.run(m.handOverAfterLoss)
+		m.n.local.Disks.Run(m.handOverAfterLoss)
 	}
 }
 
 func (m *memoryEngine) handOverAfterLoss() {
 	const patience = 10 * time.Second
-	ctx, cancel := context.WithTimeout(m.n.local.life, patience)
+	ctx, cancel := context.WithTimeout(m.n.local.Life, patience)
 	defer cancel()
 	_, err := m.n.Hosts().Failover(ctx, "")
 	if err != nil {
-		m.n.local.log.Error("the disk tier has lost keys, and no other host takes over; restore a backup", "region", m.Region.Name(), "error", err)
+		m.n.local.Log.Error("the disk tier has lost keys, and no other host takes over; restore a backup", "region", m.Region.Name(), "error", err)
 	}
 	m.diskLoss.CompareAndSwap(lossHandingOver, lossHandedOver)
 }

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/regions/cached"
 	"lateral/internal/storage/disk"
 )
 
@@ -18,7 +19,7 @@ import (
 
 // protectsKeys reports whether a region is such a database. The disk of a cache region drops its oldest elements, as in JCS.
 func (m *memoryEngine) protectsKeys(name string) bool {
-	_, used := m.n.local.databasesOf(name)
+	_, used := m.n.local.DatabasesOf(name)
 	return used && (m.order != nil || strings.HasPrefix(name, ccf.DatabasePrefix))
 }
 
@@ -29,7 +30,7 @@ func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection
 func (m *memoryEngine) reviewProtection() {
 	protection := disk.ProtectAll
 	switch policy := m.Region.Table().ChosenRule().Policy; {
-	case len(m.cached.disks) == 0, !m.protectsKeys(m.Region.Name()), m.hosted.Backing() != nil, policy.Takes(false):
+	case len(m.cached.Disks) == 0, !m.protectsKeys(m.Region.Name()), m.hosted.Backing() != nil, policy.Takes(false):
 		protection = disk.ProtectNone
 	case policy.Takes(true):
 		protection = disk.ProtectPermanent
@@ -42,7 +43,7 @@ func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
 	if !m.diskProtection().Covers(attr) || m.follows() {
 		return false
 	}
-	return !slices.ContainsFunc(m.cached.disks, func(d *regionDisk) bool { return d.Takes(key) })
+	return !slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Takes(key) })
 }
 
 var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), does not keep up, or does not work", cache.ErrMemory)
@@ -52,16 +53,16 @@ func (m *memoryEngine) checkDisks() error {
 	if m.diskProtection() == disk.ProtectNone || m.follows() {
 		return nil
 	}
-	m.cached.awaitDisks(diskPatience)
+	m.cached.AwaitDisks(diskPatience)
 	if m.fillsDisk() {
-		m.n.local.limiter.refusals.Add(1)
+		m.n.local.Limiter.Refusals.Add(1)
 		return errDiskFull
 	}
 	return nil
 }
 
 func (m *memoryEngine) fillsDisk() bool {
-	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.cached.disks, func(d *regionDisk) bool { return d.Full() })
+	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Full() })
 }
 
 // diskPatience is how long one write waits for a crowded disk. It is well below a lease, since links wait too.
@@ -69,7 +70,7 @@ const diskPatience = 100 * time.Millisecond
 
 // pinnedHook returns isPinned, or nil for a region without a disk, so that its evictions skip the call.
 func (m *memoryEngine) pinnedHook() func(key string, attr *cache.Attributes) bool {
-	if len(m.cached.disks) == 0 {
+	if len(m.cached.Disks) == 0 {
 		return nil
 	}
 	return m.isPinned

@@ -25,10 +25,10 @@ type leftover struct {
 // AwaitSuccessors is the first step of a stop, during which clients are still served: it waits
 // while a peer loads a region of which no other peer has a full copy.
 func (n *Node) AwaitSuccessors(ctx context.Context) {
-	n.local.awaitFiles()
+	n.local.AwaitFiles()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(n.local.life, cancel)()
+	defer context.AfterFunc(n.local.Life, cancel)()
 	var all sync.WaitGroup
 	for _, e := range n.endpoints {
 		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
@@ -51,7 +51,7 @@ func (n *Node) drain() []leftover {
 	all.Wait()
 	left := slices.Concat(out...)
 	for _, l := range left {
-		l.replica.cached.leftover.Store(l.replica.handoverAcks() != cache.NoAcks)
+		l.replica.cached.Leftover.Store(l.replica.handoverAcks() != cache.NoAcks)
 	}
 	return left
 }
@@ -62,9 +62,9 @@ func (n *Node) lost(left []leftover) error {
 	var errs []error
 	for _, l := range left {
 		nouns := textfmt.NounsFor(l.Region)
-		log := n.local.log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
+		log := n.local.Log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
 		switch {
-		case l.replica.cached.kept.Load():
+		case l.replica.cached.Kept.Load():
 			log.Info("no peer took over the " + nouns.Region() + ": it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
@@ -84,7 +84,7 @@ func (e *endpoint) shares() (out []mesh.Share) {
 		return nil
 	}
 	for _, m := range e.bound() {
-		if m.cached.digest != nil && !m.Empty() {
+		if m.cached.Digest != nil && !m.Empty() {
 			out = append(out, mesh.Share{Region: m.Region.Name(), Want: m.handoverAcks()})
 		}
 	}
@@ -94,7 +94,7 @@ func (e *endpoint) shares() (out []mesh.Share) {
 func (e *endpoint) handOver() (left []leftover) {
 	shares := e.shares()
 	replicas := e.bound() // after shares, so that it has a region that was created meanwhile
-	for _, s := range e.mesh.Supervisor().Handover(e.n.local.life, shares, e.c.DrainTimeout) {
+	for _, s := range e.mesh.Supervisor().Handover(e.n.local.Life, shares, e.c.DrainTimeout) {
 		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Region.Name() == s.Region })
 		if i >= 0 {
 			left = append(left, leftover{replicas[i], e.name, replicas[i].Region.Len(), s})
@@ -108,5 +108,5 @@ func (m *memoryEngine) handoverAcks() cache.Acks {
 	if m.order != nil {
 		return cache.LinkedAcks
 	}
-	return m.cached.acks
+	return m.cached.Acks
 }

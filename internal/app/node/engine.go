@@ -8,13 +8,16 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/images"
 	"lateral/internal/storage/store"
+	"lateral/internal/transfer/bulk/ingest"
 )
 
 // An engine holds the elements of one region. A memoryEngine has them in package region, with
-// auxiliaries; an exactEngine has them in a Raft group. regions.create chooses the engine, and no
+// auxiliaries; an Region has them in a Raft group. regions.create chooses the engine, and no
 // caller asks which one it got: what differs between them is a method here.
 //
 // All methods may be called concurrently. A pointer or a function that is passed through an
@@ -29,9 +32,9 @@ type engine interface {
 	writer
 	loader
 	inspector
-	importTarget
-	// housekeep is called once a second, always by the same goroutine.
-	housekeep(now time.Time)
+	ingest.Target
+	// Housekeep is called once a second, always by the same goroutine.
+	Housekeep(now time.Time)
 }
 
 // A reader answers what Region.Read and Region.Get do not find in memory.
@@ -44,7 +47,7 @@ type reader interface {
 	// nothing, and an ordinary get is sufficient.
 	Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error)
 	// Load is Find, and if nothing is found loads the value from its source.
-	Load(ctx context.Context, key string, from source) (cache.Element, error)
+	Load(ctx context.Context, key string, from cached.Source) (cache.Element, error)
 
 	// Peek returns a live element from this node's memory for an operator. It counts as no access,
 	// and does not wait until the region is loaded.
@@ -66,9 +69,9 @@ type reader interface {
 
 // A writer changes the region, and waits for other nodes.
 type writer interface {
-	// do carries out a command, which may also be a read. With await it first waits until the
+	// Execute carries out a command, which may also be a read. With await it first waits until the
 	// region is loaded. That is done here, because each further call would copy the reply again.
-	do(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
+	Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
 	// PutText is a put that needs no waiting. After false the caller has to use Region.Do.
 	PutText(key, value string) bool
 	// Writable reports whether Region.Do would accept a write of the application.
@@ -84,12 +87,12 @@ type writer interface {
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(merge.Merger)
 
-	// check returns the error with which do would refuse a command before it changes anything.
-	check(c cache.Command) error
-	// hold and invalidate are the steps of Region.Change before and after the source is changed.
+	// Validate returns the error with which do would refuse a command before it changes anything.
+	Validate(c cache.Command) error
+	// HoldKey and invalidate are the steps of Region.Change before and after the source is changed.
 	// release is called last.
-	hold(ctx context.Context, key string) (release func(), err error)
-	invalidate(ctx context.Context, removal cache.Command) error
+	HoldKey(ctx context.Context, key string) (release func(), err error)
+	Invalidate(ctx context.Context, removal cache.Command) error
 
 	// CheckAtomic fails unless a conditional write is atomic for the whole cluster, as locks need.
 	CheckAtomic() error
@@ -118,18 +121,18 @@ type loader interface {
 	Loaded(now int64) bool
 	// LoadedNow is Loaded for a caller without the time. It reads the clock only if necessary.
 	LoadedNow() bool
-	// loadSignal returns a channel that is closed when LoadedNow may have become true. It may be
+	// LoadSignal returns a channel that is closed when LoadedNow may have become true. It may be
 	// nil, and not every change is signalled, so the caller also polls.
-	loadSignal() <-chan struct{}
-	// whyLoading says why LoadedNow is false, or returns "" if there is no particular reason.
-	whyLoading() string
-	// modeRefusal says why clients are refused because other nodes serve the region in another
+	LoadSignal() <-chan struct{}
+	// WhyLoading says why LoadedNow is false, or returns "" if there is no particular reason.
+	WhyLoading() string
+	// ModeRefusal says why clients are refused because other nodes serve the region in another
 	// mode, or returns "".
-	modeRefusal() string
-	// unready says why the region keeps the node from being ready, or returns "".
-	unready() string
-	// unwritable says why every write fails at present, or returns "". It ignores modeRefusal.
-	unwritable() string
+	ModeRefusal() string
+	// Unready says why the region keeps the node from being ready, or returns "".
+	Unready() string
+	// Unwritable says why every write fails at present, or returns "". It ignores ModeRefusal.
+	Unwritable() string
 }
 
 // An inspector reports on the region to operators, watchers and package history.
@@ -140,8 +143,8 @@ type inspector interface {
 	Counters() cache.RegionStatus
 	// Checksum is equal on equal replicas, and "" if the region is not replicated.
 	Checksum() string
-	// describeReplica fills in the digest, and what the replica is known to lack.
-	describeReplica(st *cache.RegionStatus)
+	// DescribeReplica fills in the digest, and what the replica is known to lack.
+	DescribeReplica(st *cache.RegionStatus)
 	// Memory returns the heap that the elements and the tombstones take.
 	Memory() (data, tombstones int64)
 	// Expiring counts the elements in memory that have a lifetime.
@@ -157,13 +160,13 @@ type inspector interface {
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
 	// NewImage prepares an Image. A caveat says what it may lack.
-	NewImage(ctx context.Context) (_ Image, caveat string, err error)
+	NewImage(ctx context.Context) (_ images.Image, caveat string, err error)
 	// Watch opens a queue of at most room events.
 	Watch(room int) *store.Watcher
 	// Fronted notes that a listener serves the region, which logs evictions by itself.
 	Fronted()
 
-	// explain and verify are Node.Explain and Node.Verify for this region.
-	explain(ctx context.Context, key string, out *cache.Explanation) error
-	verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
+	// Explain and verify are Node.Explain and Node.Verify for this region.
+	Explain(ctx context.Context, key string, out *cache.Explanation) error
+	Verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
 }

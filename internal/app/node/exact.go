@@ -9,30 +9,31 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/regions/exact/consensus"
+	"lateral/internal/regions/exact/groups"
 )
 
 func (n *Node) connectExact() {
-	n.exact = exactSet{n: &n.local, whySeparated: n.whySeparated, commonAhead: n.commonAhead, openCarrier: n.openCarrier,
-		awaitLoaded: func(ctx context.Context, x *exactEngine) error { return n.awaitLoaded(ctx, x, nil) }}
+	n.exact = groups.Set{Process: &n.local, WhySeparated: n.whySeparated, CommonAhead: n.commonAhead, OpenCarrier: n.openCarrier,
+		AwaitLoaded: func(ctx context.Context, x *groups.Region) error { return n.awaitLoaded(ctx, x, nil) }}
 }
 
 // carriers returns the carriers of the endpoint's exact regions.
 func (e *endpoint) carriers() (list []*memoryEngine) {
-	for _, x := range e.n.exact.list {
-		if x.change.carrier.Load() != nil && x.e == &e.net {
+	for _, x := range e.n.exact.List {
+		if x.Change.Carrier.Load() != nil && x.Endpoint == &e.Net {
 			list = append(list, e.n.regions.lookup(x.Name()).carrier.Load())
 		}
 	}
 	return list
 }
 
-func (n *Node) openCarrier(c *ccf.Region) (*modeCarrier, error) {
+func (n *Node) openCarrier(c *ccf.Region) (*groups.Carrier, error) {
 	m, err := n.openMemory(c)
 	if err != nil {
 		return nil, err
 	}
 	n.regions.lookup(c.Name).carrier.Store(m)
-	return &modeCarrier{replica: m, Region: m.Region, shrinkIfDue: m.shrinkIfDue}, nil
+	return &groups.Carrier{Replica: m, Region: m.Region, ShrinkIfDue: m.shrinkIfDue}, nil
 }
 
 // Recover lets an exact region go on without a majority. See package lateral.
@@ -41,7 +42,7 @@ func (n *Node) Recover(ctx context.Context, name string, confirm bool) (risk str
 	if r == nil || r.group == nil {
 		return "", errNoExactRegion(name)
 	}
-	return r.group.group.Recover(ctx, confirm)
+	return r.group.Group.Recover(ctx, confirm)
 }
 
 func errNoExactRegion(name string) error {
@@ -50,8 +51,8 @@ func errNoExactRegion(name string) error {
 
 // describeExactDisks adds the exact regions with Persist to a status.
 func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
-	for _, x := range n.exact.list {
-		disk := x.group.Status().Disk
+	for _, x := range n.exact.List {
+		disk := x.Group.Status().Disk
 		if disk == nil {
 			continue
 		}
@@ -66,9 +67,9 @@ func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
 	}
 }
 
-// receiveExact passes a message to a group. The mesh only accepts the names of exactNames.
+// receiveExact passes a message to a group. The mesh only accepts the names of Names.
 func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) error {
 	return e.n.regions.lookup(name).Exact().Group.Receive(consensus.AddrOf(from), message)
 }
 
-func (e *endpoint) exactNames() []string { return exactNames(&e.net) }
+func (e *endpoint) exactNames() []string { return groups.Names(&e.Net) }

@@ -12,13 +12,13 @@ import (
 // Stopped reports whether a get of a strict region would serve what it read
 // from memory, had the process been stopped right after.
 func (r *Region) Stopped(stop func()) bool {
-	l := r.hits.cached.strict.take()
+	l := r.hits.cached.Strict.Take()
 	stop()
-	return r.hits.cached.strict.good(l)
+	return r.hits.cached.Strict.Good(l)
 }
 
 // Auxiliary returns an endpoint as its regions see it.
-func (n *Node) Auxiliary(name string) cache.Auxiliary { return n.endpoint(name).auxiliary(false) }
+func (n *Node) Auxiliary(name string) cache.Auxiliary { return n.endpoint(name).Auxiliary(false) }
 
 // Compact has a snapshot written soon.
 func (n *Node) Compact() { n.persistence.store.Compact() }

@@ -16,10 +16,10 @@ import (
 
 // openFlushes returns nil for a node without Redis databases.
 func (n *Node) openFlushes() persist.Keeper {
-	if len(n.local.ccf.Databases) == 0 {
+	if len(n.local.CCF.Databases) == 0 {
 		return nil
 	}
-	n.flushes = flushed.Open(flushed.Config{FS: n.local.fs, DataDir: n.local.dataDir(), Now: n.local.wall, Log: n.local.log,
+	n.flushes = flushed.Open(flushed.Config{FS: n.local.FS, DataDir: n.local.DataDir(), Now: n.local.Wall, Log: n.local.Log,
 		Setting: n.keepFlushed, Bytes: n.persistBytes, Compact: func() { n.persistence.store.Compact() }})
 	return n.flushes
 }
@@ -28,7 +28,7 @@ func (n *Node) openFlushes() persist.Keeper {
 func (n *Node) keepFlushed() retention.Flushed {
 	text, ofCluster := n.shared.Get(shared.ConfigPrefix + retention.FlushedName)
 	if !ofCluster {
-		text = n.local.ccf.Directives[retention.FlushedName].Value
+		text = n.local.CCF.Directives[retention.FlushedName].Value
 	}
 	setting, err := retention.ParseFlushed(text)
 	if err != nil {
@@ -39,8 +39,8 @@ func (n *Node) keepFlushed() retention.Flushed {
 
 // describeFlush precedes the removal of all keys.
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
-	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.databaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
-		Keys: keys, Bytes: bytes, Tiered: m.hosted.hasTiers()}
+	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.DatabaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
+		Keys: keys, Bytes: bytes, Tiered: m.hosted.HasTiers()}
 	return f, m.n.flushes != nil && m.persists && f.Database != fork.NoDatabase
 }
 
@@ -53,7 +53,7 @@ type flush struct {
 // beginFlush is region.Settings.Flushing.
 func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
 	note := func(recorded cache.Stamp) {
-		if m.cached.digest != nil && keys > 0 && !recorded.IsZero() {
+		if m.cached.Digest != nil && keys > 0 && !recorded.IsZero() {
 			m.flush.Store(&flush{keys, recorded.Node})
 		}
 	}
@@ -62,7 +62,7 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 		return note
 	}
 	refilling := m.order != nil && m.n.persistence.store.Refilling()
-	if refilling || m.whyImporting() != "" || f.Tiered { // an import saves the keys itself, and the files lack those of a tier
+	if refilling || m.WhyImporting() != "" || f.Tiered { // an import saves the keys itself, and the files lack those of a tier
 		f.Keys = 0
 	}
 	m.n.flushes.Begin()
@@ -83,10 +83,10 @@ func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
 
 // ArchiveHost returns the node as its archive uses it.
 func (n *Node) ArchiveHost() archive.Host {
-	h := archive.Host{Name: n.local.host, Service: n.local.service, Node: n.local.clock.Node, FS: n.local.fs, Flushes: n.flushes, Now: n.local.wall, Ahead: n.Ahead, Bytes: n.persistBytes,
+	h := archive.Host{Name: n.local.Host, Service: n.local.Service, Node: n.local.Clock.Node, FS: n.local.FS, Flushes: n.flushes, Now: n.local.Wall, Ahead: n.Ahead, Bytes: n.persistBytes,
 		KeepFlushed: n.keepFlushed, Attach: n.archive.Store}
-	if n.local.stateDir != "" {
-		h.DataDir = n.local.dataDir()
+	if n.local.StateDir != "" {
+		h.DataDir = n.local.DataDir()
 	}
 	return h
 }

@@ -33,9 +33,9 @@ func (n *Node) History() *history.Monitor {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.monitor.Load() == nil {
-		m := history.New(n.local.host+"/"+n.local.service, n.version, monitored{n})
+		m := history.New(n.local.Host+"/"+n.local.Service, n.version, monitored{n})
 		r.monitor.Store(m)
-		r.running.Go(func() { m.Run(n.local.life) })
+		r.running.Go(func() { m.Run(n.local.Life) })
 	}
 	return r.monitor.Load()
 }
@@ -63,7 +63,7 @@ func (m monitored) Verify(ctx context.Context, region string, repair bool) (cach
 	return m.n.Verify(ctx, region, repair)
 }
 
-func (m monitored) Now() time.Time { return m.n.local.wall() }
+func (m monitored) Now() time.Time { return m.n.local.Wall() }
 
 func (m monitored) Endpoints() (out []history.Endpoint) {
 	for _, e := range m.n.endpoints {
@@ -76,7 +76,7 @@ func (m monitored) Endpoints() (out []history.Endpoint) {
 			h.Stable = cache.StableStatus{Known: true}
 		}
 		h.Stalls = e.order != nil && e.order.Stalls.Stalls()
-		h.Apart, _ = e.net.apart()
+		h.Apart, _ = e.Net.Apart()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, e.historyLink(l))
 		}
@@ -126,22 +126,22 @@ func (r monitoredRegion) Footprints(yield func(history.Footprint) bool) {
 func (m *memoryEngine) Counters() cache.RegionStatus {
 	st := m.Region.Status()
 	st.Mode = m.Mode().String()
-	st.Disks, st.Remotes = m.cached.diskStatus(), m.remoteStatus()
+	st.Disks, st.Remotes = m.cached.DiskStatus(), m.remoteStatus()
 	if len(st.Collisions) > 0 {
-		st.ModeAt = m.cached.modeAt()
+		st.ModeAt = m.cached.ModeAt()
 	}
-	if m.cached.outage != nil {
-		st.Stats.Bypassed = m.cached.outage.bypassed.Load()
+	if m.cached.Outage != nil {
+		st.Stats.Bypassed = m.cached.Outage.Bypassed.Load()
 	}
-	if m.cached.strict != nil {
-		st.Strict, st.Stats.Unleased = true, m.cached.strict.unleased.Load()
+	if m.cached.Strict != nil {
+		st.Strict, st.Stats.Unleased = true, m.cached.Strict.Unleased.Load()
 	}
 	return st
 }
 
 // Checksum returns 64 bits of the summary, "" unless the region is replicated.
 func (m *memoryEngine) Checksum() string {
-	if m.cached.digest == nil {
+	if m.cached.Digest == nil {
 		return ""
 	}
 	return strconv.FormatUint(m.summary()[0], 36)
@@ -152,10 +152,10 @@ func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 	if v.Link != nil {
 		l.Spoke, l.Address = v.Link.IsSpoke(), cmp.Or(v.Link.Addrs()...)
 		if v.Node == e.n.hub() {
-			l.HubOf = e.n.local.clock.Node
+			l.HubOf = e.n.local.Clock.Node
 		}
 		l.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
-			return e.inspector.History(ctx, v.Link, request)
+			return e.Inspector.History(ctx, v.Link, request)
 		}
 	}
 	return l
@@ -165,7 +165,7 @@ func (n *Node) reportFork(p cache.Partition) {
 	if p.Acknowledged {
 		return
 	}
-	n.local.log.Warn("two histories have met, and one was given up", "kept", p.With, "given_up", p.Loser, "changed_keys", p.Changed, "files", strings.Join(p.Files, ", "))
+	n.local.Log.Warn("two histories have met, and one was given up", "kept", p.With, "given_up", p.Loser, "changed_keys", p.Changed, "files", strings.Join(p.Files, ", "))
 	if monitor := n.recording.monitor.Load(); monitor != nil {
 		monitor.Partition(p)
 	}
@@ -173,7 +173,7 @@ func (n *Node) reportFork(p cache.Partition) {
 
 func (n *Node) spreadForks(ctx context.Context) {
 	if e := n.orderedEndpoint(); e != nil {
-		n.dbs.forks.records.Spread(ctx, e.linkedPeers)
+		n.dbs.Forks.Records.Spread(ctx, e.linkedPeers)
 	}
 }
 
@@ -190,7 +190,7 @@ func (e *endpoint) linkedPeers() map[string]fork.Peer {
 // answerPeer answers a peer's request for history, or takes its record of a partition.
 func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if fork.IsMessage(request) {
-		return nil, n.dbs.forks.records.Receive(request)
+		return nil, n.dbs.Forks.Records.Receive(request)
 	}
 	return n.recording.answer(ctx, asker, request)
 }

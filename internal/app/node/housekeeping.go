@@ -19,26 +19,26 @@ const stoodStill = 2 * time.Second
 func (rs *regions) housekeep(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for last := rs.n.local.now(); ; {
+	for last := rs.n.local.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
-		now := rs.n.local.now()
+		now := rs.n.local.Now()
 		if now-last < stoodStill.Milliseconds() {
-			rs.n.local.awake.Store(now)
+			rs.n.local.Awake.Store(now)
 		}
 		last = now
 		rs.n.rewind()
 		rs.n.holds.Expire()
 		for _, r := range rs.all() {
-			r.housekeep(rs.n.local.wall())
+			r.Housekeep(rs.n.local.Wall())
 		}
 	}
 }
 
-func (m *memoryEngine) housekeep(now time.Time) {
+func (m *memoryEngine) Housekeep(now time.Time) {
 	if m.isRestoring() {
 		return
 	}
@@ -48,17 +48,17 @@ func (m *memoryEngine) housekeep(now time.Time) {
 		default:
 		}
 	}
-	m.cached.dropLost()
-	m.cached.warn()
+	m.cached.DropLost()
+	m.cached.Warn()
 	m.chooseEngine() // Java nodes leave without an event
 	m.Region.Settle(now.UnixMilli())
-	m.cached.compare()
-	m.cached.watchDisks()
+	m.cached.Compare()
+	m.cached.WatchDisks()
 	m.reviewDiskLoss()
-	m.cached.tellAlone()
-	m.cached.refill()
-	m.cached.warnFull()
-	m.cached.logCollisions(now)
+	m.cached.TellAlone()
+	m.cached.Refill()
+	m.cached.WarnFull()
+	m.cached.LogCollisions(now)
 	m.logFlush()
 	m.checkMode()
 	m.shrinkIfDue(now)
@@ -79,7 +79,7 @@ func (m *memoryEngine) logFlush() {
 	for _, e := range m.endpoints {
 		writer = cmp.Or(writer, e.mesh.Roster().WriterName(flush.writer))
 	}
-	m.n.local.log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
+	m.n.local.Log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
@@ -112,12 +112,12 @@ func (rs *regions) expire(ctx context.Context) error {
 		for watched := true; watched && ctx.Err() == nil; {
 			watched = false
 			for _, m := range rs.memories() { // this costs by what is due, so a longer pause would save nothing
-				watched = m.Region.Table().ExpireFields(rs.n.local.now(), -1) || watched
+				watched = m.Region.Table().ExpireFields(rs.n.local.Now(), -1) || watched
 			}
 			began := time.Now()
 			for _, m := range rs.memories() {
 				if m.reportsExpiry() { // otherwise reads and shrink are soon enough
-					m.Region.Table().ExpireDue(rs.n.local.now())
+					m.Region.Table().ExpireDue(rs.n.local.Now())
 					watched = true
 				}
 			}

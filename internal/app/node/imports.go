@@ -13,11 +13,12 @@ import (
 	"lateral/internal/db/order/commands"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulk/ingest"
 )
 
-func (m *memoryEngine) setHeld(held bool) { m.held.Store(held) }
+func (m *memoryEngine) SetHeld(held bool) { m.held.Store(held) }
 
-func (m *memoryEngine) whyImporting() string {
+func (m *memoryEngine) WhyImporting() string {
 	switch {
 	case m.held.Load():
 		return bulk.WhyHeld
@@ -27,14 +28,14 @@ func (m *memoryEngine) whyImporting() string {
 	return ""
 }
 
-func (m *memoryEngine) maxBytes() int64 {
-	settings, _ := m.n.local.ccf.Region(m.Region.Name())
+func (m *memoryEngine) MaxBytes() int64 {
+	settings, _ := m.n.local.CCF.Region(m.Region.Name())
 	return settings.MaxBytes
 }
 
-func (m *memoryEngine) ownLimit() int64 { return m.Region.Table().Rule().Limit }
+func (m *memoryEngine) OwnLimit() int64 { return m.Region.Table().Rule().Limit }
 
-func (m *memoryEngine) sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
+func (m *memoryEngine) SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
 	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
 	if m.Region.Table().Rule().Takes(volatile) {
 		size.Evictable = size.Memory
@@ -42,9 +43,9 @@ func (m *memoryEngine) sizeOf(key string, v cache.Value, volatile, ownLife bool)
 	return size, nil
 }
 
-func (m *memoryEngine) pace(ctx context.Context) {
+func (m *memoryEngine) Pace(ctx context.Context) {
 	if m.order == nil { // else the commit waits for them
-		m.cached.awaitPeers(ctx, importPace)
+		m.cached.AwaitPeers(ctx, ingest.Pace)
 	}
 	m.awaitQueues(ctx)
 	if m.persists {
@@ -52,18 +53,18 @@ func (m *memoryEngine) pace(ctx context.Context) {
 	}
 }
 
-func (m *memoryEngine) settleImport(ctx context.Context) (version uint64, err error) {
-	m.cached.awaitPeers(ctx, importSettle)
-	return m.n.local.clock.Next(m.n.local.now()).Time, nil
+func (m *memoryEngine) SettleImport(ctx context.Context) (version uint64, err error) {
+	m.cached.AwaitPeers(ctx, ingest.Settle)
+	return m.n.local.Clock.Next(m.n.local.Now()).Time, nil
 }
 
 // awaitQueues waits while the queue of a tier is long, since it drops what it cannot hold.
 func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	const shortQueue, pause = 256, 2 * time.Millisecond
-	if !m.hosted.hasTiers() {
+	if !m.hosted.HasTiers() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, importSettle)
+	ctx, cancel := context.WithTimeout(ctx, ingest.Settle)
 	defer cancel()
 	if t := m.hosted.Backing(); t != nil {
 		t.Await(ctx, 0) // after a failure the next write is refused
@@ -112,13 +113,13 @@ func (n *Node) holdRegions(names []string, remote bool) {
 	}
 	held := n.importedRegions(names, remote)
 	for _, r := range n.regions.all() {
-		r.setHeld(slices.Contains(held, r))
+		r.SetHeld(slices.Contains(held, r))
 	}
 }
 
 // abandonedImport says why a region refuses its clients although no import is running, or returns "".
 func abandonedImport(e engine) string {
-	if e.whyImporting() == bulk.WhyMarked {
+	if e.WhyImporting() == bulk.WhyMarked {
 		return bulk.WhyMarked
 	}
 	return ""
@@ -129,27 +130,27 @@ func loadedFor(ctx context.Context, e engine) bool {
 	if e.LoadedNow() {
 		return true
 	}
-	return bulk.IsExempt(ctx) && e.whyImporting() != "" && e.whyLoading() == ""
+	return bulk.IsExempt(ctx) && e.WhyImporting() != "" && e.WhyLoading() == ""
 }
 
 func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
-	l := &n.local.limiter
-	l.budget.Review()
-	report := bulk.Report{Name: n.local.host + "/" + n.local.service, Regions: map[string]bulk.Usage{}}
-	if limit := l.limit.Load(); limit > 0 {
-		report.Limit = max(n.local.limiter.dataLimit(limit)-l.overhead.Load(), 1)
+	l := &n.local.Limiter
+	l.Budget.Review()
+	report := bulk.Report{Name: n.local.Host + "/" + n.local.Service, Regions: map[string]bulk.Usage{}}
+	if limit := l.Limit.Load(); limit > 0 {
+		report.Limit = max(n.local.Limiter.DataLimit(limit)-l.Overhead.Load(), 1)
 	}
 	imported := n.importedRegions(names, remote)
-	report.Overhead = l.overhead.Load()
+	report.Overhead = l.Overhead.Load()
 	for _, r := range n.regions.all() {
 		data, tombstones := r.Memory()
 		size := bulk.Size{Memory: data + tombstones, Evictable: r.Evictable()}
 		report.Used.Memory += size.Memory
 		report.Used.Evictable += size.Evictable
-		settings, _ := n.local.ccf.Region(r.Name())
+		settings, _ := n.local.CCF.Region(r.Name())
 		getsNoValues := settings.Witness || (r.ordering() != nil && r.ordering().IsLight()) || (remote && r.Mode().Invalidated())
 		if slices.Contains(imported, r) && !getsNoValues {
-			report.Regions[r.Name()] = usageOf(r, size)
+			report.Regions[r.Name()] = ingest.UsageOf(r, size)
 		}
 	}
 	return report
@@ -158,11 +159,11 @@ func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 // Bulk returns the node for an import.
 func (n *Node) Bulk() bulk.Node { return &n.importer }
 
-// settleImport asks the primary, whose clock gives the versions.
-func (x orderedEngine) settleImport(ctx context.Context) (version uint64, err error) {
-	x.cached.awaitPeers(ctx, importSettle) // those that only replicate the region
+// SettleImport asks the primary, whose clock gives the versions.
+func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err error) {
+	x.cached.AwaitPeers(ctx, ingest.Settle) // those that only replicate the region
 	receipts := make(chan commands.Receipt, 1)
-	commands.Batch{}.Start(x.order, x.n.importer.writeAsPrimary, func(r commands.Receipt) { receipts <- r })
+	commands.Batch{}.Start(x.order, x.n.importer.WriteAsPrimary, func(r commands.Receipt) { receipts <- r })
 	receipt := <-receipts
 	if b := x.hosted.Backing(); b != nil && receipt.Err == nil {
 		return receipt.Time, b.AskSync(ctx)

@@ -15,8 +15,8 @@ import (
 
 func (n *Node) javaSamples() (all []link.Sample) {
 	for _, e := range n.endpoints {
-		if e.java != nil {
-			all = append(all, e.java.links.Samples()...)
+		if e.Java != nil {
+			all = append(all, e.Java.Links.Samples()...)
 		}
 	}
 	return all
@@ -24,7 +24,7 @@ func (n *Node) javaSamples() (all []link.Sample) {
 
 // Resolve returns the keys that the typed key of a command stands for. See package lateral.
 func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
-	if n.local.closed.Load() {
+	if n.local.Closed.Load() {
 		return cache.Resolution{}, cache.ErrClosed
 	}
 	r, err := n.regions.get(c.Region)
@@ -41,7 +41,7 @@ func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, 
 
 // JavaRemovals returns the latest removals that Java nodes have sent for a region. See package lateral.
 func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error) {
-	if n.local.closed.Load() {
+	if n.local.Closed.Load() {
 		return nil, cache.ErrClosed
 	}
 	matches, err := cache.KeyPattern(pattern)
@@ -96,7 +96,7 @@ func (r javaRegion) Apply(now int64, c cache.Command) (cache.Reply, error) {
 //
 // It ignores those two settings, as getKeySet of JCS does: they limit the cost of a miss.
 func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
-	if n.local.closed.Load() {
+	if n.local.Closed.Load() {
 		return nil, cache.ErrClosed
 	}
 	if c.Op != cache.Keys && c.Op != cache.GetMatching {

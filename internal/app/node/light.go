@@ -22,7 +22,7 @@ func (n *Node) isLight() bool {
 // isSpoke reports whether the endpoint needs no links with other light hosts. Regions of other modes do need them,
 // since their changes are never forwarded.
 func (e *endpoint) isSpoke() bool {
-	c := e.n.local.ccf
+	c := e.n.local.CCF
 	isOther := func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Name != e.name }
 	merges := func(r ccf.Region) bool { return r.Mode != ccf.ModeOrdered && slices.Contains(r.Auxiliaries, e.name) }
 	if !e.c.Light || slices.ContainsFunc(c.Auxiliaries, isOther) {

@@ -14,8 +14,10 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/hosted"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/eviction"
+	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"
 )
 
@@ -31,17 +33,17 @@ func (m *memoryEngine) CheckMemory() error {
 	}
 	fits := m.Region.Table().Admit() && !m.fillsTier()
 	if !fits && (m.order == nil || !m.order.Reads.Relays()) { // the copy of a host that relays may be outdated
-		m.n.local.limiter.refusals.Add(1)
+		m.n.local.Limiter.Refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
-	if b := m.hosted.backing.Load(); b != nil && b.stage == backing.On && !m.n.local.limiter.budget.OverCeiling(false) {
-		m.n.local.limiter.budget.Admit() // what it cannot evict yet, it can when Valkey has it
+	if b := m.hosted.Backed.Load(); b != nil && b.Stage == backing.On && !m.n.local.Limiter.Budget.OverCeiling(false) {
+		m.n.local.Limiter.Budget.Admit() // what it cannot evict yet, it can when Valkey has it
 		return nil
 	}
 	if m.order != nil {
-		return m.n.local.limiter.checkOrdered(m.Region.Table().Role())
+		return m.n.local.Limiter.CheckOrdered(m.Region.Table().Role())
 	}
-	return m.n.local.limiter.check(m.cached.digest != nil)
+	return m.n.local.Limiter.Check(m.cached.Digest != nil)
 }
 
 // fillsTier reports whether the keys of the backing tier exceed the database's own limit.
@@ -65,34 +67,34 @@ func (m *memoryEngine) checkRoom(c *cache.Command, ofApplication bool) error {
 }
 
 // MaxMemory returns the memory limit, 0 if there is none.
-func (n *Node) MaxMemory() int64 { return n.local.limiter.limit.Load() }
+func (n *Node) MaxMemory() int64 { return n.local.Limiter.Limit.Load() }
 
 // SetMaxMemory changes the memory limit. See package lateral.
 func (n *Node) SetMaxMemory(limit int64) {
-	l := &n.local.limiter
-	l.setting.Lock()
-	defer l.setting.Unlock()
+	l := &n.local.Limiter
+	l.Setting.Lock()
+	defer l.Setting.Unlock()
 	limit = max(limit, 0)
-	l.limit.Store(limit)
+	l.Limit.Store(limit)
 	for _, e := range n.endpoints {
 		size := cmp.Or(e.c.LogBytes, changelog.DefaultLimit)
 		if limit > 0 {
-			size = min(size, max(l.logLimit(limit)/int64(len(n.endpoints)), minLog))
+			size = min(size, max(l.LogLimit(limit)/int64(len(n.endpoints)), minLog))
 		}
 		e.log.SetLimit(int(size))
 		if e.orderLog != nil {
 			e.orderLog.SetLimit(int(size))
 		}
 	}
-	n.dbs.setDataLimit(n.local.limiter.dataLimit(limit))
-	l.wake()
+	n.dbs.SetDataLimit(n.local.Limiter.DataLimit(limit))
+	l.Wake()
 }
 
 // SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
-	l := &n.local.limiter
-	bytes = min(max(bytes, 0), n.local.limiter.dataLimit(l.limit.Load())/2)
-	l.budget.Add(bytes - l.overhead.Swap(bytes))
+	l := &n.local.Limiter
+	bytes = min(max(bytes, 0), n.local.Limiter.DataLimit(l.Limit.Load())/2)
+	l.Budget.Add(bytes - l.Overhead.Swap(bytes))
 }
 
 // How often the memory is reviewed. A node that refuses writes is quick to report that it has room again.
@@ -103,7 +105,7 @@ const (
 
 // watchMemory exchanges reports with the peers until ctx ends.
 func (n *Node) watchMemory(ctx context.Context) {
-	l := &n.local.limiter
+	l := &n.local.Limiter
 	review := time.NewTimer(memoryReviewEvery)
 	defer review.Stop()
 	for refusing := false; ; {
@@ -111,10 +113,10 @@ func (n *Node) watchMemory(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.poke:
-		case <-l.budget.Changed():
+		case <-l.Poke:
+		case <-l.Budget.Changed():
 		case <-review.C:
-			l.budget.Review()
+			l.Budget.Review()
 			due = true
 		}
 		was := refusing
@@ -129,8 +131,8 @@ func (n *Node) watchMemory(ctx context.Context) {
 
 // exchangeReports sends the peers this node's pressure, which it returns, and follows theirs.
 func (n *Node) exchangeReports() store.Pressure {
-	l := &n.local.limiter
-	limit, own := l.limit.Load(), l.budget.Pressure()
+	l := &n.local.Limiter
+	limit, own := l.Limit.Load(), l.Budget.Pressure()
 	report := mesh.Memory{Overflowed: n.overflowed()}
 	if own > store.Relaxed {
 		report.Limit, report.Pressure = limit, uint8(own)
@@ -154,14 +156,14 @@ func (n *Node) exchangeReports() store.Pressure {
 	for _, m := range n.regions.memories() {
 		m.Region.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
 	}
-	refusals := l.refusals.Load()
-	refused := l.reviewed.Swap(refusals) != refusals // a burst may be over before the pressure is read
+	refusals := l.Refusals.Load()
+	refused := l.Reviewed.Swap(refusals) != refusals // a burst may be over before the pressure is read
 	if refused || max(own, highest) >= store.Refusing {
-		l.refusedAt.Store(n.local.now())
+		l.RefusedAt.Store(n.local.Now())
 	}
-	l.fullPeer.Store(full)
-	l.peers.Store(uint32(highest))
-	l.budget.SendReads(max(own, highest) >= store.HalfFull)
+	l.FullPeer.Store(full)
+	l.Peers.Store(uint32(highest))
+	l.Budget.SendReads(max(own, highest) >= store.HalfFull)
 	return own
 }
 
@@ -171,7 +173,7 @@ const maxOverflowed = 8 << 10
 // overflowed is mesh.Memory.Overflowed.
 func (n *Node) overflowed() (names string) {
 	for _, m := range n.regions.memories() {
-		if m.cached.digest != nil && m.Region.Table().Overflowed() && len(names) < maxOverflowed {
+		if m.cached.Digest != nil && m.Region.Table().Overflowed() && len(names) < maxOverflowed {
 			names += m.Region.Name() + "\n"
 		}
 	}
@@ -191,25 +193,25 @@ const refusalMemory = 10 * time.Second
 
 // Memory returns the memory limit and what counts against it.
 func (n *Node) Memory() cache.MemoryStatus {
-	l := &n.local.limiter
-	limit, pressure := l.limit.Load(), l.budget.Pressure()
-	highest := max(pressure, store.Pressure(l.peers.Load()))
+	l := &n.local.Limiter
+	limit, pressure := l.Limit.Load(), l.Budget.Pressure()
+	highest := max(pressure, store.Pressure(l.Peers.Load()))
 	if n.isLight() { // it holds only what it reads, however full the others are
 		highest = pressure
 	}
 	st := cache.MemoryStatus{
-		Limit: limit, DataLimit: n.local.limiter.dataLimit(limit), LogLimit: l.logLimit(limit), ClientLimit: ClientLimit(limit),
-		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
+		Limit: limit, DataLimit: n.local.Limiter.DataLimit(limit), LogLimit: l.LogLimit(limit), ClientLimit: limits.ClientLimit(limit),
+		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.Refusals.Load(), Overhead: l.Overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing, Backed: n.isAllBacked(),
 	}
-	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {
+	if peer := l.FullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer
 	}
-	if !l.budget.AdmitCopy() && !st.Refusing {
-		st.Full, st.Refusing, st.Peer = true, true, l.smallest.Load().host
+	if !l.Budget.AdmitCopy() && !st.Refusing {
+		st.Full, st.Refusing, st.Peer = true, true, l.Smallest.Load().Host
 	}
-	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.now()-l.refusedAt.Load() < refusalMemory.Milliseconds()
-	st.Evictions, st.SessionEvictions = l.budget.Evictions()
+	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < refusalMemory.Milliseconds()
+	st.Evictions, st.SessionEvictions = l.Budget.Evictions()
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}
 		used.Data, used.Tombstones = r.Memory()
@@ -232,13 +234,13 @@ func (n *Node) Memory() cache.MemoryStatus {
 // policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
 func (n *Node) policy() string {
 	if n.isLight() {
-		return lightRule(eviction.Rule{}).Policy.String()
+		return hosted.LightRule(eviction.Rule{}).Policy.String()
 	}
 	if chosen := n.Eviction()[eviction.PolicyName].Value; chosen != "" {
 		return chosen
 	}
 	for _, m := range n.regions.memories() {
-		if m.cached.fronted.Load() && m.Region.Table().Overflowed() {
+		if m.cached.Fronted.Load() && m.Region.Table().Overflowed() {
 			return "allkeys-lru"
 		}
 	}
@@ -254,9 +256,9 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 		settings[name] = s.Value
 	}
 	for _, m := range regions {
-		switch databases, used := n.local.databasesOf(m.Region.Name()); {
+		switch databases, used := n.local.DatabasesOf(m.Region.Name()); {
 		case m.isLight():
-			m.Region.Table().SetRule(lightRule(settings.Rule(databases...)))
+			m.Region.Table().SetRule(hosted.LightRule(settings.Rule(databases...)))
 		case used:
 			m.Region.Table().SetRule(settings.Rule(databases...))
 		}
@@ -284,7 +286,7 @@ func (n *Node) sendUses(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.local.limiter.budget.Reported():
+		case <-n.local.Limiter.Budget.Reported():
 		}
 		for _, m := range n.regions.memories() {
 			uses = m.Region.Table().TakeUses(uses[:0])
@@ -292,7 +294,7 @@ func (n *Node) sendUses(ctx context.Context) {
 				continue
 			}
 			for _, e := range m.endpoints {
-				e.fetcher.SendUses(m.Region.Name(), uses)
+				e.Fetcher.SendUses(m.Region.Name(), uses)
 			}
 		}
 		sleep.For(ctx, interval)
@@ -306,7 +308,7 @@ func (n *Node) applyRules() { n.applyEviction(n.regions.memories()...) }
 func (e *endpoint) sharesMemoryWith(peer string) bool {
 	regions := &e.n.regions
 	hasExact := len(regions.all()) > len(regions.memories())
-	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.order == nil && m.cached.digest != nil })
+	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.order == nil && m.cached.Digest != nil })
 	return hasExact || merges || e.countsAsCopy(peer)
 }
 
@@ -326,7 +328,7 @@ func (e *endpoint) countsAsCopy(peer string) bool {
 func (n *Node) isAllBacked() bool {
 	memories := n.regions.memories()
 	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *memoryEngine) bool {
-		b := m.hosted.backing.Load()
-		return b == nil || b.stage != backing.On
+		b := m.hosted.Backed.Load()
+		return b == nil || b.Stage != backing.On
 	})
 }

@@ -54,9 +54,9 @@ var register = porcupine.Model{
 	},
 }
 
-// A source holds two registers. Each access takes effect at one moment between
+// A Source holds two registers. Each access takes effect at one moment between
 // its call and its return.
-type source [2]atomic.Int64
+type Source [2]atomic.Int64
 
 // history has three nodes read and write the registers of a source, through an
 // invalidated region, while links are cut in either way and processes killed
@@ -73,7 +73,7 @@ func history(c *services, seed uint64, set string) (ops []porcupine.Operation, h
 	c.within(3*time.Second, nodes)
 	time.Sleep(lease)
 	var (
-		src     source
+		src     Source
 		written atomic.Int64             // makes values unique
 		clock   atomic.Int64             // orders calls and returns, also within one moment
 		mu      = make(chan struct{}, 1) // guards ops and nodes; a goroutine that waits for a mutex is not idle to synctest

@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/order"
 )
@@ -27,7 +28,7 @@ const vacancyTimeout = 35 * time.Second
 // loadPoll is how often a waiting command checks for what no gate announces.
 const loadPoll = 10 * time.Millisecond
 
-// awaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
+// AwaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
 func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Order) error {
 	if e.LoadedNow() {
 		return nil
@@ -43,14 +44,14 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Order) error 
 	tick := time.NewTicker(loadPoll)
 	defer tick.Stop()
 	for {
-		signal := e.loadSignal() // before the check, so that no signal is missed
+		signal := e.LoadSignal() // before the check, so that no signal is missed
 		if loadedFor(ctx, e) || (order.MayRelay(ctx) && relays(o)) {
 			return nil
 		}
 		select {
 		case <-signal:
 		case <-tick.C:
-		case <-n.local.done:
+		case <-n.local.Done:
 			return cache.ErrClosed
 		case <-timeout.C:
 			return loadingError(e)
@@ -77,16 +78,16 @@ func relays(o *order.Order) bool {
 }
 
 func loadingError(e engine) error {
-	if why := e.modeRefusal(); why != "" {
+	if why := e.ModeRefusal(); why != "" {
 		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, e.Name(), why)
 	}
-	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.whyLoading(), e.whyImporting(), "it is catching up"))
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is catching up"))
 }
 
-// whySeparated says why a node that has just started may be cut off from its cluster, or returns
+// WhySeparated says why a node that has just started may be cut off from its cluster, or returns
 // "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
 func (n *Node) whySeparated() string {
-	if time.Since(n.local.started) >= nameless {
+	if time.Since(n.local.Started) >= endpoints.Nameless {
 		return ""
 	}
 	return strings.Join(n.separated(), "; ")
@@ -99,7 +100,7 @@ func (m *memoryEngine) LoadedNow() bool {
 		m.starting.Store(false)
 	}
 	until := m.loadedUntil()
-	return until == mesh.Always || m.n.local.now() < until
+	return until == mesh.Always || m.n.local.Now() < until
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
@@ -115,7 +116,7 @@ func (m *memoryEngine) loadedUntil() int64 {
 
 // whyStarting says why the region cannot give its first answer, or returns "".
 func (m *memoryEngine) whyStarting() string {
-	if why := m.modeRefusal(); why != "" {
+	if why := m.ModeRefusal(); why != "" {
 		return why
 	}
 	for _, g := range m.gates {
@@ -123,17 +124,17 @@ func (m *memoryEngine) whyStarting() string {
 			return "it is being loaded"
 		}
 	}
-	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.net.linkings.Load() > 0 })
+	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.Net.Linkings.Load() > 0 })
 	if linkedOnce {
 		return ""
 	}
 	return m.n.whySeparated()
 }
 
-// loadSignal is that of the first closed gate.
-func (m *memoryEngine) loadSignal() <-chan struct{} {
+// LoadSignal is that of the first closed gate.
+func (m *memoryEngine) LoadSignal() <-chan struct{} {
 	for i, g := range m.gates {
-		if g.Until() <= m.n.local.now() {
+		if g.Until() <= m.n.local.Now() {
 			return m.endpoints[i].mesh.Supervisor().GateOpened()
 		}
 	}
@@ -143,28 +144,28 @@ func (m *memoryEngine) loadSignal() <-chan struct{} {
 	return nil
 }
 
-func (m *memoryEngine) whyLoading() string {
-	why := m.unready()
+func (m *memoryEngine) WhyLoading() string {
+	why := m.Unready()
 	if why == "" && m.starting.Load() {
 		return m.whyStarting()
 	}
 	return why
 }
 
-func (m *memoryEngine) unready() string {
+func (m *memoryEngine) Unready() string {
 	for _, e := range m.endpoints {
 		if why := e.mesh.Supervisor().Unready(m); why != "" {
 			return why
 		}
 	}
 	if m.order != nil {
-		return cmp.Or(m.n.orderedEndpoint().hosts.whyOrderUnready(), m.cached.stalledDisk())
+		return cmp.Or(m.n.orderedEndpoint().hosts.WhyOrderUnready(), m.cached.StalledDisk())
 	}
-	return m.cached.stalledDisk()
+	return m.cached.StalledDisk()
 }
 
-// modeRefusal is one half of the rules at modeChange.
-func (m *memoryEngine) modeRefusal() string {
+// ModeRefusal is one half of the rules at modeChange.
+func (m *memoryEngine) ModeRefusal() string {
 	for _, e := range m.endpoints {
 		if names := e.mesh.Holders(m.Region.Name()).InForce; len(names) > 0 {
 			return fmt.Sprintf("it has Mode=%s here, but is served with Mode=exact by %s; give all nodes the same mode",
@@ -176,7 +177,7 @@ func (m *memoryEngine) modeRefusal() string {
 
 // checkMode closes the region to clients if it must not answer them any more.
 func (m *memoryEngine) checkMode() {
-	if m.modeRefusal() != "" {
+	if m.ModeRefusal() != "" {
 		m.starting.Store(true)
 	}
 }
@@ -189,8 +190,8 @@ func (n *Node) Progress() (sum uint64) {
 			sum += e.order.Transferred()
 		}
 	}
-	if store := n.persistence.store; store != nil && n.local.closed.Load() { // earlier, its writes would hide a sync that is stuck
+	if store := n.persistence.store; store != nil && n.local.Closed.Load() { // earlier, its writes would hide a sync that is stuck
 		sum += store.Progress()
 	}
-	return sum + n.exact.exactProgress()
+	return sum + n.exact.Progress()
 }

@@ -11,6 +11,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/hosts"
+	"lateral/internal/regions/cached"
 	"lateral/internal/regions/repair"
 )
 
@@ -27,8 +29,8 @@ func (n *Node) Silent() []cache.SilentMember {
 				out = append(out, cache.SilentMember{Endpoint: e.name, Name: name})
 			}
 		}
-		for _, h := range e.hosts.missingHosts() {
-			out = e.hosts.withHost(out, h)
+		for _, h := range e.hosts.MissingHosts() {
+			out = e.hosts.WithHost(out, h)
 		}
 	}
 	return out
@@ -38,15 +40,15 @@ func (n *Node) Silent() []cache.SilentMember {
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	gone := n.forgetMember(member)
 	for _, e := range n.endpoints {
-		for _, h := range e.hosts.missingHosts() {
+		for _, h := range e.hosts.MissingHosts() {
 			byMemberID := slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.ID == member && s.Name == h.Name+"."+e.name })
-			if !byMemberID && !e.hosts.isCalled(h, member) {
+			if !byMemberID && !e.hosts.IsCalled(h, member) {
 				continue
 			}
-			if err := e.hosts.remove(n.local.life, h); err != nil {
+			if err := e.hosts.RemoveListed(n.local.Life, h); err != nil {
 				return gone, err
 			}
-			gone = e.hosts.withHost(gone, h)
+			gone = e.hosts.WithHost(gone, h)
 		}
 	}
 	if len(gone) == 0 {
@@ -59,14 +61,14 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
-			n.local.log.Warn("peer removed by operator",
+			n.local.Log.Warn("peer removed by operator",
 				"member", s.Name, "id", s.ID, "endpoint", e.name, "dropped", s.Dropped)
 			gone = append(gone, s)
 		}
 	}
-	gone = n.exact.forgetExact(member, gone)
+	gone = n.exact.Forget(member, gone)
 	for _, e := range n.endpoints {
-		for _, name := range e.repairer.ForgetStored(member) {
+		for _, name := range e.Repairer.ForgetStored(member) {
 			name += "." + e.name
 			if !slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.Name == name }) {
 				gone = append(gone, cache.SilentMember{Endpoint: e.name, Name: name})
@@ -82,11 +84,11 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 // then what was restored cannot be told from what was removed. A peer that was linked before
 // has kept the tombstones that this node lacks.
 func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
-	e.net.linkings.Add(1)
-	e.n.local.linkings.Add(1)
-	e.net.rejections.linked()
+	e.Net.Linkings.Add(1)
+	e.n.local.Linkings.Add(1)
+	e.Net.Rejections.Linked()
 	for _, m := range e.bound() {
-		m.cached.linking(forgot[m.Region.Name()], meeting, m.released())
+		m.cached.Linking(forgot[m.Region.Name()], meeting, m.released())
 	}
 }
 
@@ -94,51 +96,51 @@ func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meetin
 // took it for dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	for _, m := range e.bound() {
-		if m.cached.digest != nil && !was.All {
-			m.cached.absence.Store(&absence{Absence: was, ended: time.Now()})
+		if m.cached.Digest != nil && !was.All {
+			m.cached.Absence.Store(&cached.Absence{Absence: was, Ended: time.Now()})
 		}
 	}
-	directory{e.net.disc, e}.Rename(id)
+	directory{e.Net.Discoverer, e}.Rename(id)
 }
 
 // released reports whether the region follows the log of a view, and so must not change its copy by itself.
 func (m *memoryEngine) released() bool { return m.order != nil && m.endpoints[0].mesh.Released(m) }
 
-// listsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
-func (e *endpoint) listsAllMembers() bool {
+// ListsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
+func (e *endpoint) ListsAllMembers() bool {
 	merges := func(m *memoryEngine) bool { return m.persists && m.order == nil }
 	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), merges)
 }
 
 // storedMembers returns the peers whose files may have to be merged with this node's.
 func (e *endpoint) storedMembers() []repair.StoredMember {
-	if e.listsAllMembers() {
+	if e.ListsAllMembers() {
 		return nil
 	}
-	return e.repairer.Members()
+	return e.Repairer.Members()
 }
 
-// forgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
-func (e *endpoint) forgetHost(name string) {
+// ForgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
+func (e *endpoint) ForgetHost(name string) {
 	unordered := func(m *memoryEngine) bool { return m.order == nil }
 	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
 		e.mesh.Forget(name)
 	}
 }
 
-func (e *endpoint) storedNames() (names []string) {
+func (e *endpoint) StoredNames() (names []string) {
 	for _, member := range e.storedMembers() {
 		names = append(names, member.Name)
 	}
 	return names
 }
 
-func (e *endpoint) forgetStored(name string)                     { e.repairer.ForgetStored(name) }
-func (e *endpoint) forgetEverywhere(name string)                 { e.n.forgetMember(name) }
-func (e *endpoint) knock(ctx context.Context, addr string) error { return e.prober.Probe(ctx, addr) }
+func (e *endpoint) ForgetStored(name string)                     { e.Repairer.ForgetStored(name) }
+func (e *endpoint) ForgetEverywhere(name string)                 { e.n.forgetMember(name) }
+func (e *endpoint) Knock(ctx context.Context, addr string) error { return e.prober.Probe(ctx, addr) }
 
 // Hosts returns the list of hosts, for the requests of an operator. It is nil, and refuses them, without ordered regions.
-func (n *Node) Hosts() *hostList {
+func (n *Node) Hosts() *hosts.List {
 	if e := n.orderedEndpoint(); e != nil {
 		return &e.hosts
 	}
@@ -150,6 +152,6 @@ func (n *Node) Reset(rejoin bool) error { return n.registry.Reset(n.Hosts(), rej
 
 // Acknowledge ends the alerts about partitions, and about a loss in the tier. See package lateral.
 func (n *Node) Acknowledge() ([]cache.Partition, error) {
-	ended, err := n.dbs.forks.records.Acknowledge()
-	return ended, errors.Join(err, n.tier.setTierLoss(n.local.life, ""))
+	ended, err := n.dbs.Forks.Records.Acknowledge()
+	return ended, errors.Join(err, n.tier.SetLoss(n.local.Life, ""))
 }

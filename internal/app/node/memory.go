@@ -16,7 +16,9 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
+	"lateral/internal/db/hosted"
 	"lateral/internal/db/order"
+	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
@@ -30,8 +32,8 @@ type memoryEngine struct {
 	tableView
 	cacheView
 
-	cached cacheEngine
-	hosted orderedDB
+	cached cached.Region
+	hosted hosted.Database
 	Region *region.Region
 
 	// These fields do not change after openMemory.
@@ -70,8 +72,8 @@ func removes(op cache.Op) bool {
 	return false
 }
 
-func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	if await && !m.LoadedNow() && !m.n.local.closed.Load() {
+func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
+	if await && !m.LoadedNow() && !m.n.local.Closed.Load() {
 		if err := m.n.awaitLoaded(ctx, m, m.order); err != nil {
 			return rep, err
 		}
@@ -88,44 +90,44 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 		}
 	}
 	if c.Op == cache.Take {
-		e, found, err := m.cached.take(ctx, &c)
+		e, found, err := m.cached.Take(ctx, &c)
 		return cache.Reply{Found: found, Element: e, Stamp: e.Stamp}, err
 	}
-	if c.Op == cache.Get && c.Origin != cache.LocalOnly && m.cached.digest != nil {
-		token, err := tokenOf(ctx, c.Token)
+	if c.Op == cache.Get && c.Origin != cache.LocalOnly && m.cached.Digest != nil {
+		token, err := cached.TokenOf(ctx, c.Token)
 		if err != nil {
 			return rep, err
 		}
 		if !token.IsZero() {
-			e, found, err := m.cached.current(ctx, c.Key, token)
+			e, found, err := m.cached.CurrentAt(ctx, c.Key, token)
 			return cache.Reply{Found: found, Element: e}, err
 		}
 	}
 	reads := c.Op == cache.Get || c.Op == cache.Touch
-	now := m.n.local.now()
+	now := m.n.local.Now()
 	if c.Now != 0 && c.Now < now {
-		m.n.local.clock.Reached(now) // the version is of the present
+		m.n.local.Clock.Reached(now) // the version is of the present
 		if !m.isForDatabase(&c) {    // a database counts from c.Now by itself
 			c.Attr = store.Shortened(c.Attr, now-c.Now)
 		}
 		now = c.Now
 	}
 	switch {
-	case m.cached.strict != nil:
+	case m.cached.Strict != nil:
 		rep, err = m.strictApply(now, c)
-	case !reads || !m.cached.bypassAt(now):
+	case !reads || !m.cached.BypassAt(now):
 		rep, err = m.perform(now, &c)
 	case c.Op == cache.Get:
-		m.cached.outage.bypassed.Add(1)
+		m.cached.Outage.Bypassed.Add(1)
 	}
 	if err == nil && c.Origin == cache.Application {
-		err = m.await(ctx, c.Op, c.Acks, now)
+		err = m.Await(ctx, c.Op, c.Acks, now)
 	}
 	missed := reads && !rep.Found && err == nil
 	if !missed || c.Origin == cache.LocalOnly {
 		return rep, err
 	}
-	e, found, err := m.find(ctx, c.Key, c.Origin != cache.FromDisk)
+	e, found, err := m.Search(ctx, c.Key, c.Origin != cache.FromDisk)
 	if c.Op == cache.Touch {
 		return cache.Reply{Found: found, Stamp: e.Stamp}, err
 	}
@@ -136,13 +138,13 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 // the handover of sessions is refused so that the client repeats it on another node.
 func (m *memoryEngine) refuses(c *cache.Command) error {
 	switch {
-	case m.n.local.closed.Load():
+	case m.n.local.Closed.Load():
 		return cache.ErrClosed
 	case !store.Writes(c.Op):
 		return nil
-	case m.cached.observed != "":
+	case m.cached.Observed != "":
 		return fmt.Errorf("%w: %s in region %s: endpoint %s listens to its cluster (ListenOnly) and must not change it; "+
-			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Region.Name(), m.cached.observed)
+			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Region.Name(), m.cached.Observed)
 	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Region.Name()))
 	}
@@ -152,9 +154,9 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 	return nil
 }
 
-func (m *memoryEngine) handingOver() bool { return m.cached.session && m.n.local.stopping.Load() }
+func (m *memoryEngine) handingOver() bool { return m.cached.Session && m.n.local.Stopping.Load() }
 
-func (m *memoryEngine) check(c cache.Command) error {
+func (m *memoryEngine) Validate(c cache.Command) error {
 	if err := m.Check(c); err != nil {
 		return err
 	}
@@ -162,7 +164,7 @@ func (m *memoryEngine) check(c cache.Command) error {
 }
 
 func (m *memoryEngine) CheckWrite(c cache.Command) error {
-	if err := m.check(c); err != nil || !store.Stores(c.Op) {
+	if err := m.Validate(c); err != nil || !store.Stores(c.Op) {
 		return err
 	}
 	if err := m.checkRoom(&c, false); err != nil {
@@ -172,12 +174,12 @@ func (m *memoryEngine) CheckWrite(c cache.Command) error {
 }
 
 func (m *memoryEngine) Writable() bool {
-	return !m.n.local.closed.Load() && m.cached.observed == "" && !m.handingOver()
+	return !m.n.local.Closed.Load() && m.cached.Observed == "" && !m.handingOver()
 }
 
 // Outdated ignores the peers of a region that is ordered or not replicated, since the older ones are sent no values.
 func (m *memoryEngine) Outdated() string {
-	if m.cached.digest == nil || m.order != nil {
+	if m.cached.Digest == nil || m.order != nil {
 		return ""
 	}
 	for _, e := range m.endpoints {
@@ -198,16 +200,16 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if (m.db == nil && !m.Region.InPlace()) || !m.direct() {
 		return false
 	}
-	if m.cached.acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
+	if m.cached.Acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
 		return false
 	}
-	if !m.Writable() || !m.n.local.limiter.admits(m.cached.digest != nil) { // do has the error
+	if !m.Writable() || !m.n.local.Limiter.Admits(m.cached.Digest != nil) { // do has the error
 		return false
 	}
 	if m.db == nil {
-		return m.Region.PutBytes(m.n.local.now(), key, value, nil, false)
+		return m.Region.PutBytes(m.n.local.Now(), key, value, nil, false)
 	}
-	w := m.db.Begin(&db.Writer{Now: m.n.local.now()}, key)
+	w := m.db.Begin(&db.Writer{Now: m.n.local.Now()}, key)
 	defer w.End()
 	admitted := w.Admits(len(value), nil)
 	if admitted {
@@ -217,7 +219,7 @@ func (m *memoryEngine) PutText(key, value string) bool {
 }
 
 // direct reports whether memory may be read whatever the state of leases and links.
-func (m *memoryEngine) direct() bool { return m.cached.strict == nil && m.cached.outage == nil }
+func (m *memoryEngine) direct() bool { return m.cached.Strict == nil && m.cached.Outage == nil }
 
 // Timeless is false with an outage, because the decision to bypass memory needs the time.
 func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.direct() }
@@ -230,9 +232,9 @@ func (m *memoryEngine) Mode() coherence.Mode {
 	return m.Region.Mode()
 }
 
-func (m *memoryEngine) Attributes() *cache.Attributes { return m.cached.attr }
-func (m *memoryEngine) Strict() bool                  { return m.cached.strict != nil }
-func (m *memoryEngine) Fronted()                      { m.cached.fronted.Store(true) }
+func (m *memoryEngine) Attributes() *cache.Attributes { return m.cached.Attr }
+func (m *memoryEngine) Strict() bool                  { return m.cached.Strict != nil }
+func (m *memoryEngine) Fronted()                      { m.cached.Fronted.Store(true) }
 
 // Each node decides on its own writes, so there is no group, and nothing is atomic across nodes.
 
@@ -248,27 +250,27 @@ func (m *memoryEngine) Changes(string) (<-chan struct{}, func(), error) {
 
 // SessionAcks is that of mesh.SessionRegion.
 func (m *memoryEngine) SessionAcks() cache.Acks {
-	if !m.cached.session {
+	if !m.cached.Session {
 		return cache.NoAcks
 	}
-	return m.cached.acks
+	return m.cached.Acks
 }
 
 // AckTimeout is that of mesh.SessionRegion.
-func (m *memoryEngine) AckTimeout() time.Duration { return m.cached.ackTimeout }
+func (m *memoryEngine) AckTimeout() time.Duration { return m.cached.AckTimeout }
 
 // Digest is that of mesh.Region.
 func (m *memoryEngine) Digest() *converge.Digest {
-	if m.cached.digest != nil {
-		m.Region.Merge().Count(m.n.local.now())
+	if m.cached.Digest != nil {
+		m.Region.Merge().Count(m.n.local.Now())
 	}
-	return m.cached.digest
+	return m.cached.Digest
 }
 
 // Empty is that of mesh.Region.
 func (m *memoryEngine) Empty() bool {
 	if m.order == nil {
-		return m.cached.digest.Root().IsZero()
+		return m.cached.Digest.Root().IsZero()
 	}
 	ranges, _ := m.Region.Built().Counts()
 	return m.Region.Table().Size()+ranges == 0
@@ -285,22 +287,22 @@ func (m *memoryEngine) summary() converge.Sum {
 // perform is Apply on memory, and for lists of keys on disks as well.
 func (m *memoryEngine) perform(now int64, c *cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Keys || c.Op == cache.GetMatching {
-		return m.cached.list(now, c)
+		return m.cached.List(now, c)
 	}
 	return m.ApplyOwned(now, c)
 }
 
 // strictApply is Apply for commands that may be answered from memory.
 func (m *memoryEngine) strictApply(now int64, c cache.Command) (cache.Reply, error) {
-	l := m.cached.strict.take()
-	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !m.cached.strict.good(l) { // what is there may be old
+	l := m.cached.Strict.Take()
+	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !m.cached.Strict.Good(l) { // what is there may be old
 		if _, err := m.Apply(now, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: c.Key}); err != nil {
 			return cache.Reply{}, err
 		}
 	}
 	rep, err := m.perform(now, &c)
-	if err == nil && (c.Op == cache.Get || c.Op == cache.Touch || c.Op == cache.GetMatching) && !m.cached.strict.good(l) {
-		m.cached.strict.unleased.Add(1)
+	if err == nil && (c.Op == cache.Get || c.Op == cache.Touch || c.Op == cache.GetMatching) && !m.cached.Strict.Good(l) {
+		m.cached.Strict.Unleased.Add(1)
 		return cache.Reply{}, nil
 	}
 	return rep, err

@@ -13,6 +13,7 @@ import (
 	"lateral/fields"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/converge"
+	"lateral/internal/regions/cached"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/journal"
@@ -36,18 +37,18 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		MaxMemoryIdle: c.MaxMemoryIdle,
 		MaxPerShrink:  c.MaxSpoolPerRun,
 		Join:          fields.Merge,
-		Copies:        &n.dbs.copies,
+		Copies:        &n.dbs.Copies,
 	}
 	m := &memoryEngine{n: n, shrinkEvery: defaultShrink}
-	m.cached = cacheEngine{owner: m, n: &n.local, attr: &s.Attr, useRemote: c.UseRemote, acks: cache.Acks(c.Acks), ackTimeout: c.AckTimeout,
-		flights: flights{failed: n.loaderFailed}}
+	m.cached = cached.Region{Owner: m, Process: &n.local, Attr: &s.Attr, UseRemote: c.UseRemote, Acks: cache.Acks(c.Acks), AckTimeout: c.AckTimeout,
+		Flights: cached.Flights{Failed: n.loaderFailed}}
 	if c.Acks == 0 {
-		m.cached.acks = cache.NoAcks
+		m.cached.Acks = cache.NoAcks
 	}
 	if c.UseShrinker && c.ShrinkerInterval > 0 {
 		m.shrinkEvery = c.ShrinkerInterval
 	}
-	m.nextShrink.Store(n.local.wall().Add(m.shrinkEvery).UnixMilli())
+	m.nextShrink.Store(n.local.Wall().Add(m.shrinkEvery).UnixMilli())
 
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
@@ -56,25 +57,25 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 
 	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {
-		m.cached.session = m.cached.acks != cache.NoAcks
-		m.cached.digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].net.cluster()))
-		digest = m.cached.digest
+		m.cached.Session = m.cached.Acks != cache.NoAcks
+		m.cached.Digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].Net.Cluster()))
+		digest = m.cached.Digest
 		for _, e := range m.endpoints {
 			m.gates = append(m.gates, e.mesh.Supervisor().Gate(c.Name))
 		}
 	}
 	var err error
-	m.cached.strict, err = strictOf(&n.local, c, mode, m.cached.endpoints)
+	m.cached.Strict, err = cached.StrictOf(&n.local, c, mode, m.cached.Endpoints)
 	if err != nil {
 		return nil, err
 	}
-	m.cached.outage = outageOf(c, mode, &s, m.cached.endpoints, n.servers) // it also sets s.Quiet
-	if m.cached.strict != nil {
-		m.cached.outage = nil // leases cover it
+	m.cached.Outage = cached.OutageOf(c, mode, &s, m.cached.Endpoints, n.servers) // it also sets s.Quiet
+	if m.cached.Strict != nil {
+		m.cached.Outage = nil // leases cover it
 	}
-	s.Budget, s.Session = n.local.limiter.budget, m.cached.session
-	m.persists = c.Persist && !mode.Invalidated() && m.cached.observed == "" && n.persistence.store != nil
-	m.cached.fromFiles = m.persists && n.persistence.found
+	s.Budget, s.Session = n.local.Limiter.Budget, m.cached.Session
+	m.persists = c.Persist && !mode.Invalidated() && m.cached.Observed == "" && n.persistence.store != nil
+	m.cached.FromFiles = m.persists && n.persistence.found
 	var files *persist.Journal
 	switch {
 	case m.persists && m.order != nil:
@@ -83,10 +84,10 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		files = n.persistence.store.Journal(c.Name)
 	}
 	if files != nil {
-		s.Journal, m.hosted.files = files, files
+		s.Journal, m.hosted.Files = files, files
 	}
 	s.Flushing = m.beginFlush
-	m.cached.askMembers(&s, cache.Acks(c.Acks))
+	m.cached.AskMembers(&s, cache.Acks(c.Acks))
 	s.Renews = m.renews
 	if m.order != nil {
 		s.Stable, s.Direct = m.orderedStable, nil
@@ -95,30 +96,30 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if m.order != nil || len(s.Auxiliaries) == 0 {
 		s.Mirror, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
 	}
-	m.hosted.mirror, m.hosted.set, m.hosted.order = m, &n.dbs, m.order
-	m.hosted.hasDisks, m.hosted.hasRemotes = len(m.cached.disks) > 0, len(m.cached.tiers) > 0
+	m.hosted.Mirror, m.hosted.Set, m.hosted.Order = m, &n.dbs, m.order
+	m.hosted.HasDisks, m.hosted.HasRemotes = len(m.cached.Disks) > 0, len(m.cached.Tiers) > 0
 	s.Pinned = m.pinnedHook()
-	m.Region, err = region.New(s, &n.local.clock, digest)
+	m.Region, err = region.New(s, &n.local.Clock, digest)
 	if err != nil {
-		for _, d := range m.cached.disks {
+		for _, d := range m.cached.Disks {
 			d.Close()
 		}
 		return nil, err
 	}
 	m.cached.Region, m.regionView, m.tableView, m.cacheView = m.Region, m.Region, m.Region.Table(), &m.cached
-	declared := c.Where != ccf.Pos{} && c.Where != n.local.ccf.Default.Where
+	declared := c.Where != ccf.Pos{} && c.Where != n.local.CCF.Default.Where
 	m.forJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
 	m.chooseEngine()
 	if s.Mirror != nil {
 		m.openDatabase(files)
 	}
-	m.hosted.keys, m.hosted.db = m.Region.Dataset(), m.db
-	n.tier.giveTier(&m.hosted)
+	m.hosted.Keys, m.hosted.DB = m.Region.Dataset(), m.db
+	n.tier.Give(&m.hosted)
 	n.applyEviction(m) // before a disk drops anything
-	if err := m.cached.restore(); err != nil {
+	if err := m.cached.Restore(); err != nil {
 		return nil, err
 	}
-	return m, m.cached.runTiers()
+	return m, m.cached.RunTiers()
 }
 
 // chooseEndpoints notes the region's lateral auxiliaries, and returns the mode that they give it.
@@ -130,10 +131,10 @@ func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
 			continue
 		}
 		m.endpoints = append(m.endpoints, e)
-		m.cached.endpoints = append(m.cached.endpoints, &e.regionPeers)
-		gates = append(gates, gatesOf(e.c, c))
+		m.cached.Endpoints = append(m.cached.Endpoints, &e.Peers)
+		gates = append(gates, cached.GatesOf(e.c, c))
 		if e.c.ListenOnly {
-			m.cached.observed = e.name
+			m.cached.Observed = e.name
 		}
 	}
 	return region.ModeOf(&c.Attr, gates)
@@ -144,33 +145,33 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 	n := m.n
 	for _, name := range c.Auxiliaries {
 		to := region.Binding{Name: name}
-		a, _ := n.local.ccf.Auxiliary(name)
+		a, _ := n.local.CCF.Auxiliary(name)
 		switch e, server := n.endpoint(name), n.servers[name]; {
 		case e == nil && m.isLight(): // the tiers are the primary's
 			continue
 		case a.Disk != nil:
-			d := m.cached.openDisk(&a, s, mode, !c.DiskUpdate, m.diskProtection, m.noteDiskLoss)
-			m.cached.disks = append(m.cached.disks, d)
+			d := m.cached.OpenDisk(&a, s, mode, !c.DiskUpdate, m.diskProtection, m.noteDiskLoss)
+			m.cached.Disks = append(m.cached.Disks, d)
 			to.Kind, to.Aux = cache.Disk, d
 			to.Gates = region.Gates{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
-		case server != nil && server.c.Backing && m.order != nil && m.cached.useRemote:
-			if name != n.tier.ofFile.Auxiliary {
-				m.hosted.ownBacking = name
+		case server != nil && server.Config.Backing && m.order != nil && m.cached.UseRemote:
+			if name != n.tier.OfFile.Auxiliary {
+				m.hosted.OwnBacking = name
 			}
 			continue // the cluster's tier binds itself
 		case server != nil:
-			t := m.cached.openTier(name, server, s, mode)
-			m.cached.tiers = append(m.cached.tiers, t)
+			t := m.cached.OpenTier(name, server, s, mode)
+			m.cached.Tiers = append(m.cached.Tiers, t)
 			to.Kind, to.Aux = cache.RemoteTier, t
 			to.MergesMembers = true
 			to.Gates = region.Gates{UseRemote: c.UseRemote}
 		case e != nil:
-			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.cached.session)
-			to.Gates = gatesOf(e.c, c)
+			to.Kind, to.Aux = cache.Lateral, e.Auxiliary(m.cached.Session)
+			to.Gates = cached.GatesOf(e.c, c)
 			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.fetcher, databaseLog{m.order, e.mesh, m}, e.orderLog}, false
+				to.Aux, to.AllowGet = orderedLog{e.Fetcher, databaseLog{m.order, e.mesh, m}, e.orderLog}, false
 			}
-			if m.cached.session && !e.c.ListenOnly {
+			if m.cached.Session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false
 			}
 		default:

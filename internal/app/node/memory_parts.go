@@ -47,7 +47,7 @@ func (m *memoryEngine) Evicted() uint64          { return m.Region.Built().Evict
 func (m *memoryEngine) Unseen() uint64           { return m.Region.Built().Unseen() }
 
 func (m *memoryEngine) Forgot() uint64 {
-	if m.cached.digest == nil {
+	if m.cached.Digest == nil {
 		return 0
 	}
 	return max(m.Region.Built().Forgot(), m.Region.Table().Forgot().Load())
@@ -81,7 +81,7 @@ type regionView interface {
 	DropChanges(gone func(cache.Stamp) bool) int
 }
 
-// A cacheView is what an engine offers of its cacheEngine as it is.
+// A cacheView is what an engine offers of its Region as it is.
 type cacheView interface {
 	lease.Elector
 	Get(now int64, key string) (cache.Element, bool)
@@ -89,9 +89,9 @@ type cacheView interface {
 	ScanAll(now int64, from uint64, n int) (keys []string, next uint64)
 	Known(now int64, key string) cache.Known
 	Gap() int
-	hold(ctx context.Context, key string) (release func(), err error)
-	awaitDisks(patience time.Duration)
-	exportDisks(to journal.Output) error
+	HoldKey(ctx context.Context, key string) (release func(), err error)
+	AwaitDisks(patience time.Duration)
+	ExportDisks(to journal.Output) error
 }
 
 // The protocols of the mesh ask for these at run time, and go on without a word if a method is missing.

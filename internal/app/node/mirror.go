@@ -14,10 +14,12 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/hosted"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/disk"
+	"lateral/internal/storage/images"
 )
 
 func (e *endpoint) orderedRegions() []*memoryEngine {
@@ -38,7 +40,7 @@ func (e *endpoint) orderedRegion(name string) *memoryEngine {
 }
 
 func (e *endpoint) orderedSettings(name string) ccf.Region {
-	settings, declared := e.n.local.ccf.Region(name)
+	settings, declared := e.n.local.CCF.Region(name)
 	if declared || (settings.Mode == ccf.ModeOrdered && !strings.HasPrefix(name, ccf.DatabasePrefix)) {
 		return settings
 	}
@@ -48,9 +50,9 @@ func (e *endpoint) orderedSettings(name string) ccf.Region {
 	return settings
 }
 
-// checkShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
+// CheckShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
 // without them must not count as a copy: as the primary it would refill the others with nothing.
-func (e *endpoint) checkShared(name string) error {
+func (e *endpoint) CheckShared(name string) error {
 	r := e.n.regions.lookup(name)
 	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
 		return nil
@@ -58,84 +60,84 @@ func (e *endpoint) checkShared(name string) error {
 	return fmt.Errorf("%.200s is ordered in the cluster, and not here; give it Mode=ordered", textfmt.Region(name))
 }
 
-func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
+func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 	if m.diskProtection() != disk.ProtectNone {
-		m.cached.awaitDisks(diskPatience)
+		m.cached.AwaitDisks(diskPatience)
 	}
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
-		m.n.dbs.noteOrdered(e)
+		m.n.dbs.NoteOrdered(e)
 		if err := m.follow(now, c); err != nil {
 			return err
 		}
 		if c.Op == cache.Put {
-			m.n.dbs.coverage.raise(e.Stamp)
+			m.n.dbs.Coverage.Raise(e.Stamp)
 		}
 	}
 	return nil
 }
 
-// holdsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
+// HoldsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
 // or if nodes without the order write.
-func (m *memoryEngine) holdsOnlyTheLog() bool {
-	otherWriters := m.endpoints[0].java != nil || m.merges()
-	return !m.hosted.hasTiers() && !otherWriters
+func (m *memoryEngine) HoldsOnlyTheLog() bool {
+	otherWriters := m.endpoints[0].Java != nil || m.merges()
+	return !m.hosted.HasTiers() && !otherWriters
 }
 
-func (m *memoryEngine) empty() {
-	m.endpoints[0].repairer.WithdrawCoverage(m.Region.Name())
+func (m *memoryEngine) DropKeys() {
+	m.endpoints[0].Repairer.WithdrawCoverage(m.Region.Name())
 	m.db.Reset()
 	region.Mirror{Region: m.Region}.Rewind()
-	m.cached.wipeDisks()
+	m.cached.WipeDisks()
 	m.diskLoss.Store(noLoss)
 }
 
-func (m *memoryEngine) isOnlyAck() bool { return !m.cached.session && !m.cached.through() }
-func (m *memoryEngine) ownImage() Image { return m.cached.newImage() }
+func (m *memoryEngine) IsOnlyAck() bool        { return !m.cached.Session && !m.cached.Through() }
+func (m *memoryEngine) OwnImage() images.Image { return m.cached.NewImage() }
 
-func (m *memoryEngine) bindBacking(name string, tier *backing.Database, evicts bool) {
+func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts bool) {
 	var bound region.Backing // stays a nil interface without a tier
 	if tier != nil {
 		bound = tier
 	}
-	m.Region.SetBacking(m.n.local.now(), name, bound, evicts)
+	m.Region.SetBacking(m.n.local.Now(), name, bound, evicts)
 }
 
-func (e *endpoint) databases() (list []*orderedDB) {
+func (e *endpoint) Databases() (list []*hosted.Database) {
 	for _, m := range e.orderedRegions() {
 		list = append(list, &m.hosted)
 	}
 	return list
 }
 
-func (e *endpoint) existing(name string) *orderedDB { return databaseIn(e.n.memoryNamed(name)) }
-func (e *endpoint) database(name string) *orderedDB { return databaseIn(e.orderedRegion(name)) }
-func (e *endpoint) redact(key string) string        { return merge.Redacted(key) }
-func (e *endpoint) cleared()                        { e.n.rewind() }
+func (e *endpoint) Existing(name string) *hosted.Database { return databaseIn(e.n.memoryNamed(name)) }
+func (e *endpoint) Database(name string) *hosted.Database { return databaseIn(e.orderedRegion(name)) }
+func (e *endpoint) Redact(key string) string              { return merge.Redacted(key) }
+func (e *endpoint) Cleared()                              { e.n.rewind() }
 
-func databaseIn(m *memoryEngine) *orderedDB {
+func databaseIn(m *memoryEngine) *hosted.Database {
 	if m == nil || m.order == nil {
 		return nil
 	}
 	return &m.hosted
 }
 
-func (e *endpoint) refilled() {
+func (e *endpoint) Refilled() {
 	if e.n.anyMerges() {
-		e.repairer.Compare()
+		e.Repairer.Compare()
 	}
 }
 
 // AddOrdered is that of repair.PersistentRegion.
 func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
-	return m.order != nil && m.order.HasViews() && m.n.dbs.coverage.addTo(coverage)
+	return m.order != nil && m.order.HasViews() && m.n.dbs.Coverage.AddTo(coverage)
 }
 
-// mayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that
+// MayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that
 // would make the copies differ in the stages in which they have to be equal.
-func (m *memoryEngine) mayKeepFetched() bool {
-	b := m.hosted.backing.Load()
-	return !m.follows() && (b == nil || b.stage == backing.On)
+func (m *memoryEngine) MayKeepFetched() bool {
+	b := m.hosted.Backed.Load()
+	return !m.follows() && (b == nil || b.Stage == backing.On)
 }
 
 // removalsKeptFor is how long a copy keeps tombstones that Valkey has. They answer for a queue that is often empty.

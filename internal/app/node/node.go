@@ -18,12 +18,20 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/cluster/local"
 	"lateral/internal/db"
+	"lateral/internal/db/flags"
+	"lateral/internal/db/hosted"
+	"lateral/internal/db/hosts"
 	"lateral/internal/db/shared"
+	"lateral/internal/db/tiers"
+	"lateral/internal/regions/cached"
+	"lateral/internal/regions/exact/groups"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulk/ingest"
 )
 
 // Config is what a node is opened from. Its fields are those of lateral.Config, and
@@ -34,7 +42,7 @@ type Config struct {
 	Files   []string
 
 	CCF      *ccf.Config
-	Network  Network
+	Network  local.Network
 	Logger   *slog.Logger
 	Now      func() time.Time
 	StateDir string
@@ -51,28 +59,28 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
-	local            process
-	servers          map[string]*remoteServer // the remote tiers of the ccf, by auxiliary
+	local            local.Process
+	servers          map[string]*cached.RemoteServer // the remote tiers of the ccf, by auxiliary
 	version          string
 	loaderFailed     func(value any, stack []byte) error
 	files            []string
 	regions          regions
 	channels         Channels
-	importer         importWriter
+	importer         ingest.Writer
 	holds            *bulk.Holds
 	shared           *shared.Store
 	overriddenLogins atomic.Pointer[[]cache.Override] // see ReportSettings
 	endpoints        []*endpoint
-	tier             clusterTier
+	tier             tiers.Cluster
 	recording        recording
 	tx               db.Tx // of the ordered regions
 
-	dbs         orderedSet
-	exact       exactSet
-	registry    registry
+	dbs         hosted.Set
+	exact       groups.Set
+	registry    hosts.Registry
 	rules       sync.Mutex // held while the rules of eviction are derived and set
 	rewinding   sync.Mutex // held by rewind
-	eviction    evictionState
+	eviction    flags.Eviction
 	persistence persistence
 	flushes     *flushed.Keeper // nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
@@ -86,70 +94,70 @@ type Node struct {
 // lateral.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{files: c.Files, version: c.Version, loaderFailed: c.LoaderFailed}
-	n.local = process{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), stateDir: c.StateDir, started: time.Now(),
-		ccf: c.CCF, network: c.Network, log: c.Logger, done: make(chan struct{})}
-	n.dbs.n, n.dbs.creating = &n.local, &n.regions.mu
-	n.local.clock.Node = cache.NodeID(rand.Uint64() | 1)
-	n.regions.n, n.registry.n, n.servers = n, &n.local, map[string]*remoteServer{}
-	n.local.startup.done = make(chan struct{})
+	n.local = local.Process{Service: cmp.Or(c.Service, "lateral"), Host: c.Host, PID: os.Getpid(), StateDir: c.StateDir, Started: time.Now(),
+		CCF: c.CCF, Network: c.Network, Log: c.Logger, Done: make(chan struct{})}
+	n.dbs.Process, n.dbs.Creating = &n.local, &n.regions.mu
+	n.local.Clock.Node = cache.NodeID(rand.Uint64() | 1)
+	n.regions.n, n.registry.Process, n.servers = n, &n.local, map[string]*cached.RemoteServer{}
+	n.local.Startup.Done = make(chan struct{})
 	n.channels.open(n)
-	n.local.disks.life, n.local.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
-	n.local.remotes.life, n.local.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.local.Disks.Life, n.local.Disks.Stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.local.Remotes.Life, n.local.Remotes.Stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
-	n.local.time.steady.wall, n.local.time.suspended = c.Now, suspensionOf(c.Network)
-	n.local.wall = n.local.time.now
-	n.local.limiter.open(n.local.now)
-	n.dbs.copies.Dataset = n.copySource
-	n.local.limiter.adoptHeap(ctx)
-	n.registry.founding.open(ctx)
+	n.local.Time.Steady.Wall, n.local.Time.Suspended = c.Now, local.SuspensionOf(c.Network)
+	n.local.Wall = n.local.Time.Now
+	n.local.Limiter.Open(n.local.Now)
+	n.dbs.Copies.Dataset = n.copySource
+	n.local.Limiter.AdoptHeap(ctx)
+	n.registry.Founding.Open(ctx)
 	n.openHolds()
-	n.local.awake.Store(n.local.now())
+	n.local.Awake.Store(n.local.Now())
 	n.regions.watched = make(chan struct{}, 1)
-	if n.local.log == nil {
-		n.local.log = slog.Default()
+	if n.local.Log == nil {
+		n.local.Log = slog.Default()
 	}
-	if n.local.network == nil {
-		n.local.network = machine{}
+	if n.local.Network == nil {
+		n.local.Network = local.Machine{}
 	}
-	n.local.fs = cmp.Or[vfs.FS](c.FS, fileSystemOf(n.local.network))
+	n.local.FS = cmp.Or[vfs.FS](c.FS, local.FileSystemOf(n.local.Network))
 	if err := n.configure(); err != nil {
 		return nil, err
 	}
-	if err := n.local.lockDataDir(); err != nil {
+	if err := n.local.LockDataDir(); err != nil {
 		return nil, err
 	}
-	if err := n.registry.claimDataDir(); err != nil {
-		n.local.unlockDataDir()
+	if err := n.registry.ClaimDataDir(); err != nil {
+		n.local.UnlockDataDir()
 		return nil, err
 	}
 	if err := n.openShared(); err != nil {
-		n.local.unlockDataDir()
+		n.local.UnlockDataDir()
 		return nil, err
 	}
-	if c.MaxMemory == 0 && n.local.ccf.MaxMemory != nil {
-		c.MaxMemory = *n.local.ccf.MaxMemory
+	if c.MaxMemory == 0 && n.local.CCF.MaxMemory != nil {
+		c.MaxMemory = *n.local.CCF.MaxMemory
 	}
 	n.openPersistence(c.MaxMemory)
-	n.dbs.openForks(n.reportFork)
-	for _, a := range n.local.ccf.Auxiliaries {
+	n.dbs.OpenForks(n.reportFork)
+	for _, a := range n.local.CCF.Auxiliaries {
 		if a.Lateral == nil {
 			continue
 		}
 		e, err := n.openEndpoint(a)
 		if err != nil {
 			for _, e := range n.endpoints {
-				e.net.closeSockets()
+				e.Net.CloseSockets()
 			}
-			n.local.unlockDataDir()
+			n.local.UnlockDataDir()
 			return nil, err
 		}
 		n.endpoints = append(n.endpoints, e)
 	}
 	n.connectParts()
 	n.SetMaxMemory(c.MaxMemory)
-	err := openRemotes(&n.local, n.servers)
+	err := cached.OpenRemotes(&n.local, n.servers)
 	if err == nil {
-		err = n.tier.openClusterTier()
+		err = n.tier.Open()
 	}
 	if err == nil {
 		err = n.openRegions()
@@ -161,13 +169,13 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		err = n.beginLoad(ctx)
 	}
 	if err != nil {
-		endRemotes(&n.local, n.regions.caches())
-		n.local.disks.end()
-		n.exact.closeExact()
+		cached.EndRemotes(&n.local, n.regions.caches())
+		n.local.Disks.End()
+		n.exact.Close()
 		for _, e := range n.endpoints {
-			e.net.closeSockets()
+			e.Net.CloseSockets()
 		}
-		n.local.unlockDataDir()
+		n.local.UnlockDataDir()
 		return nil, err
 	}
 	n.start(ctx)
@@ -176,37 +184,37 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 
 // connectParts follows the endpoints, and precedes the regions.
 func (n *Node) connectParts() {
-	n.local.limiter.light = n.isLight()
-	n.tier = clusterTier{n: &n.local, dbs: &n.dbs, shared: n.shared, changed: n.applyRules}
+	n.local.Limiter.Light = n.isLight()
+	n.tier = tiers.Cluster{Process: &n.local, Databases: &n.dbs, Shared: n.shared, Changed: n.applyRules}
 	if n.persistence.store != nil {
-		n.tier.compact = n.persistence.store.Compact
+		n.tier.Compact = n.persistence.store.Compact
 	}
 	n.connectExact()
-	n.importer = importWriter{n: &n.local, order: n.Order(), holds: n.holds, prepare: n.prepareBatch,
-		region: func(name string) importRegion { return n.regions.lookup(name) }}
+	n.importer = ingest.Writer{Process: &n.local, Order: n.Order(), Held: n.holds, Prepare: n.prepareBatch,
+		Region: func(name string) ingest.Region { return n.regions.lookup(name) }}
 }
 
 func (n *Node) configure() (err error) {
-	if n.local.host == "" {
-		n.local.host, err = os.Hostname()
+	if n.local.Host == "" {
+		n.local.Host, err = os.Hostname()
 		if err != nil {
 			return fmt.Errorf("the name of this host: %w", err)
 		}
 	}
-	if n.local.ccf == nil {
-		n.local.ccf, err = ccf.Load(n.files...)
+	if n.local.CCF == nil {
+		n.local.CCF, err = ccf.Load(n.files...)
 		if err != nil {
 			return err
 		}
 	}
 	if n.files == nil {
-		n.files = n.local.ccf.Files
+		n.files = n.local.CCF.Files
 	}
-	for _, f := range n.local.ccf.Findings {
-		n.local.log.Log(context.Background(), levelOf(f.Severity), f.String())
+	for _, f := range n.local.CCF.Findings {
+		n.local.Log.Log(context.Background(), levelOf(f.Severity), f.String())
 	}
-	if f, ok := n.local.ccf.Unlinked(); ok {
-		n.local.log.Log(context.Background(), levelOf(f.Severity), f.String())
+	if f, ok := n.local.CCF.Unlinked(); ok {
+		n.local.Log.Log(context.Background(), levelOf(f.Severity), f.String())
 	}
 	return nil
 }
@@ -225,34 +233,34 @@ func levelOf(s ccf.Severity) slog.Level {
 func (n *Node) start(ctx context.Context) {
 	ctx, n.stop = context.WithCancel(ctx)
 	g, ctx := errgroup.WithContext(ctx)
-	n.local.life = ctx
+	n.local.Life = ctx
 	for _, e := range n.endpoints {
-		if e.net.listener != nil {
-			n.local.log.Info("listening", "endpoint", e.name, "addr", e.net.listener.Addr().String(), "cluster", e.net.cluster())
+		if e.Net.Listener != nil {
+			n.local.Log.Info("listening", "endpoint", e.name, "addr", e.Net.Listener.Addr().String(), "cluster", e.Net.Cluster())
 		}
 		g.Go(func() error { return e.run(ctx) })
 	}
-	g.Go(n.local.awaitFiles)
+	g.Go(n.local.AwaitFiles)
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.spreadForks(ctx); return nil })
 	g.Go(func() error { n.keepShared(ctx); return nil })
-	g.Go(func() error { n.eviction.publishFlags(ctx, n.Order()); return nil })
-	g.Go(func() error { n.tier.followTier(ctx); return nil })
-	g.Go(func() error { n.tier.steerTier(ctx); return nil })
+	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Order()); return nil })
+	g.Go(func() error { n.tier.Follow(ctx); return nil })
+	g.Go(func() error { n.tier.Steer(ctx); return nil })
 	g.Go(func() error { n.sendUses(ctx); return nil })
-	g.Go(func() error { n.exact.runExact(ctx); return nil })
+	g.Go(func() error { n.exact.Run(ctx); return nil })
 	go func() {
 		n.err = g.Wait()
-		n.local.closed.Store(true)
+		n.local.Closed.Store(true)
 		n.recording.wait()
-		endRemotes(&n.local, n.regions.caches())
+		cached.EndRemotes(&n.local, n.regions.caches())
 		n.err = errors.Join(n.err, n.closePersistence())
-		keepOnDisk(&n.local, n.regions.caches())
-		n.exact.closeExact()
-		n.local.unlockDataDir()
-		close(n.local.done)
+		cached.KeepOnDisk(&n.local, n.regions.caches())
+		n.exact.Close()
+		n.local.UnlockDataDir()
+		close(n.local.Done)
 	}()
 }
 
@@ -260,23 +268,23 @@ func (n *Node) start(ctx context.Context) {
 func (n *Node) Close() error {
 	var left []leftover
 	var leaveErr error
-	n.local.awaitFiles() // its error is that of the node
-	if !n.local.stopping.Swap(true) {
-		n.tier.drainTiers()
-		leaveErr = errors.Join(n.exact.leaveExact(), n.dbs.leaveOrder())
+	n.local.AwaitFiles() // its error is that of the node
+	if !n.local.Stopping.Swap(true) {
+		n.tier.Drain()
+		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveOrder())
 		left = n.drain()
 		n.stop()
 	}
-	<-n.local.done
+	<-n.local.Done
 	return errors.Join(n.err, leaveErr, n.lost(left))
 }
 
 // Closed reports whether the node has ended, or is about to.
-func (n *Node) Closed() bool { return n.local.closed.Load() }
+func (n *Node) Closed() bool { return n.local.Closed.Load() }
 
 // Done is closed when the node has ended, by Close, by the context of Open or
 // by a failure, which Close then returns.
-func (n *Node) Done() <-chan struct{} { return n.local.done }
+func (n *Node) Done() <-chan struct{} { return n.local.Done }
 
 // Barrier returns when every linked peer has applied what was written on this
 // node before the call, or when ctx ends.

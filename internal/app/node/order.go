@@ -14,7 +14,10 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/hosted"
+	"lateral/internal/db/hosts"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
@@ -22,7 +25,7 @@ import (
 
 // orderedConfigs returns the settings of the ordered regions that the endpoint has, or may create.
 func (e *endpoint) orderedConfigs() []ccf.Region {
-	c := e.n.local.ccf
+	c := e.n.local.CCF
 	return slices.DeleteFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), func(r ccf.Region) bool {
 		return r.Mode != ccf.ModeOrdered || !slices.Contains(r.Auxiliaries, e.name)
 	})
@@ -43,42 +46,42 @@ func (n *Node) openOrder() error {
 		return nil
 	}
 	h := order.Host{
-		Name: n.local.host + "/" + n.local.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
+		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.orderLog,
-		Spare: n.local.limiter.spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
-		HasIP: n.local.hasIP, MayFound: e.hosts.foundsViews, Awaits: e.awaitedByFounder, Room: n.dbs.room, LacksRoom: n.local.limiter.lacksRoom,
-		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.time.setPrimary,
+		Spare: n.local.Limiter.Spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
+		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.awaitedByFounder, Room: n.dbs.Room, LacksRoom: n.local.Limiter.LacksRoom,
+		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
-	h.MayGrant, h.PeerRoom = e.mayGrant, n.dbs.setPeerRoom
-	if n.local.limiter.heap == nil { // an application may be loading a value at any time, and that stays on its node
+	h.MayGrant, h.PeerRoom = e.mayGrant, n.dbs.SetPeerRoom
+	if n.local.Limiter.Heap == nil { // an application may be loading a value at any time, and that stays on its node
 		e.order.NoteOwnValue()
 	}
 	if e.c.Light {
-		h.Light = lightCopy{set: &n.dbs}
+		h.Light = hosted.LightCopy{Set: &n.dbs}
 	}
-	if simulated, ok := n.local.network.(interface{ Stall() time.Duration }); ok {
+	if simulated, ok := n.local.Network.(interface{ Stall() time.Duration }); ok {
 		h.Stall = simulated.Stall
 	}
 	if len(e.c.DnsPeers) > 0 {
-		h.Resolved = e.net.disc.Resolved
+		h.Resolved = e.Net.Discoverer.Resolved
 	}
 	for _, r := range e.orderedConfigs() {
 		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
 	}
 	if store := e.orderedFiles(); store != nil {
-		path := filepath.Join(n.local.dataDir(), viewFile)
-		record, err := vfs.ReadFile(n.local.fs, path)
+		path := filepath.Join(n.local.DataDir(), hosts.ViewFile)
+		record, err := vfs.ReadFile(n.local.FS, path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%w: %w", ErrStateDir, err)
+			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
 		}
 		e.hadRecord = record != nil
 		h.Record, h.Save = record, func(text []byte) error {
 			store.WriteOut() // the record may make this copy the only one that counts
-			return writeRecord(n.local.fs, path, text)
+			return hosts.WriteRecord(n.local.FS, path, text)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.FilesLag = func() bool { return store.Status().Lagging }
-		h.Merged = e.hosts.hasMergedFiles()
+		h.Merged = e.hosts.HasMergedFiles()
 	}
 	e.order.Open(h)
 	return nil
@@ -93,11 +96,11 @@ func (n *Node) startOrder() {
 	var r order.Restored
 	if e.orderedFiles() != nil {
 		r = order.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
-			Newest: p.newestOrdered, Backlog: n.dbs.takeBacklog()}
-		n.dbs.forks.incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
+			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
+		n.dbs.Forks.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
 	}
 	if e.orderedFiles() != nil && !e.order.HasViews() { // so the endpoint is not running yet
-		e.hosts.lostView = (e.hadRecord || p.mark != "") && len(e.hosts.startMembership().Peers) > 0
+		e.hosts.LostView = (e.hadRecord || p.mark != "") && len(e.hosts.StartMembership().Peers) > 0
 	}
 	e.relink()
 	e.order.Start(r)
@@ -106,7 +109,7 @@ func (n *Node) startOrder() {
 // lostAtRestart reports whether the ordered regions may have had keys that the files have not brought back.
 func (e *endpoint) lostAtRestart() bool {
 	volatile := slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return !r.Persist })
-	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.cached.disks) > 0 })
+	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.cached.Disks) > 0 })
 }
 
 // orderedStable is region.Settings.Stable.
@@ -131,7 +134,7 @@ func (e *endpoint) awaitedByFounder() string {
 		return ""
 	}
 	var absent []string
-	for _, member := range e.repairer.Members() {
+	for _, member := range e.Repairer.Members() {
 		if member.Until != 0 {
 			absent = append(absent, textfmt.Host(member.Name))
 		}

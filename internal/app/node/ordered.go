@@ -15,6 +15,8 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/commands"
+	"lateral/internal/db/tiers"
+	"lateral/internal/regions/cached"
 	"lateral/internal/regions/fetch"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"
@@ -56,10 +58,10 @@ func (l orderedLog) Reserve(bytes int) { l.records.Reserve(bytes) }
 // Note appends a change.
 func (l orderedLog) Note(c cache.Change) { l.log.Append(&c, "") }
 
-func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
+func (x orderedEngine) Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
 	m := x.memoryEngine
 	if order.Entered(ctx) {
-		return m.do(ctx, c, await)
+		return m.Execute(ctx, c, await)
 	}
 	if !store.Writes(c.Op) || c.Origin != cache.Application {
 		return x.read(ctx, c, await)
@@ -67,23 +69,23 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 	if err := x.admit(ctx, &c); err != nil {
 		return cache.Reply{}, err
 	}
-	began := m.n.local.now()
-	rep, err := m.hosted.write(ctx, requestCopy{m}, &c)
+	began := m.n.local.Now()
+	rep, err := m.hosted.Write(ctx, requestCopy{m}, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 	}
-	return rep, m.await(ctx, c.Op, c.Acks, began)
+	return rep, m.Await(ctx, c.Op, c.Acks, began)
 }
 
 // admit returns why this node refuses a write, once the region is loaded.
 func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
-	if x.n.local.closed.Load() {
+	if x.n.local.Closed.Load() {
 		return cache.ErrClosed
 	}
 	if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.order); err != nil {
 		return err
 	}
-	if err := x.check(*c); err != nil {
+	if err := x.Validate(*c); err != nil {
 		return err
 	}
 	if !store.Stores(c.Op) {
@@ -95,21 +97,21 @@ func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 	return nil
 }
 
-func (x orderedEngine) check(c cache.Command) error {
-	if x.n.local.stopping.Load() && !x.n.local.closed.Load() && store.Writes(c.Op) {
+func (x orderedEngine) Validate(c cache.Command) error {
+	if x.n.local.Stopping.Load() && !x.n.local.Closed.Load() && store.Writes(c.Op) {
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(x.Region.Name()))
 	}
 	if c.Op == cache.Take {
 		c.Op = cache.Put // it takes one key, never a prefix
 	}
-	return x.memoryEngine.check(c)
+	return x.memoryEngine.Validate(c)
 }
 
 // PutText declines, as a write waits for other nodes.
 func (x orderedEngine) PutText(key, value string) bool { return false }
 
-func (x orderedEngine) invalidate(ctx context.Context, removal cache.Command) error {
-	_, err := x.do(ctx, removal, true)
+func (x orderedEngine) Invalidate(ctx context.Context, removal cache.Command) error {
+	_, err := x.Execute(ctx, removal, true)
 	return err
 }
 
@@ -121,11 +123,11 @@ const freePoll = 5 * time.Millisecond
 // Changes polls whether the key is free, which costs the writes of other keys nothing.
 func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
 	free := make(chan struct{})
-	ctx, stop := context.WithCancel(x.n.local.life)
+	ctx, stop := context.WithCancel(x.n.local.Life)
 	go func() {
 		for ctx.Err() == nil {
 			sleep.For(ctx, freePoll)
-			if _, held := x.Region.Peek(x.n.local.now(), key); held {
+			if _, held := x.Region.Peek(x.n.local.Now(), key); held {
 				continue
 			}
 			select {
@@ -137,10 +139,10 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 	return free, stop, nil
 }
 
-// unwritable leaves an obstacle to the condition that reports it once for all regions.
-func (x orderedEngine) unwritable() string {
+// Unwritable leaves an obstacle to the condition that reports it once for all regions.
+func (x orderedEngine) Unwritable() string {
 	st := x.order.Status()
-	if st.Obstacle != "" || x.n.orderedEndpoint().hosts.isUnadmitted() {
+	if st.Obstacle != "" || x.n.orderedEndpoint().hosts.IsUnadmitted() {
 		return ""
 	}
 	return st.Problem
@@ -153,17 +155,17 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	}
 	e := n.orderedEndpoint()
 	st := e.order.Status()
-	st.Endpoint, st.Partitions = e.name, n.dbs.forks.records.List(n.local.host+"/"+n.local.service)
-	st.TierLoss, _ = n.shared.Get(tierLossSetting)
-	st.Resetting, st.Brought = n.registry.recorder.resetting.Load(), n.broughtSettings()
-	if obstacle, problem := e.hosts.whyUnadmitted(); obstacle != "" {
+	st.Endpoint, st.Partitions = e.name, n.dbs.Forks.Records.List(n.local.Host+"/"+n.local.Service)
+	st.TierLoss, _ = n.shared.Get(tiers.LossSetting)
+	st.Resetting, st.Brought = n.registry.Recorder.Resetting.Load(), n.broughtSettings()
+	if obstacle, problem := e.hosts.WhyUnadmitted(); obstacle != "" {
 		st.Obstacle, st.Problem = obstacle, problem
 	}
 	return &st
 }
 
 // Tier returns the backing tier of the cluster.
-func (n *Node) Tier() *clusterTier { return &n.tier }
+func (n *Node) Tier() *tiers.Cluster { return &n.tier }
 
 // The reads of Go programs and of the HTTP API in an ordered region. They use this node's copy while it is current,
 // and wait for the commit of a write that they have seen. Otherwise they go to the primary.
@@ -176,7 +178,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 		return x.readHere(ctx, c, await)
 	}
 	for range maxRereads {
-		if await && !x.LoadedNow() && !x.n.local.closed.Load() {
+		if await && !x.LoadedNow() && !x.n.local.Closed.Load() {
 			if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.order); err != nil {
 				return cache.Reply{}, err
 			}
@@ -201,13 +203,13 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
 	x.order.Executor.AwaitWhole()
 	if store.Writes(c.Op) || await { // it stays on this node, or must not wait under the gate
-		return x.memoryEngine.do(ctx, c, await)
+		return x.memoryEngine.Execute(ctx, c, await)
 	}
 	key := c.Key
 	if c.Op != cache.Get && c.Op != cache.Touch {
 		key = ""
 	}
-	x.isolate(key, func() { rep, err = x.memoryEngine.do(ctx, c, false) })
+	x.isolate(key, func() { rep, err = x.memoryEngine.Execute(ctx, c, false) })
 	return rep, err
 }
 
@@ -219,14 +221,14 @@ func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
 }
 
 // Load gives the region LoadTimeout, as the source is a better choice than a long wait.
-func (x orderedEngine) Load(ctx context.Context, key string, from source) (cache.Element, error) {
+func (x orderedEngine) Load(ctx context.Context, key string, from cached.Source) (cache.Element, error) {
 	brief, cancel := context.WithTimeoutCause(ctx, LoadTimeout, cache.ErrLoading)
 	defer cancel()
 	rep, err := x.read(brief, cache.Command{Op: cache.Get, Key: key}, true)
 	switch {
 	case rep.Found:
 		return rep.Element, err
-	case x.n.local.closed.Load():
+	case x.n.local.Closed.Load():
 		return cache.Element{}, cache.ErrClosed
 	case errors.Is(err, cache.ErrLoading) || !x.LoadedNow():
 		return loadUncached(ctx, key, from, errors.Join(cache.ErrLoading, err))
@@ -239,6 +241,6 @@ func (x orderedEngine) Load(ctx context.Context, key string, from source) (cache
 }
 
 func (r *Region) lookupOrdered(ctx context.Context, key string) (cache.Element, bool, error) {
-	rep, err := r.do(ctx, cache.Command{Op: cache.Get, Key: key}, true)
+	rep, err := r.Execute(ctx, cache.Command{Op: cache.Get, Key: key}, true)
 	return rep.Element, rep.Found, err
 }

@@ -39,7 +39,7 @@ const minPersistQueue, maxPersistQueue = 2 << 20, 64 << 20
 
 // openPersistence precedes the endpoints and regions.
 func (n *Node) openPersistence(maxMemory int64) {
-	if n.local.dataLock == nil {
+	if n.local.DataLock == nil {
 		n.setFilesAside()
 		return
 	}
@@ -47,8 +47,8 @@ func (n *Node) openPersistence(maxMemory int64) {
 	if maxMemory > 0 {
 		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
 	}
-	store := persist.New(persist.Config{FS: n.local.fs, Dir: n.local.dataDir(), Owner: n.local.clock.Node, MaxQueue: int(queue), Now: n.local.wall, Log: n.local.log,
-		Spare: n.local.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
+	store := persist.New(persist.Config{FS: n.local.FS, Dir: n.local.DataDir(), Owner: n.local.Clock.Node, MaxQueue: int(queue), Now: n.local.Wall, Log: n.local.Log,
+		Spare: n.local.Limiter.Spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
@@ -73,9 +73,9 @@ func (m *memoryEngine) SetFilesAside(end time.Time) {
 	dir := p.store.Supersede()
 	warning := fmt.Sprintf("this host has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
 		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
-	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).while(&asideDir{fs: m.n.local.fs, path: dir})))
+	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).while(&asideDir{fs: m.n.local.FS, path: dir})))
 	if first {
-		m.n.local.log.Warn(warning)
+		m.n.local.Log.Warn(warning)
 	}
 }
 
@@ -85,7 +85,7 @@ func (n *Node) persistent() []*memoryEngine {
 
 // keepsTombstones reports whether any other node may hold what a region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
-	return m.hosted.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
+	return m.hosted.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.Repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {
@@ -118,13 +118,13 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 	if o := n.Order(); o != nil {
 		to.gate = o.Gate()
 	}
-	pass := n.dbs.copies.Begin()
+	pass := n.dbs.Copies.Begin()
 	defer pass.Close()
 	for _, m := range n.persistent() {
 		if err := s.Region(n.storedName(m.Region.Name(), m.order != nil)); err != nil {
 			return err
 		}
-		if err := m.hosted.export(to, m.keepsTombstones()); err != nil {
+		if err := m.hosted.Export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
 	}
@@ -168,16 +168,16 @@ const (
 const dayNote = "day"
 
 func (n *Node) persistNotes() map[string]string {
-	notes := map[string]string{dayNote: n.local.wall().UTC().Format(time.DateOnly)}
-	if n.local.time.isDetached() {
-		notes[offsetNote] = strconv.FormatInt(n.local.time.Offset().Milliseconds(), 10)
+	notes := map[string]string{dayNote: n.local.Wall().UTC().Format(time.DateOnly)}
+	if n.local.Time.IsDetached() {
+		notes[offsetNote] = strconv.FormatInt(n.local.Time.Offset().Milliseconds(), 10)
 	}
-	boundary := cache.StampAt(n.local.wall().Truncate(time.Hour).UnixMilli(), 0).Time
+	boundary := cache.StampAt(n.local.Wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
-		members, _ := json.Marshal(e.repairer.Members())
+		members, _ := json.Marshal(e.Repairer.Members())
 		notes[membersNote+e.name] = string(members)
-		for region, recent := range e.repairer.Coverages() {
-			if settings, _ := n.local.ccf.Region(region); !settings.Persist {
+		for region, recent := range e.Repairer.Coverages() {
+			if settings, _ := n.local.CCF.Region(region); !settings.Persist {
 				continue
 			}
 			earlier := converge.Coverage{Writers: maps.Clone(recent.Writers)}
@@ -193,12 +193,12 @@ func (n *Node) persistNotes() map[string]string {
 // closePersistence writes the last changes, when nothing changes the regions any more.
 func (n *Node) closePersistence() error {
 	store := n.persistence.store
-	if store == nil || n.local.startup.err != nil {
+	if store == nil || n.local.Startup.Err != nil {
 		return nil
 	}
 	for _, m := range n.persistent() {
 		m.Region.SendAllHeld()
-		if m.cached.digest == nil && !m.cached.attr.Eternal && m.cached.attr.MaxIdle > 0 {
+		if m.cached.Digest == nil && !m.cached.Attr.Eternal && m.cached.Attr.MaxIdle > 0 {
 			store.Compact() // the log of a local region has no accesses
 		}
 	}
@@ -206,12 +206,12 @@ func (n *Node) closePersistence() error {
 		return fmt.Errorf("%w: %w", cache.ErrNotPersisted, err)
 	}
 	for _, m := range n.persistent() {
-		m.cached.kept.Store(true)
+		m.cached.Kept.Store(true)
 	}
 	if o := n.Order(); o != nil {
 		o.Views.FilesClosed()
 	}
-	n.dbs.saveBacklog()
+	n.dbs.SaveBacklog()
 	return nil
 }
 
@@ -220,11 +220,11 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	if p.store == nil {
 		return nil
 	}
-	if n.local.readsFiles() {
-		return &cache.PersistenceStatus{Dir: n.local.dataDir(), Regions: []string{}}
+	if n.local.ReadsFiles() {
+		return &cache.PersistenceStatus{Dir: n.local.DataDir(), Regions: []string{}}
 	}
 	files := p.store.Status()
-	st := &cache.PersistenceStatus{Dir: n.local.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
+	st := &cache.PersistenceStatus{Dir: n.local.DataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
 		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot}
 	for _, w := range p.warnings {
 		w.addTo(st)

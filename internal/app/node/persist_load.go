@@ -35,11 +35,11 @@ type restoring struct {
 }
 
 func (r restoring) Restore(kind byte, c *cache.Change) error {
-	if err := r.m.hosted.restoreBacking(kind, c); err != nil {
+	if err := r.m.hosted.RestoreBacking(kind, c); err != nil {
 		return err
 	}
 	if r.m.order != nil {
-		r.m.n.dbs.noteOrdered(&c.Element)
+		r.m.n.dbs.NoteOrdered(&c.Element)
 		p := &r.m.n.persistence
 		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
 	}
@@ -49,7 +49,7 @@ func (r restoring) Restore(kind byte, c *cache.Change) error {
 	return r.m.Region.Dataset().Restore(r.now, kind, c, journal.Files)
 }
 func (r restoring) Salvage(kind byte, c *cache.Change) error {
-	if err := r.m.hosted.restoreBacking(kind, c); err != nil {
+	if err := r.m.hosted.RestoreBacking(kind, c); err != nil {
 		return err
 	}
 	return r.m.Region.Dataset().Restore(r.now, kind, c, journal.Damaged)
@@ -65,7 +65,7 @@ func (n *Node) loadFiles() error {
 	began := time.Now()
 	loaded, err := p.store.Load(func(name string) persist.Target {
 		if m := n.openPersistent(name); m != nil {
-			return restoring{m, n.local.now()}
+			return restoring{m, n.local.Now()}
 		}
 		return nil
 	})
@@ -73,11 +73,11 @@ func (n *Node) loadFiles() error {
 		return fmt.Errorf("state directory: %w", err)
 	}
 	n.resumeClock(loaded.Notes)
-	stopped := n.local.wall().Sub(loaded.End)
-	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.local.time.isDetached() {
+	stopped := n.local.Wall().Sub(loaded.End)
+	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.local.Time.IsDetached() {
 		p.store.Abandon()
 		return fmt.Errorf("the clock says %s, but the data in %s is from %s: set the clock; or if it was wrong then, move that directory away",
-			n.local.wall().UTC().Format(time.DateTime), n.local.dataDir(), loaded.End.UTC().Format(time.DateTime))
+			n.local.Wall().UTC().Format(time.DateTime), n.local.DataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = len(loaded.Damage) > 0
@@ -93,24 +93,24 @@ func (n *Node) loadFiles() error {
 		return nil
 	}
 	for _, e := range n.endpoints {
-		e.repairer.Restore(e.stored(&loaded))
+		e.Repairer.Restore(e.stored(&loaded))
 	}
 	n.startFiles(loaded.Holes)
-	n.dbs.restoresCopy.Store(p.mark != "")
-	defer n.dbs.restoresCopy.Store(false)
+	n.dbs.RestoresCopy.Store(p.mark != "")
+	defer n.dbs.RestoresCopy.Store(false)
 	keys := 0
 	for _, m := range n.persistent() {
-		m.Region.EndRestore(n.local.now())
+		m.Region.EndRestore(n.local.Now())
 		m.expiryDue = m.order != nil
 		keys += m.Region.Len()
 		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
 			p.store.Compact()
 		}
-		if len(m.cached.disks) > 0 {
+		if len(m.cached.Disks) > 0 {
 			m.Region.NoteWipedDisks() // they may lack what memory has now
 		}
 	}
-	n.local.log.Info("data restored", "dir", n.local.dataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
+	n.local.Log.Info("data restored", "dir", n.local.DataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
 		"torn_bytes", loaded.Torn, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
@@ -119,7 +119,7 @@ func (n *Node) loadFiles() error {
 const loggedPrefix = flushed.LoggedPrefix
 
 func (n *Node) storedName(region string, ordered bool) string {
-	if settings, _ := n.local.ccf.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
+	if settings, _ := n.local.CCF.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
 		return loggedPrefix + region
 	}
 	return region
@@ -127,7 +127,7 @@ func (n *Node) storedName(region string, ordered bool) string {
 
 // keeps reports whether the configuration has a region kept in files.
 func (n *Node) keeps(region string) bool {
-	settings, declared := n.local.ccf.Region(region)
+	settings, declared := n.local.CCF.Region(region)
 	unservedDatabase := !declared && strings.HasPrefix(region, ccf.DatabasePrefix)
 	return settings.Persist && !unservedDatabase
 }
@@ -151,7 +151,7 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 
 func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	p := &n.persistence
-	aside := &asideDir{fs: n.local.fs, path: loaded.AsideDir}
+	aside := &asideDir{fs: n.local.FS, path: loaded.AsideDir}
 	if len(loaded.Damage) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
 			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).while(aside))
@@ -160,12 +160,12 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
 			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).while(aside))
 	}
-	if _, real := n.local.fs.(vfs.OS); real && host.InMemory(n.local.dataDir()) {
-		text := n.local.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
-		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.local.dataDir()}})
+	if _, real := n.local.FS.(vfs.OS); real && host.InMemory(n.local.DataDir()) {
+		text := n.local.DataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
+		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.local.DataDir()}})
 	}
 	for _, warning := range p.warnings {
-		n.local.log.Warn(warning.text)
+		n.local.Log.Warn(warning.text)
 	}
 }
 
@@ -185,7 +185,7 @@ func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
 		}
 	}
 	for _, m := range e.n.persistent() {
-		if m.cached.digest == nil || !slices.Contains(m.endpoints, e) {
+		if m.cached.Digest == nil || !slices.Contains(m.endpoints, e) {
 			continue
 		}
 		var all converge.Coverage
@@ -196,7 +196,7 @@ func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
 		if loaded.Holes {
 			all = converge.Coverage{}
 		}
-		settings, _ := e.n.local.ccf.Region(m.Region.Name())
+		settings, _ := e.n.local.CCF.Region(m.Region.Name())
 		s.Coverages[m.Region.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
 	}
 	return s
@@ -204,22 +204,22 @@ func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
 
 // setFilesAside is loadFiles for a node without Persist.
 func (n *Node) setFilesAside() {
-	store := persist.New(persist.Config{FS: n.local.fs, Dir: n.local.dataDir(), Now: n.local.wall})
-	if n.local.stateDir == "" || !store.HasFiles() {
+	store := persist.New(persist.Config{FS: n.local.FS, Dir: n.local.DataDir(), Now: n.local.Wall})
+	if n.local.StateDir == "" || !store.HasFiles() {
 		return
 	}
-	lock, err := n.local.fs.Lock(filepath.Join(n.local.dataDir(), "lock"))
+	lock, err := n.local.FS.Lock(filepath.Join(n.local.DataDir(), "lock"))
 	if err != nil { // they are another node's
 		return
 	}
 	defer lock.Close()
-	n.registry.dropFlushes(n.local.dataDir())
+	n.registry.DropFlushes(n.local.DataDir())
 	dir, err := store.SetAside()
 	if err != nil {
-		n.local.log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.local.dataDir(), "error", err)
+		n.local.Log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.local.DataDir(), "error", err)
 		return
 	}
-	n.local.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
+	n.local.Log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
 }
 
 // startFiles begins to write the files that have been read.

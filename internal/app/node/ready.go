@@ -40,7 +40,7 @@ func (n *Node) readinessStatus() (st cache.Status) {
 		if n.loadsAside(r.Name()) {
 			continue
 		}
-		if why := r.unready(); why != "" {
+		if why := r.Unready(); why != "" {
 			st.Regions = append(st.Regions, cache.RegionStatus{Region: r.Name(), Unready: why})
 		}
 	}
@@ -62,7 +62,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case <-n.local.done:
+		case <-n.local.Done:
 			return cache.ErrClosed
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
@@ -73,7 +73,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 // separated are the reasons of endpoints for which the node is not ready.
 func (n *Node) separated() (why []string) {
 	for _, e := range n.endpoints {
-		if w, served := e.net.apart(); w != "" && !served {
+		if w, served := e.Net.Apart(); w != "" && !served {
 			why = append(why, w)
 		}
 	}

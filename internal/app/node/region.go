@@ -13,7 +13,10 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db"
+	"lateral/internal/db/hosted"
 	"lateral/internal/db/order"
+	"lateral/internal/regions/cached"
+	"lateral/internal/regions/exact/groups"
 	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
@@ -29,7 +32,7 @@ type Region struct {
 	// interface would cost time on every hit and move the caller's key to the heap. If the engine
 	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
 	hits    *memoryEngine
-	group   *exactEngine                 // nil unless hits is
+	group   *groups.Region               // nil unless hits is
 	carrier atomic.Pointer[memoryEngine] // the last that was opened for group
 }
 
@@ -40,13 +43,13 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	if m == nil || !m.LoadedNow() {
 		return "", nil, store.UseGet, false
 	}
-	if m.cached.digest != nil && hasToken(ctx) { // memory may be older than the token's write
+	if m.cached.Digest != nil && cached.HasToken(ctx) { // memory may be older than the token's write
 		return "", nil, store.UseGet, false
 	}
-	if m.cached.strict != nil { // the lease is checked after the read
+	if m.cached.Strict != nil { // the lease is checked after the read
 		return "", nil, store.UseGet, true
 	}
-	if m.cached.outage != nil && m.cached.bypassAt(now) {
+	if m.cached.Outage != nil && m.cached.BypassAt(now) {
 		return "", nil, store.UseGet, true
 	}
 	if m.order != nil {
@@ -97,7 +100,7 @@ func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 
 // ScanCommitted is ScanAll for a caller outside the gate. It returns when all that it has seen may be shown.
 func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []string, next uint64) {
-	scan := func() { keys, next = r.ScanAll(r.n.local.now(), from, n) }
+	scan := func() { keys, next = r.ScanAll(r.n.local.Now(), from, n) }
 	if o := r.ordering(); o != nil {
 		r.hits.isolate("", scan)
 		o.AwaitRead(ctx, o.Reads.UncommittedAny()) // the caller goes on in any case
@@ -138,13 +141,13 @@ func (r *Region) Generation(key string) uint64 {
 // Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
 // asks the region's auxiliaries; a write waits for the acknowledgements that it is to have.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {
-	return r.do(ctx, *c, c.Origin == cache.Application)
+	return r.Execute(ctx, *c, c.Origin == cache.Application)
 }
 
 // DoLoaded is Do for a caller that has asked Loaded itself, and must not wait in the middle of a
 // transaction.
 func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, error) {
-	return r.do(ctx, *c, false)
+	return r.Execute(ctx, *c, false)
 }
 
 // AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
@@ -159,13 +162,13 @@ func (r *Region) AwaitLoaded(ctx context.Context) error {
 // key is in no memory meanwhile.
 func (r *Region) Change(ctx context.Context, key string, fn func(context.Context) (uint64, error), uncertain func(error) bool) (err error) {
 	removal := cache.Command{Op: cache.Remove, Key: key}
-	if err := r.check(removal); err != nil { // after fn it would be too late
+	if err := r.Validate(removal); err != nil { // after fn it would be too late
 		return err
 	}
 	if err := r.AwaitLoaded(order.WithRelay(ctx)); err != nil {
 		return err
 	}
-	release, err := r.hold(ctx, key)
+	release, err := r.HoldKey(ctx, key)
 	if err != nil {
 		return fmt.Errorf("%s, key %q: %w", textfmt.Region(r.Name()), key, err)
 	}
@@ -175,7 +178,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 		if !changed {
 			return
 		}
-		if failure := r.invalidate(context.WithoutCancel(ctx), removal); failure != nil {
+		if failure := r.Invalidate(context.WithoutCancel(ctx), removal); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s, key %q: its source was changed, but %w", textfmt.Region(r.Name()), key, failure))
 		}
 	}()
@@ -211,8 +214,8 @@ func (n *Node) Handle() OwnHandle { return OwnHandle{n} }
 func OfNode(n interface{ node() *Node }) *Node { return n.node() }
 
 // BackingView returns false unless the region is ordered.
-func (r *Region) BackingView() (BackingView, bool) {
-	return BackingView{Of: databaseIn(r.hits)}, r.ordering() != nil
+func (r *Region) BackingView() (hosted.BackingView, bool) {
+	return hosted.BackingView{Of: databaseIn(r.hits)}, r.ordering() != nil
 }
 
 // DirectMemory returns memory that the caller may read while the region is loaded, and write while it is also
@@ -246,10 +249,10 @@ func (r *Region) replica(e *endpoint) *memoryEngine {
 	if r.hits != nil && slices.Contains(r.hits.endpoints, e) {
 		return r.hits
 	}
-	if r.group == nil || r.group.e != &e.net {
+	if r.group == nil || r.group.Endpoint != &e.Net {
 		return nil
 	}
-	carrier := r.group.carry()
+	carrier := r.group.Carry()
 	if carrier == nil {
 		return nil
 	}
@@ -259,7 +262,7 @@ func (r *Region) replica(e *endpoint) *memoryEngine {
 // MeanLifetime estimates how long the elements that expire have left. It is 0 if its sample has none.
 func (r *Region) MeanLifetime() time.Duration {
 	const sample = 200
-	now := r.n.local.now()
+	now := r.n.local.Now()
 	keys, _ := r.Scan(now, 0, sample) // they are in the order of their hashes
 	var millis, expiring int64
 	for _, key := range keys {
@@ -274,8 +277,8 @@ func (r *Region) MeanLifetime() time.Duration {
 
 // hasKey reports whether a key is in memory or on disk. It notes no access.
 func (r *Region) hasKey(key string) bool {
-	_, held := r.Peek(r.n.local.now(), key)
-	if !held && r.hits != nil && len(r.hits.cached.disks) > 0 {
+	_, held := r.Peek(r.n.local.Now(), key)
+	if !held && r.hits != nil && len(r.hits.cached.Disks) > 0 {
 		_, held = r.hits.Region.Stored(key)
 	}
 	return held
@@ -285,7 +288,7 @@ func (r *Region) javaLinks() []*link.Links {
 	if r.hits == nil {
 		return nil
 	}
-	return r.hits.cached.javaLinks()
+	return r.hits.cached.JavaLinks()
 }
 
 func (r *Region) isDatabase() bool { return r.hits != nil && r.hits.db != nil }
@@ -294,5 +297,5 @@ func (r *Region) askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld
 	if r.hits == nil {
 		return []cache.JavaHeld{}, nil
 	}
-	return r.hits.cached.askJava(ctx, c)
+	return r.hits.cached.AskJava(ctx, c)
 }

@@ -14,6 +14,8 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/endpoints"
+	"lateral/internal/regions/cached"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
@@ -53,7 +55,7 @@ func (rs *regions) get(name string) (*Region, error) {
 	if r := rs.lookup(name); r != nil {
 		return r, nil
 	}
-	settings, _ := rs.n.local.ccf.Region(name)
+	settings, _ := rs.n.local.CCF.Region(name)
 	return rs.getWith(name, settings)
 }
 
@@ -74,11 +76,11 @@ func (rs *regions) getWith(name string, settings ccf.Region) (*Region, error) {
 func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	next := *rs.table.Load()
 	if coherence.Mode(c.Mode).Consensus() {
-		var candidates []*netEndpoint
+		var candidates []*endpoints.Endpoint
 		for _, e := range rs.n.endpoints {
-			candidates = append(candidates, &e.net)
+			candidates = append(candidates, &e.Net)
 		}
-		x, err := rs.n.exact.openExact(c, candidates)
+		x, err := rs.n.exact.Open(c, candidates)
 		if err != nil {
 			return nil, err
 		}
@@ -88,7 +90,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.starting.Store(m.cached.digest != nil) // an empty replica is not the cluster's data
+	m.starting.Store(m.cached.Digest != nil) // an empty replica is not the cluster's data
 	next.memories = withSorted(next.memories, m)
 	r := &Region{engine: m, n: rs.n, hits: m}
 	if m.order != nil {
@@ -98,7 +100,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	rs.n.applyEviction(m)
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
-		e.net.disc.Announce() // Java nodes know regions by name
+		e.Net.Discoverer.Announce() // Java nodes know regions by name
 	}
 	return r, nil
 }
@@ -119,7 +121,7 @@ func withSorted[T interface{ Name() string }](list []T, item T) []T {
 }
 
 func (n *Node) openRegions() error {
-	for _, r := range n.local.ccf.Regions {
+	for _, r := range n.local.CCF.Regions {
 		if _, err := n.regions.get(r.Name); err != nil {
 			return fmt.Errorf("%s: %w", r.Where, err)
 		}
@@ -135,7 +137,7 @@ func (n *Node) HasRegion(name string) bool { return n.regions.lookup(name) != ni
 
 // onDemand reports whether a region is one of ccf.Config.OnDemand.
 func (n *Node) onDemand(name string) bool {
-	return slices.ContainsFunc(n.local.ccf.OnDemand, func(r ccf.Region) bool { return r.Name == name })
+	return slices.ContainsFunc(n.local.CCF.OnDemand, func(r ccf.Region) bool { return r.Name == name })
 }
 
 // Attributes returns those that a region gives elements put without their own.
@@ -149,7 +151,7 @@ func (n *Node) Attributes(name string) (cache.Attributes, error) {
 
 // Do carries out a command on the region that it names.
 func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	if n.local.closed.Load() { // else a region might be made still
+	if n.local.Closed.Load() { // else a region might be made still
 		return cache.Reply{}, cache.ErrClosed
 	}
 	r, err := n.regions.get(c.Region)
@@ -171,7 +173,7 @@ func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 	return r.Watch(room), nil
 }
 
-func (rs *regions) caches() (list []*cacheEngine) {
+func (rs *regions) caches() (list []*cached.Region) {
 	for _, m := range rs.memories() {
 		list = append(list, &m.cached)
 	}

@@ -20,9 +20,9 @@ func (e *endpoint) serveRequests() {
 		}
 		return nil
 	}
-	e.order.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.local.life, e.order, r, find) })
-	e.order.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, e.n.importer.writeAsPrimary) })
-	e.order.Executor.Handle(order.Tiers, e.n.tier.serveTier)
+	e.order.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.local.Life, e.order, r, find) })
+	e.order.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, e.n.importer.WriteAsPrimary) })
+	e.order.Executor.Handle(order.Tiers, e.n.tier.Serve)
 	e.order.Executor.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 
@@ -55,7 +55,7 @@ func (r requestCopy) Prepare(request *order.Request, c *cache.Command) (postpone
 
 func (r requestCopy) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Get {
-		if err := r.m.hosted.checkPinned(c.Key); err != nil {
+		if err := r.m.hosted.CheckPinned(c.Key); err != nil {
 			return cache.Reply{}, err
 		}
 	}
@@ -64,29 +64,29 @@ func (r requestCopy) DoHere(ctx context.Context, c cache.Command) (cache.Reply, 
 			return cache.Reply{}, err
 		}
 	}
-	return r.m.do(ctx, c, false)
+	return r.m.Execute(ctx, c, false)
 }
 
 func (r requestCopy) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.m.n.regions.lookup(r.m.Region.Name()).Do(ctx, &c)
 }
 
-func (r requestCopy) Awaits() bool { return r.m.order == nil || r.m.cached.through() }
+func (r requestCopy) Awaits() bool { return r.m.order == nil || r.m.cached.Through() }
 
 // barrierTime bounds the wait for the peers of a region that the primary only replicates.
 const barrierTime = time.Second
 
 func (r requestCopy) AwaitWrites(ctx context.Context) error {
 	if r.m.order == nil { // the origin is to read its own write
-		r.m.cached.awaitPeers(ctx, barrierTime)
+		r.m.cached.AwaitPeers(ctx, barrierTime)
 	}
-	return r.m.cached.written(ctx)
+	return r.m.cached.Written(ctx)
 }
 
 func (r requestCopy) Delay() func() {
-	b, began := r.m.hosted.Backing(), r.m.n.local.now()
+	b, began := r.m.hosted.Backing(), r.m.n.local.Now()
 	if b == nil {
 		return nil
 	}
-	return func() { b.Await(r.m.n.local.life, began) }
+	return func() { b.Await(r.m.n.local.Life, began) }
 }

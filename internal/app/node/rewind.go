@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/cluster/clock"
 	"lateral/internal/storage/collection"
 )
 
@@ -34,10 +35,10 @@ func (n *Node) aheadTooFar() (d time.Duration) {
 // mayRewind reports whether stamps are too far ahead of a clock that is known to be right. Those of the order's log
 // stay as they are, so the clock cannot go back behind them.
 func (n *Node) mayRewind(now, by int64) bool {
-	if o := n.Order(); o != nil && o.HasViews() && (o.Acts() || n.dbs.newest.Load()-now > clocks.Milliseconds()) {
+	if o := n.Order(); o != nil && o.HasViews() && (o.Acts() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
 		return false
 	}
-	if n.local.time.isDetached() {
+	if n.local.Time.IsDetached() {
 		return by > max(n.aheadTooFar(), rewindMargin).Milliseconds()
 	}
 	far := n.aheadTooFar()
@@ -48,12 +49,12 @@ func (n *Node) mayRewind(now, by int64) bool {
 func (n *Node) rewind() {
 	n.rewinding.Lock()
 	defer n.rewinding.Unlock()
-	now := n.local.now()
-	by := n.local.clock.Ahead(now)
+	now := n.local.Now()
+	by := n.local.Clock.Ahead(now)
 	if !n.mayRewind(now, by) {
 		return
 	}
-	if n.local.time.isDetached() && n.isAllOrdered() { // the mesh has nothing to withdraw
+	if n.local.Time.IsDetached() && n.isAllOrdered() { // the mesh has nothing to withdraw
 		n.restartStamps(now)
 		return
 	}
@@ -79,11 +80,11 @@ func (n *Node) rewind() {
 	// Stamps from now on are those of what was taken out, and later ones of what is written next.
 	n.restartStamps(now + int64(2+2*count>>16))
 	take() // what was written until then
-	at := cache.StampAt(now, n.local.clock.Node)
+	at := cache.StampAt(now, n.local.Clock.Node)
 	for m, els := range taken {
 		n.rewrite(m, els, now, &at)
 	}
-	n.local.log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
+	n.local.Log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
 	for _, e := range n.endpoints {
 		e.mesh.Rejoin(limit)
 	}
@@ -94,9 +95,9 @@ func (n *Node) isAllOrdered() bool {
 }
 
 func (n *Node) restartStamps(now int64) {
-	n.local.clock.Restart(now)
+	n.local.Clock.Restart(now)
 	if o := n.Order(); o != nil && o.HasViews() {
-		n.local.clock.Reached(n.dbs.newest.Load() + 1)
+		n.local.Clock.Reached(n.dbs.Newest.Load() + 1)
 	}
 }
 
@@ -127,6 +128,6 @@ func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cach
 		n.persistence.store.Compact() // the log has range tombstones with the later stamps
 	}
 	if len(els) > 0 {
-		m.cached.wipeDisks() // they would keep the later stamps
+		m.cached.WipeDisks() // they would keep the later stamps
 	}
 }

@@ -16,16 +16,16 @@ import (
 )
 
 func (e *endpoint) registerRotation() {
-	if !e.net.rotates() {
+	if !e.Net.Rotates() {
 		return
 	}
-	c := rotation.Config{Ring: e.net.auth.ring, Record: e.net.auth.record, Others: e.otherHosts}
-	if path := e.net.secretFile(); path != "" {
+	c := rotation.Config{Ring: e.Net.Auth.Ring, Record: e.Net.Auth.Record, Others: e.otherHosts}
+	if path := e.Net.SecretFile(); path != "" {
 		c.Save = func(file []byte) error {
-			if err := e.n.local.fs.MkdirAll(filepath.Dir(path)); err != nil {
+			if err := e.n.local.FS.MkdirAll(filepath.Dir(path)); err != nil {
 				return err
 			}
-			return vfs.ReplaceFile(e.n.local.fs, path, file)
+			return vfs.ReplaceFile(e.n.local.FS, path, file)
 		}
 	}
 	e.rotator = rotation.New(e.mesh, c)
@@ -50,7 +50,7 @@ func (e *endpoint) rotationStatus() *cache.Rotation {
 	}
 	st := e.rotator.Status()
 	if st != nil {
-		st.File = e.net.secretFile()
+		st.File = e.Net.SecretFile()
 	}
 	return st
 }
@@ -62,11 +62,11 @@ func (n *Node) Rotate(ctx context.Context) error {
 	switch {
 	case e == nil:
 		return errors.New("this host has no list of hosts, so nothing says when all have the new secret; use lateral keygen")
-	case e.net.auth.ring == nil:
+	case e.Net.Auth.Ring == nil:
 		return errors.New("this host has no secret")
-	case !e.net.rotates():
+	case !e.Net.Rotates():
 		return errors.New("this host is standalone, or allows unauthenticated peers")
-	case !slices.ContainsFunc(e.hosts.hosts(), isListed):
+	case !slices.ContainsFunc(e.hosts.All(), isListed):
 		return errors.New("this host is not in the list of hosts")
 	}
 	return e.rotator.Begin(ctx)
@@ -76,11 +76,11 @@ func (n *Node) Rotate(ctx context.Context) error {
 func (n *Node) Secrets() []secret.Secret {
 	for _, e := range append([]*endpoint{n.orderedEndpoint()}, n.endpoints...) {
 		switch {
-		case e == nil, e.net.auth.ring == nil:
+		case e == nil, e.Net.Auth.Ring == nil:
 		case e.rotator != nil:
 			return e.rotator.ForInvitations()
 		default:
-			return e.net.auth.ring.Secrets()
+			return e.Net.Auth.Ring.Secrets()
 		}
 	}
 	return nil

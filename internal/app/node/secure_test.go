@@ -17,7 +17,7 @@ import (
 	"lateral/secret"
 )
 
-// secretFile writes a file of secrets and returns its path.
+// SecretFile writes a file of secrets and returns its path.
 func secretFile(t testing.TB, list ...secret.Secret) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "cluster.secret")

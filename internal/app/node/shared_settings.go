@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/db/flags"
+	"lateral/internal/db/hosts"
 	"lateral/internal/db/order"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/setting"
@@ -24,17 +26,17 @@ func (n *Node) Shared() *shared.Store { return n.shared }
 // openShared fails if the file cannot be read, because the node might serve without its password.
 func (n *Node) openShared() error {
 	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
-	if n.local.dataLock != nil {
-		path := filepath.Join(n.local.dataDir(), SharedFile)
+	if n.local.DataLock != nil {
+		path := filepath.Join(n.local.DataDir(), hosts.SharedFile)
 		var err error
-		c.Entries, err = ReadShared(n.local.fs, n.local.dataDir())
+		c.Entries, err = hosts.ReadShared(n.local.FS, n.local.DataDir())
 		if err != nil {
 			return fmt.Errorf("%s: %w; without this file the host takes the settings of the others, or else those of its flags", path, err)
 		}
-		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.local.fs, path, file) }
+		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.local.FS, path, file) }
 	}
 	n.shared = shared.New(c)
-	n.eviction = evictionState{n: &n.local, shared: n.shared, changed: n.applyRules}
+	n.eviction = flags.Eviction{Process: &n.local, Shared: n.shared, Changed: n.applyRules}
 	n.shared.Watch(func(shared.Change) { n.applyRules() })
 	return nil
 }
@@ -45,7 +47,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	switch {
 	case e == nil:
 		return nil
-	case e.hosts.isUnadmitted() && len(e.orderedRegions()) > 0, e.hosts.isRemoved():
+	case e.hosts.IsUnadmitted() && len(e.orderedRegions()) > 0, e.hosts.IsRemoved():
 		return errors.New(e.order.Unready())
 	case !e.order.HasViews():
 		return nil
@@ -93,14 +95,14 @@ func (n *Node) keepShared(ctx context.Context) {
 			continue
 		}
 		if retry == nil {
-			n.local.log.Warn("the shared settings cannot be stored; it is tried again", "error", err)
+			n.local.Log.Warn("the shared settings cannot be stored; it is tried again", "error", err)
 		}
 		retry = time.After(time.Second)
 	}
 }
 
 // Directives returns those of the node's ccf.Config.
-func (n *Node) Directives() map[string]cache.Setting { return n.local.ccf.Directives }
+func (n *Node) Directives() map[string]cache.Setting { return n.local.CCF.Directives }
 
 // ReportSettings has the other hosts compare their settings with these. logins are the host's passwords and users that
 // have no effect.
@@ -117,7 +119,7 @@ func (n *Node) overridden() []cache.Override {
 	for name, value := range n.shared.All(shared.ConfigPrefix) {
 		chosen[name] = cache.Setting{Value: value, Where: shared.Source}
 	}
-	list := setting.Overridden(n.local.ccf.Directives, chosen)
+	list := setting.Overridden(n.local.CCF.Directives, chosen)
 	if logins := n.overriddenLogins.Load(); logins != nil {
 		list = append(list, *logins...)
 	}
@@ -125,7 +127,7 @@ func (n *Node) overridden() []cache.Override {
 }
 
 // Eviction returns the settings of package eviction that are in force and have no default.
-func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Eviction() }
+func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Settings() }
 
 // What becomes of the settings that a host has had before it joined. Package shared describes the rule.
 
@@ -138,7 +140,7 @@ func (n *Node) awaitsFounding() bool {
 	if !n.awaitsCluster() {
 		return false
 	}
-	obstacle, _ := n.orderedEndpoint().hosts.whyUnadmitted()
+	obstacle, _ := n.orderedEndpoint().hosts.WhyUnadmitted()
 	return obstacle == cache.ObstacleFounding
 }
 
@@ -155,13 +157,13 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 		return again
 	}
 	first := v.Epochs[0]
-	isFounder := first.First == 1 && (first.Process == n.local.clock.Node || e.gossip.WaitedWith(first.Process))
+	isFounder := first.First == 1 && (first.Process == n.local.Clock.Node || e.gossip.WaitedWith(first.Process))
 	if isFounder {
 		n.shared.AdoptProposals()
 	} else {
 		n.shared.WithdrawProposals()
 	}
-	n.registry.founding.settled.Store(true)
+	n.registry.Founding.Settled.Store(true)
 	return nil
 }
 
@@ -169,13 +171,13 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 func (n *Node) logReplaced(reported []string) []string {
 	_, replaced := n.shared.Brought()
 	if len(replaced) > 0 && !slices.Equal(replaced, reported) {
-		n.local.log.Warn("the cluster's settings take the place of some that this host has had before it joined", "settings", strings.Join(replaced, ", "))
+		n.local.Log.Warn("the cluster's settings take the place of some that this host has had before it joined", "settings", strings.Join(replaced, ", "))
 	}
 	return replaced
 }
 
 func (n *Node) broughtSettings() *cache.BroughtSettings {
-	settled := n.registry.founding.settled.Load()
+	settled := n.registry.Founding.Settled.Load()
 	all, replaced := n.shared.Brought()
 	if len(all) == 0 {
 		return nil

@@ -32,11 +32,11 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	if linksFirst && n.mayLinkFirst() {
 		patience = time.After(quickLoad)
 	}
-	s := &n.local.startup
+	s := &n.local.Startup
 	go func() {
-		defer close(s.done)
-		s.err = n.loadFiles()
-		if s.err == nil {
+		defer close(s.Done)
+		s.Err = n.loadFiles()
+		if s.Err == nil {
 			n.startOrder()
 		}
 		if linksFirst {
@@ -44,10 +44,10 @@ func (n *Node) beginLoad(ctx context.Context) error {
 		}
 	}()
 	select {
-	case <-s.done:
-		return s.err
+	case <-s.Done:
+		return s.Err
 	case <-patience:
-		n.local.log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.local.dataDir())
+		n.local.Log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.local.DataDir())
 		return nil
 	}
 }
@@ -55,8 +55,8 @@ func (n *Node) beginLoad(ctx context.Context) error {
 // mayLinkFirst reports whether the files have only ordered regions, which other hosts hold too. A region that merges
 // must know its files before it meets a peer.
 func (n *Node) mayLinkFirst() bool {
-	e, c := n.orderedEndpoint(), n.local.ccf
-	if e == nil || len(n.endpoints) > 1 || e.java != nil || !e.order.HasViews() {
+	e, c := n.orderedEndpoint(), n.local.CCF
+	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.order.HasViews() {
 		return false
 	}
 	merges := func(r ccf.Region) bool { return r.Persist && r.Mode != ccf.ModeOrdered }
@@ -71,7 +71,7 @@ var errRelink = errors.New("this host has read its files, and links anew")
 // relink repeats the handshakes that have needed the files. Hosts that start together agree on the time in them, and a
 // peer that merges has not been shown the regions.
 func (e *endpoint) relink() {
-	if e.n.local.time.Synced() && !e.n.anyMerges() {
+	if e.n.local.Time.Synced() && !e.n.anyMerges() {
 		return
 	}
 	for _, l := range e.mesh.Roster().Links() {

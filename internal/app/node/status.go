@@ -18,9 +18,9 @@ import (
 
 // Status returns the node as it sees itself and its cluster.
 func (n *Node) Status() cache.Status {
-	st := cache.Status{Version: n.version, Host: n.local.host, Service: n.local.service, PID: n.local.pid, Node: n.local.clock.Node.String(),
-		Started: n.local.started, Now: n.local.wall(), Stopping: n.local.stopping.Load() || n.local.closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
-	for _, f := range n.local.ccf.Findings {
+	st := cache.Status{Version: n.version, Host: n.local.Host, Service: n.local.Service, PID: n.local.PID, Node: n.local.Clock.Node.String(),
+		Started: n.local.Started, Now: n.local.Wall(), Stopping: n.local.Stopping.Load() || n.local.Closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
+	for _, f := range n.local.CCF.Findings {
 		st.Warnings = append(st.Warnings, f.String())
 		if f.Code == ccf.CodeUnknownVariable {
 			st.UnknownVariables = append(st.UnknownVariables, f.File+": "+f.Saw)
@@ -49,11 +49,11 @@ func (n *Node) Status() cache.Status {
 func (n *Node) ReportAccess(access func() cache.ClientAccess) { n.access.Store(&access) }
 
 func (n *Node) databaseRegions() map[string]string {
-	if len(n.local.ccf.Databases) == 0 {
+	if len(n.local.CCF.Databases) == 0 {
 		return nil
 	}
-	regions := make(map[string]string, len(n.local.ccf.Databases))
-	for _, d := range n.local.ccf.Databases {
+	regions := make(map[string]string, len(n.local.CCF.Databases))
+	for _, d := range n.local.CCF.Databases {
 		regions[d.Name] = d.Region
 	}
 	return regions
@@ -63,7 +63,7 @@ func (n *Node) databaseRegions() map[string]string {
 func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 	st := r.Status()
 	for _, e := range n.endpoints {
-		t := e.repairer.Synced(r.Name())
+		t := e.Repairer.Synced(r.Name())
 		st.Stats.SyncIn += t.ElementsIn
 		st.Stats.SyncOut += t.ElementsOut
 		st.Stats.SyncRounds += t.Syncs
@@ -71,19 +71,19 @@ func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 		st.Stats.SyncBytesOut += t.BytesOut
 		st.Stats.SyncLastBytes = max(st.Stats.SyncLastBytes, t.Last)
 	}
-	r.describeReplica(&st)
-	st.Unready = r.unready()
+	r.DescribeReplica(&st)
+	st.Unready = r.Unready()
 	st.Ready = st.Unready == ""
-	st.Unwritable = cmp.Or(r.modeRefusal(), abandonedImport(r), r.unwritable())
+	st.Unwritable = cmp.Or(r.ModeRefusal(), abandonedImport(r), r.Unwritable())
 	return st
 }
 
-func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
-	if m.cached.digest != nil {
+func (m *memoryEngine) DescribeReplica(st *cache.RegionStatus) {
+	if m.cached.Digest != nil {
 		st.Digest = m.summary().String()
 	}
 	for _, e := range m.endpoints {
-		st.Incomplete = cmp.Or(st.Incomplete, e.repairer.Incomplete(m.Region.Name()))
+		st.Incomplete = cmp.Or(st.Incomplete, e.Repairer.Incomplete(m.Region.Name()))
 	}
 }
 
@@ -101,10 +101,10 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 
 // missingRoute is cache.EndpointStatus.MissingRoute.
 func (e *endpoint) missingRoute() (command string) {
-	if e.net.conn == nil || !e.needsMulticast(e.bound()) {
+	if e.Net.Conn == nil || !e.needsMulticast(e.bound()) {
 		return ""
 	}
-	for _, s := range e.net.conn.Status() {
+	for _, s := range e.Net.Conn.Status() {
 		command = cmp.Or(command, s.MissingRoute)
 	}
 	return command
@@ -117,17 +117,17 @@ func (m *memoryEngine) Status() cache.RegionStatus {
 	}
 	if peer := m.merger.Load(); peer != nil {
 		st.MergesWith = *peer
-	} else if m.order != nil && len(m.cached.disks)+len(m.cached.tiers) > 0 {
+	} else if m.order != nil && len(m.cached.Disks)+len(m.cached.Tiers) > 0 {
 		st.MergesWith = "its disk or remote cache"
 	}
 	if m.fillsDisk() {
 		st.Full = "its disk tier has reached MaxDiskBytes or MaxKeySize, and nothing can be evicted"
 	}
-	if m.cached.outage != nil {
-		st.StaleMost, st.StaleNow = m.cached.stale()
+	if m.cached.Outage != nil {
+		st.StaleMost, st.StaleNow = m.cached.Stale()
 	}
-	if m.cached.strict != nil {
-		st.Lease = m.cached.strict.left()
+	if m.cached.Strict != nil {
+		st.Lease = m.cached.Strict.Left()
 	}
 	return st
 }
@@ -147,7 +147,7 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 		}
 		select {
 		case <-tick.C:
-		case <-n.local.done:
+		case <-n.local.Done:
 			return cache.ErrClosed
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), Incomplete(st, nodes))
@@ -178,21 +178,21 @@ func partyText(p cache.Party) string {
 }
 
 func (e *endpoint) status() cache.EndpointStatus {
-	st := e.net.status()
+	st := e.Net.Status()
 	st.MissingRoute, st.Security.Rotation = e.missingRoute(), e.rotationStatus()
-	if e.java != nil {
-		e.java.status(&st)
+	if e.Java != nil {
+		e.Java.Status(&st)
 	}
 	return st
 }
 
 func (m *memoryEngine) remoteStatus() (out []cache.RemoteStatus) {
-	for _, t := range m.cached.tiers {
-		out = append(out, t.status())
+	for _, t := range m.cached.Tiers {
+		out = append(out, t.Status())
 	}
-	if b := m.hosted.backing.Load(); b != nil {
+	if b := m.hosted.Backed.Load(); b != nil {
 		st := b.Status()
-		st.Name, st.Stage = b.name, string(b.stage)
+		st.Name, st.Stage = b.Name, string(b.Stage)
 		out = append(out, st)
 	}
 	return out

@@ -8,27 +8,27 @@ import (
 )
 
 // Now is the node's clock, ms since 1970.
-func (n *Node) Now() int64 { return n.local.now() }
+func (n *Node) Now() int64 { return n.local.Now() }
 
 // Freeze is that of region.Budget, for all regions of the node.
-func (n *Node) Freeze() int64 { return n.local.limiter.budget.Freeze() }
+func (n *Node) Freeze() int64 { return n.local.Limiter.Budget.Freeze() }
 
 // Thaw ends Freeze.
-func (n *Node) Thaw() { n.local.limiter.budget.Thaw() }
+func (n *Node) Thaw() { n.local.Limiter.Budget.Thaw() }
 
 // Instant is Now, but stands still between Freeze and Thaw.
-func (n *Node) Instant() int64 { return n.local.limiter.budget.Instant(n.local.now()) }
+func (n *Node) Instant() int64 { return n.local.Limiter.Budget.Instant(n.local.Now()) }
 
 // Ahead returns by how many ms Now is ahead of the machine's clock.
-func (n *Node) Ahead() int64 { return n.local.ahead() }
+func (n *Node) Ahead() int64 { return n.local.Ahead() }
 
 // offsetNote has the offset of a detached clock in the files, in ms.
 const offsetNote = "clock"
 
-// commonAhead is Ahead for times that clients of all hosts compare. It is 0 if another machine shows the shared clock.
+// CommonAhead is Ahead for times that clients of all hosts compare. It is 0 if another machine shows the shared clock.
 func (n *Node) commonAhead() int64 {
-	ahead := n.local.ahead()
-	if ahead != 0 && n.local.time.isDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {
+	ahead := n.local.Ahead()
+	if ahead != 0 && n.local.Time.IsDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {
 		return 0
 	}
 	return ahead
@@ -36,8 +36,8 @@ func (n *Node) commonAhead() int64 {
 
 // receiveClock is mesh.Config.HeardClock. Stamps are rewound before the link lets this node become the primary.
 func (n *Node) receiveClock(ms int64) {
-	n.local.time.steady.heard(ms)
-	if n.local.time.isDetached() {
+	n.local.Time.Steady.Heard(ms)
+	if n.local.Time.IsDetached() {
 		n.rewind()
 	}
 }
@@ -45,17 +45,17 @@ func (n *Node) receiveClock(ms int64) {
 // followClock is order.Host.PrimaryClock.
 func (e *endpoint) followClock(ms int64) {
 	trip := e.mesh.Roster().LastTrip(e.order.View().Epoch().Process)
-	e.n.local.time.follow(time.UnixMilli(ms), trip)
+	e.n.local.Time.Follow(time.UnixMilli(ms), trip)
 }
 
 // resumeClock follows the reading of the files.
 func (n *Node) resumeClock(notes map[string]string) {
 	offset, err := strconv.ParseInt(notes[offsetNote], 10, 64)
-	if err != nil || n.orderedEndpoint() == nil || n.local.time.Synced() {
+	if err != nil || n.orderedEndpoint() == nil || n.local.Time.Synced() {
 		return
 	}
-	n.local.time.resume(time.Duration(offset) * time.Millisecond)
-	if newest := n.dbs.newest.Load(); newest != 0 {
-		n.local.time.notBefore(time.UnixMilli(newest))
+	n.local.Time.Resume(time.Duration(offset) * time.Millisecond)
+	if newest := n.dbs.Newest.Load(); newest != 0 {
+		n.local.Time.NotBefore(time.UnixMilli(newest))
 	}
 }

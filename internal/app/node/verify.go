@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/mesh/survey"
+	"lateral/internal/regions/cached"
 )
 
 // Verify compares the replicas of a region, or with "" of every replicated or observed region, on
@@ -23,7 +24,7 @@ func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.
 	if r == nil {
 		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, name)
 	}
-	out.Regions, err = r.verify(ctx, repair)
+	out.Regions, err = r.Verify(ctx, repair)
 	if err != nil {
 		return out, err
 	}
@@ -33,7 +34,7 @@ func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.
 
 func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verification) {
 	for _, m := range n.regions.memories() {
-		if m.cached.digest != nil || m.cached.observed != "" {
+		if m.cached.Digest != nil || m.cached.Observed != "" {
 			out.Regions = append(out.Regions, m.verdicts(ctx, repair)...)
 		}
 	}
@@ -41,10 +42,10 @@ func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verificati
 	return out
 }
 
-func (m *memoryEngine) verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error) {
+func (m *memoryEngine) Verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error) {
 	if len(m.endpoints) == 0 {
 		why := []string{"this region has no lateral auxiliary: no other node holds it"}
-		return []cache.RegionVerdict{{Region: m.Region.Name(), Verdict: cache.Unknown, At: m.n.local.wall().UTC(), Why: why}}, nil
+		return []cache.RegionVerdict{{Region: m.Region.Name(), Verdict: cache.Unknown, At: m.n.local.Wall().UTC(), Why: why}}, nil
 	}
 	return m.verdicts(ctx, repair), nil
 }
@@ -52,41 +53,41 @@ func (m *memoryEngine) verify(ctx context.Context, repair bool) ([]cache.RegionV
 // verdicts returns one for each endpoint.
 func (m *memoryEngine) verdicts(ctx context.Context, repair bool) (list []cache.RegionVerdict) {
 	for _, e := range m.endpoints {
-		list = append(list, e.verify(ctx, m, repair))
+		list = append(list, e.Verify(ctx, m, repair))
 	}
 	return list
 }
 
-func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cache.RegionVerdict {
-	if m.cached.observed == e.name {
-		return e.verifyObserved(&m.cached)
+func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cache.RegionVerdict {
+	if m.cached.Observed == e.name {
+		return e.VerifyObserved(&m.cached)
 	}
 	if m.hosted.Backing() != nil {
 		why := []string{"the remote tier has its keys, and each host caches other ones, so there is nothing to compare"}
-		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.wall().UTC(), Why: why}
+		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.Wall().UTC(), Why: why}
 	}
 	if m.isLight() {
-		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.wall().UTC(), Why: []string{cache.ErrLight.Error()}}
+		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.Wall().UTC(), Why: []string{cache.ErrLight.Error()}}
 	}
-	v := e.inspector.Verify(ctx, m.Region.Name())
+	v := e.Inspector.Verify(ctx, m.Region.Name())
 	if repair && v.Verdict == cache.Different {
-		err := e.repairer.Repair(ctx, m.Region.Name())
-		v = e.inspector.Verify(ctx, m.Region.Name())
+		err := e.Repairer.Repair(ctx, m.Region.Name())
+		v = e.Inspector.Verify(ctx, m.Region.Name())
 		v.Repaired = v.Verdict == cache.Equal
 		if err != nil {
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
 	if v.Verdict == cache.Equal && m.order != nil && m.order.Reads.Current() {
-		e.n.dbs.compareContent(ctx, &v)
+		e.n.dbs.CompareContent(ctx, &v)
 	}
 	if v.Verdict == cache.Different {
 		v.Settings = e.n.differingSettings(m.Region.Name())
 	}
-	if e.java == nil || m.cached.digest == nil {
+	if e.Java == nil || m.cached.Digest == nil {
 		return v
 	}
-	links, _ := e.java.links.Status()
+	links, _ := e.Java.Links.Status()
 	for _, l := range links {
 		v.Members = append(v.Members, cache.VerifyMember{Name: partyText(l.To), ID: l.PeerID, Why: "a Java node: it has no stamps"})
 		v.Why = append(v.Why, partyText(l.To)+" is a Java node, which applies what arrives last and cannot be compared")
@@ -124,7 +125,7 @@ func (n *Node) Survey(ctx context.Context) []cache.Survey {
 	out := make([]cache.Survey, len(members))
 	var all sync.WaitGroup
 	for i, e := range members {
-		all.Go(func() { out[i] = e.inspector.Survey(ctx) })
+		all.Go(func() { out[i] = e.Inspector.Survey(ctx) })
 	}
 	all.Wait()
 	return out
@@ -143,33 +144,33 @@ func (n *Node) differingSettings(region string) (list []string) {
 // Explain tells what this node and every linked peer, its disks and remote tiers know of a
 // key, and which rules decide what a get is answered with. See package lateral.
 func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanation, error) {
-	out := cache.Explanation{Region: region, At: n.local.wall().UTC(), KeyName: cache.NameKey(key)}
+	out := cache.Explanation{Region: region, At: n.local.Wall().UTC(), KeyName: cache.NameKey(key)}
 	r := n.regions.lookup(region)
 	if r == nil {
 		return out, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
 	}
-	err := r.explain(ctx, key, &out)
+	err := r.Explain(ctx, key, &out)
 	return out, err
 }
 
-func (m *memoryEngine) explain(ctx context.Context, key string, out *cache.Explanation) error {
+func (m *memoryEngine) Explain(ctx context.Context, key string, out *cache.Explanation) error {
 	out.Mode = m.Mode().String()
-	var backed []lookedTier
-	if b := m.hosted.backing.Load(); b != nil {
-		backed = []lookedTier{{name: b.name, servers: b.Status().Servers, read: b.Look}}
+	var backed []cached.LookedTier
+	if b := m.hosted.Backed.Load(); b != nil {
+		backed = []cached.LookedTier{{Name: b.Name, Servers: b.Status().Servers, Read: b.Look}}
 	}
-	tiers := m.cached.lookTiers(ctx, key, backed...)
+	tiers := m.cached.LookTiers(ctx, key, backed...)
 	for _, e := range m.endpoints {
-		held := e.inspector.Explain(ctx, m.Region.Name(), key)
+		held := e.Inspector.Explain(ctx, m.Region.Name(), key)
 		if len(out.Held) > 0 {
 			held = held[1:] // the first is this node, which is listed already
 		}
 		out.Held = append(out.Held, held...)
 	}
 	if len(out.Held) == 0 {
-		out.Held = []cache.Holding{{Member: m.n.local.host + "/" + m.n.local.service, Own: true, Known: m.cached.Known(m.n.local.now(), key)}}
+		out.Held = []cache.Holding{{Member: m.n.local.Host + "/" + m.n.local.Service, Own: true, Known: m.cached.Known(m.n.local.Now(), key)}}
 	}
 	out.Remote = <-tiers
-	out.Why = slices.Concat(reasons(out), m.cached.capacityReasons(&out.Held[0].Known), m.cached.diskReasons(key), tierReasons(out.Remote))
+	out.Why = slices.Concat(cached.Reasons(out), m.cached.CapacityReasons(&out.Held[0].Known), m.cached.DiskReasons(key), cached.TierReasons(out.Remote))
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 	"net"
 
 	"lateral/cache"
-	"lateral/internal/app/node"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/cluster/local"
 )
 
 // directives returns what flags and files have set, by Redis's names.
@@ -37,7 +37,7 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 	}
 	fallback("maxmemory", fmt.Sprint(p.MaxMemory), byDefault)
 	fallback("protected-mode", "yes", byDefault)
-	if node.Persists(p.Config) {
+	if local.Persists(p.Config) {
 		fallback("appendonly", "yes", byDefault)
 	}
 	for _, address := range o.Resp {

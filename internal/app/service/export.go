@@ -18,10 +18,10 @@ import (
 
 	"lateral"
 	"lateral/ccf"
-	"lateral/internal/app/node"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/local"
 	"lateral/internal/ops/health"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -43,7 +43,7 @@ func DataFiles(dir string) (names []string) {
 // FilesDir returns where a service with these options keeps its data.
 func (o *Options) FilesDir() (string, error) {
 	dir, err := o.dirForData()
-	return node.DataDir(dir, cmp.Or(o.Service, DefaultName)), err
+	return local.DataDir(dir, cmp.Or(o.Service, DefaultName)), err
 }
 
 // An Export turns the Redis databases of a data directory into an RDB file. A standalone node reads a copy of
@@ -61,7 +61,7 @@ func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summ
 		return summary, err
 	}
 	defer os.RemoveAll(state)
-	if err := x.copyFiles(node.DataDir(state, DefaultName)); err != nil {
+	if err := x.copyFiles(local.DataDir(state, DefaultName)); err != nil {
 		return summary, err
 	}
 	config, plan, err := x.settings()

@@ -5,27 +5,27 @@ package service
 import (
 	"os"
 
-	"lateral/internal/app/node"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/db/hosts"
 )
 
 // originOf returns what has written a configuration, and with node.Granted the file of the grant.
-func originOf(files []string) (origin node.Origin, grant string) {
+func originOf(files []string) (origin hosts.Origin, grant string) {
 	for _, name := range files {
 		data, _ := os.ReadFile(name) // the plan has just read it
 		if invitation.HasComment(data, invitation.LeftComment) {
-			return node.Left, ""
+			return hosts.Left, ""
 		}
 		if !invitation.HasComment(data, invitation.EnteredComment) {
 			continue
 		}
 		grant = invitation.GrantFile(name)
 		if info, err := os.Stat(grant); err == nil && info.Size() > 0 {
-			return node.Granted, grant
+			return hosts.Granted, grant
 		}
-		return node.Entered, ""
+		return hosts.Entered, ""
 	}
-	return node.Unmanaged, ""
+	return hosts.Unmanaged, ""
 }
 
 // spendGrant is called once the node has the right to found in its data directory.

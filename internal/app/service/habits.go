@@ -18,8 +18,9 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/app/console"
-	"lateral/internal/app/node"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db/hosts"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
@@ -93,7 +94,7 @@ func (o *Options) readStored() []shared.Entry {
 	if err != nil {
 		return nil
 	}
-	entries, _ := node.ReadShared(vfs.OS{}, node.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+	entries, _ := hosts.ReadShared(vfs.OS{}, local.DataDir(dir, cmp.Or(o.Service, DefaultName)))
 	return entries
 }
 
@@ -213,7 +214,7 @@ func (o *Options) applyStorage() error {
 }
 
 func (o *Options) hasDataIn(dir string) bool {
-	return exists(node.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+	return exists(local.DataDir(dir, cmp.Or(o.Service, DefaultName)))
 }
 
 func exists(path string) bool {

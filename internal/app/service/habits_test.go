@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
-	"lateral/internal/app/node"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/cluster/local"
 	"lateral/secret"
 )
 
@@ -189,7 +189,7 @@ func TestPersistenceOfRedisFlags(t *testing.T) {
 		"appendonly=no": true, "save=": false, "save= appendonly=yes": true,
 		"service=a config=cache.ccf resp=7": false, "service=a config=cache.ccf resp=7 appendonly=yes": true,
 	} {
-		if _, p := resolved(t, words); node.Persists(p.Config) != want {
+		if _, p := resolved(t, words); local.Persists(p.Config) != want {
 			t.Errorf("%s: want Persist=%v", words, want)
 		}
 	}

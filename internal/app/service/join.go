@@ -8,8 +8,9 @@ import (
 	"io"
 
 	"lateral/internal/app/console"
-	"lateral/internal/app/node"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db/hosts"
 )
 
 // StoredKeys counts the keys of the Redis databases in a data directory. Unreadable files count as empty.
@@ -22,7 +23,7 @@ func StoredKeys(ctx context.Context, dir string) int {
 }
 
 // HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
-func HasStayedAlone(dir, cluster string) bool { return node.HasStayedAlone(dir, cluster) }
+func HasStayedAlone(dir, cluster string) bool { return hosts.HasStayedAlone(dir, cluster) }
 
 // CheckJoin refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
 // answering are the addresses that have answered, and force names the flag that overrides the refusal.
@@ -50,8 +51,8 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string,
 // checkJoin is CheckJoin for the flag --join.
 func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	o := v.options
-	dir := node.DataDir(stateDir, o.Service)
-	if o.Join == "" || o.JoinForce || !node.JoinsAnew(v.config, dir) {
+	dir := local.DataDir(stateDir, o.Service)
+	if o.Join == "" || o.JoinForce || !hosts.JoinsAnew(v.config, dir) {
 		return nil
 	}
 	invited, err := invitation.Read(o.Join)

@@ -13,8 +13,8 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/console"
-	"lateral/internal/app/node"
 	"lateral/internal/ops/host"
+	"lateral/internal/storage/limits"
 )
 
 // The parts of the memory limit. Beside data it has to hold the program, the runtime's tables (3 %), the
@@ -149,7 +149,7 @@ func (all memoryBounds) within(limit int64) int64 {
 
 // dataLimit returns the room for keys that a memory limit gives.
 func (all memoryBounds) dataLimit(limit int64) int64 {
-	least := node.DataShare(all.within(limit))
+	least := limits.DataShare(all.within(limit))
 	if all.capped(limit) || os.Getenv("GOMEMLIMIT") != "" {
 		return least
 	}
@@ -202,7 +202,7 @@ type memoryLimit struct{ v *service }
 // Status gives clients less near a resource limit, which also counts the holes between their buffers.
 func (m memoryLimit) Status() cache.MemoryStatus {
 	st := m.v.node.Memory()
-	st.ClientLimit = node.ClientLimit(m.v.bounds.within(st.Limit))
+	st.ClientLimit = limits.ClientLimit(m.v.bounds.within(st.Limit))
 	if room := m.v.bounds.mappable(); room > 0 && st.Limit > room/4*3 {
 		st.ClientLimit = st.ClientLimit / 3 * 2
 	}

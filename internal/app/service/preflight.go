@@ -5,7 +5,7 @@ package service
 import (
 	"slices"
 
-	"lateral/internal/app/node"
+	"lateral/internal/cluster/local"
 )
 
 // The methods in this file take the steps of a start that follow Resolve, for commands that check a
@@ -31,11 +31,11 @@ func (o *Options) OpenCredentials() error {
 
 // PersistenceDirs returns the state directory and the service's own in it, or none if no region is kept. It makes nothing.
 func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
-	if !node.Persists(p.Config) {
+	if !local.Persists(p.Config) {
 		return nil, nil
 	}
 	dir, err := o.dirForData()
-	return []string{dir, node.DataDir(dir, o.Service)}, err
+	return []string{dir, local.DataDir(dir, o.Service)}, err
 }
 
 // MapWarnings describes the regions of --resp-map that no file declares.

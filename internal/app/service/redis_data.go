@@ -25,6 +25,8 @@ import (
 	"lateral/internal/transfer/importer"
 
 	"golang.org/x/sync/errgroup"
+
+	"lateral/internal/cluster/local"
 )
 
 // A first start loads the files that Redis would load, and only reads them. It takes no client until then.
@@ -67,7 +69,7 @@ func (o *Options) findRedisData() {
 
 func (o *Options) loadMarker() string {
 	dir, _ := o.dirForData()
-	return node.DataDir(dir, cmp.Or(o.Service, DefaultName)) + ".loading"
+	return local.DataDir(dir, cmp.Or(o.Service, DefaultName)) + ".loading"
 }
 
 // prepareRedisData precedes the creation of the data directory.
@@ -92,7 +94,7 @@ func (v *service) prepareRedisData() error {
 }
 
 func (v *service) markLoad(content string) error {
-	if !node.Persists(v.config) {
+	if !local.Persists(v.config) {
 		return nil
 	}
 	path := v.options.loadMarker()
@@ -167,7 +169,7 @@ func (v *service) importRedisData(ctx context.Context, again bool) (result impor
 	o := v.options
 	c := importer.Config{Evict: o.redis.MaxMemory > 0 || o.redis.Has(eviction.PolicyName), Progress: func(importer.Progress) {},
 		Note: func(text string) { v.log.Warn("data of Redis", "notes", text) }}
-	if node.Persists(v.config) {
+	if local.Persists(v.config) {
 		c.TempDir = filepath.Dir(o.loadMarker())
 	}
 	if again {

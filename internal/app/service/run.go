@@ -19,7 +19,10 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db/hosts"
 	"lateral/internal/ops/host"
+	"lateral/internal/storage/limits"
 	"lateral/metrics"
 	"lateral/web"
 )
@@ -202,7 +205,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if node.Persists(v.config) {
+	if local.Persists(v.config) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
 		// The node reports no progress yet, and a restart would only begin to read again.
 		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir} })
@@ -218,7 +221,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	filesRead := func() { close(v.filesRead) }
 	origin, grant := originOf(v.plan.Files)
 	// Background: after SIGTERM the node still hands over its changes.
-	ctx := node.WithOrigin(node.WithHeap(context.Background(), v.heap), origin)
+	ctx := hosts.WithOrigin(limits.WithHeap(context.Background(), v.heap), origin)
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	go func() {
@@ -230,10 +233,10 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, v.takenPortProblem(err)
 	}
-	if errors.Is(err, node.ErrStateDir) {
+	if errors.Is(err, local.ErrStateDir) {
 		return nil, stateDirProblem(err)
 	}
-	if err == nil && origin == node.Granted {
+	if err == nil && origin == hosts.Granted {
 		v.spendGrant(grant)
 	}
 	return n, err

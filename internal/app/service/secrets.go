@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"lateral/internal/app/node"
+	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/storage/vfs"
 	"lateral/secret"
@@ -41,7 +42,7 @@ func (o *Options) RotatedSecrets(endpoint string, configured []secret.Secret) []
 	name := cmp.Or(o.Service, DefaultName)
 	own, _ := o.dirForData() // "" for a user without a home, who has no such file
 	for _, dir := range []string{own, filepath.Join(packagedStateDirs, name)} {
-		record, err := node.ReadRotation(vfs.OS{}, node.SecretFile(dir, name, endpoint))
+		record, err := endpoints.ReadRotation(vfs.OS{}, endpoints.SecretFile(dir, name, endpoint))
 		if err == nil { // else it is another user's, or the start reports it
 			configured = record.ForInvitations(configured)
 		}

@@ -15,15 +15,15 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
-	"lateral/internal/app/node"
 	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/local"
 	"lateral/internal/ops/host"
 	"lateral/web"
 )
 
 // stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
 func (v *service) stateDir() (string, error) {
-	if node.Persists(v.config) {
+	if local.Persists(v.config) {
 		dir, err := v.options.dirForData()
 		if err != nil {
 			return "", stateDirProblem(err)
@@ -58,7 +58,7 @@ func (o *Options) dirIfWritable() string {
 func (o *Options) dirWithData() string {
 	dir, err := o.dirForData()
 	if err == nil {
-		_, err = os.Stat(node.DataDir(dir, o.Service))
+		_, err = os.Stat(local.DataDir(dir, o.Service))
 	}
 	if err != nil {
 		return ""

@@ -56,7 +56,7 @@ func runWithMasters(t *testing.T, masters int, o cluster.Options, test func(r ri
 func (r rig) ask(host int, request backing.Request) (report backing.Report) {
 	r.T.Helper()
 	text, _ := json.Marshal(request)
-	reply, err := node.OfNode(r.Nodes[host].Node).Tier().AskTier(context.Background(), text)
+	reply, err := node.OfNode(r.Nodes[host].Node).Tier().Ask(context.Background(), text)
 	if err == nil {
 		err = json.Unmarshal(reply, &report)
 	}

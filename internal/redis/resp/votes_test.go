@@ -17,8 +17,8 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/app/node"
 	"lateral/internal/cluster/invitation"
+	"lateral/internal/cluster/local"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
@@ -166,7 +166,7 @@ func TestBranchWithoutWritesGivesWay(t *testing.T) {
 		c.Client(1).Run(slices.Repeat([]string{"INCR orders"}, 994)...)
 		c.Stop(2)
 		c.Stop(1)
-		list := filepath.Join(node.DataDir("/state", service), "view.json")
+		list := filepath.Join(local.DataDir("/state", service), "view.json")
 		text, err := vfs.ReadFile(c.Disks[1].Mount(), list)
 		err = errors.Join(err, vfs.ReplaceFile(old.Mount(), list, text))
 		if err != nil {

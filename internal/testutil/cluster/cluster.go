@@ -27,7 +27,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/app/node"
+	"lateral/internal/db/hosts"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
@@ -127,14 +127,14 @@ func (c *Cluster) Start(host int) {
 }
 
 // originOf lets only the first start of a host found a cluster, as lateral invite and lateral join do.
-func (c *Cluster) originOf(host int) node.Origin {
+func (c *Cluster) originOf(host int) hosts.Origin {
 	switch {
 	case c.Uninvited:
-		return node.Unmanaged
+		return hosts.Unmanaged
 	case c.started[host]:
-		return node.Entered
+		return hosts.Entered
 	}
-	return node.Granted
+	return hosts.Granted
 }
 
 // Boot starts hosts at once, and waits until they are ready.

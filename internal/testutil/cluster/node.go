@@ -19,8 +19,10 @@ import (
 	"lateral/beacon"
 	"lateral/internal/app/node"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/db/hosts"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
@@ -38,11 +40,11 @@ type Machine struct {
 	// Suspended is how much of the steps of its clock is time that has passed; nil is none.
 	Suspended func() time.Duration
 	// Origin is what lateral run would find out about the files of the node.
-	Origin node.Origin
+	Origin hosts.Origin
 	// SimulatesTier puts the servers of the cluster's tier on the network in memory, in place of the real one.
 	SimulatesTier bool
 	// Heap is nil for a node within an application.
-	Heap node.Heap
+	Heap limits.Heap
 }
 
 // A Node is one run of a program that has a node.
@@ -73,7 +75,7 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	}
 	config.Network, config.Logger = env, n.logger
 	var err error
-	n.Node, err = lateral.Open(node.WithLinkFirst(node.WithOrigin(node.WithHeap(ctx, m.Heap), m.Origin), func() {}), config)
+	n.Node, err = lateral.Open(node.WithLinkFirst(hosts.WithOrigin(limits.WithHeap(ctx, m.Heap), m.Origin), func() {}), config)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -212,7 +214,7 @@ type Dedicated struct {
 }
 
 // DataLimit gives the keys the same share as a library has.
-func (Dedicated) DataLimit(limit int64) int64 { return node.DataShare(limit) }
+func (Dedicated) DataLimit(limit int64) int64 { return limits.DataShare(limit) }
 
 // Attach sets the headroom.
 func (d Dedicated) Attach(b *store.Budget) {

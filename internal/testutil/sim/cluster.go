@@ -20,6 +20,8 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/db/hosts"
+	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/memnet"
 )
@@ -247,10 +249,10 @@ func (c *cluster) start(n int) error {
 	}
 	if c.p.isInvited() {
 		c.power.disks[n].SetLoadDelay(c.p.Set.Load)
-		ctx = node.WithLinkFirst(node.WithHeap(ctx, serviceHeap{}), func() {})
+		ctx = node.WithLinkFirst(limits.WithHeap(ctx, serviceHeap{}), func() {})
 	}
 	defer enterProcess(enterProcess(l.process()))
-	l.node, err = lateral.Open(node.WithOrigin(ctx, c.originOf(n)), config)
+	l.node, err = lateral.Open(hosts.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
 		stop()
 		return err
@@ -277,16 +279,16 @@ func (c *cluster) start(n int) error {
 }
 
 // originOf lets only the first start of an invited host found a cluster, as lateral invite and lateral join do.
-func (c *cluster) originOf(host int) node.Origin {
+func (c *cluster) originOf(host int) hosts.Origin {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case !c.p.isInvited():
-		return node.Unmanaged
+		return hosts.Unmanaged
 	case slices.ContainsFunc(c.lives, func(l *life) bool { return l.host == host }):
-		return node.Entered
+		return hosts.Entered
 	}
-	return node.Granted
+	return hosts.Granted
 }
 
 // end has the node of a host leave the way that how says. It does not wait: a
@@ -431,5 +433,5 @@ func (p *Plan) has(region string) bool { return slices.Contains(p.Set.Regions, r
 // A serviceHeap makes a node one without an application in its process. It measures nothing.
 type serviceHeap struct{}
 
-func (serviceHeap) DataLimit(limit int64) int64 { return node.DataShare(limit) }
+func (serviceHeap) DataLimit(limit int64) int64 { return limits.DataShare(limit) }
 func (serviceHeap) Attach(*store.Budget)        {}

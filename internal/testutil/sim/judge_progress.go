@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/app/node"
+	"lateral/internal/cluster/local"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/view"
 	"lateral/internal/storage/vfs"
@@ -88,7 +88,7 @@ func (s *survivalRun) canGoOn(v *view.View) bool {
 // mayHaveSharedVote reports whether the only voter has ended between its note that it gives the votes back and that view.
 func (s *survivalRun) mayHaveSharedVote(h *site) bool {
 	disk := s.power.disks[h.number].Clone()
-	text, _ := vfs.ReadFile(disk.Mount(), filepath.Join(node.DataDir(stateDir, "sim"), "view.json")) // without it, the record is empty
+	text, _ := vfs.ReadFile(disk.Mount(), filepath.Join(local.DataDir(stateDir, "sim"), "view.json")) // without it, the record is empty
 	r, _ := order.ReadRecord(text)
 	return len(h.seen) == 0 && r.Voted && len(r.View.Voters()) == 1
 }

@@ -98,7 +98,7 @@ func (c *cluster) askTier(s Step, r backing.Request) (report backing.Report) {
 	ctx, cancel := context.WithTimeout(c.ctx(), time.Minute)
 	defer cancel()
 	request, _ := json.Marshal(r) // it has only texts and numbers
-	reply, err := node.OfNode(hosts[int(s.At)%len(hosts)].node).Tier().AskTier(ctx, request)
+	reply, err := node.OfNode(hosts[int(s.At)%len(hosts)].node).Tier().Ask(ctx, request)
 	if err == nil {
 		json.Unmarshal(reply, &report) // the node has encoded it
 	}

@@ -126,7 +126,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: n.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
-		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.Tier().AskTier,
+		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.Tier().Ask,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package clock
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestLateHelloSetsNoClockBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for behind, want := range map[time.Duration]time.Duration{time.Second: 0, time.Hour + time.Second: -time.Hour} {
+			c := Shared{Suspended: func() time.Duration { return 0 }}
+			c.Meet(time.Now().Add(-behind).UnixMilli(), time.Second, true)
+			if got := c.Offset(); got != want {
+				t.Errorf("a hello that is %v behind after a second moves the clock by %v", behind, got)
+			}
+		}
+	})
+}

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/ccf"
+	"lateral/internal/storage/vfs"
+)
+
+// ErrStateDir is wrapped by the error of a node that cannot use its state directory.
+var ErrStateDir = errors.New("state directory")
+
+// Persists reports whether a configuration keeps any region in the state directory.
+func Persists(c *ccf.Config) bool {
+	persists := func(r ccf.Region) bool { return r.Persist }
+	return c.Default.Persist || slices.ContainsFunc(c.Regions, persists) || slices.ContainsFunc(c.OnDemand, persists)
+}
+
+// DataDir is where the regions with Persist are kept.
+func (n *Process) DataDir() string { return DataDir(n.StateDir, n.Service) }
+
+// DataDir is where a service keeps its regions with Persist.
+func DataDir(stateDir, service string) string {
+	return filepath.Join(stateDir, FileName(service)+".data")
+}
+
+// LockDataDir makes DataDir and locks it until UnlockDataDir, if a region needs it.
+func (n *Process) LockDataDir() (err error) {
+	if !Persists(n.CCF) {
+		return nil
+	}
+	if n.StateDir == "" {
+		return errors.New("a region has Persist=true, but the node has no state directory: " +
+			"set lateral.Config.StateDir, or Persist=false in the ccf to keep the data in memory only")
+	}
+	err = n.FS.MkdirAll(n.DataDir())
+	if err == nil {
+		err = n.makePrivate(n.DataDir())
+	}
+	if err == nil {
+		n.DataLock, err = n.FS.Lock(filepath.Join(n.DataDir(), "lock"))
+	}
+	if errors.Is(err, vfs.ErrLocked) {
+		return fmt.Errorf("%s is in use by another service: give each its own name or state directory", n.DataDir())
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrStateDir, err)
+	}
+	return nil
+}
+
+// makePrivate closes a directory to other users. A copy, or the fsGroup of a volume in Kubernetes, leaves it open.
+func (n *Process) makePrivate(dir string) error {
+	if _, real := n.FS.(vfs.OS); !real || runtime.GOOS == "windows" {
+		return nil
+	}
+	info, err := os.Stat(dir)
+	if err != nil || !info.IsDir() || info.Mode().Perm()&0o077 == 0 {
+		return err
+	}
+	err = os.Chmod(dir, 0o700) // #nosec G302 -- it is a directory
+	if err != nil {
+		return fmt.Errorf("other users have access to the data, and that cannot be changed: %w", err)
+	}
+	n.Log.Warn("other users had access to the data; its directory is now private", "dir", dir, "mode", info.Mode().Perm().String())
+	return nil
+}
+
+func (n *Process) UnlockDataDir() {
+	if n.DataLock != nil {
+		n.DataLock.Close()
+	}
+}
+
+// FileSystemOf returns the machine's, unless the network is that of a simulated host with a disk.
+func FileSystemOf(network Network) vfs.FS {
+	if host, ok := network.(interface{ FS() vfs.FS }); ok {
+		return host.FS()
+	}
+	return vfs.OS{}
+}
+
+// FileName makes a name of a file of any name; different ones of different.
+func FileName(name string) string {
+	f := strings.ReplaceAll(url.QueryEscape(name), ".", "%2E")
+	if len(f) > 200 {
+		return f[:180] + "~" + strconv.FormatUint(xxh3.HashString(name), 16)
+	}
+	return f
+}

@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cached
+
+import (
+	"errors"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/storage/disk"
+	"lateral/internal/storage/images"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/store"
+)
+
+// ExportDisks follows Dataset.Export. What is written later is in the log, whole or as a change of what was sent.
+func (m *Region) ExportDisks(to journal.Output) (err error) {
+	const piece = 1024
+	end := m.Process.Clock.Next(m.Process.Now()).UnixMilli()
+	for _, d := range m.Disks {
+		for at := int64(0); at <= end && err == nil; {
+			var listed []disk.Dated
+			listed, at = d.Since(at, piece)
+			keys := make([]string, len(listed))
+			for i, k := range listed {
+				keys[i] = k.Key
+			}
+			for len(keys) > 0 && err == nil {
+				keys, err = m.exportSpooled(to, keys)
+			}
+		}
+	}
+	return err
+}
+
+// exportSpooled passes on the first of some keys that a disk has listed, and returns the rest. A key that has left the
+// disk meanwhile was written, and the log has all of it.
+func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string, err error) {
+	const stepKeys, stepBytes = 32, 256 << 10 // writers wait meanwhile
+	var elements []cache.Element
+	to.Begin(m.Region.Name())
+	for size := 0; len(keys) > 0 && len(elements) < stepKeys && size < stepBytes; keys = keys[1:] {
+		rec, found := m.Region.Table().Lookup(keys[0])
+		e := rec.SharedElement()
+		if !found {
+			e, found = m.Region.Dataset().History.OnDisk(keys[0])
+		}
+		if found && !e.Stamp.IsZero() {
+			elements, size = append(elements, e), size+e.Value.Size()
+		}
+	}
+	to.End()
+	return keys, m.Region.Dataset().ExportElements(to, elements...)
+}
+
+type memoryImage struct {
+	engine *Region
+	memory *store.Image
+	spool  *images.Spool
+	disks  []*disk.Image
+
+	Check   func() error // is called at the moment of the image, which fails with its error; may be nil
+	failure error
+}
+
+func (m *Region) NewImage() *memoryImage {
+	to := images.NewSpool(m.Process.StateDir, m.Process.Limiter.Limit.Load(), m.Process.Limiter.Budget)
+	return &memoryImage{engine: m, memory: m.Region.NewImage(to), spool: to}
+}
+
+// Take has the disks at the same moment as memory: an element that moved in between could be in neither.
+func (i *memoryImage) Take() {
+	if i.Check != nil {
+		i.failure = i.Check()
+	}
+	i.memory.Take(func() {
+		for _, d := range i.engine.Disks {
+			i.disks = append(i.disks, d.Image())
+		}
+	})
+}
+
+func (i *memoryImage) Detach() (err error) {
+	if i.failure != nil {
+		return i.failure
+	}
+	for _, d := range i.disks {
+		err = errors.Join(err, d.Detach())
+	}
+	return errors.Join(err, i.memory.Copy())
+}
+
+func (i *memoryImage) Each(now int64, yield func(*cache.Element) bool) error {
+	earlier := map[string]bool{} // the keys of memory and of the disks before the current one
+	more := true
+	visit := func(hides bool) func(*cache.Element) bool {
+		return func(e *cache.Element) bool {
+			if earlier[e.Key] {
+				return true
+			}
+			if hides {
+				earlier[strings.Clone(e.Key)] = true
+			}
+			more = !images.LivesAt(e, now) || yield(e)
+			return more
+		}
+	}
+	if err := i.spool.Each(visit(len(i.disks) > 0)); err != nil {
+		return err
+	}
+	for n := 0; n < len(i.disks) && more; n++ {
+		if err := i.disks[n].Each(now, visit(n+1 < len(i.disks))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (i *memoryImage) Close() {
+	i.memory.Close()
+	i.spool.Close()
+	for _, d := range i.disks {
+		d.Close()
+	}
+}

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cached
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/regions/region"
+)
+
+// Settings returns what the peers of the endpoint compare with their own settings.
+func (e *Peers) Settings() *mesh.Settings {
+	c := e.Net.Process.CCF
+	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}, Light: e.Net.Config.Light}
+	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
+		mode := e.modeOf(&r)
+		if mode != "" && !isFurtherDatabase(r.Name) {
+			s.Regions[r.Name] = regionSettings(c, &r, mode)
+		}
+	}
+	var declared []string
+	witnesses := 0
+	for _, r := range c.Regions {
+		if !strings.HasPrefix(r.Name, ccf.DatabasePrefix) {
+			declared = append(declared, r.Name)
+		}
+		if r.Witness {
+			witnesses++
+		}
+	}
+	slices.Sort(declared)
+	s.Kind = strconv.FormatUint(xxh3.HashString(strings.Join(declared, "\x00")), 16)
+	if witnesses > 0 && witnesses >= len(declared) {
+		return s // it only votes, and has no clients
+	}
+	for _, d := range c.Databases {
+		if d.Where != "" || !isFurtherDatabase(d.Region) {
+			s.Databases[d.Name] = cache.Setting{Value: d.Region, Where: d.Where}
+		}
+	}
+	return s
+}
+
+// modeOf returns the mode that a region has or will have, or "" if it is shared over other
+// endpoints only.
+func (e *Peers) modeOf(r *ccf.Region) coherence.Mode {
+	var gates []region.Gates
+	for _, name := range r.Auxiliaries {
+		a, _ := e.Net.Process.CCF.Auxiliary(name)
+		if a.Lateral != nil {
+			gates = append(gates, GatesOf(a.Lateral, r)) // the other endpoints may not be open yet
+		}
+	}
+	switch {
+	case len(gates) > 0 && !slices.Contains(r.Auxiliaries, e.Net.Name):
+		return ""
+	case coherence.Mode(r.Mode).Consensus(), r.Mode == ccf.ModeOrdered:
+		return coherence.Mode(r.Mode)
+	}
+	return region.ModeOf(&r.Attr, gates)
+}
+
+func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.RegionSettings {
+	setting := func(value any, attributes ...string) cache.Setting {
+		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
+	}
+	s := mesh.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness}
+	if r.Mode == "" && s.Mode.Where == (ccf.Pos{}).String() {
+		s.Mode.Where = r.Where.String() // the list of its auxiliaries decides
+	}
+	switch {
+	case mode.Consensus():
+		s.MaxBytes = setting(cmp.Or(r.MaxBytes, ccf.MaxExactBytes), "MaxBytes")
+	case r.MaxBytes != 0:
+		s.MaxBytes = setting(r.MaxBytes, "MaxBytes")
+	}
+	if r.Acks != 0 && mode.Replicated() {
+		s.Acks = setting(cache.Acks(r.Acks), "Acks")
+	}
+	if r.Strict {
+		s.Strict = setting(true, "Strict")
+	}
+	if r.Persist && mode.Replicated() { // an exact region reports its members itself
+		s.Persist = cache.Setting{Value: "true", Where: "--persist"}
+		if at := cmp.Or(c.Position(r.Name, "Persist"), c.Position("", "Persist")); at != (ccf.Pos{}) {
+			s.Persist.Where = at.String()
+		}
+	}
+	if life := lifetimeText(&r.Attr); life != "" {
+		s.Lifetime = setting(life, "MaxLifeSeconds", "IdleTime")
+	}
+	s.Tiered = slices.ContainsFunc(r.Auxiliaries, func(name string) bool {
+		a, _ := c.Auxiliary(name)
+		return a.Disk != nil || a.Remote != nil
+	})
+	return s
+}
+
+// position returns the line of the first of some attributes that is written for a region.
+func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
+	for _, name := range attributes {
+		at = cmp.Or(at, c.Position(r.Name, name))
+	}
+	return at
+}
+
+// lifetimeText is "" for elements that never expire.
+func lifetimeText(a *cache.Attributes) string {
+	var parts []string
+	if !a.Eternal && a.MaxLife > 0 {
+		parts = append(parts, a.MaxLife.String())
+	}
+	if !a.Eternal && a.MaxIdle > 0 {
+		parts = append(parts, a.MaxIdle.String()+" idle")
+	}
+	return strings.Join(parts, " or ")
+}
+
+// isFurtherDatabase is true beyond the first sixteen. A hello has no room for thousands, so only their number is compared.
+func isFurtherDatabase(region string) bool {
+	digits, ok := strings.CutPrefix(region, ccf.DatabasePrefix)
+	number, _ := strconv.Atoi(digits)
+	return ok && number >= 16
+}
+
+// GatesOf returns the settings of a region and an endpoint that decide what passes between them.
+func GatesOf(e *ccf.Lateral, c *ccf.Region) region.Gates {
+	replicate := coherence.Mode(c.Mode).Replicated()
+	return region.Gates{
+		UseLateral:             c.UseLateral,
+		UseRemote:              c.UseRemote,
+		UseDisk:                c.UseDisk,
+		DiskUpdate:             c.DiskUpdate,
+		AllowPut:               e.AllowPut || replicate,
+		IssueRemoveOnPut:       e.IssueRemoveOnPut && !replicate,
+		AllowGet:               e.AllowGet,
+		PutOnlyMode:            e.PutOnlyMode,
+		Receive:                e.Receive,
+		FilterRemoveByHashCode: e.FilterRemoveByHashCode,
+	}
+}
+
+// LeaseOf is the shortest lease that a strict region wants of an endpoint, 0
+// if it has none.
+func LeaseOf(c *ccf.Config, endpoint string) (lease time.Duration) {
+	for _, r := range append([]ccf.Region{c.Default}, c.Regions...) {
+		for _, name := range r.Auxiliaries {
+			if r.Strict && name == endpoint && (lease == 0 || r.Lease < lease) {
+				lease = r.Lease
+			}
+		}
+	}
+	return lease
+}

@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/endpoints"
+	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/regions/exact/consensus"
+)
+
+// This file runs the Raft groups of the node's exact regions: it carries their messages over the
+// mesh, and starts and stops them with the node.
+
+// A Set is the exact regions of a node.
+type Set struct {
+	Process *local.Process
+	List    []*Region // by name; complete when the node is open, as exact regions are declared
+	roster  *roster   // nil without a state directory or exact regions
+
+	AwaitLoaded  func(context.Context, *Region) error // waits until a region may answer clients
+	WhySeparated func() string                        // why a new node may be cut off from its cluster, or ""
+	CommonAhead  func() int64                         // by how many ms the node's clock is ahead of the time that all hosts use
+	OpenCarrier  func(*ccf.Region) (*Carrier, error)
+}
+
+// Names lists the endpoint's exact regions for its hello, which is made before they exist.
+func Names(e *endpoints.Endpoint) (names []string) {
+	for _, r := range e.Process.CCF.Regions {
+		if coherence.Mode(r.Mode).Consensus() && slices.Contains(r.Auxiliaries, e.Name) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+func (x *Region) peers() (linked []consensus.Addr, unlinked string) {
+	links := x.Endpoint.Mesh.Roster().ExactLinks(x.name)
+	x.links.Store(&links)
+	for _, l := range links {
+		linked = append(linked, consensus.AddrOf(l.Node))
+	}
+	if x.leaving.Load() {
+		return linked, x.Endpoint.Mesh.Dialer().Unlinked(false)
+	}
+	if x.Group.Status().Group != "" { // only founders and leavers need to know
+		return linked, ""
+	}
+	if x.automatic {
+		unlinked = x.Endpoint.Discoverer.Unanswered()
+	}
+	return linked, cmp.Or(unlinked, x.Endpoint.Mesh.Dialer().Unlinked(x.automatic))
+}
+
+func (x *Region) link(to consensus.Addr) (mesh.ExactLink, bool) {
+	for _, l := range *x.links.Load() {
+		if consensus.AddrOf(l.Node) == to {
+			return l, true
+		}
+	}
+	return mesh.ExactLink{}, false
+}
+
+// Send and Stream are those of consensus.Transport.
+func (x *Region) Send(to consensus.Addr, message []byte) bool {
+	l, ok := x.link(to)
+	return !ok || l.Send(message)
+}
+
+func (x *Region) Stream(ctx context.Context, to consensus.Addr, message []byte) bool {
+	l, ok := x.link(to)
+	return ok && l.Stream(ctx, message)
+}
+
+// Run runs the groups, and puts each in force, until ctx ends.
+func (s *Set) Run(ctx context.Context) {
+	s.setUnusedExactAside()
+	var all sync.WaitGroup
+	if s.roster != nil {
+		all.Go(func() { s.roster.run(ctx) })
+	}
+	for _, x := range s.List {
+		all.Go(func() { x.Group.Run(ctx) })
+		if !x.witness {
+			all.Go(func() { x.bringIntoForce(ctx) })
+		}
+	}
+	all.Wait()
+}
+
+// Close releases the files of the exact regions, if they have ended or have never run.
+func (s *Set) Close() {
+	for _, x := range s.List {
+		x.Group.Close()
+		if x.persists && x.Change.leaving.Load() {
+			s.setExactAside(x.dir())
+		}
+	}
+	if s.roster != nil {
+		s.roster.ids.close()
+	}
+}
+
+// Leave hands all exact regions over. It waits for as long as their successors make
+// progress; an error wraps cache.ErrNotReplicated.
+func (s *Set) Leave() error {
+	exported := s.exportExact()
+	regions := s.List
+	errs := make([]error, len(regions))
+	var all sync.WaitGroup
+	for i, x := range regions {
+		all.Go(func() { errs[i] = x.leave(s.Process.Log.With("region", x.name)) })
+	}
+	all.Wait()
+	return errors.Join(exported, errors.Join(errs...))
+}
+
+func (x *Region) leave(log *slog.Logger) error {
+	x.leaving.Store(true)
+	last, err := x.Group.Leave()
+	keys := x.Len()
+	if err != nil {
+		log.Error("exact region was not handed over", "keys", keys, "error", err)
+		return fmt.Errorf("exact region %s: %w", x.name, err)
+	}
+	if x.persists {
+		return nil
+	}
+	if !last || keys == 0 || x.Change.Carrier.Load() != nil { // a carrier is handed over next
+		return nil
+	}
+	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })
+	why := "as no other is there to take it over"
+	if missing {
+		why = "unless an unreachable one still runs"
+	}
+	log.Warn("exact region ends with this node, "+why+": its keys, locks and queues are lost; Persist=true would keep them", "keys", keys)
+	return nil
+}
+
+// Progress is the part of Progress that exact regions have.
+func (s *Set) Progress() (sum uint64) {
+	for _, x := range s.List {
+		sum += x.Group.Progress()
+	}
+	return sum
+}
+
+// Forget notifies the groups of exact regions of members that have ended for good: the one
+// that an operator has named, and those that the meshes have found by that name. It returns gone,
+// or if that is empty the members that only a group still counted.
+func (s *Set) Forget(member string, gone []cache.SilentMember) []cache.SilentMember {
+	names := []string{member}
+	for _, s := range gone {
+		names = append(names, s.Name)
+	}
+	var counted []cache.SilentMember
+	for _, x := range s.List {
+		for _, name := range names {
+			name = strings.TrimSuffix(name, "."+x.Endpoint.Name)
+			ids, _ := x.Group.Forget(s.Process.Life, name) // fails only if the member has stopped
+			for _, id := range ids {
+				counted = append(counted, cache.SilentMember{Endpoint: x.Endpoint.Name, Name: name + "." + x.Endpoint.Name, ID: cache.NodeID(id).String()})
+			}
+		}
+	}
+	if len(gone) > 0 {
+		return gone
+	}
+	return slices.Compact(counted)
+}

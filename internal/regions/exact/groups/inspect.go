@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/images"
+	"lateral/internal/storage/store"
+)
+
+// What operators see of an exact region comes from this member's copy.
+
+func (x *Region) Peek(_ int64, key string) (cache.Element, bool) {
+	return x.state.Local().Get(key)
+}
+
+func (x *Region) Footprints(yield func(store.Footprint) bool) {
+	const step = 1024 // keys for which the copy is locked
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		var keys []string
+		copied := x.state.Local()
+		keys, cursor = copied.Scan(cursor, step)
+		for _, key := range keys {
+			e, found := copied.Get(key)
+			if found && !yield(store.FootprintOf(&e)) {
+				return
+			}
+		}
+	}
+}
+
+func (x *Region) BytesOf(key string) int64 {
+	e, found := x.state.Local().Get(key)
+	if !found {
+		return 0
+	}
+	return store.FootprintOf(&e).Bytes
+}
+
+type exactImage struct {
+	engine   *Region
+	elements iter.Seq[*cache.Element]
+}
+
+// catchUpTime is how long an image of an exact region waits for the leader.
+const catchUpTime = 3 * time.Second
+
+// NewImage first reads through the leader, which brings this member's copy up to date. Without a majority it
+// takes the copy as it is, since that is when a backup is needed most.
+func (x *Region) NewImage(ctx context.Context) (_ images.Image, caveat string, err error) {
+	if x.witness {
+		return nil, "", errors.New("this node is a witness, and holds no keys; use another")
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	_, err = x.Execute(ctx, cache.Command{Op: cache.Get, Key: "backup"}, true)
+	if err != nil && (x.Group.Now() == 0 || x.Group.Status().Joining) {
+		return nil, "", err
+	}
+	if err != nil {
+		caveat = fmt.Sprintf("may lack the latest writes: %v", err)
+	}
+	return &exactImage{engine: x}, caveat, nil
+}
+
+func (i *exactImage) Take()         { i.elements = i.engine.state.Image() }
+func (i *exactImage) Detach() error { return nil }
+func (i *exactImage) Close()        {}
+
+func (i *exactImage) Each(now int64, yield func(*cache.Element) bool) error {
+	i.elements(func(e *cache.Element) bool { return !images.LivesAt(e, now) || yield(e) })
+	return nil
+}

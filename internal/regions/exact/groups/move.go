@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"lateral/cache"
+	"lateral/fields"
+	"lateral/internal/storage/collection"
+)
+
+var errModeReturned = errors.New("a node with another mode has joined")
+
+// importFrom makes the elements of a carrier the contents of the group.
+func (x *Region) importFrom(ctx context.Context, carrier *Carrier) error {
+	var keys []string
+	carrier.Replica.Each(func(e cache.Element) bool {
+		if e.State == cache.Live {
+			keys = append(keys, e.Key)
+		}
+		return true
+	})
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	err := x.state.Import(ctx, func(yield func(cache.Element) bool) {
+		for _, key := range keys {
+			now := x.n.Now()
+			e, ok := carrier.Region.Peek(now, key)
+			if ok && !yield(renewed(e, now, x.state.Local().Now())) {
+				return
+			}
+		}
+		if len(x.Endpoint.Mesh.Holders(x.name).Inexact) > 0 {
+			cancel(errModeReturned) // before the last part
+		}
+	})
+	if errors.Is(context.Cause(ctx), errModeReturned) || x.state.InUse() {
+		return nil // it starts over when that node has left, or was finished by another member
+	}
+	return err
+}
+
+// exportExact is called when the node stops. It copies each exact region whose other members have
+// all changed to Mode=replicate into a carrier, which is then handed over like any replica.
+func (s *Set) exportExact() error {
+	var errs []error
+	for _, x := range s.List {
+		if !x.Change.inForce.Load() {
+			continue
+		}
+		if h := x.Endpoint.Mesh.Holders(x.name); h.Replica && !h.Copy {
+			errs = append(errs, x.export())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (x *Region) export() error {
+	x.Change.mu.Lock()
+	defer x.Change.mu.Unlock()
+	x.Change.leaving.Store(true)
+	x.checkMode()
+	// A read through the log follows the commands that are under way. Without a majority it fails,
+	// and then so do they.
+	x.state.Do(x.n.Life, &cache.Command{Op: cache.Touch, Key: "export"})
+	carrier := x.newCarrier()
+	if carrier == nil {
+		return fmt.Errorf("%w: exact region %s", cache.ErrNotReplicated, x.name)
+	}
+	var failed error
+	tx := x.state.Local()
+	keys, _ := tx.Scan(0, tx.Len())
+	for _, key := range keys {
+		if e, ok := tx.Get(key); ok {
+			failed = cmp.Or(failed, carrier.putAnew(x.n.Now(), renewed(e, tx.Now(), x.n.Now())))
+		}
+	}
+	x.Change.Carrier.Store(carrier)
+	x.Endpoint.Mesh.RegionsChanged()
+	x.n.Log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", carrier.Region.Len())
+	if failed != nil {
+		return fmt.Errorf("%w: exact region %s: %w", cache.ErrNotReplicated, x.name, failed)
+	}
+	return nil
+}
+
+// putAnew stores an element of another region as a write of this node.
+func (m *Carrier) putAnew(now int64, e cache.Element) error {
+	if e.Value.Form == cache.FormCollection {
+		whole, err := collection.Of(e.Value, e.Stamp)
+		if err != nil {
+			return fmt.Errorf("key %.100q: %w", e.Key, err)
+		}
+		e.Value = whole.Copy().Value()
+	}
+	_, err := m.Replica.Apply(now, cache.Command{Op: cache.Put, Key: e.Key, Value: e.Value, Attr: e.Attr})
+	if err != nil {
+		return fmt.Errorf("key %.100q: %w", e.Key, err)
+	}
+	return nil
+}
+
+// renewed returns an element for a put into a region with another clock: with the lifetime that is
+// left at now, and without the versions of its fields. there is the time on that clock, 0 if it has none yet.
+func renewed(e cache.Element, now, there int64) cache.Element {
+	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasLifetimes() && there != 0 {
+		e.Value = c.Postponed(there - now).Value()
+	}
+	attr := *e.Attr
+	if !attr.Eternal && attr.MaxLife > 0 {
+		attr.MaxLife = max(attr.MaxLife-time.Duration(now-e.LifeBegan())*time.Millisecond, time.Millisecond)
+	}
+	attr.LifeFrom, attr.Written = 0, cache.Stamp{}
+	attr.Lateral = true
+	e.Attr = &attr
+	if e.Value.Form != cache.FormHash {
+		return e
+	}
+	h, err := fields.Decode(e.Value.Bytes, e.Stamp)
+	if err == nil { // otherwise it stays as unreadable as it was
+		h.Renew()
+		e.Value = h.Value()
+	}
+	return e
+}

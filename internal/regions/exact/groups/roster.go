@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package groups
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"net/url"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"lateral/internal/ops/host"
+	"lateral/internal/storage/vfs"
+)
+
+// A roster is the file with the other members of this service's exact regions. It keeps the
+// service from founding a second group after a restart behind a partition, and tells a
+// founding after a loss from the first.
+type roster struct {
+	fs       vfs.FS
+	ids      *idFile
+	path     string
+	volatile bool // the file does not outlast a reboot
+	log      *slog.Logger
+	changed  chan struct{}
+
+	mu      sync.Mutex // guards the fields below
+	members map[string][]string
+	failed  error // of the last write
+}
+
+func openRoster(fsys vfs.FS, dir, service string, log *slog.Logger) (*roster, error) {
+	r := &roster{fs: fsys, path: filepath.Join(dir, url.QueryEscape(service)+".members"), log: log, changed: make(chan struct{}, 1)}
+	text, err := vfs.ReadFile(fsys, r.path)
+	if err == nil {
+		err = json.Unmarshal(text, &r.members)
+		if err != nil {
+			return nil, fmt.Errorf("%s is corrupt (%w); delete it while this host is connected to the others", r.path, err)
+		}
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = fsys.MkdirAll(dir)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("state directory: %w", err)
+	}
+	if r.members == nil {
+		r.members = map[string][]string{}
+	}
+	r.volatile = host.InMemory(dir)
+	r.ids = openIDFile(fsys, filepath.Join(dir, url.QueryEscape(service)+".ids"))
+	return r, nil
+}
+
+// set does not wait for the disk, which could delay a heartbeat.
+func (r *roster) set(region string, names []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.members[region] = names
+	r.wake()
+}
+
+// setID does not wait for the disk either.
+func (r *roster) setID(region string, id uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ids.byRegion[region] = id
+	r.wake()
+}
+
+func (r *roster) wake() {
+	select {
+	case r.changed <- struct{}{}:
+	default:
+	}
+}
+
+// run writes each change, and repeats a write that has failed, until ctx ends.
+func (r *roster) run(ctx context.Context) {
+	var retry <-chan time.Time
+	for ctx.Err() == nil || len(r.changed) > 0 {
+		select {
+		case <-r.changed:
+		case <-retry:
+		case <-ctx.Done():
+			continue
+		}
+		r.mu.Lock()
+		text, _ := json.Marshal(r.members)
+		ids, _ := json.Marshal(r.ids.byRegion)
+		r.mu.Unlock()
+		err := cmp.Or(vfs.ReplaceFile(r.fs, r.path, append(text, '\n')), r.ids.write(append(ids, '\n')))
+		retry = nil
+		if err != nil {
+			retry = time.After(10 * time.Second)
+			if r.problem() == nil {
+				r.log.Warn("cannot record the members of exact regions", "error", err)
+			}
+		}
+		r.mu.Lock()
+		r.failed = err
+		r.mu.Unlock()
+	}
+}
+
+func (r *roster) problem() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failed
+}
+
+// An idFile has the id of this service in each group. A process that holds its lock knows that the
+// one that wrote it has ended, and can confirm that to the other of two voters.
+type idFile struct {
+	fs       vfs.FS
+	path     string
+	lock     io.Closer         // nil until the file exists, and while another process has this name
+	byRegion map[string]uint64 // guarded by roster.mu
+}
+
+// openIDFile cannot fail: without the ids a crash needs an operator, and nothing is lost.
+func openIDFile(fsys vfs.FS, path string) *idFile {
+	f := &idFile{fs: fsys, path: path, byRegion: map[string]uint64{}}
+	text, err := vfs.ReadFile(fsys, path)
+	if err != nil || f.acquire() != nil {
+		return f
+	}
+	var ended map[string]uint64
+	if json.Unmarshal(text, &ended) == nil {
+		maps.Copy(f.byRegion, ended)
+	}
+	return f
+}
+
+func (f *idFile) acquire() (err error) {
+	if f.lock == nil {
+		f.lock, err = f.fs.Lock(f.path + ".lock")
+	}
+	return err
+}
+
+func (f *idFile) write(text []byte) error {
+	if f.acquire() != nil {
+		return nil
+	}
+	return vfs.ReplaceFile(f.fs, f.path, text)
+}
+
+func (f *idFile) close() {
+	if f.lock != nil {
+		f.lock.Close()
+	}
+}

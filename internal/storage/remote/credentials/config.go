@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package credentials reads the passwords and certificates that a cache.ccf names for a remote tier.
+package credentials
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/storage/remote"
+	"lateral/secret"
+)
+
+// RemoteConfig is the part of a remote.Config that the ccf decides. Files that
+// cannot be used are errors now and not at the first connection.
+func RemoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, err error) {
+	rc = remote.Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
+		Silent: c.LinkTimeout, GetOnly: c.GetOnly, MaxQueued: c.ZombieQueueMaxSize, MaxQueuedBytes: c.MaxQueuedBytes, MaxValue: int(min(c.MaxValueBytes, cache.MaxValue))}
+	for path, to := range map[string]*func() (string, error){c.PasswordFile: &rc.Password, c.SentinelPasswordFile: &rc.SentinelPassword} {
+		if path == "" {
+			continue
+		}
+		*to = func() (string, error) { return secret.ReadPassword(path) }
+		if _, err := (*to)(); err != nil {
+			return rc, nil, err
+		}
+	}
+	if !c.UseTLS {
+		return rc, nil, nil
+	}
+	rc.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.CAFile != "" {
+		pem, err := os.ReadFile(c.CAFile)
+		if err != nil {
+			return rc, nil, err
+		}
+		rc.TLS.RootCAs, err = Authorities(pem)
+		if err != nil {
+			return rc, nil, fmt.Errorf("%s: %w", c.CAFile, err)
+		}
+	} else if system, err := x509.SystemCertPool(); err != nil || system.Equal(x509.NewCertPool()) {
+		rc.TLS.RootCAs, err = publicRoots()
+		if err != nil {
+			return rc, nil, err
+		}
+	}
+	if c.CertFile != "" {
+		cert, err = secret.OpenCertificate(c.CertFile, c.KeyFile)
+		if err != nil {
+			return rc, nil, err
+		}
+		get := cert.Config().GetCertificate
+		rc.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return get(nil) }
+	}
+	return rc, cert, nil
+}
+
+func Authorities(pem []byte) (*x509.CertPool, error) {
+	pool := x509.NewCertPool()
+	found := pool.AppendCertsFromPEM(pem)
+	if !found {
+		return nil, errors.New("no certificate (PEM) in it, so no server can be verified; name the CA's certificate")
+	}
+	return pool, nil
+}
+
+func KeepCertificate(ctx context.Context, cert *secret.Certificate, log *slog.Logger) {
+	if cert == nil {
+		return
+	}
+	if err := cert.Run(ctx, log); err != nil && ctx.Err() == nil {
+		log.Error("the certificate is not read again", "error", err)
+	}
+}
+
+// publicRoots are the authorities that browsers believe, for systems that have none, such as an image
+// with nothing but the program.
+func publicRoots() (*x509.CertPool, error) {
+	pool := x509.NewCertPool()
+	for root := range bundle.Roots() {
+		cert, err := x509.ParseCertificate(root.Certificate)
+		if err != nil {
+			return nil, err
+		}
+		if root.Constraint == nil {
+			pool.AddCert(cert)
+		} else {
+			pool.AddCertWithConstraint(cert, root.Constraint)
+		}
+	}
+	return pool, nil
+}

@@ -1,0 +1,243 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package ingest measures and writes the keys of an import, in regions of any mode.
+package ingest
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db"
+	"lateral/internal/db/order"
+	"lateral/internal/db/order/commands"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/rdb"
+)
+
+// A Writer is the node as an import uses it. All regions that it is given exist.
+type Writer struct {
+	Process *local.Process
+	Order   *order.Order // nil without ordered regions
+	Held    *bulk.Holds
+	Region  func(name string) Region
+
+	// Prepare opens a region for a batch that has reached the primary. ok is false if the region is not replicated
+	// there. paces says that writes have to wait for its peers or tiers.
+	Prepare func(name string) (paces, ok bool)
+}
+
+// A Region is a region of any mode.
+type Region interface {
+	Target
+	Mode() coherence.Mode
+	Attributes() *cache.Attributes
+	Status() cache.RegionStatus
+	Database() *db.DB
+	Peek(now int64, key string) (cache.Element, bool)
+	Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
+	Validate(c cache.Command) error
+	Unwritable() string
+	Tell()
+}
+
+// A Target is the region as an import uses it (package bulk).
+type Target interface {
+	// SetHeld makes clients wait, or ends that. WhyImporting says why they do, or returns "".
+	SetHeld(held bool)
+	WhyImporting() string
+	// Marked and Evictable are those of store.Table.
+	Marked() bool
+	Evictable() int64
+	// MaxBytes is 0 without a limit. So is OwnLimit, which is that of eviction.Rule.
+	MaxBytes() int64
+	OwnLimit() int64
+	// SizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of
+	// store.EntryWeight.
+	SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)
+	// Pace waits until peers and tiers can take more writes.
+	Pace(ctx context.Context)
+	// SettleImport is bulk.Node.Settle for this region. It waits for slow peers until ctx ends.
+	SettleImport(ctx context.Context) (version uint64, err error)
+}
+
+func (w *Writer) Holds() *bulk.Holds { return w.Held }
+
+func (w *Writer) Marked(name string) bool {
+	return w.isOrdered(name) && w.Region(name).Marked()
+}
+
+func (w *Writer) CheckWritable(name string) error {
+	r := w.Region(name)
+	if why := r.Unwritable(); why != "" {
+		return fmt.Errorf("%s takes no writes: %s", textfmt.Region(name), why)
+	}
+	if w.isOrdered(name) && w.Order.LacksReplicas() {
+		return fmt.Errorf("%s takes no writes: %w", textfmt.Region(name), order.ErrNoReplicas)
+	}
+	if settings, _ := w.Process.CCF.Region(name); settings.Witness {
+		return fmt.Errorf("this host is a witness of %s; import on another", textfmt.Region(name))
+	}
+	return r.Validate(cache.Command{Op: cache.RemoveAll})
+}
+
+// pace follows the decoding of a put, which leaves garbage beside the old data.
+func (w *Writer) pace(p *bulk.Put) {
+	const copies = 4
+	size := len(p.Value.Bytes)
+	if edit, ok := p.Value.Held.(*collection.Edit); ok {
+		size = edit.Weight()
+	}
+	if p.Part != nil {
+		size = max(len(p.Part.Payload), rdb.PartSize) // a short one copies as many leaves
+	}
+	w.Process.Limiter.Budget.Allocated(copies * size)
+	w.Process.Limiter.Budget.Pace()
+}
+
+func (w *Writer) Measure(p *bulk.Put) (size, replaced bulk.Size, err error) {
+	w.pace(p)
+	r, now := w.Region(p.Region), w.Process.Now()
+	if err := r.Validate(cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value}); err != nil {
+		return size, replaced, err
+	}
+	volatile := p.Expires != 0 || store.IsVolatile(r.Attributes())
+	edit, isEdit := p.Value.Held.(*collection.Edit)
+	if isEdit && takesParts(r) {
+		edit.SetPlain()
+	}
+	if p.Part != nil {
+		size, err = measurePart(r, p, now, volatile)
+	} else {
+		size, err = r.SizeOf(p.Key, store.Stored(p.Value, now), volatile, volatile)
+	}
+	if old, found := r.Peek(now, p.Key); found {
+		replaced, _ = r.SizeOf(p.Key, old.Value, store.IsVolatile(old.Attr), false) // the least that it may take
+	}
+	return size, replaced, err
+}
+
+func (w *Writer) isOrdered(name string) bool {
+	return w.Region(name).Mode() == coherence.Ordered
+}
+
+// start writes a batch, of ordered regions alone or of none. The channel receives the outcome when it is committed.
+func (w *Writer) start(ctx context.Context, b commands.Batch) <-chan error {
+	outcome := make(chan error, 1)
+	if len(b) == 0 || !w.isOrdered(b[0].Region) {
+		outcome <- w.writeHere(ctx, b)
+		return outcome
+	}
+	b.Start(w.Order, w.WriteAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
+	return outcome
+}
+
+// WriteAsPrimary is the commands.BatchWriter.
+func (w *Writer) WriteAsPrimary(b commands.Batch) (_ commands.Receipt, pace func()) {
+	ctx := w.Process.Life
+	for i := range b {
+		if i > 0 && b[i].Region == b[i-1].Region {
+			continue
+		}
+		paces, ok := w.Prepare(b[i].Region)
+		if !ok {
+			return commands.Receipt{Err: fmt.Errorf("%s has another mode on the primary", textfmt.Region(b[i].Region))}, nil
+		}
+		if paces {
+			r := w.Region(b[i].Region)
+			pace = func() { r.Pace(ctx) }
+		}
+	}
+	err := w.writeHere(ctx, b)
+	return commands.Receipt{Time: w.Process.Clock.Next(w.Process.Now()).Time, Err: err}, pace
+}
+
+func (w *Writer) writeHere(ctx context.Context, b commands.Batch) error {
+	ctx = order.WithEntered(ctx)
+	for i := range b {
+		r := w.Region(b[i].Region)
+		c := w.commandOf(r, &b[i])
+		c.More = i+1 < len(b) && b[i+1].Region == c.Region
+		w.Process.Limiter.Budget.Admit() // it evicts; a lack of room shows in the reports
+		if err := w.write(ctx, r, &c, b[i].Part); err != nil {
+			r.Tell()
+			return fmt.Errorf("%s, key %.100q: %w", textfmt.Region(c.Region), c.Key, err)
+		}
+	}
+	return nil
+}
+
+func (w *Writer) commandOf(r Region, write *commands.BatchWrite) cache.Command {
+	const longest = math.MaxInt64 / int64(time.Millisecond)
+	c := write.Command
+	c.Acks = cache.NoAcks
+	if write.Expires != 0 {
+		c.Now = w.Process.Now()
+		c.Attr = new(*r.Attributes())
+		c.Attr.Eternal, c.Attr.MaxIdle = false, -1
+		c.Attr.MaxLife = time.Duration(min(max(write.Expires-c.Now, 1), longest)) * time.Millisecond
+	}
+	return c
+}
+
+// forEach returns a command for those of some regions that are ordered, or for the others.
+func (w *Writer) forEach(names []string, ordered bool, c cache.Command) (b commands.Batch) {
+	for _, c.Region = range names {
+		if w.isOrdered(c.Region) == ordered {
+			b = append(b, commands.BatchWrite{Command: c})
+		}
+	}
+	return b
+}
+
+func (w *Writer) Begin(ctx context.Context, cleared, marked []string) error {
+	removeAll := cache.Command{Op: cache.RemoveAll}
+	mark := cache.Command{Op: cache.Put, Key: store.ImportMarker, Attr: &cache.DefaultAttributes}
+	err := <-w.start(ctx, append(w.forEach(cleared, true, removeAll), w.forEach(marked, true, mark)...))
+	if err != nil {
+		return err
+	}
+	return <-w.start(ctx, w.forEach(cleared, false, removeAll))
+}
+
+func (w *Writer) Unmark(ctx context.Context, names []string) error {
+	behind := w.Order != nil && w.Order.Follows() && !w.Order.Reads.Current() // its copy may lack the markers
+	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
+	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
+}
+
+// How long an import waits for a slow peer or disk: after some writes, and after all.
+const Pace, Settle = time.Second, time.Minute
+
+func (w *Writer) Write(ctx context.Context, puts []bulk.Put) <-chan error {
+	b := make(commands.Batch, len(puts))
+	for i, p := range puts {
+		w.pace(&p)
+		b[i] = commands.BatchWrite{Command: cache.Command{Op: cache.Put, Region: p.Region, Key: p.Key, Value: p.Value}, Expires: p.Expires, Part: p.Part}
+	}
+	outcome := w.start(ctx, b)
+	w.Region(puts[0].Region).Pace(ctx)
+	return outcome
+}
+
+func (w *Writer) Settle(ctx context.Context, names []string) (map[string]uint64, error) {
+	versions := map[string]uint64{}
+	patient, cancel := context.WithTimeout(ctx, Settle)
+	defer cancel()
+	for _, name := range names {
+		version, err := w.Region(name).SettleImport(patient)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", textfmt.Region(name), err)
+		}
+		versions[name] = version
+	}
+	return versions, nil
+}
