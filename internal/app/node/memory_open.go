@@ -74,15 +74,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.cached.Outage = nil // leases cover it
 	}
 	s.Budget, s.Session = n.local.Limiter.Budget, m.cached.Session
-	m.persists = c.Persist && !mode.Invalidated() && m.cached.Observed == "" && n.persistence.store != nil
-	m.cached.FromFiles = m.persists && n.persistence.found
-	var files *persist.Journal
-	switch {
-	case m.persists && m.order != nil:
-		files = n.persistence.store.OrderedJournal(n.storedName(c.Name, true), journal.ChangesContent)
-	case m.persists:
-		files = n.persistence.store.Journal(c.Name)
-	}
+	files := m.openJournal(c, mode)
 	if files != nil {
 		s.Journal, m.hosted.Files = files, files
 	}
@@ -120,6 +112,20 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		return nil, err
 	}
 	return m, m.cached.RunTiers()
+}
+
+// openJournal returns nil unless the region is kept in files.
+func (m *memoryEngine) openJournal(c *ccf.Region, mode coherence.Mode) *persist.Journal {
+	n := m.n
+	m.persists = c.Persist && !mode.Invalidated() && m.cached.Observed == "" && n.persistence.store != nil
+	m.cached.FromFiles = m.persists && n.persistence.found
+	switch {
+	case m.persists && m.order != nil:
+		return n.persistence.store.OrderedJournal(n.storedName(c.Name, true), journal.ChangesContent)
+	case m.persists:
+		return n.persistence.store.Journal(c.Name)
+	}
+	return nil
 }
 
 // chooseEndpoints notes the region's lateral auxiliaries, and returns the mode that they give it.
