@@ -25,7 +25,7 @@ import (
 	"lateral/internal/transfer/archive"
 )
 
-// A Server serves RESP clients while Run is running. ARCHITECTURE.md has the order of its locks.
+// A Server serves RESP clients while Run is running. docs/contributing/concurrency.md has the order of its locks.
 type Server struct {
 	config         Config
 	log            *slog.Logger
