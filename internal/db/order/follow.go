@@ -126,6 +126,8 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	if time.Since(began) >= f.core.config.Silence { // no heartbeat was read meanwhile
 		f.views.machine.Suspended(f.views.now())
 	}
+	// An earlier subscription may have ended between applying a frame and writing it, so the first progress needs a write too.
+	inFiles := f.core.host.Files == nil || (f.core.followed.whole && f.core.log.Index() == index)
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
@@ -143,7 +145,7 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 		f.changeCopy(func() error { f.clearCopy(); return nil })
 	case s != f.subscription:
 		f.core.wake()
-	case s.Whole() && f.unwritten == nil && (f.core.host.Files == nil || f.core.log.Index() == index):
+	case s.Whole() && f.unwritten == nil && inFiles:
 		f.noteApplied(progress{index: f.core.log.Index(), awaited: s.Awaited()}, &then)
 	case s.Whole():
 		f.frames++

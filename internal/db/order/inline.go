@@ -6,7 +6,8 @@ package order
 // reads on: it runs the request, writes the files, and sends the log, the reply or the acknowledgement.
 //
 // A long command or a stalled disk may keep that goroutine, while heartbeats and other clients need the loop. The
-// watchdog then gives the loop to a new goroutine; see package relief.
+// watchdog then gives the loop to a new goroutine; see package relief. It does so at once for a long script, and
+// otherwise within half the interval of heartbeats.
 
 // WorkInLoop follows Receive and ReceiveLog, when no further message is at hand. more says that one is arriving. If
 // the result is true, another goroutine has called resume, and the caller must leave the loop to it.
@@ -38,7 +39,7 @@ func (o *Order) WorkInLoop(more bool, resume func()) (relieved bool) {
 // FlushInLoop is Calls.Flush for an event loop. Its argument and result are those of WorkInLoop.
 func (o *Order) FlushInLoop(resume func()) (relieved bool) {
 	o.Calls.sendSubmitted()
-	return o.Lead.flushInLoop(resume)
+	return o.Lead.flushInLoop(resume, o.queue.wake) // the executor flushes even without a job
 }
 
 // delegate leaves the work of the loops to goroutines that give up on a stalled disk.

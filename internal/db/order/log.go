@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/base/relief"
 	"lateral/internal/db/gate"
 )
 
@@ -14,14 +13,16 @@ import (
 // client has seen on any host.
 func (l *Lead) flushLog() { l.flushLogBy(Files.WriteOut) }
 
-// flushInLoop is flushLog for a loop that another goroutine can resume; see Order.WorkInLoop.
-func (l *Lead) flushInLoop(resume func()) (relieved bool) {
-	var s *relief.Shift
-	if l.core.leading.Load() && l.core.host.Files != nil {
-		s = l.core.watchdog.Begin(resume)
-	}
-	if s == nil {
+// flushInLoop is flushLog for a loop that another goroutine can resume; see Order.WorkInLoop. While a disk or a
+// command keeps an earlier goroutine, it calls otherwise.
+func (l *Lead) flushInLoop(resume, otherwise func()) (relieved bool) {
+	if !l.core.leading.Load() || l.core.host.Files == nil {
 		l.flushLog()
+		return false
+	}
+	s := l.core.watchdog.Begin(resume)
+	if s == nil {
+		otherwise()
 		return false
 	}
 	l.flushLogBy(Files.WriteOutHere)
@@ -50,14 +51,13 @@ func (l *Lead) flushLogBy(writeOut func(Files)) {
 }
 
 // expectAcks starts the probes for the followers that lack a part of the log. The only follower answers its own writes
-// and probes for them, so its acknowledgement matters only once a client of this host waits.
+// and probes for them, so its acknowledgement matters only once a client of this host waits, or once its own probes
+// have begun to back off.
 func (l *Lead) expectAcks() {
-	if len(l.followers) == 1 && len(l.commits)+len(l.reads.waiting) == 0 {
-		return
-	}
+	awaited := len(l.followers) > 1 || len(l.commits)+len(l.reads.waiting) > 0
 	for _, f := range l.followers {
-		if f.feed != nil && max(f.acked, f.expected) < l.syncs.flushed {
-			f.expected = l.syncs.flushed
+		if f.feed != nil && max(f.acked, f.expected) < l.syncs.flushed && (awaited || f.member.probing.asked) {
+			f.expected, f.member.probing.asked = l.syncs.flushed, false
 			l.probes.expect(f.member)
 		}
 	}

@@ -29,6 +29,7 @@ type probing struct {
 	trip  time.Duration // the shortest round trip of a probe; 0 before the first
 	due   time.Time     // when the answer counts as late; zero if none is expected
 	gap   time.Duration // between the last probe and due
+	asked bool          // the member has sent a probe, so an answer for it is late
 }
 
 const (
@@ -90,6 +91,7 @@ func (p *probes) sendDue(m *member) {
 func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {
 	sent := in.Uvarint64()
 	if in.Bad == "" {
+		m.probing.asked = true
 		m.link.Send(binary.AppendUvarint([]byte{echoMessage}, sent), true)
 	}
 }

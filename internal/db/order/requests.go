@@ -366,7 +366,7 @@ func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool)
 				e.core.gate.Lock()
 				e.runGroup()
 			}
-			relieved = e.lead.flushInLoop(resume) // also without a job, for a loop that has been relieved
+			relieved = e.lead.flushInLoop(resume, e.lead.flushLog) // also without a job, for a loop that has been relieved
 			if relieved {
 				return true
 			}
