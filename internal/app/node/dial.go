@@ -44,7 +44,7 @@ func (e *endpoint) expectsJava() bool {
 // errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
 var errMute = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
-// javaNodes filters out the members that Java nodes turned out to be.
+// JavaNode reports whether a member has turned out to be a Java node.
 func (e *endpoint) JavaNode(addrs []string) bool {
 	return e.Java != nil && len(addrs) == 1 && e.Java.Links.Java(addrs[0])
 }

@@ -49,7 +49,7 @@ type asideDir struct {
 	checking, removed atomic.Bool
 }
 
-// IsRemoved returns the result of the last check, and begins the next. A status must not wait for a disk that hangs.
+// isRemoved returns the result of the last check, and begins the next. A status must not wait for a disk that hangs.
 func (d *asideDir) isRemoved() bool {
 	if d.removed.Load() {
 		return true

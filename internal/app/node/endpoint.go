@@ -154,7 +154,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.Any() }
 	}
 	if c.ListenOnly {
-		mc.Listener, mc.Receive = nil, false // Side.run accepts
+		mc.Listener, mc.Receive = nil, false // the Java side accepts
 	}
 	if e.isSpoke() {
 		mc.Spoke, mc.Receive = true, false

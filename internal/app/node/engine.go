@@ -16,9 +16,8 @@ import (
 	"lateral/internal/transfer/bulk/ingest"
 )
 
-// An engine holds the elements of one region. A memoryEngine has them in package region, with
-// auxiliaries; an Region has them in a Raft group. regions.create chooses the engine, and no
-// caller asks which one it got: what differs between them is a method here.
+// An engine holds the elements of one region. A memoryEngine has them in memory, with auxiliaries; a groups.Region has
+// them in a Raft group. regions.create chooses the engine. What differs between them is a method here, or of Region.
 //
 // All methods may be called concurrently. A pointer or a function that is passed through an
 // interface escapes to the heap, so commands are passed by value.
@@ -87,9 +86,9 @@ type writer interface {
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(merge.Merger)
 
-	// Validate returns the error with which do would refuse a command before it changes anything.
+	// Validate returns the error with which Execute would refuse a command before it changes anything.
 	Validate(c cache.Command) error
-	// HoldKey and invalidate are the steps of Region.Change before and after the source is changed.
+	// HoldKey and Invalidate are the steps of Region.Change before and after the source is changed.
 	// release is called last.
 	HoldKey(ctx context.Context, key string) (release func(), err error)
 	Invalidate(ctx context.Context, removal cache.Command) error
@@ -166,7 +165,7 @@ type inspector interface {
 	// Fronted notes that a listener serves the region, which logs evictions by itself.
 	Fronted()
 
-	// Explain and verify are Node.Explain and Node.Verify for this region.
+	// Explain and Verify are Node.Explain and Node.Verify for this region.
 	Explain(ctx context.Context, key string, out *cache.Explanation) error
 	Verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
 }

@@ -67,7 +67,7 @@ func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
 	}
 }
 
-// receiveExact passes a message to a group. The mesh only accepts the names of Names.
+// receiveExact passes a message to a group. The mesh only accepts the names in exactNames.
 func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) error {
 	return e.n.regions.lookup(name).Exact().Group.Receive(consensus.AddrOf(from), message)
 }

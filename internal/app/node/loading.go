@@ -28,7 +28,7 @@ const vacancyTimeout = 35 * time.Second
 // loadPoll is how often a waiting command checks for what no gate announces.
 const loadPoll = 10 * time.Millisecond
 
-// AwaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
+// awaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
 func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Order) error {
 	if e.LoadedNow() {
 		return nil
@@ -84,7 +84,7 @@ func loadingError(e engine) error {
 	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is catching up"))
 }
 
-// WhySeparated says why a node that has just started may be cut off from its cluster, or returns
+// whySeparated says why a node that has just started may be cut off from its cluster, or returns
 // "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
 func (n *Node) whySeparated() string {
 	if time.Since(n.local.Started) >= endpoints.Nameless {
@@ -164,7 +164,7 @@ func (m *memoryEngine) Unready() string {
 	return m.cached.StalledDisk()
 }
 
-// ModeRefusal is one half of the rules at modeChange.
+// ModeRefusal is one half of the rules in groups/change.go.
 func (m *memoryEngine) ModeRefusal() string {
 	for _, e := range m.endpoints {
 		if names := e.mesh.Holders(m.Region.Name()).InForce; len(names) > 0 {

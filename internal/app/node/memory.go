@@ -272,8 +272,7 @@ func (m *memoryEngine) Empty() bool {
 	if m.order == nil {
 		return m.cached.Digest.Root().IsZero()
 	}
-	ranges, _ := m.Region.Built().Counts()
-	return m.Region.Table().Size()+ranges == 0
+	return m.Region.Table().Size() == 0 && len(m.Region.Dataset().History.Ranges()) == 0
 }
 
 // summary is equal on equal replicas. A database keeps no digest unless a peer merges, and is compared by its content.

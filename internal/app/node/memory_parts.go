@@ -81,7 +81,7 @@ type regionView interface {
 	DropChanges(gone func(cache.Stamp) bool) int
 }
 
-// A cacheView is what an engine offers of its Region as it is.
+// A cacheView is what an engine offers of its cached.Region as it is.
 type cacheView interface {
 	lease.Elector
 	Get(now int64, key string) (cache.Element, bool)
@@ -101,5 +101,7 @@ var _ interface {
 	survey.Knower
 	fetch.Common
 	fetch.UseMerger
-	lease.Elector
+	Forgot() uint64
+	Unseen() uint64
+	Covering(key, tags string, s cache.Stamp) []cache.Element
 } = (*memoryEngine)(nil)

@@ -32,7 +32,7 @@ type Region struct {
 	// interface would cost time on every hit and move the caller's key to the heap. If the engine
 	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
 	hits    *memoryEngine
-	group   *groups.Region               // nil unless hits is
+	group   *groups.Region               // nil unless the region is exact
 	carrier atomic.Pointer[memoryEngine] // the last that was opened for group
 }
 

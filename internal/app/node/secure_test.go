@@ -17,7 +17,7 @@ import (
 	"lateral/secret"
 )
 
-// SecretFile writes a file of secrets and returns its path.
+// secretFile writes a file of secrets and returns its path.
 func secretFile(t testing.TB, list ...secret.Secret) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "cluster.secret")

@@ -25,7 +25,7 @@ func (n *Node) Ahead() int64 { return n.local.Ahead() }
 // offsetNote has the offset of a detached clock in the files, in ms.
 const offsetNote = "clock"
 
-// CommonAhead is Ahead for times that clients of all hosts compare. It is 0 if another machine shows the shared clock.
+// commonAhead is Ahead for times that clients of all hosts compare. It is 0 if another machine shows the shared clock.
 func (n *Node) commonAhead() int64 {
 	ahead := n.local.Ahead()
 	if ahead != 0 && n.local.Time.IsDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {

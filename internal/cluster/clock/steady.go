@@ -12,7 +12,7 @@ import (
 // wall clock by a hundredth of the time that passes, and follows it where they differ by less than a second.
 //
 // If the wall clock was ahead before, and is right now, this one is ahead of those of the peers, and they
-// refuse the node (MaxClockSkew). What they tell of theirs decides then, see heard.
+// refuse the node (MaxClockSkew). What they tell of theirs decides then, see Heard.
 type steadyClock struct {
 	Wall   func() time.Time // nil: time.Now
 	anchor atomic.Pointer[anchor]
@@ -85,5 +85,5 @@ func (c *steadyClock) Heard(peer int64) {
 	}
 }
 
-// MaxDifference is by how much those of two members may differ.
+// MaxDifference is by how much the clocks of two members may differ.
 const MaxDifference = time.Second

@@ -143,7 +143,7 @@ func (n *Process) HasIP(ip string) bool {
 	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") }) || net.ParseIP(ip).IsLoopback()
 }
 
-// SuspensionOf returns Shared.suspended. A simulated host may have its own.
+// SuspensionOf returns clock.Shared.Suspended. A simulated host may have its own.
 func SuspensionOf(network Network) func() time.Duration {
 	if simulated, ok := network.(interface{ Suspended() time.Duration }); ok {
 		return simulated.Suspended

@@ -42,7 +42,7 @@ type Process struct {
 	Life          context.Context // of everything that the node runs; set by start
 	Done          chan struct{}   // closed when every goroutine of the node has ended
 
-	Disks, Remotes Tasks         // they outlive life, to write what is queued
+	Disks, Remotes Tasks         // they outlive Life, to write what is queued
 	Linkings       atomic.Uint64 // links of all endpoints that began to come up
 
 	// Awake is when housekeeping last ran (ms), unless it had not run for long before that: a process that

@@ -18,7 +18,7 @@ func LightRule(cluster eviction.Rule) eviction.Rule {
 	return r
 }
 
-// CompleteLightTable is completeTable on a light host.
+// CompleteLightTable has the table of a light host give back each key that leaves it.
 func (m *Database) CompleteLightTable(name string, c *store.Config) {
 	c.HasCopies, c.Marker = true, ""
 	c.Hooks.Chosen = nil

@@ -46,14 +46,14 @@ type Set struct {
 
 // An Owner has the regions of the node.
 type Owner interface {
-	// Databases returns the ordered regions that exist, and existing returns one of them, or nil.
+	// Databases returns the ordered regions that exist, and Existing returns one of them, or nil.
 	Databases() []*Database
 	Existing(name string) *Database
 	// Database creates a region of the log if necessary. It returns nil if this node gives that another mode.
 	Database(name string) *Database
 	// CheckShared fails unless a region of the log that is not ordered here gets its keys in another way.
 	CheckShared(name string) error
-	// Cleared precedes a refill, and refilled follows it.
+	// Cleared precedes a refill, and Refilled follows it.
 	Cleared()
 	Refilled()
 	// Redact returns the part of a key that a report may show.
@@ -72,7 +72,7 @@ type Database struct {
 	Files                journal.Sink                 // nil unless the region persists
 	Backed               atomic.Pointer[backedRegion] // nil without such a tier
 	resumed              resumedWrite
-	tierWatchers         []func() // guarded by creating
+	tierWatchers         []func() // guarded by Set.Creating
 }
 
 // A Mirror connects an ordered region with what cache regions have: disks, remote caches, and peers that merge.

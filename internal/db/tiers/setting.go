@@ -27,7 +27,7 @@ import (
 // The backing tier of the ordered regions is a shared setting (package backing), which each host puts in force here. A
 // tier of the ccf counts until the cluster has the setting, and the primary publishes it.
 
-// A Cluster is one host's part in that.
+// A Cluster is one host's part in the backing tier.
 type Cluster struct {
 	Process   *local.Process
 	Databases *hosted.Set

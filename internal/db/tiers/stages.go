@@ -264,7 +264,7 @@ func (w tierWork) recall(ctx context.Context) error {
 	return w.state.tier.Verify(ctx)
 }
 
-// AwaitDisks keeps the setting from being on a disk before the keys are. A disk that fails is reported by itself.
+// awaitDisks keeps the setting from being on a disk before the keys are. A disk that fails is reported by itself.
 func (w tierWork) awaitDisks(ctx context.Context) {
 	if w.t.Databases.Files == nil {
 		return

@@ -65,15 +65,15 @@ func (m *Region) OpenTier(name string, on *RemoteServer, s *region.Settings, mod
 
 // RunTiers connects the region with its remote tiers. It is not in the table yet.
 func (m *Region) RunTiers() error {
+	if m.Process.Closed.Load() {
+		return cache.ErrClosed
+	}
 	if len(m.Tiers) > 0 && len(m.Disks) > 0 && !m.Region.Mode().Replicated() {
 		m.Gap() // no invalidations came since the earlier life that left it
 	}
 	for _, t := range m.Tiers {
 		t.Attach()
 		m.Process.Remotes.Start(t.Run)
-	}
-	if m.Process.Remotes.Life.Err() != nil {
-		return cache.ErrClosed
 	}
 	return nil
 }

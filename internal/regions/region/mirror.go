@@ -69,6 +69,8 @@ func (r *Region) Settle(now int64) {
 	if !r.isPlain() {
 		r.Merge().Settle()
 		r.Merge().Rest(now)
+	} else if stamp := r.flushed.Load(); stamp != nil && stamp.Time <= r.settings.Stable() {
+		r.flushed.CompareAndSwap(stamp, nil)
 	}
 }
 

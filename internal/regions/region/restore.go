@@ -26,16 +26,23 @@ func (r history) MergeMembers(onto *collection.Collection, d *collection.Delta, 
 	return r.members().Merge(onto, d, at)
 }
 
-func (r history) Ranges() []cache.Element { return r.Built().Ranges() }
+func (r history) Ranges() []cache.Element {
+	if stamp := r.flushed.Load(); stamp != nil && r.Built() == nil {
+		return []cache.Element{{Key: cache.FloorKey(cache.RemoveAll, ""), Stamp: *stamp, State: cache.Floor}}
+	}
+	return r.Built().Ranges()
+}
 
 func (r history) OnDisk(key string) (cache.Element, bool) { return r.diskCopy(key) }
 
 func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
 	if op == cache.RemoveAll && r.isPlain() {
 		_, dropped := r.mem.Reset(stamp.Time, func() {})
-		if dropped != nil { // else the table has later writes, which the layer tells from the rest
+		r.mem.Forgot().Raise(stamp.Time)
+		if last := r.flushed.Load(); last == nil || last.Before(stamp) {
 			r.flushed.Store(&stamp)
-			r.mem.Forgot().Raise(stamp.Time)
+		}
+		if dropped != nil && r.Built() == nil { // only the layer can spare later writes
 			return
 		}
 	}

@@ -150,7 +150,7 @@ func (x *Region) leave(log *slog.Logger) error {
 	return nil
 }
 
-// Progress is the part of Progress that exact regions have.
+// Progress sums the progress of the groups.
 func (s *Set) Progress() (sum uint64) {
 	for _, x := range s.List {
 		sum += x.Group.Progress()

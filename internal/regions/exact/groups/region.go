@@ -155,7 +155,7 @@ func (x *Region) Execute(ctx context.Context, c cache.Command, await bool) (cach
 	return rep, err
 }
 
-// CheckAcks returns an error if a caller asks for more peers than a committed write is known to have
+// checkAcks returns an error if a caller asks for more peers than a committed write is known to have
 // reached, which are the others of a majority.
 func (x *Region) checkAcks(want cache.Acks) error {
 	if want <= 0 && want != cache.AllAcks {

@@ -37,7 +37,7 @@ type Side struct {
 	gens  []*jcs.Generation // announced to: the ccf's, and those heard
 	nodes map[string]javaNode
 	mute  map[int64]*muteNode       // by requester
-	seen  map[int64]*cache.JavaNode // by requester, see java_nodes.go
+	seen  map[int64]*cache.JavaNode // by requester, see discovery.go
 	port  int                       // announced to JCS 2 and later
 	fresh net.Listener              // of that port, if it is not the endpoint's
 
@@ -76,7 +76,7 @@ const (
 // maxJavaNodes bounds what strangers can have us remember.
 const maxJavaNodes = 512
 
-// Open prepares it. A serializer that can't be spoken turns it off: the
+// Open prepares a Side. A serializer that can't be spoken turns it off: the
 // mesh does not need it, and the result is nil.
 func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.NodeID, port int) *Side {
 	ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
