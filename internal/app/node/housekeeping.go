@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/store"
 )
@@ -43,10 +44,7 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 		return
 	}
 	if timed, _ := m.Region.Table().FieldStats(); timed > 0 || m.reportsExpiry() {
-		select {
-		case m.n.regions.watched <- struct{}{}:
-		default:
-		}
+		sleep.Wake(m.n.regions.watched)
 	}
 	m.cached.DropLost()
 	m.cached.Warn()
@@ -121,12 +119,7 @@ func (rs *regions) expire(ctx context.Context) error {
 					watched = true
 				}
 			}
-			pause := time.NewTimer(max(expireEvery, expireFactor*time.Since(began)))
-			select {
-			case <-ctx.Done():
-			case <-pause.C:
-			}
-			pause.Stop()
+			sleep.For(ctx, max(expireEvery, expireFactor*time.Since(began)))
 		}
 	}
 }

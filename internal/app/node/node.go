@@ -279,9 +279,6 @@ func (n *Node) Close() error {
 	return errors.Join(n.err, leaveErr, n.lost(left))
 }
 
-// Closed reports whether the node has ended, or is about to.
-func (n *Node) Closed() bool { return n.local.Closed.Load() }
-
 // Done is closed when the node has ended, by Close, by the context of Open or
 // by a failure, which Close then returns.
 func (n *Node) Done() <-chan struct{} { return n.local.Done }

@@ -22,7 +22,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"lateral/internal/ops/host/hosttest"
+	"lateral/internal/testutil/hosttest"
 	"lateral/internal/testutil/lab"
 )
 

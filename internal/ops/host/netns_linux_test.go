@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"lateral/internal/ops/host/hosttest"
+	"lateral/internal/testutil/hosttest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -113,9 +113,6 @@ func (r *Region) OftenWaits() bool {
 	return r.waits || (!r.Backed() && (r.acks.Load() || r.asks.Load()))
 }
 
-// Replicated reports whether every member has a copy.
-func (r *Region) Replicated() bool { return r.replicated }
-
 // HasCommonVersions reports whether the stamp of a watched key is the same on every member without tiers.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && !r.tiered.Load() }
 

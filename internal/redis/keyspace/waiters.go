@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // waiters are the blocked reads of all sessions.
@@ -120,10 +121,7 @@ func (ws *waiters) wakeIfDue() {
 	if !ws.due.Load() {
 		return
 	}
-	select {
-	case ws.wake <- struct{}{}:
-	default:
-	}
+	sleep.Wake(ws.wake)
 }
 
 // next takes a ready key and returns it with its waiters.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/setting"
@@ -78,12 +79,7 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 	return compared
 }
 
-func (s *Server) settingsChanged() {
-	select {
-	case s.changedSettings <- struct{}{}:
-	default:
-	}
-}
+func (s *Server) settingsChanged() { sleep.Wake(s.changedSettings) }
 
 // reportSettings runs until ctx ends.
 func (s *Server) reportSettings(ctx context.Context) {

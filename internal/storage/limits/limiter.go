@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"
@@ -68,12 +69,7 @@ func (l *Limiter) LogLimit(limit int64) int64 {
 	return share(limit, logShare)
 }
 
-func (l *Limiter) Wake() {
-	select {
-	case l.Poke <- struct{}{}:
-	default:
-	}
-}
+func (l *Limiter) Wake() { sleep.Wake(l.Poke) }
 
 // Admits makes room for a write. With shared, peers need room for it, too.
 func (l *Limiter) Admits(shared bool) bool {

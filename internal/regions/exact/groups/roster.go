@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/ops/host"
 	"lateral/internal/storage/vfs"
 )
@@ -64,7 +65,7 @@ func (r *roster) set(region string, names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.members[region] = names
-	r.wake()
+	sleep.Wake(r.changed)
 }
 
 // setID does not wait for the disk either.
@@ -72,14 +73,7 @@ func (r *roster) setID(region string, id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ids.byRegion[region] = id
-	r.wake()
-}
-
-func (r *roster) wake() {
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
+	sleep.Wake(r.changed)
 }
 
 // run writes each change, and repeats a write that has failed, until ctx ends.
