@@ -127,6 +127,9 @@ func (reg *Registry) ClaimDataDir() error {
 	was, err := readMembership(reg.Process.FS, path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		if err := reg.takeProposals(); err != nil {
+			return err
+		}
 	case err != nil:
 		reg.Process.Log.Warn("it is unknown which cluster the data belongs to; it is used", "file", path, "error", err)
 	case was.Reset, was.Removed && was.Cluster != reg.membership.Cluster:
@@ -168,6 +171,9 @@ func (reg *Registry) recordClaim() {
 // setDataDirAside leaves a new directory locked. Merged with the cluster's, old data could replace its keys, or
 // flush them.
 func (reg *Registry) setDataDirAside() error {
+	if err := reg.stageProposals(); err != nil {
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+	}
 	reg.Process.UnlockDataDir()
 	reg.Process.DataLock = nil
 	aside := reg.Process.DataDir() + archive.JoinSuffix + reg.Process.Wall().UTC().Format(archive.JoinTimeLayout)
@@ -179,7 +185,7 @@ func (reg *Registry) setDataDirAside() error {
 	if err := reg.Process.LockDataDir(); err != nil {
 		return err
 	}
-	return reg.bringSettings(aside)
+	return reg.takeProposals()
 }
 
 // updateMembership changes the record, and writes it if it differs from the file. A failure is logged, since a
@@ -302,17 +308,38 @@ func (hl *List) renew(m *membership) {
 	hl.recordedPeers.Store(&peers)
 }
 
-// bringSettings gives a new data directory the settings of the directory that was set aside, as proposals.
-func (reg *Registry) bringSettings(aside string) error {
-	entries, err := ReadShared(reg.Process.FS, aside)
+// proposalsFile holds the host's settings while its data directory is replaced. It stands beside that directory,
+// so a start that fails or crashes in between loses no password.
+func (reg *Registry) proposalsFile() string { return reg.Process.DataDir() + ".proposals" }
+
+// stageProposals writes proposalsFile, unless the host has no settings.
+func (reg *Registry) stageProposals() error {
+	entries, err := ReadShared(reg.Process.FS, reg.Process.DataDir())
 	if err != nil {
-		reg.Process.Log.Warn("the settings and users that this host has had cannot be read, so only the cluster's count", "dir", aside, "error", err)
+		reg.Process.Log.Warn("the settings and users that this host has had cannot be read, so only the cluster's count", "dir", reg.Process.DataDir(), "error", err)
 	}
-	file := shared.ProposalFile(entries)
-	if file == nil {
+	if len(entries) == 0 {
 		return nil
 	}
-	return vfs.ReplaceFile(reg.Process.FS, filepath.Join(reg.Process.DataDir(), SharedFile), file)
+	return vfs.ReplaceFile(reg.Process.FS, reg.proposalsFile(), shared.ProposalFile(entries))
+}
+
+// takeProposals makes proposalsFile, if it exists, the settings of a new data directory.
+func (reg *Registry) takeProposals() error {
+	file, err := vfs.ReadFile(reg.Process.FS, reg.proposalsFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && len(file) > 0 {
+		err = vfs.ReplaceFile(reg.Process.FS, filepath.Join(reg.Process.DataDir(), SharedFile), file)
+	}
+	if err == nil {
+		err = reg.Process.FS.Remove(reg.proposalsFile())
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+	}
+	return nil
 }
 
 // SharedFile has the shared settings, in the directory of DataDir.
