@@ -120,6 +120,8 @@ func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
+	// A host that is rolled back to 173fc03f sends all of its file, and its own password must not become the cluster's.
+	entries = slices.DeleteFunc(entries, Entry.isProposed)
 	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
 	return nil
 }
