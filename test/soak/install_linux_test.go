@@ -6,7 +6,6 @@ package soak
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -46,7 +45,7 @@ func buildPackages(t *testing.T) packages {
 		p.next = filepath.Join(dir, "lateral_1.1.0_amd64.deb")
 	}
 	p.version = runInRoot(t, "dpkg-deb", "--field", p.next, "Version")
-	name := os.Getenv(mutant.Env)
+	name := lab.Mutant()
 	if name == "" {
 		return p
 	}
@@ -128,7 +127,7 @@ func (s *soak) installNext(h *host) {
 	h.version = s.packages.version
 	if s.packages.mutant != "" {
 		h.Put(s.packages.mutant, "/usr/bin/lateral")
-		h.Type("echo " + mutant.Env + "=" + os.Getenv(mutant.Env) + " >>/etc/lateral/flags")
+		h.Type("echo " + mutant.Env + "=" + lab.Mutant() + " >>/etc/lateral/flags")
 	}
 }
 

@@ -6,6 +6,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -117,6 +118,14 @@ func TestUnusedVariablesAreNamed(t *testing.T) {
 		}
 		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "sesame") {
 			t.Errorf("%s: %q, want %q", env, got, want)
+		}
+	}
+}
+
+func TestProgramInheritsNoSwitchOfTheTests(t *testing.T) {
+	for _, name := range []string{"LATERAL_FULL", "LATERAL_EXHAUSTIVE", "LATERAL_REQUIRE", "LATERAL_CHECKOUTS", "LATERAL_MUTANT"} {
+		if os.Getenv(name) != "" {
+			t.Errorf("the program would warn of %s", name)
 		}
 	}
 }

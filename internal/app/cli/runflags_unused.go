@@ -35,9 +35,8 @@ func databaseDirectives(env map[string]string) (names []string) {
 // serviceLink matches what Kubernetes sets for a Service whose name begins with lateral, and Docker for such a link.
 var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(ADDR|PORT|PROTO))?$|_ENV_`)
 
-// readElsewhere are the variables of the systemd units and of the other commands, and
-// the switches of the project's tests, which the program inherits.
-var readElsewhere = []string{"flags", "runtime-dir", "checkouts", "exhaustive", "full", "mutant", "require", "test-child"}
+// readElsewhere are the variables of the systemd units and of the other commands.
+var readElsewhere = []string{"flags", "runtime-dir"}
 
 // unusedVariables returns a finding for each variable that looks like Lateral's and has no effect. None is an error,
 // because the variable may belong to the application or to another release. None shows a value, which may be a password.

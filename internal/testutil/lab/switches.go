@@ -4,12 +4,40 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
+
+// A testSwitch is a variable that steers the tests. The program warns of each variable with its prefix that it does not
+// know, so a test process renames the switches before it starts anything. Child tests inherit the new names.
+type testSwitch struct{ given, inherited string }
+
+var (
+	fullSwitch       = takeSwitch("LATERAL_FULL")
+	exhaustiveSwitch = takeSwitch("LATERAL_EXHAUSTIVE")
+	requireSwitch    = takeSwitch("LATERAL_REQUIRE")
+	checkoutsSwitch  = takeSwitch("LATERAL_CHECKOUTS")
+	mutantSwitch     = takeSwitch("LATERAL_MUTANT")
+)
+
+func takeSwitch(name string) testSwitch {
+	s := testSwitch{name, strings.Replace(name, "LATERAL", "LAB", 1)}
+	if value, isSet := os.LookupEnv(name); isSet {
+		_ = os.Setenv(s.inherited, value) // both calls fail only for an invalid name
+		_ = os.Unsetenv(name)
+	}
+	return s
+}
+
+// value also reads the given name, because go test caches a result by the variables that the test has read.
+func (s testSwitch) value() string { return cmp.Or(os.Getenv(s.given), os.Getenv(s.inherited)) }
+
+// Mutant returns the rule that LATERAL_MUTANT asks a soak run to turn off, or "".
+func Mutant() string { return mutantSwitch.value() }
 
 // CI reports whether the test was built with the tag ci, which adds the tests that go test ./... leaves to .ci/run.
 func CI() bool { return slices.Contains(strings.Split(BuildSetting("-tags"), ","), "ci") }
@@ -25,7 +53,7 @@ func Slow(t testing.TB) {
 
 // Full reports whether LATERAL_FULL asks for the tests of real processes, Java nodes,
 // browsers and packages.
-func Full() bool { return os.Getenv("LATERAL_FULL") != "" }
+func Full() bool { return fullSwitch.value() != "" }
 
 // Long skips such a test unless the run is full: go test ./... is to stay quick.
 func Long(t testing.TB) {
@@ -36,7 +64,7 @@ func Long(t testing.TB) {
 }
 
 // Exhaustive reports whether LATERAL_EXHAUSTIVE asks for all seeds, sizes and clients.
-func Exhaustive() bool { return os.Getenv("LATERAL_EXHAUSTIVE") != "" }
+func Exhaustive() bool { return exhaustiveSwitch.value() != "" }
 
 // Count returns all in an exhaustive run, and else few.
 func Count[T any](few, all T) T {
@@ -60,7 +88,7 @@ func Heavy(t testing.TB) {
 // A test that lacks what no installation provides, such as a kernel feature, calls t.Skip.
 func Missing(t testing.TB, reason string) {
 	t.Helper()
-	if os.Getenv("LATERAL_REQUIRE") != "" {
+	if requireSwitch.value() != "" {
 		t.Fatalf("LATERAL_REQUIRE is set, but this test %s", reason)
 	}
 	t.Skip(reason)
@@ -105,7 +133,7 @@ func Tool(t testing.TB, name string) string {
 // repository: LATERAL_CHECKOUTS, or the one that ".ci/run checkouts" fills. It need not exist.
 func Checkouts(t testing.TB) string {
 	t.Helper()
-	if dir := os.Getenv("LATERAL_CHECKOUTS"); dir != "" {
+	if dir := checkoutsSwitch.value(); dir != "" {
 		return dir
 	}
 	return Tool(t, "checkouts")
@@ -113,7 +141,7 @@ func Checkouts(t testing.TB) string {
 
 // Child is the environment variable by which a test binary tells a copy of itself what to do.
 // Each package defines its values. It is no switch for people.
-const Child = "LATERAL_TEST_CHILD"
+const Child = "LAB_TEST_CHILD"
 
 // SkipLikeChild takes the output of a child that has run this test with -test.v and succeeded.
 // Success alone is also the result of a test that was skipped, or not found.

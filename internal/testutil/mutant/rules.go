@@ -4,7 +4,7 @@
 // noticed. A program with one rule off is a mutant.
 //
 // The product has no switches. They are patches in the folder rules, which a build overlay adds, all at once. The
-// environment variable LATERAL_MUTANT then names the rule that is off. A rule is a paragraph:
+// environment variable LAB_MUTANT then names the rule that is off. A rule is a paragraph:
 //
 //	rule TakeNeedsMajority: Take needs the votes of a majority.
 //	test internal/app/node TestTakePartitioned
@@ -35,7 +35,7 @@ import (
 )
 
 // Env is the environment variable that names the rule to switch off.
-const Env = "LATERAL_MUTANT"
+const Env = "LAB_MUTANT"
 
 // A Rule is something that the code must do.
 type Rule struct {

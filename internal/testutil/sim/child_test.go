@@ -78,7 +78,7 @@ func reportOf(p *Plan, r Result) report {
 }
 
 // childEnv marks a child, which reads its orders from standard input.
-const childEnv = "LATERAL_TEST_CHILD"
+const childEnv = "LAB_TEST_CHILD"
 
 // Of how many schedules a child collects the garbage, and sends a sum, at once. These are counts
 // and not times, so that a child does the same on a fast and on a slow machine.
