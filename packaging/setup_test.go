@@ -159,9 +159,10 @@ func TestLaterHostChangesNoSetting(t *testing.T) {
 
 	later.Type("systemctl stop lateral")
 	expectOutput(first, "lateral rotate", ": "+first.Name+".")
+	expectOutput(later, "lateral join "+line(), "keeps the role --light")
 	expectOutput(later, "lateral join --light "+line(), "is linked with")
 
-	expectOutput(later, "lateral join "+line(), "what this host had for: timeout.\nThis host keeps its password")
+	expectOutput(later, "lateral join --full "+line(), "what this host had for: timeout.\nThis host keeps its password")
 	expectOutput(later, "systemctl restart lateral && redis-cli get login", "NOAUTH")
 	expectOutput(later, "redis-cli -a "+password+" set login anna", "OK")
 	expectOutput(first, "redis-cli config get timeout", "timeout\n0")

@@ -22,6 +22,7 @@ type joinCmd struct {
 	Witness    bool   `xor:"role" help:"Only vote, and hold no data. With it, two hosts never have two primaries."`
 	Light      bool   `xor:"role" help:"Keep only the keys that this host's clients read, with no disk and no vote."`
 	Ephemeral  bool   `xor:"role" help:"Hold all keys, but leave the cluster by stopping."`
+	Full       bool   `xor:"role" help:"Hold all keys, and vote. It is the default for a host that is new to the cluster."`
 	Force      bool   `help:"Set this host's keys aside even if the cluster has none. On a host of the cluster: take a changed secret."`
 	Again      bool   `help:"Without an invitation: bring a removed host, or one with unrelated data, back into its cluster as a new one."`
 	memberFlags
@@ -36,9 +37,10 @@ invitation's addresses or by multicast, whichever works, and encrypt their links
 The hosts that begin a cluster keep their settings and users. A later host takes the
 cluster's, and keeps its own password until the cluster has one.
 
-It can be repeated. A host without data takes a corrected invitation, or another role,
-as a whole. On other hosts of that cluster it updates the addresses, and brings a
-removed host back. To move such a host to another cluster, run lateral leave first.
+It can be repeated, and the host keeps its role in that cluster unless a flag names
+another. A host without data takes a corrected invitation, or another role, as a whole.
+On other hosts of that cluster it updates the addresses and a rotated secret, and brings
+a removed host back. To move such a host to another cluster, run lateral leave first.
 If the server cannot start with the new files, the host is left as it was.
 
 The exit status is 1 if the files are written but the running server reaches no peer.
@@ -93,14 +95,21 @@ func needsNoPeer(st *cache.Status, named bool) bool {
 // write makes the files those of the invitation's cluster. answered says that a host of it is known to run.
 func (c *joinCmd) write(ctx context.Context, m *member, v invitation.Invitation) (answered bool, err error) {
 	k, err := m.kinshipWith(v)
-	switch {
-	case err != nil:
+	if err != nil {
 		return false, err
+	}
+	if k == inSameCluster || k == withOtherSecret {
+		c.keepRole(m)
+	}
+	switch {
 	case k == inNoCluster:
 		return c.join(ctx, m, v, v.Peers())
 	case c.mayMove(ctx, m, v, k):
 		return c.move(ctx, m, v)
 	case k == inSameCluster:
+		if err := m.renewSecretFile(v); err != nil {
+			m.change.say("The rotated secret is only in the state directory: %v", err)
+		}
 		return c.update(ctx, m, v)
 	case k == withOtherSecret && c.Force:
 		if err := c.takeSecret(ctx, m, v); err != nil {
@@ -167,12 +176,28 @@ func (c *joinCmd) role() invitation.Role {
 	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}
 }
 
-// roleChange returns the keys of roles that the files lack, and those that an earlier join has written and this one does not ask for.
+func (c *joinCmd) namesRole() bool { return c.Witness || c.Light || c.Ephemeral || c.Full }
+
+// keepRole makes a command without a role ask for the present one. The line that lateral invite prints
+// has no role, and is pasted on hosts of every kind.
+func (c *joinCmd) keepRole(m *member) {
+	if c.namesRole() {
+		return
+	}
+	l := m.endpoint.Lateral
+	c.Witness, c.Light, c.Ephemeral = l.Witness, l.Light, l.Ephemeral
+	for _, s := range c.role().Settings() {
+		m.change.say("This host keeps the role --%s; --full asks for an ordinary host.", strings.ToLower(s.Key))
+	}
+}
+
+// roleChange returns the keys of roles that the files lack, and those that are to go. A line that the operator has
+// written goes only with --full.
 func (c *joinCmd) roleChange(m *member) (added []invitation.Setting, removed []string) {
 	l, wanted := m.endpoint.Lateral, c.role().Settings()
 	present := invitation.Role{Witness: l.Witness, Light: l.Light, Ephemeral: l.Ephemeral}.Settings()
 	for _, s := range present {
-		if !slices.Contains(wanted, s) && m.isJoined(s.Key) {
+		if !slices.Contains(wanted, s) && (m.isJoined(s.Key) || c.Full) {
 			removed = append(removed, s.Key)
 		}
 	}
@@ -228,7 +253,7 @@ func (c *joinCmd) update(ctx context.Context, m *member, v invitation.Invitation
 
 func (m *member) sayRoleEnds(keys []string) {
 	for _, key := range keys {
-		m.change.say("This host gives up the role --%s, since the command lacks that flag.", strings.ToLower(key))
+		m.change.say("This host gives up the role --%s.", strings.ToLower(key))
 	}
 }
 
@@ -274,7 +299,7 @@ func (m *member) rejoinAsNew() {
 
 // rejoin needs no file, so it also serves a container.
 func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
-	if c.Witness || c.Light || c.Ephemeral {
+	if c.namesRole() {
 		return &console.Problem{Saw: "--again keeps the role of the host", Do: "for another role, give the invitation in its place"}
 	}
 	running, err := c.Services("")

@@ -119,6 +119,11 @@ func (c *joinCmd) takeSecret(ctx context.Context, m *member, v invitation.Invita
 		return &console.Problem{Saw: "no host of the invitation answers and has keys", Why: "its secret may be that of a host that was set up again; nothing was changed",
 			Do: keepData}
 	}
+	return m.writeSecret(v)
+}
+
+// writeSecret needs no restart, because the server reloads the file.
+func (m *member) writeSecret(v invitation.Invitation) error {
 	if err := m.change.remember(m.secretPath()); err != nil {
 		return err
 	}
@@ -127,6 +132,23 @@ func (c *joinCmd) takeSecret(ctx context.Context, m *member, v invitation.Invita
 	}
 	m.change.say("Wrote the new secret of cluster %s to %s.", v.Cluster, m.secretPath())
 	return nil
+}
+
+// renewSecretFile writes the secret of a finished rotation to cluster.secret, so that the host can link after the loss
+// of its state directory. The service cannot do so itself, since it may not write to its configuration.
+func (m *member) renewSecretFile(v invitation.Invitation) error {
+	if !m.isJoined("ClusterSecretFile") { // a file of the operator may serve other clusters too
+		return nil
+	}
+	configured, err := m.configuredSecrets()
+	if err != nil || slices.Contains(configured, v.Secret) {
+		return err
+	}
+	inForce, err := m.secrets()
+	if err != nil || len(inForce) != 1 { // a pending rotation still needs the old secret
+		return err
+	}
+	return m.writeSecret(v)
 }
 
 const keepData = "to keep the data of this host, run lateral invite here, and paste that line on the other host"

@@ -97,7 +97,7 @@ func (f *memberFlags) readMember(files []string) (*member, error) {
 		}
 		m.sources = append(m.sources, ccf.Source{Name: name, Data: text})
 	}
-	m.customized = len(files) > 1 || hasOwnSettings(m.sources[0].Data)
+	m.customized = len(files) > 1 || hasOwnSettings(m.text())
 	if err := m.parse(); err != nil {
 		return nil, err
 	}
@@ -136,8 +136,8 @@ func isFileName(path string) bool {
 }
 
 // hasOwnSettings reports whether a file sets more than invite and join do, apart from ports and peers.
-func hasOwnSettings(text []byte) bool {
-	for line := range strings.Lines(string(text)) {
+func hasOwnSettings(text string) bool {
+	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		ofHost := strings.HasPrefix(line, invitation.Endpoint) && !strings.HasPrefix(line, invitation.Endpoint+"UdpDiscovery")
 		if !strings.HasPrefix(line, "#") && !ofHost && !strings.Contains(memberConfig, line) {

@@ -3,7 +3,9 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -32,9 +34,12 @@ func (m *member) line(key, value string) string {
 	return "jcs.auxiliary." + m.endpoint.Name + ".attributes." + key + "=" + value + "\n"
 }
 
+var lineEnd = regexp.MustCompile(`\r\n?|\n`)
+
+// text returns the file with a line feed for each of the line ends that the parser counts.
 func (m *member) text() string {
 	text, _ := textfmt.Decode(m.sources[0].Data)
-	return string(text)
+	return lineEnd.ReplaceAllString(string(text), "\n")
 }
 
 // without returns the text without the lines of some keys of the endpoint.
@@ -44,19 +49,22 @@ func (m *member) without(keys ...string) string {
 		at := m.endpoint.Lateral.Where[key]
 		continued := at.File == m.path && at.Line > 0
 		for i := at.Line - 1; continued && i < len(lines); i++ {
-			continued = strings.HasSuffix(strings.TrimRight(lines[i], "\r\n"), `\`)
+			continued = strings.HasSuffix(strings.TrimRight(lines[i], "\n"), `\`)
 			lines[i] = ""
 		}
 	}
 	return strings.Join(lines, "")
 }
 
-// setText makes the file of a text and further lines with full keys.
+// setText makes the file of a text and further lines with full keys. The file keeps its kind of line end.
 func (m *member) setText(text, lines string) error {
 	if m.impliesMode {
 		lines = "\nMode=ordered\n" + lines
 	}
-	m.sources[0].Data = []byte(strings.TrimRight(text, "\r\n") + "\n" + lines)
+	before, _ := textfmt.Decode(m.sources[0].Data)
+	end := cmp.Or(string(lineEnd.Find(before)), "\n")
+	text = strings.TrimRight(text, "\n") + "\n" + lines
+	m.sources[0].Data = []byte(strings.ReplaceAll(text, "\n", end))
 	return m.parse()
 }
 

@@ -91,7 +91,7 @@ func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 			console.Escape(strings.Join(textfmt.Redis.Names(r.Volatile), ", ")))
 	}
 	if invitation == "" {
-		s.Err.Printf("lateral invite prints the new invitation.\n")
+		s.Err.Printf("lateral invite prints the new invitation. Join each host with it, so that its cluster.secret is current too.\n")
 		return
 	}
 	s.Err.Printf("Store this invitation in the place of the old one, for new hosts:\n")
