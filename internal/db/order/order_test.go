@@ -23,7 +23,8 @@ func (p fakePeer) Reached() time.Time { return time.Time{} }
 
 type fakeLink struct {
 	Link
-	sent []string
+	sent  []string
+	rings bool // its alarms do; other tests call the parts without the lock
 }
 
 func (l *fakeLink) Addrs() []string     { return nil }
@@ -32,7 +33,12 @@ func (l *fakeLink) Wake()               {}
 func (l *fakeLink) Flush()              {}
 func (l *fakeLink) Hold(message []byte) { l.Send(message, false) }
 
-func (l *fakeLink) NewAlarm(ring func()) Alarm { return rawsock.NewAlarm(nil, ring) }
+func (l *fakeLink) NewAlarm(ring func()) Alarm {
+	if !l.rings {
+		ring = func() {}
+	}
+	return rawsock.NewAlarm(nil, ring)
+}
 
 func (l *fakeLink) SendLong(head, body []byte)  { l.Send(append(head, body...), false) }
 func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }

@@ -24,7 +24,7 @@ func probesWithin(o *Order, l *fakeLink, d time.Duration) []string {
 
 func TestProbesFollowALateReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		link := new(fakeLink)
+		link := &fakeLink{rings: true}
 		o := newFollower(t, link)
 		call := func() {
 			o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
@@ -55,7 +55,7 @@ func TestProbesFollowALateReply(t *testing.T) {
 func TestProbesAllowForTheRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 10 * time.Millisecond
-		link := new(fakeLink)
+		link := &fakeLink{rings: true}
 		o := newFollower(t, link)
 		defer o.close()
 		time.Sleep(trip)
