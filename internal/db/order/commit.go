@@ -232,6 +232,10 @@ func (q *quorum) without(m *member) uint64 {
 	return q.least
 }
 
+// maxUnbatched is the number of waiting commits beyond which the write loops send. More is then about to follow, which
+// they join into fewer packets.
+const maxUnbatched = 4
+
 // links is a small set.
 type links []Link
 
@@ -277,7 +281,11 @@ func (l *Lead) advanceLocked(then *callbacks) {
 		}
 	}
 	for _, link := range due {
-		then.add(link.Flush)
+		if len(l.commits) > maxUnbatched {
+			then.add(link.Wake)
+		} else {
+			then.add(link.Flush)
+		}
 	}
 	if leads && !l.core.Acts() && len(l.commits) == 0 && q.least >= l.core.log.Index() && !l.drained {
 		l.drained = true

@@ -119,3 +119,15 @@ func TestOnlyFollowerIsProbedOnceAClientWaits(t *testing.T) {
 	o.FlushInLoop(nil)
 	tr.expect(t, "write set send")
 }
+
+func TestManyWaitingCommitsLeaveTheLogToTheWriteLoop(t *testing.T) {
+	tr := new(trace)
+	o := primaryWithRequest(tr, nil)
+	o.Lead.followers[2] = &follower{member: o.Roster.members[2], feed: new(replica.Feed), listed: true}
+	o.mark(string(rune(endMark)))
+	for range maxUnbatched + 1 {
+		o.term.Load().Commit(func(error) {})
+	}
+	o.FlushInLoop(nil)
+	tr.expect(t, "write set hand-over")
+}
