@@ -46,7 +46,7 @@ func TestPagesArePublished(t *testing.T) {
 		t.Fatal(err)
 	}
 	text, _ := os.ReadFile(filepath.Join(root, pagePath))
-	if !strings.Contains(string(text), "| 1.00 ms | 2.00 ms |\n|---|---|---|\n| near & far | 5.0 | 10.0 |\n\nConditions.") {
+	if !strings.Contains(string(text), "| 1.00 ms | 2.00 ms |\n|---|---|---|\n| near & far | 5.00 | 10.0 |\n\nConditions.") {
 		t.Errorf("the page:\n%s", text)
 	}
 	var image struct {
