@@ -16,16 +16,16 @@ import (
 )
 
 // secrets is web.Secrets.
-type secrets struct{ *service }
+type secrets struct{ service *service }
 
-func (v secrets) Rotate(ctx context.Context) error { return node.OfNode(v.node).Rotate(ctx) }
+func (v secrets) Rotate(ctx context.Context) error { return node.OfNode(v.service.node).Rotate(ctx) }
 
 func (v secrets) Secret() (s web.Secret) {
-	valid := node.OfNode(v.node).Secrets()
+	valid := node.OfNode(v.service.node).Secrets()
 	for _, k := range valid {
 		s.Valid = append(s.Valid, k.Text())
 	}
-	if invited, err := invitation.Read(v.options.Join); err == nil && len(valid) > 0 { // it fails without --join
+	if invited, err := invitation.Read(v.service.options.Join); err == nil && len(valid) > 0 { // it fails without --join
 		invited.Secret = valid[0]
 		s.Invitation = invited.Text()
 	}

@@ -20,7 +20,7 @@ var ErrNoRoom = errors.New("the keys do not fit into the memory of every host")
 
 // A recall gives every copy all keys, by way of the log.
 type recall struct {
-	*Database
+	Database  *Database
 	term      *order.Term
 	checkRoom func() error
 	progress  func(keys int)
@@ -46,8 +46,8 @@ func (d *Database) Recall(ctx context.Context, term *order.Term, forced bool, ch
 }
 
 func (r recall) logRemains(ctx context.Context) error {
-	r.readFloors(ctx, false) // their master may be the lost one
-	r.floors.whole.Store(true)
+	r.Database.readFloors(ctx, false) // their master may be the lost one
+	r.Database.floors.whole.Store(true)
 	err := r.logTier(ctx)
 	if errors.Is(err, ErrNoRoom) || errors.Is(err, masters.ErrSkipped) {
 		return nil
@@ -59,7 +59,7 @@ func (r recall) logTier(ctx context.Context) error {
 	if err := r.checkRoom(); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
-	return r.Walk(ctx, func(keys []string) (err error) {
+	return r.Database.Walk(ctx, func(keys []string) (err error) {
 		for len(keys) > 0 && err == nil {
 			keys, err = r.logStored(ctx, keys)
 		}
@@ -76,12 +76,12 @@ func (d *Database) evictions() uint64 {
 // logMemory logs the keys that the primary has, since the others may have evicted them.
 func (r recall) logMemory(ctx context.Context) (err error) {
 	const stepKeys, stepBytes = 512, 1 << 20 // clients wait meanwhile
-	keys := r.table.Keys(r.tier.c.Now(), func(string) bool { return true })
+	keys := r.Database.table.Keys(r.Database.tier.c.Now(), func(string) bool { return true })
 	for len(keys) > 0 && err == nil {
 		err = r.step(ctx, func(by *db.Writer) (done int, err error) {
 			for bytes := 0; done < min(len(keys), stepKeys) && bytes < stepBytes && err == nil; done++ {
 				var logged int
-				logged, err = r.db.Recall(by, keys[done], nil)
+				logged, err = r.Database.db.Recall(by, keys[done], nil)
 				bytes += logged
 			}
 			keys = keys[done:]
@@ -93,20 +93,20 @@ func (r recall) logMemory(ctx context.Context) (err error) {
 
 // logStored stores and logs those of some keys that memory lacks. It returns the keys that may have changed meanwhile.
 func (r recall) logStored(ctx context.Context, keys []string) (again []string, err error) {
-	generations := r.generations(keys)
+	generations := r.Database.generations(keys)
 	keys = slices.DeleteFunc(keys, func(key string) bool {
-		_, held := r.table.Lookup(key)
+		_, held := r.Database.table.Lookup(key)
 		return held
 	})
-	err = r.Load(ctx, keys, func(elements []cache.Element) error {
+	err = r.Database.Load(ctx, keys, func(elements []cache.Element) error {
 		return r.step(ctx, func(by *db.Writer) (done int, _ error) {
 			for i := range elements {
 				e := &elements[i]
-				if r.generation(e.Key) != generations[e.Key] {
+				if r.Database.generation(e.Key) != generations[e.Key] {
 					again = append(again, e.Key)
 					continue
 				}
-				_, err := r.db.Recall(by, e.Key, e)
+				_, err := r.Database.db.Recall(by, e.Key, e)
 				if err != nil {
 					return done, fmt.Errorf("key %.100q: %w", e.Key, err)
 				}
@@ -120,8 +120,8 @@ func (r recall) logStored(ctx context.Context, keys []string) (again []string, e
 
 // step is write, and fails as soon as memory cannot keep what has been logged.
 func (r recall) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
-	err := r.write(ctx, r.term, func(by *db.Writer) error {
-		if r.order.Notes.NotesWanted() {
+	err := r.Database.write(ctx, r.term, func(by *db.Writer) error {
+		if r.Database.order.Notes.NotesWanted() {
 			by.Note = db.QuietNote
 		}
 		keys, err := log(by)
@@ -131,8 +131,8 @@ func (r recall) step(ctx context.Context, log func(by *db.Writer) (keys int, err
 	if err != nil {
 		return err
 	}
-	lost := r.evictions() > r.evicted && r.table.Rule().Limit == 0 // its own limit would take the same keys from the tier
-	if lost && r.table.Role() != store.Independent {               // else a disk has them
+	lost := r.Database.evictions() > r.evicted && r.Database.table.Rule().Limit == 0 // its own limit would take the same keys from the tier
+	if lost && r.Database.table.Role() != store.Independent {                        // else a disk has them
 		return ErrNoRoom
 	}
 	if err := r.checkRoom(); err != nil {

@@ -153,7 +153,7 @@ const (
 	errSyncUnordered = wire.Error("ERR WAITAOF needs databases with Mode=ordered")
 )
 
-func (r *Region) persists() bool { return r.memory != nil && r.memory.HasJournal() }
+func (r *Region) persists() bool { return r.memory != nil && r.memory.Region.HasJournal() }
 
 // AllSyncable reports whether the order can sync the changes of all regions to this host's disk.
 func (rs Regions) AllSyncable() bool {

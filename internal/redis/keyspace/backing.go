@@ -74,14 +74,14 @@ func (l lister) count(r *Region) int {
 	case listed && l.drafting():
 		return len(l.matching(r, visible))
 	case listed:
-		n, err := r.backing.Count(l.ctx, visible)
+		n, err := r.backing.Count(l.Session.ctx, visible)
 		if r.endedTier(err) {
 			return r.Len()
 		}
 		failListing(l.Session, err)
 		return n
 	case l.drafting():
-		return l.draft.len(l.now, r)
+		return l.Session.draft.len(l.Session.now, r)
 	}
 	return r.Len()
 }
@@ -122,7 +122,7 @@ func (l lister) stored(r *Region, from uint64, n int) (names []string, next uint
 	}
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
-		page, cursor, err := r.backing.Scan(l.ctx, next, n)
+		page, cursor, err := r.backing.Scan(l.Session.ctx, next, n)
 		if r.endedTier(err) { // the caller would take a cursor of memory for one of the tier
 			return r.Scan(0, math.MaxInt)
 		}

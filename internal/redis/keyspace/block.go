@@ -141,7 +141,7 @@ func (k *Keyspace) followWrites(r *Region) error {
 		return k.watchForBlockedReads()
 	}
 	r.followed.Do(func() {
-		r.memory.Watchers().OnWrite(func(name string) {
+		r.memory.Region.Watchers().OnWrite(func(name string) {
 			k.waiters.noteWrite(Key{r, name})
 			k.waiters.wakeIfDue()
 		})
@@ -155,7 +155,7 @@ func (k *Keyspace) followRemovals(r *Region) {
 		return
 	}
 	r.removalsFollowed.Do(func() {
-		r.memory.Watchers().OnRemoval(func(name string, many bool) {
+		r.memory.Region.Watchers().OnRemoval(func(name string, many bool) {
 			k.waiters.noteRemoval(Key{r, name}, many)
 			k.waiters.wakeIfDue()
 		})

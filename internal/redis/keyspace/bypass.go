@@ -33,7 +33,7 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 		return b, false
 	}
 	// A transaction must not find a key live that this read has found expired.
-	s.now, possible = base.memory.Table().Budget().ReaderInstant(s.now)
+	s.now, possible = base.memory.Region.Table().Budget().ReaderInstant(s.now)
 	return Bypass{s, d, s.Turn.order.Reads.LastWhole(), d.Tx().Mark()}, possible
 }
 

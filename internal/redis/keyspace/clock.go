@@ -89,7 +89,7 @@ func (s *Session) thaw() {
 // A read of several keys under the shared gate may then have seen two instants.
 func (s *Session) Overtaken() bool {
 	for _, r := range s.selected.db.Regions {
-		if r.memory != nil && r.memory.Table().ExpiredAfter(s.now) {
+		if r.memory != nil && r.memory.Region.Table().ExpiredAfter(s.now) {
 			return true
 		}
 	}

@@ -55,7 +55,7 @@ func (d *draft) inPlace(r *Region) *db.DB {
 	e := engine{r, r.isolated()}
 	d.engines = append(d.engines, e)
 	if e.db != nil && d.tx == nil {
-		d.tx, d.budget = e.db.Tx(), r.memory.Table().Budget()
+		d.tx, d.budget = e.db.Tx(), r.memory.Region.Table().Budget()
 		d.used = d.budget.Used()
 	}
 	return e.db
@@ -279,7 +279,7 @@ func (d *draft) scan(l lister, r *Region, from uint64, n int) (names []string, n
 	if !cleared {
 		names, next = l.stored(r, from, n)
 	}
-	added := func(k Key) bool { return cleared || !k.inMemory(l.now) }
+	added := func(k Key) bool { return cleared || !k.inMemory(l.Session.now) }
 	names = slices.DeleteFunc(names, func(name string) bool {
 		key, written := d.keys[Key{r, name}]
 		return written && (key == nil || (from == 0 && added(Key{r, name}))) // that one is on a disk

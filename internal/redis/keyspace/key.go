@@ -34,7 +34,7 @@ func (s *Session) Key(arg []byte) Key {
 func (r *Region) key(key string) Key {
 	name := nameOf(key)
 	if name[0] == 0 && r.memory != nil {
-		name = r.memory.StoredKey(name)
+		name = r.memory.Region.StoredKey(name)
 	}
 	return Key{r, name}
 }

@@ -105,7 +105,7 @@ func (d *Database) Len() (n int) {
 	const promptly = 256 // hashes; more would hold up other clients
 	for _, r := range d.Regions {
 		if r.memory != nil {
-			r.memory.Table().ExpireFields(r.Now(), promptly)
+			r.memory.Region.Table().ExpireFields(r.Now(), promptly)
 		}
 		n += r.Len()
 	}

@@ -109,7 +109,7 @@ func plan(k Key, v cache.Value) (end func()) {
 		edit.PlanPlain()
 		return func() {}
 	}
-	return k.Region.memory.Plan(k.Region.Now(), k.Name, edit)
+	return k.Region.memory.Region.Plan(k.Region.Now(), k.Name, edit)
 }
 
 // A preparedCopy is a replacement with the members of a large collection.
@@ -151,7 +151,7 @@ func largeCollection(k Key, now int64) *collection.Collection {
 	if k.Region.memory == nil {
 		return nil
 	}
-	e, found := k.Region.memory.Peek(now, k.Name)
+	e, found := k.Region.memory.Region.Peek(now, k.Name)
 	c, ok := e.Value.Held.(*collection.Collection)
 	if !found || !ok || c.Len() <= collection.ManyChanges || c.IsPlain() {
 		return nil

@@ -91,7 +91,7 @@ func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
 	if m == nil {
 		return false, false
 	}
-	_, _, result := m.Table().Borrow(s.now, k.Name, use)
+	_, _, result := m.Region.Table().Borrow(s.now, k.Name, use)
 	switch result {
 	case store.Hit:
 		s.Hits++
@@ -112,7 +112,7 @@ func (s *Session) view(k Key, kind collection.Kind, f func(*collection.Collectio
 	if m == nil {
 		return false
 	}
-	done = m.Table().View(s.now, k.Name, kind, f)
+	done = m.Region.Table().View(s.now, k.Name, kind, f)
 	if done {
 		s.Hits++
 	}

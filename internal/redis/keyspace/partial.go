@@ -71,7 +71,7 @@ func (k Key) besideMemory(now int64) (r reading, known bool) {
 	if k.Region.memory == nil {
 		return r, false
 	}
-	rec, _ := k.Region.memory.Table().Lookup(k.Name)
+	rec, _ := k.Region.memory.Region.Table().Lookup(k.Name)
 	return r, rec.State == cache.Tombstone
 }
 

@@ -97,7 +97,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 		return 0, false
 	}
 	m := k.Region.memory
-	result := m.Patch(s.now, k.Name, s.InLoop(), region.Patch{
+	result := m.Region.Patch(s.now, k.Name, s.InLoop(), region.Patch{
 		Length: func(present int) (n int, ok bool) {
 			length, ok = p.lengthInPlace(present)
 			return length, ok && s.ClaimToStore(length-present, length-present) == nil
@@ -115,7 +115,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	}
 	if result == region.PatchHeld {
 		name := strings.Clone(k.Name)
-		time.AfterFunc(holdTime(length), func() { m.SendHeld(name) })
+		time.AfterFunc(holdTime(length), func() { m.Region.SendHeld(name) })
 	}
 	return length, true
 }
@@ -124,7 +124,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 // its bytes, which leaves the next patch free to change them in place.
 func (s *Session) Inspect(k Key) Value {
 	if m := s.memoryOf(k.Region); m != nil {
-		if head, ok := m.Table().Head(s.now, k.Name); ok {
+		if head, ok := m.Region.Table().Head(s.now, k.Name); ok {
 			s.Hits++
 			return Value{element: head, region: k.Region, now: s.now, found: true}
 		}
@@ -141,7 +141,7 @@ func holdTime(length int) time.Duration {
 // sendHeld gives the log what patches have held back.
 func (r *Region) sendHeld() {
 	if r.memory != nil {
-		r.memory.SendAllHeld()
+		r.memory.Region.SendAllHeld()
 	}
 }
 

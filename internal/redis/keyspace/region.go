@@ -84,7 +84,7 @@ func (r *Region) readTiers() {
 // probe is Get without a hit or a miss in the region's counters, where its memory allows that.
 func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 	if r.memory != nil {
-		return r.memory.Table().Probe(now, name)
+		return r.memory.Region.Table().Probe(now, name)
 	}
 	return r.Get(now, name)
 }
@@ -100,7 +100,7 @@ func (k Key) find(s *Session, e *cache.Element) (found bool) {
 	case s.Writing:
 		*e, found = k.Region.probe(s.now, k.Name)
 	case s.draft != nil && k.Region.memory != nil: // the Store would wait for the end of this transaction
-		*e, found = k.Region.memory.Table().Get(s.now, k.Name)
+		*e, found = k.Region.memory.Region.Table().Get(s.now, k.Name)
 	default:
 		*e, found = k.Region.Get(s.now, k.Name)
 	}

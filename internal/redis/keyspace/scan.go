@@ -21,22 +21,22 @@ const (
 )
 
 // A lister finds the keys of a session's database.
-type lister struct{ *Session }
+type lister struct{ Session *Session }
 
 // visible returns the client's key for an element of a region, if the selected database has it: a
 // region to which prefixes are mapped may also be another database's.
 func (l lister) visible(r *Region, name string) (key string, ok bool) {
 	key, ok = ClientKey(name)
-	return key, ok && l.space.RegionOf(l.selected.db, key) == r
+	return key, ok && l.Session.space.RegionOf(l.Session.selected.db, key) == r
 }
 
 // drafting reports whether a transaction has written what the regions do not have yet.
-func (l lister) drafting() bool { return l.draft != nil && len(l.draft.steps) > 0 }
+func (l lister) drafting() bool { return l.Session.draft != nil && len(l.Session.draft.steps) > 0 }
 
 // names is Store.Scan as the session sees it.
 func (l lister) names(r *Region, from uint64, n int) (names []string, next uint64) {
 	if l.drafting() {
-		return l.draft.scan(l, r, from, n)
+		return l.Session.draft.scan(l, r, from, n)
 	}
 	return l.stored(r, from, n)
 }
@@ -65,7 +65,7 @@ func (s *Session) Keys(match func(key string) bool) (keys []string) {
 }
 
 func (l lister) keys(match func(key string) bool) (keys []string) {
-	for _, r := range l.selected.db.Regions {
+	for _, r := range l.Session.selected.db.Regions {
 		found := l.matching(r, func(name string) bool {
 			key, ok := l.visible(r, name)
 			return ok && match(key)
@@ -81,7 +81,7 @@ func (l lister) keys(match func(key string) bool) (keys []string) {
 // matching returns all names of a region that match. Where the table has them all, no list of the others is made.
 func (l lister) matching(r *Region, match func(name string) bool) (found []string) {
 	if r.memory != nil && !r.mayHaveDisk() && !r.Backed() && !l.drafting() {
-		return r.memory.Table().Keys(l.now, match)
+		return r.memory.Region.Table().Keys(l.Session.now, match)
 	}
 	var position uint64
 	for more := true; more; more = position != 0 {
@@ -116,7 +116,7 @@ func (s *Session) Scan(cursor uint64, count int, kind string, match func(key str
 func (r *Region) mayHaveDisk() bool { return r.asks.Load() && !r.Forwarded }
 
 func (l lister) scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
-	regions := l.selected.db.Regions
+	regions := l.Session.selected.db.Regions
 	mark := tierMark(regions)
 	index := int(cursor & (1<<regionBits - 1) &^ mark)
 	position := cursor >> regionBits << positionZeros
@@ -167,7 +167,7 @@ func tierMark(regions Regions) uint64 {
 
 func (l lister) hasKind(r *Region, name, kind string) bool {
 	if l.drafting() {
-		if e, written := l.draft.lookup(Key{r, name}); written {
+		if e, written := l.Session.draft.lookup(Key{r, name}); written {
 			return e != nil && collection.KindOf(&e.Value).String() == kind
 		}
 	}
@@ -182,12 +182,12 @@ func (l lister) hasKind(r *Region, name, kind string) bool {
 // readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
 func (l lister) readFromDisk(r *Region, name string) (cache.Element, bool) {
 	if r.Backed() {
-		read := search(l.ctx, Key{r, name}, withoutPeers)
+		read := search(l.Session.ctx, Key{r, name}, withoutPeers)
 		failRead(l.Session, r, read.err)
 		return read.element, read.found
 	}
 	pattern := regexp.QuoteMeta(cache.KeyText(name))
-	reply, _ := r.Do(l.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
+	reply, _ := r.Do(l.Session.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
 	for _, e := range reply.Elements {
 		if e.Key == name {
 			return e, true
@@ -219,8 +219,8 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 	if r.Len() == 0 && !r.mayHaveDisk() && !l.drafting() {
 		return "", false
 	}
-	if m := l.memoryOf(r); m != nil {
-		if name, drawn := m.Table().RandomKey(l.now); drawn {
+	if m := l.Session.memoryOf(r); m != nil {
+		if name, drawn := m.Region.Table().RandomKey(l.Session.now); drawn {
 			key, found = l.visible(r, name)
 		}
 		if found {
@@ -231,7 +231,7 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 		return keys[rand.IntN(len(keys))], true
 	}
 	// Nearly all keys have expired, are on disk, or are another database's.
-	l.listing(func() { key, found = l.firstKeyOf(r) })
+	l.Session.listing(func() { key, found = l.firstKeyOf(r) })
 	return key, found
 }
 
@@ -257,7 +257,7 @@ func (l lister) sampleKeys(r *Region) (keys []string) {
 		names = slices.Compact(names)
 	}
 	if l.drafting() {
-		names = l.draft.sample(r, names)
+		names = l.Session.draft.sample(r, names)
 	}
 	for _, name := range names {
 		if key, ok := l.visible(r, name); ok {

@@ -75,7 +75,7 @@ type Store interface {
 
 // A Memory lets commands bypass a Store: its layers and copies of commands and elements cost more than the work itself.
 type Memory struct {
-	*region.Region
+	Region *region.Region
 	// Database returns the engine that takes the writes at present. It is nil for a cache region.
 	Database func() *db.DB
 	Writable func() bool

@@ -7,7 +7,7 @@ import "lateral/internal/storage/eviction"
 // Glance is Inspect for a command that Redis does not count as a use of the key.
 func Glance(s *Session, k Key) Value {
 	if m := s.memoryOf(k.Region); m != nil {
-		if head, ok := m.Table().Glance(s.now, k.Name); ok && exists(&head) {
+		if head, ok := m.Region.Table().Glance(s.now, k.Name); ok && exists(&head) {
 			s.Hits++
 			return Value{element: head, region: k.Region, now: s.now, found: true}
 		}
@@ -25,8 +25,8 @@ type Usage struct {
 // Usage is no use of the key.
 func UsageOf(s *Session, k Key) (u Usage) {
 	if m := k.Region.memory; m != nil {
-		u.Last, u.Frequency = m.Table().Usage(s.now, k.Name)
-		u.Counted = m.Table().Rule().Order == eviction.LFU
+		u.Last, u.Frequency = m.Region.Table().Usage(s.now, k.Name)
+		u.Counted = m.Region.Table().Rule().Order == eviction.LFU
 	}
 	return u
 }
@@ -36,5 +36,5 @@ func (r *Region) Counted() (bytes int64, ok bool) {
 	if r.memory == nil {
 		return 0, false
 	}
-	return r.memory.Table().Counted(), true
+	return r.memory.Region.Table().Counted(), true
 }

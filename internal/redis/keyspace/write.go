@@ -122,8 +122,8 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}, Whole: whole, Attr: attr, Caller: bits})
 		return err
 	}
-	if whole == "" && s.writable(k.Region) && k.Region.memory.InPlace() {
-		stored := k.Region.memory.PutBytes(s.now, k.Name, text, attr, s.InLoop())
+	if whole == "" && s.writable(k.Region) && k.Region.memory.Region.InPlace() {
+		stored := k.Region.memory.Region.PutBytes(s.now, k.Name, text, attr, s.InLoop())
 		if stored {
 			s.wrote(k.Region)
 			return nil

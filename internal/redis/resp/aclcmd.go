@@ -251,14 +251,14 @@ func writeDenial(w *wire.Writer, e *acl.Entry) {
 
 // awaitUsersFile returns the path of the aclfile, and lets the client wait for the disk.
 func (c *clientAccess) awaitUsersFile() (string, error) {
-	path := c.server.config.Logins.File
+	path := c.client.server.config.Logins.File
 	switch {
 	case path == "":
 		return "", wire.Error("ERR This instance is not configured to use an ACL file. The cluster keeps the users of ACL SETUSER without one.")
-	case c.session.Transaction().Active():
+	case c.client.session.Transaction().Active():
 		return "", wire.Error("ERR Command not allowed inside a transaction")
 	}
-	c.session.MayWait()
+	c.client.session.MayWait()
 	return path, nil
 }
 

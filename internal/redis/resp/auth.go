@@ -29,7 +29,7 @@ type login struct {
 
 // clientAccess logs a client in, and applies the rules of its user. Other goroutines use its own fields too.
 type clientAccess struct {
-	*client
+	client     *client
 	login      atomic.Pointer[login]           // never nil
 	blockedBy  atomic.Pointer[command.Request] // nil unless it waits for an item
 	editsUsers atomic.Bool                     // see expel
@@ -43,9 +43,9 @@ func (c *client) user() string { return c.access.rights().Name }
 
 // logInAsDefault is the login of a new connection. It reports whether that needs no password.
 func (c *clientAccess) logInAsDefault() (authenticated bool) {
-	p := c.server.users.principal(acl.Default)
-	if c.trusted {
-		p = c.server.users.owner
+	p := c.client.server.users.principal(acl.Default)
+	if c.client.trusted {
+		p = c.client.server.users.owner
 	}
 	c.login.Store(&login{principal: p})
 	u := p.user.Load()
@@ -57,8 +57,8 @@ func (s *Server) HasPassword() bool { return !s.users.named(acl.Default).Open() 
 
 // isKeptFrom applies Logins.Protected.
 func (c *clientAccess) isKeptFrom(u *acl.User) bool {
-	remote := c.ip.IsValid() && !c.ip.IsLoopback()
-	return remote && c.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
+	remote := c.client.ip.IsValid() && !c.client.ip.IsLoopback()
+	return remote && c.client.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
 }
 
 func (c *clientAccess) whyUnauthenticated() error {
@@ -84,18 +84,18 @@ func runAuth(c *client, args [][]byte) error {
 }
 
 func (c *clientAccess) authenticate(name, password []byte) error {
-	l := &login{c.server.users.principal(string(name)), sha256.Sum256(password)}
+	l := &login{c.client.server.users.principal(string(name)), sha256.Sum256(password)}
 	if err := c.checkLogin(l); err != nil {
 		c.logDenial(&acl.Denial{User: borrow.String(name), Reason: acl.Login, Object: "AUTH"}, c.denialContext())
 		return err
 	}
 	c.login.Store(l)
 	if !c.rights().Admits(l.password) { // the rules have just changed, and logOutStale may have seen the former login
-		c.closing = true
+		c.client.closing = true
 		return errPassword
 	}
-	if c.monitoring.Load() && !c.mayMonitor() {
-		c.server.monitors.leave(c.client)
+	if c.client.monitoring.Load() && !c.mayMonitor() {
+		c.client.server.monitors.leave(c.client)
 	}
 	c.setAuthenticated(true)
 	return nil
@@ -113,7 +113,7 @@ func (c *clientAccess) checkLogin(l *login) error {
 		return nil
 	}
 	right := u.Admits(l.password)
-	answered := l.guesses.Try(c.conn.RemoteAddr().String(), l.password, right, time.Now())
+	answered := l.guesses.Try(c.client.conn.RemoteAddr().String(), l.password, right, time.Now())
 	switch {
 	case !answered:
 		c.logLockout(u)
@@ -125,16 +125,16 @@ func (c *clientAccess) checkLogin(l *login) error {
 }
 
 func (c *clientAccess) logLockout(u *acl.User) {
-	due := c.server.users.lockoutLog.allow(time.Minute)
+	due := c.client.server.users.lockoutLog.allow(time.Minute)
 	if due {
-		c.server.log.Warn("an address has tried many different passwords, and cannot log in for up to a minute", "client", c.String(), "user", u.Name)
+		c.client.server.log.Warn("an address has tried many different passwords, and cannot log in for up to a minute", "client", c.client.String(), "user", u.Name)
 	}
 }
 
 // setAuthenticated is markAuthenticated for a client that the server knows already.
 func (c *clientAccess) setAuthenticated(authenticated bool) {
-	s := c.server
-	if authenticated != c.authenticated {
+	s := c.client.server
+	if authenticated != c.client.authenticated {
 		s.mu.Lock()
 		if authenticated {
 			s.unauthenticated.Remove(c.client)
@@ -147,12 +147,12 @@ func (c *clientAccess) setAuthenticated(authenticated bool) {
 }
 
 func (c *clientAccess) markAuthenticated(authenticated bool) {
-	c.authenticated = authenticated
-	c.in.Unauthenticated = !authenticated
+	c.client.authenticated = authenticated
+	c.client.in.Unauthenticated = !authenticated
 	if authenticated {
-		c.unauthenticatedSince.Store(0)
+		c.client.unauthenticatedSince.Store(0)
 	} else {
-		c.unauthenticatedSince.Store(c.server.second.Load() + 1)
+		c.client.unauthenticatedSince.Store(c.client.server.second.Load() + 1)
 	}
 }
 

@@ -35,14 +35,14 @@ func (s *Server) awaitUsers(ctx context.Context) {
 // Such a request waits for the primary as a read does. A wrong password is refused at once, because a wait would tell it
 // from the right one without counting the guess.
 func (c *clientAccess) lacksUser(cmd *command.Command, args [][]byte) bool {
-	if !cmd.Has(command.NoAuth) || c.server.config.Order == nil || c.server.isWitness() {
+	if !cmd.Has(command.NoAuth) || c.client.server.config.Order == nil || c.client.server.isWitness() {
 		return false
 	}
 	name, logsIn := loginName(cmd, args)
 	if !logsIn {
 		return false
 	}
-	p := c.server.users.principal(name)
+	p := c.client.server.users.principal(name)
 	return p == nil || (name == acl.Default && p.user.Load().NoPassword)
 }
 

@@ -16,45 +16,45 @@ import (
 )
 
 // A boundPath carries out the requests of a client that need both the primary and this member.
-type boundPath struct{ *client }
+type boundPath struct{ client *client }
 
 func (c boundPath) newRequest() *redis.BoundRequest {
-	return &redis.BoundRequest{Target: c.server.primary, Sender: c.sender, Runner: &c.runner, Out: &c.out}
+	return &redis.BoundRequest{Target: c.client.server.primary, Sender: c.client.sender, Runner: &c.client.runner, Out: &c.client.out}
 }
 
 // send answers such a request. No commands may be pending.
 func (c boundPath) send(cmd *command.Command, args [][]byte) {
-	b, tx := c.newRequest(), c.tx
-	if c.track.on || !command.Repeatable(tx.queued) { // the transaction may turn tracking on
+	b, tx := c.newRequest(), c.client.tx
+	if c.client.track.on || !command.Repeatable(tx.queued) { // the transaction may turn tracking on
 		b.Read = c.trackPastRead
-		c.partial.announced = c.server.tracking.announced.count.Load()
+		c.client.partial.announced = c.client.server.tracking.announced.count.Load()
 	}
 	if !cmd.Has(command.Executes) {
 		b.Requests = []command.Request{{Command: cmd, Args: args}}
 		c.answer(b)
 		return
 	}
-	c.tx = transaction{}
-	c.watch.forwardsQueued(tx.queued)
+	c.client.tx = transaction{}
+	c.client.watch.forwardsQueued(tx.queued)
 	b.Requests, b.Multi, b.Watched = tx.queued, true, tx.watched
 	c.answer(b)
 	if tx.onlyStores() {
-		tx.watched.DropInvalidated(c.session)
+		tx.watched.DropInvalidated(c.client.session)
 	}
-	c.track.forgetCaching()
+	c.client.track.forgetCaching()
 }
 
 // sendReturned answers a unit that has turned out to be bound, or to have a long reply. Its reads are tracked already.
 func (c boundPath) sendReturned(u forward.Unit) {
-	if c.server.relays() {
-		c.session.MayWait()
-		c.server.longReply <- struct{}{}
-		defer func() { <-c.server.longReply }()
+	if c.client.server.relays() {
+		c.client.session.MayWait()
+		c.client.server.longReply <- struct{}{}
+		defer func() { <-c.client.server.longReply }()
 	}
 	b := c.newRequest()
 	b.Multi = u.Multi
 	for _, args := range u.Commands {
-		b.Requests = append(b.Requests, command.Request{Command: c.server.table.LookupValid(args), Args: args})
+		b.Requests = append(b.Requests, command.Request{Command: c.client.server.table.LookupValid(args), Args: args})
 	}
 	if u.Watchlist != nil {
 		b.Watched = *u.Watchlist
@@ -65,9 +65,9 @@ func (c boundPath) sendReturned(u forward.Unit) {
 func (c boundPath) answer(b *redis.BoundRequest) {
 	if !b.Multi {
 		q := b.Requests[0]
-		read, blocks := c.sender.WaitOf(q.Command, q.Args)
+		read, blocks := c.client.sender.WaitOf(q.Command, q.Args)
 		if blocks && read.FromEnd { // each attempt would begin at a new end; this member's copy will know it
-			c.fail(keyspace.ErrLoading)
+			c.client.fail(keyspace.ErrLoading)
 			return
 		}
 		if blocks {
@@ -79,15 +79,15 @@ func (c boundPath) answer(b *redis.BoundRequest) {
 }
 
 func (c boundPath) attempt(b *redis.BoundRequest) {
-	from := len(c.out.B)
+	from := len(c.client.out.B)
 	b.Run()
-	c.session.ServeWaiters()
-	if err := c.session.Finish(); err != nil {
-		c.out.Truncate(from)
-		c.fail(err)
+	c.client.session.ServeWaiters()
+	if err := c.client.session.Finish(); err != nil {
+		c.client.out.Truncate(from)
+		c.client.fail(err)
 	}
-	if c.session.Turn.Uncommitted() {
-		c.commit.add(heldReply{to: len(c.out.B), kind: heldOpaque})
+	if c.client.session.Turn.Uncommitted() {
+		c.client.commit.add(heldReply{to: len(c.client.out.B), kind: heldOpaque})
 	}
 }
 
@@ -95,17 +95,17 @@ func (c boundPath) attempt(b *redis.BoundRequest) {
 const boundPoll = 50 * time.Millisecond
 
 func (c boundPath) poll(b *redis.BoundRequest, timeout time.Duration) {
-	c.flushBeforeWait()
-	ctx, resume := c.suspend(b.Requests[0].Args, timeout)
+	c.client.flushBeforeWait()
+	ctx, resume := c.client.suspend(b.Requests[0].Args, timeout)
 	defer resume()
 	for more := true; more; more = ctx.Err() == nil {
-		from := len(c.out.B)
+		from := len(c.client.out.B)
 		c.attempt(b)
-		if !slices.Contains([]string{"*-1\r\n", "$-1\r\n", "_\r\n"}, borrow.String(c.out.B[from:])) {
+		if !slices.Contains([]string{"*-1\r\n", "$-1\r\n", "_\r\n"}, borrow.String(c.client.out.B[from:])) {
 			return
 		}
-		c.out.Truncate(from)
-		c.unlocked(func() { sleep.For(ctx, boundPoll) })
+		c.client.out.Truncate(from)
+		c.client.unlocked(func() { sleep.For(ctx, boundPoll) })
 	}
-	c.giveUp(context.Cause(ctx))
+	c.client.giveUp(context.Cause(ctx))
 }

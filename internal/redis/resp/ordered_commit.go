@@ -8,12 +8,12 @@ import (
 )
 
 // A commitWait holds the replies of a client back until what it has written or read is committed.
-type commitWait struct{ *client }
+type commitWait struct{ client *client }
 
 // noteReads follows a command that has run on this member while writes were under way. Under the exclusive gate it
 // may also precede it.
 func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
-	ks := c.session
+	ks := c.client.session
 	switch {
 	case !cmd.TouchesData(), cmd.Has(command.Script): // the commands of a script count
 	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
@@ -36,26 +36,26 @@ func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 // await returns when the replies may be sent.
 func (c commitWait) await() {
 	c.awaitTier()
-	commit := c.session.Turn.Finish()
+	commit := c.client.session.Turn.Finish()
 	if !commit.Pending() {
 		c.ended(nil)
 		return
 	}
-	c.session.MayWait()
-	c.ended(commit.Await(c.session.Context()))
+	c.client.session.MayWait()
+	c.ended(commit.Await(c.client.session.Context()))
 }
 
 // leaveToLoop reports whether the event loop is to wait for the commit, and keep the client.
 func (c commitWait) leaveToLoop() bool {
-	if !c.session.Turn.Uncommitted() || !c.session.InLoop() {
+	if !c.client.session.Turn.Uncommitted() || !c.client.session.InLoop() {
 		return false
 	}
-	if !c.mayLeavePending() || !c.output.empty() || keyspace.HasDeferred(c.session) {
+	if !c.client.mayLeavePending() || !c.client.output.empty() || keyspace.HasDeferred(c.client.session) {
 		return false
 	}
-	c.session.Release()
-	c.polled.awaited = c.session.Turn.Finish()
-	return c.polled.awaited.Pending()
+	c.client.session.Release()
+	c.client.polled.awaited = c.client.session.Turn.Finish()
+	return c.client.polled.awaited.Pending()
 }
 
 // ended follows a commit. After an error the replies are revised, or else dropped, as they may be wrong.
@@ -66,7 +66,7 @@ func (c commitWait) ended(err error) {
 	}
 	revised := c.revise(err)
 	if !revised {
-		c.out.Truncate(0)
+		c.client.out.Truncate(0)
 		forwardClient{c.client}.CloseInDoubt(err)
 	}
 }

@@ -42,12 +42,12 @@ func (c commitWait) begin(cmd *command.Command) heldKind {
 	if cmd.Has(command.ReadOnly) {
 		return heldRead
 	}
-	c.session.Turn.BeginSpan()
+	c.client.session.Turn.BeginSpan()
 	changesClient := func(q command.Request) bool { return q.Command.Has(command.Connection | command.Selects) }
 	switch {
-	case c.replyMode != replyOn:
+	case c.client.replyMode != replyOn:
 		return heldOpaque
-	case cmd.Has(command.Executes) && slices.ContainsFunc(c.tx.queued, changesClient):
+	case cmd.Has(command.Executes) && slices.ContainsFunc(c.client.tx.queued, changesClient):
 		return heldOpaque
 	case cmd.Has(command.Write | command.Executes):
 		return heldWrite
@@ -61,29 +61,29 @@ func (c commitWait) hold(cmd *command.Command, r heldReply) {
 	if !cmd.TouchesData() && !cmd.Has(command.Executes) && !migrates {
 		return
 	}
-	r.to = len(c.out.B)
-	if c.replyMode != replyOn {
+	r.to = len(c.client.out.B)
+	if c.client.replyMode != replyOn {
 		r.kind = heldOpaque
 	}
 	if !cmd.Has(command.Script | command.Executes | command.OtherDatabases) {
-		r.database = c.session.Database()
+		r.database = c.client.session.Database()
 	}
 	c.add(r)
 }
 
 func (c commitWait) add(r heldReply) {
-	if c.held == nil {
-		c.held = heldLists.Get().(*[]heldReply)
+	if c.client.held == nil {
+		c.client.held = heldLists.Get().(*[]heldReply)
 	}
-	*c.held = append(*c.held, r)
+	*c.client.held = append(*c.client.held, r)
 }
 
 func (c commitWait) release() {
-	if c.held != nil {
-		clear(*c.held)
-		*c.held = (*c.held)[:0]
-		heldLists.Put(c.held)
-		c.held = nil
+	if c.client.held != nil {
+		clear(*c.client.held)
+		*c.client.held = (*c.client.held)[:0]
+		heldLists.Put(c.client.held)
+		c.client.held = nil
 	}
 }
 
@@ -94,11 +94,11 @@ func (c commitWait) revise(failure error) (revised bool) {
 	if !deposed && !onlyReads {
 		return false
 	}
-	if c.held == nil { // as before a pop that blocks
+	if c.client.held == nil { // as before a pop that blocks
 		return true
 	}
 	var refused []heldReply
-	for _, r := range *c.held {
+	for _, r := range *c.client.held {
 		stands, refusable := c.judge(&r, deposed)
 		switch {
 		case stands:
@@ -114,7 +114,7 @@ func (c commitWait) revise(failure error) (revised bool) {
 
 // judge reports whether a reply is right, or else whether its request is known to have had no effect.
 func (c commitWait) judge(r *heldReply, deposed bool) (stands, refusable bool) {
-	regions := c.server.space.Regions()
+	regions := c.client.server.space.Regions()
 	if r.database != nil {
 		regions = r.database.Regions
 	}
@@ -128,7 +128,7 @@ func (c commitWait) judge(r *heldReply, deposed bool) (stands, refusable bool) {
 		return r.span.Term != nil, false
 	}
 	kept, undone := r.span.Fate()
-	stands = kept && !c.server.config.Order.LacksReplicas()
+	stands = kept && !c.client.server.config.Order.LacksReplicas()
 	return stands, undone && r.kind == heldWrite && regions.Ordered()
 }
 
@@ -136,19 +136,19 @@ func (c commitWait) refuseHeld(refused []heldReply) {
 	if len(refused) == 0 {
 		return
 	}
-	replies, rest, next := slices.Clone(c.out.B), c.out.Rest, 0
-	c.out.Truncate(0)
+	replies, rest, next := slices.Clone(c.client.out.B), c.client.out.Rest, 0
+	c.client.out.Truncate(0)
 	for _, r := range refused {
-		c.out.B = append(c.out.B, replies[next:r.from]...)
+		c.client.out.B = append(c.client.out.B, replies[next:r.from]...)
 		for range r.requests {
-			c.fail(keyspace.ErrLoading)
+			c.client.fail(keyspace.ErrLoading)
 		}
 		next = r.to
 	}
 	if rest.At > next { // the last reply stays
-		rest.At += len(c.out.B) - next
-		c.out.Rest = rest
+		rest.At += len(c.client.out.B) - next
+		c.client.out.Rest = rest
 	}
-	c.out.B = append(c.out.B, replies[next:]...)
-	c.sender.RefuseRest(c.server.primary)
+	c.client.out.B = append(c.client.out.B, replies[next:]...)
+	c.client.sender.RefuseRest(c.client.server.primary)
 }

@@ -14,7 +14,7 @@ import (
 // A partialPath serves a client of a host whose memory lacks keys: a light host, or a follower with tiers. Such a host
 // answers a read if it holds all its keys. Otherwise all of the read goes to the primary, so that it sees one instant.
 type partialPath struct {
-	*client
+	client    *client
 	grants    []*order.Grant // of the current read
 	announced uint64         // announcements.count when the current bound request was sent
 	missed    bool           // the current request has found that it needs the primary
@@ -28,15 +28,15 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 	if c.missed {
 		return true
 	}
-	if !c.session.MayFetch() || !c.needsData(cmd) {
+	if !c.client.session.MayFetch() || !c.client.needsData(cmd) {
 		return false
 	}
-	_, blocks := c.sender.WaitOf(cmd, args)
+	_, blocks := c.client.sender.WaitOf(cmd, args)
 	if blocks || cmd.Has(command.Executes) { // it could not start again
-		return slices.ContainsFunc(c.regionsOf(cmd, args), (*keyspace.Region).NeedsPrimary)
+		return slices.ContainsFunc(c.client.regionsOf(cmd, args), (*keyspace.Region).NeedsPrimary)
 	}
 	for arg := range cmd.Keys.In(args) {
-		if k := c.session.Key(arg); k.Evicted() && k.Region.NeedsPrimary() {
+		if k := c.client.session.Key(arg); k.Evicted() && k.Region.NeedsPrimary() {
 			return true
 		}
 	}
@@ -46,11 +46,11 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 // placeOfRelayed returns how such a request goes to the primary. This copy cannot report every change of a key that it
 // lacks, so a client that may cache the reply needs the versions that a bound request brings.
 func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.Place {
-	bound := c.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
-	if _, blocks := c.sender.WaitOf(cmd, args); blocks { // its reply is never cached
+	bound := c.client.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
+	if _, blocks := c.client.sender.WaitOf(cmd, args); blocks { // its reply is never cached
 		bound = false
 	}
-	if bound || !c.relay.suits(cmd, args) {
+	if bound || !c.client.relay.suits(cmd, args) {
 		return redis.Bound
 	}
 	return redis.OnPrimary
@@ -58,47 +58,47 @@ func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.
 
 // repeat provides what a request has missed, and routes it again.
 func (c *partialPath) repeat(cmd *command.Command, args [][]byte) {
-	c.missed = keyspace.TakeMiss(c.session) == keyspace.MissedRelay
-	keyspace.FetchWanted(c.session)
-	c.route(cmd, args, nil)
+	c.missed = keyspace.TakeMiss(c.client.session) == keyspace.MissedRelay
+	keyspace.FetchWanted(c.client.session)
+	c.client.route(cmd, args, nil)
 	c.missed = false
 }
 
 // readHeld answers a read on a light host. After false it has written nothing.
 func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bool) {
-	o := c.server.config.Order
+	o := c.client.server.config.Order
 	defer c.forgetGrants()
-	inTurn := !c.sender.Pending() && !c.sender.Refuses(c.server.primary) && !c.peers.forwarded && c.server.paused.Load() == nil
+	inTurn := !c.client.sender.Pending() && !c.client.sender.Refuses(c.client.server.primary) && !c.client.peers.forwarded && c.client.server.paused.Load() == nil
 	if !inTurn || !c.findAll(cmd, args) {
 		return false
 	}
-	caches := c.relay.cachesRelayed()
-	from, tx := len(c.out.B), c.tx
-	hits, misses := c.session.Hits, c.session.Misses
+	caches := c.client.relay.cachesRelayed()
+	from, tx := len(c.client.out.B), c.client.tx
+	hits, misses := c.client.session.Hits, c.client.session.Misses
 	if cmd.Has(command.Executes) || cmd.IsSlow(args) {
-		c.session.Release()
+		c.client.session.Release()
 	}
 	if cmd.IsSlow(args) {
-		c.session.MayWait()
+		c.client.session.MayWait()
 	}
 	if !cmd.Has(command.Executes) {
-		c.session.Share()
+		c.client.session.Share()
 	}
-	c.trackReads(cmd, args)
-	c.runner.Run(cmd, &c.out, args)
-	c.session.Finish() // it has written nothing that could fail
+	c.client.trackReads(cmd, args)
+	c.client.runner.Run(cmd, &c.client.out, args)
+	c.client.session.Finish() // it has written nothing that could fail
 	if !o.Light.Granted(c.grants) {
-		c.out.Truncate(from)
-		c.tx, c.session.Hits, c.session.Misses = tx, hits, misses
+		c.client.out.Truncate(from)
+		c.client.tx, c.client.session.Hits, c.client.session.Misses = tx, hits, misses
 		return false
 	}
 	o.Light.CountRead(true)
-	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
+	c.client.tally.noteReply(&c.client.server.counts, c.client.tally.command, c.client.out.B, from)
 	if !cmd.Has(command.Executes) {
-		c.track.afterCommand()
+		c.client.track.afterCommand()
 	}
 	if caches {
-		c.relay.invalidate(cmd, args)
+		c.client.relay.invalidate(cmd, args)
 	}
 	return true
 }
@@ -111,12 +111,12 @@ func (c *partialPath) forgetGrants() {
 // findAll collects the grants of a command, or of a transaction that only reads.
 func (c *partialPath) findAll(cmd *command.Command, args [][]byte) (held bool) {
 	if !cmd.Has(command.Executes) {
-		return !c.tx.open && c.find(cmd, args)
+		return !c.client.tx.open && c.find(cmd, args)
 	}
-	if !c.tx.runnable() || len(c.tx.queued) == 0 || c.tx.watched.Size() > 0 || c.tx.isLarge() {
+	if !c.client.tx.runnable() || len(c.client.tx.queued) == 0 || c.client.tx.watched.Size() > 0 || c.client.tx.isLarge() {
 		return false
 	}
-	return !slices.ContainsFunc(c.tx.queued, func(q command.Request) bool { return !c.find(q.Command, q.Args) })
+	return !slices.ContainsFunc(c.client.tx.queued, func(q command.Request) bool { return !c.find(q.Command, q.Args) })
 }
 
 func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
@@ -124,8 +124,8 @@ func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
 		return false
 	}
 	for arg := range cmd.Keys.In(args) {
-		k := c.session.Key(arg)
-		g := c.server.config.Order.Light.FindGrant(k.Region.Name(), k.Name)
+		k := c.client.session.Key(arg)
+		g := c.client.server.config.Order.Light.FindGrant(k.Region.Name(), k.Name)
 		if g == nil {
 			return false
 		}
@@ -136,8 +136,8 @@ func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
 
 // beforeSending precedes a request that a light host sends to the primary.
 func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
-	o := c.server.config.Order
-	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.tx.queued, isWrite)) {
+	o := c.client.server.config.Order
+	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.client.tx.queued, isWrite)) {
 		o.Light.CountRead(false)
 	}
 	c.eachKey(cmd, args, command.ReadOnly, keyspace.Key.Use) // else a key that is read behind misses would count as cold
@@ -149,7 +149,7 @@ func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 // writesGranted reports whether a request of the primary's own client names a key that a light host may hold. It then takes
 // the way of forwarded requests, on which it waits for the recall without holding up other writes.
 func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
-	o := c.server.config.Order
+	o := c.client.server.config.Order
 	if o.Grants.HasGrants() {
 		c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { granted = granted || o.Grants.IsGranted(k.Region.Name(), k.Name) })
 	}
@@ -159,7 +159,7 @@ func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (grante
 // eachKey visits the keys of those commands of a request that have a flag.
 func (c *partialPath) eachKey(cmd *command.Command, args [][]byte, flag command.Flag, visit func(keyspace.Key)) {
 	if cmd.Has(command.Executes) {
-		for _, q := range c.tx.queued {
+		for _, q := range c.client.tx.queued {
 			c.eachKey(q.Command, q.Args, flag, visit)
 		}
 	}
@@ -167,6 +167,6 @@ func (c *partialPath) eachKey(cmd *command.Command, args [][]byte, flag command.
 		return
 	}
 	for arg := range cmd.Keys.In(args) {
-		visit(c.session.Key(arg))
+		visit(c.client.session.Key(arg))
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // A relayPath passes the commands of a client to the primary, reads too, while this member is behind.
-type relayPath struct{ *client }
+type relayPath struct{ client *client }
 
 // A need is what a request needs of the ordered regions that it uses.
 type need bool
@@ -29,25 +29,25 @@ func (s *Server) available(regions keyspace.Regions, n need) bool {
 
 // try takes a request that writes nothing, if this member's copy is not current and the primary's will do.
 func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
-	if !c.needsData(cmd) || (c.tx.open && !cmd.Has(command.Executes)) {
+	if !c.client.needsData(cmd) || (c.client.tx.open && !cmd.Has(command.Executes)) {
 		return false
 	}
-	if c.sender.Refuses(c.server.primary) {
+	if c.client.sender.Refuses(c.client.server.primary) {
 		return false
 	}
-	loaded := !c.server.relays() && c.session.CheckLoaded()
+	loaded := !c.client.server.relays() && c.client.session.CheckLoaded()
 	if loaded || !c.mayRelay(cmd, args) {
 		return false
 	}
-	admitted := c.admitFor(cmd, args, anyCopy)
+	admitted := c.client.admitFor(cmd, args, anyCopy)
 	switch {
 	case !admitted:
 	case cmd.Has(command.Probe):
-		c.sender.Flush()
-		if !c.closing {
-			c.carryOut(cmd, args)
+		c.client.sender.Flush()
+		if !c.client.closing {
+			c.client.carryOut(cmd, args)
 		}
-	case c.server.relays() || !c.regionsOf(cmd, args).Loaded():
+	case c.client.server.relays() || !c.client.regionsOf(cmd, args).Loaded():
 		c.send(cmd, args)
 	default: // it has caught up
 		return false
@@ -63,62 +63,62 @@ func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	case cmd.Has(command.Connection) && !cmd.Has(command.Executes), cmd.Has(command.Blocking):
 		return false
 	}
-	return c.regionsOf(cmd, args).AnyOrdered() && (cmd.Keys.Any() || cmd.Has(command.Executes))
+	return c.client.regionsOf(cmd, args).AnyOrdered() && (cmd.Keys.Any() || cmd.Has(command.Executes))
 }
 
 // suits reports whether the words of a request are all that the primary needs.
 func (c relayPath) suits(cmd *command.Command, args [][]byte) bool {
 	if cmd.Has(command.Executes) {
-		return redis.RelayableTransaction(c.session, &c.tx.watched, c.tx.queued)
+		return redis.RelayableTransaction(c.client.session, &c.client.tx.watched, c.client.tx.queued)
 	}
-	return redis.Relayable(c.session, cmd, args)
+	return redis.Relayable(c.client.session, cmd, args)
 }
 
 // send has the primary answer a request that writes nothing.
 func (c relayPath) send(cmd *command.Command, args [][]byte) {
-	if c.publishes(cmd) {
+	if c.client.publishes(cmd) {
 		awaitOwnMessages(c.client)
 	}
-	if c.suits(cmd, args) && !(c.track.on && c.cachesScript(cmd)) {
-		c.forwardToPrimary(cmd, args)
+	if c.suits(cmd, args) && !(c.client.track.on && c.client.cachesScript(cmd)) {
+		c.client.forwardToPrimary(cmd, args)
 		return
 	}
-	c.sender.Flush()
+	c.client.sender.Flush()
 	switch {
-	case c.closing:
+	case c.client.closing:
 	case cmd.Has(command.Watches):
-		c.bound.newRequest().Watch(&c.tx.watched, args[1:])
+		c.client.bound.newRequest().Watch(&c.client.tx.watched, args[1:])
 	default:
-		c.sendBound(cmd, args)
+		c.client.sendBound(cmd, args)
 	}
 }
 
 // cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when
 // that is outdated. A client with prefixes may also cache what it writes.
 func (c relayPath) cachesRelayed() bool {
-	if o := c.server.config.Order; !c.track.on || o.Reads.Current() || o.Light.HearsChanges() {
+	if o := c.client.server.config.Order; !c.client.track.on || o.Reads.Current() || o.Light.HearsChanges() {
 		return false
 	}
-	return c.track.broadcast || c.track.cachesNextRead()
+	return c.client.track.broadcast || c.client.track.cachesNextRead()
 }
 
 // invalidate follows such a reply at once. The client then caches nothing until this member has a current copy.
 func (c relayPath) invalidate(cmd *command.Command, args [][]byte) {
-	c.sender.Flush()
+	c.client.sender.Flush()
 	var keys []string // nil is all
 	if !cmd.Has(command.Script | command.Executes | command.Indirect) {
 		for key := range cmd.Keys.In(args) {
 			keys = append(keys, string(key))
 		}
-		if keys == nil || (cmd.Has(command.Write) && !c.track.broadcast) {
+		if keys == nil || (cmd.Has(command.Write) && !c.client.track.broadcast) {
 			return
 		}
 	}
-	if c.track.redirect == 0 && c.out.RESP3 {
-		pushInvalidation(&c.out, keys)
+	if c.client.track.redirect == 0 && c.client.out.RESP3 {
+		pushInvalidation(&c.client.out, keys)
 		return
 	}
-	trackedClient{c.client, c.track.trackMode}.invalidate(keys, 0)
+	trackedClient{c.client, c.client.track.trackMode}.invalidate(keys, 0)
 }
 
 // endPipeline is called when the requests that have been read are answered. As in Redis, later ones have a new chance.

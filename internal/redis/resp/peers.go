@@ -26,55 +26,55 @@ const (
 )
 
 // peerServer is the server as its peers use it.
-type peerServer struct{ *Server }
+type peerServer struct{ Server *Server }
 
 func (s peerServer) Deliver(t bus.Topic, text string) {
 	if t.Kind != bus.Channel && t.Kind != bus.ShardChannel {
 		return
 	}
-	s.reviewNotifier() // the next primary may repeat an expiry
-	s.broker.mu.Lock()
-	defer s.broker.mu.Unlock()
-	s.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
+	s.Server.reviewNotifier() // the next primary may repeat an expiry
+	s.Server.broker.mu.Lock()
+	defer s.Server.broker.mu.Unlock()
+	s.Server.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
 }
 
-func (s peerServer) Missed(peer string) { s.broker.missed(peer) }
+func (s peerServer) Missed(peer string) { s.Server.broker.missed(peer) }
 
 func (s peerServer) Greet(send func(verb, text string)) {
-	if p := s.paused.Load(); p != nil && time.Now().Before(p.until) {
+	if p := s.Server.paused.Load(); p != nil && time.Now().Before(p.until) {
 		args := [][]byte{fmt.Append(nil, time.Until(p.until).Milliseconds())}
 		if p.onlyWrites {
 			args = append(args, []byte("write"))
 		}
 		send(verbClient, clientRequest("pause", args))
 	}
-	s.scripts.Export(func(change command.ScriptChange, source string) { send(verbScript+string(change), source) })
+	s.Server.scripts.Export(func(change command.ScriptChange, source string) { send(verbScript+string(change), source) })
 }
 
 func (s peerServer) Handle(verb, text string, reply func(string)) {
 	switch change, ofScript := strings.CutPrefix(verb, verbScript); {
 	case ofScript:
-		s.scripts.Apply(command.ScriptChange(change), text)
+		s.Server.scripts.Apply(command.ScriptChange(change), text)
 		reply("")
 	case verb == verbListing:
-		reply(s.answerListing(text))
+		reply(s.Server.answerListing(text))
 	case verb == verbDrain:
 		go func() {
-			s.broker.settle(context.Background())
+			s.Server.broker.settle(context.Background())
 			reply("")
 		}()
 	case verb == bus.VerbFlush:
 		go func() {
-			s.broker.awaitHeld(context.Background())
+			s.Server.broker.awaitHeld(context.Background())
 			reply("")
 		}()
-	case verb == verbArchive && s.isLight():
+	case verb == verbArchive && s.Server.isLight():
 		reply(lightArchive)
 	case verb == verbArchive:
 		request := strings.Clone(text)
-		go func() { reply(s.answerArchive(request)) }()
+		go func() { reply(s.Server.answerArchive(request)) }()
 	case verb == verbClient:
-		reply(s.answerClientRequest(text))
+		reply(s.Server.answerClientRequest(text))
 	default:
 		reply("")
 	}

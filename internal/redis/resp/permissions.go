@@ -21,16 +21,16 @@ func (c *clientAccess) permit(cmd *command.Command, args [][]byte) error {
 		return nil
 	}
 	d := u.Check(cmd, args)
-	executes := cmd.Has(command.Executes) && c.tx.open
-	for i := 0; executes && d == nil && i < len(c.tx.queued); i++ {
-		d = u.Check(c.tx.queued[i].Command, c.tx.queued[i].Args)
+	executes := cmd.Has(command.Executes) && c.client.tx.open
+	for i := 0; executes && d == nil && i < len(c.client.tx.queued); i++ {
+		d = u.Check(c.client.tx.queued[i].Command, c.client.tx.queued[i].Args)
 	}
 	if d == nil {
 		return nil
 	}
 	c.logDenial(d, c.denialContext())
 	if executes {
-		c.tx = transaction{}
+		c.client.tx = transaction{}
 		return command.Aborted(d.Reply())
 	}
 	return d.Reply()
@@ -39,32 +39,32 @@ func (c *clientAccess) permit(cmd *command.Command, args [][]byte) error {
 // permitAgain follows a wait, in which the rules may have changed. After false the request has been answered, or the
 // connection is closing.
 func (c *clientAccess) permitAgain(cmd *command.Command, args [][]byte) bool {
-	if c.killed.Load() {
-		c.closing = true
+	if c.client.killed.Load() {
+		c.client.closing = true
 		return false
 	}
 	err := c.permit(cmd, args)
 	if err != nil {
-		c.sender.Flush()
-		c.refuse(cmd, args, err)
+		c.client.sender.Flush()
+		c.client.refuse(cmd, args, err)
 	}
 	return err == nil
 }
 
 func (c *clientAccess) denialContext() string {
-	if c.tx.open {
+	if c.client.tx.open {
 		return "multi"
 	}
 	return "toplevel"
 }
 
 func (c *clientAccess) logDenial(d *acl.Denial, context string) {
-	c.server.users.denials.Add(time.Now(), *d, context, strings.TrimSuffix(describe(c.client, true), "\n"))
+	c.client.server.users.denials.Add(time.Now(), *d, context, strings.TrimSuffix(describe(c.client, true), "\n"))
 }
 
 func (c *clientAccess) mayMonitor() bool {
 	request := [][]byte{[]byte("MONITOR")}
-	return c.rights().Check(c.server.table.Lookup(request[0]), request) == nil
+	return c.rights().Check(c.client.server.table.Lookup(request[0]), request) == nil
 }
 
 // scriptGuard is the command.Guard of a client.
@@ -100,7 +100,7 @@ func (f forwardClient) Denied(d *acl.Denial) { f.c.access.logDenial(d, "lua") }
 
 // noteBlocked records the request for which a client begins to wait, for sweepClients.
 func (c *clientAccess) noteBlocked(args [][]byte) {
-	c.blockedBy.Store(&command.Request{Command: c.server.table.Lookup(args[0]), Args: forward.CloneArgs(args)})
+	c.blockedBy.Store(&command.Request{Command: c.client.server.table.Lookup(args[0]), Args: forward.CloneArgs(args)})
 }
 
 // sweepClients ends what the rules no longer allow: the connections of deleted users, subscriptions, monitors and blocked reads.
@@ -151,8 +151,8 @@ func (s *Server) logOutStale(before acl.Users) {
 
 // expel closes a connection. A client that is changing the users itself gets its reply first.
 func (c *clientAccess) expel() {
-	c.killed.Store(true)
+	c.client.killed.Store(true)
 	if !c.editsUsers.Load() {
-		closeAtOnce(c.conn)
+		closeAtOnce(c.client.conn)
 	}
 }

@@ -50,14 +50,14 @@ func (c *client) editUsers(change edit) error {
 }
 
 func (c *clientAccess) put(l *shared.Lock, change edit) error {
-	entries, err := change(&c.server.users)
+	entries, err := change(&c.client.server.users)
 	if err != nil {
 		return err
 	}
 	c.editsUsers.Store(true)
 	err = l.Put(entries...)
-	c.editsUsers.Store(c.killed.Load()) // a later sweep must not take its reply either
-	c.closing = c.closing || c.killed.Load()
+	c.editsUsers.Store(c.client.killed.Load()) // a later sweep must not take its reply either
+	c.client.closing = c.client.closing || c.client.killed.Load()
 	return err
 }
 

@@ -22,11 +22,11 @@ func runTier(c *client, args [][]byte) error {
 
 // awaitTier delays the replies until the backing tiers have their writes.
 func (c commitWait) awaitTier() {
-	await := keyspace.TakeDeferred(c.session)
+	await := keyspace.TakeDeferred(c.client.session)
 	if await == nil {
 		return
 	}
-	c.session.MayWait()
-	c.session.Turn.Leave()
+	c.client.session.MayWait()
+	c.client.session.Turn.Leave()
 	await()
 }

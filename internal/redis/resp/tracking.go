@@ -43,8 +43,8 @@ type tracking struct {
 }
 
 type trackedClient struct {
-	*client
-	mode trackMode
+	client *client
+	mode   trackMode
 }
 
 // A trackMode has the options of invalidations for a client.
@@ -82,14 +82,14 @@ func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
 
 // trackPastRead records a key that the primary has read for the client. A change since then has found no reader.
 func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
-	if !c.track.on || !c.track.cachesNextRead() {
+	if !c.client.track.on || !c.client.track.cachesNextRead() {
 		return
 	}
-	t := &c.server.tracking
-	c.server.space.Settle(key.Region)
-	t.addReader(key, c.id)
-	if c.server.isLight() && key.Region.Ordered {
-		changed = func() bool { return t.announcedSince(c.partial.announced, key, c.client) }
+	t := &c.client.server.tracking
+	c.client.server.space.Settle(key.Region)
+	t.addReader(key, c.client.id)
+	if c.client.server.isLight() && key.Region.Ordered {
+		changed = func() bool { return t.announcedSince(c.client.partial.announced, key, c.client) }
 	}
 	if changed() {
 		t.mu.Lock()
@@ -349,14 +349,14 @@ func (c trackedClient) invalidate(keys []string, caller uint64) {
 	}
 	receiver := c.client
 	if c.mode.redirect != 0 {
-		receiver = c.server.client(c.mode.redirect)
+		receiver = c.client.server.client(c.mode.redirect)
 	}
 	switch {
 	case receiver == nil:
 		c.reportBrokenRedirect()
 	case receiver.pushes.isRESP3():
 		receiver.pushes.add(func(w *wire.Writer) { pushInvalidation(w, keys) })
-	case c.mode.redirect != 0 && c.server.subscribers.has(receiver, invalidationChannel):
+	case c.mode.redirect != 0 && c.client.server.subscribers.has(receiver, invalidationChannel):
 		receiver.pushes.add(func(w *wire.Writer) {
 			w.Push(3)
 			w.Bulk("message")
@@ -368,14 +368,14 @@ func (c trackedClient) invalidate(keys []string, caller uint64) {
 
 // ignores reports whether NOLOOP hides the changes of a caller. The trackedClient may be zero.
 func (c trackedClient) ignores(caller uint64) bool {
-	return c.mode.noLoop && caller != 0 && c.session.Caused(caller)
+	return c.mode.noLoop && caller != 0 && c.client.session.Caused(caller)
 }
 
 func (c trackedClient) reportBrokenRedirect() {
-	if !c.pushes.isRESP3() { // it could not distinguish the message from a reply
+	if !c.client.pushes.isRESP3() { // it could not distinguish the message from a reply
 		return
 	}
-	c.pushes.add(func(w *wire.Writer) {
+	c.client.pushes.add(func(w *wire.Writer) {
 		w.Push(2)
 		w.Bulk("tracking-redir-broken")
 		w.Int(int64(c.mode.redirect))

@@ -24,9 +24,9 @@ func (l *link) receiveAsk(s *mesh.Payload) error {
 	if a.lease > uint64(MaxLease) || a.lease == 0 {
 		return mesh.ProtocolErrorf("a lease of %d ns is asked for, at most %d are granted", a.lease, MaxLease)
 	}
-	if l.Receives() {
+	if l.Link.Receives() {
 		l.wanted.Store(a)
-		l.Out.Wake()
+		l.Link.Out.Wake()
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
 	s := l.leases
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := s.members[l.Member().ID()]
+	e := s.members[l.Link.Member().ID()]
 	switch {
 	case e == nil || e.link != l:
 		return buf
@@ -60,7 +60,7 @@ func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
 	for n := range s.holds {
 		if !l.sentHolds[n] {
 			l.holdDue.Store(true)
-			l.Out.Wake()
+			l.Link.Out.Wake()
 			return buf
 		}
 	}

@@ -92,7 +92,7 @@ func (s *Leases) sendHolds() {
 
 // appendHolds appends the locks and releases that the peer has not been sent yet.
 func (l *link) appendHolds(buf []byte) []byte {
-	if !l.Receives() {
+	if !l.Link.Receives() {
 		return buf
 	}
 	s := l.leases
@@ -130,7 +130,7 @@ func (l *link) receiveHold(s *mesh.Payload) error {
 		}
 	}
 	l.held[n] = release
-	l.Out.Queue(binary.BigEndian.AppendUint64(mesh.AppendHeader(nil, frameHeld, 8), n))
+	l.Link.Out.Queue(binary.BigEndian.AppendUint64(mesh.AppendHeader(nil, frameHeld, 8), n))
 	return nil
 }
 
@@ -141,7 +141,7 @@ func (l *link) receiveHeld(s *mesh.Payload) error {
 	}
 	l.leases.mu.Lock()
 	if h := l.leases.holds[n]; h != nil {
-		h.held[l.Member().ID()] = true
+		h.held[l.Link.Member().ID()] = true
 	}
 	l.leases.mu.Unlock()
 	l.leases.ackers.Wake()

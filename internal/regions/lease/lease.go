@@ -143,7 +143,7 @@ func (s *Leases) renew(ctx context.Context) error {
 func (l *link) ask() {
 	if l.leases.want != 0 && l.leases.c.Receive {
 		l.askDue.Store(true)
-		l.Out.Wake()
+		l.Link.Out.Wake()
 	}
 }
 
@@ -161,7 +161,7 @@ func (l *link) receiveLease(s *mesh.Payload) error {
 	leases := l.leases
 	leases.mu.Lock()
 	defer leases.mu.Unlock()
-	if p := leases.members[l.Member().ID()]; p != nil && p.link == l {
+	if p := leases.members[l.Link.Member().ID()]; p != nil && p.link == l {
 		p.until = max(p.until, int64(sent+lease))
 		leases.recountLocked()
 	}
@@ -191,7 +191,7 @@ func (s *Leases) setLink(id cache.NodeID, l *link, left bool) {
 	e := s.memberLocked(id)
 	e.link, e.until = l, 0
 	if l != nil {
-		e.Party, e.receive, e.met, e.left = l.Party(), l.Receives(), true, false
+		e.Party, e.receive, e.met, e.left = l.Link.Party(), l.Link.Receives(), true, false
 	}
 	if left {
 		e.left = true

@@ -28,7 +28,7 @@ const (
 
 // A link is a mesh.Link with its leases and holds.
 type link struct {
-	*mesh.Link
+	Link   *mesh.Link
 	leases *Leases
 
 	askDue    atomic.Bool

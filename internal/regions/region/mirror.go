@@ -11,19 +11,24 @@ import (
 
 // A Mirror is a region whose table another engine writes too. The region then takes only what that engine has no
 // notion of, and learns of its changes through these methods: for the tiers, the tickets and the digest.
-type Mirror struct{ *Region }
+type Mirror struct{ Region *Region }
 
 // Follows reports whether anything depends on the changes at present.
-func (r Mirror) Follows() bool { return r.tiered.Load() || r.Built().Counting() || r.invalid.used() }
+func (r Mirror) Follows() bool {
+	return r.Region.tiered.Load() || r.Region.Built().Counting() || r.Region.invalid.used()
+}
+
+// Generation returns a number that grows with each change of a key.
+func (r Mirror) Generation(key string) uint64 { return r.Region.Generation(key) }
 
 // Cleared follows store.Table.Reset, under its locks.
-func (r Mirror) Cleared() { r.Built().ResetDigest() }
+func (r Mirror) Cleared() { r.Region.Built().ResetDigest() }
 
 // Removing precedes a removal of many keys.
 func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
-	r.invalidateAll(now)
-	if r.tiered.Load() && r.Merge() != nil { // until a tier has the removal, its copies must not pass for current
-		r.Merge().AddRange(op, name, stamp)
+	r.Region.invalidateAll(now)
+	if r.Region.tiered.Load() && r.Region.Merge() != nil { // until a tier has the removal, its copies must not pass for current
+		r.Region.Merge().AddRange(op, name, stamp)
 	}
 }
 
@@ -31,25 +36,25 @@ func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp)
 func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
 	key, stamp := ch.Element.Key, ch.Element.Stamp
 	if kind == cache.Removed {
-		r.invalid.remove(r.mem.Hash(key), now)
+		r.Region.invalid.remove(r.Region.mem.Hash(key), now)
 	} else if kind != cache.Expired {
-		r.invalid.add(r.mem.Hash(key), now)
+		r.Region.invalid.add(r.Region.mem.Hash(key), now)
 	}
-	if !r.tiered.Load() {
+	if !r.Region.tiered.Load() {
 		return
 	}
 	c := cache.Command{Op: cache.Put, Origin: origin, More: ch.More}
 	switch kind {
 	case cache.Written:
 		rec := e.Record()
-		r.tiers.sendPut(&c, &rec, cache.Stamp{}, nil)
-		r.tiers.invalidateDiskCopies(&c, &rec)
+		r.Region.tiers.sendPut(&c, &rec, cache.Stamp{}, nil)
+		r.Region.tiers.invalidateDiskCopies(&c, &rec)
 	case cache.Removed:
-		r.tiers.sendRemoval(&c, ch.Op, strings.Clone(key), stamp)
+		r.Region.tiers.sendRemoval(&c, ch.Op, strings.Clone(key), stamp)
 	default:
 		key = strings.Clone(key)
-		r.tiers.dropFromDisks(cache.Remove, key, stamp)
-		if b := r.tiers.backing(); b != nil && kind == cache.Evicted {
+		r.Region.tiers.dropFromDisks(cache.Remove, key, stamp)
+		if b := r.Region.tiers.backing(); b != nil && kind == cache.Evicted {
 			b.Backing.Observe(cache.Put, cache.Element{Key: key, Stamp: stamp, State: cache.Forgotten}, origin)
 		}
 	}
@@ -76,9 +81,9 @@ func (r *Region) Settle(now int64) {
 
 // Rewind forgets all removals, when the table of a mirror has been emptied for a refill.
 func (r Mirror) Rewind() {
-	r.flushed.Store(nil)
-	r.mem.Forgot().Store(0)
-	r.Built().Rewind(0)
+	r.Region.flushed.Store(nil)
+	r.Region.mem.Forgot().Store(0)
+	r.Region.Built().Rewind(0)
 }
 
 // ExpireDue is the pass of housekeeping in a mirror without merging peers. The hooks of its table remove the keys.

@@ -14,40 +14,40 @@ import (
 func (r *Region) Dataset() *journal.Dataset { return &r.dataset }
 
 // history is the region as a journal.History.
-type history struct{ *Region }
+type history struct{ Region *Region }
 
 func (r history) Replaced(key string, before, after cache.Stamp) {
-	if r.Built().Counting() {
-		r.Merge().ReplaceInDigest(key, before, after)
+	if r.Region.Built().Counting() {
+		r.Region.Merge().ReplaceInDigest(key, before, after)
 	}
 }
 
 func (r history) MergeMembers(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
-	return r.members().Merge(onto, d, at)
+	return r.Region.members().Merge(onto, d, at)
 }
 
 func (r history) Ranges() []cache.Element {
-	if stamp := r.flushed.Load(); stamp != nil && r.Built() == nil {
+	if stamp := r.Region.flushed.Load(); stamp != nil && r.Region.Built() == nil {
 		return []cache.Element{{Key: cache.FloorKey(cache.RemoveAll, ""), Stamp: *stamp, State: cache.Floor}}
 	}
-	return r.Built().Ranges()
+	return r.Region.Built().Ranges()
 }
 
-func (r history) OnDisk(key string) (cache.Element, bool) { return r.diskCopy(key) }
+func (r history) OnDisk(key string) (cache.Element, bool) { return r.Region.diskCopy(key) }
 
 func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
-	if op == cache.RemoveAll && r.isPlain() {
-		_, dropped := r.mem.Reset(stamp.Time, func() {})
-		r.mem.Forgot().Raise(stamp.Time)
-		if last := r.flushed.Load(); last == nil || last.Before(stamp) {
-			r.flushed.Store(&stamp)
+	if op == cache.RemoveAll && r.Region.isPlain() {
+		_, dropped := r.Region.mem.Reset(stamp.Time, func() {})
+		r.Region.mem.Forgot().Raise(stamp.Time)
+		if last := r.Region.flushed.Load(); last == nil || last.Before(stamp) {
+			r.Region.flushed.Store(&stamp)
 		}
-		if dropped != nil && r.Built() == nil { // only the layer can spare later writes
+		if dropped != nil && r.Region.Built() == nil { // only the layer can spare later writes
 			return
 		}
 	}
-	if r.Merge() == nil {
-		r.mem.Sweep(func(rec *store.Record) store.Verdict {
+	if r.Region.Merge() == nil {
+		r.Region.mem.Sweep(func(rec *store.Record) store.Verdict {
 			if store.InRange(op, name, rec.Key, rec.Attr) && rec.Stamp.Before(stamp) {
 				return store.Drop
 			}
@@ -55,8 +55,8 @@ func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.S
 		})
 		return
 	}
-	r.Merge().AddRange(op, name, stamp) // the snapshot may have it already, but not its effect on earlier records
-	r.applyRangeTombstone(now, op, name, stamp)
+	r.Region.Merge().AddRange(op, name, stamp) // the snapshot may have it already, but not its effect on earlier records
+	r.Region.applyRangeTombstone(now, op, name, stamp)
 }
 
 // LimitRestore is called between records. It drops the tombstones that all nodes had by then. It evicts only far

@@ -221,7 +221,7 @@ func (s *syncer) receiveNext(o *asking) error {
 
 // repairs reports whether one side is known to have missed changes.
 func (s *syncer) repairs() bool {
-	state := s.l.peer.State()
+	state := s.l.peer.Member.State()
 	return !state.Intact || !state.Healed
 }
 

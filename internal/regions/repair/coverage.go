@@ -102,7 +102,7 @@ func (rp *Repairer) Follow(member *mesh.Member) {
 	p := rp.peerOf(member)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	state := p.State()
+	state := p.Member.State()
 	if !state.Intact {
 		return
 	}
@@ -184,7 +184,7 @@ func (l *link) coverageFrames() (frames [][]byte) {
 	}
 	all, lacking := rp.Coverages(), rp.reunion.encodeLacking()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if r := rp.mesh.Held(name); !l.peer.Merges(r) {
+		if r := rp.mesh.Held(name); !l.peer.Member.Merges(r) {
 			continue
 		}
 		c := all[name]
@@ -223,7 +223,7 @@ func (l *link) queueCoverage() {
 	for _, payload := range l.coverageFrames() {
 		frames = append(frames, mesh.AppendFrame(nil, frameCoverage, payload))
 	}
-	l.Out.SendUrgent(frames)
+	l.Link.Out.SendUrgent(frames)
 }
 
 func (l *link) receiveCoverage(s *mesh.Payload) error {
@@ -236,7 +236,7 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 		return err
 	}
 	rp, now := l.rp, l.rp.c.Now().UnixMilli()
-	if !l.peer.Merges(rp.mesh.Held(name)) {
+	if !l.peer.Member.Merges(rp.mesh.Held(name)) {
 		return nil
 	}
 	// The regions refuse such versions, so no round brings them.
@@ -277,7 +277,7 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 	if first {
 		cs.first[region], cs.related[region] = c, related
 	}
-	c.basis.gaps = p.State().Gaps
+	c.basis.gaps = p.Member.State().Gaps
 	c.afterLapse = cs.afterLapse
 	cs.regions[region] = c
 	cs.lapsed[region] = cs.lapsed[region] || cs.first[region].Exceeds(&c.Coverage)
@@ -306,7 +306,7 @@ func (rp *Repairer) inheritCoverage(compared []string, theirs map[string]*peerCo
 
 func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	p, cs, persists := theirs.from, &rp.coverages, rp.persists(region)
-	node := p.Node()
+	node := p.Member.Node()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	cs.mu.Lock()
@@ -367,7 +367,7 @@ func (rp *Repairer) Unmerged(member *mesh.Member) bool { return rp.peerOf(member
 func (p *peer) isUnmerged() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	state := p.State()
+	state := p.Member.State()
 	for region := range state.Compared {
 		if theirs := p.coverages.regions[region]; theirs != nil && theirs.Restored && !hasBothRounds(state, region) {
 			return true
@@ -404,5 +404,5 @@ func (rp *Repairer) StartOver(member *mesh.Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.coverages = peerCoverages{afterLapse: true}
-	p.VoidRounds()
+	p.Member.VoidRounds()
 }

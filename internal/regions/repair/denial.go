@@ -33,7 +33,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	p, name := l.peer, r.Name()
 	p.mu.Lock()
 	theirs, latest, lapsed := p.coverages.first[name], p.coverages.regions[name], p.coverages.lapsed[name]
-	merged := hasBothRounds(p.State(), name)
+	merged := hasBothRounds(p.Member.State(), name)
 	p.mu.Unlock()
 	persistent, ok := r.(PersistentRegion)
 	if merged || theirs == nil || !ok {
@@ -119,7 +119,7 @@ func (d *denier) filter(now int64, c *cache.Change) bool {
 	if d.payload == nil {
 		d.payload = valuecodec.AppendText(nil, d.region.Name())
 	}
-	d.payload = d.l.AppendRecord(d.payload, &denial)
+	d.payload = d.l.Link.AppendRecord(d.payload, &denial)
 	return !c.Element.Stamp.IsZero()
 }
 
@@ -128,6 +128,6 @@ func (d *denier) send() {
 	if d == nil || d.payload == nil {
 		return
 	}
-	d.l.Out.SendOrdered([][]byte{mesh.AppendFrame(nil, frameElements, d.payload)})
+	d.l.Link.Out.SendOrdered([][]byte{mesh.AppendFrame(nil, frameElements, d.payload)})
 	d.payload = nil
 }

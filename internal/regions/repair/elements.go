@@ -60,7 +60,7 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 				}
 				p = valuecodec.AppendText(nil, r.Name())
 			}
-			p = s.l.AppendRecord(p, &c)
+			p = s.l.Link.AppendRecord(p, &c)
 			n++
 		}
 	}
@@ -73,7 +73,7 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 func (l *link) warnOversized(region, key string) {
 	l.oversized.Do(func() {
 		l.rp.c.Logger.Warn("a peer has an earlier release or another mode, and is not sent keys of more than 64 MiB",
-			"peer", l.Name(), "region", region, "key", key)
+			"peer", l.Link.Name(), "region", region, "key", key)
 	})
 }
 
@@ -123,7 +123,7 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		// A version up to DefaultMaxAhead in the future would advance this node's clock, so it ends
 		// the link. The region rejects a later one, which must not keep the link down until then.
 		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
-			if err := l.VersionAhead(e, now); err != nil {
+			if err := l.Link.VersionAhead(e, now); err != nil {
 				return err
 			}
 		}
@@ -133,7 +133,7 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		if !kept {
 			continue
 		}
-		if err := l.ApplySynced(now, r, &c); err != nil {
+		if err := l.Link.ApplySynced(now, r, &c); err != nil {
 			return err
 		}
 	}

@@ -23,7 +23,7 @@ func (s *syncer) dropRound() {
 	s.round, s.ours = nil, nil
 	s.rp.bootstraps.lost(s.l)
 	s.rp.roster.WakeSyncs()
-	s.l.RequestRound()
+	s.l.Link.RequestRound()
 }
 
 // A region that is empty here, or that differs almost completely and has never been up to
@@ -219,11 +219,11 @@ func (s *syncer) bootstrap(r mesh.Region) (turn, error) {
 // hasBetterDonor reports whether a region that is still to be filled should not be requested from
 // a peer, because that has stood still lately and another with a full copy has not.
 func (rp *Repairer) hasBetterDonor(region string, than *peer) bool {
-	paused := func(p *peer) bool { return p.State().Paused }
+	paused := func(p *peer) bool { return p.Member.State().Paused }
 	if !paused(than) || rp.supervisor.IsFilled(region) || !rp.bootstraps.fresh(region) {
 		return false
 	}
-	return slices.ContainsFunc(rp.peers(rp.roster.Linked()), func(p *peer) bool { return !paused(p) && p.HasCopy(region) })
+	return slices.ContainsFunc(rp.peers(rp.roster.Linked()), func(p *peer) bool { return !paused(p) && p.Member.HasCopy(region) })
 }
 
 // filled ends the request for a chunk.
@@ -243,7 +243,7 @@ func (s *syncer) receiveShare(o *asking, sc *mesh.Payload) error {
 	of := sc.Uvarint64()
 	s.rp.bootstraps.progress(s.l, o.r.Name(), of, 0)
 	if s.l.process.Version < mesh.HealthVersion { // others say so in a loaded frame
-		s.rp.NoteDonor(o.r.Name(), s.l.Member())
+		s.rp.NoteDonor(o.r.Name(), s.l.Link.Member())
 	}
 	return sc.Err()
 }

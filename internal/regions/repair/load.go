@@ -69,13 +69,13 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 	if percent, donors, ok := rp.bootstraps.percent(region); ok {
 		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
 	}
-	donated := func(p *peer) bool { return p.Donated(region) }
+	donated := func(p *peer) bool { return p.Member.Donated(region) }
 	if d.copied.IsZero() && slices.ContainsFunc(rp.peers(rp.roster.All()), donated) {
 		d.copied = now
 	}
 	for _, p := range rp.peers(rp.roster.Linked()) {
 		if p.owes(region, d, since, now) {
-			return "comparing with " + textfmt.Host(p.Name())
+			return "comparing with " + textfmt.Host(p.Member.Name())
 		}
 	}
 	if why := rp.awaitsFiles(region, now); why != "" {
@@ -104,8 +104,8 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 func (rp *Repairer) lastHope(region string, d *load) time.Time {
 	last := d.copied
 	for _, p := range rp.peers(rp.roster.All()) {
-		state := p.State()
-		owes := !state.Left && p.HasCopy(region) && state.Compared[region] == 0
+		state := p.Member.State()
+		owes := !state.Left && p.Member.HasCopy(region) && state.Compared[region] == 0
 		if owes && state.LostAt.After(last) && state.LostAt.Sub(d.copied) < rp.c.LinkTimeout {
 			last = state.LostAt
 		}
@@ -151,8 +151,8 @@ func (rp *Repairer) awaitDonor(region string, d *load, now time.Time) string {
 // owes reports whether a peer that has a region is still to be compared with, and is making
 // progress.
 func (p *peer) owes(region string, d *load, since, now time.Time) bool {
-	l := p.Link()
-	if l == nil || !l.Receives() || !p.Replicates(region) || p.isCompared(region) {
+	l := p.Member.Link()
+	if l == nil || !l.Receives() || !p.Member.Replicates(region) || p.isCompared(region) {
 		return false
 	}
 	progressed := p.rp.linkOf(l).elementsArrived.Load()

@@ -65,6 +65,6 @@ func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage
 // awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.
 func (rp *Repairer) awaitsFirstCopy(region string) bool {
 	rejoined := rp.mesh.HasRejoined()
-	copied := slices.ContainsFunc(rp.peers(rp.roster.All()), func(p *peer) bool { return p.Donated(region) })
+	copied := slices.ContainsFunc(rp.peers(rp.roster.All()), func(p *peer) bool { return p.Member.Donated(region) })
 	return !rejoined && !copied && !rp.supervisor.IsFilled(region)
 }

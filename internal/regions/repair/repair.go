@@ -44,8 +44,8 @@ type Repairer struct {
 
 // A peer is a mesh.Member with the coverages that it has sent.
 type peer struct {
-	*mesh.Member
-	rp *Repairer
+	Member *mesh.Member
+	rp     *Repairer
 
 	mu        sync.Mutex // guards coverages; a State that is taken under it is consistent with them
 	coverages peerCoverages
@@ -53,7 +53,7 @@ type peer struct {
 
 // A link is a mesh.Link with the input of its syncer.
 type link struct {
-	*mesh.Link
+	Link    *mesh.Link
 	rp      *Repairer
 	peer    *peer
 	process mesh.Process
@@ -96,13 +96,13 @@ func (rp *Repairer) newLink(l *mesh.Link) *link {
 func (l *link) start() {
 	l.rp.reunion.linked(l)
 	l.queueCoverage()
-	l.AddLoop(l.serveSync)
+	l.Link.AddLoop(l.serveSync)
 }
 
 // region returns a region that is merged with the peer, which it creates if necessary.
 func (l *link) region(name string) (mesh.Region, bool) {
 	r, ok := l.rp.c.Region(name)
-	return r, ok && l.peer.Merges(r)
+	return r, ok && l.peer.Member.Merges(r)
 }
 
 // restart is called before a node that rejoins drops elements.

@@ -72,7 +72,7 @@ func (l *link) memberName() string {
 	if name != l.rp.storedName() {
 		return name
 	}
-	return TwinName(l.process.Host, l.process.Service, l.Party().Addr)
+	return TwinName(l.process.Host, l.process.Service, l.Link.Party().Addr)
 }
 
 // TwinName is the name of a StoredMember at host:port that has the host name and service of this node.
@@ -84,7 +84,7 @@ func TwinName(host, service, address string) string {
 // recognizeSelf gives this node its own name in a list of the peer.
 func (l *link) recognizeSelf(list []StoredMember) []StoredMember {
 	for i := range list {
-		if list[i].Name == TwinName(l.rp.c.Host, l.rp.c.Service, l.LocalAddr().String()) {
+		if list[i].Name == TwinName(l.rp.c.Host, l.rp.c.Service, l.Link.LocalAddr().String()) {
 			list[i].Name = l.rp.storedName()
 		}
 	}
@@ -264,12 +264,12 @@ func (rp *Repairer) continuesFiles(region string, theirs *converge.Coverage) boo
 // isRunning reports whether a region has been compared with the copy of a peer that has not stopped with this node,
 // or has merged the files of the others already.
 func (p *peer) isRunning(region string) bool {
-	if !p.Donated(region) {
+	if !p.Member.Donated(region) {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if state := p.State(); state.Version < coverageVersion {
+	if state := p.Member.State(); state.Version < coverageVersion {
 		return state.Began < p.rp.reunion.files().End.UnixMilli()
 	}
 	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy {
@@ -290,7 +290,7 @@ func (p *peer) isReuniting(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	theirs := p.coverages.regions[region]
-	return theirs != nil && theirs.stopped != 0 && !p.HasCopy(region)
+	return theirs != nil && theirs.stopped != 0 && !p.Member.HasCopy(region)
 }
 
 // awaitsFiles says which members a region waits for, or returns "". It is called with loads.mu.
@@ -303,7 +303,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	_, restored := u.files().Coverages[region]
 	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
 	if !restored && !running && reuniting >= 0 {
-		return "waiting with " + textfmt.Host(peers[reuniting].Name()) + " for the files of other hosts"
+		return "waiting with " + textfmt.Host(peers[reuniting].Member.Name()) + " for the files of other hosts"
 	}
 	if !rp.persists(region) {
 		return ""
@@ -367,7 +367,7 @@ func (member *StoredMember) Effect() string {
 // needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
 func (p *peer) isCompared(region string) bool {
 	_, restored := p.rp.reunion.files().Coverages[region]
-	state := p.State()
+	state := p.Member.State()
 	needsTheirs := restored && state.Version >= coverageVersion
 	return state.Compared[region] > 0 && (state.Through > 0 || !needsTheirs)
 }

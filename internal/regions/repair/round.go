@@ -15,7 +15,7 @@ import (
 // Compare requests a sync with every peer, now or as soon as it is linked again.
 func (rp *Repairer) Compare() {
 	for _, p := range rp.peers(rp.roster.All()) {
-		p.Compare()
+		p.Member.Compare()
 	}
 }
 
@@ -68,20 +68,20 @@ func (s *syncer) beginRound() error {
 	if s.yields() {
 		return nil
 	}
-	n, lost, due := p.BeginRound()
+	n, lost, due := p.Member.BeginRound()
 	if !due {
 		return nil
 	}
 	front := s.rp.frontier.Round()
 	if !s.rp.c.Receive || !s.l.process.Receive {
-		s.rp.frontier.Synced(p.ID(), front)
-		p.CompleteRound(n, lost, nil)
+		s.rp.frontier.Synced(p.Member.ID(), front)
+		p.Member.CompleteRound(n, lost, nil)
 		return nil
 	}
 	s.deferred = false
 	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}}
 	for _, r := range s.rp.c.Regions() {
-		if r.Mode().Replicated() && p.Merges(r) {
+		if r.Mode().Replicated() && p.Member.Merges(r) {
 			s.round.all = append(s.round.all, r)
 			s.round.wanted = append(s.round.wanted, part{r, converge.All})
 		}
@@ -104,13 +104,13 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 		if err := sc.Err(); err != nil {
 			return err
 		}
-		s.crossed = s.round != nil && s.l.HasSmallerID()
+		s.crossed = s.round != nil && s.l.Link.HasSmallerID()
 		s.their, s.theirs = nil, nil
 		if s.crossed {
 			return nil // the peer will notice that our round goes first
 		}
 		s.dropRound()
-		lost := s.l.peer.State().Lost
+		lost := s.l.peer.Member.State().Lost
 		s.their = &theirRound{n: n, next: next, lost: lost, front: s.rp.frontier.Round(), progressed: time.Now(), coverages: s.l.peer.knownCoverages()}
 		s.l.queueCoverage()
 	case frameEnd:
@@ -121,13 +121,13 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 			return fmt.Errorf("%w: the end of round %d, which has not begun", mesh.ErrProtocol, n)
 		}
 		p := s.l.peer
-		if s.their.next >= p.State().Replayed { // otherwise it began before the peer fixed the end of its replay
-			s.rp.frontier.Synced(p.ID(), s.their.front)
+		if s.their.next >= p.Member.State().Replayed { // otherwise it began before the peer fixed the end of its replay
+			s.rp.frontier.Synced(p.Member.ID(), s.their.front)
 		}
-		p.CompletePeerRound(s.their.next, s.their.lost)
+		p.Member.CompletePeerRound(s.their.next, s.their.lost)
 		s.rp.inheritCoverage(s.their.regions, s.their.coverages)
 		s.their, s.theirs, s.deferred = nil, nil, false
-		s.l.Compared()
+		s.l.Link.Compared()
 		return s.send(frameEnded, binary.AppendUvarint(nil, n))
 	case frameEnded:
 		if err := sc.Err(); err != nil {
@@ -136,11 +136,11 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 		if o := s.round; o != nil && o.ended && o.n == n {
 			s.round = nil
 			s.rp.bootstraps.compared(o.all)
-			s.rp.frontier.Synced(s.l.peer.ID(), o.front)
+			s.rp.frontier.Synced(s.l.peer.Member.ID(), o.front)
 			s.rp.inheritCoverage(namesOf(o.all), o.coverages)
 			s.rp.reunion.merged(s.l)
-			s.l.peer.CompleteRound(n, o.lost, o.all)
-			s.l.Compared()
+			s.l.peer.Member.CompleteRound(n, o.lost, o.all)
+			s.l.Link.Compared()
 		}
 	}
 	return nil

@@ -20,7 +20,7 @@ func (l *link) serveSync(ctx context.Context) {
 	defer next.Stop()
 	patience := time.NewTimer(mesh.SyncPatience)
 	defer patience.Stop()
-	l.ResumeRounds()
+	l.Link.ResumeRounds()
 	defer l.rp.roster.WakeSyncs()
 	defer l.rp.bootstraps.lost(l)
 	s := &syncer{rp: l.rp, l: l, ctx: ctx}
@@ -28,26 +28,26 @@ func (l *link) serveSync(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.SyncWakeups():
+		case <-l.Link.SyncWakeups():
 		case <-patience.C:
 			s.outOfPatience()
 		case <-next.C:
-			if l.HasSmallerID() {
-				l.RequestRound()
+			if l.Link.HasSmallerID() {
+				l.Link.RequestRound()
 			}
 			next.Reset(every/2 + rand.N(every))
 		case f := <-l.syncIn:
 			l.syncWaiting.Add(-int64(len(f.Rest)))
-			l.Out.HoldFrontier()
+			l.Link.Out.HoldFrontier()
 			err := s.handle(f)
-			l.Out.ReleaseFrontier()
+			l.Link.Out.ReleaseFrontier()
 			if err != nil {
-				l.End(err)
+				l.Link.End(err)
 				return
 			}
 		}
 		if err := s.progress(); err != nil {
-			l.End(err)
+			l.Link.End(err)
 			return
 		}
 		if d, ok := s.patience(); ok {
@@ -148,7 +148,7 @@ func (s *syncer) outOfPatience() {
 	case s.round == nil, s.ours == nil && !s.round.ended:
 		s.their.late = true
 	default:
-		s.rp.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Name(), "silent", mesh.SyncPatience)
+		s.rp.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Link.Name(), "silent", mesh.SyncPatience)
 		s.dropRound()
 	}
 }

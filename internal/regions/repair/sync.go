@@ -119,7 +119,7 @@ func (s *syncer) over() {
 	now := s.rp.Synced(o.r.Name())
 	bytes := now.BytesIn + now.BytesOut - o.before.BytesIn - o.before.BytesOut
 	s.rp.moved(o.r.Name(), Traffic{Last: bytes})
-	s.rp.c.Logger.Debug("synced", "region", o.r.Name(), "peer", s.l.Name(), "bytes", bytes, "received", now.ElementsIn-o.before.ElementsIn, "sent", now.ElementsOut-o.before.ElementsOut)
+	s.rp.c.Logger.Debug("synced", "region", o.r.Name(), "peer", s.l.Link.Name(), "bytes", bytes, "received", now.ElementsIn-o.before.ElementsIn, "sent", now.ElementsOut-o.before.ElementsOut)
 }
 
 // active records progress of this side's round, the peer's, or both.
@@ -175,7 +175,7 @@ type syncer struct {
 // send passes a frame to the write loop and waits until that has taken the previous one.
 func (s *syncer) send(t mesh.FrameType, p []byte) error {
 	s.sent(t, len(p))
-	if err := s.l.Out.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
+	if err := s.l.Link.Out.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
 		return err
 	}
 	s.active(t == frameElements, true)

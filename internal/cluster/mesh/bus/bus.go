@@ -116,7 +116,7 @@ func (b *Bus) send(p *peer, r record) Receipt {
 	b.last++
 	r.serial = b.last
 	p.queue = append(p.queue, r)
-	p.links[0].Out.Wake()
+	p.links[0].Link.Out.Wake()
 	return Receipt{b.last, p.bit}
 }
 
@@ -181,7 +181,7 @@ func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 		}
 		return receipt
 	}
-	p.links[0].CountMessages(0, 1, 0)
+	p.links[0].Link.CountMessages(0, 1, 0)
 	receipt = b.send(p, r)
 	p.lastMessage = receipt.serial
 	return receipt

@@ -21,7 +21,7 @@ const (
 
 // A link is the state of the bus for one link of a mesh.
 type link struct {
-	*mesh.Link
+	Link *mesh.Link
 	bus  *Bus
 	peer *peer // nil for an older build; set before the loops run
 
@@ -88,7 +88,7 @@ func (l *link) receive(in *mesh.Payload) error { return l.read(in, l.handle) }
 // read acknowledges the records of a frame once they have been taken.
 func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 	if l.peer == nil {
-		return mesh.ProtocolErrorf("a bus frame in protocol %d", l.Version())
+		return mesh.ProtocolErrorf("a bus frame in protocol %d", l.Link.Version())
 	}
 	var handled uint64
 	for in.Rest != "" {
@@ -102,7 +102,7 @@ func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 		}
 	}
 	if handled > 0 {
-		l.Out.SendExpress(frameAck, binary.AppendUvarint(nil, handled), true)
+		l.Link.Out.SendExpress(frameAck, binary.AppendUvarint(nil, handled), true)
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func (l *link) handle(r *record) error {
 		r.kind = openRecord // both mean a gap
 	}
 	if news && r.kind == messageRecord {
-		l.CountMessages(1, 0, 0)
+		l.Link.CountMessages(1, 0, 0)
 		l.bus.config.Deliver(topic, r.body)
 	}
 	if !news || server == nil {

@@ -44,7 +44,7 @@ func (b *Bus) noteDebut(t Topic, text string) {
 
 // meet prepares a peer for its first link.
 func (b *Bus) meet(p *peer, l *link) {
-	if l.PeerIsOlder() && l.Permits(frameBus) {
+	if l.Link.PeerIsOlder() && l.Link.Permits(frameBus) {
 		p.published, p.queue = b.debut.published, slices.Clone(b.debut.kept)
 		p.unheard = b.debut.subscribed && !p.spoke
 	}

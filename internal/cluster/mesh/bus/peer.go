@@ -92,7 +92,7 @@ func (p *peer) keep(r record) {
 }
 
 func (p *peer) dropQueue() {
-	p.absence.link.CountMessages(0, 0, len(p.queue))
+	p.absence.link.Link.CountMessages(0, 0, len(p.queue))
 	p.queue = nil
 }
 
@@ -108,17 +108,17 @@ func (b *Bus) peerOf(node cache.NodeID) *peer {
 func (b *Bus) linkUp(l *link) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if l.Version() < since {
+	if l.Link.Version() < since {
 		b.older = append(b.older, l.Link)
 		return
 	}
-	process := l.Process()
+	process := l.Link.Process()
 	p := b.peerOf(process.Node)
 	if p == nil {
 		b.forgetAbsent()
 		b.last++
 		b.met++
-		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.IsLight(), spoke: l.IsSpoke()}
+		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.Link.IsLight(), spoke: l.Link.IsSpoke()}
 		b.meet(p, l)
 		b.peers = append(b.peers, p)
 	}
@@ -157,7 +157,7 @@ func (b *Bus) open(p *peer) {
 	}
 	p.queue, p.encoder, p.reviews = append(head, p.queue...), encoder{}, 0
 	b.askToFlush(p)
-	p.links[0].Out.Wake()
+	p.links[0].Link.Out.Wake()
 }
 
 func (b *Bus) linkEnding(l *link) {
@@ -203,7 +203,7 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
-		if p.absence != nil && p.absence.link.Member() == u.Member {
+		if p.absence != nil && p.absence.link.Link.Member() == u.Member {
 			p.left, p.absence.reported = u.Left && !p.spoke, true // the mesh takes any end of a spoke's link for one
 			b.wake()
 		}

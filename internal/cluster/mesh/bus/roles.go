@@ -13,7 +13,7 @@ import (
 
 // isExcluded reports whether the peer's role keeps it from the bus. That lasts when its links end.
 func (p *peer) isExcluded() bool {
-	p.excluded = p.excluded || slices.ContainsFunc(p.links, func(l *link) bool { return !l.Permits(frameBus) })
+	p.excluded = p.excluded || slices.ContainsFunc(p.links, func(l *link) bool { return !l.Link.Permits(frameBus) })
 	return p.excluded
 }
 

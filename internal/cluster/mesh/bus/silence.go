@@ -26,7 +26,7 @@ func (b *Bus) answerTimeout() time.Duration { return b.meshes[0].Config().Answer
 func (b *Bus) reviewSilence() {
 	why := fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", b.answerTimeout())
 	for _, l := range b.silentLinks() {
-		l.Abandon(why)
+		l.Link.Abandon(why)
 	}
 }
 
@@ -48,4 +48,4 @@ func (b *Bus) silentLinks() (silent []*link) {
 	return silent
 }
 
-func (l *link) isSilent() bool { return l.Silence() >= l.bus.answerTimeout() }
+func (l *link) isSilent() bool { return l.Link.Silence() >= l.bus.answerTimeout() }
