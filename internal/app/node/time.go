@@ -43,9 +43,9 @@ func (n *Node) receiveClock(ms int64) {
 }
 
 // followClock is order.Host.PrimaryClock.
-func (e *endpoint) followClock(ms int64) {
+func (e *endpoint) followClock(ms int64, unread time.Duration) {
 	trip := e.mesh.Roster().LastTrip(e.order.View().Epoch().Process)
-	e.n.local.Time.Follow(time.UnixMilli(ms), trip)
+	e.n.local.Time.Follow(time.UnixMilli(ms), trip+unread)
 }
 
 // resumeClock follows the reading of the files.

@@ -52,6 +52,7 @@ type attempt struct {
 // Calls is the origin's side of requests. It sends each until it has run once, and delivers its reply.
 type Calls struct {
 	core   *core
+	stalls *Stalls
 	roster *Roster
 	probes *probes
 	syncs  *Syncs
@@ -518,7 +519,7 @@ func (cs *Calls) choosePrimary() {
 	}
 	cs.roster.primary = next
 	if next != nil && next.clock != 0 {
-		cs.core.host.PrimaryClock(next.clock + time.Since(next.clockAt).Milliseconds())
+		cs.core.host.PrimaryClock(next.clock+time.Since(next.clockAt).Milliseconds(), 2*cs.stalls.late) // a stall lasts twice the mean delay
 		next.clock = 0
 	}
 	if cs.roster.primaryName() != "" {

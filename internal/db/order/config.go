@@ -103,18 +103,20 @@ type Host struct {
 	Save   func(record []byte) error // nil without a state directory
 
 	// These must not block.
-	HasIP        func(ip string) bool
-	Resolved     func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
-	FilesLag     func() bool     // may be nil
-	MayFound     func() bool
-	MayGrant     func() bool   // every change of the copy passes the log; may be nil
-	Awaits       func() string // why no view may be founded yet, or ""; may be nil
-	Spare        func() int64  // bytes that the log may take beyond its limit; may be nil
-	Room         func() Room
-	PeerRoom     func(least Room)     // is given the least values of the other current copies, again and again; may be nil
-	LacksRoom    func() bool          // see Order.LacksRoom; may be nil
-	CommonAhead  func() int64         // see Order.CommonAhead; may be nil
-	PrimaryClock func(ms int64)       // is given the time of the primary that this host follows
+	HasIP       func(ip string) bool
+	Resolved    func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
+	FilesLag    func() bool     // may be nil
+	MayFound    func() bool
+	MayGrant    func() bool   // every change of the copy passes the log; may be nil
+	Awaits      func() string // why no view may be founded yet, or ""; may be nil
+	Spare       func() int64  // bytes that the log may take beyond its limit; may be nil
+	Room        func() Room
+	PeerRoom    func(least Room) // is given the least values of the other current copies, again and again; may be nil
+	LacksRoom   func() bool      // see Order.LacksRoom; may be nil
+	CommonAhead func() int64     // see Order.CommonAhead; may be nil
+	// PrimaryClock is given the time of the primary that this host follows. unread is how long that heartbeat may have
+	// waited here for a processor, which must not pass for a clock that is ahead.
+	PrimaryClock func(ms int64, unread time.Duration)
 	Stall        func() time.Duration // only in simulations: for how long the process would not run from now on
 	Leads        func(company bool)   // is called again and again on the primary; may be nil
 }

@@ -68,7 +68,7 @@ func New(c Config) *Order {
 	o.Grants = Grants{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, views: &o.Views}
 	o.Syncs = Syncs{core: &o.core, roster: &o.Roster, reads: &o.Reads, synced: o.afterSync}
 	o.Lead = Lead{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastCopyDelay}
-	o.Calls = Calls{core: &o.core, roster: &o.Roster, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
+	o.Calls = Calls{core: &o.core, stalls: &o.Stalls, roster: &o.Roster, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
 	o.Scripts = Scripts{core: &o.core, roster: &o.Roster, heartbeats: &o.Heartbeats, calls: &o.Calls}
 	o.Light = Light{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
 	o.Executor = Executor{core: &o.core, roster: &o.Roster, ticks: &o.Ticks, reads: &o.Reads, grants: &o.Grants, calls: &o.Calls, lead: &o.Lead}

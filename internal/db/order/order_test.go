@@ -52,7 +52,7 @@ func newMember(h Host) *Order {
 	o := New(Config{Node: 1, Name: "h1", Silence: time.Hour, LinkTimeout: 2 * time.Hour, Now: time.Now, ViewsBegin: func() {},
 		Logger: slog.New(slog.DiscardHandler)})
 	h.Name, h.Copy, h.Records = "h1", emptyCopy{}, changelog.New(1, 0)
-	h.HasIP, h.Room, h.PrimaryClock = func(string) bool { return true }, func() Room { return Room{} }, func(int64) {}
+	h.HasIP, h.Room, h.PrimaryClock = func(string) bool { return true }, func() Room { return Room{} }, func(int64, time.Duration) {}
 	o.Open(h)
 	o.Start(Restored{})
 	o.Views.SetLoaded(true)

@@ -23,7 +23,7 @@ func New() *order.Order {
 // Host returns one without keys and files, which may found a cluster.
 func Host() order.Host {
 	return order.Host{Name: "h1", Copy: emptyCopy{}, Records: changelog.New(1, 0),
-		MayFound: func() bool { return true }, Room: func() order.Room { return order.Room{} }, PrimaryClock: func(int64) {}}
+		MayFound: func() bool { return true }, Room: func() order.Room { return order.Room{} }, PrimaryClock: func(int64, time.Duration) {}}
 }
 
 // An emptyCopy has the methods that a member without followers calls.
