@@ -36,7 +36,7 @@ func (g Group) WakeUps() (n int) {
 	return n
 }
 
-// SystemCalls counts those of the processes while a function runs. Counting slows them down. Without access to the
+// SystemCalls counts the system calls of the processes while a function runs. Counting slows them down. Without access to the
 // kernel's tracepoints, which usually needs root, the result is NaN and the function is not called.
 func (g Group) SystemCalls(during func()) (n float64) {
 	text, _ := os.ReadFile("/sys/kernel/tracing/events/raw_syscalls/sys_enter/id")

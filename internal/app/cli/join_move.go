@@ -16,7 +16,7 @@ import (
 	"lateral/secret"
 )
 
-// What join does on a host whose files have another name, secret or role than it asks for. Either of the two
+// What join does on a host with another name, secret or role in its files than it asks for. Either of the two
 // clusters may be the one with the data, so no message here advises discarding this host's keys.
 
 // A kinship is how the files of a host relate to an invitation.
@@ -72,7 +72,7 @@ func (m *member) hasNoPlace(ctx context.Context) bool {
 }
 
 // mayMove reports whether the host differs from what join asks for, and can start anew without a loss that the
-// operator has not accepted. The keys of a reinstalled host are those of a standalone one, which checkDirection protects.
+// operator has not accepted. The keys of a reinstalled host count as the keys of a standalone one, which checkDirection protects.
 func (c *joinCmd) mayMove(ctx context.Context, m *member, v invitation.Invitation, k kinship) bool {
 	if k != inSameCluster {
 		return m.hasNoPlace(ctx) || (m.isAlone() && (c.Force || m.keys() == 0 || obstacleOf(&m.status) == cache.ObstacleReinstalled))

@@ -32,7 +32,7 @@ func databaseDirectives(env map[string]string) (names []string) {
 	return names
 }
 
-// serviceLink matches what Kubernetes sets for a Service whose name begins with lateral, and Docker for such a link.
+// serviceLink matches what Kubernetes sets for a Service with a name that begins with lateral, and Docker for such a link.
 var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(ADDR|PORT|PROTO))?$|_ENV_`)
 
 // readElsewhere are the variables of the systemd units and of the other commands.

@@ -151,7 +151,7 @@ func (e *endpoint) keys() (sum int64) {
 	return sum
 }
 
-// MemberAddresses returns those of the members that discovery knows, by both of the names that a record may have.
+// MemberAddresses returns the addresses of the members that discovery knows, by both of the names that a record may have.
 func (e *endpoint) MemberAddresses() map[string][]string {
 	known := map[string][]string{}
 	for _, peer := range e.Net.Discoverer.Members() {

@@ -90,7 +90,7 @@ func (n *Node) openHolds() {
 	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportRoom})
 }
 
-// importedRegions returns those of some regions that an import changes here.
+// importedRegions returns the named regions that an import changes here.
 func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) {
 	for _, name := range names {
 		if !n.HasRegion(name) && !n.onDemand(name) {
@@ -159,7 +159,7 @@ func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 // Bulk returns the node for an import.
 func (n *Node) Bulk() bulk.Node { return &n.importer }
 
-// SettleImport asks the primary, whose clock gives the versions.
+// SettleImport asks the primary, because its clock gives the versions.
 func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err error) {
 	x.cached.AwaitPeers(ctx, ingest.Settle) // those that only replicate the region
 	receipts := make(chan commands.Receipt, 1)

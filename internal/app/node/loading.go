@@ -131,7 +131,7 @@ func (m *memoryEngine) whyStarting() string {
 	return m.n.whySeparated()
 }
 
-// LoadSignal is that of the first closed gate.
+// LoadSignal returns a channel that is closed when the first closed gate may have opened.
 func (m *memoryEngine) LoadSignal() <-chan struct{} {
 	for i, g := range m.gates {
 		if g.Until() <= m.n.local.Now() {

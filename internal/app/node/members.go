@@ -112,7 +112,7 @@ func (e *endpoint) ListsAllMembers() bool {
 	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), merges)
 }
 
-// storedMembers returns the peers whose files may have to be merged with this node's.
+// storedMembers returns the peers with files that may have to be merged with this node's.
 func (e *endpoint) storedMembers() []repair.StoredMember {
 	if e.ListsAllMembers() {
 		return nil
@@ -147,7 +147,7 @@ func (n *Node) Hosts() *hosts.List {
 	return nil
 }
 
-// Reset makes the next start that of a new host. See package lateral.
+// Reset has the host begin as a new one at its next start. See package lateral.
 func (n *Node) Reset(rejoin bool) error { return n.registry.Reset(n.Hosts(), rejoin) }
 
 // Acknowledge ends the alerts about partitions, and about a loss in the tier. See package lateral.

@@ -128,7 +128,7 @@ func (e *endpoint) Refilled() {
 	}
 }
 
-// AddOrdered is that of repair.PersistentRegion.
+// AddOrdered adds the writes of the order's log to a coverage, and reports whether this copy has them all.
 func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
 	return m.order != nil && m.order.HasViews() && m.n.dbs.Coverage.AddTo(coverage)
 }

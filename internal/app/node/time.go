@@ -10,7 +10,7 @@ import (
 // Now is the node's clock, ms since 1970.
 func (n *Node) Now() int64 { return n.local.Now() }
 
-// Freeze is that of region.Budget, for all regions of the node.
+// Freeze returns the time, and suspends expiry and eviction in all regions until Thaw.
 func (n *Node) Freeze() int64 { return n.local.Limiter.Budget.Freeze() }
 
 // Thaw ends Freeze.

@@ -61,7 +61,7 @@ func (e *Endpoint) Cluster() string { return ClusterOf(e.Config) }
 
 func ClusterOf(c *ccf.Lateral) string { return cmp.Or(c.ClusterName, "default") }
 
-// OpenSockets opens the listener, whose port it returns, and the group.
+// OpenSockets opens the listener and the group, and returns the listener's port.
 func (e *Endpoint) OpenSockets() (port int, err error) {
 	if e.Config.Receive && !e.Config.Standalone {
 		e.Listener, err = e.Process.Network.Listen(e.Config.TcpListenerHost, e.Config.TcpListenerPort)

@@ -208,7 +208,7 @@ func (reg *Registry) updateMembership(change func(*membership)) error {
 	return err
 }
 
-// Reset makes the next start that of a new host. See package lateral.
+// Reset has the host begin as a new one at its next start. See package lateral.
 func (reg *Registry) Reset(hl *List, rejoin bool) error {
 	// The hosts of an unrelated history are in no list of this one, and may not dial it again.
 	peers := map[string][]string{}

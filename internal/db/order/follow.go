@@ -194,7 +194,7 @@ func (f *Following) nextDue() *progress {
 	return p
 }
 
-// noteWritten ignores a progress that another goroutine has passed, or whose subscription has ended.
+// noteWritten ignores a progress that another goroutine has passed, or that belongs to an ended subscription.
 func (f *Following) noteWritten(p *progress) {
 	var then callbacks
 	f.core.mu.Lock()

@@ -107,7 +107,7 @@ func (b *Heartbeats) ignores(m *member) bool {
 	return b.core.IsLight() && m.state.Light && m.sent.ID != 0
 }
 
-// beatInterval is longer on the link of a light host, whose lease does not depend on heartbeats.
+// beatInterval is longer on the link of a light host, because its lease does not depend on heartbeats.
 func (b *Heartbeats) beatInterval(m *member) time.Duration {
 	if b.core.IsLight() || m.state.Light {
 		return b.core.config.Silence / 3

@@ -70,7 +70,7 @@ func (s *Store) AdoptProposals() {
 	s.Merge(Change{Entries: adopted, Missed: true})
 }
 
-// WithdrawProposals is for a host that has entered an existing cluster, whose clients must notice no change. A
+// WithdrawProposals is for a host that has entered an existing cluster. The clients there must notice no change. A
 // password stays in force on this host until the cluster sets or unsets one, so joining never removes it.
 func (s *Store) WithdrawProposals() {
 	s.mu.Lock()
