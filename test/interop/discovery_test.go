@@ -124,7 +124,6 @@ func TestBridge(t *testing.T) {
 		return
 	}
 	needJava(t)
-	l := openAt(t, discovering(generations[0], 6780, 22001, ".Bridge=true"))
 	var jvms []*jvm
 	for i, g := range generations {
 		n := discovering(g, 6780, 22002+i)
@@ -133,9 +132,15 @@ func TestBridge(t *testing.T) {
 		}
 		jvms = append(jvms, launch(t, n))
 	}
-	for i, j := range jvms {
+	// JCS 1.3 receives announcements before its discovery has the attributes of the ccf. It connects twice to a node
+	// that it hears in that moment, and sends it every change twice, which would spoil the counts below.
+	jvms[0].open()
+	l := openAt(t, discovering(generations[0], 6780, 22001, ".Bridge=true"))
+	for _, j := range jvms[1:] {
 		j.open()
-		linked(t, l, generations[i], 1)
+	}
+	for _, g := range generations {
+		linked(t, l, g, 1)
 	}
 	for i, from := range jvms {
 		for k, to := range jvms {
