@@ -137,7 +137,7 @@ func (j *job) build(ctx context.Context, arch string, formats []string) error {
 
 // compile makes the program.
 func (j *job) compile(ctx context.Context, program, system, arch string) error {
-	// A profile for -pgo makes pipelined writes 7 % faster, at four CPU minutes for each target.
+	// It has no -pgo, which gains little for minutes of CPU time; benchmarks/README.md has the figures.
 	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags",
 		"-s -w -buildid= -X lateral.Version="+j.version+" -X lateral.Commit="+j.commit, "-o", program, "lateral/cmd/lateral")
 	toolchain, err := pinned("toolchain")
