@@ -5,10 +5,13 @@ package node
 import (
 	"context"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
+	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/bus"
 
 	"lateral/cache"
@@ -25,12 +28,17 @@ type Channels struct {
 	hearers []*func(channel, message string)
 	answer  func(question string) string
 	asked   uint64
-	waiting map[uint64]chan string // by number of the question
+	waiting map[uint64]chan peerAnswer // by number of the question
+}
+
+type peerAnswer struct {
+	from cache.NodeID
+	text string
 }
 
 // Questions and their answers are messages on channels that no front publishes
 // on. Every node answers, one without a front with nothing, so that the asker
-// knows for how many answers to wait. Both begin with the node that asks and the
+// knows for which answers to wait. Both begin with the node that asks and the
 // number of its question.
 const (
 	channelAsk    = "\x00lateral:ask"
@@ -55,11 +63,15 @@ func (n *Node) Channels() *Channels { return &n.channels }
 // Publish sends a message to every linked node, and returns to how many. It is not delivered
 // on this node.
 func (c *Channels) Publish(channel, message string) int {
-	told := map[cache.NodeID]bool{c.n.local.Clock.Node: true}
+	told := map[cache.NodeID]*mesh.Link{}
+	c.publishToRest(channel, message, told)
+	return len(told)
+}
+
+func (c *Channels) publishToRest(channel, message string, told map[cache.NodeID]*mesh.Link) {
 	for _, e := range c.n.endpoints {
 		e.mesh.Publish(channel, message, told)
 	}
-	return len(told) - 1
 }
 
 // Hear has the messages of other nodes handed to f, which must not block,
@@ -91,14 +103,14 @@ func (c *Channels) Ask(ctx context.Context, question string) (answers []string) 
 	return slices.DeleteFunc(answers, func(a string) bool { return a == "" })
 }
 
-// askAll is Ask with the empty answers, and with the number of nodes that have given none.
+// askAll is Ask with the empty answers, and with the number of linked nodes that have given none.
 func (c *Channels) askAll(ctx context.Context, question string) (answers []string, silent int) {
-	in := make(chan string, 256)
+	in := make(chan peerAnswer, 256)
 	c.mu.Lock()
 	c.asked++
 	id := c.asked
 	if c.waiting == nil {
-		c.waiting = map[uint64]chan string{}
+		c.waiting = map[uint64]chan peerAnswer{}
 	}
 	c.waiting[id] = in
 	c.mu.Unlock()
@@ -108,19 +120,47 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 		delete(c.waiting, id)
 	}()
 	head := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.Clock.Node)), id)
-	asked := c.Publish(channelAsk, string(head)+question)
-	for range asked {
-		select {
-		case a := <-in:
-			answers = append(answers, a)
-		case <-ctx.Done():
-			return answers, asked - len(answers)
-		}
-	}
-	return answers, 0
+	return c.collect(ctx, string(head)+question, in)
 }
 
-func (c *Channels) deliver(channel, message string) {
+// collect sends a question, and waits for each node as long as its link lasts. A node that links again at once
+// is asked again. Any other is left out, as it would be from a question a moment later.
+func (c *Channels) collect(ctx context.Context, question string, in <-chan peerAnswer) (answers []string, silent int) {
+	told := map[cache.NodeID]*mesh.Link{}
+	answered := map[cache.NodeID]bool{}
+	c.publishToRest(channelAsk, question, told)
+	for {
+		awaited := slices.DeleteFunc(slices.Sorted(maps.Keys(told)), func(node cache.NodeID) bool { return answered[node] })
+		if len(awaited) == 0 {
+			return answers, 0
+		}
+		select {
+		case a := <-in:
+			if !answered[a.from] {
+				answers = append(answers, a.text)
+			}
+			answered[a.from] = true
+		case <-told[awaited[0]].Done():
+			if len(in) > 0 { // its answer may be among these
+				continue
+			}
+			awaitRelink(ctx, told[awaited[0]])
+			delete(told, awaited[0])
+			c.publishToRest(channelAsk, question, told)
+		case <-ctx.Done():
+			return answers, len(awaited)
+		}
+	}
+}
+
+// awaitRelink bridges the moment without a link when a connection is reset or replaced.
+func awaitRelink(ctx context.Context, ended *mesh.Link) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	ended.Successor(ctx)
+}
+
+func (c *Channels) deliver(from cache.NodeID, channel, message string) {
 	c.mu.RLock()
 	answer := c.answer
 	c.mu.RUnlock()
@@ -144,7 +184,7 @@ func (c *Channels) deliver(channel, message string) {
 		in := c.waiting[binary.BigEndian.Uint64([]byte(message[8:askHead]))]
 		c.mu.RUnlock()
 		select {
-		case in <- message[askHead:]:
+		case in <- peerAnswer{from, message[askHead:]}:
 		default: // the asker has given up
 		}
 	}

@@ -197,6 +197,9 @@ func reset(conn net.Conn) {
 	conn.Close()
 }
 
+// Done is closed when the link has ended, and has delivered its last frame.
+func (l *Link) Done() <-chan struct{} { return l.done }
+
 // ended reports whether both loops have ended.
 func (l *Link) ended() bool {
 	select {

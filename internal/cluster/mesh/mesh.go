@@ -160,7 +160,7 @@ type Config struct {
 	Shared     SharedClock // nil without an order
 	// Message is called with messages that peers publish to the clients of this node; it must
 	// not block. nil: messages are dropped.
-	Message func(channel, message string)
+	Message func(from cache.NodeID, channel, message string)
 	// Exact names the exact regions. ExactMessage is handed their messages; it must not block.
 	Exact        []string
 	InForce      func() []string // those of Exact whose groups are in force (modes.go); may be nil

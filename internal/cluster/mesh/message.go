@@ -8,20 +8,25 @@ import (
 )
 
 // Publish sends a message to the clients of every linked node that is not in told yet, and
-// adds those nodes to it, because a node may have several links. A message that does not fit a
+// notes the link to each there, because a node may have several. A message that does not fit a
 // slow link's queue is dropped; messages are delivered at most once.
-func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
+func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
 	if len(p) > maxMessage {
 		return
 	}
 	f := AppendFrame(nil, frameMessage, p)
 	for _, l := range m.roster.Links() {
-		if !l.peerHello.Messages || !l.Permits(frameMessage) || told[cache.NodeID(l.peerHello.Node)] {
+		node := cache.NodeID(l.peerHello.Node)
+		_, isTold := told[node]
+		if isTold || node == m.c.Node {
+			continue
+		}
+		if !l.peerHello.Messages || !l.Permits(frameMessage) || l.ended() {
 			continue
 		}
 		if l.Out.Queue(f) {
-			told[cache.NodeID(l.peerHello.Node)] = true
+			told[node] = l
 			m.counters.messagesOut.Add(1)
 		} else {
 			m.counters.messagesDropped.Add(1)
@@ -36,7 +41,7 @@ func (l *Link) takeMessage(s *Payload) error {
 	}
 	l.m.counters.messagesIn.Add(1)
 	if l.m.c.Message != nil {
-		l.m.c.Message(channel, message)
+		l.m.c.Message(cache.NodeID(l.peerHello.Node), channel, message)
 	}
 	return nil
 }

@@ -459,6 +459,17 @@ func TestImporterOutwaitsAnotherImport(t *testing.T) {
 	})
 }
 
+func TestImportGoesOnWithoutAHostThatHasJustFailed(t *testing.T) {
+	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+		followers := c.Followers()
+		c.Isolate(followers[1])
+		(&importRun{host: followers[0]}).mustLoad(c, generation("new"))
+		c.Heal()
+		c.AwaitReady(followers[1])
+		expectGeneration(c, "new")
+	})
+}
+
 func TestChangedGrowsWithEachWrite(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client, last := c.Client(2), ""

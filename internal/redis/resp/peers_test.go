@@ -5,6 +5,7 @@
 package resp_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -277,6 +278,22 @@ func TestGoProgramsShareTheChannels(t *testing.T) {
 		time.Sleep(time.Second)
 		one.Expect("#0", "PUBLISH", "a", "b")
 		expectMessage(subscriber, "ab")
+	})
+}
+
+func TestQuestionOutlastsItsLink(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, _, _ *respconn.Conn) {
+		reset := sync.OnceFunc(func() { c.Net.Cut(cluster.Addr(1), cluster.Addr(2)) })
+		c.Nodes[2].Channels().Answer(func(question string) string {
+			reset()
+			return question + "!"
+		})
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		answers := c.Nodes[1].Channels().Ask(ctx, "a")
+		if !slices.Equal(answers, []string{"a!"}) || ctx.Err() != nil {
+			c.T.Errorf("%q, %v", answers, ctx.Err())
+		}
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/mesh"
 )
 
 // c582e3b and earlier builds have no bus. They get every message in a frame of its own, which a full queue drops.
@@ -64,9 +65,9 @@ func (b *Bus) compatPublish(t Topic, text string) {
 		b.mu.Unlock()
 		return
 	}
-	served := map[cache.NodeID]bool{b.meshes[0].Config().Node: true}
+	served := map[cache.NodeID]*mesh.Link{}
 	for _, p := range b.peers {
-		served[p.node] = true
+		served[p.node] = nil
 	}
 	b.mu.Unlock()
 	for _, m := range b.meshes {
