@@ -58,6 +58,7 @@ type Config struct {
 	OpenTime   time.Duration // JCS: OpenTimeOut
 	AnswerTime time.Duration // JCS: SocketTimeOut
 	Message    time.Duration // time limit from the first to the last byte of a message; 0 is 2 minutes
+	Fresh      time.Duration // how long an announcement spares a probe; 0 is freshTime
 	Settle     time.Duration // how long after opening its listener a node may still be creating its regions
 	Freed      func()        // called when an address no longer belongs to a Java node; may be nil
 	// Changed is called under no lock when Sharer may have found a new node. It may be nil.
@@ -106,6 +107,9 @@ func New(c Config) *Links {
 	}
 	if c.Message == 0 {
 		c.Message = messageTime
+	}
+	if c.Fresh == 0 {
+		c.Fresh = freshTime
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -303,6 +303,18 @@ func TestReconnect(t *testing.T) {
 	}
 }
 
+// TestOldAnnouncement: a JCS 3 node may have taken the address, and a stream header would end its listener.
+func TestOldAnnouncement(t *testing.T) {
+	r, l := newRig(t, func(c *Config) { c.Gen, c.Fresh = jcs.JCS133, -1 }), newListener(t)
+	r.Announced(l.addr(), &jcs.Packet{Gen: jcs.JCS133, Requester: 5, Regions: []string{"alpha"}})
+	c, in := l.accept()
+	r.put("k", "v")
+	m := read(t, c, &in)
+	if m.Region != probeRegion {
+		t.Errorf("the first message is %s in %s, and no probe", m.Op, m.Region)
+	}
+}
+
 // TestSettle: a new or returning node is sent no changes until it can have created its
 // regions, but requests are sent; then it gets the changes that were waiting.
 func TestSettle(t *testing.T) {

@@ -261,7 +261,7 @@ type answer struct {
 func (p *peer) spoken(ctx context.Context) (g *jcs.Generation, listening time.Time, err error) {
 	p.mu.Lock()
 	g = p.gen
-	fresh := time.Since(p.heard) < freshTime || g.Framed && !p.heard.IsZero() // its messages harm no listener
+	fresh := time.Since(p.heard) < p.l.c.Fresh || g.Framed && !p.heard.IsZero() // its messages harm no listener
 	if p.heard.IsZero() {
 		if g = p.l.c.Gen; p.misread {
 			g = otherStream(g)

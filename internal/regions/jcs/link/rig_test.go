@@ -45,6 +45,7 @@ func newRig(t *testing.T, change func(c *Config)) *rig {
 			var d net.Dialer
 			return d.DialContext(ctx, "tcp", addr)
 		}}
+	c.Fresh = time.Hour // otherwise the speed of the machine decides whether a connection is a probe
 	c.Log = changelog.New(7, 64<<10)
 	gates := region.Gates{UseLateral: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
 	var err error
