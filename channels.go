@@ -25,10 +25,11 @@ func (c *Channels) Publish(channel, message string) int { return c.c.Publish(cha
 func (c *Channels) Hear(f func(channel, message string)) (stop func()) { return c.c.Hear(f) }
 
 // Answer has f answer what other nodes Ask. It must not block; nil ends it.
+// A question may come twice if the link is replaced meanwhile.
 func (c *Channels) Answer(f func(question string) string) { c.c.Answer(f) }
 
 // Ask returns what the linked nodes answer to a question before ctx ends; those
-// without anything to say are left out.
+// without anything to say are left out, and so are those that lose their link.
 func (c *Channels) Ask(ctx context.Context, question string) (answers []string) {
 	return c.c.Ask(ctx, question)
 }

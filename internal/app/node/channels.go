@@ -128,6 +128,7 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 func (c *Channels) collect(ctx context.Context, question string, in <-chan peerAnswer) (answers []string, silent int) {
 	told := map[cache.NodeID]*mesh.Link{}
 	answered := map[cache.NodeID]bool{}
+	patience := relinkTime
 	c.publishToRest(channelAsk, question, told)
 	for {
 		awaited := slices.DeleteFunc(slices.Sorted(maps.Keys(told)), func(node cache.NodeID) bool { return answered[node] })
@@ -144,7 +145,7 @@ func (c *Channels) collect(ctx context.Context, question string, in <-chan peerA
 			if len(in) > 0 { // its answer may be among these
 				continue
 			}
-			awaitRelink(ctx, told[awaited[0]])
+			patience -= awaitRelink(ctx, told[awaited[0]], patience)
 			delete(told, awaited[0])
 			c.publishToRest(channelAsk, question, told)
 		case <-ctx.Done():
@@ -153,11 +154,16 @@ func (c *Channels) collect(ctx context.Context, question string, in <-chan peerA
 	}
 }
 
-// awaitRelink bridges the moment without a link when a connection is reset or replaced.
-func awaitRelink(ctx context.Context, ended *mesh.Link) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+// relinkTime bridges the moment without a link when a connection is reset or replaced. A question waits that long in
+// all, however many hosts have failed.
+const relinkTime = time.Second
+
+func awaitRelink(ctx context.Context, ended *mesh.Link, patience time.Duration) (waited time.Duration) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	ended.Successor(ctx)
+	return time.Since(began)
 }
 
 func (c *Channels) deliver(from cache.NodeID, channel, message string) {

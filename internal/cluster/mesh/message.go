@@ -8,8 +8,8 @@ import (
 )
 
 // Publish sends a message to the clients of every linked node that is not in told yet, and
-// notes the link to each there, because a node may have several. A message that does not fit a
-// slow link's queue is dropped; messages are delivered at most once.
+// records in told the link that it used. So a node with several links gets the message once.
+// A message that does not fit a slow link's queue is dropped.
 func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
 	if len(p) > maxMessage {

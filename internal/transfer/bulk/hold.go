@@ -42,6 +42,7 @@ type Holds struct {
 	released uint64     // the last owner that has; a renewal that arrives late must not hold again
 	until    time.Time
 	drain    func()
+	drained  chan struct{} // closed when drain has returned for the current hold
 }
 
 // NewHolds returns Holds that hold nothing.
@@ -90,12 +91,18 @@ func (h *Holds) update(q request, remote bool) (busy bool) {
 	case h.owner == 0:
 		h.owner, h.until = q.Owner, time.Now().Add(LeaseTime)
 		h.config.Hold(q.Regions, remote)
-		drain := h.drain
+		drain, drained := h.drain, make(chan struct{})
+		h.drained = drained
 		h.mu.Unlock()
 		drain()
+		close(drained)
 		h.mu.Lock()
-	default:
+	default: // a renewal, or the first question again on a new link
 		h.until = time.Now().Add(LeaseTime)
+		drained := h.drained
+		h.mu.Unlock()
+		<-drained
+		h.mu.Lock()
 	}
 	return false
 }

@@ -48,6 +48,24 @@ func TestLease(t *testing.T) {
 	})
 }
 
+func TestRepeatedQuestionAwaitsRunningCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := holdsWith(0)
+		commandsEnd, answers := make(chan struct{}), make(chan string, 2)
+		h.SetDrain(func() { <-commandsEnd })
+		for range 2 {
+			go func() { answers <- h.Answer(holdRequest) }()
+		}
+		synctest.Wait()
+		early := len(answers)
+		close(commandsEnd)
+		synctest.Wait()
+		if early != 0 || len(answers) != 2 {
+			t.Errorf("%d answers while commands run, %d afterwards", early, len(answers))
+		}
+	})
+}
+
 func TestHoldIsOnAllNodesOrNone(t *testing.T) {
 	h, held := holdsWith(0, `{"busy":true}`)
 	if _, err := h.Acquire(t.Context(), []string{"A"}); !errors.Is(err, ErrBusy) || *held {
