@@ -192,6 +192,9 @@ func (s *soak) losePackets(h *host) {
 
 // fullDisk excuses no host, since one goes on from memory.
 func (s *soak) fullDisk(h *host) {
+	if s.appendfsync == "always" { // writes wait for this disk until the others go on without the host
+		s.allowWait(afterSilence)
+	}
 	s.eventually(func() error { // the host makes room by deleting earlier states, which is taken away again
 		h.FillDisk()
 		s.fillCache(h, mebibyte)

@@ -43,6 +43,7 @@ type soak struct {
 	elder   *host // is not restarted any more; nil in the first half
 
 	nextPassword string // is valid beside the present one, until the step has ended
+	appendfsync  string // as a step has last set it
 	fullUntil    int    // the last step in which the cache has no limit of its own
 	entries      int    // of the catalogue
 	mended       moment // when the last remedy of the present step began

@@ -77,7 +77,9 @@ func (s *soak) changeSetting(h *host) {
 }
 
 func (s *soak) syncWrites(h *host) {
-	s.do(h, mainDB, "CONFIG", "SET", "appendfsync", []string{"always", "everysec"}[s.rnd.IntN(2)])
+	s.appendfsync = []string{"always", "everysec"}[s.rnd.IntN(2)]
+	s.logf("  appendfsync %s", s.appendfsync)
+	s.do(h, mainDB, "CONFIG", "SET", "appendfsync", s.appendfsync)
 }
 
 // addPassword begins the change of the password that changePassword completes when all hosts are back.
