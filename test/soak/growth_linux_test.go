@@ -5,6 +5,7 @@
 package soak
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -66,15 +67,19 @@ func (s *soak) judgeProcess(h *host) (figures string) {
 	}
 	status, errStatus := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	descriptors, errDescriptors := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
-	_, errCollection := h.get("/debug/pprof/heap?gc=1") // garbage would hide a leak
 	metrics, errMetrics := h.get("/metrics")
-	if err := errors.Join(errStatus, errDescriptors, errCollection, errMetrics); err != nil {
+	if err := errors.Join(errStatus, errDescriptors, errMetrics); err != nil {
 		s.T.Fatalf("measuring %s: %v", h.Name, err)
 	}
 	resident := s.figure(status, "RssAnon:") << 10
 	goroutines := s.figure(metrics, "go_goroutines")
-	overhead := s.figure(metrics, "go_memstats_heap_alloc_bytes") - s.figure(metrics, "lateral_memory_data_bytes")
-	*l = life{pid, append(l.descriptors, int64(len(descriptors))), append(l.goroutines, goroutines), append(l.overhead, overhead)}
+	*l = life{pid, append(l.descriptors, int64(len(descriptors))), append(l.goroutines, goroutines), l.overhead}
+	beside := "full"
+	if !s.isFull() {
+		overhead := s.liveHeap(h) - s.figure(metrics, "lateral_memory_data_bytes")
+		l.overhead = append(l.overhead, overhead)
+		beside = fmt.Sprintf("%.1f beside keys", float64(overhead)/mebibyte)
+	}
 	switch {
 	case resident > h.memoryLimit():
 		s.T.Errorf("the service on %s takes %d bytes, and its limit is %d", h.Name, resident, h.memoryLimit())
@@ -85,7 +90,18 @@ func (s *soak) judgeProcess(h *host) (figures string) {
 	case rise(l.overhead) > overheadSlack:
 		s.T.Errorf("the memory that the service on %s takes beside its keys rises: %v", h.Name, l.overhead)
 	}
-	return fmt.Sprintf("%d MiB (%.1f beside keys), %d fds, %d goroutines", resident/mebibyte, float64(overhead)/mebibyte, len(descriptors), goroutines)
+	return fmt.Sprintf("%d MiB (%s), %d fds, %d goroutines", resident/mebibyte, beside, len(descriptors), goroutines)
+}
+
+// liveHeap has the garbage collected, which would hide a leak. Writing the profile takes megabytes, and more as the
+// process ages. The figure in its text form is read before that, but a full host has no room for them.
+func (s *soak) liveHeap(h *host) int64 {
+	profile, err := h.get("/debug/pprof/heap?gc=1&debug=1")
+	if err != nil {
+		s.T.Fatalf("measuring %s: %v", h.Name, err)
+	}
+	_, rest, _ := bytes.Cut(profile, []byte("\n# HeapAlloc "))
+	return s.figure(rest, "=")
 }
 
 // get returns a page of the service's socket.

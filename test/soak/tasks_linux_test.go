@@ -128,7 +128,9 @@ func (s *soak) fillMemory(h *host) {
 	s.fullUntil = s.tally.steps + 2
 }
 
-// limitCache ends that after two further steps, because a process whose memory is full takes several times the
+func (s *soak) isFull() bool { return s.fullUntil > 0 && s.tally.steps <= s.fullUntil }
+
+// limitCache ends the full memory after two further steps, because a process whose memory is full takes several times the
 // processor time.
 func (s *soak) limitCache() {
 	if s.tally.steps != s.fullUntil || s.fullUntil == 0 {
