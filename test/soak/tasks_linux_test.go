@@ -130,7 +130,7 @@ func (s *soak) fillMemory(h *host) {
 
 func (s *soak) isFull() bool { return s.fullUntil > 0 && s.tally.steps <= s.fullUntil }
 
-// limitCache ends the full memory after two further steps, because a process whose memory is full takes several times the
+// limitCache restores the limit of the cache after two further steps, because a full host takes several times the
 // processor time.
 func (s *soak) limitCache() {
 	if s.tally.steps != s.fullUntil || s.fullUntil == 0 {
