@@ -25,19 +25,30 @@ func (p *heapPlan) highest() int64 { return p.most - p.most/64 }
 // isLarge reports whether an allocation belongs to a large command, and not to the ordinary load.
 func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
 
-// leastGarbage is the room that the collector always gets. A collection costs the same however little it frees.
-func (p *heapPlan) leastGarbage() int64 { return max(p.limit/32, 6<<20) }
+// promised is the size that ordinary load must not pass. A smaller limit cannot be kept at a reasonable speed.
+func (p *heapPlan) promised() int64 { return max(p.limit, 64<<20) }
+
+// leastGarbage is the room that the collector always gets.
+func (p *heapPlan) leastGarbage() int64 { return p.promised() / 32 }
+
+// usualGarbage is the room that it gets within the promised size. A collection costs the same however little it frees.
+func (p *heapPlan) usualGarbage() int64 { return max(p.leastGarbage(), 6<<20) }
 
 // softLimit returns the limit of Go's runtime after a collection. It passes the usual size only as far as the live heap
 // and some further bytes demand. The room for garbage grows with that excess, so a command that goes on growing causes
-// few collections.
+// few collections. Around the promised size that room shrinks instead: a process gathers a few MiB of buffers and gaps
+// as it ages, for which a small limit has no other reserve.
 func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 	const aimedPercent = 97 // the runtime ends a collection at this part of its limit
 	if p.limit == 0 {
 		return math.MaxInt64
 	}
 	needed := h.live + h.tables + further
-	goal := min(needed+p.leastGarbage()+max(needed-p.usual, 0)/2, p.highest())
+	wanted := needed + p.usualGarbage() + max(needed-p.usual, 0)/2
+	// The least room must not lie in gaps, since the next garbage may have other sizes.
+	least := needed + h.gaps - h.lastingGaps() + p.leastGarbage() + max(needed-p.promised(), 0)
+	allowed := max(p.promised()/100*aimedPercent, least)
+	goal := min(wanted, allowed, p.highest())
 	return max(goal/aimedPercent*100, p.usual)
 }
 

@@ -118,6 +118,23 @@ func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
 	}
 }
 
+func TestGarbageYieldsToASmallLimit(t *testing.T) {
+	for name, c := range map[string]struct{ limit, live, gaps, cycle, expected, want int64 }{
+		"a young process":           {64, 41, 2, 4, 0, 57},
+		"an old process":            {64, 45, 6, 1, 0, 63},
+		"after a longer cycle":      {64, 45, 6, 4, 0, 63},
+		"no room is left":           {64, 49, 6, 2, 0, 68},
+		"a large command":           {64, 45, 6, 1, 61, 162},
+		"a limit that is too small": {32, 25, 2, 4, 0, 47},
+	} {
+		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes)
+		h := heapState{live: c.live * mib, tables: 9 * mib, gaps: c.gaps * mib, cycle: c.cycle * mib}
+		if got := p.softLimit(h, h.lastingGaps()+c.expected*mib) / mib; got != c.want {
+			t.Errorf("%s: %d MiB, want %d", name, got, c.want)
+		}
+	}
+}
+
 func TestOnlyATightBoundTakesRoomFromKeys(t *testing.T) {
 	for _, c := range []struct{ most, lasting, headroom, overhead int64 }{{640, 20, 108, 0}, {640, 100, 40, 10}, {1280, 100, 640, 0}} {
 		p := heapPlan{limit: 640 * mib, data: 500 * mib, most: c.most * mib}
