@@ -167,13 +167,14 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 	return nil
 }
 
-// logReplaced warns of the proposals that have lost their effect, unless they are the ones reported, and returns them.
+// logReplaced warns of the proposals that have lost their effect, once for each. It returns all that it has reported.
 func (n *Node) logReplaced(reported []string) []string {
 	_, replaced := n.shared.Brought()
-	if len(replaced) > 0 && !slices.Equal(replaced, reported) {
+	replaced = slices.DeleteFunc(replaced, func(name string) bool { return slices.Contains(reported, name) })
+	if len(replaced) > 0 {
 		n.local.Log.Warn("the cluster's settings take the place of some that this host has had before it joined", "settings", strings.Join(replaced, ", "))
 	}
-	return replaced
+	return append(reported, replaced...)
 }
 
 func (n *Node) broughtSettings() *cache.BroughtSettings {
