@@ -281,8 +281,8 @@ func (l *Log) chunk(n int) *chunk {
 	k := &chunk{first: l.next}
 	if reserved != nil {
 		k.buf = reserved
-	} else if last := len(l.spare) - 1; last >= 0 && size == l.piece {
-		k.buf, l.spare[last], l.spare = l.spare[last], nil, l.spare[:last]
+	} else if len(l.spare) > 0 && size == l.piece {
+		k.buf = l.takeSpare()
 	} else {
 		k.buf = make([]byte, 0, size)
 	}
@@ -291,6 +291,18 @@ func (l *Log) chunk(n int) *chunk {
 		l.checkChunks()
 	}
 	return k
+}
+
+// takeSpare also frees a second one if they take the log beyond its limit. A full log gets a spare for each that it
+// takes, so those of a burst would stay for good.
+func (l *Log) takeSpare() []byte {
+	kept := len(l.spare) - 1
+	taken := l.spare[kept]
+	if kept > 0 && l.room+len(l.spare)*l.piece > l.limit {
+		kept--
+	}
+	l.spare = slices.Delete(l.spare, kept, len(l.spare))
+	return taken
 }
 
 // dropFor releases the oldest chunks to make room for a new one, and returns how many. push must follow.

@@ -451,3 +451,18 @@ func TestLagOfARecordWithWritten(t *testing.T) {
 		t.Errorf("%+v", lag)
 	}
 }
+
+func TestLogReturnsToItsLimitAfterALoan(t *testing.T) {
+	const limit = 2 << 20
+	l := New(1, limit)
+	c := cache.Change{Op: cache.Put, Region: "r", Element: cache.Element{Key: "k", Value: cache.Value{Bytes: strings.Repeat("v", 1000)}}}
+	for _, loan := range []int{limit, 0} {
+		l.Retain(1, loan)
+		for range 3 * limit / 1000 {
+			l.Append(&c)
+		}
+		if got := l.Memory(); got != limit+loan {
+			t.Errorf("with a loan of %d bytes, the log takes %d", loan, got)
+		}
+	}
+}

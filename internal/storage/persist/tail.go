@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/base/burst"
 	"lateral/internal/base/sleep"
 )
 
@@ -49,6 +50,7 @@ type tail struct {
 	written  point
 	failedAt time.Time
 	buf      []byte
+	trimmer  burst.Trimmer[byte]
 }
 
 type tailFile struct {
@@ -163,7 +165,7 @@ func (t *tail) write() (events uint64) {
 	if time.Since(t.failedAt) < writeEvery { // each attempt copies all that is not synced
 		return q.wholeEvents()
 	}
-	x, due := q.excerpt(t.written, t.buf[:0])
+	x, due := q.excerpt(t.written, t.trimmer.Reuse(t.buf, chunkSize))
 	if !due {
 		return x.end.events
 	}

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/burst"
 )
 
 // An Interest says which events a watcher gets. Each includes those before it.
@@ -48,6 +49,8 @@ type Watcher struct {
 	room  int
 	wake  chan struct{} // has one when there is something
 	spare []cache.Event // of Take: what it returned last
+
+	trimmer burst.Trimmer[cache.Event] // of Take
 
 	mu    sync.Mutex // guards what follows; nothing else is locked under it
 	queue []cache.Event
@@ -108,10 +111,12 @@ func (w *Watcher) Wait(ctx context.Context) error {
 
 // Take returns the events that are queued. They are valid until the next call.
 func (w *Watcher) Take() []cache.Event {
+	const keptEvents = 256
 	clear(w.spare)
+	empty := w.trimmer.Reuse(w.spare, keptEvents)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.queue, w.spare = w.spare[:0], w.queue
+	w.queue, w.spare = empty, w.queue
 	return w.spare
 }
 

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package burst
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestReuse(t *testing.T) {
+	const small, large = 100, 1000
+	synctest.Test(t, func(t *testing.T) {
+		var trimmer Trimmer[byte]
+		for _, c := range []struct {
+			name             string
+			after            time.Duration
+			used, room, want int
+		}{
+			{"a small buffer", time.Hour, 1, small, small},
+			{"a burst", time.Hour, large / 2, large, large},
+			{"a pause in it", keptFor, 1, large, large},
+			{"its end", time.Millisecond, 1, large, 0},
+		} {
+			trimmer.neededAt = trimmer.neededAt.Add(-c.after)
+			got := trimmer.Reuse(make([]byte, c.used, c.room), small)
+			if len(got) != 0 || cap(got) != c.want {
+				t.Errorf("%s: %d bytes with room for %d, want room for %d", c.name, len(got), cap(got), c.want)
+			}
+		}
+	})
+}
