@@ -25,31 +25,47 @@ func (p *heapPlan) highest() int64 { return p.most - p.most/64 }
 // isLarge reports whether an allocation belongs to a large command, and not to the ordinary load.
 func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
 
-// promised is the size that ordinary load must not pass. A smaller limit cannot be kept at a reasonable speed.
-func (p *heapPlan) promised() int64 { return max(p.limit, 64<<20) }
+// leastGarbage is the collector's room in a heap that has reached maxmemory.
+func (p *heapPlan) leastGarbage() int64 { return p.limit / 32 }
 
-// leastGarbage is the room that the collector always gets.
-func (p *heapPlan) leastGarbage() int64 { return p.promised() / 32 }
-
-// usualGarbage is the room that it gets within the promised size. A collection costs the same however little it frees.
+// usualGarbage is the collector's room in a full cache. A collection costs the same however little it frees.
 func (p *heapPlan) usualGarbage() int64 { return max(p.leastGarbage(), 6<<20) }
 
-// softLimit returns the limit of Go's runtime after a collection. It passes the usual size only as far as the live heap
-// and some further bytes demand. The room for garbage grows with that excess, so a command that goes on growing causes
-// few collections. Around the promised size that room shrinks instead: a process gathers a few MiB of buffers and gaps
-// as it ages, for which a small limit has no other reserve.
+// aimedPercent is the part of its limit at which the runtime ends a collection.
+const aimedPercent = 97
+
+// runtimeLimit returns the limit of Go's runtime after a collection, given the largest recent allocation.
+func (p *heapPlan) runtimeLimit(h heapState, largest int64) int64 {
+	const copies = 3 // a large value exists as a message, as a record and as data
+	further := copies * largest
+	if p.mappable == 0 { // under a resource limit, growing beside the gaps would use up the address space for good
+		further += h.lastingGaps()
+	}
+	return min(p.softLimit(h, further), p.ordinaryLimit(h, largest))
+}
+
+// softLimit passes the usual size only as far as the live heap and some further bytes demand. The room for garbage grows
+// with that excess, so a command that goes on growing causes few collections.
 func (p *heapPlan) softLimit(h heapState, further int64) int64 {
-	const aimedPercent = 97 // the runtime ends a collection at this part of its limit
 	if p.limit == 0 {
 		return math.MaxInt64
 	}
 	needed := h.live + h.tables + further
-	wanted := needed + p.usualGarbage() + max(needed-p.usual, 0)/2
-	// The least room must not lie in gaps, since the next garbage may have other sizes.
-	least := needed + h.gaps - h.lastingGaps() + p.leastGarbage() + max(needed-p.promised(), 0)
-	allowed := max(p.promised()/100*aimedPercent, least)
-	goal := min(wanted, allowed, p.highest())
+	goal := min(needed+p.usualGarbage()+max(needed-p.usual, 0)/2, p.highest())
 	return max(goal/aimedPercent*100, p.usual)
+}
+
+// ordinaryLimit caps softLimit at maxmemory, unless the largest recent allocation belongs to a large command. A process
+// gathers a few MiB of buffers and gaps as it ages, and a small limit can only take those from the room for garbage.
+// The cap fades as the heap itself exceeds maxmemory, since more collections would not bring it back.
+func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
+	const leastLimit = 64 << 20 // a smaller one cannot be kept at a reasonable speed
+	if p.limit < leastLimit || p.isLarge(largest) {
+		return math.MaxInt64
+	}
+	needed := h.live + h.tables + h.gaps
+	goal := needed + p.leastGarbage() + max(needed-p.limit, 0)
+	return max(goal/aimedPercent*100, p.limit)
 }
 
 // headroom returns what commands may take on a full host, beside memory that lasts and is no data: idle clients, logs,

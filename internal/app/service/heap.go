@@ -82,13 +82,9 @@ func (k *heapKeeper) replanLocked() {
 
 // applyLocked passes the plan and the last measurement on to the runtime and the node. The operator's GOMEMLIMIT has precedence.
 func (k *heapKeeper) applyLocked() {
-	const copies = 3 // a large value exists as a message, as a record and as data
 	p := k.plan.Load()
-	further := copies * k.largest.Load()
-	if p.mappable == 0 { // under a resource limit, growing beside the gaps would use up the address space for good
-		further += k.last.lastingGaps()
-	}
-	if soft := p.softLimit(k.last, further); soft != readHeap().soft && os.Getenv("GOMEMLIMIT") == "" { // a change stops the world
+	soft := p.runtimeLimit(k.last, k.largest.Load())
+	if soft != readHeap().soft && os.Getenv("GOMEMLIMIT") == "" { // a change stops the world
 		debug.SetMemoryLimit(soft)
 	}
 	if k.budget == nil {

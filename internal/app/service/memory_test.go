@@ -119,17 +119,19 @@ func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
 }
 
 func TestGarbageYieldsToASmallLimit(t *testing.T) {
-	for name, c := range map[string]struct{ limit, live, gaps, cycle, expected, want int64 }{
-		"a young process":           {64, 41, 2, 4, 0, 57},
-		"an old process":            {64, 45, 6, 1, 0, 63},
-		"after a longer cycle":      {64, 45, 6, 4, 0, 63},
-		"no room is left":           {64, 49, 6, 2, 0, 68},
-		"a large command":           {64, 45, 6, 1, 61, 162},
-		"a limit that is too small": {32, 25, 2, 4, 0, 47},
+	for name, c := range map[string]struct{ limit, mappable, live, gaps, largest, want int64 }{
+		"a young process":           {64, 0, 41, 2, 0, 58},
+		"an old process":            {64, 0, 45, 6, 0, 64},
+		"no room is left":           {64, 0, 51, 4, 0, 68},
+		"under a resource limit":    {64, 4000, 51, 4, 0, 68},
+		"far beyond the limit":      {64, 0, 106, 6, 0, 162},
+		"a large command":           {64, 0, 45, 6, 3, 82},
+		"a limit that is too small": {32, 0, 50, 2, 0, 87},
 	} {
 		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes)
-		h := heapState{live: c.live * mib, tables: 9 * mib, gaps: c.gaps * mib, cycle: c.cycle * mib}
-		if got := p.softLimit(h, h.lastingGaps()+c.expected*mib) / mib; got != c.want {
+		p.mappable = c.mappable * mib
+		h := heapState{live: c.live * mib, tables: 9 * mib, gaps: c.gaps * mib, cycle: mib}
+		if got := p.runtimeLimit(h, c.largest*mib) / mib; got != c.want {
 			t.Errorf("%s: %d MiB, want %d", name, got, c.want)
 		}
 	}
