@@ -293,12 +293,13 @@ func (l *Log) chunk(n int) *chunk {
 	return k
 }
 
-// takeSpare also frees a second one if they take the log beyond its limit. A full log gets a spare for each that it
-// takes, so those of a burst would stay for good.
+// takeSpare removes and returns a spare buffer. If only the spares take the log beyond its limit, it frees a second one.
+// A full log gains a spare for each that it takes, so a burst's spares would stay for good.
 func (l *Log) takeSpare() []byte {
 	kept := len(l.spare) - 1
 	taken := l.spare[kept]
-	if kept > 0 && l.room+len(l.spare)*l.piece > l.limit {
+	excessive := l.room < l.limit && l.room+len(l.spare)*l.piece > l.limit
+	if kept > 0 && excessive {
 		kept--
 	}
 	l.spare = slices.Delete(l.spare, kept, len(l.spare))

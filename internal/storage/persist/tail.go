@@ -19,7 +19,7 @@ const (
 	tailProbation = 10 * time.Second
 	// tailSwitch is the size from which the other file is used, as soon as the log has all that it holds.
 	tailSwitch = 64 << 10
-	// tailKept is the size up to which a file or buffer is kept while it is not needed.
+	// tailKept is the size up to which a file or buffer is kept while nothing is written.
 	tailKept = 1 << 20
 )
 
@@ -165,7 +165,8 @@ func (t *tail) write() (events uint64) {
 	if time.Since(t.failedAt) < writeEvery { // each attempt copies all that is not synced
 		return q.wholeEvents()
 	}
-	x, due := q.excerpt(t.written, t.trimmer.Reuse(t.buf, chunkSize))
+	t.buf = t.trimmer.Reuse(t.buf, chunkSize)
+	x, due := q.excerpt(t.written, t.buf)
 	if !due {
 		return x.end.events
 	}

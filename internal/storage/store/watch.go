@@ -50,7 +50,7 @@ type Watcher struct {
 	wake  chan struct{} // has one when there is something
 	spare []cache.Event // of Take: what it returned last
 
-	trimmer burst.Trimmer[cache.Event] // of Take
+	spareTrimmer, queueTrimmer burst.Trimmer[cache.Event] // only Take uses them
 
 	mu    sync.Mutex // guards what follows; nothing else is locked under it
 	queue []cache.Event
@@ -113,7 +113,8 @@ func (w *Watcher) Wait(ctx context.Context) error {
 func (w *Watcher) Take() []cache.Event {
 	const keptEvents = 256
 	clear(w.spare)
-	empty := w.trimmer.Reuse(w.spare, keptEvents)
+	empty := w.spareTrimmer.Reuse(w.spare, keptEvents)
+	w.queueTrimmer, w.spareTrimmer = w.spareTrimmer, w.queueTrimmer
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.queue, w.spare = empty, w.queue
