@@ -31,7 +31,7 @@ func TestGoldens(t *testing.T) {
 	if !inside(t) {
 		return
 	}
-	each(t, func(t *testing.T, g generation) {
+	for _, g := range generations { // in turn, since all captures use one multicast group
 		golden := filepath.Join("../../internal/cluster/jcs/testdata/golden", "jcs-"+g.name)
 		fresh := capture(t, g)
 		if *update {
@@ -41,7 +41,7 @@ func TestGoldens(t *testing.T) {
 			}
 		}
 		same(t, golden, fresh, func(name string, b []byte) []byte { return neutral(t, g, name, b) })
-	})
+	}
 }
 
 // capture runs Capture and returns the directory with what it wrote.
@@ -62,7 +62,7 @@ func capture(t *testing.T, g generation) string {
 	cmd := jdk.Java("-Djdk.net.hosts.file="+hosts, "-cp", filepath.Join(work, "a")+":"+classes,
 		"Capture", g.root, out, work, classes)
 	if said, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("JCS %s: %v\n%.3000s", g.name, err, said)
+		t.Fatalf("JCS %s: %v\n%s", g.name, err, said)
 	}
 	return out
 }
