@@ -124,6 +124,7 @@ func printShortHelp(s *console.Screen, parser *kong.Kong) {
 // Main carries out the command line of this process and returns its exit
 // status. now is the clock of lateral run; nil is that of the machine.
 func Main(now func() time.Time) int {
+	service.CoarsenHeapProfile()
 	var cli commands
 	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}

@@ -5,7 +5,10 @@ package service
 import (
 	"math"
 	"math/bits"
+	"os"
+	"runtime"
 	"runtime/metrics"
+	"strings"
 
 	"lateral/internal/storage/store"
 )
@@ -30,6 +33,9 @@ func (p *heapPlan) leastGarbage() int64 { return p.limit / 32 }
 
 // usualGarbage is the collector's room in a full cache. A collection costs the same however little it frees.
 func (p *heapPlan) usualGarbage() int64 { return max(p.leastGarbage(), 6<<20) }
+
+// leastKeptLimit is the smallest maxmemory that a full host can keep at a reasonable speed.
+const leastKeptLimit = 64 << 20
 
 // aimedPercent is the part of its limit at which the runtime ends a collection.
 const aimedPercent = 97
@@ -57,14 +63,13 @@ func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 
 // ordinaryLimit caps softLimit at maxmemory, unless the largest recent allocation belongs to a large command. A process
 // gathers a few MiB of buffers and gaps as it ages, and a small limit can only take those from the room for garbage.
-// The cap fades as the heap itself exceeds maxmemory, since more collections would not bring it back.
+// The cap fades when the heap itself is well beyond maxmemory, since more collections would not bring it back.
 func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
-	const leastLimit = 64 << 20 // a smaller one cannot be kept at a reasonable speed
-	if p.limit < leastLimit || p.isLarge(largest) {
+	if p.limit < leastKeptLimit || p.isLarge(largest) {
 		return math.MaxInt64
 	}
 	needed := h.live + h.tables + h.gaps
-	goal := needed + p.leastGarbage() + max(needed-p.limit, 0)
+	goal := needed + p.leastGarbage() + max(needed-p.limit-p.limit/toleratedExcess, 0)
 	return max(goal/aimedPercent*100, p.limit)
 }
 
@@ -83,7 +88,25 @@ func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
 
 // gcPercent lets a small heap gather 64 MiB of garbage. With Go's default, a service that holds a few MiB collects dozens
 // of times a second under load. The result is capped because it also scales the smallest heap that is collected, 4 MiB.
-func gcPercent(live int64) int { return int(min(max(100*(64<<20)/max(live, 1), 100), 800)) }
+//
+// Under a limit that leaves less than smallReserve beside the keys, ordinary load gathers only the usual garbage. Small
+// objects that last are scattered over as many pages as the garbage takes, and a full host needs those pages.
+func (p *heapPlan) gcPercent(live, largest int64) int {
+	garbage := max(64<<20, live)
+	tight := p.limit >= leastKeptLimit && p.limit-p.data < smallReserve
+	if tight && live < p.usual && !p.isLarge(largest) {
+		garbage = p.usualGarbage()
+	}
+	return int(min(100*garbage/max(live, 1), 800))
+}
+
+// CoarsenHeapProfile is called at the start of the program. The runtime keeps every stack that it has sampled, which at
+// Go's default rate soon takes megabytes of a small memory limit. GODEBUG=memprofilerate has precedence.
+func CoarsenHeapProfile() {
+	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate=") {
+		runtime.MemProfileRate = 4 << 20
+	}
+}
 
 // A heapState is a measurement of Go's runtime, in bytes.
 type heapState struct {

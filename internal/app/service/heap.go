@@ -123,7 +123,7 @@ func (k *heapKeeper) afterCollection() {
 	k.last, k.lastData = h, k.budget.Used()+k.budget.Withheld()-k.overhead
 	k.mapping.review(p, h, k.budget, k.largest.Load())
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(min(gcPercent(h.live), k.mapping.gcPercent(p, h.live)))
+		debug.SetGCPercent(min(p.gcPercent(h.live, k.largest.Load()), k.mapping.gcPercent(p, h.live)))
 	}
 	k.applyLocked()
 	trimProgramAbove(p.limit - p.limit/32) // the file can fill its reserve between two ticks

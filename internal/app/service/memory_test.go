@@ -137,6 +137,18 @@ func TestGarbageYieldsToASmallLimit(t *testing.T) {
 	}
 }
 
+func TestOnlyATightLimitCollectsEarly(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	for _, c := range []struct{ limit, live, largest, want int64 }{
+		{64, 20, 0, 30}, {64, 20, 2, 320}, {64, 200, 0, 100}, {32, 20, 0, 320}, {80, 20, 0, 320}, {0, 20, 0, 320}, {0, 0, 0, 800},
+	} {
+		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes)
+		if got := p.gcPercent(c.live*mib, c.largest*mib); int64(got) != c.want {
+			t.Errorf("%+v: %d %%", c, got)
+		}
+	}
+}
+
 func TestOnlyATightBoundTakesRoomFromKeys(t *testing.T) {
 	for _, c := range []struct{ most, lasting, headroom, overhead int64 }{{640, 20, 108, 0}, {640, 100, 40, 10}, {1280, 100, 640, 0}} {
 		p := heapPlan{limit: 640 * mib, data: 500 * mib, most: c.most * mib}
@@ -219,7 +231,7 @@ func TestCollectorNearResourceLimit(t *testing.T) {
 			t.Errorf("with %d MiB live: %d %%, want %d", live/mib, got, want)
 		}
 	}
-	if got := new(addressSpace).gcPercent(new(heapPlan), 100*mib); got < gcPercent(0) {
+	if got := new(addressSpace).gcPercent(new(heapPlan), 100*mib); got < new(heapPlan).gcPercent(0, 0) {
 		t.Errorf("without a limit: %d %%", got)
 	}
 }
