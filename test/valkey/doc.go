@@ -38,5 +38,7 @@
 // The unit hashexpire comes from Valkey 9.0.4, and is counted apart. Of its 350 tests for one server, 316
 // pass. Of the others, 24 expect an error text or an event where Valkey differs from Redis 8, 8 expect an
 // expired field to linger, and 2 need a replica or a new server. Its shim, testdata/hashexpire.tcl,
-// renames two counters of INFO and answers DEBUG SET-ACTIVE-EXPIRE.
+// renames two counters of INFO and answers DEBUG SET-ACTIVE-EXPIRE. A node that is not the primary removes
+// what has expired only after the primary's next heartbeat. There the shim waits for that before INFO counts
+// keys, and two of the 8 are left out, since their outcome depends on that heartbeat.
 package valkey

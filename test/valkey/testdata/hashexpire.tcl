@@ -3,10 +3,22 @@
 # Runs after shim.tcl and before the unit hashexpire. Most of its tests read two counters of INFO, which
 # Lateral has under other names, and many switch Valkey's background expiry off, which has no switch here.
 
+# A follower hides an expired key at once, but counts it until a heartbeat of the primary allows its removal.
+# A node without a peer gets no such time.
+proc ::valkey::await_removals {id} {
+    if {[string match *connected_slaves:0* [hashexpire_send $id info replication]]} return
+    wait_for_condition 6000 10 {
+        [hashexpire_send $id dbsize] == [llength [hashexpire_send $id keys *]]
+    } else {
+        fail "the follower still counts an expired key"
+    }
+}
+
 rename ::valkey::__dispatch__ ::valkey::hashexpire_send
 proc ::valkey::__dispatch__ {id command args} {
     set request [string tolower "$command [lindex $args 0]"]
     if {$request eq "debug set-active-expire"} {return OK}
+    if {$request eq "info keyspace"} {await_removals $id}
     set reply [hashexpire_send $id $command {*}$args]
     if {[string tolower $command] ne "info"} {return $reply}
     regexp {lateral_subexpiry:(\d+)} [hashexpire_send $id info stats] -> hashes
