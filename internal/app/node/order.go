@@ -75,6 +75,12 @@ func (n *Node) openOrder() error {
 			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
 		}
 		e.hadRecord = record != nil
+		if e.hadRecord {
+			// A failing disk does not stop the start. The files report it, and the record is then saved anew.
+			if err := hosts.SecureRecord(n.local.FS, path); err != nil {
+				n.local.Log.Warn("the list of hosts cannot be synced", "error", err)
+			}
+		}
 		h.Record, h.Save = record, func(text []byte) error {
 			store.WriteOut() // the record may make this copy the only one that counts
 			return hosts.WriteRecord(n.local.FS, path, text)

@@ -29,6 +29,20 @@ func WriteRecord(fsys vfs.FS, path string, text []byte) error {
 	return nil
 }
 
+// SecureRecord makes the record durable that an earlier process has stored. That process may have been killed before a
+// sync, or its sync may have failed. Either leaves a record that this process reads and a reboot would take back.
+func SecureRecord(fsys vfs.FS, path string) error {
+	f, err := fsys.OpenFile(path, os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := vfs.Rewrite(f); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(path))
+}
+
 // overwriteRecord writes the two lines in turn, so that a power failure leaves one of them whole.
 func overwriteRecord(fsys vfs.FS, path string, line []byte) error {
 	f, err := fsys.OpenFile(path, os.O_RDWR)

@@ -38,6 +38,12 @@
 // damage, and of a snapshot all blocks that are intact. The files are then moved to a directory of their own, once
 // a new snapshot has what was read (load.go).
 //
+// # Failed syncs
+//
+// After a failed sync the page cache still has the block, but no later sync stores it. The writer therefore repeats the
+// whole block. A start cannot know whether the last sync of an earlier process succeeded, so it always writes that
+// process's last block again before it appends (rewrite.go). A snapshot whose sync has failed is discarded.
+//
 // # Corner cases
 //
 //   - A transaction reaches a node's files whole or not at all. The other nodes of a replicated region

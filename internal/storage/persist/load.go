@@ -91,6 +91,8 @@ type loader struct {
 	noter   cache.NodeID      // the owner of the last block with notes
 	buf     []byte
 	change  cache.Change
+
+	suspects []suspectLog // one for each log that was loaded
 }
 
 // Load reads the files. open returns a region, or nil if the node does not keep it. Damage is no error; after an
@@ -120,6 +122,8 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 		l.setAside()
 	case l.log == nil:
 		err = l.rotate()
+	default:
+		l.rewriteSuspects()
 	}
 	return l.Loaded, err
 }
@@ -280,9 +284,12 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		l.log.Close()
 	}
 	l.log, l.last, l.Torn = f, number, 0
+	suspect := suspectLog{path: f.path}
 	for offset := int64(fileHeaderSize); offset < f.size; {
+		owner, stream := l.Owner, l.end.stream
 		next, err := l.loadBlock(f, offset)
 		if err == nil {
+			suspect.noteBlock(offset, l.Owner == owner && l.end.stream == stream)
 			offset = next
 			continue
 		}
@@ -292,6 +299,7 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		}
 		l.Torn, f.size = f.size-offset, offset
 	}
+	l.suspects = append(l.suspects, suspect)
 	return nil
 }
 
@@ -406,9 +414,7 @@ func (l *loader) setAside() {
 	for _, f := range files {
 		l.aside, l.number = append(l.aside, f.path), f.number
 	}
-	l.Abandon()
-	l.log, l.pending, l.orphaned = nil, nil, true
-	l.unsynced = time.Now()
+	l.orphanLog()
 }
 
 func (s *Store) newAsideDir(reason string) string {

@@ -59,9 +59,11 @@ func open(t *testing.T, disk *memfs.Disk) *rig {
 	return g
 }
 
-func tryOpen(t *testing.T, disk *memfs.Disk) (g *rig, err error) {
+func tryOpen(t *testing.T, disk *memfs.Disk) (*rig, error) { return tryOpenOn(t, disk, disk.Mount()) }
+
+func tryOpenOn(t *testing.T, disk *memfs.Disk, mounted vfs.FS) (g *rig, err error) {
 	g = &rig{t: t, disk: disk, data: map[string]string{}}
-	fsys := slowTail{disk.Mount(), &g.tailDelay}
+	fsys := slowTail{mounted, &g.tailDelay}
 	fsys.MkdirAll(dir)
 	g.Store = New(Config{FS: fsys, Dir: dir, Owner: 1, MaxQueue: 256 << 10, Now: time.Now, Log: slog.New(slog.DiscardHandler),
 		Notes: g.notes, Stable: func() uint64 { return 0 }, Bytes: g.bytes, Snapshot: g.snapshot})
@@ -214,8 +216,7 @@ func TestFilesHoldOneMoment(t *testing.T) {
 					t.Fatalf("write %d was to be on disk, which has %d; %+v", promised, g.last, g.loaded)
 				}
 				promised = g.play(random)
-				disk.SetFailure(nil)
-				disk.SetCapacity(0)
+				disk.Repair()
 				disk.SetDelay(0)
 			}
 		})
@@ -248,6 +249,8 @@ func (g *rig) play(random *rand.Rand) (promised int) {
 			g.disk.SetCapacity(g.disk.Used() + random.Int64N(200<<10))
 		case 5:
 			g.disk.SetFailure(errors.New("broken"))
+		case 20, 21:
+			g.disk.SetSyncFailure(errors.New("the pool is full"))
 		case 10, 11, 12, 13, 14, 15, 16, 17:
 			g.WriteOut()
 		case 18, 19:
@@ -259,8 +262,7 @@ func (g *rig) play(random *rand.Rand) (promised int) {
 				promised = g.last
 			}
 		case 6, 7, 8, 9:
-			g.disk.SetFailure(nil)
-			g.disk.SetCapacity(0)
+			g.disk.Repair()
 			g.disk.SetDelay(0)
 		}
 	}

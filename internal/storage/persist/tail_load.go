@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
+	"lateral/internal/storage/vfs"
 )
 
 type tailBlock struct {
@@ -26,7 +27,7 @@ func (l *loader) syncTail() {
 		f, err := l.c.FS.OpenFile(l.tail.path(i), os.O_RDWR)
 		if err == nil {
 			found = true
-			f.Sync()
+			vfs.Rewrite(f)
 			f.Close()
 		}
 	}

@@ -23,6 +23,9 @@ const Unlimited = 1 << 60
 
 // An FS may be used concurrently. A file's content is durable after Sync, and its name, like a
 // rename or a removal, after SyncDir of its directory.
+//
+// The bytes of a failed Sync stay readable, also for the next process, but no later Sync makes them durable unless
+// they are written again. So a process must write again whatever an earlier one may have left unsynced.
 type FS interface {
 	// OpenFile takes the flags of os.OpenFile, except os.O_APPEND.
 	OpenFile(path string, flag int) (File, error)
@@ -151,6 +154,19 @@ func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(path))
+}
+
+// Rewrite makes the content of a file durable even if an earlier Sync has failed. It overwrites the file with its own
+// bytes, so a power failure meanwhile damages nothing. Nobody else may write to the file.
+func Rewrite(f File) error {
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	if _, err := io.Copy(io.NewOffsetWriter(f, 0), io.NewSectionReader(f, 0, size)); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // Size returns that of a file.

@@ -11,11 +11,15 @@ import (
 	"time"
 )
 
-// An inode keeps no second copy of what is durable, because tests write logs of many megabytes.
+// An inode normally keeps no second copy of what is durable, because tests write logs of many megabytes. Undoing the
+// unsynced changes gives the durable content instead.
 type inode struct {
 	dir      bool
-	data     []byte
+	data     []byte   // the page cache, which is what reads return
 	unsynced []change // since the last sync, in order
+
+	// onDisk is the durable content while a failed sync has left bytes that are only in the page cache. Otherwise it is nil.
+	onDisk []byte
 }
 
 // A change has what it takes to undo a write.
@@ -68,32 +72,83 @@ func (n *inode) undo() write {
 	return w
 }
 
-func (n *inode) sync() { n.unsynced = nil }
-
-func (n *inode) powerFail(random *rand.Rand) {
-	kept := random.IntN(len(n.unsynced) + 1)
-	for len(n.unsynced) > kept {
-		n.undo()
+// undoAll takes all unsynced changes back, and returns their writes in the original order.
+func (n *inode) undoAll() []write {
+	writes := make([]write, len(n.unsynced))
+	for i := range slices.Backward(writes) {
+		writes[i] = n.undo()
 	}
-	if kept > 0 {
-		w := n.undo()
-		w.tear(random)
-		n.change(w)
-	}
-	n.sync()
+	return writes
 }
 
-// tear leaves a write whole, or its beginning, or zeros in place of its beginning or its end: a file
-// system may store the size before the data, and a disk its sectors in any order.
-func (w *write) tear(random *rand.Rand) {
+// isDirty reports whether a sync would have bytes to write.
+func (n *inode) isDirty() bool {
+	return slices.ContainsFunc(n.unsynced, func(c change) bool { return c.length > 0 })
+}
+
+func (n *inode) sync() {
+	if n.onDisk == nil {
+		n.unsynced = nil
+		return
+	}
+	for _, w := range n.undoAll() {
+		n.data, n.onDisk = w.applyTo(n.data), w.applyTo(n.onDisk)
+	}
+	if bytes.Equal(n.data, n.onDisk) {
+		n.onDisk = nil
+	}
+}
+
+// failSync marks the unsynced writes as clean without storing them. The size of the file does reach the disk, because
+// it is metadata, so the bytes of a lost append read as zeros after a reboot.
+//
+// Linux loses whole pages, and a later write to a page saves all of it. Here only the bytes that are written again are
+// saved, so that a test with small records finds the same faults as one with large records.
+func (n *inode) failSync() {
+	writes := n.undoAll()
+	if n.onDisk == nil {
+		n.onDisk = append([]byte{}, n.data...)
+	}
+	for _, w := range writes {
+		n.data = w.applyTo(n.data)
+		n.onDisk = write{offset: int64(len(n.data)), truncates: true}.applyTo(n.onDisk)
+	}
+}
+
+// dropCache forgets the bytes that failed syncs have left in the page cache. The inode has no unsynced changes.
+func (n *inode) dropCache() {
+	if n.onDisk != nil {
+		n.data, n.onDisk = n.onDisk, nil
+	}
+}
+
+func (n *inode) powerFail(random *rand.Rand) {
+	writes := n.undoAll()
+	n.dropCache()
+	writes = writes[:random.IntN(len(writes)+1)]
+	for i, w := range writes {
+		if i == len(writes)-1 {
+			w.tear(random, n.data)
+		}
+		n.data = w.applyTo(n.data)
+	}
+}
+
+// tear leaves a write whole, cuts it short, or loses its beginning or its end: a file system may store the size
+// before the data, and a disk its sectors in any order. The lost part keeps the file's old bytes, or zeros beyond them.
+func (w *write) tear(random *rand.Rand, old []byte) {
+	lose := func(from, to int) {
+		clear(w.bytes[from:to])
+		copy(w.bytes[from:to], old[min(int(w.offset)+from, len(old)):])
+	}
 	cut := random.IntN(len(w.bytes) + 1)
 	switch random.IntN(4) {
 	case 0:
 		w.bytes = w.bytes[:cut]
 	case 1:
-		clear(w.bytes[cut:])
+		lose(cut, len(w.bytes))
 	case 2:
-		clear(w.bytes[:cut])
+		lose(0, cut)
 	}
 }
 
@@ -158,9 +213,14 @@ func (f file) Truncate(size int64) error {
 func (f file) Sync() error {
 	f.m.pause()
 	return f.m.do("sync", f.path, func() error {
-		if f.m.failure != nil {
+		failure := f.m.failure
+		if failure == nil && f.inode.isDirty() {
+			failure = f.m.syncFailure
+		}
+		if failure != nil {
 			f.m.faultLocked()
-			return f.m.failure
+			f.inode.failSync()
+			return failure
 		}
 		f.m.syncs++
 		f.inode.sync()

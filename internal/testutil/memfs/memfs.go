@@ -2,6 +2,10 @@
 
 // Package memfs is a simulated disk. A power failure takes what was not synced, and tears the last
 // write. The disk can also be full, slow, hanging or damaged.
+//
+// A failed sync behaves as on Linux. The bytes that it should have written count as clean, so no later sync saves them
+// unless they are written again. They stay readable from the page cache, also for the next process. After a power
+// failure or a reboot the file has what the disk held before, or zeros if the lost write had extended it.
 package memfs
 
 import (
@@ -35,6 +39,8 @@ type Disk struct {
 	resumed  chan struct{} // nil unless the disk hangs
 	faulted  time.Time     // see FirstFault
 	syncs    int
+
+	syncFailure error // see SetSyncFailure
 
 	writeDelay atomic.Int64
 	loadDelay  atomic.Int64
@@ -86,6 +92,36 @@ func (d *Disk) PowerFail(random *rand.Rand) {
 	}
 }
 
+// Reboot is a clean shutdown and a boot. It ends all processes, syncs all names and files, and empties the page cache.
+func (d *Disk) Reboot() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.killLocked()
+	d.durable, d.unsynced = maps.Clone(d.names), nil
+	for _, n := range d.names {
+		if cmp.Or(d.failure, d.syncFailure) != nil {
+			n.failSync()
+		} else {
+			n.sync()
+		}
+		n.dropCache()
+	}
+}
+
+// EvictCleanPages makes reads return what the disk holds in place of the bytes that failed syncs have lost. The kernel
+// may do that at any time.
+func (d *Disk) EvictCleanPages() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, n := range d.names {
+		dirty := n.undoAll()
+		n.dropCache()
+		for _, w := range dirty {
+			n.change(w)
+		}
+	}
+}
+
 // SetCapacity limits the bytes in all files; 0 is unlimited.
 func (d *Disk) SetCapacity(bytes int64) {
 	d.mu.Lock()
@@ -113,6 +149,14 @@ func (d *Disk) SetFailure(err error) {
 	d.failure = err
 }
 
+// SetSyncFailure imitates a thin volume whose pool is full: writes succeed, because they only reach the page cache,
+// and each sync that has bytes to write fails with the error. With nil, syncs succeed again.
+func (d *Disk) SetSyncFailure(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.syncFailure = err
+}
+
 // Hang has all writes and syncs wait until Repair, or fail at the next Kill or PowerFail.
 func (d *Disk) Hang() {
 	d.mu.Lock()
@@ -126,7 +170,7 @@ func (d *Disk) Hang() {
 func (d *Disk) Repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.capacity, d.failure, d.faulted = 0, nil, time.Time{}
+	d.capacity, d.failure, d.syncFailure, d.faulted = 0, nil, nil, time.Time{}
 	d.resumeLocked()
 }
 
@@ -170,6 +214,9 @@ func (d *Disk) Corrupt(path string, offset int64) {
 	n := d.names[path]
 	n.sync()
 	n.data[offset] ^= 0xff
+	if n.onDisk != nil {
+		n.onDisk[offset] = n.data[offset]
+	}
 }
 
 // Clone returns a disk with copies of the files.

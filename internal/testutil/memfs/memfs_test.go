@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"os"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -58,14 +59,67 @@ func TestPowerFailureKeepsABeginningOfTheWrites(t *testing.T) {
 
 		random = rand.New(rand.NewPCG(seed, 1))
 		writes = writes[:random.IntN(len(writes)+1)]
-		if len(writes) > 0 {
-			writes[len(writes)-1].tear(random)
-		}
-		for _, w := range writes {
+		for i, w := range writes {
+			if i == len(writes)-1 {
+				w.tear(random, want)
+			}
 			want = w.applyTo(want)
 		}
 		if !bytes.Equal(n.data, want) {
 			t.Fatalf("seed %d: the file has %q, want %q", seed, n.data, want)
 		}
+	}
+}
+
+func TestFailedSyncLosesItsBytes(t *testing.T) {
+	const path = "/state/file"
+	boots := map[string]func(*Disk){
+		"reboot":        (*Disk).Reboot,
+		"power failure": func(d *Disk) { d.PowerFail(rand.New(rand.NewPCG(1, 1))) },
+	}
+	for name, boot := range boots {
+		disk := New()
+		expect := func(when, want string) {
+			t.Helper()
+			if got, err := vfs.ReadFile(disk.Mount(), path); string(got) != want {
+				t.Errorf("%s: %s the file has %q (%v), want %q", name, when, got, err, want)
+			}
+		}
+		disk.Mount().MkdirAll("/state")
+		vfs.ReplaceFile(disk.Mount(), path, []byte("old"))
+		f, _ := disk.Mount().OpenFile(path, os.O_RDWR)
+
+		disk.SetSyncFailure(syscall.ENOSPC)
+		f.WriteAt([]byte("LOST"), 2)
+		if err := f.Sync(); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("%s: the first sync returns %v", name, err)
+		}
+		if err := f.Sync(); err != nil {
+			t.Errorf("%s: the second sync has nothing to write, and returns %v", name, err)
+		}
+		disk.Repair()
+		disk.Kill()
+		expect("for the next process", "olLOST")
+
+		f, _ = disk.Mount().OpenFile(path, os.O_RDWR)
+		f.WriteAt([]byte("S"), 4)
+		f.WriteAt([]byte("new"), 6)
+		if err := f.Sync(); err != nil {
+			t.Fatal(err)
+		}
+		boot(disk)
+		expect("after the boot", "old\x00S\x00new")
+	}
+}
+
+func TestRebootKeepsUnsyncedWrites(t *testing.T) {
+	disk := New()
+	disk.Mount().MkdirAll("/state")
+	f, _ := disk.Mount().OpenFile("/state/file", os.O_RDWR|os.O_CREATE)
+	f.WriteAt([]byte("text"), 0)
+	disk.Reboot()
+	disk.PowerFail(rand.New(rand.NewPCG(1, 1)))
+	if got, err := vfs.ReadFile(disk.Mount(), "/state/file"); string(got) != "text" {
+		t.Errorf("the file has %q (%v)", got, err)
 	}
 }

@@ -120,10 +120,11 @@ func DefaultSettings() Settings {
 //	skew N TIME             the wall clock of node N is off by so much
 //	disk N                  node N, before its start, has a disk for Rep and Top
 //	wipe N                  the disk of node N is emptied, unless the node runs
-//	misfire N TIME          with persistent regions, like the next six: the power fails so long after N begins to start
+//	misfire N TIME          with persistent regions, like the next seven: the power fails so long after N begins to start
 //	strand N TIME           N is cut off for so long, and then its power fails
 //	ballast                 a client overwrites a key until the logs are due for a snapshot
-//	sicken N HOW, cure N    the disk of N becomes slow, full or failing, and good again
+//	sicken N HOW, cure N    the disk of N becomes slow, full, failing or thin (only its syncs fail), and good again
+//	reboot N                the machine of N, whose node has ended, is shut down cleanly and booted
 //	damage N                a byte in one of its files is inverted
 //	erase N                 it gets an empty disk
 //	clone M N               it gets a copy of the disk of M
@@ -177,7 +178,7 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
 	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3}, "throttle": {3, 3}, "failover": {1, 1},
 	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0}, "tier": {1, 4},
-	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "freeze": {3, 3}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
+	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "freeze": {3, 3}, "sicken": {2, 2}, "cure": {1, 1}, "reboot": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
 	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
 	"expel": {1, 1}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
 

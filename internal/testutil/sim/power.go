@@ -58,9 +58,9 @@ func (m *maker) powerPlan(region string) {
 		}
 	}
 	p.pass(4*time.Second, 6*time.Second)
-	episodes := []func(){p.outage, p.absence, p.restart, p.strand, p.badDisk, p.amidSnapshot}
+	episodes := []func(){p.outage, p.absence, p.restart, p.strand, p.badDisk, p.amidSnapshot, p.failedSync}
 	for range 2 + m.IntN(3) {
-		episodes[m.pick(25, 30, 10, 10, 15, 10)]()
+		episodes[m.pick(22, 26, 9, 9, 14, 10, 10)]()
 	}
 	p.startAll()
 	p.pass(4*time.Second, 5*time.Second)
@@ -194,7 +194,7 @@ func (p *powerMaker) amidSnapshot() {
 func (p *powerMaker) badDisk() {
 	switch v := p.victim; p.pick(45, 30, 10, 15) {
 	case 0:
-		p.add(p.span, "sicken", v, []string{"slow", "full", "failing"}[p.IntN(3)])
+		p.add(p.span, "sicken", v, []string{"slow", "full", "failing", "thin"}[p.IntN(4)])
 		if p.chance(40) {
 			p.add(p.span+time.Millisecond, "ballast")
 		}
@@ -214,6 +214,32 @@ func (p *powerMaker) badDisk() {
 		p.endVictim()
 		p.add(p.span, "clone", p.node(), v)
 		p.pass(0, compactTime)
+	}
+	p.startAll()
+}
+
+// failedSync restarts a process whose syncs have failed, so that the next one finds bytes in the page cache that are not
+// on the disk. After more writes all hosts end, and the victim loses its page cache.
+func (p *powerMaker) failedSync() {
+	v := p.victim
+	p.startAll()
+	p.add(p.span, "sicken", v, "thin")
+	p.pass(time.Second, 4*time.Second)
+	how := []string{"stop", "exit"}[p.IntN(2)]
+	p.end(v, how)
+	p.pass(time.Second, 3*time.Second)
+	if how == "stop" && p.chance(40) { // the operator restarts the node before making room
+		p.start(v)
+		p.pass(time.Second, 3*time.Second)
+		p.end(v, "stop")
+		p.pass(time.Second, 3*time.Second)
+	}
+	p.add(p.span, "cure", v)
+	p.start(v)
+	p.pass(cureTime+2*time.Second, cureTime+5*time.Second)
+	p.endAll()
+	if !p.up[v] {
+		p.add(p.span, "reboot", v)
 	}
 	p.startAll()
 }

@@ -97,6 +97,8 @@ func (c *cluster) powerStep(s Step) error {
 		c.sickenDisk(s.node(0), s.Args[1])
 	case "cure":
 		c.cureDisk(s.node(0))
+	case "reboot":
+		c.reboot(s.node(0))
 	case "damage":
 		c.harm(s.node(0))
 		c.damage(c.power.disks[s.node(0)])
@@ -192,6 +194,12 @@ func (c *cluster) shutDown(n int) {
 	})
 }
 
+// reboot empties the page cache of a host, as soon as its node has ended.
+func (c *cluster) reboot(n int) {
+	c.livesOf(n)
+	c.power.disks[n].Reboot()
+}
+
 func (c *cluster) kill(n int, how string) {
 	l := c.at(n)
 	if l == nil || l.leaving.Swap(true) {
@@ -252,6 +260,8 @@ func (c *cluster) sickenDisk(n int, how string) {
 		disk.SetDelay(1500 * time.Millisecond)
 	case "full":
 		disk.SetCapacity(disk.Used() + 1 + c.power.random.Int64N(2000))
+	case "thin":
+		disk.SetSyncFailure(syscall.ENOSPC)
 	default:
 		disk.SetFailure(syscall.EIO)
 	}
@@ -262,6 +272,7 @@ func (c *cluster) cureDisk(n int) {
 	disk.SetDelay(c.p.Set.Sync)
 	disk.SetCapacity(0)
 	disk.SetFailure(nil)
+	disk.SetSyncFailure(nil)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.power.sick[n].to = c.now() + cureTime

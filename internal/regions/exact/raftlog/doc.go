@@ -27,6 +27,9 @@
 // beginning follows it in the last log. Anything else is damage: the files get the suffix
 // ".damaged", and are never removed.
 //
+// Open writes the last record again and syncs it, because a record whose sync has failed can still be
+// read from the page cache.
+//
 // # Why goleveldb's journal
 //
 // The files have to be checksummed, outlast a torn write, and run on the simulated disk of the tests.

@@ -195,7 +195,11 @@ func (l *Log) resume(t *tail, n name, r *recordReader) error {
 		return err
 	}
 	l.tail = t
-	// A process that was killed may have left records that are not durable.
+	// The last record may be only in the page cache: its process may have been killed before the sync, or the sync may
+	// have failed. After a failed sync the kernel takes the pages for clean, so they have to be written again.
+	if err := t.rewriteSkipped(); err != nil {
+		return err
+	}
 	if err := t.file.Truncate(t.offset); err != nil {
 		return err
 	}

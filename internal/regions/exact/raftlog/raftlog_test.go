@@ -147,6 +147,29 @@ func TestCrashAtEverySync(t *testing.T) {
 	}
 }
 
+func TestRecordsAfterAFailedSyncOutlastAReboot(t *testing.T) {
+	for _, size := range []int{10, 100 << 10} { // the larger record spans several blocks of the journal
+		disk := filled(t)
+		l, _, _ := open(t, disk.Mount())
+		disk.SetSyncFailure(syscall.ENOSPC)
+		if _, _, err := l.Write([]Update{entry(6, size)}); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatal(err)
+		}
+		disk.Kill()
+		disk.Repair()
+		l, s, _ := open(t, disk.Mount())
+		if s.LastIndex() != 6 {
+			t.Fatalf("the page cache has entry %d", s.LastIndex())
+		}
+		write(t, l, entry(7, 10), entry(8, 10))
+		l.Close()
+		disk.Reboot()
+		if _, s, _ := open(t, disk.Mount()); s.Damage != nil || s.LastIndex() != 8 {
+			t.Errorf("a record of %d bytes: the log ends with entry %d; damage: %v", size, s.LastIndex(), s.Damage)
+		}
+	}
+}
+
 func TestChangedByteIsFoundOrHarmless(t *testing.T) {
 	disk := filled(t)
 	for path, size := range disk.Files() {

@@ -45,6 +45,7 @@ type recordWriter struct {
 	framed  bytes.Buffer // not written yet
 	offset  int64        // of framed in the file
 	size    int64        // of the file
+	skipped []byte       // the framed bytes of the last record that skip has passed over
 }
 
 func newRecordWriter(file vfs.File) *recordWriter {
@@ -64,7 +65,15 @@ func (w *recordWriter) add(record []byte) {
 func (w *recordWriter) skip(record []byte) {
 	w.add(record)
 	w.offset += int64(w.framed.Len())
+	w.skipped = append(w.skipped[:0], w.framed.Bytes()...)
 	w.framed.Reset()
+}
+
+// rewriteSkipped writes the last skipped record again, in its place.
+func (w *recordWriter) rewriteSkipped() error {
+	_, err := w.file.WriteAt(w.skipped, w.offset-int64(len(w.skipped)))
+	w.skipped = nil
+	return err
 }
 
 // write writes the added records. If the file has to grow, spare zeros follow them.
