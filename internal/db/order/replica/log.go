@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/zeebo/xxh3"
-
 	"lateral/cache"
 	"lateral/internal/db/order/view"
 	"lateral/internal/storage/changelog"
@@ -38,14 +36,13 @@ type Log struct {
 
 	// These are tickets. One has the number of refills above the index, so it is valid for one history.
 	last      atomic.Uint64
-	committed atomic.Uint64           // all other copies have the log up to here
-	lastWhole atomic.Uint64           // see NoteWhole
-	anyKey    atomic.Uint64           // the last change of many keys
-	byKey     [keySlots]atomic.Uint64 // the last change, by the hash of its key
+	committed atomic.Uint64 // all other copies have the log up to here
+	lastWhole atomic.Uint64 // see NoteWhole
+	anyKey    atomic.Uint64 // the last change of many keys
+	byKey     keyTickets    // the last change of each key
 }
 
 const (
-	keySlots  = 4096
 	indexBits = 48
 	indexMask = 1<<indexBits - 1
 	// voidTicket is that of a read during a refill.
@@ -69,9 +66,7 @@ func (l *Log) Reset(p view.Position, partial bool) {
 	l.anyKey.Store(voidTicket)
 	l.last.Store(base + p.Index)
 	l.committed.Store(base)
-	for i := range l.byKey {
-		l.byKey[i].Store(0)
-	}
+	l.byKey.clear()
 	if !partial {
 		l.anyKey.Store(l.last.Load())
 	}
@@ -123,7 +118,7 @@ func (l *Log) Append(c *cache.Change, head string) (index uint64) {
 	case changelog.IsMark(c):
 		l.noteMark(e.Value.Bytes)
 	case c.Op == cache.Put || (c.Op == cache.Remove && !cache.IsPrefix(e.Key)):
-		l.byKey[xxh3.HashString(e.Key)%keySlots].Store(ticket)
+		l.byKey.store(e.Key, ticket)
 	case !l.partial:
 		l.anyKey.Store(ticket)
 	}
@@ -197,7 +192,7 @@ func (l *Log) Uncommitted(key string) (ticket uint64) {
 	if l.UncommittedAny() == 0 {
 		return 0
 	}
-	return l.ifUncommitted(l.byKey[xxh3.HashString(key)%keySlots].Load())
+	return l.ifUncommitted(l.byKey.load(key))
 }
 
 // UncommittedAny is Uncommitted for all keys.
@@ -219,7 +214,7 @@ func (l *Log) LastWhole() uint64 { return l.lastWhole.Load() }
 
 // UnchangedSince reports whether no record after a ticket can concern a key.
 func (l *Log) UnchangedSince(ticket uint64, key string) bool {
-	return max(l.byKey[xxh3.HashString(key)%keySlots].Load(), l.anyKey.Load()) <= ticket
+	return max(l.byKey.load(key), l.anyKey.Load()) <= ticket
 }
 
 // IndexOf returns what a ticket waits for. It is invalid if the copy has been dropped since.
