@@ -187,7 +187,7 @@ func (v *Views) record() record {
 		return v.recorder.latest
 	}
 	v.reviewPlace()
-	r := record{Version: recordVersion, Record: v.machine.Record, Place: v.places.own}
+	r := record{Version: recordVersion, Record: v.machine.DiskRecord(), Place: v.places.own}
 	if v.hasBallot() && r.Voted {
 		r.Ballot = v.ballot.State()
 	}

@@ -23,3 +23,7 @@ func (m *Machine) RefusedHost(now Time, id HostID) {
 type compatRecord struct {
 	Lagging [3]Process `json:"lagging,omitzero"`
 }
+
+// mayLackSharedVotes recognizes a note that releases up to 86bf055d stored before the only voter gave votes to other
+// hosts. The note does not say which hosts got them, and these may have continued without this host.
+func (r *Record) mayLackSharedVotes() bool { return r.Voted && len(r.View.Voters()) == 1 }

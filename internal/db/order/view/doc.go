@@ -13,7 +13,8 @@
 //
 // Votes are apart from copies: a host that is outdated, silent or rebooting keeps its vote, so any majority with a
 // current copy can go on. Only hosts that stop give up votes, as many as leave a majority to those that stay
-// (votes.go). A vote counts once it is on disk, so a host with a failing disk leaves the ballot to the others.
+// (votes.go). A vote counts once it is on disk, so a host with a failing disk leaves the ballot to the others. The only
+// voter stores the view that gives the votes back before it announces that view (shareVotes).
 //
 // Of two hosts, both decide together; or the primary alone, once the other has no lease; or the other alone, if the
 // primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.

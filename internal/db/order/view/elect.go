@@ -183,7 +183,7 @@ func (v *View) seniority(id HostID) int {
 
 // ownView returns the next view with this host, or a better copy, as the primary. No lease of the present one is left.
 func (m *Machine) ownView(forced bool) *View {
-	next := m.View.next()
+	next := m.draftView()
 	next.TakeoverAfter = m.config.TakeoverAfter
 	if next.Host(m.Host).ID == 0 {
 		next.Hosts = append(next.Hosts, Host{Identity: m.self})

@@ -13,7 +13,7 @@ func (m *Machine) lead(out *Output) {
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.agrees(&p) })
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
-	due := sealed || m.proposal != nil || !sameMembers(next, m.View)
+	due := sealed || m.proposal != nil || m.pending != nil || !sameMembers(next, m.View)
 	unfit := m.mayWrongCopy(next)
 	if !unfit {
 		m.fitAt = m.now
@@ -29,9 +29,7 @@ func (m *Machine) lead(out *Output) {
 	switch {
 	case blocked, needsOthers, m.resigns():
 		m.over = true
-	case !due:
-		m.Voted = m.Voted && len(m.View.Voters()) > 1 // see decideAlone
-	case unfit && m.proposal == nil:
+	case !due, unfit && m.proposal == nil:
 	case m.decidesAlone(next):
 		m.decideAlone(next)
 	case len(m.View.Voters()) > 1 && m.View.hasMajority(m.canVote):
@@ -40,23 +38,34 @@ func (m *Machine) lead(out *Output) {
 	}
 }
 
-// decideAlone gives the only vote to a majority of others only when the disk has a note of that. A host that had
-// forgotten the view would start alone, beside them.
+// decideAlone puts a view in force for which the primary's own vote suffices.
 func (m *Machine) decideAlone(next *View) {
-	switch {
-	case len(m.View.Voters()) > 1, len(next.Voters()) <= 2:
-	case !m.Voted:
-		m.Voted = true
+	if len(m.View.Voters()) == 1 && len(next.Voters()) > 2 {
+		m.shareVotes(next)
 		return
-	case m.in.Unsaved:
+	}
+	m.install(next)
+}
+
+// shareVotes moves from a single voter to a view in which the other hosts have a majority. That view is stored before it
+// is announced. Otherwise this host could restart with the old view and serve alone, while the others elect a primary.
+func (m *Machine) shareVotes(next *View) {
+	// Writes do not wait for the replicas of a pending view, so it must not add any.
+	addsReplica := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && !m.View.IsCurrent(h.Process) })
+	switch {
+	case addsReplica || m.in.Unsaved:
+		// Make all other changes at once, so that they do not wait for a stalled disk. The votes follow in a later step.
 		for i := range next.Hosts {
 			next.Hosts[i].Votes = next.Hosts[i].ID == m.Host
 		}
-		if sameMembers(next, m.View) {
-			return
+		if !sameMembers(next, m.View) {
+			m.install(next)
 		}
+	case m.pending != nil && sameMembers(next, m.pending):
+		m.install(m.pending)
+	default:
+		m.pending = next
 	}
-	m.install(next)
 }
 
 func sameMembers(a, b *View) bool {
@@ -181,7 +190,7 @@ const maxRemoved = 1024
 
 // nextView returns the view that the primary would have now.
 func (m *Machine) nextView() *View {
-	next := m.View.next()
+	next := m.draftView()
 	next.Hosts, next.Lights = next.Hosts[:0], m.nextLights()
 	for _, h := range m.View.Hosts {
 		switch {

@@ -145,6 +145,7 @@ type viewState struct {
 	claim       claim         // as of the last step
 	claimSince  Time
 	proposal    *View // of this process; it may be decided at any later time
+	pending     *View // decided by this process as the only voter, and in force once it is on disk; see shareVotes
 	attempts    int
 	retryAt     Time
 }
@@ -153,11 +154,25 @@ type viewState struct {
 func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Host = cmp.Or(r.Host, self.ID)
 	self.ID = r.Host
-	r.Behind = r.Behind || (r.Voted && len(r.View.Voters()) == 1) // see decideAlone
+	r.Behind = r.Behind || r.mayLackSharedVotes()
 	m := &Machine{Record: r, config: c, self: self, now: now, awake: now, savedAt: now, storedView: r.View.ID().Number}
 	m.beginView()
 	m.sealed = r.Voted
 	return m
+}
+
+// DiskRecord returns the record that the host has to store after a step.
+func (m *Machine) DiskRecord() Record {
+	r := m.Record
+	r.View = cmp.Or(m.pending, r.View)
+	return r
+}
+
+// draftView returns a copy of the view to be changed. It skips the number of a pending view, which may be on disk.
+func (m *Machine) draftView() *View {
+	next := m.View.next()
+	next.Number = max(next.Number, m.pending.ID().Number+1)
+	return next
 }
 
 func (m *Machine) beginView() {

@@ -67,6 +67,8 @@ type host struct {
 	hung *disk  // what a disk that hangs has stored
 	full *files // likewise
 
+	lingers bool // its disk stores a pending view, but does not confirm that
+
 	backup *host // its files at an earlier time
 
 	// Its files lack writes, and its disk has not stored the note of that. Only the hosts that ran then can know it.
@@ -196,6 +198,7 @@ func (w *world) end(i int, proof bool) {
 	if h.record.Voted {
 		h.stored = h.openBallot().State()
 	}
+	h.record = h.machine.DiskRecord()
 	if h.hung != nil {
 		h.record, h.stored, h.ballotOf = h.hung.record, h.hung.ballot, h.hung.record.View.ID()
 	}
@@ -209,7 +212,7 @@ func (w *world) end(i int, proof bool) {
 		}
 	}
 	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
-	h.hung, h.full, h.votes, h.founder, h.failover = nil, nil, nil, false, Failover{}
+	h.hung, h.full, h.votes, h.founder, h.failover, h.lingers = nil, nil, nil, false, Failover{}, false
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
@@ -274,7 +277,10 @@ func (h *host) position() Position {
 }
 
 func (h *host) isUnsaved() bool {
-	return h.hung != nil && (h.hung.record != h.machine.Record || h.hung.steps != len(h.steps))
+	if h.lingers && h.machine.pending != nil {
+		return true
+	}
+	return h.hung != nil && (h.hung.record != h.machine.DiskRecord() || h.hung.steps != len(h.steps))
 }
 
 func (h *host) input() Input {
@@ -312,7 +318,7 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		m.Refused(w.time(), address(0))
 	}
 	for again := true; again; {
-		was := h.out
+		was, pending := h.out, m.pending
 		in := h.input()
 		in.Late = append(in.Late, w.lateCopies(i)...)
 		in.InSync = slices.DeleteFunc(in.InSync, func(p Process) bool { return slices.Contains(in.Late, p) })
@@ -321,7 +327,7 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		if h.out.Leads && (!was.Leads || h.record.View.Epoch() != m.View.Epoch()) {
 			w.inheritLights(h)
 		}
-		again = h.record != m.Record || was.Follows != h.out.Follows || was.Writes != h.out.Writes
+		again = h.record != m.Record || pending != m.pending || was.Follows != h.out.Follows || was.Writes != h.out.Writes
 		if h.record.View.Epoch() != m.View.Epoch() {
 			w.beginEpoch(i)
 		}
@@ -615,11 +621,13 @@ func (w *world) apply(e event) {
 	case "heal-links":
 		w.ways = [5][5]way{}
 	case "hang":
-		h.hung = &disk{record: h.record, steps: len(h.steps)}
+		h.hung = &disk{record: h.machine.DiskRecord(), steps: len(h.steps)}
 		if h.record.Voted {
 			h.hung.ballot = h.openBallot().State()
 			h.hung.steps = len(h.steps)
 		}
+	case "linger":
+		h.lingers = true
 	case "fill":
 		h.full = &files{h.log, h.epoch}
 		w.step(e.host, false) // the write that fails is noticed
