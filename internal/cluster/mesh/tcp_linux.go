@@ -22,6 +22,17 @@ func leastTrip(conn net.Conn) (d time.Duration) {
 	return d
 }
 
+// packetCounts reads the kernel's counters. A retransmission is no loss if the receiver has reported it as a duplicate,
+// which happens when only its acknowledgement was late.
+func packetCounts(conn net.Conn) (sent, lost uint32) {
+	control(conn, func(fd uintptr) {
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			sent, lost = info.Data_segs_out, info.Total_retrans-info.Dsack_dups
+		}
+	})
+	return sent, lost
+}
+
 // limitUnsent keeps the kernel from queueing megabytes that no urgent frame could overtake. It
 // does not limit the bytes in flight. A kernel without the option only delays urgent frames.
 func limitUnsent(conn net.Conn) {

@@ -11,4 +11,6 @@ import (
 
 func leastTrip(net.Conn) time.Duration { return 0 }
 
+func packetCounts(net.Conn) (sent, lost uint32) { return 0, 0 }
+
 func limitUnsent(net.Conn) {}

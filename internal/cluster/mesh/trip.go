@@ -21,6 +21,16 @@ func (r *Roster) RoundTrip(writer cache.NodeID) time.Duration {
 	return 0
 }
 
+// PacketCounts returns how many packets with data this end of the link has sent, and how many of them were lost. The
+// counters wrap around. Both are 0 on systems that do not report them.
+func (l *Link) PacketCounts() (sent, lost uint32) {
+	conn := rawConn(l.conn)
+	if simulated, ok := conn.(interface{ PacketCounts() (sent, lost uint32) }); ok {
+		return simulated.PacketCounts()
+	}
+	return packetCounts(conn)
+}
+
 // rawConn returns the TCP connection below TLS and other wrappers.
 func rawConn(conn net.Conn) net.Conn {
 	for {

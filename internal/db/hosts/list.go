@@ -172,7 +172,7 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	if err != nil {
 		return none, err
 	}
-	id, err := hl.Order.Failovers.Failover(ctx, named.ID)
+	id, err := hl.Order.Failover(ctx, named.ID)
 	if err != nil {
 		return none, err
 	}

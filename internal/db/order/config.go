@@ -60,6 +60,8 @@ type Link interface {
 	Idle() bool
 	// Silence returns for how long a read of the connection has been waiting.
 	Silence() time.Duration
+	// PacketCounts returns how many packets this end has sent, and how many of them were lost. Both are 0 if unknown.
+	PacketCounts() (sent, lost uint32)
 	NewAlarm(ring func()) Alarm
 	Abandon(why error)
 	// SetRole limits what the peer may ask, and what it is sent.

@@ -55,6 +55,7 @@
 // # Slow hosts and lost packets
 //
 // Each host measures how late its own timers fire, and counts a failing disk and failing links as such a delay (stalls.go).
+// A link fails if its heartbeats are late or if it loses many packets (packet_loss.go).
 // The primary measures how long it waits for each follower and light host. A host is slow when either has averaged over
 // 20 ms for two seconds, and stays so for a probation that grows with each relapse (pace.go). It then gives way to a host
 // that is not slow and four times as fast: a primary hands over (failover.go), a copy is left out (slow_copies.go), and a
@@ -99,7 +100,8 @@
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.
 //   - The same holds for the handover after a comparison has found the primary to differ from most copies.
-//   - If the disk or the network of a primary delays all writes by less than Host.AckTimeout, it keeps the role until a Failover.
+//   - If the disk or the network of a primary delays all writes by less than Host.AckTimeout without losing packets, it keeps
+//     the role until a Failover.
 //   - All ordered regions of a node share one endpoint, which must send and receive.
 //   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
 //     first, lateral mesh reports that there is no single order.

@@ -113,12 +113,16 @@ func (fo *Failovers) statusOf(h view.Host) (status view.Status, linked bool) {
 	return m.received.Status, true
 }
 
-// paceOf is given this host, or one that has a link.
+// paceOf returns the pace of this host, or of a host that has a link. A host that has died sends no bad samples, so the
+// time by which its next heartbeat is overdue counts as a delay too.
 func (fo *Failovers) paceOf(h view.Host) pace {
 	if h.Process == fo.core.config.Node {
 		return fo.stalls.own.pace
 	}
-	return fo.roster.linkedProcess(h.Process).pace()
+	m := fo.roster.linkedProcess(h.Process)
+	p := m.pace()
+	p.delay = max(p.delay, m.link.Silence()-2*fo.core.config.Silence/beatsPerSilence)
+	return p
 }
 
 // fastestSuccessor fails with the reasons of all hosts if none can take over.

@@ -68,6 +68,7 @@ type heartbeat struct {
 
 	Stall     time.Duration  `json:"stall,omitempty"`      // the delay of its own pace
 	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // of a primary: the processes that are too slow to be current
+	Lossy     bool           `json:"lossy,omitempty"`      // many of the sender's packets on this link are lost
 
 	// Rules leaves out a view that the link has carried already.
 	Rules *view.Heartbeat `json:"rules,omitempty"`
@@ -95,7 +96,7 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 			b.ticks.renew(now)
 			ticked = true
 		}
-		m.link.Send(b.heartbeat(rules), true)
+		m.link.Send(b.heartbeat(m, rules), true)
 		if stepped {
 			m.beaten = now
 		}
@@ -146,8 +147,8 @@ func isNews(h, last *view.Heartbeat) bool {
 	return h.Status != last.Status || (h.Lease == 0) != (last.Lease == 0) || !slices.Equal(h.Remove, last.Remove)
 }
 
-func (b *Heartbeats) heartbeat(rules *view.Heartbeat) []byte {
-	h := heartbeat{State: b.core.state, Stall: b.stalls.own.delay.Truncate(time.Millisecond), Rules: rules}
+func (b *Heartbeats) heartbeat(to *member, rules *view.Heartbeat) []byte {
+	h := heartbeat{State: b.core.state, Stall: b.stalls.own.delay.Truncate(time.Millisecond), Lossy: to.outboundLoss.isLossy(), Rules: rules}
 	if h.Acting {
 		h.Tick = b.ticks.own
 	}

@@ -277,6 +277,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	}
 	m.link, m.ordered = l, hello != nil
 	m.beaten, m.confirmed = time.Time{}, 0
+	m.outboundLoss, m.reportsLoss = lossMeter{}, false
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
@@ -338,7 +339,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	o.Ticks.receive(m, h.Tick)
 	o.Scripts.review(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
-	m.stall, m.leavesOut = h.Stall, h.LeavesOut
+	m.stall, m.leavesOut, m.reportsLoss = h.Stall, h.LeavesOut, h.Lossy
 	rules, v := h.Rules, &o.Views
 	if rules == nil {
 		return nil

@@ -124,6 +124,7 @@ func (o *Order) input() view.Input {
 	in.Failover = o.Failovers.due()
 	in.Moved, in.Vacated = v.reviewAddresses()
 	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
+	in.Lossy = o.Roster.lossyLinks(time.Now())
 	if in.Behind && !o.Syncs.lagging { // only a write shows whether this disk still stores a vote
 		v.recorder.repeat()
 	}

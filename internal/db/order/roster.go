@@ -48,6 +48,9 @@ type member struct {
 	stall     time.Duration  // see heartbeat
 	leavesOut []cache.NodeID // likewise
 
+	outboundLoss lossMeter // of the packets that this host sends on the link
+	reportsLoss  bool      // the last heartbeat said that the other direction is lossy
+
 	// While this member is the primary (slow_copies.go).
 	waits    gauge // of the log for its acknowledgements
 	outpaced bool  // it is slow, and a prompt copy stands in for it

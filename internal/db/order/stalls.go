@@ -10,7 +10,7 @@ import (
 )
 
 // Stalls measures the pace of this host. A round trip cannot tell which of its two ends is slow. But a timer that fires
-// late can, and so can files that are behind, and heartbeats that are late on most links.
+// late can, and so can files that are behind, and links of which most are late or lossy.
 type Stalls struct {
 	core   *core
 	roster *Roster

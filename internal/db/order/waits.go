@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+
+	"lateral/internal/db/order/view"
 )
 
 // The waits of clients that depend on several parts of the order.
@@ -64,6 +66,18 @@ func (o *Order) AwaitSynced(ctx context.Context, own bool, others int) (isOwn bo
 		return (isOwn || !own) && onOthers >= others
 	})
 	return isOwn, onOthers
+}
+
+// Failover hands the role of the primary over, as Failovers.Failover does. If the caller names no successor, it first
+// waits for an empty write. A replica that has only just died holds that write up until it is no longer in sync, so it
+// cannot be chosen. The handover would have to wait for that replica anyway.
+func (o *Order) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
+	if to == 0 && (o.Reads.Current() || o.Reads.Relays()) {
+		barrierCtx, cancel := context.WithTimeout(ctx, o.config.LinkTimeout)
+		defer cancel()
+		o.Calls.Barrier(barrierCtx) // if it fails, the checks of the handover report why
+	}
+	return o.Failovers.Failover(ctx, to)
 }
 
 // afterSync ends the waits for this host's disk.

@@ -41,6 +41,14 @@ func (c *conn) HungUp() bool {
 	return c.in.fin || c.reset
 }
 
+// PacketCounts returns how many packets this end has sent, including retransmissions, and how many of them
+// SetPacketLoss has dropped.
+func (c *conn) PacketCounts() (sent, lost uint32) {
+	c.n.mu.Lock()
+	defer c.n.mu.Unlock()
+	return c.out.packets, c.out.lostPackets
+}
+
 // LocalAddr returns a *net.TCPAddr.
 func (c *conn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(c.local) }
 

@@ -162,7 +162,9 @@ func (h *Host) dial(ctx context.Context, to netip.AddrPort) (*conn, error) {
 	for {
 		h.n.mu.Lock()
 		end := h.n.leadsLocked(h.m.addr, to.Addr())
-		trip := h.n.wayLocked(h.m.addr, end).transit() + h.n.wayLocked(end, h.m.addr).transit()
+		there, _ := h.n.wayLocked(h.m.addr, end).transit()
+		back, _ := h.n.wayLocked(end, h.m.addr).transit()
+		trip := there + back
 		_, known := h.n.machines[end]
 		h.n.mu.Unlock()
 		if !known {

@@ -110,6 +110,14 @@ func (n *Net) Partition(a, b netip.Addr) {
 	n.Block(b, a)
 }
 
+// Unblock opens the way from one host to the other, and leaves the way back as it is.
+func (n *Net) Unblock(from, to netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.wayLocked(from, to).blocked = false
+	n.flowLocked()
+}
+
 // Heal opens both ways between a and b: what was held up arrives.
 func (n *Net) Heal(a, b netip.Addr) {
 	n.mu.Lock()

@@ -31,6 +31,8 @@ type stream struct {
 	size int // bytes written and, as far as the writer knows, not read
 	read int // of these, bytes whose acknowledgement has not travelled back
 
+	packets, lostPackets uint32 // see conn.PacketCounts
+
 	arrived, room *sync.Cond
 }
 
@@ -41,7 +43,9 @@ func newStream(n *Net, to *conn, way, back *way) *stream {
 // sendLocked puts a segment on its way.
 func (s *stream) sendLocked(g segment) {
 	sent := s.way.sender.next(s.way.passed(len(g.data)))
-	g.due = s.way.receiver.next(sent.Add(s.way.transit()))
+	transit, losses := s.way.transit()
+	g.due = s.way.receiver.next(sent.Add(transit))
+	s.packets, s.lostPackets = s.packets+1+losses, s.lostPackets+losses
 	s.size += len(g.data)
 	s.way.traffic.Bytes += uint64(len(g.data))
 	s.flight = append(s.flight, g)
@@ -51,13 +55,14 @@ func (s *stream) sendLocked(g segment) {
 // The first timeout after which Linux repeats a packet, and the longest.
 const minRepeat, maxRepeat = 200 * time.Millisecond, 2 * time.Minute
 
-// transit draws how long a packet of a connection takes, with its repetitions.
-func (w *way) transit() time.Duration {
-	total := w.delay
+// transit draws how long a packet of a connection takes, with its repetitions, and how often it is lost.
+func (w *way) transit() (total time.Duration, losses uint32) {
+	total = w.delay
 	for timeout := minRepeat; timeout < maxRepeat && w.losesPacket(); timeout *= 2 {
 		total += timeout
+		losses++
 	}
-	return total
+	return total, losses
 }
 
 // losesPacket draws nothing on a sound way, so that connections do not change which datagrams are lost.

@@ -83,6 +83,7 @@ type halfCloser interface {
 	net.Conn
 	CloseWrite() error
 	WriteRoom() int
+	PacketCounts() (sent, lost uint32)
 }
 
 // slowConn belongs to a process that may be slow to read.

@@ -53,6 +53,7 @@ type Input struct {
 
 	Ballot  ballot.Progress // in that of the present view
 	Vacated []HostID        // the platform has taken their addresses back
+	Lossy   []Process       // the links to these peers lose many packets, which counts like a late heartbeat
 
 	// Of a primary.
 	InSync  []Process // the writes wait for them, and they have all earlier ones
@@ -203,6 +204,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		m.savedAt = now
 	}
 	m.forgetPeers()
+	m.noteLossyLinks()
 	rival := m.meetPeers()
 	if m.View == nil {
 		m.found()

@@ -71,7 +71,7 @@ type peer struct {
 	echo  Time
 
 	arrived       Time // its last heartbeat
-	lateAt        Time // when a heartbeat last came late, or 0
+	lateAt        Time // when a heartbeat last came late or the link was lossy, or 0
 	stoppingSince Time
 
 	// While this host is the primary.
@@ -102,6 +102,14 @@ func (m *Machine) forgetPeers() {
 	m.peers = slices.DeleteFunc(m.peers, func(p peer) bool {
 		return m.now-max(p.heard, p.met) > time.Minute+2*m.config.Lease && m.View.Host(p.ID).Process != p.Process
 	})
+}
+
+func (m *Machine) noteLossyLinks() {
+	for _, process := range m.in.Lossy {
+		if p := m.peer(process); p != nil {
+			p.lateAt = m.now
+		}
+	}
 }
 
 // Receive takes a heartbeat of a process that may be dialled at some addresses. It reports whether the
