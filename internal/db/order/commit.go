@@ -295,6 +295,9 @@ func (l *Lead) advanceLocked(then *callbacks) {
 
 // durable returns how far the primary may commit as far as disks are concerned.
 func (l *Lead) durable() filePlace {
+	if l.syncs.syncsAsSoleCopy() {
+		return l.syncs.done
+	}
 	if !l.core.state.Syncs {
 		return filePlace{math.MaxUint64, l.syncs.writtenCommit}
 	}

@@ -85,7 +85,8 @@
 // # Disks
 //
 // An answered write is in the files of all current copies, and is synced within a second. SyncAlways has it synced
-// before it is answered, and AwaitSynced when a client asks (syncs.go).
+// before it is answered, and AwaitSynced when a client asks (syncs.go). A primary of several hosts also syncs before it
+// acknowledges while it has no in-sync replica (sole_copy.go).
 //
 // # Time
 //

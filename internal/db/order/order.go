@@ -104,7 +104,7 @@ func (o *Order) Open(h Host) {
 		o.session.holder, o.state.Light = partial.NewHolder(h.Light), true
 	}
 	v.core.clock.began = time.Now()
-	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
+	v.recorder = recorder{save: h.Save, beforeSave: o.Syncs.syncBeforeView, saved: o.wake, stored: stored, latest: stored}
 	v.stored = stored.Record
 	v.newMachine()
 	o.self, v.places = v.machine.Host, newPlaces(stored.Place, &h)

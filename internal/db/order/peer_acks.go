@@ -29,7 +29,7 @@ type loggedCall struct{ id, index uint64 }
 // appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
 // primary's disk or for light hosts, of which only the primary knows.
 func (l *Lead) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
-	if l.core.state.Syncs || len(l.core.View().Lights) > 0 {
+	if l.core.state.Syncs || l.syncs.soleCopy.Load() || len(l.core.View().Lights) > 0 {
 		return list
 	}
 	for process, f := range l.followers {

@@ -77,14 +77,15 @@ func ReadRecord(text []byte) (view.Record, error) {
 // A recorder stores records. A slow disk delays a review only briefly: the host goes on while the write is
 // under way, and only its votes wait. It belongs to the goroutine of the reviews.
 type recorder struct {
-	save    func([]byte) error
-	saved   func() // is called after each write
-	latest  record
-	stored  record
-	writing record
-	result  chan error // nil unless a write is under way
-	retryAt time.Time
-	problem atomic.Pointer[string] // why the latest is not on disk, or nil
+	save       func([]byte) error
+	beforeSave func() // is called before each write, in its goroutine
+	saved      func() // is called after each write
+	latest     record
+	stored     record
+	writing    record
+	result     chan error // nil unless a write is under way
+	retryAt    time.Time
+	problem    atomic.Pointer[string] // why the latest is not on disk, or nil
 }
 
 // store waits for the disk, unless that has failed to keep up already.
@@ -97,6 +98,7 @@ func (r *recorder) store(latest record, patience time.Duration) {
 	result := make(chan error, 1)
 	r.writing, r.result = latest, result
 	go func() {
+		r.beforeSave()
 		result <- r.save(text)
 		r.saved()
 	}()

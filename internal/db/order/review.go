@@ -98,7 +98,9 @@ func (o *Order) stepViews() view.Output {
 		}
 		r := v.record()
 		startsEmpty := out.Leads && in.Partial
-		if r == v.recorder.latest && !startsEmpty {
+		unchanged := r == v.recorder.latest
+		o.Syncs.reviewSoleCopy(out.SoleCopy && !o.Lead.prefersSpeed(), unchanged && !in.Unsaved)
+		if unchanged && !startsEmpty {
 			return out
 		}
 		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
@@ -123,7 +125,7 @@ func (o *Order) input() view.Input {
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Failover = o.Failovers.due()
 	in.Moved, in.Vacated = v.reviewAddresses()
-	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
+	in.Behind = o.filesLag()
 	in.Lossy = o.Roster.lossyLinks(time.Now())
 	if in.Behind && !o.Syncs.lagging { // only a write shows whether this disk still stores a vote
 		v.recorder.repeat()

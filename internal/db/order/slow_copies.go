@@ -18,6 +18,11 @@ const MaxLastCopyDelay = time.Second
 // SetLastCopyDelay sets the average delay above which a slow copy is left out although no other could take over.
 func (l *Lead) SetLastCopyDelay(d time.Duration) { l.core.update(func() { l.lastCopyDelay = d }) }
 
+// prefersSpeed reports whether the operator has chosen fast writes over a second copy of them.
+func (l *Lead) prefersSpeed() bool {
+	return l.lastCopyDelay < MaxLastCopyDelay && l.core.MinReplicas() == 0
+}
+
 // pace joins what a member says about itself, and how long this primary's writes have waited for it. The latter
 // also covers a disk or a link that is only slow.
 func (m *member) pace() pace {
@@ -42,7 +47,7 @@ func (l *Lead) noteWait(f *follower, now time.Time, waited time.Duration) {
 // reviewPaces decides which followers are left out for being slow.
 func (l *Lead) reviewPaces() {
 	substitutes := l.substitutes()
-	mayBeAlone := l.lastCopyDelay < MaxLastCopyDelay && l.core.MinReplicas() == 0 && !l.core.state.Slow
+	mayBeAlone := l.prefersSpeed() && !l.core.state.Slow
 	for _, f := range l.followers {
 		m := f.member
 		if m == nil {

@@ -4,12 +4,14 @@ package order
 
 import (
 	"encoding/binary"
+	"sync/atomic"
+	"time"
 
 	"lateral/internal/base/valuecodec"
 )
 
-// The files get each change before it is answered, but they are synced only a few times a second. Two things make a
-// host sync at once: SyncAlways, and a member that asks for it on behalf of AwaitSynced.
+// The files get each change before it is answered, but they are synced only a few times a second. Three things make a
+// host sync at once: SyncAlways, a member that asks for it on behalf of AwaitSynced, and being the only copy (sole_copy.go).
 //
 // With SyncAlways the primary and its followers sync side by side. A follower acknowledges what it has synced, so after
 // a stall of its disk it is left out like any slow copy. If the primary's disk stalls, it commits what a follower has synced.
@@ -21,16 +23,18 @@ type Syncs struct {
 	roster *Roster
 	reads  *Reads
 
-	always  bool
-	lagging bool   // the files are behind, as of the last review
-	wanted  uint64 // the largest index that a member has asked for, this one included
-	running bool   // a goroutine syncs
-	resets  uint64 // a sync that has begun before the last says nothing about the present log
-	done    filePlace
+	always    bool
+	lagging   bool      // the files are behind, as of the last review
+	wanted    uint64    // the largest index that a member has asked for, this one included
+	running   bool      // a goroutine syncs
+	startedAt time.Time // when that sync began
+	resets    uint64    // a sync that has begun before the last says nothing about the present log
+	done      filePlace
 
 	// On the primary.
-	flushed       uint64 // the end of the log that is in the files; no feed goes beyond it
-	writtenCommit uint64 // the last commit whose changes are in the files
+	soleCopy      atomic.Bool // see sole_copy.go; it changes only under core.mu
+	flushed       uint64      // the end of the log that is in the files; no feed goes beyond it
+	writtenCommit uint64      // the last commit whose changes are in the files
 
 	synced func(then *callbacks) // is called under core.mu when done has advanced
 }
@@ -102,14 +106,15 @@ func (s *Syncs) askedIndex(p syncPoint) uint64 {
 
 // begin starts a sync if it is due. What is written meanwhile shares the next.
 func (s *Syncs) begin() {
-	if (!s.core.state.Syncs && s.done.index >= s.wanted) || s.running || s.core.closed || s.core.host.Files == nil {
+	due := s.core.state.Syncs || s.soleCopy.Load() || s.done.index < s.wanted
+	if !due || s.running || s.core.closed || s.core.host.Files == nil {
 		return
 	}
 	place, whole := s.written()
 	if !whole || place == s.done {
 		return
 	}
-	s.running = true
+	s.running, s.startedAt = true, time.Now()
 	resets := s.resets
 	s.core.tasks.Go(func() {
 		err := s.core.host.Files.Sync(s.core.life)

@@ -75,7 +75,7 @@ func FuzzRecord(f *testing.F) {
 func TestRecorderOutlastsItsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results, last := make(chan error, 1), ""
-		r := recorder{saved: func() {}, save: func(text []byte) error {
+		r := recorder{beforeSave: func() {}, saved: func() {}, save: func(text []byte) error {
 			last = string(text)
 			return <-results
 		}}

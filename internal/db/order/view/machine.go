@@ -86,6 +86,9 @@ type Output struct {
 	// LeasesEnded says that the leases of all earlier primaries had run out when this one was elected.
 	LeasesEnded bool
 
+	// SoleCopy says that it is, or may become, the primary of several hosts without a standby (standby.go).
+	SoleCopy bool
+
 	Spared      bool // the others no longer need this host, which stops
 	CannotVote  bool // its disk does not take its vote
 	Apart       bool // it serves nothing, because a larger unrelated cluster is there
@@ -219,7 +222,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	}
 	m.elect(&out)
 	m.noteFiles()
-	out.Leads, out.Apart = m.leads(), m.standsApart()
+	out.Leads, out.Apart, out.SoleCopy = m.leads(), m.standsApart(), m.isSoleCopy()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
 	lateLinks := 0 // a single one does not show which end is at fault
 	for i := range m.peers {
