@@ -38,9 +38,9 @@ func (a *application) usePage() {
 	}
 }
 
-// fill takes its names from a short list, since a new name would now and then share its slot in the log with the idle key.
 func (a *application) fill() {
-	a.send(&call{kind: update}, fmt.Sprint(fillScript, "filler", a.c.ordered.fills.Add(1)%100, " ", fillersAtOnce))
+	a.c.ordered.fills.Add(1)
+	a.send(&call{kind: update}, fmt.Sprint(fillScript, a.unique(), " ", fillersAtOnce))
 }
 
 func (a *application) readPage(key string) {

@@ -79,6 +79,8 @@
 //     transaction is seen in part, a refused command has no effect, and no two nodes serve as the primary.
 //   - The majority, or the primary of two hosts, answers every command: within a second of a stop or kill -9, and
 //     within three of any other fault. Without a fault, a read of a key that is not being written takes no time.
+//   - While the primary's own links are slow or flap, all hosts may hold their commands. Flavour survival checks the
+//     bound of 30 seconds for that.
 //   - The other hosts hold their commands, and serve within five seconds of the last fault. By then all copies are
 //     current, unless one is on probation, and no operator has helped.
 //   - If two hosts are cut for longer than TakeoverAfter, the history with more writes stays linearizable, and of
@@ -111,6 +113,8 @@
 //   - What status says that the cluster survives is made to happen: the loss of hosts, a split, or a restart of all
 //     (judge_survival.go).
 //   - A connected majority with a current copy comes to serve without an operator (judge_progress.go).
+//   - While the links of one host lose packets, are slow, flap or are blocked, a healthy majority never fails to serve for
+//     more than 30 seconds (survival_links.go).
 //   - An answered write is kept, unless no rule could have prevented its loss (judge_kept.go). No client is served
 //     without the password.
 //
@@ -139,33 +143,36 @@
 //
 // # Exceptions
 //
-// For databases the judges allow no wrong answer, and no wait beyond the table of docs/guide/guarantees.md, but for these
-// cases. Each has the sentence of the manual that allows it, which TestExceptionsAreInTheManual looks up.
+// For databases the checkers allow no wrong answer, and no wait beyond the table of docs/guide/guarantees.md, except in
+// these cases. Each entry gives the reason why the case cannot be avoided, and quotes the manual. TestExceptions looks
+// the quotations up, and keeps the list from growing.
 //
-//   - Commands wait or are refused on the host that has the fault (trouble.sick): "A host that is paused or cut off from
-//     the primary serves again within five seconds of the end of that fault."
-//   - They do so on all hosts (episode.excuses): "So do all hosts after faults that overlap, and after links of the primary
-//     were slow or came and went."
-//   - A call of such a host stays in doubt (poorService): "If the outcome of a write cannot be learned after a failure, the
-//     connection is closed". So does a call of a light host (outlastsRestart) "if the other hosts restart meanwhile".
-//   - A copy is current later than that (closeEpisode): "It counts again once it has been prompt for 2 s, or after relapses
-//     for up to 5 minutes."
-//   - Nil is answered during a fault (mayGiveUp): "A `WATCH` may fail meanwhile, and a blocking pop may time out although an
-//     item waits."
-//   - Two hosts fork (diverge, excuseNewPrimary): "Without a witness, both hosts accept writes once they have been apart
-//     for 30 seconds."
-//   - No host has a write any more (excuseUnheld, losses): "If all lose their power at once, at most the last second is
-//     lost." And: "Against the loss of all disks you need a".
-//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway): "Writes are also lost if the hosts that have
-//     them stay off, while the others start from files that lack them without a sign".
-//   - Such writes return (hasWrittenSince): "A host that returns with more writes brings them back, unless the others have
-//     written meanwhile."
-//   - No progress is demanded of a host with packet loss (isAble): "A host that lacks CPU, or has bad links or a failing
-//     disk, harms only its own clients". The others may take ten minutes (judgeProgress): "While a host loses more than a fifth
-//     of its packets, commands on all hosts may wait for longer."
-//   - Nor while a host that was handed votes is away (canGoOn): "Hosts that you stop hand their votes over".
-//   - Nor of a host with an old disk or a new address (isAble), or one that was killed as it gave votes back
-//     (mayHaveSharedVote): "A host that cannot know that it has the newest data".
+//   - Commands wait or are refused on the host that has the fault (trouble.sick, isAble), since it cannot reach a
+//     quorum: "A host that is paused or disconnected from the primary serves again within five seconds of the end of that
+//     fault."
+//   - They do so on all hosts while faults overlap (episode.excuses), since no healthy majority may be left: "So do all
+//     hosts after faults that overlap."
+//   - A call of such a host stays in doubt (poorService), since outcomes are kept only in memory: "If the outcome of a write
+//     cannot be learned after a failure, the connection is closed". So does a call of a light host (outlastsRestart) "if the
+//     other hosts restart meanwhile".
+//   - A replica that was slow is in sync again only later (closeEpisode), since a flapping host would otherwise stall
+//     writes again and again: "It counts again once it has been prompt for 2 s, or after relapses for up to 5 minutes."
+//   - Nil is answered during a fault (mayGiveUp), since the client's timeout runs on and a new primary has not seen the
+//     watched keys: "A `WATCH` may fail meanwhile, and a blocking pop may time out although an item waits."
+//   - Two hosts both accept writes (diverge, excuseNewPrimary), since neither can tell a partition from a dead peer:
+//     "Without a witness, both hosts accept writes once they have been apart for 30 seconds."
+//   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all lose
+//     their power at once, at most the last second is lost." The same holds if "The disks of all hosts with the latest writes
+//     are lost or damaged".
+//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "one
+//     loses power while all other hosts with the latest writes crash, and those stay down for more than 30 seconds". The
+//     same holds if "A host is restored from an old image".
+//   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
+//     brings them back, unless the others have written meanwhile."
+//   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "Hosts
+//     that you stop hand their votes over".
+//   - No progress is required of a host with an old disk or a new address (isAble), since it may have forgotten a vote or be
+//     a clone: "A host that cannot know that it has the newest data".
 //   - Calls wait or are refused during a fault of the tier and for two seconds after it (tierExcuses): "A write also waits
 //     for Valkey". No answer is judged after a reported loss (judgeTierLoss): "If it loses keys, `lateral status` says so."
 //

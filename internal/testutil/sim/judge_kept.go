@@ -112,7 +112,7 @@ func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
 			return false
 		}
 		isLate := h.life.began > primary.life.began+shortPersistWait && s.now() < h.life.began+s.p.Set.Load+pauseForExit
-		return h == primary || (h.loss+primary.loss == 0 && !isLate) // a late host has stayed off, and has not been heard yet
+		return h == primary || (!h.hasBadLinks() && !primary.hasBadLinks() && !isLate) // a late host has stayed off, and has not been heard yet
 	})
 	age := s.now() - primary.life.began
 	switch best := mostHeld(reached); {
@@ -167,6 +167,8 @@ func (s *survivalRun) noteEnd(h *site, how string) {
 	switch {
 	case how == "stop" && h.trouble == "", how != "crash" && !behind:
 		return
+	case !behind && h.life.mustSyncBeforeAck():
+		return
 	case behind:
 		synced = h.behind.from - persist.MaxBehind
 		noted := h.trouble == fullDisk && s.now() > h.behind.from+noticeTime
@@ -185,6 +187,16 @@ func (s *survivalRun) noteEnd(h *site, how string) {
 		}
 	}
 	s.excuseUnheld()
+}
+
+// mustSyncBeforeAck reports whether a node is the primary of several hosts, none of which could replace it. A power
+// cut may then take no acknowledged write from its files.
+func (l *life) mustSyncBeforeAck() bool {
+	v := l.order().View()
+	if !l.order().Acts() || len(v.Hosts) == 1 {
+		return false
+	}
+	return !slices.ContainsFunc(v.Hosts, func(h view.Host) bool { return h.ID != v.Primary && h.Current && h.Votes })
 }
 
 // kept returns the writes that were answered before a time, and that nothing allows to be lost.

@@ -142,11 +142,11 @@ func (c *cluster) poorService(o *call) string {
 	return ""
 }
 
-// outlastsRestart reports whether a call of a light host has lost its primary to a host that has started during the call.
-// Neither of the two has the log in which it may have run.
+// outlastsRestart reports whether a call of a light host has lost its primary, and the next primary is a process that
+// started during the call. The outcome is then unavoidably unknown: only the memory of the hosts that held the log has it.
 func (c *cluster) outlastsRestart(o *call) bool {
-	started := func(l *life) bool { return !c.p.isLight(l.host) && o.began < l.began && l.began < o.ended }
-	return o.failedOver && c.p.isLight(o.life.host) && slices.ContainsFunc(c.lives, started)
+	started := func(l *life) bool { return l.order().Self() == o.successor && o.began < l.began && l.began < o.ended }
+	return o.successor != 0 && c.p.isLight(o.life.host) && slices.ContainsFunc(c.lives, started)
 }
 
 // judgeLedger wants each entry once, at the place that its client was given.

@@ -7,14 +7,9 @@ package sim
 import (
 	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"time"
 
-	"lateral/internal/cluster/local"
-	"lateral/internal/db/order"
 	"lateral/internal/db/order/view"
-	"lateral/internal/storage/vfs"
 )
 
 // A connected majority of the listed hosts that has a current copy comes to serve without an operator. Of a view
@@ -23,12 +18,14 @@ import (
 // progressTime allows for the wait for missing copies, for a failover, and for links that have to be found anew.
 const progressTime = shortPersistWait + pauseForSilence + 2*recovered
 
-// Beside a host that loses more than maxBorneLoss of its packets, the others have lossyProgressTime.
-const maxBorneLoss, lossyProgressTime = 0.2, 10 * time.Minute
+// heavyLoss is the share of one host's packets above which the other hosts get badLinksTime instead of progressTime.
+const heavyLoss = 0.2
 
 // isAble reports whether a host can be asked to vote. A backup has forgotten its votes, and a host with a new
 // address that no name confirms may be a clone.
-func (h *site) isAble() bool { return h.runs() && h.loss == 0 && h.canStore() && !h.old && !h.moved }
+func (h *site) isAble() bool {
+	return h.runs() && !h.hasBadLinks() && h.canStore() && !h.old && !h.moved
+}
 
 // ableOn returns the hosts of a view that are able, and on one side of the network.
 func (s *survivalRun) ableOn(side int, v *view.View) []*site {
@@ -79,18 +76,7 @@ func (s *survivalRun) canGoOn(v *view.View) bool {
 	if s.handedOver && slices.ContainsFunc(v.Voters(), isAway) {
 		return false
 	}
-	if len(able) < len(v.Hosts) && slices.ContainsFunc(able, s.mayHaveSharedVote) {
-		return false
-	}
 	return 2*len(able) > len(v.Hosts) && slices.ContainsFunc(able, hasData)
-}
-
-// mayHaveSharedVote reports whether the only voter has ended between its note that it gives the votes back and that view.
-func (s *survivalRun) mayHaveSharedVote(h *site) bool {
-	disk := s.power.disks[h.number].Clone()
-	text, _ := vfs.ReadFile(disk.Mount(), filepath.Join(local.DataDir(stateDir, "sim"), "view.json")) // without it, the record is empty
-	r, _ := order.ReadRecord(text)
-	return len(h.seen) == 0 && r.Voted && len(r.View.Voters()) == 1
 }
 
 func (s *survivalRun) awaitStops() {
@@ -107,8 +93,8 @@ func (s *survivalRun) judgeProgress() {
 	if len(hosts) > 0 {
 		s.count("judged progress")
 		limit := progressTime
-		if len(s.where(func(h *site) bool { return h.runs() && h.loss > maxBorneLoss })) > 0 {
-			limit = lossyProgressTime
+		if len(s.where(func(h *site) bool { return h.runs() && h.links.loss > heavyLoss })) > 0 {
+			limit = badLinksTime
 		}
 		s.demandService("progress", hosts, limit)
 	}

@@ -26,7 +26,7 @@ type promise struct {
 // none while the history may have two branches.
 func (s *survivalRun) ask() (promises []promise) {
 	s.awaitStops()
-	s.endLoss()
+	s.repairLinks()
 	s.awaitNotice()
 	forked := false
 	s.change(func() { forked = s.mayFork() })

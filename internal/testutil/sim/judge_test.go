@@ -116,7 +116,10 @@ func TestJobsAreJudged(t *testing.T) {
 	}
 }
 
-func TestExceptionsAreInTheManual(t *testing.T) {
+// maxExceptions only goes down. If a schedule fails in a new way, fix the product instead of excusing it.
+const maxExceptions = 12
+
+func TestExceptions(t *testing.T) {
 	read := func(name string) string {
 		text, err := os.ReadFile(name)
 		if err != nil {
@@ -129,6 +132,10 @@ func TestExceptionsAreInTheManual(t *testing.T) {
 		manual += read("../../../docs/" + page + ".md")
 	}
 	_, list, _ := strings.Cut(read("doc.go"), "# Exceptions")
+	list, _, _ = strings.Cut(list, " # ")
+	if count := strings.Count(list, " - "); count != maxExceptions {
+		t.Errorf("the package's comment lists %d exceptions, want %d", count, maxExceptions)
+	}
 	parts := strings.Split(list, `"`)
 	if len(parts) < 3 {
 		t.Fatal("the package's comment quotes no sentence")

@@ -124,7 +124,7 @@ func (m *maker) cutKind() string { return m.oneOf("drop", "drop", "reject", "fla
 func (m *maker) hostTrouble() (lasts time.Duration) {
 	at, gap := m.span, m.roughly(0, 1500*time.Millisecond)
 	kill := m.oneOf("crash", "exit", "exit")
-	switch m.pick(18, 22, 15, 8, 15, 14, 14, 12, 8) {
+	switch m.pick(18, 22, 15, 8, 15, 14, 14, 12, 8, 8) {
 	case 0:
 		m.add(at, "end", m.role(), "stop", gap)
 	case 1:
@@ -146,6 +146,10 @@ func (m *maker) hostTrouble() (lasts time.Duration) {
 	case 7:
 		gap += 4 * time.Second
 		m.add(at, "throttle", m.role(), m.roughly(80*time.Millisecond, 400*time.Millisecond), gap)
+	case 8: // the primary loses power while a replica restarts, as during an upgrade
+		m.add(at, "end", "follower", m.oneOf("stop", "exit"), gap)
+		m.add(at+m.between(0, gap), "end", "primary", "crash", m.roughly(0, gap))
+		return 2 * gap
 	default:
 		most := []time.Duration{2 * time.Second, maxStep}[m.IntN(2)]
 		m.add(at, "clock", m.role(), m.roughly(-most, most))

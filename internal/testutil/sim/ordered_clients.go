@@ -17,6 +17,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/db/order/view"
 )
 
 // What the applications on every host race for:
@@ -66,7 +67,7 @@ type call struct {
 	waits        time.Duration // that it asks for
 	retries      time.Duration // of all attempts but the longest
 	ready        bool          // its node had been ready before
-	failedOver   bool          // its node knows of another primary at its end
+	successor    view.HostID   // the new primary that its node knows of at its end, or 0 if that has not changed
 	deposed      bool          // it ran on a copy of a primary, and its node knows of another at its end
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
@@ -182,8 +183,9 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	primary, led := a.life.primary()
 	o.reply, o.err = do()
 	successor, _ := a.life.primary()
-	o.failedOver = successor != primary
-	o.deposed = (led || o.kind == read) && o.failedOver
+	if successor != primary {
+		o.successor, o.deposed = a.life.order().View().Primary, led || o.kind == read
+	}
 	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().Acts()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
 		c.excite()

@@ -48,12 +48,12 @@ type episode struct {
 	troubles []trouble
 	active   int           // troubles whose fault has not ended
 	calm     time.Duration // since when there is none
+	crashes  int           // hosts that have lost power
 }
 
 // orderedRun is the state of a plan with ordered regions. cluster.mu guards what is not atomic.
 type orderedRun struct {
-	fills      atomic.Int64 // see usePage
-	clockSteps atomic.Int64 // numbers their keys: a random name would now and then share its slot in the log with the idle key
+	fills atomic.Int64 // see usePage
 
 	episodes []*episode
 	slowAt   time.Duration // when supervise has last seen a host on probation

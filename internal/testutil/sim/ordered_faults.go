@@ -341,7 +341,7 @@ func (c *cluster) failover(l *life) {
 func (c *cluster) stepClock(l *life, off time.Duration) {
 	a := &application{c: c, life: c.copies()[0]}
 	defer a.hangUp()
-	key, ttl := fmt.Sprint("clock", c.ordered.clockSteps.Add(1)), maxStep/10
+	key, ttl := "clock"+a.unique(), maxStep/10
 	if c.p.does("outage") || c.p.count("end") > 1 {
 		ttl = 10 * maxStep
 	}

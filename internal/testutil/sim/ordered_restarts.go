@@ -40,8 +40,9 @@ func (c *cluster) ending(l *life, others []*life, how string) trouble {
 	return t
 }
 
-// restart ends a node and starts the next. Its disk loses what was not synced only if another current copy has
-// run meanwhile, because all answered writes have to last. Flavour power-ordered has the other power failures.
+// restart ends a node and starts the next. After a crash its disk loses what was not synced, and all acknowledged
+// writes have to survive that. The disk is spared only if a second host has lost power in the same episode and no other
+// in-sync replica is left. Flavour power-ordered covers such overlapping power failures.
 func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration) {
 	t := c.ending(l, others, how)
 	defer c.begin(t)()
@@ -49,16 +50,26 @@ func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration
 		gap = max(gap, c.p.takeoverAfter())
 	}
 	current := c.otherCurrent(l)
+	crashes := pauseFor(how) == pauseForSilence
+	isFirstCrash := crashes && c.noteCrash() && len(l.order().View().Hosts) > 1
 	c.endService(l, how)
 	time.Sleep(gap)
 	runs := func(o *life) bool { return !o.leaving.Load() }
-	if pauseFor(how) == pauseForSilence && slices.ContainsFunc(current, runs) {
+	if isFirstCrash || (crashes && slices.ContainsFunc(current, runs)) {
 		c.failPower(l)
 	}
 	if how == "silence" {
 		c.blockHost(l.host, false)
 	}
 	c.startAgain(l.host)
+}
+
+// noteCrash records a power failure in the open episode, and reports whether it is the first one there.
+func (c *cluster) noteCrash() (first bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ordered.open.crashes++
+	return c.ordered.open.crashes == 1
 }
 
 // otherCurrent returns the other copies that have a lease, and therefore all answered writes.

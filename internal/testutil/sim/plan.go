@@ -128,11 +128,13 @@ func DefaultSettings() Settings {
 //	damage N                a byte in one of its files is inverted
 //	erase N                 it gets an empty disk
 //	clone M N               it gets a copy of the disk of M
-//	assemble                in flavour survival, like the next eleven: waits for the new cluster, and sets it up
+//	assemble                in flavour survival, like the next twelve: waits for the new cluster, and sets it up
 //	down HOST HOW           a running host ends by stop, exit or crash. HOST is primary, lossy, all or an index
 //	up INDEX DISK ADDRESS   a host that is off starts with its own, an old or an empty disk, at the same or a new address
 //	spoil HOST HOW, mend    its disk becomes full, hanging or failing; all disks are good again
 //	lossy HOST PERCENT      it loses packets, until heal
+//	impair HOST HOW WAYS AMOUNT FOR  its links are lossy (in percent), slow (by a time), flapping (at intervals up to a
+//	                        time) or blocked for a while, and the other hosts have to serve meanwhile
 //	isolate HOST            it is cut off, until heal
 //	join, leave HOST, expel INDEX   the list of hosts changes, the last by lateral remove
 //	probe read|write        a client tries each host
@@ -179,7 +181,7 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3}, "throttle": {3, 3}, "failover": {1, 1},
 	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0}, "tier": {1, 4},
 	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "freeze": {3, 3}, "sicken": {2, 2}, "cure": {1, 1}, "reboot": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
-	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
+	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "impair": {5, 5}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
 	"expel": {1, 1}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
 
 func parseStep(words []string) (Step, error) {

@@ -217,13 +217,17 @@ func (c *cluster) kill(n int, how string) {
 // seal notes what the files of a life are sure to have if it ends now.
 func (c *cluster) seal(l *life) {
 	var current []*life
+	unsynced := persist.MaxBehind
 	if c.p.has("KeptOrd") {
 		current = c.otherCurrent(l)
+		if l.mustSyncBeforeAck() {
+			unsynced = 0
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.power.current = current
-	l.power.kept = c.now() - persist.MaxBehind
+	l.power.kept = c.now() - unsynced
 	if sick := c.power.sick[l.host]; sick.has(c.now()) {
 		l.power.kept, l.power.unsynced = sick.from-persist.MaxBehind, true
 	}

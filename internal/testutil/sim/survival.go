@@ -5,6 +5,7 @@
 package sim
 
 import (
+	"fmt"
 	"time"
 
 	"lateral/ccf"
@@ -55,6 +56,9 @@ func (m *maker) survival() {
 		}
 	}
 	s.found()
+	if m.p.Nodes > 2 && m.chance(12) {
+		s.impair()
+	}
 	events := s.events()
 	for range 1 + m.IntN(6) {
 		events[m.IntN(len(events))]()
@@ -84,7 +88,7 @@ func (s *survivalMaker) events() []func() {
 	events := []func(){s.down, s.down, s.up, s.reboot, s.outage}
 	for _, kind := range [][]func(){
 		{s.spoil, s.spoil, s.spoil, func() { s.then("mend") }},
-		{s.loseNetwork, func() { s.then("lossy", s.who(), 10+s.IntN(40)) }},
+		{s.loseNetwork, func() { s.then("lossy", s.who(), 10+s.IntN(40)) }, s.impair},
 		{s.isolate, s.isolate, func() { s.then("heal") }},
 		{s.join, func() { s.then("leave", s.who()) }, s.expel},
 	} {
@@ -180,6 +184,21 @@ func (s *survivalMaker) loseNetwork() {
 		s.span += s.between(time.Second, 2*time.Second)
 	}
 	s.then("isolate", "lossy")
+}
+
+// impair gives one host bad links of any kind.
+func (s *survivalMaker) impair() {
+	who, lasts := s.oneOf("primary", fmt.Sprint(s.who())), s.roughly(4*time.Second, 20*time.Second)
+	switch s.pick(40, 25, 30, 5) {
+	case 0:
+		s.then("impair", who, "lossy", s.ways(), 5+s.IntN(80), lasts)
+	case 1:
+		s.then("impair", who, "slow", s.ways(), s.roughly(20*time.Millisecond, 2500*time.Millisecond), lasts)
+	case 2:
+		s.then("impair", who, "flapping", s.ways(), s.roughly(100*time.Millisecond, 6*time.Second), lasts)
+	default:
+		s.then("impair", who, "blocked", s.ways(), 0, lasts)
+	}
 }
 
 func (s *survivalMaker) join() {

@@ -41,8 +41,8 @@ type site struct {
 	left    bool    // it has left the cluster for good
 	dark    bool    // its power is off, so that its address does not answer
 	side    int     // it reaches the hosts with the same one
-	loss    float64 // of its packets
-	trouble string  // of its disk
+	links   linkFault
+	trouble string // of its disk
 	backup  *memfs.Disk
 	stopped sync.WaitGroup
 
@@ -102,13 +102,18 @@ func (s *survivalRun) wire() {
 
 func (s *survivalRun) wirePair(h, o *site) {
 	a, b := s.hosts[h.number].addr, s.hosts[o.number].addr
-	s.net.SetDelay(a, b, s.delays[h.number][o.number])
-	s.net.SetDelay(b, a, s.delays[o.number][h.number])
-	s.net.SetPacketLoss(a, b, max(h.loss, o.loss))
-	s.net.SetPacketLoss(b, a, max(h.loss, o.loss))
-	if h.dark || o.dark || h.side != o.side {
+	blockedOut, blockedIn := s.wireDirection(h, o), s.wireDirection(o, h)
+	apart := h.dark || o.dark || h.side != o.side
+	switch {
+	case apart, blockedOut && blockedIn:
 		s.net.Partition(a, b)
-	} else {
+	case blockedOut:
+		s.net.Block(a, b)
+		s.net.Unblock(b, a)
+	case blockedIn:
+		s.net.Block(b, a)
+		s.net.Unblock(a, b)
+	default:
 		s.net.Heal(a, b)
 	}
 }
@@ -121,21 +126,13 @@ func (s *survivalRun) rewire(change func()) {
 }
 
 func (s *survivalRun) heal() {
-	s.endLoss()
+	s.repairLinks()
 	s.change(func() {
 		for _, h := range s.sites[1:] {
 			h.side = 0
 		}
 	})
 	s.wire()
-}
-
-// endLoss leaves the packets that are being repeated, which may hold a link up until it times out.
-func (s *survivalRun) endLoss() {
-	for _, h := range s.where(func(h *site) bool { return h.loss > 0 }) {
-		s.rewire(func() { h.loss = 0 })
-		s.harmed += DefaultSettings().LinkTimeout
-	}
 }
 
 func (s *survivalRun) boot(h *site) {

@@ -114,9 +114,11 @@ func (s *survivalRun) doTo(h *site, step Step) {
 		}
 		s.spoil(h, step.Args[1])
 	case "lossy":
-		s.rewire(func() { h.loss = float64(step.number(1)) / 100 })
+		s.rewire(func() { h.links = linkFault{ways: "both", loss: float64(step.number(1)) / 100} })
+	case "impair":
+		s.impair(h, step)
 	case "isolate":
-		s.rewire(func() { h.side, h.loss = h.number, 0 })
+		s.rewire(func() { h.side, h.links = h.number, linkFault{} })
 	case "leave":
 		s.leave(h)
 	case "lose":
@@ -139,7 +141,7 @@ func (s *survivalRun) named(word string) []*site {
 	case "primary":
 		i = slices.IndexFunc(hosts, func(h *site) bool { return h.life.order().Acts() })
 	case "lossy":
-		i = slices.IndexFunc(hosts, func(h *site) bool { return h.loss > 0 })
+		i = slices.IndexFunc(hosts, (*site).hasBadLinks)
 	}
 	return []*site{pickOf(hosts, max(i, 0))}
 }
