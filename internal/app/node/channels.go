@@ -49,8 +49,9 @@ const (
 func (c *Channels) open(n *Node) {
 	c.n = n
 	c.bus = bus.New(bus.Config{
-		Deliver: func(t bus.Topic, text string) { c.deliverToProgram(t.CompatChannel(), text) },
-		Hub:     n.hub,
+		Deliver:    func(t bus.Topic, text string) { c.deliverToProgram(t.CompatChannel(), text) },
+		Hub:        n.hub,
+		CanReceive: func(bytes int64) bool { return n.local.Limiter.Budget.CanReceive(bytes) },
 	})
 }
 

@@ -52,7 +52,7 @@ func (n *Node) openOrder() error {
 		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.awaitedByFounder, Room: n.dbs.Room, LacksRoom: n.local.Limiter.LacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
-	h.MayGrant, h.PeerRoom = e.mayGrant, n.dbs.SetPeerRoom
+	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkRoom
 	if n.local.Limiter.Heap == nil { // an application may be loading a value at any time, and that stays on its node
 		e.order.NoteOwnValue()
 	}

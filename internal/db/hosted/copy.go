@@ -8,6 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/db/order/replica"
+	"lateral/internal/storage/journal"
 )
 
 func (c *Set) Apply(changes []replica.Change) error {
@@ -31,12 +32,15 @@ func (c *Set) Apply(changes []replica.Change) error {
 	return nil
 }
 
-func (c *Set) Prepare(size int) { c.Process.Limiter.Budget.Prepare(size) }
-
 func (c *Set) Restore(kind byte, change *cache.Change) error {
 	m := c.Owner.Database(change.Region)
 	if m == nil {
 		return c.Owner.CheckShared(change.Region)
+	}
+	if size := journal.AnnouncedSize(kind, change); size >= replica.LeastRefused {
+		if err := c.Admit(size); err != nil {
+			return err
+		}
 	}
 	if err := m.RestoreBacking(kind, change); err != nil {
 		return err

@@ -43,6 +43,11 @@ func (c LightCopy) Put(region, key, value string) error {
 	if m == nil {
 		return errNotOrdered
 	}
+	if len(value) >= store.LeastWork {
+		if err := c.Set.Admit(len(value)); err != nil {
+			return err
+		}
+	}
 	return m.DB.TakeGranted(c.Set.Process.Now(), key, value)
 }
 

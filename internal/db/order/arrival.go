@@ -59,6 +59,7 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		return errMessage
 	}
 	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
+	r.originRoom = m.workRoom
 	r.pooled = r.pooled && !r.light // its grants name their keys until they are sent
 	if e.core.state.Busy {
 		e.core.wake() // it is sent back

@@ -68,6 +68,8 @@ type Calls struct {
 
 	ended       uint64 // counts attempts
 	confirmedAt time.Time
+
+	readOnly [services]func(payload string) bool // see SetReadOnly; nil: any request may write
 }
 
 var (
@@ -267,6 +269,10 @@ func (cs *Calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks)
 	s := status(in.Byte())
 	position := in.Uvarint64()
 	if in.Bad != "" || c == nil || c.link != from.link || c.answered {
+		return
+	}
+	if s == statusUnsuited && in.Rest == declinedForMemory {
+		cs.finish(c, nil, NoMemoryError{len(c.payload)}, then)
 		return
 	}
 	if s != statusDone {

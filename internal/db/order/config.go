@@ -114,6 +114,7 @@ type Host struct {
 	Spare       func() int64  // bytes that the log may take beyond its limit; may be nil
 	Room        func() Room
 	PeerRoom    func(least Room) // is given the least values of the other current copies, again and again; may be nil
+	WorkRoom    func() int64     // the memory that one command may take on this host, or 0 without a limit; may be nil
 	LacksRoom   func() bool      // see Order.LacksRoom; may be nil
 	CommonAhead func() int64     // see Order.CommonAhead; may be nil
 	// PrimaryClock is given the time of the primary that this host follows. unread is how long that heartbeat may have
@@ -153,8 +154,12 @@ type Copy interface {
 	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
 	Image(region string, now int64, also func()) (sum func() Sum)
 
-	// Prepare is that of replica.Target.
+	// Prepare, Admit and EffectCost are those of replica.Target.
 	Prepare(size int)
+	Admit(size int) error
+	EffectCost(c cache.Change) int
+	// CheckGrowth fails if the data has grown too far beyond this host's limit. It may wait for the collector.
+	CheckGrowth() error
 
 	// A refill has the steps Fits, SetAside after a fork, Clear, BeginRefill, Restore and Apply, and Filled.
 	Fits(size int64) error

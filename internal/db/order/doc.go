@@ -113,7 +113,8 @@
 //
 //	1 state     JSON, see type heartbeat
 //	2 request   id, claim of the primary, byte Service, payload up to the end
-//	3 reply     id, byte status (0 done, 1 not run, 2 unsuited, 3 in doubt), position in the log, reply up to the end
+//	3 reply     id, byte status (0 done, 1 not run, 2 unsuited, 3 in doubt), position in the log, reply up to the end;
+//	            with status 2, the reply "memory" says that the primary had no memory for the request
 //	4 withdraw  id of a request that is parked
 //	5 vote      JSON: the view, and a message of its ballot
 //	6 subscribe JSON, see type subscribe
@@ -146,5 +147,6 @@
 //     heartbeat while it applies one write to its memory, so that part has to take less than Config.Silence.
 //   - While a new host is sent one large key, the writes of that time must fit the log and a quarter of the free
 //     room, or its copy begins again.
+//   - A host checks its own memory before it allocates a large message (large_messages.go) or write (follow_memory.go).
 //   - A host that joins or returns must have room for the data, less an eighth of the keys with a TTL.
 package order

@@ -45,6 +45,10 @@ type Following struct {
 	cleared   bool               // the copy is empty, for a refill
 	endFilled context.CancelFunc // nil unless it is under way
 	retryAt   time.Time          // after a refusal
+
+	// See refuseWrite.
+	refusedAt     view.Position // the end of the log when a write was last refused
+	wantsFullSync bool          // the next subscription does not ask to resume
 }
 
 // followed is how far this member has followed the log of a primary. Calls, syncs and ticks wait for it to advance.
@@ -82,6 +86,9 @@ func (f *Following) review() {
 	f.epoch, f.core.followed.awaited = v.Epoch(), nil
 	f.core.followed.link, f.subscription = f.roster.primary.link, f.core.log.Subscribe(f.id, v.Epoch(), target{f})
 	position, _ := f.core.log.Position()
+	if f.wantsFullSync {
+		position, f.wantsFullSync = view.Position{}, false
+	}
 	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
 	f.cleared = false
 }
@@ -117,7 +124,7 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	f.busy++
 	f.core.mu.Unlock()
 	began, index := time.Now(), f.core.log.Index()
-	err := s.Receive(frame)
+	err := f.receiveWithinMemory(s, frame)
 
 	var then callbacks
 	f.core.mu.Lock()
@@ -134,6 +141,8 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	case err == replica.ErrEcho:
 		f.unsubscribe()
 		f.core.wake()
+	case err != nil && f.keepsCopyAfter(err):
+		f.refuseWrite(err)
 	case err != nil:
 		f.reads.lease.Store(0)
 		f.core.log.Reset(view.Position{}, true)
@@ -349,6 +358,10 @@ func (f *Following) clearCopy() {
 type target struct{ *Following }
 
 func (t target) Prepare(size int) { t.core.host.Copy.Prepare(size) }
+
+func (t target) Admit(size int) error { return t.core.host.Copy.Admit(size) }
+
+func (t target) EffectCost(c cache.Change) int { return t.core.host.Copy.EffectCost(c) }
 
 func (t target) BeginRefill() { t.core.host.Copy.BeginRefill() }
 

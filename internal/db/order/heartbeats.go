@@ -70,6 +70,8 @@ type heartbeat struct {
 	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // of a primary: the processes that are too slow to be current
 	Lossy     bool           `json:"lossy,omitempty"`      // many of the sender's packets on this link are lost
 
+	WorkRoom int64 `json:"work_room,omitempty"` // see Host.WorkRoom; it changes too often to be part of State
+
 	// Rules leaves out a view that the link has carried already.
 	Rules *view.Heartbeat `json:"rules,omitempty"`
 }
@@ -149,6 +151,7 @@ func isNews(h, last *view.Heartbeat) bool {
 
 func (b *Heartbeats) heartbeat(to *member, rules *view.Heartbeat) []byte {
 	h := heartbeat{State: b.core.state, Stall: b.stalls.own.delay.Truncate(time.Millisecond), Lossy: to.outboundLoss.isLossy(), Rules: rules}
+	h.WorkRoom = b.core.workRoom()
 	if h.Acting {
 		h.Tick = b.ticks.own
 	}

@@ -244,6 +244,9 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 
 // ReceiveLent is Receive for a message that it must not keep.
 func (o *Order) ReceiveLent(from cache.NodeID, message string) error {
+	if refusal := o.AdmitMessage(message, len(message)); refusal != nil {
+		return o.ReceiveRefused(from, message, refusal)
+	}
 	if isRequest(message) {
 		return o.Executor.receiveRequest(from, message, true)
 	}
@@ -340,6 +343,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	o.Scripts.review(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
 	m.stall, m.leavesOut, m.reportsLoss = h.Stall, h.LeavesOut, h.Lossy
+	m.workRoom = h.WorkRoom
 	rules, v := h.Rules, &o.Views
 	if rules == nil {
 		return nil

@@ -44,9 +44,10 @@ func (o *Order) reviewPeerMemory() {
 	}
 }
 
-// Prepare precedes the allocation of a long message from another host, and may wait for the collector.
-func (o *Order) Prepare(size int) {
-	if o.HasViews() {
-		o.host.Copy.Prepare(size)
+// workRoom returns what this host announces in its heartbeats; see Request.OriginRoom.
+func (c *core) workRoom() int64 {
+	if c.host.WorkRoom == nil {
+		return 0
 	}
+	return c.host.WorkRoom()
 }

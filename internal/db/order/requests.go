@@ -89,6 +89,8 @@ type Request struct {
 	after     func() ([]byte, bool) // see ReadAfter
 	delayed   bool                  // see AnswerDelayed
 
+	originRoom int64 // see OriginRoom
+
 	recalls            partial.Wait
 	postponed, resumed bool
 }
@@ -120,6 +122,10 @@ func statusOf(err error) status {
 
 // Local reports whether the request is of this member.
 func (r *Request) Local() bool { return r.from == nil }
+
+// OriginRoom returns the memory that the origin has free for one command, as of its last heartbeat. It is 0 for a
+// request of this member, and for an origin that has no limit or is too old to announce one.
+func (r *Request) OriginRoom() int64 { return r.originRoom }
 
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
 func (r *Request) Relayed() bool { return !r.executor.core.View().IsCurrent(r.node) }
@@ -219,8 +225,7 @@ func (e *Executor) holdReply(r *Request, s status, position uint64, reply []byte
 		return
 	}
 	message := borrow.Take(2 + 2*binary.MaxVarintLen64 + min(len(reply), maxRecorded))
-	message = binary.AppendUvarint(append(message, replyMessage), r.id)
-	message = binary.AppendUvarint(append(message, byte(s)), position)
+	message = appendReplyHead(message, r.id, s, position)
 	if len(reply) > maxCopied {
 		r.link.SendLong(message, reply)
 		return
@@ -228,6 +233,11 @@ func (e *Executor) holdReply(r *Request, s status, position uint64, reply []byte
 	message = append(message, reply...)
 	r.link.Hold(message)
 	borrow.Return(message)
+}
+
+func appendReplyHead(message []byte, id uint64, s status, position uint64) []byte {
+	message = binary.AppendUvarint(append(message, replyMessage), id)
+	return binary.AppendUvarint(append(message, byte(s)), position)
 }
 
 // A job is the next thing to run under the gate. One field is set.

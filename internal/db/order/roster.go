@@ -47,6 +47,7 @@ type member struct {
 
 	stall     time.Duration  // see heartbeat
 	leavesOut []cache.NodeID // likewise
+	workRoom  int64          // likewise
 
 	outboundLoss lossMeter // of the packets that this host sends on the link
 	reportsLoss  bool      // the last heartbeat said that the other direction is lossy

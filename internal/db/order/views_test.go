@@ -21,6 +21,7 @@ func (emptyCopy) Limit(int64, string)          {}
 func (emptyCopy) Keys() int                    { return 0 }
 func (emptyCopy) Size() int64                  { return 0 }
 func (emptyCopy) Fits(int64) error             { return cache.ErrMemory }
+func (emptyCopy) CheckGrowth() error           { return nil }
 func (emptyCopy) Export(*replica.Refill) error { return nil }
 
 type bulkLink struct{ fakeLink }

@@ -78,13 +78,13 @@ type pop struct {
 }
 
 // takeOne removes the outermost member. found says whether the key existed.
-func (p pop) takeOne(ks *keyspace.Session, key []byte) (m collection.Member, found bool, err error) {
+func (p pop) takeOne(ks *keyspace.Session, w *wire.Writer, key []byte) (m collection.Member, found bool, err error) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
 		found = e.Len() > 0
 		if found {
 			m = e.RemoveAt(p.rank(e.Len()))
 		}
-		return nil
+		return w.Deliverable(len(m.Name) + len(m.Value))
 	})
 	return m, found, err
 }
@@ -119,9 +119,9 @@ func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end colle
 	return taken, taken.check(w, e.Kind())
 }
 
-// check refuses a pop of several members if its reply would be too long, while it can still be undone.
+// check refuses a pop if its reply would be too long, while it can still be undone.
 func (p popped) check(w *wire.Writer, kind collection.Kind) error {
-	if p.count < 2 {
+	if p.count == 0 || (p.count == 1 && w.Ceiling == 0) {
 		return nil
 	}
 	size, digits := 0, make([]byte, 0, 32)
@@ -135,6 +135,9 @@ func (p popped) check(w *wire.Writer, kind collection.Kind) error {
 		default:
 			size += wire.BulkSize(len(m.Name))
 		}
+	}
+	if p.count == 1 {
+		return w.Deliverable(size)
 	}
 	return w.Allows(size)
 }
@@ -177,7 +180,7 @@ func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 		return ErrArity
 	}
 	if len(args) == 2 {
-		m, found, err := p.takeOne(ks, args[1])
+		m, found, err := p.takeOne(ks, w, args[1])
 		w.BulkOrNull(m.Value, found)
 		return err
 	}
@@ -216,7 +219,7 @@ func (p pop) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) er
 
 // runOneOnSorted answers with one flat pair, in RESP3 too.
 func (p pop) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte) error {
-	m, found, err := p.takeOne(ks, key)
+	m, found, err := p.takeOne(ks, w, key)
 	switch {
 	case err != nil:
 		return err
@@ -266,7 +269,7 @@ func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 }
 
 func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
-	m, found, err := p.takeOne(ks, key)
+	m, found, err := p.takeOne(ks, w, key)
 	if err != nil || !found {
 		return false, err
 	}
@@ -398,6 +401,9 @@ func (m listMove) try(ks *keyspace.Session, w *wire.Writer, source []byte) (answ
 		return false, err
 	}
 	item := list.At(m.from.rank(list.Len()))
+	if err := w.Deliverable(len(item.Value)); err != nil {
+		return false, err
+	}
 	err = ks.Edit(m.destination, collection.List, pushEvents[m.to], func(e *collection.Edit) error {
 		e.Push(m.to, item.Value)
 		return nil

@@ -132,7 +132,7 @@ func popRandom(ks *keyspace.Session, w *wire.Writer, key []byte) error {
 		if found {
 			name = e.RemoveAt(rand.IntN(e.Len())).Name
 		}
-		return nil
+		return w.Deliverable(len(name))
 	})
 	w.BulkOrNull(name, found)
 	return err

@@ -182,7 +182,7 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 		after, _ := parseDeliveryID(x.ids[i])
 		b := batch{key: key}
 		err := deliver(ks, key, x.group, x.consumer, func() error { return x.errMissing(key) }, func(d *delivery) error {
-			return x.fill(&b, d, after, func(more int) error { return w.Allows(size + more) })
+			return x.fill(&b, d, after, w, size)
 		})
 		if err != nil && len(batches) == 0 {
 			return false, err
@@ -198,8 +198,8 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 	return len(batches) > 0, nil
 }
 
-// fill delivers the entries of one stream, unless their size is not allowed.
-func (x *xreadGroup) fill(b *batch, d *delivery, after collection.ID, allows func(size int) error) error {
+// fill delivers the entries of one stream, unless their size is not allowed after the earlier bytes of the reply.
+func (x *xreadGroup) fill(b *batch, d *delivery, after collection.ID, w *wire.Writer, earlier int) error {
 	b.entries, b.ids = b.entries[:0], b.ids[:0]
 	if after == newEntries {
 		b.entries = appendUndelivered(b.entries, d, x.count)
@@ -207,10 +207,12 @@ func (x *xreadGroup) fill(b *batch, d *delivery, after collection.ID, allows fun
 		x.repeatPending(b, d, after)
 	}
 	b.size = entriesSize(b.entries)
-	if len(b.entries) > 1 || len(x.read.Keys) > 1 { // a single entry may have any size
-		if err := allows(b.size); err != nil {
-			return err
-		}
+	err := w.Deliverable(b.size)
+	if len(b.entries) > 1 || len(x.read.Keys) > 1 { // a single entry may have any size that reaches the client
+		err = w.Allows(earlier + b.size)
+	}
+	if err != nil {
+		return err
 	}
 	if after != newEntries || len(b.entries) == 0 {
 		return nil

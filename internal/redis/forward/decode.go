@@ -3,6 +3,7 @@
 package forward
 
 import (
+	"slices"
 	"sync"
 
 	"lateral/internal/base/valuecodec"
@@ -28,6 +29,25 @@ func Decode(table *command.Table, request string) *Decoded {
 	d.settings = d.rest.Text()
 	d.next()
 	return d
+}
+
+// OnlyReads reports whether a request is well-formed, and has no command that may write or publish.
+func OnlyReads(table *command.Table, request string) bool {
+	mayWrite := func(args [][]byte) bool {
+		cmd := table.LookupValid(args)
+		return cmd == nil || cmd.Replicates()
+	}
+	d := Decode(table, request)
+	defer d.release()
+	for ; d.rest.Bad == ""; d.next() {
+		if slices.ContainsFunc(d.reader.commands, mayWrite) {
+			return false
+		}
+		if d.rest.Rest == "" {
+			return true
+		}
+	}
+	return false
 }
 
 // next replaces the units by those that follow.

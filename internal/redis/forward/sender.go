@@ -309,6 +309,13 @@ func (s *Sender) send(target Target, units []Unit) {
 
 // answer writes the replies of a call. It returns the units that have not been carried out.
 func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (rest []Unit) {
+	if _, tooLarge := err.(wire.LimitError); tooLarge && len(units) > 1 {
+		// None of the units has had an effect. Sent one by one, only the one that is too large fails.
+		for i := range units {
+			s.send(target, units[i:i+1])
+		}
+		return nil
+	}
 	if err != nil {
 		return s.answerFailure(target, units, err)
 	}

@@ -116,7 +116,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.Term = s.Turn.held
 		waiter.session.Turn = Turn{order: s.Turn.order, held: waiter.Term}
 	}
-	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Room: noRoom{}}
+	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Ceiling: w.Ceiling, Room: noRoom{}}
 	if w.Admit != nil { // the blocked session must not be used by the one that serves it
 		waiter.reply.Admit = waiter.session.Claim
 	}

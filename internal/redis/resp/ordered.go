@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/db/order"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
 )
@@ -25,6 +26,7 @@ func (s *Server) servePrimary() {
 	}
 	executor := s.executorConfig()
 	executor.AnswerLimit = func() int { return s.limits.Load().unchecked }
+	s.config.Order.Calls.SetReadOnly(order.RESP, func(request string) bool { return forward.OnlyReads(executor.Table, request) })
 	s.config.Order.Executor.Decode(order.RESP, redis.NewDecoder(executor.Table))
 	s.config.Order.Executor.Handle(order.RESP, redis.NewHandler(executor, config))
 }

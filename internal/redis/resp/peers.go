@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
 )
 
 // The requests between the servers of a mesh. These are wire names.
@@ -39,6 +40,12 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 }
 
 func (s peerServer) Missed(peer string) { s.Server.broker.missed(peer) }
+
+// Skipped disconnects the subscribers of a message, which is how they learn that they have missed one.
+func (s peerServer) Skipped(t bus.Topic, peer string) {
+	s.Server.log.Warn("this host has no memory for a published message", "from", peer, "channel", wire.Excerpt(t.Name))
+	s.Server.disconnectIf(peer, func(name string) bool { return name == t.Name || command.MatchGlob(name, t.Name) })
+}
 
 func (s peerServer) Greet(send func(verb, text string)) {
 	if p := s.Server.paused.Load(); p != nil && time.Now().Before(p.until) {

@@ -23,6 +23,9 @@ type Writer struct {
 	Limit int
 	// Admit, if it is not nil, decides on a reply that exceeds Limit. It returns why there is no memory for a buffer of a size.
 	Admit func(size int) error
+	// Ceiling is the largest reply that the host of the client can receive, if that is another host; 0: no bound.
+	// Unlike Limit, it also applies to a single value. Set it with SetCeiling.
+	Ceiling int
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
 	Room Room
 
@@ -85,6 +88,9 @@ func (w *Writer) CheckSize(from int) error {
 
 // Allows returns why a reply may not have so many bytes. A write asks before its change, and the answer then holds.
 func (w *Writer) Allows(size int) error {
+	if err := w.Deliverable(size); err != nil {
+		return err
+	}
 	switch {
 	case w.Limit == 0 || size <= max(w.Limit, w.admitted):
 		return nil
@@ -101,9 +107,26 @@ func (w *Writer) Allows(size int) error {
 // AllowsValue is Allows for one value, which may exceed Limit if that is the only bound.
 func (w *Writer) AllowsValue(size int) error {
 	if w.Admit == nil {
-		return nil
+		return w.Deliverable(size)
 	}
 	return w.Allows(size)
+}
+
+// SetCeiling sets the Ceiling, and lowers Limit to it.
+func (w *Writer) SetCeiling(size int) {
+	w.Ceiling = size
+	if size > 0 && (w.Limit == 0 || size < w.Limit) {
+		w.Limit = size
+	}
+}
+
+// Deliverable returns why a reply of a size cannot reach its client. A command that pops a single item asks only this,
+// before its change. It is not refused for the memory of this host, so that a full host can still be drained.
+func (w *Writer) Deliverable(size int) error {
+	if w.Ceiling > 0 && size > w.Ceiling {
+		return NoRoomToWork(ReplyCopies * min(size, math.MaxInt/ReplyCopies))
+	}
+	return nil
 }
 
 // ReplyCopies is how often a reply may exist: its buffer is replaced as it grows, or is copied into a message.

@@ -98,6 +98,14 @@ func (c *Cursor) Moves(length int) bool {
 	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchRoom(c.Entry.dataLen()))
 }
 
+// PatchCost returns the bytes that PatchBytes allocates for a long value of a length. The key may be absent.
+func (c *Cursor) PatchCost(length int) int {
+	if c.Live() && !c.Moves(length) {
+		return 0
+	}
+	return patchRoom(length)
+}
+
 // PatchBytes pads the value with zeros to a length, and has write change it. It reports whether either has.
 func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
 	e := c.Entry

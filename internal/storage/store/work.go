@@ -71,14 +71,39 @@ func (b *Budget) belowBound() int64 {
 // The writes of a transaction do not change the result: what it stores is a part of its work, and what it removes is
 // kept for its undo.
 func (b *Budget) WorkRoom() int64 {
-	room, grown := int64(math.MaxInt64), b.grownInFreeze()
-	if limit := b.limit.Load(); limit > 0 {
-		room = b.Headroom() + max(limit-b.used.Load()+grown, 0)
-	}
+	room := cmp.Or(b.OwnWorkRoom(), math.MaxInt64)
 	if peers := b.work.peers.Load(); peers != nil {
-		room = min(room, peers.Headroom+max(peers.Limit-b.ordered.Load()+grown, 0))
+		room = min(room, peers.Headroom+max(peers.Limit-b.ordered.Load()+b.grownInFreeze(), 0))
 	}
 	return room
+}
+
+// OwnWorkRoom returns what one command may take on this host, or 0 if the host has no limit. It takes no lock.
+func (b *Budget) OwnWorkRoom() int64 {
+	limit := b.limit.Load()
+	if limit <= 0 {
+		return 0
+	}
+	return b.Headroom() + max(limit-b.used.Load()+b.grownInFreeze(), 0)
+}
+
+// CanReceive reports whether this host has the memory for bytes that another host is about to send. The limits of other
+// hosts do not matter here. Refusing costs more than waiting, so it first gives the collector, and replies that are
+// still being sent, a moment to free memory.
+func (b *Budget) CanReceive(bytes int64) bool {
+	if !b.Limited() {
+		return true
+	}
+	if b.heap == nil {
+		return bytes <= b.OwnWorkRoom()
+	}
+	b.heap.Brake(bytes, LockedStep)
+	return b.heap.Fits(bytes + b.work.claimed.Load())
+}
+
+// Outgrown reports whether the data has grown so far beyond the limit that this host must not take any more of it.
+func (b *Budget) Outgrown() bool {
+	return b.exceeded(0) && (b.OverCeiling(false) || !b.CanReceive(LeastWork))
 }
 
 // Claim reports whether the heap has room for bytes that a command is about to allocate, beside the claims of other

@@ -118,7 +118,7 @@ func (c *Cluster) Start(host int) {
 	machine := Machine{Addr: Addr(host), Disk: c.Disks[host], NoMulticast: c.Named > 0, Suspended: c.suspensionOf(host), Origin: c.originOf(host),
 		SimulatesTier: c.SimulatesTier}
 	if host != c.Embedded {
-		machine.Heap = Dedicated{c.Headroom[host]}
+		machine.Heap = Dedicated{Headroom: c.Headroom[host], Free: c.Free[host]}
 	}
 	n, err := c.Open(machine, c.nodeConfig(host, settings))
 	c.check(err)

@@ -211,14 +211,26 @@ func (l *nodeLog) Write(line []byte) (int, error) {
 // a test share one real heap, so it measures nothing.
 type Dedicated struct {
 	Headroom int64 // what commands may take beside the keys, as in a container; 0 is ample
+	// Free stands in for the measurement: it returns by how many bytes the process may grow at present. It may be nil.
+	Free func() int64
 }
 
 // DataLimit gives the keys the same share as a library has.
 func (Dedicated) DataLimit(limit int64) int64 { return limits.DataShare(limit) }
 
-// Attach sets the headroom.
+// Attach sets the headroom, and the stand-in for the heap.
 func (d Dedicated) Attach(b *store.Budget) {
 	if d.Headroom > 0 {
 		b.SetHeadroom(d.Headroom)
 	}
+	if d.Free != nil {
+		b.SetHeap(freeMemory(d.Free))
+	}
 }
+
+// freeMemory is the store.Heap of Dedicated.Free.
+type freeMemory func() int64
+
+func (freeMemory) Brake(int64, store.Step) {}
+
+func (free freeMemory) Fits(size int64) bool { return size <= free() }

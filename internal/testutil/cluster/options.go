@@ -34,6 +34,8 @@ type Options struct {
 	Embedded int
 	// Headroom has Dedicated.Headroom by host.
 	Headroom map[int]int64
+	// Free has Dedicated.Free by host.
+	Free map[int]func() int64
 
 	File func(host int) string // a cache.ccf, in place of the regions of lateral join
 	Map  func(host int) string // --resp-map

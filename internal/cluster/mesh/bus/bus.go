@@ -18,6 +18,8 @@ type Server interface {
 	Deliver(t Topic, text string)
 	// Missed is called when messages of a peer may not have arrived.
 	Missed(peer string)
+	// Skipped is called for a message that this node had no memory for.
+	Skipped(t Topic, peer string)
 	// Handle carries out a request. reply may be called later, by any goroutine.
 	Handle(verb, text string, reply func(text string))
 	// Greet may send requests to a peer's Server that has started, or is linked again.
@@ -30,6 +32,8 @@ type Config struct {
 	Deliver func(t Topic, text string)
 	// Hub returns the process of the primary, or 0. Only a spoke calls it (spokes.go).
 	Hub func() cache.NodeID
+	// CanReceive reports whether this node has the memory for so many more bytes. It may wait for the collector.
+	CanReceive func(bytes int64) bool
 }
 
 // A Bus is one node's end. Its methods may be called concurrently.

@@ -18,7 +18,7 @@ func FuzzFrames(f *testing.F) {
 		all = append(all, record{kind: kind + 1, number: 1, name: topic, body: "text"})
 	}
 	attach := func(s *meshtest.Station) {
-		New(Config{Deliver: func(Topic, string) {}}).Attach(s.Mesh)
+		New(Config{Deliver: func(Topic, string) {}, CanReceive: func(bytes int64) bool { return bytes < maxText }}).Attach(s.Mesh)
 	}
 	meshtest.Fuzz(f, attach, meshtest.Frame(frameBus, new(encoder).append(nil, all)), meshtest.Frame(frameAck, 99),
 		meshtest.Frame(frameBus, []byte{messageRecord}, 0, maxText, maxText, "x"))
@@ -40,14 +40,20 @@ func FuzzMissedTopics(f *testing.F) {
 }
 
 func TestRecordsSpanFrames(t *testing.T) {
-	var sent, received []record
+	var sent []record
 	for _, name := range []int{0, 1, frameSize - 5, frameSize + 1} {
 		for _, body := range []int{0, 1, frameSize, 9 * frameSize} {
 			sent = append(sent, record{kind: messageRecord, number: uint64(body), name: strings.Repeat("n", name), body: strings.Repeat("b", body)})
 		}
 	}
+	if received := transfer(t, sent, decoder{}); !slices.Equal(sent, received) {
+		t.Errorf("%d records were sent, and %d others received", len(sent), len(received))
+	}
+}
+
+// transfer encodes records in frames, and returns what a decoder makes of those.
+func transfer(t *testing.T, sent []record, d decoder) (received []record) {
 	var e encoder
-	var d decoder
 	for e.sent < len(sent) {
 		in := valuecodec.Reader{Rest: string(e.append(nil, sent))}
 		for size := len(in.Rest); in.Rest != ""; {
@@ -60,7 +66,26 @@ func TestRecordsSpanFrames(t *testing.T) {
 			}
 		}
 	}
-	if !slices.Equal(sent, received) {
-		t.Errorf("%d records were sent, and %d others received", len(sent), len(received))
+	return received
+}
+
+func TestRecordsThatDoNotFitAreSkipped(t *testing.T) {
+	large := strings.Repeat("l", 1<<20)
+	sent := []record{
+		{kind: messageRecord, name: "topic", body: large},
+		{kind: messageRecord, name: large, body: "text"},
+		{kind: replyRecord, number: 7, body: large},
+		{kind: requestRecord, name: "script", body: large},
+		{kind: messageRecord, name: "topic", body: "text"},
+	}
+	want := []record{
+		{kind: messageRecord, name: "topic", skipped: true},
+		{kind: messageRecord, skipped: true},
+		{kind: replyRecord, number: 7, skipped: true},
+		sent[3], sent[4],
+	}
+	received := transfer(t, sent, decoder{canReceive: func(int64) bool { return false }})
+	if !slices.Equal(received, want) {
+		t.Errorf("received %.20v", received)
 	}
 }

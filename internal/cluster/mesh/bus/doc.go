@@ -12,6 +12,7 @@
 // a gap in the numbers, the Server is told that its subscribers may have missed some. So it is before a message
 // that may have overtaken an earlier one of its publisher, which has left from another node (overtaking.go), and when
 // a peer returns or ends that has not learned of a subscription (topics.go).
+// A node skips a large message that it has no memory for, and tells the Server its topic (record.go).
 // While a node restarts, its peers record the topics that its subscribers miss (restart.go). A process that has served
 // clients before its first link with a peer makes up for that then (meeting.go). Light hosts without a link with each other
 // send through the primary (spokes.go).

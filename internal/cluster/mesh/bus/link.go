@@ -33,7 +33,9 @@ type link struct {
 // Attach lets the bus use the links of a mesh. No mesh of the node may be running yet.
 func (b *Bus) Attach(m *mesh.Mesh) {
 	b.meshes = append(b.meshes, m)
-	of := mesh.PerLink(m, func(l *mesh.Link) *link { return &link{Link: l, bus: b} })
+	of := mesh.PerLink(m, func(l *mesh.Link) *link {
+		return &link{Link: l, bus: b, decoder: decoder{canReceive: b.config.CanReceive}}
+	})
 	m.Handle(
 		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Since: since, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
 		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Since: since, Receive: mesh.With(of, (*link).receiveAck)},
@@ -108,6 +110,9 @@ func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 }
 
 func (l *link) handle(r *record) error {
+	if r.skipped && r.name == "" { // any subscriber may have missed it
+		r.name = lossTopic.encode()
+	}
 	topic, isTopic := decodeTopic(r.name)
 	needsTopic := r.kind == subscribersRecord || r.kind == messageRecord
 	if r.kind < openRecord || r.kind > holdingRecord || (needsTopic && !isTopic) {
@@ -117,7 +122,7 @@ func (l *link) handle(r *record) error {
 	if r.kind == messageRecord && topic.Kind == Everything {
 		r.kind = openRecord // both mean a gap
 	}
-	if news && r.kind == messageRecord {
+	if news && r.kind == messageRecord && !r.skipped {
 		l.Link.CountMessages(1, 0, 0)
 		l.bus.config.Deliver(topic, r.body)
 	}
@@ -130,9 +135,12 @@ func (l *link) handle(r *record) error {
 	case servingRecord:
 		server.Greet(func(verb, text string) { l.send(record{kind: requestRecord, name: verb, body: text}) })
 	case messageRecord:
-		if fenced {
+		switch {
+		case fenced:
 			server.Missed(l.peer.host)
-		} else {
+		case r.skipped:
+			server.Skipped(topic, l.peer.host)
+		default:
 			server.Deliver(topic, r.body)
 		}
 	case requestRecord:
@@ -219,7 +227,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 			p.fence = 0
 		}
 		if q := b.questions[r.number]; q != nil && q.awaited[p.node] {
-			q.replies = append(q.replies, Reply{p.node, p.host, strings.Clone(r.body)})
+			q.addReply(p, r)
 			b.stopAwaiting(q, p.node)
 		}
 	}

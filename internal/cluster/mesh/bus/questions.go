@@ -5,6 +5,8 @@ package bus
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"strings"
 
 	"lateral/cache"
 )
@@ -35,6 +37,14 @@ type question struct {
 	replies []Reply
 	err     error
 	then    func() // see whenAnswered
+}
+
+func (q *question) addReply(from *peer, r *record) {
+	if r.skipped {
+		q.err = fmt.Errorf("this host has no memory for the reply of %s", from.host)
+		return
+	}
+	q.replies = append(q.replies, Reply{from.node, from.host, strings.Clone(r.body)})
 }
 
 // Ask is Request, and returns the replies. It asks one node, or all if that is 0, and fails if one loses its link meanwhile.

@@ -35,6 +35,7 @@ type record struct {
 	number     uint64
 	name, body string
 	serial     uint64 // for a Receipt; it is not sent
+	skipped    bool   // the receiver had no memory for the body, and has dropped it
 }
 
 func (r *record) size() int { return len(r.name) + len(r.body) }
@@ -67,39 +68,64 @@ func (e *encoder) append(b []byte, queue []record) []byte {
 
 // A decoder has the record that continues in the next frame.
 type decoder struct {
+	canReceive func(bytes int64) bool // may be nil
+
 	header      record
 	split, size int
-	sofar       []byte // empty between records
+	arrived     int    // bytes of the name and the body; 0 between records
+	sofar       []byte // the arrived bytes that are kept
+	kept        int    // how many bytes are kept in all: size, unless the record is skipped
 }
 
 // next reads a record, or as much of it as the frame has.
 func (d *decoder) next(in *valuecodec.Reader) (r record, whole bool, err error) {
-	if len(d.sofar) == 0 {
+	if d.arrived == 0 {
 		d.header = record{kind: in.Byte(), number: in.Uvarint64()}
 		name, body := in.Uvarint64(), in.Uvarint64()
 		if in.Bad != "" || name > maxText || body > maxText {
 			return r, false, mesh.ProtocolErrorf("a malformed record of the bus")
 		}
-		d.split, d.size = int(name), int(name+body)
+		d.split, d.size, d.kept = int(name), int(name+body), int(name+body)
+		d.checkMemory()
 	}
-	text := in.Rest[:min(len(in.Rest), d.size-len(d.sofar))]
+	text := in.Rest[:min(len(in.Rest), d.size-d.arrived)]
 	in.Rest = in.Rest[len(text):]
-	if len(text) < d.size {
+	if len(text) < d.size || d.header.skipped {
 		d.collect(text)
-		if len(d.sofar) < d.size {
+		if d.arrived < d.size {
 			return r, false, nil
 		}
-		text, d.sofar = borrow.String(d.sofar), nil
+		text, d.sofar, d.arrived = borrow.String(d.sofar), nil, 0
 	}
 	r = d.header
 	r.name, r.body = text[:d.split], text[d.split:]
 	return r, true, nil
 }
 
+// checkMemory decides to skip a large message or reply that does not fit. The other records are bounded by the limits
+// of scripts and subscriptions, and the state of a peer would be wrong without them.
+func (d *decoder) checkMemory() {
+	const leastChecked, copies = 1 << 20, 2 // the record, and the buffer of a subscriber
+	mayBeSkipped := d.header.kind == messageRecord || d.header.kind == replyRecord
+	if d.size < leastChecked || !mayBeSkipped || d.canReceive == nil {
+		return
+	}
+	fits := d.canReceive(copies * int64(d.size))
+	if fits {
+		return
+	}
+	if d.split >= leastChecked { // not even the name is kept
+		d.split = 0
+	}
+	d.header.skipped, d.kept = true, d.split
+}
+
 // collect allocates the declared size only when an eighth of it has arrived.
 func (d *decoder) collect(text string) {
-	if arrived := len(d.sofar) + len(text); arrived >= d.size/8 && cap(d.sofar) < d.size {
-		d.sofar = append(make([]byte, 0, d.size), d.sofar...)
+	d.arrived += len(text)
+	text = text[:min(len(text), d.kept-len(d.sofar))]
+	if d.arrived >= d.kept/8 && cap(d.sofar) < d.kept {
+		d.sofar = append(make([]byte, 0, d.kept), d.sofar...)
 	}
 	d.sofar = append(d.sofar, text...)
 }

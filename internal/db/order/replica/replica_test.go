@@ -4,6 +4,7 @@ package replica
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,6 +28,7 @@ type store struct {
 	values   map[string]string
 	groups   []int
 	requests map[uint64]string
+	free     int // the most that Admit allows; 0 is no limit
 }
 
 func newStore(owner cache.NodeID, limit int) *store {
@@ -73,6 +75,19 @@ func (s *store) Restore(_ byte, c *cache.Change) error {
 }
 
 func (*store) Prepare(int) {}
+
+func (s *store) Admit(size int) error {
+	if s.free > 0 && size > s.free {
+		return cache.ErrMemory
+	}
+	return nil
+}
+
+// EffectCost takes each patch for one that makes a new string.
+func (*store) EffectCost(c cache.Change) int {
+	length, _ := binary.Uvarint([]byte(c.Element.Value.Bytes))
+	return int(min(length, changelog.MaxString))
+}
 
 func (*store) BeginRefill() {}
 

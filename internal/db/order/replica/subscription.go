@@ -32,8 +32,12 @@ type Target interface {
 	Apply(changes []Change, more func() []Change, endMark string) error
 	// Request returns the payload of one that this host has sent to the primary, or "" if that has ended.
 	Request(id uint64) string
-	// Prepare precedes the allocation of a long value. It may wait for the collector.
+	// Prepare precedes an allocation that is too small to be refused. It may wait for the collector.
 	Prepare(size int)
+	// Admit returns why this host has no memory for size more bytes. It may wait for the collector.
+	Admit(size int) error
+	// EffectCost returns the size of the string that applying a patch or a copy would allocate at present.
+	EffectCost(c cache.Change) int
 	// BeginRefill precedes the records of a refill. The changes up to here come only as its keys.
 	BeginRefill()
 	// Restore stores a record of a refill in place of what its key holds.
@@ -64,6 +68,7 @@ type Subscription struct {
 	undecoded undecoded         // what follows them in a long group
 	more      func() []Change   // stageUndecoded, bound once
 	callers   map[string]uint64 // from notes, by the key of a change that has not arrived yet
+	forecast  forecast          // of the memory that applying the staged and undecoded records takes
 
 	joiners map[uint64]*changelog.Joiner // by region, since the parts of two may alternate
 }
@@ -81,8 +86,8 @@ func (s *Subscription) Whole() bool { return s.started && !s.filling }
 // Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
 func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 
-// ErrFrame is wrapped by the errors of Receive that the sender has caused. After any other but
-// ErrEcho the copy is unusable.
+// ErrFrame is wrapped by the errors of Receive that the sender has caused. After ErrEcho and a Refusal the copy is
+// intact. After any other error it is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
 
 // Receive applies a frame, and does not keep it. It ignores those of other subscriptions.
@@ -222,8 +227,7 @@ func (s *Subscription) receiveChanges(records string) error {
 		return s.applyStaged("")
 	}
 	if !s.undecoded.isEmpty() { // a long group fills the heap without any write that would wait for the collector
-		const nextFrames = 1 << 20
-		s.target.Prepare(nextFrames)
+		s.target.Prepare(checkStep)
 	}
 	return nil
 }
@@ -251,6 +255,13 @@ func (s *Subscription) take(c *cache.Change, region uint64, head string, lasts b
 			s.target.Compare(strings.Clone(mark))
 		}
 	}
+	if err != nil {
+		return err
+	}
+	c.Region = s.names[region] // for Target.EffectCost
+	if err := s.checkMemory(c, head); err != nil {
+		return Refusal{err}
+	}
 	switch {
 	case changelog.IsPart(c) && s.undecoded.isEmpty():
 		s.gather(c, region)
@@ -261,21 +272,17 @@ func (s *Subscription) take(c *cache.Change, region uint64, head string, lasts b
 		s.undecoded.add(head, c.Element.Value.Bytes)
 	}
 	switch {
-	case err != nil:
 	case isMark(mark, EndMark):
 		s.open = false
 		return s.applyStaged(mark)
 	case !s.open && len(s.staged) >= batchSize:
 		return s.applyStaged("")
 	}
-	return err
+	return nil
 }
 
 // gather takes a part out of its frame, because the log keeps its bytes.
 func (s *Subscription) gather(c *cache.Change, region uint64) {
-	if size, first := changelog.FirstPart(c.Hash); first {
-		s.target.Prepare(size)
-	}
 	if s.joiners[region] == nil {
 		s.joiners[region] = new(changelog.Joiner)
 	}
@@ -315,6 +322,7 @@ func (s *Subscription) applyStaged(endMark string) error {
 	if len(s.staged) == 0 {
 		return nil
 	}
+	s.forecast.reset()
 	defer s.dropStaged()
 	return s.target.Apply(s.logStaged(), s.more, endMark)
 }

@@ -10,19 +10,25 @@ import (
 	"slices"
 	"sync"
 
+	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 )
 
-// A long message travels in parts, between which the log goes on.
+// A long message travels in parts, between which the log goes on. Its head is a part of its own, by which the receiver
+// decides whether to keep the message or to skip it.
 //
 //	57 part   number of the message, its size, and its next bytes up to the end
 const framePart mesh.FrameType = 57
 
-// maxParted bounds the bytes of the unfinished messages of a link: two of the largest transactions.
-const maxParted = math.MaxInt32
+const (
+	// maxParted bounds the bytes of the unfinished messages of a link: two of the largest transactions.
+	maxParted = math.MaxInt32
+	// maxHead is more than the head of any message takes.
+	maxHead = 64
+)
 
 const (
 	partSize = 256 << 10
@@ -101,43 +107,69 @@ func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
 
 // parts has the unfinished messages of a link. It belongs to the link's read loop.
 type parts struct {
-	byNumber map[uint64][]byte
+	byNumber map[uint64]*arrival
 	bytes    int64
-	prepare  func(size int) // precedes the allocation of a whole message; may be nil
+	admit    func(head string, size int) (refusal error) // is given the first part of each message; may be nil
 }
 
-// add returns the message that a part completes, or "".
-func (p *parts) add(part string) (message string, err error) {
+// An arrival is a message whose parts are being received.
+type arrival struct {
+	size     uint64 // as the first part has announced it
+	received uint64
+	kept     []byte // all that was received, or only the head if the message is refused
+	refusal  error
+}
+
+// add returns the message that a part completes, or nil.
+func (p *parts) add(part string) (complete *arrival, err error) {
 	in := valuecodec.Reader{Rest: part}
 	number, size := in.Uvarint64(), in.Uvarint64()
+	a := p.byNumber[number]
+	first := a == nil
+	if first {
+		a = &arrival{size: size}
+	}
 	p.bytes += int64(len(in.Rest))
-	sofar := p.byNumber[number]
-	if in.Rest == "" || size > maxParted || p.bytes > maxParted || uint64(len(sofar)+len(in.Rest)) > size {
-		return "", mesh.ProtocolErrorf("order: a part that fits no message")
+	a.received += uint64(len(in.Rest))
+	if in.Rest == "" || size > maxParted || p.bytes > maxParted || size != a.size || a.received > size {
+		return nil, mesh.ProtocolErrorf("order: a part that fits no message")
 	}
-	if uint64(len(sofar)) >= size/trustedPart && uint64(cap(sofar)) < size {
-		if p.prepare != nil {
-			p.prepare(int(min(2*size, maxParted))) // its receiver makes a copy, as a value or for a client
-		}
-		sofar = borrow.Append(make([]byte, 0, size), borrow.String(sofar))
+	if first && p.admit != nil {
+		a.refusal = p.admit(in.Rest, int(size))
 	}
-	sofar = append(sofar, in.Rest...)
-	if uint64(len(sofar)) == size {
+	if a.refusal == nil {
+		a.keep(in.Rest)
+	} else if first {
+		a.kept = []byte(in.Rest[:min(len(in.Rest), maxHead)])
+	}
+	if a.received == size {
 		delete(p.byNumber, number)
 		p.bytes -= int64(size)
-		return borrow.String(sofar), nil
+		return a, nil
 	}
 	if p.byNumber == nil {
-		p.byNumber = map[uint64][]byte{}
+		p.byNumber = map[uint64]*arrival{}
 	}
-	p.byNumber[number] = sofar
-	return "", nil
+	p.byNumber[number] = a
+	return nil, nil
 }
 
-func (t *layer) receivePart(l *mesh.Link, p *mesh.Payload) (err error) {
-	p.Rest, err = t.partsOf(l).add(p.Rest)
-	if p.Rest == "" {
+func (a *arrival) keep(part string) {
+	if uint64(len(a.kept)) >= a.size/trustedPart && uint64(cap(a.kept)) < a.size {
+		a.kept = borrow.Append(make([]byte, 0, a.size), borrow.String(a.kept))
+	}
+	a.kept = append(a.kept, part...)
+}
+
+func (t *layer) receivePart(l *mesh.Link, p *mesh.Payload) error {
+	a, err := t.partsOf(l).add(p.Rest)
+	if a == nil {
+		p.Rest = ""
 		return err
 	}
-	return t.deliver(l, p, t.order.Receive)
+	p.Rest = borrow.String(a.kept)
+	if a.refusal == nil {
+		return t.deliver(l, p, t.order.Receive)
+	}
+	return t.deliver(l, p, func(from cache.NodeID, head string) error { return t.order.ReceiveRefused(from, head, a.refusal) })
 }

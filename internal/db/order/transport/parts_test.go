@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/cache"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -13,12 +14,17 @@ func FuzzParts(f *testing.F) {
 	f.Add("one message of several parts", "and another")
 	f.Fuzz(func(t *testing.T, outer, inner string) {
 		new(parts).add(outer)
+		(&parts{admit: func(string, int) error { return cache.ErrMemory }}).add(outer)
 		var p parts
 		var got []string
 		receive := func(part []byte) {
-			message, err := p.add(string(part[mesh.HeaderSize:]))
+			a, err := p.add(string(part[mesh.HeaderSize:]))
 			if err != nil {
 				t.Fatal(err)
+			}
+			message := ""
+			if a != nil {
+				message = string(a.kept)
 			}
 			got = append(got, message)
 		}
@@ -35,4 +41,34 @@ func FuzzParts(f *testing.F) {
 			t.Errorf("got %q, with %d bytes left", got, p.bytes)
 		}
 	})
+}
+
+func TestRefusedMessageIsSkipped(t *testing.T) {
+	const body = 4 * partSize
+	p := parts{admit: func(head string, size int) error {
+		if size != len(head)+body {
+			t.Errorf("%q is announced with %d bytes", head, size)
+		}
+		if head == "refused" {
+			return cache.ErrMemory
+		}
+		return nil
+	}}
+	for number, want := range []struct {
+		head    string
+		kept    int
+		refusal error
+	}{{"refused", len("refused"), cache.ErrMemory}, {"next", len("next") + body, nil}} {
+		var got *arrival
+		for part := range (longMessage{[]byte(want.head), make([]byte, body)}).split(uint64(number), partSize) {
+			var err error
+			got, err = p.add(string(part[mesh.HeaderSize:]))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got.refusal != want.refusal || len(got.kept) != want.kept || cap(got.kept) > want.kept+maxHead || p.bytes != 0 {
+			t.Errorf("%s: %v, with %d of %d allocated bytes kept", want.head, got.refusal, len(got.kept), cap(got.kept))
+		}
+	}
 }

@@ -53,7 +53,7 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
-	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return &parts{prepare: t.order.Prepare} })
+	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return &parts{admit: t.order.AdmitMessage} })
 	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t)
 	m.Handle(

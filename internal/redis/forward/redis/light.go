@@ -68,6 +68,9 @@ const (
 // noteOffers follows a unit.
 func (s *scope) noteOffers(requests []command.Request) {
 	most := min(max(alwaysGranted, grantedPerByte*len(s.Out.B)), order.MaxGranted)
+	if s.Out.Ceiling > 0 { // the origin holds a grant as often as a reply, before it stores the value
+		most = min(most, s.Out.Ceiling)
+	}
 	for _, q := range requests {
 		if q.Command.Has(command.Selects) { // the session has left the database of the earlier keys
 			return

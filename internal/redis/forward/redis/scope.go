@@ -177,6 +177,7 @@ func (s *scope) Configure(settings string) error {
 	s.database = int64(r.Uvarint())
 	s.origin = keyspace.OriginHost{LacksReplicas: r.Byte() != 0, LacksRoom: r.Byte() != 0, Ahead: int64(r.Uvarint64())}
 	s.session.OriginHost = &s.origin
+	s.Out.SetCeiling(int(min(s.request.OriginRoom()/wire.ReplyCopies, maxReply)))
 	space := s.config.Keyspace
 	switch {
 	case r.Bad != "":

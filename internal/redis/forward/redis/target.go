@@ -16,6 +16,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
 )
 
 // NewTarget returns the target of all ordered regions.
@@ -59,6 +60,9 @@ func (p primary) FlushInLoop(resume func()) (relieved bool) { return p.order.Flu
 func (primary) Result(reply []byte, err error) ([]byte, error) {
 	if errors.Is(err, order.ErrWithdrawn) {
 		return nil, forward.ErrNotRun
+	}
+	if lack, ok := err.(order.NoMemoryError); ok {
+		return nil, wire.NoRoomToWork(lack.Bytes)
 	}
 	return reply, err
 }
@@ -123,7 +127,8 @@ func (p primary) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool
 	if err == order.ErrBusy {
 		err = keyspace.ErrScriptBusy
 	}
-	if err == keyspace.ErrScriptBusy && u.Multi {
+	_, noMemory := err.(wire.LimitError)
+	if u.Multi && (noMemory || err == keyspace.ErrScriptBusy) {
 		err = command.Aborted(err)
 	}
 	if errors.Is(err, cache.ErrLoading) {

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+)
+
+// The primary admits a write only if it fits on the in-sync replicas, but other hosts follow the log too, and memory
+// that was free at the last heartbeat may be in use now. So a subscription checks its own host before it allocates.
+// It does so before the write reaches the log or the keys, which leaves the copy intact after a refusal.
+
+// A Refusal ends a subscription whose host has no memory for the next write. It wraps the error of Target.Admit.
+type Refusal struct{ Cause error }
+
+func (r Refusal) Error() string { return r.Cause.Error() }
+
+func (r Refusal) Unwrap() error { return r.Cause }
+
+const (
+	// LeastRefused is the size from which a write may be refused. A smaller one fits into the reserve that a host
+	// leaves below the limit of the system, and is not worth the loss of an in-sync replica.
+	LeastRefused = 4 << 20
+	// checkStep is by how much a group may grow between two checks.
+	checkStep = 1 << 20
+)
+
+// A forecast estimates what applying the records that have been received will allocate.
+type forecast struct {
+	bytes    int
+	admitted int // the value of bytes up to which no further check is needed
+	// rebuilt has the largest EffectCost by key. Each of many APPENDs to one key reports the whole string, which
+	// exists only once.
+	rebuilt map[string]int
+	// partsBegin is the beginning of the latest value that arrives in parts. Only its last part shows whether it is
+	// a patch, which begins with the length of its result.
+	partsBegin string
+}
+
+func (f *forecast) reset() { f.bytes, f.admitted, f.rebuilt = 0, 0, nil }
+
+// checkMemory adds a record to the forecast, and returns why this host has no memory for it.
+func (s *Subscription) checkMemory(c *cache.Change, head string) error {
+	f, value := &s.forecast, &c.Element.Value
+	gathered := 0 // is allocated right away, and becomes the stored value
+	if changelog.IsPart(c) {
+		gathered = s.forecastPart(c)
+	} else {
+		f.bytes += len(head) + len(value.Bytes)
+	}
+	if c.Op == cache.Put && (value.Form == changelog.FormPatch || value.Form == changelog.FormCopy) {
+		s.forecastEffect(*c)
+	}
+	needed := f.bytes + gathered
+	if needed < LeastRefused || (gathered == 0 && f.bytes <= f.admitted) {
+		if gathered > 0 {
+			s.target.Prepare(gathered)
+		}
+		return nil
+	}
+	f.admitted = f.bytes + checkStep
+	return s.target.Admit(needed + checkStep)
+}
+
+// forecastPart returns the size of the whole value if the part is its first, and is about to be gathered.
+func (s *Subscription) forecastPart(c *cache.Change) (gathered int) {
+	f, value := &s.forecast, &c.Element.Value
+	size, first := changelog.FirstPart(c.Hash)
+	if value.Form == changelog.FormOperations { // the members are copied out of the record
+		f.bytes += size
+	}
+	if !first {
+		return 0
+	}
+	f.partsBegin = strings.Clone(value.Bytes[:min(len(value.Bytes), binary.MaxVarintLen64)])
+	if s.undecoded.isEmpty() {
+		return size
+	}
+	f.bytes += size // a long group keeps the parts, and joins them when it is applied
+	return 0
+}
+
+// forecastEffect adds the string that a patch or a copy makes.
+func (s *Subscription) forecastEffect(c cache.Change) {
+	f := &s.forecast
+	if changelog.IsPart(&c) {
+		c.Element.Value.Bytes = f.partsBegin
+	}
+	cost, counted := s.target.EffectCost(c), f.rebuilt[c.Element.Key]
+	if cost <= max(counted, changelog.PartSize) {
+		return
+	}
+	if f.rebuilt == nil {
+		f.rebuilt = map[string]int{}
+	}
+	f.rebuilt[strings.Clone(c.Element.Key)] = cost
+	f.bytes += cost - counted
+}

@@ -1,0 +1,283 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral"
+
+	"lateral/cache"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// In these tests h2 has 4 MiB for keys, and 2 MiB more for commands. The other hosts have 4 GiB.
+const smallHostLimit, smallHostHeadroom = 7 << 20, 2 << 20
+
+func withSmallSecondHost(o cluster.Options) cluster.Options {
+	o.Headroom = map[int]int64{2: smallHostHeadroom}
+	o.ConfigureNode = func(host int, c *lateral.Config) {
+		if host == 2 {
+			c.MaxMemory = smallHostLimit
+		}
+	}
+	return o
+}
+
+// A shortage is memory of a host that is in use although its heartbeats announce it as free.
+type shortage struct {
+	lasts  atomic.Bool
+	checks atomic.Int64 // that have failed
+}
+
+func (s *shortage) on(host int, o cluster.Options) cluster.Options {
+	o.Free = map[int]func() int64{host: func() int64 {
+		if !s.lasts.Load() {
+			return math.MaxInt64
+		}
+		s.checks.Add(1)
+		return 0
+	}}
+	return o
+}
+
+func mebibytes(n int) string { return strings.Repeat("v", n<<20) }
+
+func expectValue(c *respconn.Conn, value string, args ...string) {
+	c.T.Helper()
+	if got := c.Do(args...); got != value {
+		c.T.Errorf("%s: %.100q of %d bytes, want %d", args[0], got, len(got), len(value))
+	}
+}
+
+func stateOfHost(c *cluster.Cluster, asked, host int) string {
+	hosts := c.Nodes[asked].Status().Order.Hosts
+	return hosts[slices.IndexFunc(hosts, func(h cache.HostStatus) bool { return strings.HasPrefix(h.Name, fmt.Sprint("h", host, "/")) })].State
+}
+
+func awaitStateOfHost(c *cluster.Cluster, host int, want string) {
+	c.T.Helper()
+	for began := time.Now(); stateOfHost(c, 1, host) != want; time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) > 2*time.Minute { // of virtual time; a failed full sync is followed by a long pause
+			c.T.Fatalf("h%d is %s, want %s", host, stateOfHost(c, 1, host), want)
+		}
+	}
+}
+
+func TestPrimaryRefusesAReplyThatItsOriginCannotHold(t *testing.T) {
+	t.Parallel()
+	cluster.Run(t, withSmallSecondHost(cluster.Options{Light: 2}), func(c *cluster.Cluster) {
+		primary, light, large := c.Client(1), c.Client(2), mebibytes(4)
+		for _, fill := range [][]string{
+			{"SET", "string", large}, {"RPUSH", "list", large, "small"}, {"HSET", "hash", "f", large},
+			{"XADD", "stream", "1-1", "f", large}, {"XGROUP", "CREATE", "stream", "g", "0"},
+		} {
+			primary.Do(fill...)
+		}
+		for i := range 100 {
+			member := fmt.Sprint(i, large[:40<<10])
+			primary.Do("SADD", "set", member)
+			primary.Do("ZADD", "sorted", "1", member)
+		}
+		for _, request := range []string{
+			"GET string", "LRANGE list 0 -1", "GETDEL string", "GETSET string new", "SET string new GET", "GETEX string EX 100",
+			"LPOP list", "LPOP list 1", "LPOP list 2", "BLPOP list 0", "LMPOP 1 list LEFT", "LMOVE list other LEFT LEFT",
+			"SPOP set 100", "ZPOPMIN sorted 100", "HGETDEL hash FIELDS 1 f", "XREADGROUP GROUP g c STREAMS stream >",
+		} {
+			expectError(light, "OOM", strings.Fields(request)...)
+		}
+		expectError(light, "nothing was written", "EVAL", "redis.call('incr', 'runs') return redis.call('lpop', 'list')", "0")
+		light.Run("MULTI", "INCR runs", "LPOP list")
+		expectError(light, "EXECABORT", "EXEC")
+
+		light.Send("BLPOP", "jobs", "0")
+		time.Sleep(time.Second) // virtual
+		primary.Do("RPUSH", "jobs", large)
+		if got := light.Receive(); !strings.HasPrefix(got, "-OOM") {
+			t.Errorf("the blocked pop gets %.100q", got)
+		}
+
+		dialogue(light, "STRLEN string -> #4194304", "TTL string -> #-1", "LLEN list -> #2", "SCARD set -> #100", "ZCARD sorted -> #100",
+			"HLEN hash -> #1", "EXISTS other runs -> #0", "LLEN jobs -> #1", "XPENDING stream g - + 1 -> []", "RPOP list -> small")
+		expectValue(light, large[:2<<20], "GETRANGE", "string", "0", fmt.Sprint(2<<20-1))
+		expectValue(primary, large, "LPOP", "list")
+	})
+}
+
+func TestOriginSkipsAReplyThatDoesNotFit(t *testing.T) {
+	t.Parallel()
+	var memory shortage
+	cluster.Run(t, memory.on(2, cluster.Options{Light: 2}), func(c *cluster.Cluster) {
+		primary, light := c.Client(1), c.Client(2)
+		primary.Run("SET small s")
+		primary.Do("RPUSH", "jobs", mebibytes(2), mebibytes(5), mebibytes(9))
+		memory.lasts.Store(true)
+
+		for index := range 3 { // in one frame, in parts, and fetched by a request of its own
+			expectError(light, "OOM", "LINDEX", "jobs", fmt.Sprint(index))
+		}
+		fmt.Fprint(light, "LLEN jobs\r\nLINDEX jobs 1\r\nGET small\r\n")
+		if got := []string{light.Receive(), light.Receive(), light.Receive()}; got[0] != "#3" || !strings.HasPrefix(got[1], "-OOM") || got[2] != "s" {
+			t.Errorf("the pipeline gets %.100q", got)
+		}
+
+		// A pop has taken effect when its reply arrives, so it must not be answered with an error.
+		expectValue(light, mebibytes(2), "LPOP", "jobs")
+		light.Send("LPOP", "jobs")
+		if got, err := light.TryReceive(); err == nil {
+			t.Errorf("the pop whose reply was skipped gets %.100q", got)
+		}
+		primary.Expect("#1", "LLEN", "jobs")
+
+		memory.lasts.Store(false)
+		expectValue(c.Client(2), mebibytes(9), "LPOP", "jobs")
+	})
+}
+
+func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
+	t.Parallel()
+	var memory shortage
+	cluster.Run(t, memory.on(1, cluster.Options{}), func(c *cluster.Cluster) {
+		client := c.Client(2)
+		memory.lasts.Store(true)
+		for _, size := range []int{2, 5} { // in one frame, and in parts
+			// Nothing but its arrival checks the memory for this transaction, whose commands are small.
+			client.Run("MULTI", "INCR runs")
+			for range 16 * size {
+				client.Expect("QUEUED", "EXISTS", strings.Repeat("k", 64<<10))
+			}
+			expectError(client, "EXECABORT Transaction discarded because of: OOM", "EXEC")
+			expectError(client, "OOM", "SET", "k", mebibytes(size))
+		}
+		client.Expect("#0", "EXISTS", "k", "runs")
+		memory.lasts.Store(false)
+		client.Expect("OK", "SET", "k", mebibytes(5))
+	})
+}
+
+func TestReplicaResumesAfterAShortage(t *testing.T) {
+	t.Parallel()
+	var memory shortage
+	cluster.Run(t, memory.on(2, cluster.Options{}), func(c *cluster.Cluster) {
+		memory.lasts.Store(true)
+		c.Client(1).Expect("OK", "SET", "large", mebibytes(5))
+		if state, held := stateOfHost(c, 1, 2), c.Nodes[2].Memory().Data; state == cache.HostCurrent || held > 1<<20 {
+			t.Errorf("when the write is acknowledged, the replica is %s, and holds %d bytes", state, held)
+		}
+		c.Client(2).Expect("#5242880", "STRLEN", "large")
+
+		memory.lasts.Store(false)
+		awaitStateOfHost(c, 2, cache.HostCurrent)
+		c.Kill(1)
+		expectValue(c.Client(2), mebibytes(5), "GET", "large")
+	})
+}
+
+// The replica has sent the write itself, so its client waits for a record that never arrives.
+func TestLastingShortageIsRetriedSlowly(t *testing.T) {
+	t.Parallel()
+	var memory shortage
+	cluster.Run(t, memory.on(2, cluster.Options{}), func(c *cluster.Cluster) {
+		memory.lasts.Store(true)
+		dialogue(c.Client(2), "SETRANGE large 5000000 v -> #5000001")
+		for range 60 {
+			time.Sleep(time.Second) // virtual
+			if state, st := stateOfHost(c, 1, 2), c.Nodes[2].Status().Order; state == cache.HostCurrent || st.Obstacle != cache.ObstacleRefused {
+				t.Fatalf("the replica is %s, and reports %q", state, st.Obstacle)
+			}
+		}
+		if attempts := memory.checks.Load(); attempts > 5 {
+			t.Errorf("the write was sent %d times in a minute", attempts)
+		}
+		memory.lasts.Store(false)
+		awaitStateOfHost(c, 2, cache.HostCurrent)
+		c.Kill(1)
+		dialogue(c.Client(2), "STRLEN large -> #5000001")
+	})
+}
+
+// The primary does not consider a replica whose disk has failed, but still sends it the log.
+func TestLeftOutReplicaRefusesWhatItCannotHold(t *testing.T) {
+	page := strings.Repeat("p", 100_000)
+	writePages := func(client *respconn.Conn, count int) {
+		for i := range count {
+			client.Do("SET", fmt.Sprint("page", i), page)
+		}
+	}
+	for name, w := range map[string]struct {
+		write    func(client *respconn.Conn)
+		mostHeld int64
+	}{
+		"a value":      {func(client *respconn.Conn) { client.Expect("OK", "SET", "k", mebibytes(8)) }, 1 << 20},
+		"a patch":      {func(client *respconn.Conn) { client.Run("SETRANGE k 8000000 v") }, 1 << 20},
+		"a long patch": {func(client *respconn.Conn) { client.Do("SETRANGE", "k", "8000000", mebibytes(1)) }, 1 << 20},
+		"copies": {func(client *respconn.Conn) {
+			client.Expect("OK", "SET", "k", mebibytes(2))
+			client.Run("MULTI", "COPY k a", "COPY k b", "COPY k c", "COPY k d", "EXEC")
+		}, 3 << 20},
+		"a transaction": {func(client *respconn.Conn) {
+			client.Run("MULTI")
+			writePages(client, 80)
+			client.Run("EXEC")
+		}, 1 << 20},
+		"many small writes": {func(client *respconn.Conn) {
+			for i := range 6 {
+				client.Run(fmt.Sprint("SELECT ", i))
+				writePages(client, 100)
+				time.Sleep(time.Second) // virtual; the replica reviews its memory
+			}
+		}, 40 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster.Run(t, withSmallSecondHost(cluster.Options{Hosts: 3}), func(c *cluster.Cluster) {
+				client := c.Client(1)
+				c.Disks[2].SetFailure(syscall.ENOSPC)
+				client.Run("SET first 1")
+				awaitStateOfHost(c, 2, cache.HostBehind)
+
+				w.write(client)
+				time.Sleep(10 * time.Second) // virtual
+				if st, held := c.Nodes[2].Status().Order, c.Nodes[2].Memory().Data; st.Obstacle != cache.ObstacleRefused || held > w.mostHeld {
+					t.Errorf("the replica holds %d bytes, and reports %q: %s", held, st.Obstacle, st.Problem)
+				}
+
+				// The log still has the large write, so only a full sync brings the replica back.
+				client.Run("FLUSHALL", "SELECT 0", "SET last 1")
+				c.Disks[2].SetFailure(nil)
+				awaitStateOfHost(c, 2, cache.HostCurrent)
+				dialogue(c.Client(2), "KEYS * -> [last]")
+			})
+		})
+	}
+}
+
+func TestSkippedMessageDisconnectsOnlyItsSubscribers(t *testing.T) {
+	t.Parallel()
+	cluster.Run(t, withSmallSecondHost(cluster.Options{Light: 2}), func(c *cluster.Cluster) {
+		publisher, byName, byPattern, other := c.Client(1), c.Client(2), c.Client(2), c.Client(2)
+		byName.Run("SUBSCRIBE large")
+		byPattern.Run("PSUBSCRIBE l*")
+		other.Run("SUBSCRIBE other")
+		publisher.Do("PUBLISH", "large", mebibytes(4))
+		publisher.Run("PUBLISH large next", "PUBLISH other next")
+		for _, subscriber := range []*respconn.Conn{byName, byPattern} {
+			if got, err := subscriber.TryReceive(); err == nil {
+				t.Errorf("a subscriber gets %.100q", got)
+			}
+		}
+		if got := other.Receive(); got != "[message other next]" {
+			t.Errorf("the subscriber of another channel gets %.100q", got)
+		}
+	})
+}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package journal
+
+import (
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/store"
+)
+
+// AnnouncedSize returns the size of a long value if a record for Restore is its first part, and otherwise 0.
+func AnnouncedSize(kind byte, c *cache.Change) int {
+	size, first := changelog.FirstPart(c.Hash)
+	if kind != Effect || !first {
+		return 0
+	}
+	return size
+}
+
+// EffectCost returns the size of the string that Repeat would allocate for a patch or a copy. Such a record is short
+// however long its result is: SETRANGE at an offset of 100 MB takes a few bytes in the log. The cost of any other
+// record is 0, and so is that of a short patch. Of a patch, only the length at its beginning is read.
+func (d *Dataset) EffectCost(c *cache.Change) int {
+	if region, key, copies := SourceOf(c); copies {
+		return d.Copies.stringLength(region, key)
+	}
+	if c.Element.Value.Form != changelog.FormPatch {
+		return 0
+	}
+	patch := valuecodec.Reader{Rest: c.Element.Value.Bytes}
+	length := int(min(patch.Uvarint(), changelog.MaxString))
+	if length <= changelog.PartSize {
+		return 0
+	}
+	return d.measure(c.Element.Key, func(at *store.Cursor) int { return at.PatchCost(length) })
+}
+
+// stringLength returns 0 for an absent key and for a collection, whose copy shares its members.
+func (cs *Copies) stringLength(region, key string) int {
+	if cs == nil {
+		return 0
+	}
+	d := cs.Dataset(region)
+	if d == nil {
+		return 0
+	}
+	return d.measure(key, func(at *store.Cursor) int {
+		if !at.Live() || at.Entry.Form() != cache.FormBytes {
+			return 0
+		}
+		return len(at.Entry.Bytes())
+	})
+}
+
+// measure calls size under the lock of a key.
+func (d *Dataset) measure(key string, size func(at *store.Cursor) int) int {
+	var at store.Cursor
+	hash := d.Table.Hash(key)
+	d.Table.Lock(hash)
+	defer d.Table.Unlock(hash)
+	at.Seek(d.Table, key, hash)
+	return size(&at)
+}
