@@ -41,6 +41,7 @@ type heapKeeper struct {
 	lastData int64     // the data at that time
 	overhead int64     // what the node was last told to keep from the data
 	mapping  addressSpace
+	share    cgroupShare
 	beside   [lastingTicks]int64 // the memory beside the data, at the latest ticks
 }
 
@@ -49,7 +50,8 @@ const lastingTicks = 10
 
 func newHeapKeeper(bounds memoryBounds) *heapKeeper {
 	k := &heapKeeper{bounds: bounds, collected: make(chan heapState, 1), urgent: make(chan chan struct{}), stopped: make(chan struct{})}
-	k.plan.Store(new(bounds.plan(0, 0)))
+	k.share.note(bounds.leftByOthers(host.MemoryBound.UsedByOthers))
+	k.plan.Store(new(bounds.plan(0, 0, 0)))
 	return k
 }
 
@@ -76,7 +78,7 @@ func (k *heapKeeper) replanLocked() {
 	if available, known := host.AvailableRAM(); known {
 		machine = available + readHeap().resident
 	}
-	k.plan.Store(new(k.bounds.plan(k.limit, machine)))
+	k.plan.Store(new(k.bounds.plan(k.limit, machine, k.share.least())))
 	k.applyLocked()
 }
 
@@ -156,8 +158,10 @@ func (k *heapKeeper) run() {
 
 // review follows each second. It reports whether the heap is larger than usual, or takes room from the data.
 func (k *heapKeeper) review() (swollen bool) {
+	left := k.bounds.leftByOthers(host.MemoryBound.UsedByOthers) // the kernel may take milliseconds for a large group
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.share.note(left)
 	copy(k.beside[1:], k.beside[:])
 	k.beside[0] = k.last.tables + max(k.last.live-k.lastData, 0) + k.moving.immovable.Load()
 	// A long script, or one large command after the other, would look like memory that lasts.

@@ -157,8 +157,9 @@ func (all memoryBounds) dataLimit(limit int64) int64 {
 	return max(min(limit/100*dataPercent-dataReserve, limit-smallReserve), least)
 }
 
-// plan returns the sizes of the heap for a memory limit. machine is the RAM that this process has or can get at present.
-func (all memoryBounds) plan(limit, machine int64) heapPlan {
+// plan returns the sizes of the heap for a memory limit. machine is the RAM that this process has or can get at present,
+// and share is what other processes leave of its cgroups.
+func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
 	if limit == 0 {
 		return heapPlan{usual: math.MaxInt64, most: math.MaxInt64}
 	}
@@ -167,7 +168,7 @@ func (all memoryBounds) plan(limit, machine int64) heapPlan {
 	// The application on the same machine keeps half of what is free. It does not make this process evict, though.
 	allowed = min(allowed, p.limit+max((machine-p.limit)/2, p.limit/8+2*systemReserve))
 	if bound := usable(all.tightest()); bound > 0 {
-		allowed = min(allowed, max(bound, ccf.MinMemory))
+		allowed = min(allowed, max(min(bound, share), ccf.MinMemory))
 	}
 	p.most = allowed - min(systemReserve+allowed/systemPart, allowed/6)
 	if p.mappable > 0 {
@@ -193,6 +194,22 @@ func (v *service) adoptLimit(limit int64, from string) {
 	if b := v.bounds.tightest(); b.Bytes > 0 && limit > usable(b) {
 		v.log.Warn("maxmemory is more than the system allows, so the keys get less room",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(max(usable(b), 0)), "bound", b.Source)
+	}
+	if left := v.bounds.leftByOthers(host.MemoryBound.UsedByOthers); left < v.bounds.within(limit) {
+		v.log.Warn("other processes in the cgroup leave less memory than maxmemory; lower maxmemory, or raise the cgroup's limit",
+			"maxmemory", console.Bytes(limit), "available", console.Bytes(left))
+	}
+}
+
+// warnOfResourceLimits is called at the start. The guard in resource_limit.go can only estimate where Go's allocator
+// will place the next value.
+func (v *service) warnOfResourceLimits() {
+	for _, b := range v.bounds {
+		if b.IsResourceLimit() {
+			v.log.Warn("a ulimit restricts the memory of this process, and Go's allocator can exceed it, which crashes the process; "+
+				"a cgroup is the reliable limit, such as a container's limit or systemd's MemoryMax=",
+				"bound", b.Source, "size", console.Bytes(b.Bytes))
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ package service
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -102,7 +103,7 @@ func TestHeapPlan(t *testing.T) {
 		"more than the container has": {container, 4096, 8000, [3]int64{412, 440, 489}},
 		"a resource limit":            {ulimit, 1000, 8000, [3]int64{570, 729, 810}},
 	} {
-		p := c.bounds.plan(c.limit*mib, c.free*mib)
+		p := c.bounds.plan(c.limit*mib, c.free*mib, math.MaxInt64)
 		if got := [3]int64{p.data / mib, p.usual / mib, p.most / mib}; got != c.want {
 			t.Errorf("%s: %v MiB, want %v", name, got, c.want)
 		}
@@ -128,7 +129,7 @@ func TestGarbageYieldsToASmallLimit(t *testing.T) {
 		"a large command":           {64, 0, 45, 6, 3, 82},
 		"a limit that is too small": {32, 0, 50, 2, 0, 87},
 	} {
-		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes)
+		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes, math.MaxInt64)
 		p.mappable = c.mappable * mib
 		h := heapState{live: c.live * mib, tables: 9 * mib, gaps: c.gaps * mib, cycle: mib}
 		if got := p.runtimeLimit(h, c.largest*mib) / mib; got != c.want {
@@ -142,7 +143,7 @@ func TestOnlyATightLimitCollectsEarly(t *testing.T) {
 	for _, c := range []struct{ limit, live, largest, want int64 }{
 		{64, 20, 0, 30}, {64, 20, 2, 320}, {64, 200, 0, 100}, {32, 20, 0, 320}, {80, 20, 0, 320}, {0, 20, 0, 320}, {0, 0, 0, 800},
 	} {
-		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes)
+		p := memoryBounds{ram}.plan(c.limit*mib, ram.Bytes, math.MaxInt64)
 		if got := p.gcPercent(c.live*mib, c.largest*mib); int64(got) != c.want {
 			t.Errorf("%+v: %d %%", c, got)
 		}

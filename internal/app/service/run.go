@@ -149,6 +149,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		return nil, lns, err
 	}
 	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)
+	v.warnOfResourceLimits()
 	v.config.MaxMemory = nil // else the node would prefer it to --maxmemory 0
 	var regions []string
 	for _, r := range v.config.Regions {

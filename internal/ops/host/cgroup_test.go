@@ -3,6 +3,7 @@
 package host
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"testing/fstest"
@@ -73,9 +74,10 @@ func FuzzCgroups(f *testing.F) {
 	f.Add("0::/a\n", mountV2, "50000 100000")
 	f.Add("4:memory:/a/../..\n", mountV1, "536870912")
 	f.Fuzz(func(t *testing.T, cgroup, mountinfo, value string) {
-		root := kernel(cgroup, mountinfo, map[string]string{"a/memory.max": value, "a/cpu.max": value, "memory/memory.limit_in_bytes": value})
+		root := kernel(cgroup, mountinfo, map[string]string{"a/memory.max": value, "a/cpu.max": value, "memory/memory.limit_in_bytes": value,
+			"a/memory.stat": "anon " + value + "\nshmem " + value})
 		for _, b := range memoryLimits(root) {
-			if b.Bytes <= 0 {
+			if b.Bytes <= 0 || b.usedByOthers(root) < 0 {
 				t.Errorf("%+v", b)
 			}
 		}
@@ -83,4 +85,32 @@ func FuzzCgroups(f *testing.F) {
 			t.Errorf("%v processors", cpus)
 		}
 	})
+}
+
+func TestMemoryUsedByOthers(t *testing.T) {
+	const own = 100 << 10
+	for name, c := range map[string]struct {
+		source string
+		files  map[string]string
+		want   int64
+	}{
+		"alone, with a full page cache": {"/sys/fs/cgroup/memory.max",
+			map[string]string{"memory.current": "900000", "memory.stat": "anon 102400\nfile 700000\nkernel 9000\nshmem 0"}, 0},
+		"beside an application with shared memory": {"/sys/fs/cgroup/memory.high",
+			map[string]string{"memory.stat": "anon 302400\nanon_thp 5\nfile 700000\nshmem 40000"}, 240000},
+		"the limit of a slice": {"/sys/fs/cgroup/s/memory.max",
+			map[string]string{"s/memory.stat": "anon 502400", "s/unit/memory.stat": "anon 102400"}, 400000},
+		"version 1, with groups below": {"/sys/fs/cgroup/memory/memory.limit_in_bytes",
+			map[string]string{"memory/memory.stat": "rss 1\nshmem 2\ntotal_cache 700000\ntotal_rss 302400\ntotal_shmem 40000"}, 240000},
+		"a sandbox without statistics": {"/sys/fs/cgroup/memory.max", map[string]string{"memory.current": "302400"}, 200000},
+		"nothing to read":              {"/sys/fs/cgroup/memory.max", nil, 0},
+		"a resource limit":             {"RLIMIT_DATA", nil, 0},
+	} {
+		root := kernel("", "", c.files)
+		root["proc/self/status"] = &fstest.MapFile{Data: fmt.Appendf(nil, "VmRSS:\t 900 kB\nRssAnon:\t %d kB\n", own>>10)}
+		root["memory.current"] = &fstest.MapFile{Data: []byte("999999")} // in no cgroup
+		if got := (MemoryBound{Source: c.source}).usedByOthers(root); got != c.want {
+			t.Errorf("%s: %d bytes, want %d", name, got, c.want)
+		}
+	}
 }

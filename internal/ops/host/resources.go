@@ -5,6 +5,7 @@ package host
 import (
 	"io/fs"
 	"os"
+	"strings"
 )
 
 // A MemoryBound is an amount of memory that this process cannot exceed.
@@ -19,6 +20,9 @@ type MemoryBound struct {
 
 // SourceRAM is the Source of the machine's memory.
 const SourceRAM = "RAM"
+
+// IsResourceLimit reports whether the bound is ulimit -d or ulimit -v.
+func (b MemoryBound) IsResourceLimit() bool { return strings.HasPrefix(b.Source, "RLIMIT_") }
 
 // MemoryBounds returns those of the machine, the control groups and the resource limits. What cannot be
 // read is left out.
