@@ -132,6 +132,7 @@ func startCapped(t *testing.T, h *lab.Host, most int) *capped {
 	proc, err := h.StartCmd(cmd)
 	must(t, err)
 	s.pid = proc.PID
+	proc.WaitLine("a cgroup is the reliable limit", lab.Patience)
 	for _, db := range []int{sessionDB, pageDB, jobDB} {
 		s.dbs[db] = redis.NewClient(&redis.Options{Network: "unix", Addr: s.path("resp"), DB: db, MaxRetries: -1, ReadTimeout: lab.Patience})
 		t.Cleanup(func() { s.dbs[db].Close() })
@@ -212,12 +213,7 @@ func (s *capped) publishToSlowSubscribers(ctx context.Context) {
 
 func (s *capped) check() {
 	t, ctx := s.t, s.t.Context()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.pid))
-	must(t, err)
-	_, peakLine, _ := strings.Cut(string(status), "VmHWM:")
-	var peakKiB int
-	_, err = fmt.Sscan(peakLine, &peakKiB)
-	must(t, err)
+	peakKiB := peakOf(t, s.pid)
 	pages, err := s.dbs[pageDB].DBSize(ctx).Result()
 	must(t, err)
 	t.Logf("%s: a peak of %d MiB, %d MiB of cache entries", s.Name, peakKiB>>10, pages*pageBytes>>20)
@@ -230,4 +226,15 @@ func (s *capped) check() {
 	if sessions, err := s.dbs[sessionDB].DBSize(ctx).Result(); sessions != inUse {
 		t.Errorf("%s has %d of %d sessions: %v", s.Name, sessions, inUse, err)
 	}
+}
+
+// peakOf returns the largest resident size that a process has had.
+func peakOf(t testing.TB, pid int) (kib int) {
+	t.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	must(t, err)
+	_, line, _ := strings.Cut(string(status), "VmHWM:")
+	_, err = fmt.Sscan(line, &kib)
+	must(t, err)
+	return kib
 }

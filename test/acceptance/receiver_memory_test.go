@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package acceptance
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+// sidecarMiB is the limit of contrib/container/light-sidecar.yaml.
+const sidecarMiB = 128
+
+// imitateCgroup has the next process of a host find a cgroup with a limit. Nothing enforces the limit, so a test
+// compares it with the peak afterwards. The files exist only in the mount namespace of the host.
+func imitateCgroup(h *process.Host, limitMiB int) {
+	h.Run("mount", "-t", "tmpfs", "none", "/sys/fs/cgroup")
+	h.Run("mkdir", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/memory")
+	writeCgroupFile(h, "memory.max", fmt.Sprint(limitMiB<<20))
+}
+
+// writeCgroupFile writes to each directory at which the machine may have mounted the memory controller.
+func writeCgroupFile(h *process.Host, name, text string) {
+	h.Run("sh", "-c", `for dir in . unified memory; do echo "$2" > "/sys/fs/cgroup/$dir/$1"; done`, "sh", name, text)
+}
+
+func expectPeakWithin(h *process.Host, mostMiB int) {
+	h.T.Helper()
+	peakKiB := peakOf(h.T, h.Proc.PID)
+	h.T.Logf("%s has a peak of %d MiB", h.Name, peakKiB>>10)
+	if peakKiB > mostMiB<<10 {
+		h.T.Errorf("the peak must not exceed %d MiB", mostMiB)
+	}
+}
+
+// startWithSidecar starts some hosts with 2 GiB. It sets up one more in a small container, but does not start that.
+func startWithSidecar(t *testing.T, largeHosts int, joinFlags string) (primary, small *process.Host) {
+	c := process.New(t, process.Options{Hosts: largeHosts + 1})
+	primary, small = c.Hosts[0], c.Hosts[largeHosts]
+	invitation := strings.TrimSpace(primary.Invite())
+	for _, h := range c.Others(small) {
+		if h != primary {
+			h.Type(invitation)
+		}
+		h.Flags = []string{"--maxmemory", "2G"}
+		h.Boot()
+	}
+	small.Type(invitation + joinFlags)
+	imitateCgroup(small, sidecarMiB)
+	return primary, small
+}
+
+func TestLargeRepliesStayWithinASidecar(t *testing.T) {
+	primary, light := startWithSidecar(t, 1, " --light")
+	light.Boot()
+	writer, reader, item := primary.Client(), light.Client(), strings.Repeat("j", 1_000_000)
+	for range 70 {
+		writer.Do("RPUSH", "queue", item)
+	}
+	expectRefusal := func(request string) {
+		if got := reader.Words(request); !strings.HasPrefix(got, "-OOM") {
+			t.Errorf("%s: %.100q", request, got)
+		}
+	}
+	expectRefusal("LRANGE queue 0 -1")
+	if got := reader.Words("LRANGE queue 0 29"); len(got) < 30*len(item) {
+		t.Errorf("30 MB on the empty host: %.100q", got)
+	}
+
+	for i := range 1500 {
+		writer.Run(fmt.Sprint("SETRANGE page", i, " 99999 x"))
+		reader.Do("GET", fmt.Sprint("page", i))
+	}
+	expectRefusal("LRANGE queue 0 29")
+	expectRefusal("LPOP queue 30")
+	reader.Expect("#70", "LLEN", "queue")
+
+	// Each of these replies fits, but not all of them at once.
+	var readers sync.WaitGroup
+	for range 20 {
+		client := light.Client()
+		readers.Go(func() { readOrBeRefused(client, "LRANGE queue 0 5", 6*len(item)) })
+	}
+	readers.Wait()
+	expectPeakWithin(light, sidecarMiB)
+}
+
+func readOrBeRefused(client *respconn.Conn, request string, size int) {
+	for range 5 {
+		if got := client.Try(request); len(got) < size && !strings.HasPrefix(got, "-OOM") {
+			client.T.Errorf("%s: %.100q", request, got)
+			return
+		}
+	}
+}
+
+func TestLargeWriteStaysWithinALeftOutReplica(t *testing.T) {
+	primary, replica := startWithSidecar(t, 2, "")
+	disk := replica.Path("state")
+	must(t, os.MkdirAll(disk, 0o700))
+	replica.Run("mount", "-t", "tmpfs", "-o", "size=64m,mode=700", "none", disk)
+	replica.Boot()
+	client, large := primary.Client(), strings.Repeat("v", 150_000_000)
+
+	// Once the disk of the replica is full, the primary no longer refuses a write for the replica's sake.
+	replica.Run("sh", "-c", `head -c 64M /dev/zero > "$1/filler"; true`, "sh", disk)
+	lab.Eventually(t, lab.Patience, func() error {
+		client.Do("SET", "small", large[:1<<20])
+		if got := client.Do("SET", "large", large); got != "OK" {
+			return fmt.Errorf("the write gets %.100q", got)
+		}
+		return nil
+	})
+	replica.AwaitOutput("status", 1, "is refused")
+	replica.Client().Expect("#150000000", "STRLEN", "large")
+
+	client.Run("DEL large")
+	replica.Run("rm", disk+"/filler")
+	lab.Eventually(t, lab.Patience, func() error {
+		if st := replica.Order(); st.Obstacle != "" {
+			return fmt.Errorf("the replica still reports: %s", st.Problem)
+		}
+		return nil
+	})
+	expectPeakWithin(replica, sidecarMiB)
+}
+
+func TestCommandLeavesTheApplicationItsMemory(t *testing.T) {
+	const limitMiB, applicationMiB = 512, 350
+	const script = "local t = {} for i = 1, 2000 do t[i] = string.rep('x', 100000) .. i end return #t"
+	h := process.New(t, process.Options{Hosts: 1}).Hosts[0]
+	imitateCgroup(h, limitMiB)
+	// The figure of a real cgroup would grow with Lateral, so this one includes about what Lateral starts with.
+	writeCgroupFile(h, "memory.stat", fmt.Sprint("anon ", (applicationMiB+20)<<20))
+	h.Flags = []string{"--maxmemory", "128M"}
+	h.Boot()
+	client := h.Client()
+	if got := client.Do("EVAL", script, "0"); !strings.HasPrefix(got, "-OOM") {
+		t.Errorf("beside the application, the script gets %.100q", got)
+	}
+	expectPeakWithin(h, limitMiB-applicationMiB)
+
+	// The application exits, and leaves only page cache behind.
+	writeCgroupFile(h, "memory.stat", fmt.Sprint("anon 0\nfile ", applicationMiB<<20))
+	lab.Eventually(t, lab.Patience, func() error {
+		if got := client.Do("EVAL", script, "0"); got != "#2000" {
+			return fmt.Errorf("alone in its cgroup, the script gets %.100q", got)
+		}
+		return nil
+	})
+}
