@@ -40,6 +40,10 @@
 //
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -tags ci -v -run TestKillOfAll -timeout 1h
 //
+// The tests named TestPowerLoss… give two default hosts an ext4 each on a loop device, and cut the power of one: while
+// both are healthy, and while the replica is down. TestRebootAfterAFailedSync makes those disks thin volumes that run
+// out of space. None of them allows the loss of an acknowledged write.
+//
 // TestMemoryCap writes 5 GiB of cache entries to three services that may each map 512 MiB.
 //
 // TestRestartsInTurn restarts two and three hosts with 100,000 sessions under load, waiting only for

@@ -15,6 +15,9 @@
 // A process started by Start is forked by that thread: its pid is its own from
 // the first moment, with no wrapper that a signal could hit instead.
 //
+// A host can have a Disk of its own: ext4 on a loop device, whose power can be cut
+// and whose syncs can fail.
+//
 // Linux and root only. Elsewhere a test is skipped with the reason, or fails
 // with LATERAL_REQUIRE, so that CI cannot skip in silence.
 package lab
