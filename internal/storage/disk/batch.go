@@ -74,10 +74,11 @@ type writer struct {
 	els    *bbolt.Bucket
 
 	protection Protection
+	visible    bool // the file shows the transaction, even if its last sync has failed
 }
 
-// apply writes a batch. all are the other range tombstones in force, with byStamp only. If it
-// returns an error nothing is changed.
+// apply writes a batch. all are the other range tombstones in force, with byStamp only. After an
+// error it returns the changes that the file shows nevertheless, which are usually none.
 func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, error) {
 	w := &writer{protection: l.protection}
 	err := s.change(w, func(tx *bbolt.Tx) error {
@@ -97,16 +98,19 @@ func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, err
 		w.forgot = max(w.forgot, b.forgot)
 		return w.evict(l)
 	})
-	if err != nil {
+	if !w.visible {
 		return change{}, err
 	}
-	return w.ch, nil
+	return w.ch, err
 }
 
-// change runs a transaction with w on a copy of the store, which replaces the original if it
-// succeeds.
+// change runs a transaction with w on a copy of the store, which replaces the original once the
+// transaction is visible. That can be so despite an error: if only the sync of bbolt's meta page
+// fails, the page cache has that page, and the next transaction builds on it.
 func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
+	var id int
 	err := s.update(func(tx *bbolt.Tx) error {
+		id = tx.ID()
 		c := *s
 		w.store, w.ch = &c, change{keys: map[string]bool{}}
 		w.els, w.order = tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
@@ -121,10 +125,20 @@ func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
 		}
 		return meta.Put(metaSum, w.total.encode())
 	})
-	if err == nil {
+	w.visible = err == nil || (!harmed(err) && s.isLatest(id))
+	if w.visible {
 		s.contents = w.contents
 	}
 	return err
+}
+
+// isLatest reports whether readers see the transaction with an id.
+func (s *store) isLatest(id int) (latest bool) {
+	s.view(func(tx *bbolt.Tx) error { // a file that cannot be read shows no transaction
+		latest = tx.ID() == id
+		return nil
+	})
+	return latest
 }
 
 // dense is how full pages are made if no keys are expected between existing ones; otherwise

@@ -11,9 +11,13 @@ import (
 // A disk that fails gives up its file, since that lacks later removals. With a Protection the file may have the only copy
 // of an element, so it stays in use: the changes wait in memory until they can be written, and a deleted file is written again.
 
-// block follows a batch that could not be written. It stays in Disk.writing, where readers find it.
-func (d *Disk) block(cause error) {
+// block follows a batch that could not be written. It stays in Disk.writing, where readers find it. If only the
+// last sync has failed, the file shows the batch already. ch then has its changes, which the retry will not report again.
+func (d *Disk) block(s *store, ch change, cause error) {
 	d.mu.Lock()
+	if d.store == s {
+		d.noteChangeLocked(ch)
+	}
 	before := d.why
 	d.blocked, d.why, d.fault = true, cause.Error(), faultOf(cause)
 	d.count.failures++

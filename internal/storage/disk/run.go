@@ -93,7 +93,7 @@ func (d *Disk) write() {
 		d.replace(s, err)
 		d.retry()
 	case protects:
-		d.block(err)
+		d.block(s, ch, err)
 	default:
 		d.giveUp(err)
 	}
@@ -121,6 +121,15 @@ func (d *Disk) wrote(s *store, b *batch, ch change) {
 	if d.store != s { // it was closed meanwhile
 		return
 	}
+	d.noteChangeLocked(ch)
+	d.seen = held{s.live, s.dead, s.total.bytes}
+	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.contents)
+	d.writing, d.blocked, d.why = nil, false, ""
+	d.settleLocked(b.seq)
+}
+
+// noteChangeLocked updates the index of keys and the counters after the file has changed.
+func (d *Disk) noteChangeLocked(ch change) {
 	for key, there := range ch.keys {
 		if there {
 			d.known[xxh3.HashString(key)] = struct{}{}
@@ -135,10 +144,6 @@ func (d *Disk) wrote(s *store, b *batch, ch change) {
 	d.count.removed += ch.removed
 	d.count.evicted += ch.evicted
 	d.removals += int(ch.removed + ch.evicted)
-	d.seen = held{s.live, s.dead, s.total.bytes}
-	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.contents)
-	d.writing, d.blocked, d.why = nil, false, ""
-	d.settleLocked(b.seq)
 }
 
 // wipe empties the store, or returns nil if it cannot. There are no readers meanwhile, as all
