@@ -48,6 +48,14 @@ func TestFeaturesRun(t *testing.T) {
 	execute(t, new(featuresJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
 }
 
+func TestDegradedRuns(t *testing.T) {
+	job := new(degradedJob)
+	execute(t, job, "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "1,4")
+	if rows := len(job.table) - 1; rows != 10 {
+		t.Errorf("%d rows, want five for each number of clients", rows)
+	}
+}
+
 func TestLightRuns(t *testing.T) {
 	execute(t, new(lightJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-keys", "1000", "-lights", "2")
 }
