@@ -25,6 +25,7 @@ type Call struct {
 
 	since     time.Time // from when it counts as waiting for a primary
 	withdrawn bool
+	declines  int       // how often a primary has had no memory for it
 	expires   time.Time // from when on it is not sent, and ends with ErrWithdrawn; may be zero
 
 	attempt
@@ -272,7 +273,7 @@ func (cs *Calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks)
 		return
 	}
 	if s == statusUnsuited && in.Rest == declinedForMemory {
-		cs.finish(c, nil, NoMemoryError{len(c.payload)}, then)
+		cs.takeDeclineForMemory(c, then)
 		return
 	}
 	if s != statusDone {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/valuecodec"
@@ -26,6 +27,8 @@ const (
 	// declinedForMemory is the body of a reply with statusUnsuited. A build that does not know it ignores the body,
 	// and so still learns that the request has not run.
 	declinedForMemory = "memory"
+	// A request that was declined for memory is sent again so often, each time after a pause.
+	declineRetries, declinePause = 5, 200 * time.Millisecond
 )
 
 // A NoMemoryError ends a call that has had no effect, because a host had no memory for the request or its reply.
@@ -116,6 +119,18 @@ func (o *Order) declineForMemory(origin *member, id, claim uint64) {
 		s, body = statusNotRun, ""
 	}
 	origin.link.Send(append(appendReplyHead(nil, id, s, 0), body...), true)
+}
+
+// takeDeclineForMemory sends a request again a few times before it fails. On a busy primary the memory is mostly held
+// by other large requests, which finish within moments.
+func (cs *Calls) takeDeclineForMemory(c *Call, then *callbacks) {
+	c.declines++
+	if c.declines > declineRetries {
+		cs.finish(c, nil, NoMemoryError{len(c.payload)}, then)
+		return
+	}
+	cs.resend(c, then)
+	c.at = time.Now().Add(declinePause) // sendWaiting counts its pause from this time
 }
 
 func (cs *Calls) takeSkippedReply(from *member, id uint64, refusal error, then *callbacks) {

@@ -160,8 +160,10 @@ func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
 			expectError(client, "OOM", "SET", "k", mebibytes(size))
 		}
 		client.Expect("#0", "EXISTS", "k", "runs")
-		memory.lasts.Store(false)
-		client.Expect("OK", "SET", "k", mebibytes(5))
+
+		// A client does not notice a short lack of memory.
+		time.AfterFunc(500*time.Millisecond, func() { memory.lasts.Store(false) }) // virtual
+		client.Expect("#5242880", "APPEND", "k", mebibytes(5))
 	})
 }
 
