@@ -21,6 +21,9 @@ const (
 	minLossShare = 0.04
 	// minLostPackets keeps a brief outage of an idle link from counting, which causes a few retransmissions in a row.
 	minLostPackets = 8
+	// A new link is judged sooner, because an election may follow within a few round trips. It counts as new for
+	// newLinkPackets, and as lossy from newLinkLosses on. Fewer retransmissions also occur while a peer boots.
+	newLinkPackets, newLinkLosses = 64, 3
 	// lossHalfLife is the time after which a packet counts half.
 	lossHalfLife = 2 * time.Second
 )
@@ -29,6 +32,7 @@ const (
 type lossMeter struct {
 	sampledAt            time.Time // zero before the first sample
 	totalSent, totalLost uint32    // the counters of the connection at that time; they may wrap around
+	established          bool      // the link is no longer new
 	sent, lost           float64   // recent packets, weighted by their age
 }
 
@@ -40,10 +44,16 @@ func (m *lossMeter) add(now time.Time, totalSent, totalLost uint32) {
 		// The count of lost packets falls when a retransmission turns out to have been needless.
 		m.lost = max(m.lost*weight+float64(int32(totalLost-m.totalLost)), 0)
 	}
+	m.established = m.established || totalSent >= newLinkPackets
 	m.sampledAt, m.totalSent, m.totalLost = now, totalSent, totalLost
 }
 
-func (m *lossMeter) isLossy() bool { return m.lost >= minLostPackets && m.lost >= minLossShare*m.sent }
+func (m *lossMeter) isLossy() bool {
+	if !m.established {
+		return int32(m.totalLost) >= newLinkLosses
+	}
+	return m.lost >= minLostPackets && m.lost >= minLossShare*m.sent
+}
 
 // lossyLinks samples the links to the other voters, and returns the processes whose link is lossy in either direction.
 // With two voters it measures nothing, because a single link cannot show which end is at fault.
@@ -55,7 +65,7 @@ func (r *Roster) lossyLinks(now time.Time) (lossy []cache.NodeID) {
 			m.outboundLoss = lossMeter{}
 			continue
 		}
-		if now.Sub(m.outboundLoss.sampledAt) >= r.core.config.Silence/beatsPerSilence {
+		if !m.outboundLoss.established || now.Sub(m.outboundLoss.sampledAt) >= r.core.config.Silence/beatsPerSilence {
 			sent, lost := m.link.PacketCounts()
 			m.outboundLoss.add(now, sent, lost)
 		}

@@ -37,3 +37,18 @@ func TestLossMeter(t *testing.T) {
 		}
 	}
 }
+
+func TestNewLinkIsJudgedSooner(t *testing.T) {
+	var m lossMeter
+	now := time.Now()
+	for _, sample := range []struct {
+		sent, lost uint32
+		want       bool
+	}{{6, 2, false}, {10, 3, true}, {newLinkPackets, 3, false}} {
+		now = now.Add(time.Second)
+		m.add(now, sample.sent, sample.lost)
+		if got := m.isLossy(); got != sample.want {
+			t.Errorf("%d of %d packets lost: isLossy is %v, want %v", sample.lost, sample.sent, got, sample.want)
+		}
+	}
+}

@@ -165,8 +165,8 @@
 //     their power at once, at most the last second is lost." The same holds if "The disks of all hosts with the latest writes
 //     are lost or damaged".
 //   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "one
-//     loses power while all other hosts with the latest writes crash, and those stay down for more than 30 seconds". The
-//     same holds if "A host is restored from an old image".
+//     loses power while all other hosts with the latest writes crash, and those stay down or have failing links for more
+//     than 30 seconds". The same holds if "A host is restored from an old image".
 //   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
 //     brings them back, unless the others have written meanwhile."
 //   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "Hosts

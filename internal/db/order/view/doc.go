@@ -53,7 +53,8 @@
 // becomes the primary only if no current copy has more, or after Config.Patience without the others. If its files
 // are known to be behind, by its own note or by views that it has led and not stored, it waits for the others
 // without a limit, and for an ephemeral copy until that counts as lost. A copy that turns up later with more writes still
-// becomes the primary, unless a write has been made without them (restart.go).
+// becomes the primary, unless a write has been made without them (restart.go). A restarted copy with bad links counts as
+// missing, since the others could not fetch its data (bad_links.go).
 //
 // A process with another name or address may be a clone, and counts only if the original cannot (peers.go).
 //

@@ -99,7 +99,7 @@ func (m *Machine) isCandidate() bool {
 	if m.hasBadLinks() && m.now-m.quorumSince < 2*m.config.Lease {
 		return false
 	}
-	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy())
+	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy() && !m.defersToSteadyCopy())
 }
 
 // nominee returns a current copy that cannot campaign for itself, unless one is there that can and stays.
@@ -141,7 +141,7 @@ func (m *Machine) isEligible() bool {
 	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
 		p := m.occupant(h.ID)
 		switch {
-		case !h.Current || h.ID == m.Host:
+		case !h.Current || h.ID == m.Host || m.passesOver(h.ID):
 			return false
 		case p != nil:
 			return h.Votes && !p.CannotVote && m.compareData(p) > 0

@@ -84,9 +84,13 @@ func (m *Machine) hasBadLinks() bool { return m.heldUp >= m.config.Lease/2 }
 // isUnsteady reports whether this host hears a majority only with voters that have sent a late heartbeat within some time.
 // Of two voters, neither can tell which end of the link is at fault.
 func (m *Machine) isUnsteady(within time.Duration) bool {
-	steady := func(h Host) bool { return h.ID == m.Host || m.wasPrompt(m.occupant(h.ID), within) }
 	v := m.View
-	return !v.hasMajority(steady) && v.hasMajority(m.isPresent) && v.Host(m.Host).Votes && len(v.Voters()) > 2
+	return !m.hasSteadyMajority(within) && v.hasMajority(m.isPresent) && v.Host(m.Host).Votes && len(v.Voters()) > 2
+}
+
+// hasSteadyMajority reports whether this host has a majority with voters that have sent no late heartbeat within some time.
+func (m *Machine) hasSteadyMajority(within time.Duration) bool {
+	return m.View.hasMajority(func(h Host) bool { return h.ID == m.Host || m.wasPrompt(m.occupant(h.ID), within) })
 }
 
 // wasPrompt reports whether no heartbeat of a peer has arrived late within some time. p may be nil.

@@ -208,6 +208,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	}
 	m.forgetPeers()
 	m.noteLossyLinks()
+	m.timeBadLinks()
 	rival := m.meetPeers()
 	if m.View == nil {
 		m.found()

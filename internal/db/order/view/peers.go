@@ -47,8 +47,9 @@ type Status struct {
 	Spared     bool `json:"spared,omitempty"`  // by a primary: the receiver, which stops, may end
 	Storing    bool `json:"storing,omitempty"` // see Machine.Abstains
 	CannotVote bool `json:"cannot_vote,omitempty"`
-	Behind     bool `json:"behind,omitempty"` // see Record
-	Apart      bool `json:"apart,omitempty"`  // see Output
+	Behind     bool `json:"behind,omitempty"`    // see Record
+	Apart      bool `json:"apart,omitempty"`     // see Output
+	BadLinks   bool `json:"bad_links,omitempty"` // see Machine.restartedWithBadLinks
 
 	// Predecessor is the listed process of a receiver that has moved, if the sender has proof of its end. Without that
 	// the receiver would withhold a vote on which the sender counts.
@@ -72,6 +73,7 @@ type peer struct {
 
 	arrived       Time // its last heartbeat
 	lateAt        Time // when a heartbeat last came late or the link was lossy, or 0
+	badLinksSince Time // 0 while its links are good; see timeBadLinks
 	stoppingSince Time
 
 	// While this host is the primary.
@@ -215,7 +217,7 @@ func (m *Machine) OwnStatus() Status {
 		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
 		Storing: m.Abstains(), CannotVote: m.cannotVote(),
 		Behind: m.Behind, Apart: m.standsApart(), Completes: m.claim == toComplete,
-		Failover: m.in.Failover, Successor: m.successor,
+		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(),
 	}
 }
 

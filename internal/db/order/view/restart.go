@@ -52,7 +52,7 @@ func (m *Machine) awaitsFullerCopy() bool {
 		case h.Ephemeral:
 			return h.Current && m.lacksWrites() && !m.isLost(h)
 		}
-		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.Patience)
+		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.Patience && !m.passesOver(h.ID))
 	}
 	if slices.ContainsFunc(m.View.Hosts, expected) {
 		return true
@@ -71,7 +71,7 @@ func (m *Machine) stopsWithMore(h Host) bool {
 func (m *Machine) fullerCopy() (best *peer) {
 	for _, h := range m.View.Hosts {
 		p := m.occupant(h.ID)
-		if p == nil || p.Stopping || !m.isFuller(p) {
+		if p == nil || p.Stopping || !m.isFuller(p) || m.passesOver(h.ID) {
 			continue
 		}
 		if best == nil || cmp.Or(m.View.comparePositions(p.Position, best.Position), prefer(best.Ephemeral, p.Ephemeral)) > 0 {

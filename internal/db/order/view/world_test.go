@@ -67,6 +67,7 @@ type host struct {
 	hung *disk  // what a disk that hangs has stored
 	full *files // likewise
 
+	lossy   bool // its links count as lossy, although the model delivers all messages
 	lingers bool // its disk stores a pending view, but does not confirm that
 
 	backup *host // its files at an earlier time
@@ -322,6 +323,7 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		in := h.input()
 		in.Late = append(in.Late, w.lateCopies(i)...)
 		in.InSync = slices.DeleteFunc(in.InSync, func(p Process) bool { return slices.Contains(in.Late, p) })
+		in.Lossy = w.lossyPeers(h)
 		w.describeLights(h, &in)
 		h.out = m.Step(w.time(), in)
 		if h.out.Leads && (!was.Leads || h.record.View.Epoch() != m.View.Epoch()) {
@@ -357,6 +359,15 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		h.votes = nil
 	}
 	return news
+}
+
+func (w *world) lossyPeers(h *host) (lossy []Process) {
+	for _, other := range w.hosts {
+		if other.machine != nil && (h.lossy || other.lossy) {
+			lossy = append(lossy, other.machine.self.Process)
+		}
+	}
+	return lossy
 }
 
 // lateCopies returns those that a primary leaves out because they hold its writes up, although they may be heard.
@@ -616,7 +627,7 @@ func (w *world) apply(e event) {
 		w.ways = [5][5]way{}
 		for i := range w.hosts {
 			h := &w.hosts[i]
-			h.paused, h.hung, h.full, h.refused, h.late = false, nil, nil, false, false
+			h.paused, h.hung, h.full, h.refused, h.late, h.lossy = false, nil, nil, false, false, false
 		}
 	case "heal-links":
 		w.ways = [5][5]way{}
@@ -626,6 +637,8 @@ func (w *world) apply(e event) {
 			h.hung.ballot = h.openBallot().State()
 			h.hung.steps = len(h.steps)
 		}
+	case "lossy":
+		h.lossy = true
 	case "linger":
 		h.lingers = true
 	case "fill":

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"cmp"
+	"slices"
+)
+
+// After all in-sync copies have restarted, the copy with the longest log normally leads, and the others need a full sync
+// from it. If that host has bad links, the full sync may never finish, and a healthy majority would wait for ever.
+//
+// Such a host is therefore treated like one that stays down. It does not campaign, and the others elect one of their own
+// after Config.Patience. If its links recover before that, it leads as usual.
+
+// steadyLeases is for how many leases a link must have had no late heartbeat to count as good here.
+const steadyLeases = 2
+
+// restartedWithBadLinks reports whether this host has restarted, and its links to most voters are late or lossy.
+func (m *Machine) restartedWithBadLinks() bool {
+	return m.isRestarted() && m.isUnsteady(steadyLeases*m.config.Lease)
+}
+
+// timeBadLinks keeps peer.badLinksSince. That time runs only while this host has good links to a majority, because
+// the fault could otherwise be its own.
+func (m *Machine) timeBadLinks() {
+	canJudge := m.View.countHosts(func(h Host) bool { return h.Votes }) > 2 && m.hasSteadyMajority(m.config.Lease)
+	for i := range m.peers {
+		p := &m.peers[i]
+		if canJudge && (p.BadLinks || !m.wasPrompt(p, steadyLeases*m.config.Lease)) {
+			p.badLinksSince = cmp.Or(p.badLinksSince, m.now)
+		} else if !canJudge || m.hears(p) {
+			p.badLinksSince = 0
+		}
+	}
+}
+
+// passesOver reports whether this host has waited long enough for a restarted host with bad links. It never passes over a
+// process that the view lists as in sync, or any host while its own files are known to lack writes.
+func (m *Machine) passesOver(id HostID) bool {
+	occupant := m.occupant(id)
+	waitedFor := func(p peer) bool {
+		isLatest := p.ID == id && (occupant == nil || occupant.Process == p.Process)
+		return isLatest && !m.View.IsCurrent(p.Process) && p.badLinksSince != 0 && m.now-p.badLinksSince >= m.config.Patience
+	}
+	return !m.Behind && slices.ContainsFunc(m.peers, waitedFor)
+}
+
+// defersToSteadyCopy reports whether this host has bad links, and leaves the election to a copy with good ones. The wait
+// is limited, because a host of an earlier release does not pass this one over.
+func (m *Machine) defersToSteadyCopy() bool {
+	canLead := func(p peer) bool {
+		h := m.View.Host(p.ID)
+		return h.Current && h.Votes && m.agrees(&p) && !p.BadLinks && !p.Behind && !p.CannotVote && !p.Stopping
+	}
+	suspect := m.restartedWithBadLinks() || m.cannotTellBadEnd()
+	return suspect && m.now-m.quorumSince < 2*m.config.Patience && slices.ContainsFunc(m.peers, canLead)
+}
+
+// cannotTellBadEnd reports whether this host has restarted and has one bad link, while another link is too new to show
+// whether it is bad as well.
+func (m *Machine) cannotTellBadEnd() bool {
+	isBad := func(p peer) bool { return !m.wasPrompt(&p, steadyLeases*m.config.Lease) }
+	isNew := func(p peer) bool { return !isBad(p) && m.hears(&p) && m.now-p.met < m.config.Lease }
+	return m.isRestarted() && slices.ContainsFunc(m.peers, isBad) && slices.ContainsFunc(m.peers, isNew)
+}
