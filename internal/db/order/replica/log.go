@@ -34,6 +34,11 @@ type Log struct {
 	earliest   view.EpochID // see Rename
 	earliestAt view.Position
 
+	// partsBegin is the beginning of the latest value that has arrived in parts. Only its last part shows whether it is
+	// a patch, which begins with the length of its result. That part may come with a later subscription, so the field
+	// is kept here. It belongs to the goroutine of the subscription, and mu does not guard it.
+	partsBegin string
+
 	// These are tickets. One has the number of refills above the index, so it is valid for one history.
 	last      atomic.Uint64
 	committed atomic.Uint64 // all other copies have the log up to here

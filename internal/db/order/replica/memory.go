@@ -36,9 +36,6 @@ type forecast struct {
 	// rebuilt has the largest EffectCost by key. Each of many APPENDs to one key reports the whole string, which
 	// exists only once.
 	rebuilt map[string]int
-	// partsBegin is the beginning of the latest value that arrives in parts. Only its last part shows whether it is
-	// a patch, which begins with the length of its result.
-	partsBegin string
 }
 
 func (f *forecast) reset() { f.bytes, f.admitted, f.rebuilt = 0, 0, nil }
@@ -76,7 +73,7 @@ func (s *Subscription) forecastPart(c *cache.Change) (gathered int) {
 	if !first {
 		return 0
 	}
-	f.partsBegin = strings.Clone(value.Bytes[:min(len(value.Bytes), binary.MaxVarintLen64)])
+	s.log.partsBegin = strings.Clone(value.Bytes[:min(len(value.Bytes), binary.MaxVarintLen64)])
 	if s.undecoded.isEmpty() {
 		return size
 	}
@@ -88,7 +85,7 @@ func (s *Subscription) forecastPart(c *cache.Change) (gathered int) {
 func (s *Subscription) forecastEffect(c cache.Change) {
 	f := &s.forecast
 	if changelog.IsPart(&c) {
-		c.Element.Value.Bytes = f.partsBegin
+		c.Element.Value.Bytes = s.log.partsBegin
 	}
 	cost, counted := s.target.EffectCost(c), f.rebuilt[c.Element.Key]
 	if cost <= max(counted, changelog.PartSize) {

@@ -96,3 +96,16 @@ func TestSubscriptionChecksItsMemory(t *testing.T) {
 		}
 	}
 }
+
+// Outside a group the first parts of a patch are applied, so the next subscription gets only the last.
+func TestResumedSubscriptionRefusesTheSamePatch(t *testing.T) {
+	const free = 2 * LeastRefused
+	primary, replica := newStore(7, free), newStore(8, 0)
+	primary.writeInParts("k", changelog.FormPatch, string(binary.AppendUvarint(nil, free))+strings.Repeat("v", free/4))
+	replica.free = free
+	for attempt := range 2 {
+		if _, refused := errors.AsType[Refusal](replica.tryToFollow(t, primary)); !refused || replica.log.Index() == 0 {
+			t.Errorf("attempt %d: refused %v, with the log up to %d", attempt, refused, replica.log.Index())
+		}
+	}
+}
