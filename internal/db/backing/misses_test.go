@@ -245,3 +245,20 @@ func TestNextPrimaryWritesWhatTheTierLacks(t *testing.T) {
 		}
 	})
 }
+
+func TestShortBlockingPopFindsAJobInValkey(t *testing.T) {
+	for host := 1; host <= 2; host++ {
+		run(t, cluster.Options{}, func(r rig) {
+			r.turnOn()
+			conn := r.Client(host)
+			conn.Run("RPUSH jobs a", "RPUSH more b")
+			r.leaveToValkey("jobs", "more")
+			r.setTierDelay(1, 300*time.Millisecond)
+			conn.Expect("[jobs a]", "BRPOP", "empty", "jobs", "0.001")
+			conn.Expect("b", "BLMOVE", "more", "active", "LEFT", "LEFT", "0.001")
+			conn.Expect("nil", "BRPOP", "absent", "0.001")
+			conn.Expect("#1", "RPUSH", "absent", "c")
+			conn.Expect("c", "RPOP", "absent")
+		})
+	}
+}

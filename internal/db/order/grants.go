@@ -163,6 +163,9 @@ func (e *Executor) resume(r *Request) {
 	delete(e.core.queue.parked, r.requestKey)
 	r.postponed, r.resumed, r.withdraw = false, true, nil
 	e.runRequest(r)
+	if r.withdrawn {
+		e.withdraw(e.core.queue.parked[r.requestKey])
+	}
 }
 
 // VanishedLights returns the light members that have had no link for some time.

@@ -73,6 +73,9 @@ type Request struct {
 	Decoded any
 	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
 	NeedsReplicas bool
+	// Blocks says that the origin withdraws the request at its timeout. The request then still gets one complete attempt,
+	// even if that has been postponed.
+	Blocks bool
 
 	executor *Executor
 	requestKey
@@ -93,6 +96,7 @@ type Request struct {
 
 	recalls            partial.Wait
 	postponed, resumed bool
+	withdrawn          bool // while it was postponed; see Blocks
 }
 
 type requestKey struct {
@@ -431,7 +435,7 @@ func (e *Executor) runJob(j *job) {
 	case j.tick:
 		e.ticks.runJob()
 	case j.withdraw.id != 0:
-		e.unpark(e.core.queue.parked[j.withdraw])
+		e.withdraw(e.core.queue.parked[j.withdraw])
 	default:
 		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) } // the blocked clients of each origin keep their order
 		for _, r := range slices.SortedFunc(maps.Values(e.core.queue.parked), byID) {
@@ -440,6 +444,14 @@ func (e *Executor) runJob(j *job) {
 			}
 		}
 	}
+}
+
+func (e *Executor) withdraw(r *Request) {
+	if r != nil && r.postponed && r.Blocks {
+		r.withdrawn = true
+		return
+	}
+	e.unpark(r)
 }
 
 func (e *Executor) unpark(r *Request) {

@@ -32,6 +32,7 @@ func (s *scope) lookup(args [][]byte) *command.Command {
 func (s *scope) Prepare(units []forward.Unit) {
 	s.session.BeginBatch()
 	s.clocked = nil
+	s.request.Blocks = s.isBlocking(units)
 	if s.bound == nil {
 		s.recall(units)
 	}

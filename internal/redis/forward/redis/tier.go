@@ -30,6 +30,16 @@ func (s *scope) readAhead(units []forward.Unit) (lacking bool) {
 	})
 }
 
+// isBlocking reports whether a request is a command such as BRPOP, which an origin always sends by itself. Its timeout must
+// not end the wait for the tier, or it would answer nil although the list has an item.
+func (s *scope) isBlocking(units []forward.Unit) bool {
+	if len(units) != 1 || units[0].Multi || len(units[0].Commands) != 1 {
+		return false
+	}
+	cmd := s.lookup(units[0].Commands[0])
+	return cmd != nil && cmd.Has(command.Blocking)
+}
+
 // answerMissed ends a request whose first unit has missed.
 func (s *scope) answerMissed() {
 	if s.listing.Command != nil {
