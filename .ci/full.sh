@@ -12,7 +12,7 @@ full_background=(heavy cross)
 
 # The packages and tests that have steps of their own, here or in the search.
 own_packages='^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$'
-own_tests='^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$'
+own_tests='^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestPlannedFailovers.*|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$'
 
 # All other tests that the gate has skipped, in whole or in part: a new test needs no entry here.
 step_processes() {
@@ -73,12 +73,12 @@ step_capacity() { real_processes; gotest ./benchmarks/redis -run "^($capacity_te
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 
-# Ten times the memory of a host, on a Valkey Cluster.
+# Ten times the memory of a host on a Valkey Cluster, and twenty planned failovers of a Cluster and under Sentinel.
 step_tier() {
   local status=0
   real_processes
   named test/acceptance TestBeyondMemory || status=1
-  named internal/db/backing TestValkeyCluster || status=1
+  named internal/db/backing TestValkeyCluster TestPlannedFailoversUnderSentinel TestPlannedFailoversOfACluster || status=1
   return $status
 }
 

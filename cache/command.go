@@ -90,6 +90,8 @@ type Command struct {
 	// Checked says that the write has been admitted together with others, so that neither lack of room nor
 	// the beginning of a stop refuses it any more.
 	Checked bool
+	// AllowOOM says that the write shrinks or moves data, as a pop does, so that a full backing tier does not refuse it.
+	AllowOOM bool
 	// Now, unless 0, is the time of the transaction or command that a write belongs to (ms since 1970, on the
 	// node's clock). It decides whether the element has expired, and a new lifetime counts from it.
 	Now int64

@@ -390,6 +390,8 @@ type RemoteStatus struct {
 	Stage   string        `json:"stage,omitempty"`      // of a tier that has all keys: copying, on or returning
 	Denied  []string      `json:"denied,omitempty"`     // of such a tier, on the primary: the rules that the ACL of its user lacks
 	Evicts  string        `json:"evicts,omitempty"`     // likewise: which master has a policy that evicts
+	// LacksReplica lists, likewise, the masters of which a replica is down or stuck.
+	LacksReplica []string `json:"lacks_replica,omitempty"`
 
 	Queued int           `json:"queued"`           // changes waiting to be written
 	Lag    time.Duration `json:"lag_ns,omitempty"` // age of the oldest of them

@@ -518,7 +518,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Tier lacks rights"
-          description: "lateral status has the details. Why it matters: without +info evictions go unnoticed, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there. What to do: add these rules with ACL SETUSER on every server of the tier."
+          description: "lateral status has the details. Why it matters: without +info evictions go unnoticed and a failover can lose writes, without +wait heavy writing is slower, without +eval trimming frees no memory in a full Valkey, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there. What to do: add these rules with ACL SETUSER on every server of the tier."
 
       - alert: LateralTierEvicts
         expr: lateral_health_problems{code="tier-evicts"} > 0
@@ -533,6 +533,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Tier has lost keys"
           description: "lateral status has the details. Why it matters: the hosts have given it again what their memory holds, but other keys may be missing or have older values. What to do: restore a backup unless the keys are a cache, and give Valkey appendonly yes and maxmemory-policy noeviction. To end this alert, on any host: lateral acknowledge."
+
+      - alert: LateralTierReplica
+        expr: lateral_health_problems{code="tier-replica"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Tier lacks a replica"
+          description: "lateral status has the details. Why it matters: writes no longer wait for it, so a failover or crash of that master can lose keys. What to do: bring the replica back; if it was removed on purpose, this warning ends after a day."
 
       - alert: LateralTooFewCopies
         expr: lateral_health_problems{code="too-few-copies"} > 0

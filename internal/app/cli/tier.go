@@ -21,12 +21,15 @@ import (
 
 type tierCmd struct {
 	Action  string   `arg:"" optional:"" enum:",on,off" default:"" help:"on or off. Without it the command shows the tier."`
-	Servers []string `arg:"" optional:"" help:"HOST:PORT of some nodes of a Valkey Cluster, or of one server."`
+	Servers []string `arg:"" optional:"" help:"HOST:PORT of some nodes of a Valkey Cluster, of one server, or of the Sentinels."`
 
 	Prefix  string `placeholder:"TEXT" default:"lateral" help:"Begins the names of the keys in Valkey. Each cluster needs its own."`
 	Merge   bool   `xor:"keys" help:"Make the keys that Valkey has with that prefix the cluster's, as after the loss of all hosts."`
 	Replace bool   `xor:"keys" help:"Delete those keys first."`
 	Force   bool   `xor:"keys" help:"Give up the keys of a tier that is lost, and go on with these servers or without a tier."`
+
+	Sentinel             string `placeholder:"NAME" help:"The servers are Sentinels, which monitor the master with this name."`
+	SentinelPasswordFile string `placeholder:"FILE" help:"A file with the Sentinels' password, which all hosts get; - asks for it."`
 
 	User         string `placeholder:"NAME" help:"Valkey's ACL user."`
 	PasswordFile string `placeholder:"FILE" help:"A file with Valkey's password, which all hosts get; - asks for it."`
@@ -52,6 +55,7 @@ interrupted command goes on in the cluster.
 Examples:
 
   lateral tier on 10.0.0.7:7000,10.0.0.8:7000
+  lateral tier on --sentinel mymaster 10.0.0.7:26379,10.0.0.8:26379
   lateral tier
   lateral tier off`
 }
@@ -107,6 +111,8 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 		return r, &console.Problem{Saw: "only lateral tier on takes servers"}
 	case (c.CertFile == "") != (c.KeyFile == ""):
 		return r, &console.Problem{Saw: "--cert-file and --key-file go together", Do: "give both, or neither"}
+	case c.SentinelPasswordFile != "" && c.Sentinel == "":
+		return r, &console.Problem{Saw: "--sentinel-password-file needs --sentinel", Do: "add --sentinel with the name of the master"}
 	case c.Action == "":
 		return backing.Request{Action: backing.Show}, nil
 	case c.Action == "off":
@@ -115,7 +121,7 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 	r = backing.Request{Action: backing.TurnOn, Merge: c.Merge, Replace: c.Replace, Force: c.Force}
 	server := &r.Server
 	server.Servers = strings.FieldsFunc(strings.Join(c.Servers, ","), func(r rune) bool { return r == ',' || r == ' ' })
-	server.KeyPrefix, server.UserName = c.Prefix, c.User
+	server.KeyPrefix, server.UserName, server.MasterName = c.Prefix, c.User, c.Sentinel
 	server.UseTLS = c.TLS || c.CAFile != "" || c.CertFile != ""
 	if err := server.Check(); err != nil {
 		return r, err
@@ -123,14 +129,21 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 	if err := c.readFiles(server); err != nil {
 		return r, err
 	}
-	switch c.PasswordFile {
-	case "":
-	case "-":
-		server.Password, err = s.ReadSecret(ctx, "Valkey's password")
-	default:
-		server.Password, err = secret.ReadPassword(c.PasswordFile)
+	server.Password, err = readTierPassword(ctx, s, c.PasswordFile, "Valkey's password")
+	if err == nil {
+		server.SentinelPassword, err = readTierPassword(ctx, s, c.SentinelPasswordFile, "The Sentinels' password")
 	}
 	return r, err
+}
+
+func readTierPassword(ctx context.Context, s *console.Streams, file, prompt string) (string, error) {
+	switch file {
+	case "":
+		return "", nil
+	case "-":
+		return s.ReadSecret(ctx, prompt)
+	}
+	return secret.ReadPassword(file)
 }
 
 func (c *tierCmd) readFiles(server *backing.Server) (err error) {

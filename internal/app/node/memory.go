@@ -149,7 +149,7 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Region.Name()))
 	}
 	if b := m.hosted.Backing(); b != nil && c.Origin == cache.Application && !c.Checked {
-		return b.CheckWrite(c.Op, c.Key)
+		return b.CheckWrite(c)
 	}
 	return nil
 }

@@ -32,6 +32,8 @@ type beacon struct {
 	// Valkey moves the keys of a slot by itself, so only a field that is written after the move covers them.
 	Share masters.Share `json:"share,omitzero"`
 	Moved uint64        `json:"moved,omitempty"` // the last Time that does not cover a move; 0 once the log has a later one
+
+	Replicas replicaSet `json:"replicas,omitzero"` // only in a checkpoint; a lane keeps it in its replicaTracker
 }
 
 // beacons has the beacon of each master at one checkpoint.
@@ -43,13 +45,34 @@ type beacons struct {
 }
 
 // appendBeacon ends a request. next is the time of the field that it writes, or 0.
-func (w *writer) appendBeacon(commands []masters.Command, l *lane, writes bool) (_ []masters.Command, next uint64) {
+func (w *writer) appendBeacon(commands []masters.Command, l *lane, b *batch) (_ []masters.Command, next uint64) {
 	key, last := w.KeyInSlot(l.confirmed.Slot), l.confirmed.Time
-	if writes {
+	if b.writes {
 		next = max(w.tier.now(), last+1)
-		commands = append(commands, masters.Command{"HSET", key, strconv.FormatUint(next, 10), strconv.FormatUint(last, 10)})
+		field, predecessor := strconv.FormatUint(next, 10), strconv.FormatUint(last, 10)
+		commands = append(commands, masters.Command{"HSET", key, field, predecessor})
+		if b.full && !l.lacksEval.Load() { // the HSET then only tests whether the master is still full
+			commands = append(commands, masters.ReplaceField(key, field, predecessor))
+		}
 	}
 	return append(commands, masters.Command{"HGETALL", key}), next
+}
+
+// beaconWriteError is given the commands of appendBeacon that write, and their replies. It returns nil if one of them has
+// stored the field, and notes in the batch whether the master is full.
+func (l *lane) beaconWriteError(b *batch, writes []masters.Command, replies []masters.Reply) error {
+	if len(writes) == 0 {
+		return nil
+	}
+	err := replies[0].Err
+	b.full = masters.IsFull(err)
+	if len(writes) > 1 {
+		l.noteReplaced(writes[1], replies[1].Err)
+		if replies[1].Err == nil {
+			return nil
+		}
+	}
+	return err
 }
 
 // headOf returns the latest field of a beacon that counts, and the fields before its predecessor.
@@ -72,9 +95,8 @@ func headOf(fields map[string]string) (head uint64, useless []string) {
 
 var errOtherBeacon = errors.New("another primary or a loss has changed the master meanwhile")
 
-// testBeacon is given the replies to the commands of appendBeacon. After nil the batch is stored.
-func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written uint64, replies []masters.Reply) error {
-	read := &replies[len(replies)-1]
+// testBeacon is given the results of the commands of appendBeacon. After nil the master has stored the batch.
+func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
 	fields, err := read.AsStrMap()
 	if err != nil || read.Err != nil {
 		return cmp.Or(read.Err, err)
@@ -82,7 +104,12 @@ func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written u
 	head, useless := headOf(fields)
 	w.mu.Lock()
 	lost := head < l.logged
-	if head < l.confirmed.Time {
+	if head != l.confirmed.Time && (head != written || written == 0) { // the master may lack batches that it has acknowledged
+		l.replicas.forgetBeacons()
+		w.resendLocked(l)
+	}
+	// The receipts do not cover writes that the replicas had acknowledged, nor keys that came with a moving slot.
+	if head < l.replicated || (head < l.confirmed.Time && l.confirmed.Moved != 0) {
 		w.rewindLocked()
 	}
 	w.mu.Unlock()
@@ -95,11 +122,11 @@ func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written u
 	l.garbage = appendDeletion(l.garbage, w.KeyInSlot(l.confirmed.Slot), useless)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l.confirmed.Time, l.logged = head, min(l.logged, head)
-	if replies[0].Err == nil && (lost || (written != 0 && head != written)) {
+	l.confirmed.Time, l.replicated, l.logged = head, min(l.replicated, head), min(l.logged, head)
+	if writeErr == nil && (lost || (written != 0 && head != written)) {
 		return errOtherBeacon
 	}
-	return replies[0].Err
+	return writeErr
 }
 
 func describeLoss(addr string, head uint64) string {
@@ -128,16 +155,17 @@ func (w *writer) repair() {
 // examine looks for what a beacon does not show, after one that was tested at a time. It reports whether the lane has ended.
 func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.Time, withTrial bool) (retired bool) {
 	denied, next := l.denied, l.confirmed
-	if withTrial {
-		denied = w.Denied(ctx, addr)
-		w.lacksPersist.Store(slices.Contains(denied, "+persist"))
-	}
 	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
+	if withTrial {
+		denied = w.Denied(ctx, addr, info)
+		w.lacksPersist.Store(slices.Contains(denied, "+persist"))
+		l.lacksEval.Store(slices.Contains(denied, "+eval"))
+	}
 	evicts := info.CheckPolicy(addr)
 	if info != "" && (nodes != "" || next.Share.Node == "") { // a new process is judged by both texts together
 		next.Addr, next.Run = addr, info.Field("run_id")
-		next.Evicted, _ = strconv.ParseUint(info.Field("evicted_keys"), 10, 64)
+		next.Evicted = info.Number("evicted_keys")
 	}
 	next.Share = cmp.Or(nodes.Own(), next.Share)
 	if next.Share.Moving || (l.confirmed.Share.Node != "" && next.Share.Slots != l.confirmed.Share.Slots) {
@@ -180,6 +208,7 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	retired = l.addr == addr && w.byMaster[addr] != l
 	if retired {
 		delete(w.lanes, next.Slot)
+		w.resendLocked(l)
 	}
 	return retired
 }

@@ -56,7 +56,7 @@ func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 	for ; ctx.Err() == nil; sleep.For(ctx, poll) {
 		fails := w.Failure().Exceeds(w.Timeout) // a key without a master is never tried
 		w.mu.Lock()
-		hasRoom := (w.backlog < most || fails) && w.found < most+mayFail
+		hasRoom := (w.backlog < most || fails) && w.found < most+mayFail && !w.awaitsReplicasLocked()
 		w.mu.Unlock()
 		if hasRoom {
 			break

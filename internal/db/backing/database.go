@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -117,6 +116,9 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 	}
 	if w := d.tier.current(); w != nil {
 		w.add(d, e, time, false)
+		if op == cache.RemoveAll {
+			w.dropFlushed(d)
+		}
 	}
 }
 
@@ -131,24 +133,7 @@ func (d *Database) Evicting(e cache.Element) {
 // prolonged its life, which are not in the log, or after a loss all of it.
 func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	p := w.pass.Load()
-	return idles(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), false) == nil)
-}
-
-// CheckWrite refuses a write if the master of its key is full, or has failed for longer than the time limit.
-func (d *Database) CheckWrite(op cache.Op, key string) error {
-	const most = format.MaxFloors / 2
-	k, many := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: key}})
-	if many {
-		all := d.floors.get()
-		if op != cache.RemoveAll && all[k].IsZero() && len(all) >= most {
-			return fmt.Errorf("%w: the remote tier keeps the removals of %d prefixes, groups and tags until the region is cleared", cache.ErrTooLarge, most)
-		}
-		key = ""
-	}
-	if w := d.tier.current(); w != nil {
-		return w.checkWrite(d.nameOf(key), many || op == cache.Remove)
-	}
-	return nil
+	return idles(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), &cache.Command{Op: cache.Merge}) == nil)
 }
 
 // Crowded reports whether a client has to call Await before its next write.

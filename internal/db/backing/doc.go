@@ -16,6 +16,20 @@
 // A write counts when the log has committed it. Its reply is in the log, and is only delayed until Valkey has the write.
 // Valkey may be behind the log, so only the primary reads it for a command (pins.go), and a follower relays what it lacks.
 //
+// A lane sends small values in batches (batch.go), and large ones on a separate connection (upload.go). Which writes
+// the primary accepts while Valkey is slow, full or down is decided in admit.go.
+//
+// # Replicas
+//
+// A failover by Sentinel promotes a replica while the old master still accepts writes, and those writes are later
+// discarded. So a reply waits only for the master, but the position passes a write only when the replicas have it too.
+// Until then the writer keeps a receipt for it, and sends it again if the master changes (receipts.go).
+//
+// The lane reads INFO after a beacon, on the same connection, which gives a replication offset that covers the beacon.
+// A later INFO shows when all replicas have acknowledged that offset (replicas.go). WAIT only makes them acknowledge
+// sooner, so the tier also works for a user who may not send it. A replica that is missing or behind for ten seconds
+// is reported, and writes continue without it.
+//
 // # Late commands
 //
 // A Cluster cannot check one fence across its slots, so a deposed primary's commands may still arrive. They commute with
@@ -49,7 +63,8 @@
 // The setting, and the requests and replies of the service order.Tiers, are JSON: Setting, Request and Report.
 //
 // A position is the byte 4 and the JSON of type note. In the log it is a mark. In the files and in a refill it is the
-// value of a record of the kind journal.Touched without a key. Builds that know no positions skip both.
+// value of a record of the kind journal.Touched without a key. Builds that know no positions skip both, and all builds
+// ignore JSON fields that they do not know.
 //
 // Keys and floors have the format of package remote. A beacon is the hash PREFIX:%{N}, where N is hashed to its slot.
 package backing

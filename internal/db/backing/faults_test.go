@@ -81,11 +81,12 @@ func TestReplyWaitsForValkeyButNeverFailsByIt(t *testing.T) {
 				t.Errorf("h%d: the writes under way get %s", host, replies)
 			}
 			time.Sleep(time.Second)
-			if reply := conn.Words("LPOP jobs"); !strings.Contains(reply, "does not answer") {
+			if reply := conn.Words("SET other v"); !strings.Contains(reply, "does not answer") {
 				t.Errorf("h%d: a later write gets %s", host, reply)
 			}
+			conn.Expect("#3", "INCR", "n") // memory has to keep that key anyway
 			r.Heal()
-			conn.Until("#3", "INCR", "n")
+			conn.Until("OK", "SET", "other", "v")
 			r.leaveToValkey("jobs")
 			conn.Expect("[b]", "LRANGE", "jobs", "0", "-1")
 		})
@@ -196,7 +197,7 @@ func TestMasterThatIsDownFailsOnlyItsKeys(t *testing.T) {
 		for i, key := range others {
 			conn.Expect("OK", "SET", key, page(i))
 		}
-		for _, request := range []string{"GET " + own[2], "SET " + own[2] + " v", "MSET " + others[0] + " v " + own[2] + " v", "RENAME " + own[0] + " " + others[0]} {
+		for _, request := range []string{"GET " + own[2], "SET " + own[2] + " v", "MSET " + others[0] + " v " + own[2] + " v", "RENAME " + own[0] + " " + own[2]} {
 			if reply := conn.Words(request); !strings.Contains(reply, "does not answer") {
 				t.Errorf("%s: %s", request, reply)
 			}
@@ -236,6 +237,7 @@ func TestFullValkeyTakesRemovals(t *testing.T) {
 		r.turnOn()
 		conn := r.Client(2)
 		conn.Run("MSET a 1 b 2")
+		r.valkey.Deny("eval") // so not even a tombstone can be stored
 		r.valkey.SetFull(true)
 		conn.Run("SET c 3", "DEL a")
 		if reply := conn.Words("SET d 4"); !strings.HasPrefix(reply, "-OOM") {

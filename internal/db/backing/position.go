@@ -3,7 +3,6 @@
 package backing
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -23,13 +22,15 @@ import (
 
 const (
 	// checkpointEvery is the time between two checkpoints while keys change. The log gets each one only at the time
-	// of the next. So memory still has the last writes that a replica of Valkey lacks at a failover, and a busy
+	// of the next. So memory still has the last writes of a master that crashes without a replica, and a busy
 	// collection stays on all copies, so that the log needs only its effects.
 	checkpointEvery = 100 * time.Millisecond
 	// checkpointBytes of changes cause one earlier, since memory cannot evict them.
 	checkpointBytes = 512 << 10
 	// maxExceptions bounds the keys that a position passes although Valkey lacks them.
 	maxExceptions = 1 << 14
+	// replicaAckInterval is how often a replica of Valkey acknowledges its offset without being asked.
+	replicaAckInterval = time.Second
 )
 
 // A note carries the position of one database through the log, the files and a refill.
@@ -144,22 +145,41 @@ func (w *writer) prepareLocked() *checkpoint {
 		return nil
 	}
 	for _, c := range w.changes {
-		p, oldest := next.databases[c.db], min(c.first.time, cmp.Or(c.later.time, now))
-		if p == nil {
-			continue
-		}
-		p.complete = min(p.complete, oldest-1)
-		if young := c.first.round.began.After(overdue); young || len(p.Except) == maxExceptions {
-			p.Time = min(p.Time, oldest-1)
-			c.db.moved.CompareAndSwap(false, young)
-		} else {
-			p.Except[store.ExceptionOf(c.element.Key)] = true
+		if !c.isStored() {
+			next.exclude(c, c.oldest(), c.first.round.began.After(overdue))
 		}
 	}
 	for _, l := range w.lanes {
-		next.beacons.All = append(next.beacons.All, l.confirmed)
+		overdue := overdue
+		if l.lacksWait() {
+			overdue = overdue.Add(-replicaAckInterval)
+		}
+		for _, r := range l.receipts {
+			for _, write := range r.writes {
+				next.exclude(write.change, write.time, write.round.began.After(overdue))
+			}
+		}
+		b := l.confirmed
+		b.Time, b.Replicas = l.replicated, l.replicas.replicaSet
+		next.beacons.All = append(next.beacons.All, b)
 	}
 	return next
+}
+
+// exclude keeps a checkpoint from covering the write of a key at a version time. The position stays before a young write,
+// and names an older one as an exception.
+func (cp *checkpoint) exclude(c *change, time uint64, young bool) {
+	p := cp.databases[c.db]
+	if p == nil {
+		return
+	}
+	p.complete = min(p.complete, time-1)
+	if young || len(p.Except) == maxExceptions {
+		p.Time = min(p.Time, time-1)
+		c.db.moved.CompareAndSwap(false, young)
+	} else {
+		p.Except[store.ExceptionOf(c.element.Key)] = true
+	}
 }
 
 func (d *Database) setPosition(p *store.Position) {
@@ -225,12 +245,19 @@ func appendNote(to journal.Sink, text string) {
 
 // Follow is given each position of the primary's log, and does not keep the text.
 func (d *Database) Follow(text string) error {
-	losses := d.tier.beacons.Load().Losses
+	before := d.tier.beacons.Load()
 	if err := d.readNote(text); err != nil {
 		return err
 	}
-	if d.tier.beacons.Load().Losses != losses {
+	after := d.tier.beacons.Load()
+	if after.Losses != before.Losses {
 		d.tier.repairDue.Store(true)
+	}
+	for _, b := range after.All { // as the next primary, this host must not use a master that the log has left behind
+		known := slices.ContainsFunc(before.All, func(old beacon) bool { return old.Slot == b.Slot && old.Addr == b.Addr })
+		if !known && b.Addr != "" {
+			d.tier.Client().Expect(b.Slot, b.Addr)
+		}
 	}
 	appendNote(d.files, strings.Clone(text))
 	d.table.Evict()

@@ -35,7 +35,7 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 		defer cancel()
 		w.await(ctx, 0)
 	}
-	if w != nil && idles(&e) && w.checkWrite("", false) == errBehind {
+	if w != nil && idles(&e) && w.isBehind() {
 		return cache.Element{}, false, errBehind
 	}
 	return e, true, nil
@@ -166,7 +166,11 @@ func (d *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []strin
 	if err != nil {
 		return nil, 0, err
 	}
-	page, next, err := d.tier.Client().Scan(ctx, d.nameOf("")+":", cursor, n)
+	var page []string
+	err = d.repeatAfterFailover(func() (err error) {
+		page, next, err = d.tier.Client().Scan(ctx, d.nameOf("")+":", cursor, n)
+		return err
+	})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -183,12 +187,26 @@ func (d *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []strin
 
 // Count returns how many live keys match. It reads the names of all keys of the tier.
 func (d *Database) Count(ctx context.Context, match func(key string) bool) (n int, err error) {
-	err = d.eachHead(ctx, false, func(h *Head) {
-		if match(h.Key) {
-			n++
-		}
+	err = d.repeatAfterFailover(func() error {
+		n = 0
+		return d.eachHead(ctx, false, func(h *Head) {
+			if match(h.Key) {
+				n++
+			}
+		})
 	})
 	return n, err
+}
+
+// repeatAfterFailover calls list again if it has failed while a master was replaced, which closes its connections.
+func (d *Database) repeatAfterFailover(list func() error) error {
+	for {
+		before := d.tier.Client().Layout()
+		err := list()
+		if err == nil || slices.Equal(before.Masters, d.tier.Client().Layout().Masters) {
+			return err
+		}
+	}
 }
 
 // Size returns about how many keys the tier has, and how much memory they would take.

@@ -48,11 +48,12 @@ type Setting struct {
 	Undone string `json:"undone,omitempty"`
 }
 
-// A Server says how the hosts reach the tier. Password and CA take the place of the files that Remote names.
+// A Server says how the hosts reach the tier. The passwords and CA take the place of the files that Remote names.
 type Server struct {
 	ccf.Remote
-	Password string `json:"password,omitempty"`
-	CA       string `json:"ca,omitempty"` // PEM
+	Password         string `json:"password,omitempty"`
+	SentinelPassword string `json:"sentinel_password,omitempty"`
+	CA               string `json:"ca,omitempty"` // PEM
 }
 
 // ParseSetting is the inverse of Setting.Text.

@@ -3,6 +3,7 @@
 package backing
 
 import (
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -44,13 +45,16 @@ func (d *Database) Status() cache.RemoteStatus {
 		return st
 	}
 	noteRefusal := func(f masters.Failure) {
-		lasts := f.Exceeds(w.Timeout) || masters.Is(f.Err, "OOM")
+		lasts := f.Exceeds(w.Timeout) || masters.IsFull(f.Err)
 		if lasts && st.Refuses == "" && st.Works {
 			st.Refuses, st.Cause = f.Err.Error(), remote.CauseOf(f.Err.Error())
 		}
 	}
 	now := time.Now()
 	w.each(d, func(c *change) {
+		if c.isStored() {
+			return
+		}
 		st.Queued, st.Lag = st.Queued+1, max(st.Lag, now.Sub(c.first.round.began))
 		noteRefusal(masters.Failure{Since: c.first.round.began, Err: c.err})
 	})
@@ -58,11 +62,18 @@ func (d *Database) Status() cache.RemoteStatus {
 	defer w.mu.Unlock()
 	for _, l := range w.lanes {
 		noteRefusal(l.failure)
+		if l.full {
+			noteRefusal(masters.Failure{Err: fmt.Errorf("%s: %w", l.addr, masters.ErrFull)})
+		}
+		if l.replicas.lacksReplica(now) {
+			st.LacksReplica = append(st.LacksReplica, l.addr)
+		}
 		st.Denied = append(st.Denied, l.denied...)
 		if l.evicts != nil {
 			st.Evicts = max(st.Evicts, l.evicts.Error())
 		}
 	}
+	slices.Sort(st.LacksReplica)
 	slices.Sort(st.Denied)
 	st.Denied = slices.Compact(st.Denied)
 	return st

@@ -87,7 +87,7 @@ func (w *writer) sweepPage(ctx context.Context, names []string) error {
 	}
 	var second []masters.Command
 	for i, reply := range w.Do(ctx, commands...) {
-		if c := commands[i]; c[0] == "HSET" && (reply.Err == nil || masters.Is(reply.Err, "OOM")) {
+		if c := commands[i]; c[0] == "HSET" && (reply.Err == nil || masters.IsFull(reply.Err)) {
 			second = append(second, masters.Command{"HDEL", c[1], strings.TrimSuffix(c[2], emptied)})
 		}
 	}

@@ -27,6 +27,8 @@ type Config struct {
 	Open func(region string) *Database
 	// MayWrite reports whether every copy keeps what Valkey lacks. A host does so once it has applied the setting.
 	MayWrite func() bool
+	// Room returns the memory for keys of the smallest host that holds them, or 0 if there is no limit.
+	Room func() int64
 	// ReportLoss returns nil when the cluster has stored that Valkey has lost keys.
 	ReportLoss func(ctx context.Context, what string) error
 }

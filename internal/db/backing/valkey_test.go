@@ -85,16 +85,17 @@ func asManualUser(servers []*redistest.Server) backing.Request {
 	return request
 }
 
-// disturbQueue reshards Valkey, fails it over, kills a master and moves the primary, while both hosts work on queues that
-// leave memory between their turns. Each job has to come once and in order.
-func (r rig) disturbQueue(servers []*redistest.Server) {
+// workOnQueues has both hosts work on queues that leave memory between their turns, until stop is called. Each job has to
+// come once and in order. With mayRefuse, a command that the tier refuses is repeated.
+func (r rig) workOnQueues(mayRefuse bool) (stop func()) {
 	const queues = 500
+	var stops []func()
 	for host := range r.Nodes {
 		conn := r.Client(host)
 		persist := func(request ...string) string {
 			for {
 				conn.SetDeadline(time.Now().Add(lab.Patience))
-				if reply := conn.Do(request...); !strings.Contains(reply, "remote tier") { // such a refusal has had no effect
+				if reply := conn.Do(request...); !mayRefuse || !strings.Contains(reply, "remote tier") { // such a refusal has had no effect
 					return reply
 				}
 			}
@@ -105,7 +106,7 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 				r.T.Errorf("h%d: job %s, want %d", host, job, i)
 			}
 		}
-		stop := meanwhile(func(i int) {
+		stopPushing := meanwhile(func(i int) {
 			r.evict(1, queue(i))
 			r.evict(2, queue(i))
 			persist("RPUSH", queue(i), fmt.Sprint(i))
@@ -113,15 +114,26 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 				pop(i - queues)
 			}
 		})
-		defer func() {
-			pushed := stop()
+		stops = append(stops, func() {
+			pushed := stopPushing()
 			for i := max(pushed-queues, 0); i < pushed; i++ {
 				pop(i)
 			}
-		}()
+			r.T.Logf("h%d has done %d jobs", host, pushed)
+		})
 	}
+	return func() {
+		for _, stop := range stops {
+			stop()
+		}
+	}
+}
+
+// disturbQueue reshards Valkey, fails it over, kills a master and moves the primary, while both hosts work on queues.
+func (r rig) disturbQueue(servers []*redistest.Server) {
+	defer r.workOnQueues(true)()
 	promoted := func(s *redistest.Server) {
-		s.Until("it is a master", func() bool { return strings.HasPrefix(s.CLI("ROLE"), "master") })
+		s.Until("it is a master", func() bool { return isMaster(s) })
 	}
 	for _, step := range []func(){
 		func() {
@@ -220,11 +232,15 @@ func TestHostsStartWithoutTheNamedServer(t *testing.T) {
 }
 
 func TestTierFollowsSentinel(t *testing.T) {
-	master, replica, sentinels := redistest.Sentinel(t, 1, "secret", "")
+	master, replica, sentinels := redistest.Sentinel(t, 1, "secret", "watch")
 	r := rig{cluster.New(t, cluster.Options{}), sentinels[0].Addr(), nil}
 	r.Boot(1)
 	request := onRequest(r.server)
 	request.Server.MasterName, request.Server.Password = "mymaster", "wrong"
+	r.expectRefusal(request, "the Sentinels refuse the login")
+	request.Server.MasterName, request.Server.Password = "", "watch"
+	r.expectRefusal(request, "is a Sentinel")
+	request.Server.MasterName, request.Server.SentinelPassword = "mymaster", "watch"
 	r.expectRefusal(request, "WRONGPASS")
 	request.Server.Password = "secret"
 	r.turn(request, backing.On)

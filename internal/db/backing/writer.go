@@ -4,8 +4,6 @@ package backing
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,7 +13,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/format"
 )
 
 // A writer gives Valkey the keys that have changed after the position. It ends with its term, and passes nothing on:
@@ -37,8 +35,9 @@ type writer struct {
 	mu       sync.Mutex         // guards what follows, and all changes, rounds and lanes; it is taken under the lock of a shard
 	changes  map[string]*change // by the name of the key in Valkey
 	parked   []*change          // those that wait for a lane, or for their next attempt
-	bytes    int                // of all changes
-	flowing  int                // of the changes that have not failed
+	large    map[*change]bool   // the pending changes of more than masters.LargeBytes
+	bytes    int                // of all pending changes
+	flowing  int                // of the pending changes that have not failed
 	backlog  int                // counts the changes of a scan or comparison that have not been tried
 	found    int                // the same, with those that have failed
 	unlogged int                // bytes that have changed since the last checkpoint
@@ -49,6 +48,11 @@ type writer struct {
 	byMaster map[string]*lane
 	losses   uint64      // see beacons
 	prepared *checkpoint // the next one for the log, or nil
+
+	stored           int           // counts the changes that wait only for replicas; see receipt
+	unreplicated     int           // their bytes
+	maxUnreplicated  int64         // above this, clients wait for the replicas
+	replicasCaughtUp chan struct{} // is closed when they no longer have to; nil unless a client waits
 }
 
 // A pass is one round of scans and comparisons.
@@ -56,18 +60,35 @@ type pass struct {
 	repairs bool // Valkey is new, or has lost keys
 }
 
-// A change is a key that Valkey may lack. An element without a key stands for the floors of its database.
+// A change is a key that Valkey may lack. It is pending until the master has its latest element, and then stored until
+// the replicas have that too. An element without a key stands for the floors of its database.
 type change struct {
 	db      *Database
 	name    string
 	element cache.Element // the latest, which shares its value with memory
 	bytes   int
-	// first is the oldest write that Valkey lacks. later is the oldest one since the change was sent, if its round is not nil.
+	// first is the oldest write that the master lacks, and later the oldest one since the change was sent. Their rounds
+	// are nil if there is no such write.
 	first, later     unwritten
 	sent, background bool
 	err              error // of the last attempt
 	outdated         bool  // Valkey has a later version than the element
 	retryAt          time.Time
+	receipts         int  // how many receipts list it
+	dropped          bool // see dropLocked
+
+	abortUpload func() // nil unless the uploader is sending it
+	uploaded    *item  // what the uploader has sent, until a batch takes it
+}
+
+func (c *change) isStored() bool { return c.first.round == nil }
+
+// oldest returns the version time of the oldest write of a pending change.
+func (c *change) oldest() uint64 {
+	if c.later.round == nil {
+		return c.first.time
+	}
+	return min(c.first.time, c.later.time)
 }
 
 type unwritten struct {
@@ -89,7 +110,7 @@ func (t *Tier) write(ctx context.Context, term *order.Term) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w := &writer{link: t.link.Load(), tier: t, term: term, began: time.Now(), ended: ctx.Done(), changes: map[string]*change{},
-		layout: new(masters.Layout), lanes: map[int]*lane{}}
+		large: map[*change]bool{}, layout: new(masters.Layout), lanes: map[int]*lane{}}
 	for _, due := range []*chan struct{}{&w.rerouteDue, &w.scanDue, &w.compareDue, &w.sweepDue, &w.checkpointDue, &w.checkpointUrgent} {
 		*due = make(chan struct{}, 1)
 	}
@@ -104,6 +125,7 @@ func (t *Tier) write(ctx context.Context, term *order.Term) {
 	for !t.c.MayWrite() && ctx.Err() == nil {
 		sleep.For(ctx, poll)
 	}
+	w.AwaitLayout(ctx)
 	w.resumeLanes(ctx)
 	w.tasks.Go(func() { w.compare(ctx) })
 	w.tasks.Go(func() { w.sweep(ctx) })
@@ -118,35 +140,55 @@ func (t *Tier) write(ctx context.Context, term *order.Term) {
 func (w *writer) add(d *Database, e cache.Element, time uint64, background bool) {
 	name, bytes := d.nameOf(e.Key), 0
 	if !background {
-		bytes = len(e.Key) + e.Value.Size() + changeWeight
+		bytes = weightOf(&e)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := w.changes[name]
+
+	// A small value or a removal must not wait for the large value that it replaces, which Valkey may never accept.
+	if c != nil && !c.isStored() && isLarge(&c.element) && !isLarge(&e) {
+		time = min(time, c.oldest())
+		w.dropLocked(c)
+		c = nil
+	}
+
 	if c == nil {
-		c = &change{db: d, name: name, background: background}
+		c = &change{db: d, name: name}
 		w.changes[name] = c
-		w.routeLocked(c)
 	} else {
 		w.countLocked(c, -1)
 	}
+	queued := !c.isStored()
 	c.element, c.bytes, c.outdated = e, bytes, false
-	w.countLocked(c, 1)
 	if c.sent {
 		w.joinLocked(&c.later, time)
 	} else {
 		w.joinLocked(&c.first, time)
 	}
+	if !queued {
+		c.background = background
+		w.routeLocked(c)
+	}
+	w.countLocked(c, 1)
 	w.unlogged += bytes
 	if w.unlogged > checkpointBytes {
 		w.hurry()
 	}
 }
 
-// changeWeight is about what a change takes beside its key and value.
+// changeWeight is about what a change takes in addition to its key and value.
 const changeWeight = 256
 
+func weightOf(e *cache.Element) int { return len(e.Key) + e.Value.Size() + changeWeight }
+
+// countLocked adds a change to the writer's totals, or with the sign -1 takes it out before its state changes.
 func (w *writer) countLocked(c *change, sign int) {
+	if c.isStored() {
+		w.stored += sign
+		w.unreplicated += sign * c.bytes
+		return
+	}
 	w.bytes += sign * c.bytes
 	if c.err == nil {
 		w.flowing += sign * c.bytes
@@ -157,6 +199,38 @@ func (w *writer) countLocked(c *change, sign int) {
 	if c.err == nil && c.background {
 		w.backlog += sign
 	}
+	if c.bytes > masters.LargeBytes && sign > 0 {
+		w.large[c] = true
+	} else if c.bytes > masters.LargeBytes {
+		delete(w.large, c)
+	}
+}
+
+// dropLocked discards a change that a later write has made pointless. Queues and batches skip it from now on.
+func (w *writer) dropLocked(c *change) {
+	w.countLocked(c, -1)
+	delete(w.changes, c.name)
+	for _, r := range []*round{c.first.round, c.later.round} {
+		if r != nil {
+			w.leaveLocked(r)
+		}
+	}
+	if c.abortUpload != nil { // an upload that is nearly done costs less than a new connection
+		time.AfterFunc(checkpointEvery, c.abortUpload)
+	}
+	c.dropped, c.element.Value = true, cache.Value{}
+	c.db.moved.Store(true)
+}
+
+// dropFlushed discards the changes that a flush of their database has removed. The floor of the flush hides whatever
+// Valkey has of those keys, and precedes any later position in the log.
+func (w *writer) dropFlushed(d *Database) {
+	flushed := d.floors.get()[format.Floor{Op: cache.RemoveAll}]
+	w.each(d, func(c *change) {
+		if e := &c.element; e.Key != "" && e.State != cache.Forgotten && e.Stamp.Before(flushed) {
+			w.dropLocked(c)
+		}
+	})
 }
 
 func (w *writer) joinLocked(u *unwritten, version uint64) {
@@ -187,55 +261,71 @@ func (w *writer) releaseLocked(r *round) {
 	}
 }
 
-// finishLocked follows an attempt to write a change.
-func (w *writer) finishLocked(c *change, err error) {
-	w.countLocked(c, -1)
-	c.err, c.sent = err, err != nil && c.later.round != nil
-	r := c.first.round
-	if err != nil {
-		w.countLocked(c, 1)
-		c.db.counts.failures.Add(1)
-		c.retryAt = time.Now().Add(masters.Pause(r.began))
-		w.parkLocked(c)
-		if masters.Is(err, "OOM") { // that lasts, and a client that removes keys must not wait for each
-			w.releaseLocked(r)
-		}
-		return
-	}
-	c.db.counts.noteWritten(&c.element)
-	c.db.moved.Store(true)
+// leaveLocked takes one change out of a round.
+func (w *writer) leaveLocked(r *round) {
 	r.left--
 	if r.left == 0 {
 		w.releaseLocked(r)
 	}
-	if c.later.round == nil {
-		delete(w.changes, c.name)
-		return
-	}
-	c.first, c.later, c.background = c.later, unwritten{}, false
-	w.countLocked(c, 1)
-	w.routeLocked(c)
 }
 
-// await returns when Valkey has the changes since a time of Config.Now, or after its time limit.
+// failLocked follows a failed attempt to write a change, and schedules the next one.
+func (w *writer) failLocked(c *change, err error) {
+	w.countLocked(c, -1)
+	c.err, c.sent = err, c.later.round != nil
+	w.countLocked(c, 1)
+	c.db.counts.failures.Add(1)
+	r := c.first.round
+	pause := masters.Pause(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes) // each attempt sends the whole value
+	c.retryAt = time.Now().Add(pause)
+	w.parkLocked(c)
+	if masters.IsFull(err) { // that lasts, and a client that removes keys must not wait for each
+		w.releaseLocked(r)
+	}
+}
+
+// succeedLocked follows an attempt in which the master has stored a change. The caller keeps the result in a receipt.
+func (w *writer) succeedLocked(c *change) storedWrite {
+	write := storedWrite{c, c.first}
+	c.db.counts.noteWritten(&c.element)
+	w.leaveLocked(c.first.round)
+	w.countLocked(c, -1)
+	c.first, c.later = c.later, unwritten{}
+	c.err, c.sent, c.background, c.bytes = nil, false, false, weightOf(&c.element)
+	c.receipts++
+	w.countLocked(c, 1)
+	if !c.isStored() {
+		w.routeLocked(c)
+	}
+	return write
+}
+
+// await returns when the masters have the changes since a time of Config.Now, or after its time limit. If the replicas are
+// far behind, it also waits for them.
 func (w *writer) await(ctx context.Context, since int64) {
 	w.mu.Lock()
-	var rounds []*round
+	var waits []<-chan struct{}
 	for _, r := range w.rounds {
 		if r.last >= since {
-			rounds = append(rounds, r)
+			waits = append(waits, r.done)
 		}
 	}
 	w.open = nil // later changes would prolong the wait
+	if w.awaitsReplicasLocked() {
+		if w.replicasCaughtUp == nil {
+			w.replicasCaughtUp = make(chan struct{})
+		}
+		waits = append(waits, w.replicasCaughtUp)
+	}
 	w.mu.Unlock()
-	if len(rounds) == 0 {
+	if len(waits) == 0 {
 		return
 	}
 	limit := time.NewTimer(w.Timeout)
 	defer limit.Stop()
-	for _, r := range rounds {
+	for _, done := range waits {
 		select {
-		case <-r.done:
+		case <-done:
 			continue
 		case <-limit.C:
 		case <-w.ended:
@@ -243,40 +333,6 @@ func (w *writer) await(ctx context.Context, since int64) {
 		}
 		return
 	}
-}
-
-// crowded reports whether clients have to wait for each write, so that checkWrite refuses none.
-func (w *writer) crowded() bool {
-	const part = 16
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return int64(w.flowing) >= min(w.MaxQueuedBytes, int64(4*changeWeight*w.MaxQueued))/part
-}
-
-var errBehind = errors.New("the remote tier lacks too many writes (MaxQueuedBytes, ZombieQueueMaxSize)")
-
-// checkWrite bounds what memory has to hold while Valkey fails. A full Valkey still takes removals. Writes under way
-// count by half, so that the largest key refuses no other.
-func (w *writer) checkWrite(name string, removes bool) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	failure, stalled := remote.ErrDown, false
-	if l := w.byMaster[w.layout.MasterOf(name)]; l != nil {
-		failure, stalled = l.failure.Err, l.stalled
-	} else {
-		stalled = time.Since(w.began) >= w.Timeout
-	}
-	switch full := masters.Is(failure, "OOM"); {
-	case int64(w.bytes-w.flowing/2) >= w.MaxQueuedBytes, len(w.changes)-w.found >= w.MaxQueued:
-		return errBehind
-	case full && !removes:
-		return fmt.Errorf("%w: the remote tier has no memory left", cache.ErrFull)
-	case full, !stalled:
-		return nil
-	case errors.Is(failure, remote.ErrDown):
-		return failure
-	}
-	return fmt.Errorf("the remote tier refuses writes: %w", failure)
 }
 
 // lookUp returns the latest element of a key that Valkey may lack. The writer may be nil.

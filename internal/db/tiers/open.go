@@ -26,6 +26,10 @@ import (
 // newTier returns a tier that has yet to be given its setting and to be run.
 func (t *Cluster) newTier() *backing.Tier {
 	return backing.NewTier(backing.Config{Order: t.Databases.Order, Now: t.Process.Now, Clock: &t.Process.Clock, Open: t.openBacked, MayWrite: t.hostsHaveTier,
+		Room: func() int64 {
+			room, _ := t.smallestRoom()
+			return room
+		},
 		Observe: func(time uint64) { t.Databases.NoteOrdered(&cache.Element{Stamp: cache.Stamp{Time: time}}) },
 		ReportLoss: func(ctx context.Context, what string) error {
 			return t.SetLoss(ctx, what+" (noticed at "+t.Process.Wall().UTC().Format(time.DateTime)+" UTC)")
@@ -80,6 +84,9 @@ func (t *Cluster) backingConfig(server backing.Server) (remote.Config, *secret.C
 	}
 	if server.Password != "" {
 		c.Password = func() (string, error) { return server.Password, nil }
+	}
+	if server.SentinelPassword != "" {
+		c.SentinelPassword = func() (string, error) { return server.SentinelPassword, nil }
 	}
 	if err == nil && server.CA != "" && c.TLS != nil {
 		c.TLS.RootCAs, err = credentials.Authorities([]byte(server.CA))

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/internal/base/textfmt"
@@ -153,7 +154,7 @@ func (t *Cluster) tierReport() backing.Report {
 
 // turnedOn returns the setting after TurnOn. With a tier in use, that only changes how it is reached.
 func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Request, warning *string) (backing.Setting, error) {
-	const timeout, drain = 5 * time.Second, 5 * time.Second // the former outlasts the transfer of the largest key
+	const timeout, drain = 5 * time.Second, 5 * time.Second
 	r.Server.Backing, r.Server.WriteThrough, r.Server.GetOnly = true, true, false
 	r.Server.GetTimeout, r.Server.DrainTimeout = cmp.Or(r.Server.GetTimeout, timeout), drain
 	next := state.Setting
@@ -233,6 +234,8 @@ func (t *Cluster) visitTier(ctx context.Context, server backing.Server, use func
 	err = client.Discover(ctx)
 	if err == nil {
 		owner, err = backing.Owner(ctx, client)
+	} else if refusal := explainSentinel(ctx, client, err); refusal != nil {
+		return refusal
 	}
 	switch {
 	case masters.Is(err, "NOPERM"):
@@ -243,6 +246,37 @@ func (t *Cluster) visitTier(ctx context.Context, server backing.Server, use func
 		return err
 	}
 	return use(client, owner)
+}
+
+// explainSentinel is given the error of Discover. It returns a refusal if the cause is a Sentinel that was given as a
+// server, or that does not know the master's name, and otherwise nil.
+func explainSentinel(ctx context.Context, c *masters.Client, failure error) error {
+	names, err := c.SentinelMasters(ctx) // a Sentinel rejects Valkey's user, so the failure alone may not show what it is
+	isSentinel := err == nil || errors.Is(failure, masters.ErrSentinel)
+	name := "NAME"
+	if len(names) == 1 {
+		name = names[0]
+	}
+	switch {
+	case c.Master == "" && isSentinel:
+		return tierRefusal{fmt.Errorf("%s is a Sentinel%s", strings.Join(c.Addrs, ","), describeMonitored(names)), "add --sentinel " + name}
+	case c.Master == "":
+		return nil
+	case masters.Is(err, "NOAUTH", "WRONGPASS"):
+		return tierRefusal{fmt.Errorf("the Sentinels refuse the login: %w", err), "give their password with --sentinel-password-file"}
+	case masters.IsDenied(err):
+		return tierRefusal{failure, "with --sentinel, give the addresses of the Sentinels, whose port is usually 26379"}
+	case isSentinel && !slices.Contains(names, c.Master):
+		return tierRefusal{fmt.Errorf("no master %q is known to the Sentinel%s", c.Master, describeMonitored(names)), "use --sentinel " + name}
+	}
+	return nil
+}
+
+func describeMonitored(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return ", which monitors " + strings.Join(names, ", ")
 }
 
 // turnedOff returns the setting after TurnOff. force counts only beside a master that fails, or for a return that is stuck.
@@ -270,6 +304,15 @@ func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (
 	return next, tierRefusal{err, "bring Valkey back; or if it is lost for good, give up the keys that only it has with lateral tier off --force"}
 }
 
+// smallestRoom returns the memory for keys of the host that has least, or 0 if no host has a limit.
+func (t *Cluster) smallestRoom() (room int64, host string) {
+	room, host = t.Process.Limiter.Budget.Room(), t.Process.Host
+	if other := t.Process.Limiter.Smallest.Load(); other.Room > 0 && (room == 0 || other.Room < room) {
+		room, host = other.Room, textfmt.Host(other.Host)
+	}
+	return room, host
+}
+
 // checkFit fails unless the smallest host has room for all keys, with a margin for the writes meanwhile.
 func (w tierWork) checkFit(ctx context.Context) error {
 	if err := w.openStored(ctx); err != nil {
@@ -292,10 +335,7 @@ func (w tierWork) checkFit(ctx context.Context) error {
 		}
 	}
 	w.report(func(p *backing.Progress) { p.Total = total })
-	room, host := w.t.Process.Limiter.Budget.Room(), w.t.Process.Host
-	if other := w.t.Process.Limiter.Smallest.Load(); other.Room > 0 && (room == 0 || other.Room < room) {
-		room, host = other.Room, textfmt.Host(other.Host)
-	}
+	room, host := w.t.smallestRoom()
 	if room > 0 && needed > room {
 		return tierRefusal{fmt.Errorf("the %d keys need about %d MiB, and %s has room for %d MiB", total, needed>>20+1, host, room>>20),
 			"raise maxmemory on every host, or remove keys"}

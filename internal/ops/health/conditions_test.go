@@ -115,6 +115,7 @@ var examples = map[string]struct {
 	"backing-tier":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Missing: time.Minute, Why: "x"}}}), "a/s cannot use the tier that has the keys: x"},
 	"tier-loss":        {cache.Status{Order: &cache.OrderStatus{TierLoss: "x"}}, "Valkey has lost keys: x"},
 	"tier-evicts":      {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Evicts: "x"}}}), "the Valkey at x"},
+	"tier-replica":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", LacksReplica: []string{"v:7"}}}}), "a replica of the Valkey at v:7 is down or stuck"},
 	"tier-acl":         {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Denied: []string{"+info"}}}}), "the user of the Valkey tier lacks +info"},
 	"remote-refusing":  {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
 	"too-few-copies":   {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer hosts follow the primary"},

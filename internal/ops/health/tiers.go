@@ -52,11 +52,19 @@ var tierConditions = []*Condition{
 		Find:     findInBacking(func(t *cache.RemoteStatus) string { return t.Evicts }),
 	},
 	{
+		Code: "tier-replica", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks a replica",
+		Sentence: "a replica of the Valkey at {value} is down or stuck",
+		Why:      "writes no longer wait for it, so a failover or crash of that master can lose keys",
+		Remedy:   "bring the replica back; if it was removed on purpose, this warning ends after a day",
+		Find:     findInBacking(func(t *cache.RemoteStatus) string { return strings.Join(t.LacksReplica, ", ") }),
+	},
+	{
 		Code: "tier-acl", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks rights",
 		Sentence: "the user of the Valkey tier lacks {value}",
-		Why:      "without +info evictions go unnoticed, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there",
-		Remedy:   "add these rules with ACL SETUSER on every server of the tier",
-		Find:     findInBacking(func(t *cache.RemoteStatus) string { return strings.Join(t.Denied, " ") }),
+		Why: "without +info evictions go unnoticed and a failover can lose writes, without +wait heavy writing is slower, without +eval trimming " +
+			"frees no memory in a full Valkey, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there",
+		Remedy: "add these rules with ACL SETUSER on every server of the tier",
+		Find:   findInBacking(func(t *cache.RemoteStatus) string { return strings.Join(t.Denied, " ") }),
 	},
 	{
 		Code: "remote-tier", Level: Failure, Topic: TopicAgreement, Headline: "Remote tier away", Check: "remote-tier", Only: InDoctor | InAlerts, Lenient: InDoctor,

@@ -53,6 +53,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	hits, misses := r.Session.Hits, r.Session.Misses
 	writes := cmd.Flags&(Write|Script) == Write
 	r.Session.Writing = writes
+	if !r.Session.InScript() {
+		r.Session.AllowOOM = !cmd.Has(DenyOOM)
+	}
 	r.Session.Transaction().NextCommand()
 	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.ReadsSeveral(args)) {
 		r.requireKeys(cmd, args)

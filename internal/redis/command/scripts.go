@@ -118,6 +118,7 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	defer host.release()
 	prepare := func() {
 		host.runner, host.readOnly, host.declared, host.wrote = r, e.readOnly || sc.ReadOnly, sc.Declared, false
+		ks.AllowOOM = sc.AllowOOM
 		host.reply = wire.Writer{B: host.reply.B[:0], Failed: w.Failed, Limit: w.Limit, Admit: w.Admit}
 		host.run.Prepare(sc, host, keys, argv)
 		if ks.Keyspace().Budget().Measured() {
@@ -263,6 +264,9 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 		if err := ks.CheckMemory(); err != nil {
 			return err
 		}
+	}
+	if cmd.Has(Write) && !cmd.Has(DenyOOM) && !h.declared {
+		ks.AllowOOM = true // for the rest of the script
 	}
 	if cmd.Has(Write) && !h.wrote {
 		h.wrote = true

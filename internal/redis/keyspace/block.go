@@ -109,7 +109,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	}
 	waiter.pinForWait(s.now, waiter.keys...)
 	EndBatch(s)
-	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
+	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected, AllowOOM: true}
 	waiter.session.Origin, waiter.session.Repeated = s.Origin, true
 	waiter.session.writes.ever = s.writes.ever
 	if r.takes() && waiter.regions.AnyOrdered() {

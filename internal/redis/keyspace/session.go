@@ -23,6 +23,8 @@ type Session struct {
 	Hits, Misses int64
 	// Writing says that the current command writes, so that the regions do not count its lookups as reads.
 	Writing bool
+	// AllowOOM says that Redis would run the current command with its memory full. See cache.Command.AllowOOM.
+	AllowOOM bool
 	// Waited adds up the time for which the session has waited for others. Its owner resets it.
 	Waited time.Duration
 	Turn   Turn

@@ -132,7 +132,7 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 		return errNoTurn
 	}
 	cmd.Key = k.Name
-	check := cache.Command{Op: cmd.Op, Key: k.Name, Attr: cmd.Attr}
+	check := cache.Command{Op: cmd.Op, Key: k.Name, Attr: cmd.Attr, AllowOOM: s.AllowOOM}
 	if cmd.Op == cache.Put {
 		check.Value = cmd.Value
 	}
@@ -176,7 +176,7 @@ func (t Transaction) CheckWrites(op cache.Op, keys [][]byte, step int) error {
 		if len(k.Name) <= cache.MaxKey && len(t.s.space.prefixes) == 0 { // else the region refuses all or none
 			continue
 		}
-		if err := k.Region.Check(cache.Command{Op: op, Key: k.Name}); err != nil {
+		if err := k.Region.Check(cache.Command{Op: op, Key: k.Name, AllowOOM: t.s.AllowOOM}); err != nil {
 			return err
 		}
 	}

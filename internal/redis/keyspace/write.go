@@ -63,6 +63,7 @@ func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, e
 func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 	s.NoteWrite(k.Region)
 	cmd.Checked = s.committing || (s.changed && k.Region.Backed()) // a tier that fails must not refuse half of a command
+	cmd.AllowOOM = s.AllowOOM
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
 	if s.Turn.needsNote(k.Region) {

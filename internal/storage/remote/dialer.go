@@ -36,10 +36,32 @@ func (d *Dialer) Config() *Config { return &d.c }
 
 // Dial returns a client with one connection to one server. It follows no redirection. The client is usable
 // after an error too, since each request connects again.
-func (d *Dialer) Dial(addr string) (valkey.Client, error) {
+//
+// Once connected, the client has no time limits of its own. Each new socket is passed through wrap, so that the caller
+// can watch its progress and close it.
+func (d *Dialer) Dial(addr string, wrap func(net.Conn) net.Conn) (valkey.Client, error) {
 	o := d.option()
 	o.InitAddress, o.Sentinel, o.ForceSingleClient, o.PipelineMultiplex = []string{addr}, valkey.SentinelOption{}, true, -1
+	o.ConnWriteTimeout = -1
+	dial := o.DialCtxFn
+	if dial == nil {
+		dial = dialNetwork
+	}
+	o.DialCtxFn = func(ctx context.Context, addr string, limits *net.Dialer, config *tls.Config) (net.Conn, error) {
+		socket, err := dial(ctx, addr, limits, config)
+		if err != nil {
+			return nil, err
+		}
+		return wrap(socket), nil
+	}
 	return valkey.NewClient(o)
+}
+
+func dialNetwork(ctx context.Context, addr string, limits *net.Dialer, config *tls.Config) (net.Conn, error) {
+	if config == nil {
+		return limits.DialContext(ctx, "tcp", addr)
+	}
+	return (&tls.Dialer{NetDialer: limits, Config: config}).DialContext(ctx, "tcp", addr)
 }
 
 // option returns the options that all clients have in common.
@@ -80,17 +102,51 @@ func (d *Dialer) option() valkey.ClientOption {
 	return o
 }
 
+// dialSentinel connects with the Sentinels' password, and never sends the credentials for the servers.
+func (d *Dialer) dialSentinel(addr string) (valkey.Client, error) {
+	o := d.option()
+	o.InitAddress, o.ForceSingleClient, o.PipelineMultiplex, o.SelectDB = []string{addr}, true, -1, 0
+	o.AuthCredentialsFn, o.Username, o.Password = nil, "", o.Sentinel.Password
+	o.Sentinel = valkey.SentinelOption{}
+	return valkey.NewClient(o)
+}
+
+// SentinelMasters returns the sorted names of the masters that the first Sentinel to answer monitors. It fails if none
+// of the addresses is a Sentinel.
+func (d *Dialer) SentinelMasters(ctx context.Context) (names []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, d.c.Silent)
+	defer cancel()
+	for _, addr := range d.c.Addrs {
+		names, err = d.mastersAt(ctx, addr)
+		if err == nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return names, err
+}
+
+func (d *Dialer) mastersAt(ctx context.Context, addr string) (names []string, _ error) {
+	cl, err := d.dialSentinel(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	masters, err := cl.Do(ctx, cl.B().Arbitrary("SENTINEL", "MASTERS").Build()).ToArray()
+	for i := range masters {
+		fields, _ := masters[i].AsStrMap()
+		names = append(names, fields["name"])
+	}
+	slices.Sort(names)
+	return names, err
+}
+
 // SentinelMaster asks the Sentinels one after the other.
 func (d *Dialer) SentinelMaster(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.c.Silent)
 	defer cancel()
 	var errs []error
 	for _, addr := range d.c.Addrs {
-		o := d.option()
-		o.InitAddress, o.ForceSingleClient, o.PipelineMultiplex, o.SelectDB = []string{addr}, true, -1, 0
-		o.AuthCredentialsFn, o.Username, o.Password = nil, "", o.Sentinel.Password
-		o.Sentinel = valkey.SentinelOption{}
-		cl, err := valkey.NewClient(o)
+		cl, err := d.dialSentinel(addr)
 		if err != nil {
 			errs = append(errs, err)
 			continue

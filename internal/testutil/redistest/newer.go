@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"lateral/internal/testutil/lab"
 )
@@ -45,4 +46,11 @@ func (n Newer) Cluster(t testing.TB, masters int, replicas bool, more ...string)
 	t.Helper()
 	start := func(t testing.TB, args ...string) *Server { return n.Start(t, append(args, more...)...) }
 	return cluster(t, start, masters, replicas)
+}
+
+// Sentinel is like the function Sentinel, without passwords. Its Sentinels are patient, so that on a busy machine they
+// begin no failover of their own.
+func (n Newer) Sentinel(t testing.TB, sentinels int) (master, replica *Server, watch []*Server) {
+	t.Helper()
+	return sentinel(t, n.Start, 15*time.Second, sentinels, "", "")
 }

@@ -179,6 +179,12 @@ func cluster(t testing.TB, start func(testing.TB, ...string) *Server, masters in
 // Passwords, of the servers and of the Sentinels, may be empty.
 func Sentinel(t testing.TB, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
 	t.Helper()
+	return sentinel(t, Start, 500*time.Millisecond, sentinels, password, sentinelPassword)
+}
+
+// sentinel runs the Sentinels with the program of the servers. They take a server for down after the time downAfter.
+func sentinel(t testing.TB, startServer func(testing.TB, ...string) *Server, downAfter time.Duration, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
+	t.Helper()
 	var auth, watchAuth, own []string
 	lines := ""
 	if password != "" {
@@ -190,7 +196,7 @@ func Sentinel(t testing.TB, sentinels int, password, sentinelPassword string) (m
 		lines += "requirepass " + sentinelPassword + "\n" // and they prove themselves to each other with it
 	}
 	start := func(args ...string) *Server {
-		s := Start(t, append(args, own...)...)
+		s := startServer(t, append(args, own...)...)
 		s.Auth = auth
 		return s
 	}
@@ -198,9 +204,9 @@ func Sentinel(t testing.TB, sentinels int, password, sentinelPassword string) (m
 	replica = start("--replicaof", fmt.Sprintf("127.0.0.1 %d", master.Port), "--repl-diskless-sync-delay", "0")
 	replica.Until("it has the master's data", func() bool { return strings.Contains(replica.CLI("INFO", "replication"), "master_link_status:up") })
 	for range sentinels {
-		s := &Server{Port: lab.PortPair(t, busDistance), Dir: t.TempDir(), Auth: watchAuth, t: t, sentinel: true}
-		conf := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %s\nlogfile %s/log\nsentinel monitor mymaster 127.0.0.1 %d %d\nsentinel down-after-milliseconds mymaster 500\nsentinel failover-timeout mymaster 3000\n%s",
-			s.Port, s.Dir, s.Dir, master.Port, sentinels/2+1, lines)
+		s := &Server{Port: lab.PortPair(t, busDistance), Dir: t.TempDir(), Auth: watchAuth, t: t, sentinel: true, program: master.program}
+		conf := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %s\nlogfile %s/log\nsentinel monitor mymaster 127.0.0.1 %d %d\nsentinel down-after-milliseconds mymaster %d\nsentinel failover-timeout mymaster %d\n%s",
+			s.Port, s.Dir, s.Dir, master.Port, sentinels/2+1, downAfter.Milliseconds(), 6*downAfter.Milliseconds(), lines)
 		if err := os.WriteFile(filepath.Join(s.Dir, "sentinel.conf"), []byte(conf), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"lateral/internal/db/backing/masters"
 )
@@ -35,6 +34,9 @@ func bulks(texts ...string) (items []string) {
 func (v *Valkey) run(c *client, command []string) string {
 	s, name, asking := c.shard, command[0], c.asking
 	c.asking = false
+	if c.port == v.sentinelPort {
+		return v.runOnSentinel(c, command)
+	}
 	if slices.Contains(v.denied, name) {
 		return "-NOPERM User lateral has no permissions to run the '" + name + "' command\r\n"
 	}
@@ -46,21 +48,76 @@ func (v *Valkey) run(c *client, command []string) string {
 		return "+OK\r\n"
 	case "hello":
 		mode := map[bool]string{true: "cluster", false: "standalone"}[v.isCluster]
-		role := map[bool]string{true: "master", false: "replica"}[c.port == s.ports[0]]
-		return pairs(append(bulks("version", "9.0.0", "mode", mode, "role", role, "proto"), number(3), bulk("id"), number(c.id))...)
+		role := map[bool]string{true: "master", false: "replica"}[s.isMaster(c.port)]
+		return hello(c, mode, role)
 	case "info":
-		return bulk(fmt.Sprintf("#\r\nrun_id:%d-%d\r\nmaxmemory:1\r\nmaxmemory_policy:%s\r\naof_enabled:1\r\nevicted_keys:%d\r\n", c.port, s.run, v.policy, s.evicted))
+		return bulk(fmt.Sprintf("#\r\nrun_id:%d-%d\r\nmaxmemory:1\r\nmaxmemory_policy:%s\r\naof_enabled:1\r\nevicted_keys:%d\r\n%s",
+			c.port, s.run, v.policy, s.evicted, s.describeReplication(c.port)))
+	case "wait": // it does not block, since no tier reads its reply
+		s.replica.asked = true
+		return number(0)
+	case "eval":
+		return v.eval(c, command, asking)
 	case "cluster":
 		return v.describe(c, strings.ToLower(command[1]))
 	case "scan":
-		return s.scan(command)
+		return s.dataAt(c.port).scan(command)
 	case "hset", "hdel", "hkeys", "hgetall", "hstrlen", "del", "persist", "pexpire":
 		if refusal := v.refusal(c, command, asking); refusal != "" {
 			return "-" + refusal + "\r\n"
 		}
-		return v.runOnKey(s, command)
+		if name == "hset" && v.isFull(s.dataAt(c.port)) {
+			return oom
+		}
+		return s.dataAt(c.port).runOnKey(command)
 	}
 	return "-ERR unknown command '" + name + "'\r\n"
+}
+
+func hello(c *client, mode, role string) string {
+	return pairs(append(bulks("version", "9.0.0", "mode", mode, "role", role, "proto"), number(3), bulk("id"), number(c.id))...)
+}
+
+func (v *Valkey) runOnSentinel(c *client, command []string) string {
+	switch strings.ToLower(strings.Join(command[:min(len(command), 2)], " ")) {
+	case "ping":
+		return "+PONG\r\n"
+	case "hello 3":
+		return hello(c, "sentinel", "sentinel")
+	case "sentinel masters":
+		return array(pairs(bulks("name", MasterName)...))
+	case "sentinel get-master-addr-by-name":
+		if command[2] != MasterName {
+			return "_\r\n"
+		}
+		return array(bulks(v.host.String(), strconv.Itoa(c.shard.portsSeenFrom(c.port)[0]))...)
+	}
+	return "-ERR unknown command '" + command[0] + "'\r\n"
+}
+
+var oom = "-" + masters.ErrFull.Error() + ".\r\n"
+
+func (v *Valkey) isFull(d *dataset) bool { return v.full || (v.maxMemory > 0 && d.bytes > v.maxMemory) }
+
+func isReplacement(command []string) bool {
+	return command[0] == "eval" && command[1] == masters.ReplaceField("", "", "")[1]
+}
+
+// eval imitates the script of masters.ReplaceField, and takes any other for one without an effect.
+func (v *Valkey) eval(c *client, command []string, asking bool) string {
+	if !isReplacement(command) {
+		return "_\r\n"
+	}
+	const allowedGrowth = 64
+	hset, data := append([]string{"hset"}, command[3:]...), c.shard.dataAt(c.port)
+	if refusal := v.refusal(c, hset, asking); refusal != "" {
+		return "-" + refusal + "\r\n"
+	}
+	fits := func(stored string) bool { return len(hset[3]) <= len(stored)+allowedGrowth }
+	if v.isFull(data) && !slices.ContainsFunc(slices.Collect(maps.Values(data.hashes[hset[1]])), fits) {
+		return oom
+	}
+	return data.runOnKey(hset)
 }
 
 func (v *Valkey) describe(c *client, what string) string {
@@ -77,7 +134,7 @@ func (v *Valkey) describe(c *client, what string) string {
 	}
 	var rows []string
 	for block, s := range v.owners {
-		node := func(i int) string { return array(bulk(v.host.String()), number(s.ports[i])) }
+		node := func(i int) string { return array(bulk(v.host.String()), number(s.portsSeenFrom(c.port)[i])) }
 		rows = append(rows, array(number(block*blockSlots), number((block+1)*blockSlots-1), node(0), node(1)))
 	}
 	return array(rows...)
@@ -87,48 +144,45 @@ func blockOf(key string) int { return masters.Slot(key) / blockSlots }
 
 // refusal follows the section on redirection and resharding of Valkey's Cluster specification.
 func (v *Valkey) refusal(c *client, command []string, asking bool) string {
-	key, isMaster := command[1], c.port == c.shard.ports[0]
+	key, isMaster := command[1], c.shard.isMaster(c.port)
 	owner, target := v.owners[blockOf(key)], v.moving[blockOf(key)]
 	switch {
 	case !v.isCluster && !isMaster && (command[0] == "hset" || command[0] == "hdel"):
 		return "READONLY You can't write against a read only replica."
 	case !v.isCluster, isMaster && asking && c.shard == target:
 	case !isMaster || c.shard != owner:
-		return fmt.Sprintf("MOVED %d %s:%d", masters.Slot(key), v.host, owner.ports[0])
+		return fmt.Sprintf("MOVED %d %s:%d", masters.Slot(key), v.host, owner.portsSeenFrom(c.port)[0])
 	case target != nil && owner.hashes[key] == nil:
 		return fmt.Sprintf("ASK %d %s:%d", masters.Slot(key), v.host, target.ports[0])
-	}
-	if v.full && command[0] == "hset" {
-		return "OOM command not allowed when used memory > 'maxmemory'."
 	}
 	return ""
 }
 
 // runOnKey does not count what a command has changed, since no tier reads that.
-func (v *Valkey) runOnKey(s *shard, command []string) string {
+func (d *dataset) runOnKey(command []string) string {
 	key, args := command[1], command[2:]
-	fields := slices.Sorted(maps.Keys(s.hashes[key]))
+	fields := slices.Sorted(maps.Keys(d.hashes[key]))
 	switch command[0] {
 	case "hkeys":
 		return array(bulks(fields...)...)
 	case "hgetall":
 		var items []string
 		for _, field := range fields {
-			items = append(items, bulks(field, s.hashes[key][field])...)
+			items = append(items, bulks(field, d.hashes[key][field])...)
 		}
 		return pairs(items...)
 	case "hstrlen":
-		return number(len(s.hashes[key][args[0]]))
+		return number(len(d.hashes[key][args[0]]))
 	case "hset":
 		for pair := range slices.Chunk(args, 2) {
-			s.change(key, pair[0], &pair[1])
+			d.change(key, pair[0], &pair[1])
 		}
 	case "hdel":
 		for _, field := range args {
-			s.change(key, field, nil)
+			d.change(key, field, nil)
 		}
 	case "del":
-		s.remove(key)
+		d.remove(key)
 	case "pexpire":
 		if ms, _ := strconv.ParseInt(args[0], 10, 64); ms < 1<<40 {
 			return "-ERR this stand-in has no TTLs\r\n"
@@ -138,47 +192,17 @@ func (v *Valkey) runOnKey(s *shard, command []string) string {
 }
 
 // scan goes by slot, so that a cursor stays valid while keys come and go.
-func (s *shard) scan(command []string) string {
+func (d *dataset) scan(command []string) string {
 	from, _ := strconv.Atoi(command[1])
 	count, _ := strconv.Atoi(command[len(command)-1])
 	prefix := strings.TrimSuffix(command[3], "*")
-	to := from + max(masters.Slots*count/(len(s.hashes)+1), 1)
+	to := from + max(masters.Slots*count/(len(d.hashes)+1), 1)
 	var keys []string
-	for key := range s.hashes {
+	for key := range d.hashes {
 		if slot := masters.Slot(key); slot >= from && slot < to && strings.HasPrefix(key, prefix) {
 			keys = append(keys, key)
 		}
 	}
 	slices.Sort(keys)
 	return array(bulk(strconv.Itoa(min(to, masters.Slots)%masters.Slots)), array(bulks(keys...)...))
-}
-
-// change sets a field, or with nil deletes it.
-func (s *shard) change(key, field string, value *string) {
-	u := undo{at: time.Now(), key: key, field: field}
-	if old, found := s.hashes[key][field]; found {
-		u.value = &old
-	}
-	s.undos = append(s.undos, u)
-	s.set(key, field, value)
-}
-
-func (s *shard) set(key, field string, value *string) {
-	if s.hashes[key] == nil {
-		s.hashes[key] = map[string]string{}
-	}
-	if value == nil {
-		delete(s.hashes[key], field)
-	} else {
-		s.hashes[key][field] = *value
-	}
-	if len(s.hashes[key]) == 0 {
-		delete(s.hashes, key)
-	}
-}
-
-func (s *shard) remove(key string) {
-	for field := range s.hashes[key] {
-		s.change(key, field, nil)
-	}
 }

@@ -28,22 +28,20 @@ func (v *Valkey) SetPolicy(policy string) { v.locked(func() { v.policy = policy 
 // SetFull has all masters refuse the commands that need memory.
 func (v *Valkey) SetFull(full bool) { v.locked(func() { v.full = full }) }
 
+// SetMaxMemory has a master be full while its fields and values take more than so many bytes. 0 is no limit.
+func (v *Valkey) SetMaxMemory(bytes int) { v.locked(func() { v.maxMemory = bytes }) }
+
 // SetDown has a master and its replica end each connection at its next command.
 func (v *Valkey) SetDown(master int, down bool) { v.locked(func() { v.shard(master).down = down }) }
-
-// Failover makes the replica of a master take its place, with all keys and connections.
-func (v *Valkey) Failover(master int) { v.locked(func() { slices.Reverse(v.shard(master).ports[:]) }) }
 
 // Restart ends the connections of a master, and takes back its changes of the last time.
 func (v *Valkey) Restart(master int, losing time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	s := v.shard(master)
-	for n := len(s.undos); n > 0 && time.Since(s.undos[n-1].at) < losing; n-- {
-		u := s.undos[n-1]
-		s.set(u.key, u.field, u.value)
-		s.undos = s.undos[:n-1]
-	}
+	s.demote()
+	s.rewind(s.offsetBefore(losing))
+	s.replica.acked, s.replica.applied = s.offset, s.offset // it syncs with the restarted master
 	s.run, s.evicted = s.run+1, 0
 	for conn := range s.conns {
 		conn.Close()
@@ -69,7 +67,8 @@ func (v *Valkey) Reshard(near string, pause func()) {
 	block := blockOf(near)
 	var from, to *shard
 	v.locked(func() {
-		if v.isCluster && v.moving[block] == nil {
+		twoMasters := slices.ContainsFunc(v.shards, func(s *shard) bool { return s.deposed != nil })
+		if v.isCluster && v.moving[block] == nil && !twoMasters {
 			from = v.owners[block]
 			to = v.shard(slices.Index(v.shards, from) + 1)
 			v.moving[block] = to

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package valkeytest stands in for Valkey on a network in memory. It has the commands of a backing tier, one server or a
-// Cluster, and the faults of either: commands that arrive late or twice, resharding, failovers and losses.
+// Package valkeytest stands in for Valkey on a network in memory. It has the commands of a backing tier, one server with a
+// Sentinel or a Cluster, and the faults of either: commands that arrive late or twice, a full memory, resharding, replicas
+// that lag, failovers and losses.
 package valkeytest
 
 import (
@@ -23,11 +24,12 @@ import (
 
 // A Valkey is all servers of a tier. Its methods may be called concurrently.
 type Valkey struct {
-	host      netip.Addr
-	isCluster bool
-	tasks     sync.WaitGroup
-	life      context.Context
-	end       context.CancelFunc
+	host         netip.Addr
+	isCluster    bool
+	sentinelPort int // 0 in a Cluster
+	tasks        sync.WaitGroup
+	life         context.Context
+	end          context.CancelFunc
 
 	mu          sync.Mutex // guards what follows, and the shards
 	shards      []*shard
@@ -36,6 +38,7 @@ type Valkey struct {
 	denied      []string
 	policy      string
 	full        bool
+	maxMemory   int // 0: no limit
 	lastID      int
 	late, twice time.Duration // see Delay and Repeat
 }
@@ -45,41 +48,46 @@ const blockSlots = 2048
 
 // A shard is a master with its replica.
 type shard struct {
-	ports   [2]int // the master's first
-	hashes  map[string]map[string]string
-	undos   []undo
-	conns   map[net.Conn]bool
-	run     int // counts its processes
-	evicted int
-	down    bool
+	ports [2]int // the master's first
+	*dataset
+	replica   replica
+	deposed   *dataset // that of the old master while it still accepts writes, or nil; see Promote
+	announced bool     // the other servers know of that failover
+	conns     map[net.Conn]bool
+	run       int // counts its processes
+	evicted   int
+	down      bool
 }
 
-// An undo takes back the change of a field.
-type undo struct {
-	at         time.Time
-	key, field string
-	value      *string // nil if the field was absent
-}
+// The Sentinel of a plain server listens so far above the first port, and knows the server by this name.
+const (
+	SentinelOffset = 2
+	MasterName     = "tier"
+)
 
-// Start listens from a port on, with two ports for each master. One master is a plain server.
+// Start listens from a port on, with two ports for each master. One master is a plain server, which also has a Sentinel.
 func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listener, error)) (*Valkey, error) {
 	v := &Valkey{host: host, isCluster: shards > 1, moving: map[int]*shard{}, policy: "noeviction"}
 	v.life, v.end = context.WithCancel(context.Background())
 	for i := range shards {
-		v.shards = append(v.shards, &shard{ports: [2]int{port + 2*i, port + 2*i + 1}, hashes: map[string]map[string]string{}, conns: map[net.Conn]bool{}})
+		v.shards = append(v.shards, &shard{ports: [2]int{port + 2*i, port + 2*i + 1}, dataset: newDataset(), replica: replica{syncs: 1}, conns: map[net.Conn]bool{}})
 	}
 	const blocks = masters.Slots / blockSlots
 	for block := range blocks {
 		v.owners = append(v.owners, v.shards[block*shards/blocks])
 	}
-	for i := range 2 * shards {
+	ports := 2 * shards
+	if !v.isCluster {
+		v.sentinelPort, ports = port+SentinelOffset, ports+1
+	}
+	for i := range ports {
 		listener, err := listen(port + i)
 		if err != nil {
 			v.Close()
 			return nil, err
 		}
 		context.AfterFunc(v.life, func() { listener.Close() })
-		v.tasks.Go(func() { v.accept(listener, v.shards[i/2], port+i) })
+		v.tasks.Go(func() { v.accept(listener, v.shard(i/2), port+i) })
 	}
 	return v, nil
 }
@@ -156,14 +164,18 @@ func readPipeline(in *bufio.Reader) (pipeline [][]string, err error) {
 	return pipeline, err
 }
 
+func isWrite(command []string) bool {
+	return command[0] == "hset" || command[0] == "hdel" || isReplacement(command)
+}
+
 // answer returns "" if the connection is to end.
 func (v *Valkey) answer(c *client, pipeline [][]string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if c.shard.down || c.run != c.shard.run {
+	if c.port != v.sentinelPort && (c.shard.down || c.run != c.shard.run) {
 		return ""
 	}
-	writes := slices.ContainsFunc(pipeline, func(command []string) bool { return command[0] == "hset" || command[0] == "hdel" })
+	writes := slices.ContainsFunc(pipeline, func(command []string) bool { return isWrite(command) })
 	if writes && v.late+v.twice > 0 {
 		v.runLater(*c, pipeline, max(v.late, v.twice))
 	}

@@ -2,9 +2,11 @@
 
 // Package masters reaches the masters of a backing tier: one server, the master that Sentinels name, or a Cluster.
 //
-// It routes by itself, on one connection for each master, for two reasons. The writer has to know that one process
-// has taken a whole pipeline, which a client that follows MOVED would hide. And a master that is down must hold up
-// no request for another master.
+// It routes by itself, for two reasons. The writer has to know that one process has taken a whole pipeline, which a
+// client that follows MOVED would hide. And a master that is down must hold up no request for another master.
+//
+// Reads, batches of writes and large values use separate connections, so that a large value delays only other large
+// values. A request fails when its connection stops making progress, however long the transfer takes (connection.go).
 package masters
 
 import (
@@ -16,8 +18,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/valkey-io/valkey-go"
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
@@ -40,11 +40,12 @@ type Client struct {
 	layout atomic.Pointer[Layout] // never nil
 	tasks  sync.WaitGroup
 
-	mu       sync.Mutex         // guards what follows
-	nodes    map[string]*node   // nil after Run
-	source   string             // the node to ask first for the layout
-	failures map[string]Failure // by the address of a master; under "" while no layout is known
-	gaps     uint64
+	mu          sync.Mutex               // guards what follows
+	connections map[endpoint]*connection // nil after Run
+	source      string                   // the node to ask first for the layout
+	failures    map[string]Failure       // by the address of a master; under "" while no layout is known
+	gaps        uint64
+	lookups     lookups
 }
 
 // A Failure says since when requests have failed, and why. The zero value is none.
@@ -66,16 +67,10 @@ func (f Failure) Exceeds(limit time.Duration) bool {
 	return f.Err != nil && time.Since(f.Since) >= limit
 }
 
-type node struct {
-	dialled chan struct{} // is closed when client is set
-	client  valkey.Client
-	pinging atomic.Bool
-}
-
 // New returns a Client that is not connected yet.
 func New(config remote.Config, known Known) *Client {
 	dialer := remote.NewDialer(config)
-	c := &Client{Config: dialer.Config(), dialer: dialer, known: known, wake: make(chan struct{}, 1), nodes: map[string]*node{},
+	c := &Client{Config: dialer.Config(), dialer: dialer, known: known, wake: make(chan struct{}, 1), connections: map[endpoint]*connection{},
 		failures: map[string]Failure{"": {time.Now(), errors.New("not connected yet")}}}
 	c.layout.Store(new(Layout))
 	return c
@@ -86,7 +81,9 @@ func (c *Client) Run(ctx context.Context) {
 	defer c.Close()
 	for ctx.Err() == nil {
 		began := time.Now()
+		c.beginLookup()
 		err := c.Discover(ctx)
+		c.endLookup(began, err)
 		if c.Layout().Mode == "" {
 			c.note("", began, err)
 		}
@@ -109,47 +106,22 @@ func (c *Client) Refresh() { sleep.Wake(c.wake) }
 // Close ends the connections. Run calls it.
 func (c *Client) Close() {
 	c.mu.Lock()
-	for addr := range c.nodes {
-		c.dropLocked(addr)
+	for to := range c.connections {
+		c.dropLocked(to.addr)
 	}
-	c.nodes = nil
+	c.connections = nil
 	c.mu.Unlock()
 	c.tasks.Wait()
 }
 
-func (c *Client) dropLocked(addr string) {
-	if n := c.nodes[addr]; n != nil {
-		delete(c.nodes, addr)
-		c.tasks.Go(func() {
-			<-n.dialled
-			n.client.Close()
-		})
-	}
-}
-
-// nodeAt returns nil after Close.
-func (c *Client) nodeAt(addr string) *node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.nodes != nil && c.nodes[addr] == nil {
-		n := &node{dialled: make(chan struct{})}
-		c.nodes[addr] = n
-		c.tasks.Go(func() {
-			n.client, _ = c.dialer.Dial(addr) // the next request has the same error
-			close(n.dialled)
-		})
-	}
-	return c.nodes[addr]
-}
-
 // ping reads a key, because a Cluster that is down still answers PING.
 func (c *Client) ping(ctx context.Context, addr string) {
-	n, began := c.nodeAt(addr), time.Now()
-	first := n != nil && n.pinging.CompareAndSwap(false, true)
+	conn, began := c.connectionTo(endpoint{addr, forReads}), time.Now()
+	first := conn != nil && conn.probing.CompareAndSwap(false, true)
 	if !first {
 		return
 	}
-	defer n.pinging.Store(false)
+	defer conn.probing.Store(false)
 	err := c.pipeline(ctx, addr, Command{"HKEYS", c.KeyInSlot(c.Layout().LastSlot(addr))})[0].Err
 	if Is(err, "MOVED", "ASK") {
 		err = nil

@@ -142,6 +142,14 @@ func (c *Client) sources() []string {
 	return slices.Concat(all[first:], all[:first])
 }
 
+// ErrSentinel is the error for an address that was expected to be a server with keys.
+var ErrSentinel = errors.New("is a Sentinel")
+
+// SentinelMasters returns the names that the first reachable address monitors. It fails if that is not a Sentinel.
+func (c *Client) SentinelMasters(ctx context.Context) ([]string, error) {
+	return c.dialer.SentinelMasters(ctx)
+}
+
 func (c *Client) layoutAt(ctx context.Context, addr string) (*Layout, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Silent/2)
 	defer cancel()
@@ -149,6 +157,8 @@ func (c *Client) layoutAt(ctx context.Context, addr string) (*Layout, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case about["mode"] == "sentinel":
+		return nil, fmt.Errorf("%s %w", addr, ErrSentinel)
 	case about["mode"] == "cluster":
 		return parseSlots(&c.pipeline(ctx, addr, Command{"CLUSTER", "SLOTS"})[0], addr)
 	case about["role"] == "replica": // the name of a managed server leads to its new master, but an open connection does not
@@ -221,7 +231,9 @@ func (c *Client) adopt(source string, next *Layout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.Layout()
-	c.source = source
+	if c.lookups.awaited == nil || c.lookups.started { // else Expect has just chosen the next source
+		c.source = source
+	}
 	if reflect.DeepEqual(last, next) {
 		return
 	}

@@ -5,6 +5,7 @@ package masters
 import (
 	"errors"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -31,12 +32,16 @@ func FuzzAnswers(f *testing.F) {
 	f.Add("#\r\nmaxmemory:1\r\nmaxmemory_policy:volatile-lru\r\n")
 	f.Add("")
 	f.Add(someNodes)
+	f.Add(someReplication)
 	f.Fuzz(func(t *testing.T, text string) {
 		if to := redirectedTo(errors.New(text), "sender:1"); !strings.Contains(to, ":") {
 			t.Errorf("%q has no port", to)
 		}
 		if id := Nodes(text).Own().Node; Nodes(text).IsOwnOrFailed(id) != (id != "") {
 			t.Errorf("the node %q is not found again", id)
+		}
+		if r, _ := Info(text).Replication(); len(r.Acked) > maxNodes {
+			t.Errorf("%d replicas", len(r.Acked))
 		}
 		if policy := Info(text).Field("maxmemory_policy"); strings.Contains(policy, "\r") || !strings.Contains(text, policy) {
 			t.Errorf("the policy is %q", policy)
@@ -48,6 +53,20 @@ func TestManualHasThePermissions(t *testing.T) {
 	manual, err := os.ReadFile("../../../../docs/jcs/disk.md")
 	if err != nil || !strings.Contains(strings.ReplaceAll(string(manual), "'", ""), "~lateral:* -@all "+Permissions()+"\n") {
 		t.Errorf("the manual lacks a user with the rules %s: %v", Permissions(), err)
+	}
+}
+
+const someReplication = "# Server\r\nrun_id:abc\r\nsync_full:2\r\nsync_partial_ok:1\r\nrole:master\r\nconnected_slaves:2\r\n" +
+	"slave0:ip=::1,port=7,state=online,offset=40,lag=0,type=replica\r\nslave1:ip=b,port=7,state=wait_bgsave,offset=9,lag=0\r\n" +
+	"master_replid:id\r\nmaster_replid2:other\r\nmaster_repl_offset:42\r\n"
+
+func TestReplication(t *testing.T) {
+	want := Replication{Run: "abc", History: "id", IsMaster: true, Offset: 42, Syncs: 3, Acked: []uint64{40, 0}}
+	if got, known := Info(someReplication).Replication(); !known || !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+	if _, known := Info("").Replication(); known {
+		t.Error("a refused INFO describes the replication")
 	}
 }
 

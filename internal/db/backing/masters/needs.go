@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"lateral/internal/storage/remote"
@@ -19,35 +20,57 @@ var needs = []string{"ping", "info server", "scan 0 COUNT 1", "hset K f v", "hke
 // clusterNeeds are those that only a Cluster gets. ASKING is not last, since it changes the command after it.
 var clusterNeeds = []string{"asking", "cluster|slots", "cluster|nodes"}
 
+// The tier works without these commands, and uses each only in some set-ups.
+const (
+	waitNeed = "wait 0 1"      // if a master has replicas; see RequestAcks
+	evalNeed = "eval return 0" // if a master has a maxmemory; see ReplaceField
+)
+
+func ruleFor(trial string) string { return "+" + strings.Fields(trial)[0] }
+
+func isOptional(rule string) bool { return rule == ruleFor(waitNeed) || rule == ruleFor(evalNeed) }
+
 // Permissions returns the rules of an ACL that allow what a backing tier sends.
 func Permissions() string {
 	rules := "+hello +select"
-	for _, trial := range slices.Concat(needs, clusterNeeds) {
-		rules += " +" + strings.Fields(trial)[0]
+	for _, trial := range slices.Concat(needs, []string{waitNeed, evalNeed}, clusterNeeds) {
+		rules += " " + ruleFor(trial)
 	}
 	return rules
 }
 
-// Denied tries each command on a master, and returns the rules of an ACL that would allow the refused ones.
-func (c *Client) Denied(ctx context.Context, addr string) (rules []string) {
-	trials := needs
-	if c.Layout().Mode == "cluster" {
-		trials = slices.Concat(needs, clusterNeeds)
+// Denied tries each command that the tier uses on a master with the given INFO, and returns the rules of an ACL that
+// would allow the refused ones.
+func (c *Client) Denied(ctx context.Context, addr string, info Info) (rules []string) {
+	trials, layout := slices.Clone(needs), c.Layout()
+	if layout.Mode == "sentinel" || len(layout.Nodes) > len(layout.Masters) || info.Number("connected_slaves") > 0 {
+		trials = append(trials, waitNeed)
 	}
-	fill := strings.NewReplacer("K", c.KeyInSlot(c.Layout().LastSlot(addr))+"trial", "|", " ")
+	if info.Number("maxmemory") > 0 {
+		trials = append(trials, evalNeed)
+	}
+	if layout.Mode == "cluster" {
+		trials = append(trials, clusterNeeds...)
+	}
+	fill := strings.NewReplacer("K", c.KeyInSlot(layout.LastSlot(addr))+"trial", "|", " ")
 	var commands []Command
 	for _, trial := range trials {
 		commands = append(commands, strings.Fields(fill.Replace(trial)))
 	}
-	for i, reply := range c.pipeline(ctx, addr, commands...) {
-		switch text := fmt.Sprint(reply.Err); {
-		case Is(reply.Err, "NOPERM") && strings.Contains(text, "to access"):
+	for i, reply := range c.exchange(ctx, endpoint{addr, forBatches}, c.patience(), commands...) {
+		switch {
+		case Is(reply.Err, "NOPERM") && strings.Contains(reply.Err.Error(), "to access"):
 			rules = append(rules, "~"+c.Prefix+":*")
-		case Is(reply.Err, "NOPERM"), strings.Contains(text, "unknown command"):
-			rules = append(rules, "+"+strings.Fields(trials[i])[0])
+		case IsDenied(reply.Err):
+			rules = append(rules, ruleFor(trials[i]))
 		}
 	}
 	return slices.Compact(rules)
+}
+
+// IsDenied reports whether the ACL forbids a command, or the server does not have it.
+func IsDenied(err error) bool {
+	return Is(err, "NOPERM") || (err != nil && strings.Contains(err.Error(), "unknown command"))
 }
 
 // Info is the text of INFO. It is "" if the server has refused that command.
@@ -55,14 +78,23 @@ type Info string
 
 // Info asks one master.
 func (c *Client) Info(ctx context.Context, addr string) Info {
-	return Info(c.pipeline(ctx, addr, Command{"INFO"})[0].text())
+	return c.Send(ctx, addr, Command{"INFO"})[0].Info()
 }
+
+// Info returns the text of a reply to INFO.
+func (r *Reply) Info() Info { return Info(r.text()) }
 
 // Field returns "" for a field that the text lacks.
 func (i Info) Field(name string) string {
 	_, value, _ := strings.Cut(string(i), "\n"+name+":")
 	value, _, _ = strings.Cut(value, "\r")
 	return strings.Clone(value)
+}
+
+// Number returns 0 for a field that the text lacks.
+func (i Info) Number(name string) uint64 {
+	n, _ := strconv.ParseUint(i.Field(name), 10, 64)
+	return n
 }
 
 // CheckPolicy fails if the master at an address evicts keys when it is full.
@@ -82,27 +114,34 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 			return "", err
 		}
 	}
-	var volatile []string
+	var volatile, advised []string
 	for _, addr := range layout.Masters {
-		if rules := c.Denied(ctx, addr); len(rules) > 0 {
+		info, key := c.Info(ctx, addr), c.KeyInSlot(layout.LastSlot(addr))+"trial"
+		rules := c.Denied(ctx, addr, info)
+		if slices.ContainsFunc(rules, func(rule string) bool { return !isOptional(rule) }) {
 			return "", fmt.Errorf("%s refuses commands that the tier needs; add %s to the ACL of its user", addr, strings.Join(rules, " "))
 		}
-		info, key := c.Info(ctx, addr), c.KeyInSlot(layout.LastSlot(addr))+"trial"
+		advised = append(advised, rules...)
 		if err := info.CheckPolicy(addr); err != nil {
 			return "", fmt.Errorf("%w; set it to noeviction", err)
 		}
 		err := FirstError(c.Send(ctx, addr, Command{"HSET", key, "f", "v"}, Command{"HDEL", key, "f"}))
-		if err != nil && !Is(err, "OOM") { // --replace may make room
+		if err != nil && !IsFull(err) { // --replace may make room
 			return "", fmt.Errorf("a master takes no write: %w", err)
 		}
 		if info.Field("aof_enabled") == "0" {
 			volatile = append(volatile, addr)
 		}
 	}
+	var warnings []string
 	if len(volatile) > 0 {
-		warning = "appendonly is off on " + strings.Join(volatile, ", ") + ", so a crash there loses the keys since the last snapshot"
+		warnings = append(warnings, "appendonly is off on "+strings.Join(volatile, ", ")+", so a crash there loses the keys since the last snapshot")
 	}
-	return warning, nil
+	if len(advised) > 0 {
+		slices.Sort(advised)
+		warnings = append(warnings, "add "+strings.Join(slices.Compact(advised), " ")+" to the ACL of Valkey's user")
+	}
+	return strings.Join(warnings, "; "), nil
 }
 
 // checkBelongs accepts a node of a Cluster that is down, since nothing can be said of it.

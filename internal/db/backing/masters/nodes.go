@@ -19,7 +19,7 @@ func (c *Client) Nodes(ctx context.Context, addr string) Nodes {
 	if c.Layout().Mode != "cluster" {
 		return ""
 	}
-	return Nodes(c.pipeline(ctx, addr, Command{"CLUSTER", "NODES"})[0].text())
+	return Nodes(c.Send(ctx, addr, Command{"CLUSTER", "NODES"})[0].text())
 }
 
 // A Share describes the slots of one master.

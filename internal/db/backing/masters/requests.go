@@ -65,33 +65,67 @@ func IsPassing(err error) bool {
 	return errors.Is(err, remote.ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
 }
 
-// pipeline sends commands on one connection, and follows no redirection.
+// patience is how long a connection may make no progress before it counts as dead.
+func (c *Client) patience() time.Duration { return max(c.Timeout, c.Silent) }
+
+// pipeline sends small commands on the shared connection, and follows no redirection.
 func (c *Client) pipeline(ctx context.Context, addr string, commands ...Command) []Reply {
-	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, c.Silent))
-	defer cancel()
-	n := c.nodeAt(addr)
-	if n == nil {
+	return c.exchange(ctx, endpoint{addr, forReads}, c.patience(), commands...)
+}
+
+// exchange sends commands on one connection, and follows no redirection. It fails when the connection has made no
+// progress for the time patience.
+func (c *Client) exchange(ctx context.Context, to endpoint, patience time.Duration, commands ...Command) []Reply {
+	conn := c.connectionTo(to)
+	if conn == nil {
 		return unanswered(len(commands), net.ErrClosed)
 	}
+	if to.purpose == forUploads {
+		patience += drainTime(sizeOf(commands))
+	}
+	ctx, stop := conn.watchProgress(ctx, patience)
+	defer stop()
 	select {
-	case <-n.dialled:
+	case <-conn.dialled:
 	case <-ctx.Done():
-		return unanswered(len(commands), fmt.Errorf("%s: %w", addr, ctx.Err()))
+		return unanswered(len(commands), fmt.Errorf("%s: %w", to.addr, context.Cause(ctx)))
 	}
 	built, replies := make([]valkey.Completed, len(commands)), make([]Reply, len(commands))
 	for i, command := range commands {
-		built[i] = n.client.B().Arbitrary(command...).Build()
+		built[i] = conn.client.B().Arbitrary(command...).Build()
 	}
-	for i, result := range n.client.DoMulti(ctx, built...) {
+
+	// A dead connection is closed, so that the next request opens a new one. So is that of an abandoned upload, which
+	// would otherwise keep using the link.
+	keepOpen := context.AfterFunc(ctx, func() {
+		dead := context.Cause(ctx) == errNoProgress && patience >= c.patience()
+		if dead || to.purpose == forUploads {
+			conn.closeSocket()
+		}
+	})
+	for i, result := range conn.client.DoMulti(ctx, built...) {
 		message, err := result.ToMessage()
 		if result.NonValkeyError() != nil {
-			err = fmt.Errorf("%w: %s: %v", remote.ErrDown, addr, err)
+			err = fmt.Errorf("%w: %s: %v", remote.ErrDown, to.addr, cmp.Or(context.Cause(ctx), err))
 		} else if err != nil {
-			err = fmt.Errorf("%s: %w", addr, err)
+			err = fmt.Errorf("%s: %w", to.addr, err)
 		}
 		replies[i] = Reply{message, err}
 	}
+	if ctx.Err() == nil {
+		keepOpen()
+		conn.replyBytes.Store(0)
+	}
 	return replies
+}
+
+func sizeOf(commands []Command) (bytes int) {
+	for _, command := range commands {
+		for _, word := range command {
+			bytes += len(word)
+		}
+	}
+	return bytes
 }
 
 func unanswered(commands int, why error) []Reply {
@@ -101,9 +135,19 @@ func unanswered(commands int, why error) []Reply {
 	return slices.Repeat([]Reply{{Err: why}}, commands)
 }
 
-// Send gives a master a pipeline. It follows ASK once, for the keys of a slot that is moving, and no other redirection.
+// Send gives a master a pipeline of small commands, on a connection that reads do not use. Valkey runs them in order.
 func (c *Client) Send(ctx context.Context, addr string, commands ...Command) []Reply {
-	replies := c.pipeline(ctx, addr, commands...)
+	return c.send(ctx, endpoint{addr, forBatches}, c.patience(), commands)
+}
+
+// Upload gives a master a pipeline with large values, on a connection of its own. Ending ctx aborts the transfer.
+func (c *Client) Upload(ctx context.Context, addr string, commands ...Command) []Reply {
+	return c.send(ctx, endpoint{addr, forUploads}, c.patience(), commands)
+}
+
+// send follows ASK once, for the keys of a slot that is moving, and no other redirection.
+func (c *Client) send(ctx context.Context, first endpoint, patience time.Duration, commands []Command) []Reply {
+	replies, addr := c.exchange(ctx, first, patience, commands...), first.addr
 	asked := map[string][]int{}
 	for i := range replies {
 		switch err := replies[i].Err; {
@@ -123,7 +167,7 @@ func (c *Client) Send(ctx context.Context, addr string, commands ...Command) []R
 		for _, i := range indexes {
 			again = append(again, Command{"ASKING"}, commands[i])
 		}
-		answers := c.pipeline(ctx, to, again...)
+		answers := c.exchange(ctx, endpoint{to, first.purpose}, patience, again...)
 		for n, i := range indexes {
 			replies[i] = Reply{answers[2*n+1].ValkeyMessage, FirstError(answers[2*n : 2*n+2])}
 		}
@@ -147,9 +191,10 @@ func Pause(since time.Time) time.Duration {
 	return min(max(time.Since(since)/2, leastPause), mostPause)
 }
 
-// Do sends each command to the master of its key. It repeats those that meet a passing error, for Config.Timeout at
-// most. A master that has failed for so long is not asked, so its keys fail at once.
+// Do sends each command to the master of its key. It repeats those that meet a passing error, and gives up after
+// Config.Timeout unless a reply is still arriving. A master that has failed for so long is not asked, so its keys fail at once.
 func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
+	c.AwaitLayout(ctx)
 	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
 	c.complete(ctx, commands, replies)
 	if time.Since(began) > c.Timeout+leastPause { // this process has stood still, so the time limit says nothing of Valkey
@@ -160,9 +205,9 @@ func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 
 // complete replaces the replies that have a passing error.
 func (c *Client) complete(ctx context.Context, commands []Command, replies []Reply) {
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	for began := time.Now(); ctx.Err() == nil; {
+	began := time.Now()
+	left := func() time.Duration { return c.Timeout - time.Since(began) }
+	for ctx.Err() == nil && left() > 0 {
 		open := map[string][]int{}
 		for i, command := range commands {
 			if IsPassing(replies[i].Err) {
@@ -170,9 +215,9 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 				open[addr] = append(open[addr], i)
 			}
 		}
-		again := false
+		again, patience := false, left()
 		for addr, indexes := range open {
-			answers, final := c.attempt(ctx, addr, commands, indexes)
+			answers, final := c.attempt(ctx, addr, patience, commands, indexes)
 			for n, i := range indexes {
 				replies[i] = answers[n]
 				again = again || (!final && IsPassing(answers[n].Err))
@@ -181,11 +226,11 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 		if !again {
 			break
 		}
-		sleep.For(ctx, Pause(began))
+		sleep.For(ctx, min(Pause(began), left()))
 	}
 }
 
-func (c *Client) attempt(ctx context.Context, addr string, commands []Command, indexes []int) (_ []Reply, final bool) {
+func (c *Client) attempt(ctx context.Context, addr string, patience time.Duration, commands []Command, indexes []int) (_ []Reply, final bool) {
 	if f := c.failureOf(addr); addr == "" || f.Exceeds(c.Timeout) {
 		return unanswered(len(indexes), f.Err), f.Exceeds(c.Timeout)
 	}
@@ -193,5 +238,14 @@ func (c *Client) attempt(ctx context.Context, addr string, commands []Command, i
 	for n, i := range indexes {
 		own[n] = commands[i]
 	}
-	return c.Send(ctx, addr, own...), c.nodeAt(addr) == nil
+	to := endpoint{addr, forReads}
+	if isUpload(own) {
+		to.purpose = forUploads
+	}
+	return c.send(ctx, to, patience, own), c.connectionTo(to) == nil
+}
+
+// isUpload reports whether commands store large values. Many reads may be as large, but must not wait behind an upload.
+func isUpload(commands []Command) bool {
+	return commands[0][0] == "HSET" && sizeOf(commands) > LargeBytes
 }

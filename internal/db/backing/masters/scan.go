@@ -37,10 +37,9 @@ func (c *Client) Scan(ctx context.Context, prefix string, cursor uint64, n int) 
 	if index >= uint64(len(masters)) {
 		index, at = 0, 0
 	}
-	keys, at, err = c.scanMaster(ctx, masters[index], prefix, at, min(max(n, 1), maxScanned))
-	if at>>cursorBits != 0 {
-		return nil, 0, fmt.Errorf("the cursor of %s has more than %d bits", masters[index], cursorBits)
-	}
+	keys, at, err = scanPage(at, min(max(n, 1), maxScanned), func(from uint64, count int) ([]string, uint64, error) {
+		return c.scanMaster(ctx, masters[index], prefix, from, count)
+	})
 	if at == 0 {
 		index++
 	}
@@ -50,8 +49,33 @@ func (c *Client) Scan(ctx context.Context, prefix string, cursor uint64, n int) 
 	return keys, at<<masterBits | (index + sum), nil
 }
 
+// scanPage scans one master from a cursor on, and stops at a cursor that fits cursorBits, or at 0 if the scan is complete.
+//
+// Valkey's cursor has 64 bits, and exceeds 32 when one slot of a Cluster has millions of keys. Clients need a cursor
+// that fits a double, so the page is extended instead. Valkey increments the highest bit of the bucket number first, so
+// with k bits too many, every 2^k-th bucket has a cursor that fits. For the same reason, clearing the high bits only moves
+// a cursor back to the last such bucket, which repeats keys but skips none.
+func scanPage(from uint64, count int, scan func(from uint64, count int) ([]string, uint64, error)) (keys []string, next uint64, err error) {
+	const singleSteps, mask = 32, 1<<cursorBits - 1
+	keys, next, err = scan(from, count)
+	for step := 0; err == nil && next > mask; step++ {
+		count = 1 // one bucket at a time, so as not to pass a cursor that fits
+		if step >= singleSteps {
+			if next&mask != from {
+				return keys, next & mask, nil
+			}
+			count = walkPage
+		}
+		var more []string
+		more, next, err = scan(next, count)
+		keys = append(keys, more...)
+	}
+	return keys, next, err
+}
+
 // awaitMasters keeps the first listing after a start from failing.
 func (c *Client) awaitMasters(ctx context.Context) (masters []string, err error) {
+	c.AwaitLayout(ctx)
 	if c.Layout().Mode == "" {
 		err = c.Do(ctx, Command{"HKEYS", c.OwnerKey()})[0].Err
 	}
@@ -60,7 +84,7 @@ func (c *Client) awaitMasters(ctx context.Context) (masters []string, err error)
 
 func (c *Client) scanMaster(ctx context.Context, addr, prefix string, at uint64, n int) (keys []string, next uint64, err error) {
 	scan := Command{"SCAN", strconv.FormatUint(at, 10), "MATCH", format.Glob(prefix) + "*", "COUNT", strconv.Itoa(n)}
-	replies, _ := c.attempt(ctx, addr, []Command{scan}, []int{0})
+	replies, _ := c.attempt(ctx, addr, c.patience(), []Command{scan}, []int{0})
 	page, err := replies[0].AsScanEntry()
 	for i, key := range page.Elements {
 		page.Elements[i] = strings.TrimPrefix(key, prefix)

@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package backing_test
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/internal/app/node"
+	"lateral/internal/db/backing"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/valkeytest"
+)
+
+var sentinelAddr = netip.AddrPortFrom(cluster.Addr(tierHost), cluster.RedisPort+valkeytest.SentinelOffset).String()
+
+func sentinelRequest(name string) backing.Request {
+	request := onRequest(sentinelAddr)
+	request.Server.MasterName = name
+	return request
+}
+
+// runUnderSentinel turns on a tier with one master, one replica and a Sentinel.
+func runUnderSentinel(t *testing.T, test func(r rig)) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turn(sentinelRequest(valkeytest.MasterName), backing.On)
+		time.Sleep(2 * time.Second)
+		test(r)
+	})
+}
+
+// promote begins a failover in which the old master accepts writes for some seconds, and returns the wait for its end.
+func (r rig) promote(master int) (wait func()) {
+	var failover sync.WaitGroup
+	failover.Go(func() { r.valkey.Promote(master, 3*time.Second, 2*time.Second) })
+	time.Sleep(time.Millisecond)
+	return failover.Wait
+}
+
+func (r rig) handOver() {
+	r.T.Helper()
+	_, err := node.OfNode(r.Nodes[1].Node).Order().Failovers.Failover(r.T.Context(), 0)
+	r.check(err)
+}
+
+func TestPlannedFailoverLosesNothing(t *testing.T) {
+	for name, setUp := range map[string]func(*testing.T, func(rig)){"Sentinel": runUnderSentinel, "Cluster": runOnCluster} {
+		for _, denied := range []string{"", "wait"} {
+			t.Run(name+"/denied="+denied, func(t *testing.T) {
+				setUp(t, func(r rig) {
+					r.valkey.Deny(denied)
+					r.valkey.SetReplicaLag(0, 30*time.Millisecond)
+					time.Sleep(11 * time.Second)
+					wait := r.promote(0)
+					writePages(r.Client(2), pages)
+					wait()
+					time.Sleep(3 * time.Second)
+					expectPages(r.Client(1), pages)
+					if denied == "" {
+						r.expectProblems(1)
+					} else {
+						r.expectProblems(1, "lacks +wait")
+					}
+				})
+			})
+		}
+	}
+}
+
+// The new primary first sees the old master when that has no replica any more.
+func TestNextPrimaryRemembersTheReplica(t *testing.T) {
+	runUnderSentinel(t, func(r rig) {
+		wait := r.promote(0)
+		r.handOver()
+		r.Client(1).Run("SET k v")
+		wait()
+		time.Sleep(3 * time.Second)
+		r.expectValues("k", "v")
+		r.expectProblems(2)
+	})
+}
+
+// The follower cannot reach the Sentinel until just before it becomes the primary, and the old master still answers.
+func TestNextPrimaryLeavesTheOldMaster(t *testing.T) {
+	runUnderSentinel(t, func(r rig) {
+		var failover sync.WaitGroup
+		defer failover.Wait()
+		failover.Go(func() { r.valkey.Promote(0, 500*time.Millisecond, 20*time.Second) })
+		r.setTierDelay(2, 300*time.Millisecond)
+		time.Sleep(time.Millisecond)
+		conn := r.Client(1)
+		for i := 0; len(r.valkey.Values(inValkey+"k")) == 0; i++ {
+			conn.Do("SET", "k", "v")
+			time.Sleep(10 * time.Millisecond)
+		}
+		conn.Run("SET late v")
+		time.Sleep(300 * time.Millisecond)
+		r.evict(1, "late")
+		r.evict(2, "late")
+		r.handOver()
+		r.Client(2).Expect("v", "GET", "late")
+		time.Sleep(10 * time.Second)
+		r.expectProblems(2)
+	})
+}
+
+// Between the promotion and the resend, only the primary's memory has the last writes.
+func TestListingDuringAFailoverHasAllKeys(t *testing.T) {
+	runUnderSentinel(t, func(r rig) {
+		conn := r.Client(1)
+		conn.Run("SET removed v")
+		time.Sleep(time.Second)
+		r.setTierDelay(1, 5*time.Millisecond)
+		counter, wait := r.Client(2), r.promote(0)
+		conn.Run("SET added v", "DEL removed")
+		defer meanwhile(func(int) { counter.Expect("#1", "DBSIZE") })()
+		defer meanwhile(func(int) { conn.Expect("[added]", "KEYS", "*") })()
+		wait()
+	})
+}
+
+func TestReplicaThatFailsIsReportedAndLeftOut(t *testing.T) {
+	for _, state := range []valkeytest.ReplicaState{valkeytest.ReplicaDown, valkeytest.ReplicaStuck} {
+		runUnderSentinel(t, func(r rig) {
+			conn := r.Client(2)
+			r.valkey.SetReplica(0, state)
+			began := time.Now()
+			writePages(conn, pages)
+			if took := time.Since(began); took > 20*time.Second {
+				t.Errorf("the writes have taken %v", took)
+			}
+			r.expectProblems(1, "is down or stuck")
+			r.handOver()
+			time.Sleep(2 * time.Second)
+			r.expectProblems(2, "is down or stuck")
+			conn.Run("SET k v")
+			r.leaveToValkey("k")
+
+			r.valkey.SetReplica(0, valkeytest.ReplicaUp)
+			time.Sleep(3 * time.Second)
+			r.expectProblems(2)
+			wait := r.promote(0)
+			conn.Run("SET k new")
+			wait()
+			r.expectValues("k", "new")
+			r.expectProblems(2)
+		})
+	}
+}
+
+func TestTierOnExplainsSentinels(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		serverAsSentinel := onRequest(r.server)
+		serverAsSentinel.Server.MasterName = valkeytest.MasterName
+		for want, request := range map[string]backing.Request{
+			"is a Sentinel, which monitors tier; add --sentinel tier":        onRequest(sentinelAddr),
+			`no master "typo" is known to the Sentinel, which monitors tier`: sentinelRequest("typo"),
+			"give the addresses of the Sentinels":                            serverAsSentinel,
+		} {
+			if report := r.ask(2, request); !strings.Contains(fmt.Sprint(report.Refusal, "; ", report.Remedy), want) {
+				t.Errorf("%+v, want %q", report, want)
+			}
+		}
+	})
+}
+
+func TestTierOnOnlyWarnsOfOptionalCommands(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.valkey.Deny("wait", "eval")
+		if report := r.ask(2, onRequest(r.server)); report.Refusal != "" || !strings.Contains(report.Warning, "add +eval +wait") {
+			t.Errorf("%+v", report)
+		}
+		r.awaitStage(backing.On)
+	})
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"context"
+	"time"
+)
+
+// lookups tracks how recent the layout is. That matters during a failover by Sentinel, because the old master keeps
+// answering for several seconds, and only a new lookup shows that it has been replaced.
+type lookups struct {
+	confirmed time.Time // when the last successful lookup began
+	// awaited is closed when the layout has been read again after a call of Expect. It is nil unless that is pending.
+	awaited chan struct{}
+	started bool // the running lookup began after the last such call
+}
+
+// ConfirmedAt returns when the last successful lookup of the layout began.
+func (c *Client) ConfirmedAt() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lookups.confirmed
+}
+
+// Expect tells the client that another host has found a new master for a slot. If the layout disagrees, requests wait
+// until it has been read again.
+func (c *Client) Expect(slot int, master string) {
+	if current := c.Layout().Master(slot); current == master || current == "" {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lookups.awaited == nil {
+		c.lookups.awaited = make(chan struct{})
+	}
+	c.lookups.started = false
+	if c.Layout().Mode == "cluster" { // the new master is the first to know its slots
+		c.source = master
+	}
+	c.Refresh()
+}
+
+// AwaitLayout waits for the lookup that Expect has requested, if there is one, for Config.Timeout at most.
+func (c *Client) AwaitLayout(ctx context.Context) {
+	c.mu.Lock()
+	awaited := c.lookups.awaited
+	c.mu.Unlock()
+	if awaited == nil {
+		return
+	}
+	select {
+	case <-awaited:
+	case <-ctx.Done():
+	case <-time.After(c.Timeout):
+	}
+}
+
+func (c *Client) beginLookup() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lookups.started = true
+}
+
+func (c *Client) endLookup(began time.Time, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil {
+		c.lookups.confirmed = began
+	}
+	if c.lookups.awaited != nil && c.lookups.started {
+		close(c.lookups.awaited)
+		c.lookups.awaited = nil
+	}
+}

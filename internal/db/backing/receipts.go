@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/backing/masters"
+)
+
+// A receipt lists the writes of a batch that the master has stored, and that its replicas may still lack. The position
+// does not pass those writes, and their changes stay in the writer, which sends them again if the master is replaced.
+type receipt struct {
+	beacon uint64 // the time of the beacon that followed the batch
+	stored time.Time
+	writes []storedWrite
+}
+
+type storedWrite struct {
+	change *change
+	unwritten
+}
+
+// confirm is given the reply to an INFO that directly followed a test of the lane's beacon. It releases the receipts
+// that the replicas have acknowledged.
+func (w *writer) confirm(ctx context.Context, l *lane, addr string, info *masters.Reply) {
+	if info.Err != nil && !masters.IsDenied(info.Err) {
+		return
+	}
+	replication, known := info.Info().Replication()
+	if known && !replication.IsMaster {
+		w.Refresh()
+		return
+	}
+	masterConfirmed := w.ConfirmedAt()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	safe, timedOut, before := l.confirmed.Time, false, l.replicas.replicaSet
+	if known { // else the master alone has to do, and the status asks for +info
+		safe, timedOut = l.replicas.observe(replication, l.confirmed.Time, time.Now(), masterConfirmed)
+	}
+	if timedOut {
+		w.Log.Warn("a replica of the tier is down or stuck, so writes no longer wait for it", "master", addr)
+	}
+	if safe > l.replicated || l.replicas.replicaSet != before {
+		l.replicated = max(l.replicated, safe)
+		w.logBeacons()
+	}
+	w.releaseReceiptsLocked(l)
+
+	switch {
+	case l.replicated >= l.confirmed.Time:
+	case len(replication.Acked) < l.replicas.Required: // the missing replica may be the new master
+		w.Refresh()
+	case !l.lacksWait():
+		w.RequestAcks(ctx, addr)
+	}
+}
+
+func (l *lane) lacksWait() bool { return slices.Contains(l.denied, "+wait") }
+
+func (w *writer) releaseReceiptsLocked(l *lane) {
+	n := 0
+	for ; n < len(l.receipts) && l.receipts[n].beacon <= l.replicated; n++ {
+		for _, write := range l.receipts[n].writes {
+			c := write.change
+			c.db.moved.Store(true)
+			c.receipts--
+			if c.receipts == 0 && c.isStored() && !c.dropped {
+				w.countLocked(c, -1)
+				delete(w.changes, c.name)
+			}
+		}
+	}
+	l.receipts = slices.Delete(l.receipts, 0, n)
+	if n > 0 {
+		sleep.Wake(w.checkpointDue)
+	}
+	w.reviewUnreplicatedLocked()
+}
+
+// resendLocked turns the writes of a lane's receipts into pending changes again. It follows any doubt that the server
+// which has stored them is still the master, or still has them.
+func (w *writer) resendLocked(l *lane) {
+	for _, r := range l.receipts {
+		for _, write := range r.writes {
+			write.change.receipts--
+			c := w.changes[write.change.name] // a later change may have superseded it
+			switch {
+			case c == nil:
+			case c.isStored():
+				w.countLocked(c, -1)
+				c.first = unwritten{write.time, &round{began: write.round.began, left: 1}} // no reply waits for this round
+				w.countLocked(c, 1)
+				w.routeLocked(c)
+			default:
+				c.first.time = min(c.first.time, write.time)
+			}
+		}
+	}
+	l.receipts = nil
+	w.reviewUnreplicatedLocked()
+}
+
+// reviewUnreplicatedLocked adapts the bound on unreplicated bytes to the hosts' memory, and wakes the clients that wait
+// for it. No host can evict those keys, so they may take only a small part of the smallest one.
+func (w *writer) reviewUnreplicatedLocked() {
+	const partOfMemory = 8
+	w.maxUnreplicated = w.MaxQueuedBytes / 2
+	if room := w.tier.c.Room(); room > 0 {
+		w.maxUnreplicated = min(w.maxUnreplicated, room/partOfMemory)
+	}
+	if w.replicasCaughtUp != nil && !w.awaitsReplicasLocked() {
+		close(w.replicasCaughtUp)
+		w.replicasCaughtUp = nil
+	}
+}
+
+// awaitsReplicasLocked reports whether writes have to slow down until the replicas have caught up.
+func (w *writer) awaitsReplicasLocked() bool { return int64(w.unreplicated) > w.maxUnreplicated }
+
+// probeIntervalLocked returns how often a lane should send INFO.
+func (w *writer) probeIntervalLocked(l *lane) time.Duration {
+	const relaxed = 10 * poll // well within checkpointEvery
+	switch {
+	case len(l.receipts) > 0 && w.unreplicated > checkpointBytes:
+		return masters.Pause(l.receipts[0].stored) / 2
+	case len(l.receipts) > 0:
+		return max(masters.Pause(l.receipts[0].stored)/2, relaxed)
+	case len(l.queue) > 0:
+		return relaxed
+	case l.replicated < l.confirmed.Time, l.full:
+		return checkpointEvery
+	}
+	return w.Heartbeat
+}

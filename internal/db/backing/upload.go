@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/backing/masters"
+)
+
+// A large value is stored in two steps, so that it never holds up the small writes of its lane. First the lane's uploader
+// sends it on a separate connection. Then the change joins an ordinary batch, which only checks that the master has the
+// version. That check shares a connection with the beacon, so the beacon covers the value like any other.
+
+func isLarge(e *cache.Element) bool { return e.Value.Size() > masters.LargeBytes }
+
+var errUploadLost = errors.New("the master has changed while a large value was sent")
+
+// runUploader runs until ctx ends.
+func (w *writer) runUploader(ctx context.Context, l *lane) {
+	for ctx.Err() == nil {
+		transfer, abort := context.WithCancel(ctx)
+		b := w.takeUploads(l, abort)
+		if len(b.items) == 0 {
+			sleep.Until(ctx, l.uploadDue, time.Hour)
+		} else {
+			w.finishUploads(&b, w.upload(transfer, l, &b))
+		}
+		abort()
+	}
+}
+
+func (w *writer) takeUploads(l *lane, abort context.CancelFunc) batch {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	b, n := batch{addr: l.addr}, 0
+	for bytes := 0; n < len(l.uploads) && bytes < maxBatchBytes; n++ {
+		if c := l.uploads[n]; !c.dropped {
+			bytes += c.element.Value.Size()
+			c.abortUpload = abort
+			b.items = append(b.items, l.itemLocked(c))
+		}
+	}
+	l.uploads = slices.Delete(l.uploads, 0, n)
+	return b
+}
+
+// upload sets the error of each item, or returns one that fails them all.
+func (w *writer) upload(ctx context.Context, l *lane, b *batch) error {
+	var commands []masters.Command
+	for i := range b.items {
+		store, err := w.storeCommand(ctx, &b.items[i])
+		if err != nil {
+			return err
+		}
+		commands = append(commands, w.keepForever(b.items[i].change.name), store)
+	}
+	if err := w.awaitCommit(ctx); err != nil {
+		return err
+	}
+	replies := w.Upload(ctx, b.addr, commands...)
+	for i := range b.items {
+		w.noteKept(commands[2*i], replies[2*i].Err)
+		l.noteReplaced(commands[2*i+1], replies[2*i+1].Err)
+		b.items[i].err = masters.FirstError(replies[2*i : 2*i+2])
+	}
+	return nil
+}
+
+func (w *writer) finishUploads(b *batch, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, it := range b.items {
+		c := it.change
+		c.abortUpload = nil
+		switch {
+		case c.dropped:
+		case err != nil:
+			w.failLocked(c, err)
+		case it.err != nil:
+			w.failLocked(c, it.err)
+		default:
+			it.uploaded, it.element.Value = true, cache.Value{}
+			c.uploaded = &it
+			w.routeLocked(c)
+		}
+	}
+}
+
+// checkUploaded is given the fields that the master has for an uploaded item. A later version will do as well.
+func (w *writer) checkUploaded(it *item, fields []string) error {
+	if slices.Contains(fields, it.field) {
+		return nil
+	}
+	if top, _ := w.newest(append(fields, it.field)); top.field != it.field {
+		return nil
+	}
+	return errUploadLost
+}

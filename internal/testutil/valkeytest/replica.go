@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package valkeytest
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// A ReplicaState says how the replica of a master behaves.
+type ReplicaState int
+
+// The states.
+const (
+	ReplicaUp    ReplicaState = iota
+	ReplicaDown               // the master does not list it
+	ReplicaStuck              // the master lists it, but it applies nothing
+)
+
+// A replica has no keys of its own: it has those of its master up to an offset.
+type replica struct {
+	state   ReplicaState
+	lag     time.Duration
+	applied int // while it is not up
+	acked   int
+	ackedAt time.Time
+	asked   bool // a WAIT has requested an acknowledgement that has not covered everything yet
+	syncs   int
+}
+
+// replicaOffset returns how much of the master's data the replica has.
+func (s *shard) replicaOffset() int {
+	if s.replica.state != ReplicaUp {
+		return s.replica.applied
+	}
+	return max(s.offsetBefore(s.replica.lag), s.replica.acked)
+}
+
+// ackedOffset returns what the master knows of that. As in Valkey, a replica reports once a second, and after a WAIT.
+func (s *shard) ackedOffset() int {
+	if r := &s.replica; r.asked || time.Since(r.ackedAt) >= time.Second {
+		r.acked, r.ackedAt = s.replicaOffset(), time.Now()
+		r.asked = r.asked && r.acked < s.offset
+	}
+	return s.replica.acked
+}
+
+// describeReplication returns the lines of INFO for the server at a port.
+func (s *shard) describeReplication(port int) string {
+	if !s.isMaster(port) {
+		return "role:slave\r\nconnected_slaves:0\r\n"
+	}
+	data := s.dataAt(port)
+	text := fmt.Sprintf("role:master\r\nmaster_replid:%d\r\nmaster_repl_offset:%d\r\nsync_full:%d\r\n", data.history, data.offset, s.replica.syncs)
+	if s.deposed != nil || s.replica.state == ReplicaDown {
+		return text + "connected_slaves:0\r\n"
+	}
+	return text + fmt.Sprintf("connected_slaves:1\r\nslave0:ip=replica,port=%d,state=online,offset=%d,lag=0\r\n", s.ports[1], s.ackedOffset())
+}
+
+func (s *shard) isMaster(port int) bool { return port == s.ports[0] || s.deposed != nil }
+
+func (s *shard) dataAt(port int) *dataset {
+	if s.deposed != nil && port == s.ports[1] {
+		return s.deposed
+	}
+	return s.dataset
+}
+
+// portsSeenFrom returns the ports of the master and its replica as the server at a port believes them to be.
+func (s *shard) portsSeenFrom(port int) [2]int {
+	if s.deposed != nil && (!s.announced || port == s.ports[1]) {
+		return [2]int{s.ports[1], s.ports[0]}
+	}
+	return s.ports
+}
+
+// SetReplica changes the state of a master's replica.
+func (v *Valkey) SetReplica(master int, state ReplicaState) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := v.shard(master)
+	if s.replica.state == ReplicaDown && state != ReplicaDown {
+		s.replica.syncs++
+	}
+	s.replica.applied = s.replicaOffset()
+	s.replica.state = state
+}
+
+// SetReplicaLag has a master's replica apply each change after a time.
+func (v *Valkey) SetReplicaLag(master int, lag time.Duration) {
+	v.locked(func() { v.shard(master).replica.lag = lag })
+}
+
+// Failover makes the replica of a master take its place, with all keys and connections, as CLUSTER FAILOVER does.
+func (v *Valkey) Failover(master int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if s := v.shard(master); s.deposed == nil {
+		slices.Reverse(s.ports[:])
+	}
+}
+
+// Promote is a failover without coordination, as by SENTINEL FAILOVER. The replica becomes a master with the keys that it
+// has, while the old master keeps accepting writes. After the time unnoticed, the Sentinel and the other nodes name the new
+// master. After the further time untilDemoted, the old master drops its data and becomes a replica, and Promote returns.
+//
+// Promote does nothing unless the replica is up and no slot is moving.
+func (v *Valkey) Promote(master int, unnoticed, untilDemoted time.Duration) {
+	var s *shard
+	v.locked(func() {
+		if candidate := v.shard(master); candidate.deposed == nil && candidate.replica.state == ReplicaUp && len(v.moving) == 0 {
+			s = candidate
+			promoted := s.clone()
+			promoted.rewind(s.replicaOffset())
+			s.deposed, s.dataset, s.announced = s.dataset, promoted, false
+			slices.Reverse(s.ports[:])
+		}
+	})
+	if s == nil {
+		return
+	}
+	time.Sleep(unnoticed)
+	v.locked(func() { s.announced = true })
+	time.Sleep(untilDemoted)
+	v.locked(func() { s.demote() })
+}
+
+// demote ends the time with two masters.
+func (s *shard) demote() {
+	if s.deposed != nil {
+		s.deposed = nil
+		s.replica.acked = s.offset
+		s.replica.syncs++
+	}
+}
