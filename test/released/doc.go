@@ -14,6 +14,7 @@
 //	TestRotatedSecret   either build links by the secret that the other has rotated and stored
 //	TestTierFiles       the writes that the release's tier lacked at a crash are completed from the files of either host
 //	TestTierUpgrade     hosts beside a tier with the released ACL are upgraded in turn, and one is rolled back
+//	TestTierOf86bf055d  both of these for that build and its ACL, on a server with a replica and a memory limit
 //	TestLateRelease     a host that is rolled back to a release without views serves nothing, and is reported
 //	TestOlderPeer…      a release before the latest exchanges no key of a database, while cache regions work
 //	TestRefused…        beside such a release with views only one side serves; also with a witness and a light host

@@ -18,13 +18,23 @@ import (
 const releasedACL = "on >secret ~lateral:* -@all +@hash +get +del +pttl +pexpire +pexpireat +scan +ping +hello +auth +select +role " +
 	"+cluster|slots +cluster|nodes +cluster|shards +client|tracking +client|setname"
 
+// withPositions is the first build whose tier is a position in the log, and positionsACL is the user of its manual.
+var withPositions = release.Release{Name: "86bf055d", Commit: "86bf055dd6fde03f972183c7b20390c58c25a08b", Features: release.Latest().Features}
+
+const positionsACL = "on >secret ~lateral:* -@all +hello +select +ping +info +scan +hset +hkeys +hgetall +hstrlen +persist +hdel +del +asking " +
+	"+cluster|slots +cluster|nodes"
+
 // newTierPair returns two hosts of a release that hold so many keys in memory, and the client of their tier.
 func newTierPair(t *testing.T, p pair, keys int) (c *cluster, tier func(words string) string) {
 	c = newCluster(t, layout{hosts: 2, regions: databases, invited: true, backed: true})
 	first := c.nodes[0]
 	first.Start("redis-server", "--protected-mode", "no", "--port", "7000", "--save", "", "--dir", first.Dir).WaitLine("Ready to accept", lab.Patience)
 	tier = func(words string) string { return first.Run("redis-cli", strings.Fields("-p 7000 "+words)...) }
-	tier("ACL SETUSER lateral " + releasedACL)
+	acl := releasedACL
+	if p.Name == withPositions.Name {
+		acl = positionsACL
+	}
+	tier("ACL SETUSER lateral " + acl)
 	first.Write("password", "secret\n")
 	const attribute = "\njcs.auxiliary.VC.attributes."
 	for _, n := range c.nodes {
@@ -94,20 +104,53 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 func TestTierUpgrade(t *testing.T) {
 	latestRelease(t, func(t *testing.T, p pair) {
 		c, _ := newTierPair(t, p, 8)
-		l := newLedger(t, database0, samplesOf(p.Release))
-		l.write(c.nodes[1])
-		for _, turn := range []struct {
-			host int
-			to   build
-		}{{1, p.current}, {0, p.old}, {1, p.old}, {1, p.current}, {0, p.current}} {
-			c.nodes[turn.host].replace(turn.to)
-			c.awaitView()
-			for _, n := range c.nodes {
-				l.write(n)
-			}
-			l.check(c.nodes[0])
-			l.check(c.nodes[1])
-		}
+		upgradeInTurn(c, p)
 		c.nodes[0].awaitOutput("lacks +info +persist", "status")
+	})
+}
+
+// upgradeInTurn writes on both hosts after each step, with either build as the primary.
+func upgradeInTurn(c *cluster, p pair) {
+	l := newLedger(c.t, database0, samplesOf(p.Release))
+	l.write(c.nodes[1])
+	for _, turn := range []struct {
+		host int
+		to   build
+	}{{1, p.current}, {0, p.old}, {1, p.old}, {1, p.current}, {0, p.current}} {
+		c.nodes[turn.host].replace(turn.to)
+		c.awaitView()
+		for _, n := range c.nodes {
+			l.write(n)
+		}
+		l.check(c.nodes[0])
+		l.check(c.nodes[1])
+	}
+}
+
+func TestTierOf86bf055d(t *testing.T) {
+	lab.Long(t)
+	lab.Heavy(t)
+	t.Parallel()
+	p := pair{withPositions, releasedBuild(t, withPositions), currentBuild(t)}
+	for survivor := range 2 {
+		t.Run(fmt.Sprint("files/", survivor), func(t *testing.T) { completeFromFiles(t, p, survivor) })
+	}
+	t.Run("upgrade", func(t *testing.T) {
+		t.Parallel()
+		c, tier := newTierPair(t, p, 8)
+		first := c.nodes[0]
+		tier("CONFIG SET maxmemory 1gb repl-diskless-sync-delay 0")
+		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.Patience)
+		upgradeInTurn(c, p)
+		first.awaitOutput("lacks +eval +wait", "status")
+
+		tier("ACL SETUSER lateral +eval +wait")
+		lab.Eventually(t, lab.Patience, func() error {
+			out, err := first.run(first.build, "status")
+			if err == nil && strings.Contains(out, "Valkey") {
+				return fmt.Errorf("the status still has a warning:\n%s", out)
+			}
+			return err
+		})
 	})
 }
