@@ -194,7 +194,7 @@ func (c *cluster) mayGiveUp(o *call) bool {
 	competes := func(w *call) bool {
 		return w.object == o.object && w.kind != read && w.reply != "nil" && w.began <= o.watched.ended && span.began <= w.ended
 	}
-	return c.tierExcuses(span) || slices.ContainsFunc(c.ordered.episodes, overlaps) || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
+	return slices.ContainsFunc(c.ordered.episodes, overlaps) || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
 }
 
 // judgeLinearizable wants all calls of each object to have one order. Each session is an object.

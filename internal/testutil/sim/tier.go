@@ -18,6 +18,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
 	"lateral/internal/storage/store"
+	"lateral/internal/testutil/valkeytest"
 )
 
 // Plans for a default cluster with a backing tier (tier_server.go). They have the same clients and judges, and these steps:
@@ -29,7 +30,11 @@ import (
 //	tier late TIME FOR        each write loses its connection, and arrives after that time
 //	tier twice TIME FOR       each write arrives once more after that time
 //	tier reshard KEY PAUSE    the slots around a key move to another master, with a pause before each key
+//	tier slow RATE FOR        the links to the tier carry so many kB a second, and a client stores a value that needs that time
+//	tier full FOR             the masters are over their maxmemory
 //	tier failover N           the replica of a master takes its place
+//	tier promote N LAG TIME   a replica with such a lag is promoted, and its master accepts writes for that time
+//	tier replica N HOW FOR    the replica of a master is down or stuck
 //	tier down N FOR           a master is down, and returns with all its keys
 //	tier lose N TIME          a master restarts without its last writes
 //	tier evict N              a master evicts the keys of database 0
@@ -70,7 +75,7 @@ func (m *maker) tierCluster() {
 // valkeyTrouble loses nothing. Another trouble follows at once.
 func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	lasts, after := m.roughly(20*time.Millisecond, 500*time.Millisecond), m.roughly(20*time.Millisecond, 2*time.Second)
-	switch m.pick(25, 25, 25, 10, 15) {
+	switch m.pick(16, 16, 16, 7, 20, 6, 8, 1, 10) {
 	case 0:
 		m.add(m.span, "tier", "late", after, lasts)
 	case 1:
@@ -79,6 +84,17 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log", fmt.Sprint(m.IntN(100))), lasts/20)
 	case 3:
 		m.add(m.span, "tier", "failover", m.IntN(3))
+	case 4:
+		lasts *= 3
+		m.add(m.span, "tier", "promote", m.IntN(3), m.roughly(0, 300*time.Millisecond), lasts)
+	case 5:
+		m.add(m.span, "tier", "replica", m.IntN(3), m.oneOf("down", "stuck"), 3*lasts)
+	case 6:
+		lasts *= 2
+		m.add(m.span, "tier", "full", lasts)
+	case 7: // longer than any time limit of a request
+		lasts = m.between(6*time.Second, 7*time.Second)
+		m.add(m.span, "tier", "slow", 1000, lasts)
 	default:
 		m.add(m.span, "tier", "down", m.IntN(3), 3*lasts)
 	}
@@ -163,6 +179,8 @@ func (c *cluster) tierStep(s Step) {
 		c.askTier(s, backing.Request{Action: backing.TurnOff})
 	case "cut", "lag", "break":
 		c.strikeTier(s)
+	case "slow":
+		c.slowTier(s)
 	default:
 		c.strikeValkey(s)
 	}
@@ -172,9 +190,9 @@ func (c *cluster) tierStep(s Step) {
 // tierAftermath is for how long after a fault of the tier its errors may last: a host first has to connect again.
 const tierAftermath = 2 * time.Second
 
-// beginTierFault excuses waits and refusals until some time after end.
-func (c *cluster) beginTierFault() (end func()) {
-	fault := &period{c.now(), never}
+// beginTierFault excuses one kind of harm until some time after end.
+func (c *cluster) beginTierFault(harm tierHarm) (end func()) {
+	fault := &tierFault{period{c.now(), never}, harm}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.tier.faults = append(c.tier.faults, fault)
@@ -185,14 +203,14 @@ func (c *cluster) beginTierFault() (end func()) {
 	}
 }
 
-// strikeValkey excuses nothing for a repetition, a resharding or a failover.
+// strikeValkey excuses nothing for a repetition, a resharding, a failover or a replica that fails.
 func (c *cluster) strikeValkey(s Step) {
 	v := c.tier.valkey
 	master, _ := strconv.Atoi(s.Args[1])
 	prefix := "lateral:" + c.p.Set.Regions[0] + ":"
 	switch s.Args[0] {
 	case "late":
-		defer c.beginTierFault()()
+		defer c.beginTierFault(refusesAll)()
 		v.Delay(s.time(1))
 		time.Sleep(s.time(2))
 		v.Delay(0)
@@ -203,16 +221,32 @@ func (c *cluster) strikeValkey(s Step) {
 	case "reshard":
 		v.Reshard(prefix+s.Args[1], func() { time.Sleep(s.time(2)) })
 	case "failover":
-		if c.p.tierMasters() > 1 {
+		if c.p.followsFailovers() {
 			v.Failover(master)
 		}
+	case "promote":
+		if c.p.followsFailovers() {
+			v.SetReplicaLag(master, s.time(2))
+			time.Sleep(s.time(2))
+			v.Promote(master, s.time(3)*2/3, s.time(3)/3)
+			v.SetReplicaLag(master, 0)
+		}
+	case "replica":
+		v.SetReplica(master, map[string]valkeytest.ReplicaState{"down": valkeytest.ReplicaDown, "stuck": valkeytest.ReplicaStuck}[s.Args[2]])
+		time.Sleep(s.time(3))
+		v.SetReplica(master, valkeytest.ReplicaUp)
+	case "full":
+		defer c.beginTierFault(refusesGrowth)()
+		v.SetFull(true)
+		time.Sleep(s.time(1))
+		v.SetFull(false)
 	case "down":
-		defer c.beginTierFault()()
+		defer c.beginTierFault(refusesAll)()
 		v.SetDown(master, true)
 		time.Sleep(s.time(2))
 		v.SetDown(master, false)
 	case "lose":
-		defer c.beginTierFault()()
+		defer c.beginTierFault(refusesAll)()
 		c.rush()
 		c.noteTierLoss()
 		v.Restart(master, s.time(2))
@@ -235,7 +269,11 @@ func (c *cluster) strikeTier(s Step) {
 		l, _ := c.playing(Step{At: s.At, Args: []string{role}})
 		struck = slices.DeleteFunc(struck, func(other *life) bool { return other != l })
 	}
-	defer c.beginTierFault()()
+	harm := refusesAll
+	if s.Args[0] != "cut" {
+		harm = delays
+	}
+	defer c.beginTierFault(harm)()
 	server := c.hosts[tierHost].addr
 	for _, l := range struck {
 		switch addr := c.hosts[l.host].addr; {
@@ -258,10 +296,57 @@ func (c *cluster) strikeTier(s Step) {
 	}
 }
 
+// slowTier stores one value that takes the whole time of the step to reach Valkey, and deletes it afterwards.
+func (c *cluster) slowTier(s Step) {
+	kB, _ := strconv.Atoi(s.Args[1])
+	setRate := func(bytesPerSecond int) {
+		for host := 1; host <= c.p.Nodes; host++ {
+			c.net.SetRate(c.hosts[host].addr, c.hosts[tierHost].addr, bytesPerSecond)
+			c.net.SetRate(c.hosts[tierHost].addr, c.hosts[host].addr, bytesPerSecond)
+		}
+	}
+	defer c.beginTierFault(delays)()
+	setRate(1000 * kB)
+	defer setRate(0)
+	ends := c.now() + s.time(2)
+	c.sendToAnyCopy("SELECT 1", fmt.Sprint("SETRANGE large ", kB*int(s.time(2).Milliseconds()), " x"))
+	time.Sleep(ends - c.now())
+	c.sendToAnyCopy("SELECT 1", "DEL large")
+}
+
+// sendToAnyCopy ignores the replies, since the host that it chooses may fail meanwhile.
+func (c *cluster) sendToAnyCopy(requests ...string) {
+	hosts := c.copies()
+	if len(hosts) == 0 {
+		return
+	}
+	if conn, err := c.dialRESP(hosts[0]); err == nil {
+		defer conn.Close()
+		conn.pipeline(requests...)
+	}
+}
+
 // tierExcuses reports whether a fault of the tier may have delayed a call, or have had it refused. It leaves no write in doubt.
 func (c *cluster) tierExcuses(o *call) bool {
-	overlaps := func(p *period) bool { return o.ended >= p.from && o.began <= p.to }
-	return (o.err == nil || o.abandoned || refusedByTier(o.err)) && slices.ContainsFunc(c.tier.faults, overlaps)
+	refused := refusedByTier(o.err) || (o.refused() && strings.Contains(o.reply, "remote tier"))
+	excuses := func(f *tierFault) bool {
+		switch {
+		case o.ended < f.from || o.began > f.to:
+			return false
+		case f.harm == refusesGrowth:
+			return refused && strings.Contains(o.reply, "no memory left") && !onlyShrinks(o)
+		}
+		return f.harm == refusesAll || !refused
+	}
+	return (o.err == nil || o.abandoned || refused) && slices.ContainsFunc(c.tier.faults, excuses)
+}
+
+// onlyShrinks reports whether Redis would run a call with its memory full.
+func onlyShrinks(o *call) bool {
+	name, _, _ := strings.Cut(o.request, " ")
+	single := !strings.Contains(o.request, "; ")
+	shrinks := slices.Contains([]string{"LPOP", "RPOP", "BLPOP", "BRPOP", "LMOVE", "BLMOVE", "XREADGROUP", "XACK", "DEL", "GETDEL", "EXPIRE", "PEXPIRE", "PERSIST", "RENAME"}, name)
+	return (single && shrinks) || strings.HasPrefix(o.request, finishScript) || strings.HasPrefix(o.request, releaseScript)
 }
 
 // judgeTierLoss reports whether the hosts say that the tier has lost keys. It then judges the calls up to that loss.
@@ -299,7 +384,7 @@ func refusedByTier(err error) bool {
 // with an error of the tier has written nothing.
 func tierFailure(replies []string) []string {
 	for i, reply := range replies {
-		if at := strings.Index(reply, "-ERR "); at > 0 && strings.Contains(reply, "remote tier") {
+		if at := max(strings.Index(reply, "-ERR "), strings.Index(reply, "-OOM ")); at > 0 && strings.Contains(reply, "remote tier") {
 			replies[i] = reply[at:]
 		}
 	}
@@ -371,6 +456,11 @@ func (a *application) flushDatabase() {
 		return
 	}
 	time.Sleep(time.Duration(a.Int64N(int64(20 * time.Millisecond))))
+	for _, l := range a.c.copies() {
+		if l.loaded(a.c.p.Set.Regions[0]) { // a flush reads the log, and would take the delay that a start without files has left
+			a.c.power.disks[l.host].SetLoadDelay(0)
+		}
+	}
 	o = a.send(ownWrite(), "SELECT 2", "FLUSHDB", "SELECT 0")
 	if o.answered() {
 		a.establish(fact{o, []string{"SELECT 2", "EXISTS " + key, "KEYS " + key, "SELECT 0"}, "OK 0  OK"})

@@ -28,10 +28,24 @@ type tierRun struct {
 	valkey *valkeytest.Valkey
 
 	// cluster.mu guards these.
-	faults       []*period
+	faults       []*tierFault
 	lostAt       time.Duration // when Valkey has lost data, or 0
 	brokenBefore int           // what the clients had found wrong by then
 }
+
+// A tierFault is a time in which the tier may harm clients in one way.
+type tierFault struct {
+	period
+	harm tierHarm
+}
+
+type tierHarm int
+
+const (
+	delays        tierHarm = iota // calls may wait, but get their usual replies
+	refusesGrowth                 // commands that need memory may get -OOM
+	refusesAll                    // calls may wait, or be refused
+)
 
 // TierDialer lets a node reach that host.
 func (o *outlet) TierDialer() func(context.Context, string) (net.Conn, error) { return o.Dial }
@@ -53,6 +67,12 @@ func (c *cluster) beginTier() {
 
 // tierMasters is 1 for a plain server.
 func (p *Plan) tierMasters() int { return 1 + int(p.Seed/2%3) }
+
+// hasSentinel reports whether the hosts find a plain server through a Sentinel.
+func (p *Plan) hasSentinel() bool { return p.tierMasters() == 1 && p.Seed/6%4 != 0 }
+
+// followsFailovers reports whether the hosts can find a new master.
+func (p *Plan) followsFailovers() bool { return p.tierMasters() > 1 || p.hasSentinel() }
 
 // flushedDatabase is number 2, which only these plans have.
 const flushedDatabase = ccf.DatabasePrefix + "2"
@@ -85,6 +105,10 @@ func (c *cluster) withTier(l *life, config resp.Config) resp.Config {
 func tierOnRequest(p *Plan) backing.Request {
 	r := backing.Request{Action: backing.TurnOn, Replace: true}
 	r.Server.Servers, r.Server.KeyPrefix = []string{netip.AddrPortFrom(defaultAddr(tierHost), respPort).String()}, "lateral"
+	if p.hasSentinel() {
+		r.Server.Servers = []string{netip.AddrPortFrom(defaultAddr(tierHost), respPort+valkeytest.SentinelOffset).String()}
+		r.Server.MasterName = valkeytest.MasterName
+	}
 	r.Server.GetTimeout = []time.Duration{0, time.Second}[p.Seed%2]
 	return r
 }
