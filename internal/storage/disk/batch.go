@@ -129,6 +129,9 @@ func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
 	if w.visible {
 		s.contents = w.contents
 	}
+	if err != nil && !harmed(err) {
+		s.discardUnusedEnd()
+	}
 	return err
 }
 

@@ -59,7 +59,7 @@
 //   - A deleted file, or a disk that is full, read-only or locked, is retried every 5 s and rebuilt from memory.
 //     With a Protection the open file stays in use instead, and the changes wait (blocked.go).
 //   - A failed sync leaves no hole behind later writes: bbolt syncs the pages of a transaction before it refers to them,
-//     and Open commits twice, which writes both meta pages again.
+//     and Open commits twice, which writes both meta pages again. The pages of a failed transaction are discarded.
 //   - If the writer finishes nothing for 30 s, the node is unready until it continues.
 //   - If the files are not closed 15 s after ShutdownSpoolTimeLimit, the node stops anyway. A file that lacks
 //     queued changes becomes elements.db.unproven.

@@ -3,6 +3,10 @@
 package disk
 
 import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
 	"strings"
 	"testing"
 
@@ -44,6 +48,9 @@ func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 			}
 			if c.stops {
 				stop()
+				if !c.failsMeta && fileContains(t, d, value) {
+					t.Error("the pages of the failed transaction are still in the page cache")
+				}
 				volume.FreePool()
 				d, stop = start(t, settings)
 			} else {
@@ -64,5 +71,51 @@ func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 				holds(t, d, "during", value)
 			}
 		})
+	}
+}
+
+func fileContains(t *testing.T, d *Disk, text string) bool {
+	t.Helper()
+	content, err := os.ReadFile(d.file(""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return bytes.Contains(content, []byte(text))
+}
+
+func TestNewFileWhoseSyncHasFailedIsRemoved(t *testing.T) {
+	host := lab.New(t, lab.Options{Hosts: 1}).Hosts[0]
+	volume := host.MountDisk(host.Dir + "/disk")
+	volume.FillPool()
+	settings := config(t)
+	settings.Dir = volume.Path("r")
+	d := Open(settings)
+	defer d.Close()
+	if _, err := os.Stat(d.file("")); d.Status().Works || !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the file is left (%v): %+v", err, d.Status())
+	}
+}
+
+// A process may be killed after a failed sync, and leave pages behind those that bbolt has allocated.
+func TestOpenDiscardsTheUnusedEndOfTheFile(t *testing.T) {
+	settings := config(t)
+	d, stop := start(t, settings)
+	d.Note(putOf("k", "v", 1))
+	flush(t, d)
+	stop()
+	const leftover = "a page of a failed transaction"
+	f, err := os.OpenFile(d.file(""), os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt([]byte(leftover), 1<<20)
+	if err := errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	d, _ = start(t, settings)
+	holds(t, d, "k", "v")
+	if fileContains(t, d, leftover) {
+		t.Error("the file still has the page")
 	}
 }

@@ -92,7 +92,8 @@ type opened struct {
 func openStore(path string, unsynced bool) (*store, *opened, error) {
 	s := &store{path: path, unsynced: unsynced, contents: noContents()}
 	var o *opened
-	if i, err := os.Stat(path); err == nil && i.Size() == 0 {
+	i, missing := os.Stat(path)
+	if missing == nil && i.Size() == 0 {
 		return nil, nil, fmt.Errorf("%w: %s is empty", ErrHarmed, path)
 	}
 	err := guard(func() (err error) {
@@ -103,6 +104,7 @@ func openStore(path string, unsynced bool) (*store, *opened, error) {
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
+		s.discardUnusedEnd()
 		if err = s.db.Update(buckets); err == nil {
 			o, err = s.readAll()
 		}
@@ -116,10 +118,30 @@ func openStore(path string, unsynced bool) (*store, *opened, error) {
 	} else { // the lock lasts as long as the memory mapping: no further attempt could succeed
 		s.close()
 	}
+	if errors.Is(missing, fs.ErrNotExist) && !harmed(err) && !errors.Is(err, errHeld) {
+		os.Remove(path) // the sync of its first pages may have failed, and the next attempt must not build on them
+	}
 	if harmed(err) && !errors.Is(err, ErrHarmed) {
 		err = fmt.Errorf("%w: %w", ErrHarmed, err)
 	}
 	return nil, nil, err
+}
+
+// discardUnusedEnd turns the part of the file that bbolt has not allocated yet into a hole. A
+// transaction whose sync has failed may have left pages of it in the page cache, and some kernels
+// do not store such pages even if they are written again (see package vfs). Truncation also drops
+// pages that are mapped. Where a mapped file cannot be truncated, nothing happens.
+func (s *store) discardUnusedEnd() {
+	s.view(func(tx *bbolt.Tx) error {
+		info, err := s.file.Stat()
+		if err != nil || info.Size() <= tx.Size() {
+			return err
+		}
+		if err := s.file.Truncate(tx.Size()); err != nil {
+			return err
+		}
+		return s.file.Truncate(info.Size())
+	})
 }
 
 func (s *store) options() *bbolt.Options {

@@ -40,9 +40,10 @@
 //
 // # Failed syncs
 //
-// After a failed sync the page cache still has the block, but no later sync stores it. The writer therefore repeats the
-// whole block. A start cannot know whether the last sync of an earlier process succeeded, so it always writes that
-// process's last block again before it appends (rewrite.go). A snapshot whose sync has failed is discarded.
+// After a failed sync the page cache still has the block, but no later sync stores it. The writer therefore drops the
+// block from the cache and writes all of it again. A start cannot know whether the last sync of an earlier process
+// succeeded, so it always does the same for that process's last block before it appends (rewrite.go). A snapshot whose
+// sync has failed is discarded.
 //
 // # Corner cases
 //

@@ -289,7 +289,7 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		owner, stream := l.Owner, l.end.stream
 		next, err := l.loadBlock(f, offset)
 		if err == nil {
-			suspect.noteBlock(offset, l.Owner == owner && l.end.stream == stream)
+			suspect.noteBlock(byteRange{offset, next}, l.Owner == owner && l.end.stream == stream)
 			offset = next
 			continue
 		}

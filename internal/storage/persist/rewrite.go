@@ -4,8 +4,11 @@ package persist
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
+
+	"lateral/internal/storage/vfs"
 )
 
 // A suspectLog lists the blocks of a log that a start may have read from the page cache although the disk lacks them.
@@ -15,16 +18,18 @@ import (
 // The last block of every process is listed, not only that of the latest, because earlier releases appended behind
 // such a block without writing it again.
 type suspectLog struct {
-	path    string
-	offsets []int64
+	path   string
+	blocks []byteRange
 }
 
-// noteBlock records the block at an offset as the last one so far of the process that wrote it.
-func (s *suspectLog) noteBlock(offset int64, sameProcess bool) {
-	if sameProcess && len(s.offsets) > 0 {
-		s.offsets = s.offsets[:len(s.offsets)-1]
+type byteRange struct{ from, to int64 }
+
+// noteBlock records a block as the last one so far of the process that wrote it.
+func (s *suspectLog) noteBlock(block byteRange, sameProcess bool) {
+	if sameProcess && len(s.blocks) > 0 {
+		s.blocks = s.blocks[:len(s.blocks)-1]
 	}
-	s.offsets = append(s.offsets, offset)
+	s.blocks = append(s.blocks, block)
 }
 
 // rewriteSuspects makes the logs durable before anything is appended to them. If that fails, the node still starts,
@@ -48,29 +53,32 @@ func (l *loader) rewriteSuspects() {
 	l.failure = err
 }
 
-// rewrite writes the header and the suspect blocks of a log again, with the same bytes, and syncs them. Their checksums
-// are verified once more, since the kernel may have evicted the clean pages while the rest was loaded.
+// rewrite writes the header and the suspect blocks of a log again, with the same bytes, and syncs them.
 func (l *loader) rewrite(suspect suspectLog) error {
-	f, damage, err := l.openFile(suspect.path)
+	opened, err := l.c.FS.OpenFile(suspect.path, os.O_RDWR)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if damage != nil {
-		return fmt.Errorf("%s: %w", filepath.Base(f.path), damage)
-	}
-	if err := f.writeHeader(); err != nil {
+	defer opened.Close()
+	if err := vfs.RewriteRange(opened, 0, fileHeaderSize); err != nil {
 		return err
 	}
-	for _, offset := range suspect.offsets {
-		l.buf, err = f.readBlock(offset, l.buf)
-		if err != nil {
-			return fmt.Errorf("%s: at byte %d: %w", filepath.Base(f.path), offset, err)
-		}
-		upToBlock := *f
-		upToBlock.size = offset
-		if _, err := upToBlock.writeBlock(nil, [][]byte{l.buf}); err != nil {
+	for _, block := range suspect.blocks {
+		if err := vfs.RewriteRange(opened, block.from, block.to); err != nil {
 			return err
+		}
+	}
+
+	// The kernel may have evicted the clean pages while the rest was loaded. Then the holes were copied, not the data.
+	f := &file{File: opened, path: suspect.path}
+	if err := f.readHeader(); err != nil {
+		return fmt.Errorf("%s: %w", filepath.Base(f.path), err)
+	}
+	for _, block := range suspect.blocks {
+		f.size = block.to
+		l.buf, err = f.readBlock(block.from, l.buf)
+		if err != nil {
+			return fmt.Errorf("%s: at byte %d: %w", filepath.Base(f.path), block.from, err)
 		}
 	}
 	return f.Sync()

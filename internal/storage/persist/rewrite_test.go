@@ -65,6 +65,15 @@ func TestWritesAfterAFailedSyncOutlastAReboot(t *testing.T) {
 	}
 }
 
+func TestRunningWriterRepeatsABlockWhoseSyncHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		afterFailedSync(t, 0, func(g *rig) {
+			g.disk.Repair()
+			g.expectKeptByReboot()
+		})
+	})
+}
+
 // The block whose sync has failed can be the one that marks a clean stop.
 func TestCleanStopIsNoProofOfASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -113,14 +122,14 @@ func TestHeaderOfALogIsWrittenAgain(t *testing.T) {
 // An earlier release has appended behind the block whose sync had failed.
 func TestHoleInTheMiddleOfALogIsFilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old := &rig{disk: afterFailedSync(t, 0, stopProcess)}
+		old := &rig{disk: afterFailedSync(t, chunkSize, stopProcess)}
 		old.disk.Repair()
 		path, size := old.file(logSuffix)
 		opened, _ := old.disk.Mount().OpenFile(path, os.O_RDWR)
 		f := &file{File: opened, size: size}
 		f.readHeader()
-		for range 2 {
-			h := head{owner: 1, end: point{stream: 7, marking: marking{mark: "4"}}}
+		for _, padding := range []int{256 << 10, 0} { // the last block is many pages behind the hole
+			h := head{owner: 1, notes: map[string]string{"padding": strings.Repeat("x", padding)}, end: point{stream: 7, marking: marking{mark: "4"}}}
 			f.size, _ = f.writeBlock(h.encode(), nil)
 		}
 		if err := f.Sync(); err != nil {
@@ -242,8 +251,8 @@ func (f countedFile) WriteAt(b []byte, offset int64) (int, error) {
 func TestStartWritesLittleOfALongLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
-		g.padding = 1000
-		g.writeMany(100)
+		g.padding = 100_000
+		g.writeMany(8)
 		g.close()
 		_, size := g.file(logSuffix)
 		var written atomic.Int64
@@ -252,7 +261,7 @@ func TestStartWritesLittleOfALongLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer again.close()
-		if size < 200_000 || written.Load() > 1000 {
+		if size < 1<<20 || written.Load() > 200<<10 {
 			t.Errorf("the start has written %d bytes for a log of %d", written.Load(), size)
 		}
 	})

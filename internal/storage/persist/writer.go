@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/base/invariant"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/vfs"
 )
 
 const (
@@ -43,6 +44,7 @@ type block struct {
 	head    head
 	records batch
 	all     bool // no earlier record is still queued
+	failed  bool // an attempt to write or sync it has failed
 }
 
 func (w *writer) run() {
@@ -158,10 +160,14 @@ func (w *writer) noteUnsynced(since time.Time) (earlier time.Time) {
 // unknown what has reached the disk.
 func (w *writer) sync() (ok bool) {
 	b := w.pending
+	if b.failed {
+		vfs.DropCacheFrom(w.log, w.log.size)
+	}
 	end, err := w.log.writeBlock(b.head.encode(), b.records.chunks)
 	if err == nil {
 		err = w.log.Sync()
 	}
+	b.failed = err != nil
 	w.progress.Add(1)
 	if err == nil {
 		w.log.size, w.pending = end, nil

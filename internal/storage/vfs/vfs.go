@@ -25,7 +25,7 @@ const Unlimited = 1 << 60
 // rename or a removal, after SyncDir of its directory.
 //
 // The bytes of a failed Sync stay readable, also for the next process, but no later Sync makes them durable unless
-// they are written again. So a process must write again whatever an earlier one may have left unsynced.
+// they are written again. So a process must write again whatever an earlier one may have left unsynced (rewrite.go).
 type FS interface {
 	// OpenFile takes the flags of os.OpenFile, except os.O_APPEND.
 	OpenFile(path string, flag int) (File, error)
@@ -53,6 +53,8 @@ type File interface {
 	Size() (int64, error)
 	Truncate(size int64) error
 	Sync() error
+	// DropCache evicts the clean pages of a range from the page cache. With a length of 0 it reaches to the end.
+	DropCache(offset, length int64)
 }
 
 // OS is the file system of the machine.
@@ -154,19 +156,6 @@ func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(path))
-}
-
-// Rewrite makes the content of a file durable even if an earlier Sync has failed. It overwrites the file with its own
-// bytes, so a power failure meanwhile damages nothing. Nobody else may write to the file.
-func Rewrite(f File) error {
-	size, err := f.Size()
-	if err != nil {
-		return err
-	}
-	if _, err := io.Copy(io.NewOffsetWriter(f, 0), io.NewSectionReader(f, 0, size)); err != nil {
-		return err
-	}
-	return f.Sync()
 }
 
 // Size returns that of a file.

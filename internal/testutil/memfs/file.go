@@ -20,6 +20,9 @@ type inode struct {
 
 	// onDisk is the durable content while a failed sync has left bytes that are only in the page cache. Otherwise it is nil.
 	onDisk []byte
+	// stuck marks the bytes that a failed sync was to store for the first time. No sync stores them, even
+	// if they are written again, until they have left the page cache. Bytes beyond its length are not stuck.
+	stuck []bool
 }
 
 // A change has what it takes to undo a write.
@@ -58,6 +61,7 @@ func (n *inode) change(w write) {
 	}
 	c.oldBytes = slices.Clone(lost)
 	n.data = w.applyTo(n.data)
+	n.stuck = n.stuck[:min(len(n.stuck), len(n.data))]
 	n.unsynced = append(n.unsynced, c)
 }
 
@@ -94,8 +98,13 @@ func (n *inode) sync() {
 	for _, w := range n.undoAll() {
 		n.data, n.onDisk = w.applyTo(n.data), w.applyTo(n.onDisk)
 	}
-	if bytes.Equal(n.data, n.onDisk) {
-		n.onDisk = nil
+	for i, stuck := range n.stuck {
+		if stuck {
+			n.onDisk[i] = 0
+		}
+	}
+	if bytes.Equal(n.data, n.onDisk) && !slices.Contains(n.stuck, true) {
+		n.onDisk, n.stuck = nil, nil
 	}
 }
 
@@ -111,14 +120,38 @@ func (n *inode) failSync() {
 	}
 	for _, w := range writes {
 		n.data = w.applyTo(n.data)
-		n.onDisk = write{offset: int64(len(n.data)), truncates: true}.applyTo(n.onDisk)
+		n.onDisk = resized(n.onDisk, len(n.data))
+		n.stuck = resized(n.stuck, len(n.data))
+		for i := int(w.offset); i < int(w.offset)+len(w.bytes); i++ {
+			n.stuck[i] = n.onDisk[i] == 0 // a zero stands for a block that the disk has never stored
+		}
+	}
+}
+
+// resized cuts a slice off, or extends it with zeros.
+func resized[T any](s []T, size int) []T {
+	return append(s[:min(size, len(s))], make([]T, max(size-len(s), 0))...)
+}
+
+// evict drops the clean bytes of a range from the page cache.
+func (n *inode) evict(from, to int) {
+	if n.onDisk == nil {
+		return
+	}
+	dirty := n.undoAll()
+	to = min(to, len(n.data))
+	from = min(from, to)
+	copy(n.data[from:to], n.onDisk[from:to])
+	clear(n.stuck[min(from, len(n.stuck)):min(to, len(n.stuck))])
+	for _, w := range dirty {
+		n.change(w)
 	}
 }
 
 // dropCache forgets the bytes that failed syncs have left in the page cache. The inode has no unsynced changes.
 func (n *inode) dropCache() {
 	if n.onDisk != nil {
-		n.data, n.onDisk = n.onDisk, nil
+		n.data, n.onDisk, n.stuck = n.onDisk, nil, nil
 	}
 }
 
@@ -224,6 +257,17 @@ func (f file) Sync() error {
 		}
 		f.m.syncs++
 		f.inode.sync()
+		return nil
+	})
+}
+
+func (f file) DropCache(offset, length int64) {
+	f.m.do("fadvise", f.path, func() error {
+		end := len(f.inode.data)
+		if length > 0 {
+			end = int(offset + length)
+		}
+		f.inode.evict(int(offset), end)
 		return nil
 	})
 }

@@ -6,6 +6,9 @@
 // A failed sync behaves as on Linux. The bytes that it should have written count as clean, so no later sync saves them
 // unless they are written again. They stay readable from the page cache, also for the next process. After a power
 // failure or a reboot the file has what the disk held before, or zeros if the lost write had extended it.
+//
+// As on the ext4 of Linux 6.12, the bytes of a lost append are not even saved by writing them again, unless they were
+// truncated or dropped from the page cache before.
 package memfs
 
 import (
@@ -114,11 +117,7 @@ func (d *Disk) EvictCleanPages() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range d.names {
-		dirty := n.undoAll()
-		n.dropCache()
-		for _, w := range dirty {
-			n.change(w)
-		}
+		n.evict(0, len(n.data))
 	}
 }
 

@@ -102,6 +102,8 @@ func TestFailedSyncLosesItsBytes(t *testing.T) {
 		expect("for the next process", "olLOST")
 
 		f, _ = disk.Mount().OpenFile(path, os.O_RDWR)
+		f.WriteAt([]byte("O"), 3) // this byte has stayed in the page cache
+		f.DropCache(4, 1)
 		f.WriteAt([]byte("S"), 4)
 		f.WriteAt([]byte("new"), 6)
 		if err := f.Sync(); err != nil {
@@ -121,5 +123,25 @@ func TestRebootKeepsUnsyncedWrites(t *testing.T) {
 	disk.PowerFail(rand.New(rand.NewPCG(1, 1)))
 	if got, err := vfs.ReadFile(disk.Mount(), "/state/file"); string(got) != "text" {
 		t.Errorf("the file has %q (%v)", got, err)
+	}
+}
+
+func TestRewriteSavesTheBytesOfAFailedSync(t *testing.T) {
+	for _, size := range []int{0, 10, 64 << 10, 4<<20 + 10} { // the last takes two steps
+		disk := New()
+		disk.Mount().MkdirAll("/state")
+		f, _ := disk.Mount().OpenFile("/state/file", os.O_RDWR|os.O_CREATE)
+		want := bytes.Repeat([]byte("x"), size)
+		f.WriteAt(want, 0)
+		disk.SetSyncFailure(syscall.ENOSPC)
+		f.Sync()
+		disk.Repair()
+		if err := vfs.Rewrite(f); err != nil {
+			t.Fatal(err)
+		}
+		disk.Reboot()
+		if got, _ := vfs.ReadFile(disk.Mount(), "/state/file"); !bytes.Equal(got, want) {
+			t.Errorf("%d of %d bytes are left", bytes.Count(got, []byte("x")), size)
+		}
 	}
 }

@@ -71,7 +71,9 @@ func (w *recordWriter) skip(record []byte) {
 
 // rewriteSkipped writes the last skipped record again, in its place.
 func (w *recordWriter) rewriteSkipped() error {
-	_, err := w.file.WriteAt(w.skipped, w.offset-int64(len(w.skipped)))
+	start := w.offset - int64(len(w.skipped))
+	vfs.DropCacheFrom(w.file, start)
+	_, err := w.file.WriteAt(w.skipped, start)
 	w.skipped = nil
 	return err
 }
