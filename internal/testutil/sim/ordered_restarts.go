@@ -51,7 +51,8 @@ func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration
 	}
 	current := c.otherCurrent(l)
 	crashes := pauseFor(how) == pauseForSilence
-	isFirstCrash := crashes && c.noteCrash() && len(l.order().View().Hosts) > 1
+	known := l.order().View() // nil until the host has been admitted
+	isFirstCrash := crashes && c.noteCrash() && known != nil && len(known.Hosts) > 1
 	c.endService(l, how)
 	time.Sleep(gap)
 	runs := func(o *life) bool { return !o.leaving.Load() }
