@@ -121,7 +121,9 @@
 // Of regions with Persist on 1, 2, 3 or 5 hosts with simulated disks (flavours power and power-ordered). Hosts stop,
 // are killed or lose power, singly and all, also while they read their files, merge them or write a snapshot. They
 // stay off while removals are forgotten, and come back in any order, in time or after the others have gone on. One
-// disk may be slow, full, failing, damaged, emptied or cloned, and one host may have no files and little room.
+// disk may be slow, full, failing, damaged, emptied or cloned, and one host may have no files and little room. A disk may
+// also be a full thin volume, whose syncs fail. Its process then restarts and writes more, and its host reboots, which
+// loses the bytes of a failed sync unless they were written again.
 // Clients write keys, members of every type, transactions and lifetimes, and read all of it (judge_power.go):
 //
 //   - A change is kept if a node that held it has stopped cleanly, or has gone on for a second with a good disk.

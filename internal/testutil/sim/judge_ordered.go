@@ -142,12 +142,9 @@ func (c *cluster) poorService(o *call) string {
 	return ""
 }
 
-// outlastsRestart reports whether a call of a light host has lost its primary, and the next primary is a process that
-// started during the call. The outcome is then unavoidably unknown: only the memory of the hosts that held the log has it.
-func (c *cluster) outlastsRestart(o *call) bool {
-	started := func(l *life) bool { return l.order().Self() == o.successor && o.began < l.began && l.began < o.ended }
-	return o.successor != 0 && c.p.isLight(o.life.host) && slices.ContainsFunc(c.lives, started)
-}
+// outlastsRestart reports whether a call of a light host has lost its primary to a host that was still restarting when
+// the call began. Neither of the two hosts has seen the part of the log in which the call may have run.
+func (c *cluster) outlastsRestart(o *call) bool { return o.unwitnessed && c.p.isLight(o.life.host) }
 
 // judgeLedger wants each entry once, at the place that its client was given.
 func (c *cluster) judgeLedger(log []string) {

@@ -17,7 +17,6 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/db/order/view"
 )
 
 // What the applications on every host race for:
@@ -67,7 +66,7 @@ type call struct {
 	waits        time.Duration // that it asks for
 	retries      time.Duration // of all attempts but the longest
 	ready        bool          // its node had been ready before
-	successor    view.HostID   // the new primary that its node knows of at its end, or 0 if that has not changed
+	unwitnessed  bool          // the primary at its end was not in sync at its beginning
 	deposed      bool          // it ran on a copy of a primary, and its node knows of another at its end
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
@@ -181,11 +180,11 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	time.Sleep(time.Duration(c.ordered.quiet.Load()) - c.now())
 	o.life, o.began, o.ready = a.life, c.now(), a.life.wasReady()
 	primary, led := a.life.primary()
+	viewBefore := a.life.view()
 	o.reply, o.err = do()
 	successor, _ := a.life.primary()
-	if successor != primary {
-		o.successor, o.deposed = a.life.order().View().Primary, led || o.kind == read
-	}
+	o.deposed = (led || o.kind == read) && successor != primary
+	o.unwitnessed = viewBefore != nil && !viewBefore.IsCurrent(successor)
 	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().Acts()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
 		c.excite()

@@ -19,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/node"
 	"lateral/internal/db/order"
+	"lateral/internal/db/order/view"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"
@@ -35,6 +36,14 @@ func (l *life) primary() (process cache.NodeID, leads bool) {
 		return 0, false
 	}
 	return o.View().Epoch().Process, o.Acts()
+}
+
+// view returns nil for a node without ordered regions.
+func (l *life) view() *view.View {
+	if l.order() == nil {
+		return nil
+	}
+	return l.order().View()
 }
 
 // serveRESP gives a node the RESP listener that the service would.
