@@ -104,13 +104,13 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 func TestTierUpgrade(t *testing.T) {
 	latestRelease(t, func(t *testing.T, p pair) {
 		c, _ := newTierPair(t, p, 8)
-		upgradeInTurn(c, p)
+		upgradeWithTier(c, p)
 		c.nodes[0].awaitOutput("lacks +info +persist", "status")
 	})
 }
 
-// upgradeInTurn writes on both hosts after each step, with either build as the primary.
-func upgradeInTurn(c *cluster, p pair) {
+// upgradeWithTier writes on both hosts after each step, with either build as the primary.
+func upgradeWithTier(c *cluster, p pair) {
 	l := newLedger(c.t, database0, samplesOf(p.Release))
 	l.write(c.nodes[1])
 	for _, turn := range []struct {
@@ -141,7 +141,7 @@ func TestTierOf86bf055d(t *testing.T) {
 		first := c.nodes[0]
 		tier("CONFIG SET maxmemory 1gb repl-diskless-sync-delay 0")
 		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.Patience)
-		upgradeInTurn(c, p)
+		upgradeWithTier(c, p)
 		first.awaitOutput("lacks +eval +wait", "status")
 
 		tier("ACL SETUSER lateral +eval +wait")
