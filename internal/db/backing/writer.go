@@ -281,6 +281,9 @@ func (w *writer) failLocked(c *change, err error) {
 	w.parkLocked(c)
 	if masters.IsFull(err) { // that lasts, and a client that removes keys must not wait for each
 		w.releaseLocked(r)
+		if c.later.round != nil {
+			w.releaseLocked(c.later.round)
+		}
 	}
 }
 
