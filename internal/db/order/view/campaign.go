@@ -61,6 +61,10 @@ func (m *Machine) hasBestClaim() bool {
 		case m.claim == toComplete:
 			senior := m.View.seniority(h.ID) > m.View.seniority(m.Host)
 			return patient || p.Able || (p.Completes && senior)
+		case patient && !m.sealed && p.Sealed && m.agrees(p):
+			// The peer has voted in an election that this host has missed, such as an old primary that has just
+			// returned. A new term would interrupt that election, which may be about to end.
+			return true
 		}
 		return h.Current && ((patient && !p.Free) || (m.outranks(p) && (patient || p.Able)))
 	}
