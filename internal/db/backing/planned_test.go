@@ -167,7 +167,7 @@ func TestScanOfALargeSlot(t *testing.T) {
 	}
 }
 
-// Workers take most of the queue that has filled the server, and then the producer may continue.
+// The server stays full, and has to store the shorter queue all the same.
 func TestWorkersDrainAFullServer(t *testing.T) {
 	for _, kind := range []redistest.Newer{redistest.Valkey9, redistest.Redis8, redistest.Redis6} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -180,14 +180,17 @@ func TestWorkersDrainAFullServer(t *testing.T) {
 			for i := range jobs {
 				conn.Do("RPUSH", "jobs", page(i))
 			}
-			server.Until("it has one version", func() bool { return server.CLI("HLEN", inValkey+"jobs") == "1" })
-			used := masters.Info(server.CLI("INFO", "memory")).Number("used_memory")
-			server.CLI("CONFIG", "SET", "maxmemory", fmt.Sprint(used-jobs*pageSize/4))
+			server.CLI("CONFIG", "SET", "maxmemory", "1")
 			server.Until("writes are refused", func() bool { return strings.HasPrefix(conn.Words("APPEND probe x"), "-OOM") })
 
 			for i := range jobs * 9 / 10 {
 				conn.Expect(page(i), "LPOP", "jobs")
 			}
+			server.Until("it has only the shorter queue", func() bool {
+				size := len(server.CLI("HVALS", inValkey+"jobs"))
+				return size > jobs/10*pageSize && size < (jobs/10+1)*pageSize
+			})
+			server.CLI("CONFIG", "SET", "maxmemory", "0")
 			conn.Until("OK", "SET", "other", "v")
 			conn.Expect(fmt.Sprint("#", jobs/10), "LLEN", "jobs")
 		})
