@@ -104,7 +104,8 @@
 //
 // Flavour tier turns a backing tier on and off beside such a cluster (tier.go). Every host evicts at random, the tier is
 // cut off or slow, and the primary changes while the tier lacks its last writes. Valkey runs commands late or twice,
-// reshards, fails over and loses data. Only a loss that the hosts report excuses a wrong answer.
+// is full, reshards, loses replicas and data, and fails over, also while the old master still accepts writes.
+// Only a loss that the hosts report excuses a wrong answer.
 //
 // Of invited clusters whose circumstances are drawn independently of each other (flavour survival, survival.go): the
 // order of starts, new addresses, a DNS name, full, hanging, old and empty disks, packet loss, hosts that join, leave
@@ -175,8 +176,9 @@
 //     that you stop hand their votes over".
 //   - No progress is required of a host with an old disk or a new address (isAble), since it may have forgotten a vote or be
 //     a clone: "A host that cannot know that it has the newest data".
-//   - Calls wait or are refused during a fault of the tier and for two seconds after it (tierExcuses): "A write also waits
-//     for Valkey". No answer is judged after a reported loss (judgeTierLoss): "If it loses keys, `lateral status` says so."
+//   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are refused while it is
+//     unreachable (tierExcuses), since it has the only copy of most keys: "A write also waits for Valkey".
+//     No answer is judged after a reported loss (judgeTierLoss): "If it loses keys, `lateral status` says so."
 //
 // # What a seed repeats
 //
