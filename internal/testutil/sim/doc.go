@@ -158,8 +158,9 @@
 //   - A call of such a host stays in doubt (poorService), since outcomes are kept only in memory: "If the outcome of a write
 //     cannot be learned after a failure, the connection is closed". So does a call of a light host (outlastsRestart) "if the
 //     other hosts restart meanwhile".
-//   - A replica that was slow is in sync again only later (closeEpisode), since a flapping host would otherwise stall
-//     writes again and again: "It counts again once it has been prompt for 2 s, or after relapses for up to 5 minutes."
+//   - A replica that was slow is in sync again only later (closeEpisode, judgeRecovery), since a flapping host would
+//     otherwise stall writes again and again: "It counts again once it has been prompt for 2 s, or after
+//     relapses for up to 5 minutes."
 //   - Nil is answered during a fault (mayGiveUp), since the client's timeout runs on and a new primary has not seen the
 //     watched keys: "A `WATCH` may fail meanwhile, and a blocking pop may time out although an item waits."
 //   - Two hosts both accept writes (diverge, excuseNewPrimary), since neither can tell a partition from a dead peer:

@@ -112,6 +112,11 @@ func (s *survivalRun) judgeRecovery() {
 	s.incomplete() // a removed host ends, although a disk may have forgotten its removal
 	due := len(s.mustServe()) > 0
 	why := s.await(progressTime, s.incomplete)
+	if why != "" && s.hadBadLinks && slices.ContainsFunc(s.alive(), (*life).knowsSlowHost) {
+		// A host whose links failed repeatedly is on probation. All hosts must serve meanwhile.
+		s.demandService("probation", s.mustServe(), recovered)
+		why = s.await(maxProbation, s.incomplete)
+	}
 	if why != "" && !due {
 		s.takeOver()
 		why = s.await(progressTime, s.incomplete)

@@ -21,6 +21,7 @@ const (
 	pauseForExit    = time.Second     // of the others' commands, when a process has provably ended
 	pauseForSilence = 3 * time.Second // of the majority's commands, after any other fault
 	defaultTakeover = 30 * time.Second
+	maxProbation    = 5 * time.Minute // until a host that was slow is in sync again
 )
 
 const (
@@ -195,7 +196,7 @@ func (c *cluster) longestProbation() time.Duration {
 	probation := time.Second / 2
 	for _, e := range c.ordered.episodes {
 		for at := e.from; at+time.Second < e.calm; at += 4 * time.Second {
-			probation = min(4*probation, 5*time.Minute)
+			probation = min(4*probation, maxProbation)
 		}
 	}
 	return probation

@@ -50,6 +50,7 @@ func (s *survivalRun) repairLinks() {
 	for _, h := range s.where((*site).hasBadLinks) {
 		s.rewire(func() { h.links = linkFault{} })
 		s.harmed += DefaultSettings().LinkTimeout
+		s.hadBadLinks = true
 	}
 }
 

@@ -23,6 +23,8 @@ type survivalRun struct {
 	retired []netip.Addr                              // addresses that hosts have given up
 	harmed  time.Duration                             // when the last fault began
 
+	hadBadLinks bool // repairLinks has ended a fault
+
 	state      sync.Mutex // guards what follows; it is taken before cluster.mu
 	sites      []*site    // by the number of the host, from 1
 	newest     *view.View // of all that any host has had
