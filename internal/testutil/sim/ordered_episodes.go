@@ -5,7 +5,6 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -56,13 +55,14 @@ type episode struct {
 type orderedRun struct {
 	fills atomic.Int64 // see usePage
 
-	episodes []*episode
-	slowAt   time.Duration // when supervise has last seen a host on probation
-	open     *episode      // the last one, unless it is over
-	calls    []*call
-	sessions []string // keys that have been written, and that no client has tried to remove
-	facts    []fact
-	backups  [MaxNodes + 1]*memfs.Disk // from the end of the first episode of each host
+	episodes   []*episode
+	slowAt     time.Duration // when supervise has last seen a host on probation
+	open       *episode      // the last one, unless it is over
+	lastClosed *episode      // nil once it has been reopened
+	calls      []*call
+	sessions   []string // keys that have been written, and that no client has tried to remove
+	facts      []fact
+	backups    [MaxNodes + 1]*memfs.Disk // from the end of the first episode of each host
 
 	striking sync.WaitGroup         // steps that name a role
 	session  atomic.Pointer[string] // the key whose write has begun last
@@ -140,18 +140,23 @@ func (c *cluster) supervise() {
 }
 
 // reopenEpisode allows for a host that is found slow just after its fault, since its pace covers the last two seconds.
+// If the next fault has begun meanwhile, the two overlap.
 func (c *cluster) reopenEpisode() {
 	c.mu.Lock()
-	all := c.ordered.episodes
-	recent := c.ordered.open == nil && len(all) > 0 && c.now() < all[len(all)-1].calm+2*time.Second
+	closed := c.ordered.lastClosed
+	recent := closed != nil && c.now() < closed.calm+2*time.Second
 	c.mu.Unlock()
 	if !recent || !slices.ContainsFunc(c.alive(), (*life).knowsSlowHost) {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ordered.open = cmp.Or(c.ordered.open, all[len(all)-1])
-	c.ordered.open.to = never
+	c.ordered.lastClosed = nil
+	if open := c.ordered.open; open != nil {
+		open.troubles = slices.Concat(closed.troubles, open.troubles)
+		return
+	}
+	c.ordered.open, closed.to = closed, never
 }
 
 func (c *cluster) closeEpisode() {
@@ -176,7 +181,7 @@ func (c *cluster) closeEpisode() {
 		c.breaksLocked("recovery: the last fault ended at %v, and at %v %s", e.calm, c.now(), why)
 	}
 	c.ordered.open.to = c.now()
-	c.ordered.open = nil
+	c.ordered.lastClosed, c.ordered.open = c.ordered.open, nil
 	for _, l := range lives {
 		if c.ordered.backups[l.host] == nil && c.p.does("swap") {
 			c.ordered.backups[l.host] = c.power.disks[l.host].Clone()
