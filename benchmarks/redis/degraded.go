@@ -15,7 +15,7 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
-// A degradedJob measures the latency of SET while the replica is down, alongside that of the healthy pair:
+// A degradedJob measures the latency of SET on two hosts, with the replica running and with it down:
 //
 //	go run ./benchmarks/redis degraded
 //	go run ./benchmarks/redis degraded -clients 1,8,200 -time 3s

@@ -154,7 +154,7 @@ type Copy interface {
 	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
 	Image(region string, now int64, also func()) (sum func() Sum)
 
-	// Prepare, Admit and EffectCost are those of replica.Target.
+	// Prepare, Admit and EffectCost guard this host's memory before a write is applied; see replica.Target.
 	Prepare(size int)
 	Admit(size int) error
 	EffectCost(c cache.Change) int

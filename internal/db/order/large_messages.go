@@ -52,7 +52,7 @@ func (cs *Calls) SetReadOnly(s Service, test func(payload string) bool) {
 }
 
 // AdmitMessage returns why this host refuses a message of a size that begins with head. It may wait for the collector.
-// After a refusal the caller skips the message, and calls ReceiveRefused in place of Receive.
+// After a refusal the caller skips the message, and calls ReceiveRefused instead of Receive.
 func (o *Order) AdmitMessage(head string, size int) (refusal error) {
 	if size < leastChecked || !o.HasViews() {
 		return nil

@@ -20,7 +20,7 @@ func AnnouncedSize(kind byte, c *cache.Change) int {
 
 // EffectCost returns the size of the string that Repeat would allocate for a patch or a copy. Such a record is short
 // however long its result is: SETRANGE at an offset of 100 MB takes a few bytes in the log. The cost of any other
-// record is 0, and so is that of a short patch. Of a patch, only the length at its beginning is read.
+// record is 0. A short patch costs 0 too. EffectCost reads only the length at the beginning of a patch.
 func (d *Dataset) EffectCost(c *cache.Change) int {
 	if region, key, copies := SourceOf(c); copies {
 		return d.Copies.stringLength(region, key)

@@ -15,8 +15,8 @@ import (
 //
 // When a sync fails, Linux marks the pages as clean. They stay readable, but no later sync stores them. A process
 // syncs each block before it writes the next, so only the last block of a process can be affected, or the file's header.
-// The last block of every process is listed, not only that of the latest, because earlier releases appended behind
-// such a block without writing it again.
+// The list has the last block of every earlier process, because older releases appended after such a block without
+// writing it again.
 type suspectLog struct {
 	path   string
 	blocks []byteRange

@@ -111,8 +111,8 @@ func (d *Disk) Reboot() {
 	}
 }
 
-// EvictCleanPages makes reads return what the disk holds in place of the bytes that failed syncs have lost. The kernel
-// may do that at any time.
+// EvictCleanPages drops the cached bytes that failed syncs have lost, so that reads return what the disk holds. The
+// kernel may do that at any time.
 func (d *Disk) EvictCleanPages() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

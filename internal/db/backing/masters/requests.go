@@ -95,8 +95,8 @@ func (c *Client) exchange(ctx context.Context, to endpoint, patience time.Durati
 		built[i] = conn.client.B().Arbitrary(command...).Build()
 	}
 
-	// A dead connection is closed, so that the next request opens a new one. So is that of an abandoned upload, which
-	// would otherwise keep using the link.
+	// Close a dead connection, so that the next request opens a new one. Also close the connection of an abandoned
+	// upload, which would otherwise keep using bandwidth.
 	keepOpen := context.AfterFunc(ctx, func() {
 		dead := context.Cause(ctx) == errNoProgress && patience >= c.patience()
 		if dead || to.purpose == forUploads {

@@ -17,8 +17,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A long message travels in parts, between which the log goes on. Its head is a part of its own, by which the receiver
-// decides whether to keep the message or to skip it.
+// A long message is sent in parts, so that log records can be sent in between. The first part holds only the header,
+// from which the receiver decides whether to keep the message or to skip it.
 //
 //	57 part   number of the message, its size, and its next bytes up to the end
 const framePart mesh.FrameType = 57
