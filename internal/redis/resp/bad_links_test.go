@@ -28,15 +28,17 @@ func writeBusily(c *cluster.Cluster, lasts time.Duration, hosts ...int) {
 }
 
 func TestPrimaryThatLosesPacketsHandsOver(t *testing.T) {
+	// At a higher rate the simulated network also makes heartbeats late, which moves the role by itself.
+	const loss = 0.06
 	for _, direction := range []string{"in", "out", "both"} {
 		t.Run(direction, func(t *testing.T) {
 			cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 				for _, other := range []int{2, 3} {
 					if direction != "out" {
-						c.Net.SetPacketLoss(cluster.Addr(other), cluster.Addr(1), 0.12)
+						c.Net.SetPacketLoss(cluster.Addr(other), cluster.Addr(1), loss)
 					}
 					if direction != "in" {
-						c.Net.SetPacketLoss(cluster.Addr(1), cluster.Addr(other), 0.12)
+						c.Net.SetPacketLoss(cluster.Addr(1), cluster.Addr(other), loss)
 					}
 				}
 				writeBusily(c, 15*time.Second, 2, 3)
