@@ -67,8 +67,8 @@ as_redis() {
 # and nodes act at once. The search runs all tests under the detector, which takes ten times as long as without.
 step_race() {
   local status=0 race=yes
-  local clients='Loop|Concurrent|Track|Subscriber|Monitor|BlockedRead|Stop[DR]|Gate|Password|UsersAre|DefaultCluster|SnapshotHas|HalfWritten|TakeTurns'
-  clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|FollowerCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
+  local clients='Loop|Concurrent|Track|Subscriber|Monitor|BlockedRead|Stop[DR]|CommandLock|Password|UsersAre|DefaultCluster|SnapshotHas|HalfWritten|TakeTurns'
+  clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|ReplicaCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
   local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
   gotest -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \

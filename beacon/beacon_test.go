@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// patience bounds how long a test waits for something that should take microseconds.
-const patience = time.Minute
+// maxWait bounds how long a test waits for something that should take microseconds.
+const maxWait = time.Minute
 
 var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
 
@@ -64,7 +64,7 @@ func group(addr string, port uint16) netip.AddrPort {
 // hear reads one packet, or fails.
 func hear(t *testing.T, b *Beacon) (string, Source) {
 	t.Helper()
-	b.recv.SetReadDeadline(time.Now().Add(patience))
+	b.recv.SetReadDeadline(time.Now().Add(maxWait))
 	buf := make([]byte, 1500)
 	n, from, err := b.Read(buf)
 	if err != nil {
@@ -158,7 +158,7 @@ func TestSizes(t *testing.T) {
 	send(t, b, "")
 	send(t, b, "next")
 	buf := make([]byte, 1500)
-	b.recv.SetReadDeadline(time.Now().Add(patience))
+	b.recv.SetReadDeadline(time.Now().Add(maxWait))
 	if n, _, err := b.Read(buf); err != nil || !bytes.Equal(buf[:n], long[:1500]) {
 		t.Errorf("10,000 bytes: read %d, %v; want the first 1500", n, err)
 	}

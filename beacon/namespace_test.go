@@ -132,7 +132,7 @@ func (s *speaker) cable(near string) {
 func multicastRoute(ifname string) error {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(patience); time.Now().Before(end); <-tick.C {
+	for end := time.Now().Add(maxWait); time.Now().Before(end); <-tick.C {
 		out, err := exec.Command("ip", "-6", "route", "show", "table", "local", "dev", ifname).Output()
 		if err != nil || bytes.Contains(out, []byte("ff00::/8")) {
 			return err
@@ -454,7 +454,7 @@ func TestRunFollows(t *testing.T) {
 	for _, b := range []*Beacon{byItself, poked} {
 		go func() {
 			buf := make([]byte, 100)
-			b.recv.SetReadDeadline(time.Now().Add(patience))
+			b.recv.SetReadDeadline(time.Now().Add(maxWait))
 			n, _, err := b.Read(buf)
 			if err != nil {
 				heard <- err.Error()

@@ -45,7 +45,7 @@ func (c *Config) inherit(mapped []string) *inheritance {
 	}}
 	h.takeMode(mapped)
 	h.takeCapacity()
-	h.takeLifetime()
+	h.takeTTL()
 	h.takeTiers()
 	return h
 }
@@ -148,7 +148,7 @@ func (h *inheritance) takeCapacity() {
 	}
 }
 
-func (h *inheritance) takeLifetime() {
+func (h *inheritance) takeTTL() {
 	to, from := &h.region.Attr, &h.c.Default.Attr
 	if from.Eternal {
 		return

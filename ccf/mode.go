@@ -104,7 +104,7 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	mode := st.v.(string)
 	line := entry{b.prefix + ".Mode", mode, st.pos}
 	b.byDefault(scopeCache, "MaxObjects", int64(modeMaxObjects))
-	r.modeLifetime(line, el)
+	r.modeTTL(line, el)
 	if mode == ModeLocal {
 		return slices.DeleteFunc(auxiliaries, r.isLateral)
 	}
@@ -164,9 +164,9 @@ func (r *reader) override(mode entry, b *block, k *key, value bool) {
 	b.imply(k, value, mode.pos)
 }
 
-// modeLifetime makes a lifetime effective without IsEternal=false, and points
+// modeTTL makes a lifetime effective without IsEternal=false, and points
 // out one that comes from a jcs.default written for other regions.
-func (r *reader) modeLifetime(mode entry, el *block) {
+func (r *reader) modeTTL(mode entry, el *block) {
 	eternal := must(scopeElement, "IsEternal")
 	if st, ok := el.set[eternal]; ok && r.isHere(el, st) {
 		return
@@ -178,7 +178,7 @@ func (r *reader) modeLifetime(mode entry, el *block) {
 		case r.isHere(el, st):
 			el.set[eternal] = setting{false, "false", st.pos}
 		default:
-			inherited = append(inherited, fmt.Sprintf("%s at %s", r.lifetime(el, name), st.pos))
+			inherited = append(inherited, fmt.Sprintf("%s at %s", r.ttl(el, name), st.pos))
 		}
 	}
 	if len(inherited) > 0 && !el.bool(scopeElement, "IsEternal") && r.c.Default.Mode == "" {

@@ -147,8 +147,8 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 			Spool:   el.bool(scopeElement, "IsSpool"),
 			Lateral: el.bool(scopeElement, "IsLateral"),
 			Remote:  el.bool(scopeElement, "IsRemote"),
-			MaxLife: r.lifetime(el, "MaxLifeSeconds"),
-			MaxIdle: r.lifetime(el, "IdleTime"),
+			MaxLife: r.ttl(el, "MaxLifeSeconds"),
+			MaxIdle: r.ttl(el, "IdleTime"),
 			Size:    el.num(scopeElement, "Size"),
 		},
 	}
@@ -215,8 +215,8 @@ func (r *reader) checkClass(e entry, s scope) bool {
 	return below == want
 }
 
-// lifetime reads a time to live in the unit of the region's own.
-func (r *reader) lifetime(el *block, name string) time.Duration {
+// ttl reads a time to live in the unit of the region's own.
+func (r *reader) ttl(el *block, name string) time.Duration {
 	d := el.time(scopeElement, name)
 	factor := look[int64](el, scopeElement, "TimeFactorForMilliseconds")
 	if el.gen&g2to3 == 0 || factor == 1000 || d < 0 {

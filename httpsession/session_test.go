@@ -213,7 +213,7 @@ func TestFixation(t *testing.T) {
 
 // Sessions end after the idle time unless they are used on any node, and after their maximum
 // lifetime in any case.
-func TestLifetimes(t *testing.T) {
+func TestTTLs(t *testing.T) {
 	lab.Heavy(t) // thirteen hours of heartbeats
 	run(t, 2, func(s *site) {
 		s.expect(0, "/login?user=anna", "")

@@ -44,5 +44,5 @@ func (c *Collector) healthy(st *cache.Status, reasons []cache.Reason) bool {
 	if c.c.Healthy != nil {
 		return c.c.Healthy()
 	}
-	return health.Judge(st, health.ReportOf(st, reasons)).Healthy
+	return health.Evaluate(st, health.ReportOf(st, reasons)).Healthy
 }

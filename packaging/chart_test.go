@@ -157,9 +157,9 @@ func (in *installation) run(pods ...*statefulPod) {
 // awaitReason waits until a pod is unready for a reason.
 func (in *installation) awaitReason(p *statefulPod, reason string) {
 	in.t.Helper()
-	lab.Eventually(in.t, lab.Patience, func() error {
+	lab.Eventually(in.t, lab.MaxWait, func() error {
 		proc := p.pod.start(p.im.entrypoint[0], "ready")
-		err := proc.Wait(lab.Patience)
+		err := proc.Wait(lab.MaxWait)
 		if said := strings.Join(proc.Lines(), "\n"); err == nil || !strings.Contains(said, reason) {
 			return fmt.Errorf("%s says %q", p.name, said)
 		}
@@ -310,7 +310,7 @@ func TestChartWithLightSidecars(t *testing.T) {
 		p.retry(spec.ReadinessProbe.Exec.Command[1:]...)
 	}
 	expect(sidecars[0], "OK", "set", "session", "anna")
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		expect(sidecars[1], "anna", "get", "session")
 		if status := in.pods[0].retry("status"); !regexp.MustCompile(`Light hosts: 2 of 2 ready; [1-9]`).MatchString(status) {
 			return errors.New(status)

@@ -108,7 +108,7 @@ func (p *pod) start(program string, args ...string) *lab.Proc {
 func (p *pod) exec(args ...string) string {
 	p.t.Helper()
 	proc := p.start(p.im.entrypoint[0], args...)
-	if err := proc.Wait(2 * lab.Patience); err != nil {
+	if err := proc.Wait(2 * lab.MaxWait); err != nil {
 		p.t.Errorf("%q: %v\n%s", args, err, strings.Join(proc.Lines(), "\n"))
 	}
 	return strings.Join(proc.Lines(), "\n")
@@ -117,9 +117,9 @@ func (p *pod) exec(args ...string) string {
 // retry repeats a command until it succeeds, and returns its output.
 func (p *pod) retry(args ...string) (out string) {
 	p.t.Helper()
-	lab.Eventually(p.t, lab.Patience, func() error {
+	lab.Eventually(p.t, lab.MaxWait, func() error {
 		proc := p.start(p.im.entrypoint[0], args...)
-		err := proc.Wait(lab.Patience)
+		err := proc.Wait(lab.MaxWait)
 		out = strings.Join(proc.Lines(), "\n")
 		if err != nil {
 			return fmt.Errorf("%q: %w\n%s", args, err, out)
@@ -156,7 +156,7 @@ func TestPods(t *testing.T) {
 	address := strings.TrimPrefix(k["Deployment"].Spec.Template.Spec.Containers[0].Env[0].Value, "redis://")
 	for i, p := range pods {
 		p.retry(beside.StartupProbe.Exec.Command[1:]...)
-		procs[i].WaitLine(`msg="serving RESP" addr=`+address, lab.Patience) // what web is told to dial
+		procs[i].WaitLine(`msg="serving RESP" addr=`+address, lab.MaxWait) // what web is told to dial
 		p.exec("mesh", "--wait", "1m", "--nodes", "2")
 		p.exec(append(probe[1:len(probe):len(probe)], "--wait", "1m")...)
 	}
@@ -169,7 +169,7 @@ func TestPods(t *testing.T) {
 	}
 	procs[1].Kill() // DNS goes on naming it, as if its machine were gone
 	next := start(l.Hosts[3])
-	procs[2].WaitLine(`msg="link up"`, lab.Patience)
+	procs[2].WaitLine(`msg="link up"`, lab.MaxWait)
 	if got := next.retry("get", "RespDB0", "4711"); got != "anna" {
 		t.Errorf("the pod in the place of one that was lost has %q", got)
 	}
@@ -177,7 +177,7 @@ func TestPods(t *testing.T) {
 	live := beside.LivenessProbe.Exec.Command
 	next.exec(live[1:]...)
 	procs[2].Stop()
-	if err := next.start(live[0], live[1:]...).Wait(lab.Patience); err == nil || errors.Is(err, lab.ErrRunning) {
+	if err := next.start(live[0], live[1:]...).Wait(lab.MaxWait); err == nil || errors.Is(err, lab.ErrRunning) {
 		t.Errorf("the liveness probe of a pod that hangs: %v", err)
 	}
 	procs[2].Cont()
@@ -235,7 +235,7 @@ func redis(h *lab.Host, args ...string) string {
 
 func awaitReply(t *testing.T, h *lab.Host, want string, args ...string) {
 	t.Helper()
-	lab.Eventually(t, 2*lab.Patience, func() error {
+	lab.Eventually(t, 2*lab.MaxWait, func() error {
 		if got := redis(h, args...); got != want {
 			return fmt.Errorf("%q: %q, want %q", args, got, want)
 		}
@@ -257,7 +257,7 @@ func containerLab(t *testing.T, hosts int) *lab.Lab {
 func stop(t *testing.T, p *lab.Proc) {
 	t.Helper()
 	p.Signal(syscall.SIGTERM)
-	if err := p.Wait(lab.Patience); err != nil {
+	if err := p.Wait(lab.MaxWait); err != nil {
 		t.Errorf("the container ends with %v\n%s", err, strings.Join(p.Lines(), "\n"))
 	}
 }
@@ -271,7 +271,7 @@ func TestDefaultContainer(t *testing.T) {
 	p := newPod(t, inside, im, dist, outside.Addr.String())
 	p.mountVolume()
 	node := p.start(im.entrypoint[0], im.cmd...)
-	node.WaitLine("LATERAL_BIND=0.0.0.0", lab.Patience)
+	node.WaitLine("LATERAL_BIND=0.0.0.0", lab.MaxWait)
 	awaitReply(t, inside, "OK", "set", "k", "v")
 	if got := redis(outside, "-h", inside.Addr.String(), "ping"); !strings.Contains(got, "refused") {
 		t.Errorf("another host gets %q", got)
@@ -294,7 +294,7 @@ func TestDefaultContainer(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.mountSecret("jcs.auxiliary.LTCP.attributes.ClusterSecretFile=/run/secrets/lateral/cluster.secret\n", secret.New())
-	p.start(im.entrypoint[0], im.cmd...).WaitLine("msg=started service=web", lab.Patience)
+	p.start(im.entrypoint[0], im.cmd...).WaitLine("msg=started service=web", lab.MaxWait)
 	p.retry("put", "SessionCache", "k", "v", "--service", "web")
 	if got := redis(inside, "ping"); !strings.Contains(got, "refused") {
 		t.Errorf("with files and no variable, the Redis port answers %q", got)

@@ -224,15 +224,15 @@ func putOptions(cmd *cache.Command, q url.Values) {
 		if a.Eternal {
 			q.Set("eternal", "")
 		}
-		lifetime(q, "max-life", a.MaxLife)
-		lifetime(q, "max-idle", a.MaxIdle)
+		ttl(q, "max-life", a.MaxLife)
+		ttl(q, "max-idle", a.MaxIdle)
 		if a.Tags != "" {
 			q["tag"] = cache.SplitTags(a.Tags)
 		}
 	}
 }
 
-func lifetime(q url.Values, name string, d time.Duration) {
+func ttl(q url.Values, name string, d time.Duration) {
 	switch {
 	case d > 0:
 		q.Set(name, d.String())

@@ -16,7 +16,7 @@ type ClusterStatus = health.Status
 func (f *Front) cluster(r *http.Request) (any, error) {
 	if f.Dashboard == nil || f.Dashboard.History == nil {
 		st := f.Status()
-		return health.Judge(&st, health.ReportOf(&st, f.reasons(&st))), nil
+		return health.Evaluate(&st, health.ReportOf(&st, f.reasons(&st))), nil
 	}
 	return f.Dashboard.History.ClusterStatus(r.Context())
 }

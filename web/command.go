@@ -113,14 +113,14 @@ func choose(c *cache.Command, q url.Values) error {
 	case ifAbsent:
 		c.Op = cache.PutIfAbsent
 	}
-	return errors.Join(bad, lifetimes(c, q, is))
+	return errors.Join(bad, ttls(c, q, is))
 }
 
 // unlimited is a lifetime without an end, in place of the region's.
 const unlimited = "unlimited"
 
-// lifetimes stores the lifetimes in the options in c.Attr, which stays nil if there are none.
-func lifetimes(c *cache.Command, q url.Values, is func(string) bool) error {
+// ttls stores the lifetimes in the options in c.Attr, which stays nil if there are none.
+func ttls(c *cache.Command, q url.Values, is func(string) bool) error {
 	if !q.Has("eternal") && !q.Has("max-life") && !q.Has("max-idle") {
 		return nil
 	}

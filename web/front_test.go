@@ -95,9 +95,9 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// TestLifetimes: a put with its own lifetimes keeps the other attributes of the region, above
+// TestTTLs: a put with its own lifetimes keeps the other attributes of the region, above
 // all whether values are replicated.
-func TestLifetimes(t *testing.T) {
+func TestTTLs(t *testing.T) {
 	n := newNode()
 	c := serve(t, n)
 	for _, x := range []struct {

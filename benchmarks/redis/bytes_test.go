@@ -128,9 +128,9 @@ func TestBytesOfWrites(t *testing.T) {
 	}
 	measureValkey(t, trials)
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		primary, follower := c.AwaitPrimary(), c.Followers()[0]
+		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
 		for _, x := range trials {
-			host := follower
+			host := replica
 			if x.longReply {
 				host = primary
 			}
@@ -181,17 +181,17 @@ func TestBytesOfAReturn(t *testing.T) {
 }
 
 func bytesOfReturn(c *cluster.Cluster, size int, both bool) int {
-	primary, follower := c.AwaitPrimary(), c.Followers()[0]
+	primary, replica := c.AwaitPrimary(), c.Replicas()[0]
 	must(c.Client(primary), "SET", "k", strings.Repeat("v", size))
-	c.Stop(follower)
+	c.Stop(replica)
 	must(c.Client(primary), "APPEND", "k", "!")
 	if both {
 		c.Restart(primary)
 	}
 	before := traffic(c)
-	c.Boot(follower)
+	c.Boot(replica)
 	c.AwaitPrimary()
 	c.Stop(primary)
-	c.Client(follower).Expect("!", "GETRANGE", "k", "-1", "-1")
+	c.Client(replica).Expect("!", "GETRANGE", "k", "-1", "-1")
 	return traffic(c) - before
 }

@@ -37,14 +37,14 @@ func (j *capacityJob) checkRestart(t *tank, data string) error {
 }
 
 func (j *capacityJob) peaksOfLargeKey(t *tank) error {
-	primary, follower := t.hosts[0], t.hosts[1]
+	primary, replica := t.hosts[0], t.hosts[1]
 	setField := func(i int, fill string) []string {
 		return []string{"HSET", "k", paddedKey(i), strings.Repeat(fill, 200)}
 	}
 	n := t.fill(0, func(i int) []string { return setField(i, "x") })
-	dump := filepath.Join(follower.dir, "dump.rdb")
+	dump := filepath.Join(replica.dir, "dump.rdb")
 	defer os.Remove(dump)
-	if err := errors.Join(t.c.err, t.operate(follower, "backup", dump), t.operate(follower, "import", "--flush", dump)); err != nil {
+	if err := errors.Join(t.c.err, t.operate(replica, "backup", dump), t.operate(replica, "import", "--flush", dump)); err != nil {
 		return err
 	}
 	j.checkPeak("one hash: an import", t.processes())

@@ -72,7 +72,7 @@ func (c *client) reconnect() {
 // renew moves the deadline of the connection. The loops that measure rates do without it, as it takes time.
 func (c *client) renew() {
 	if c.err == nil {
-		c.err = c.conn.SetDeadline(time.Now().Add(2 * patience))
+		c.err = c.conn.SetDeadline(time.Now().Add(2 * maxWait))
 	}
 }
 

@@ -33,7 +33,7 @@ var phases = []phase{
 	{growth, "growth", nil, (*dataSet).grow},
 	{"snapshot", "a snapshot", nil, (*dataSet).snapshot},
 	{"backup", "a backup", nil, (*dataSet).backup},
-	{fill, "a fill", (*dataSet).wipeFollower, (*dataSet).fill},
+	{fill, "a fill", (*dataSet).wipeReplica, (*dataSet).fill},
 	{"unlink", "UNLINK of a huge set", (*dataSet).writeHugeSet, (*dataSet).unlink},
 	{"expiry", "mass expiry", (*dataSet).writeExpiring, (*dataSet).expire},
 	{"delete", "mass deletion", nil, (*dataSet).deleteMany},
@@ -122,7 +122,7 @@ func (d *dataSet) backup() error {
 	return h.checkBackup()
 }
 
-func (d *dataSet) wipeFollower() error {
+func (d *dataSet) wipeReplica() error {
 	d.hosts[1].process.Kill()
 	_, err := d.hosts[0].do("SET mark alone") // the loss of a host is no part of its fill
 	return errors.Join(err, os.RemoveAll(d.hosts[1].dataDir()))
@@ -173,7 +173,7 @@ func (d *dataSet) linger() { time.Sleep(time.Duration(d.keys) * time.Second / 2e
 // writeExpiring uses another database, because Redis is slow to find a few due keys among many that are not.
 func (d *dataSet) writeExpiring() error {
 	const margin = 100 * time.Millisecond
-	for lead := time.Second + d.outcomes[growth].took/5; lead < patience; lead *= 2 {
+	for lead := time.Second + d.outcomes[growth].took/5; lead < maxWait; lead *= 2 {
 		due := time.Now().Add(lead)
 		at := strconv.FormatInt(due.UnixMilli(), 10)
 		err := d.load("1", d.tenth(), "+OK", func(c *client, i int) { c.send("SET", key(i), value(i), "PXAT", at) })

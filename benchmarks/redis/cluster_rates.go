@@ -102,7 +102,7 @@ func (h *host) profile(kind, path string) error {
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("unix", filepath.Join(h.runDir(), "lateral.sock"))
 	}
-	admin := http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: patience}
+	admin := http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: maxWait}
 	response, err := admin.Get(fmt.Sprint("http://localhost/debug/pprof/", kind, "?seconds=", profileSeconds))
 	if err != nil {
 		return err

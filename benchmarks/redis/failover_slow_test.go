@@ -40,7 +40,7 @@ func noHosts(*site) []*process.Host { return nil }
 var slowdowns = []slowdown{
 	{name: "1 % packet loss, application at the primary", starved: noHosts, loss: 1, atPrimary: true},
 	{name: "1 % packet loss", starved: noHosts, loss: 1},
-	{name: "another host runs a tenth of the time", starved: func(s *site) []*process.Host { return []*process.Host{s.follower} }, moves: true},
+	{name: "another host runs a tenth of the time", starved: func(s *site) []*process.Host { return []*process.Host{s.replica} }, moves: true},
 	{name: "the primary runs a tenth of the time", starved: func(s *site) []*process.Host { return []*process.Host{s.primary} }, moves: true},
 	{name: "all hosts run a tenth of the time", starved: func(s *site) []*process.Host { return s.Hosts }},
 }

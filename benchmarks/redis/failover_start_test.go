@@ -16,8 +16,8 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// loadPatience bounds the wait for a server that reads or copies all keys.
-const loadPatience = 10 * time.Minute
+// loadTimeout bounds the wait for a server that reads or copies all keys.
+const loadTimeout = 10 * time.Minute
 
 // TestFailoverOfStarts measures the seconds from the start of a server with many keys until the application on its
 // host has read an old key and written a new one.
@@ -29,8 +29,8 @@ func TestFailoverOfStarts(t *testing.T) {
 		t.Run(kind.name, func(t *testing.T) {
 			s := kind.start(t)
 			fillSite(s, keys)
-			s.follower.Stop()
-			restarted := measureStart(s, s.follower, s.launch)
+			s.replica.Stop()
+			restarted := measureStart(s, s.replica, s.launch)
 			s.primary.Kill()
 			killed := measureStart(s, s.primary, s.launch)
 			host, launch := s.grow()
@@ -53,10 +53,10 @@ func fillSite(s *site, keys int) {
 	client := respconn.New(s.T, conn)
 	defer client.Close()
 	for first := 0; first < keys; first += batch {
-		client.SetDeadline(time.Now().Add(lab.Patience))
+		client.SetDeadline(time.Now().Add(lab.MaxWait))
 		client.Expect("#1", "EVAL", script, "0", fmt.Sprint(first), fmt.Sprint(batch))
 	}
-	client.SetDeadline(time.Now().Add(loadPatience))
+	client.SetDeadline(time.Now().Add(loadTimeout))
 	client.Expect("#1", "WAIT", "1", "0")
 }
 
@@ -66,13 +66,13 @@ func measureStart(s *site, h *process.Host, launch func(*process.Host)) string {
 	began := time.Now()
 	launch(h)
 	for app.try("EXISTS key:0") != "#1" || app.try("SET started 1") != "OK" {
-		if time.Since(began) > loadPatience {
+		if time.Since(began) > loadTimeout {
 			s.T.Fatalf("the application on %s is not served", h.Name)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 	took := time.Since(began)
-	lab.Eventually(s.T, loadPatience, func() error { return s.hasCopy(h) })
+	lab.Eventually(s.T, loadTimeout, func() error { return s.hasCopy(h) })
 	s.settle()
 	cell := fmt.Sprintf("%.1f, copy after %.0f", took.Seconds(), time.Since(began).Seconds())
 	s.T.Logf("%s: %s", h.Name, cell)

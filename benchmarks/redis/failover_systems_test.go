@@ -22,7 +22,7 @@ import (
 // A site is a running system, with a server and an application on each of two hosts.
 type site struct {
 	*process.Cluster
-	primary, follower *process.Host
+	primary, replica *process.Host
 
 	launch func(*process.Host) // starts the server of a host
 	dial   func(context.Context, *process.Host) (net.Conn, error)
@@ -57,7 +57,7 @@ func startLateral(t *testing.T, witness bool) *site {
 func lateralSite(c *process.Cluster) *site {
 	primary := c.AwaitPrimary()
 	return &site{
-		Cluster: c, primary: primary, follower: c.After(primary),
+		Cluster: c, primary: primary, replica: c.After(primary),
 		grow: func() (*process.Host, func(*process.Host)) { return c.AddHost(), (*process.Host).Launch },
 		hasCopy: func(h *process.Host) error {
 			if output, status := h.Try("ready"); status != 0 {
@@ -68,7 +68,7 @@ func lateralSite(c *process.Cluster) *site {
 		launch: (*process.Host).Launch,
 		dial:   func(ctx context.Context, h *process.Host) (net.Conn, error) { return h.Dial(ctx) },
 		settle: func() { c.AwaitPrimaryOf(c.Copies()...) },
-		roles:  func() string { return fmt.Sprint(c.Hosts[2].Order().View) },
+		roles:  func() string { return fmt.Sprint(c.Hosts[2].Replication().View) },
 	}
 }
 
@@ -83,7 +83,7 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 		lab.Missing(t, "needs redis-server")
 	}
 	c := process.New(t, process.Options{Hosts: 3})
-	s := &site{Cluster: c, primary: c.Hosts[0], follower: c.Hosts[1], dial: dialMaster}
+	s := &site{Cluster: c, primary: c.Hosts[0], replica: c.Hosts[1], dial: dialMaster}
 	s.launch = func(h *process.Host) { h.Proc = h.Start("redis-server", h.Path("redis.conf")) }
 	s.settle = func() { awaitReplica(s) }
 	s.roles = func() string { return ask(c.Hosts[2], sentinelPort, "SENTINEL get-master-addr-by-name main") }
@@ -100,9 +100,9 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 		return nil
 	}
 	s.primary.Write("redis.conf", common)
-	s.follower.Write("redis.conf", fmt.Sprintln(common+"replicaof", s.primary.Addr, redisPort))
+	s.replica.Write("redis.conf", fmt.Sprintln(common+"replicaof", s.primary.Addr, redisPort))
 	s.launch(s.primary)
-	s.launch(s.follower)
+	s.launch(s.replica)
 	s.settle()
 	for _, h := range c.Hosts {
 		h.Write("sentinel.conf", fmt.Sprintf("sentinel monitor main %s %s 2\nsentinel down-after-milliseconds main %d\n",
@@ -110,7 +110,7 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 		h.Start("redis-server", h.Path("sentinel.conf"), "--sentinel")
 	}
 	for _, h := range c.Hosts {
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			if state := ask(h, sentinelPort, "INFO sentinel"); !strings.Contains(state, "slaves=1,sentinels=3") {
 				return fmt.Errorf("the Sentinel of %s: %s", h.Name, state)
 			}
@@ -121,8 +121,8 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 }
 
 func awaitReplica(s *site) {
-	lab.Eventually(s.T, loadPatience, func() error {
-		roles := ask(s.primary, redisPort, "ROLE") + ask(s.follower, redisPort, "ROLE")
+	lab.Eventually(s.T, loadTimeout, func() error {
+		roles := ask(s.primary, redisPort, "ROLE") + ask(s.replica, redisPort, "ROLE")
 		if !strings.Contains(roles, "master") || !strings.Contains(roles, "connected") {
 			return fmt.Errorf("the servers have the roles %s", roles)
 		}

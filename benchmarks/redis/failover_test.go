@@ -40,30 +40,30 @@ type fault struct {
 }
 
 // survivors are the hosts that take writes during a fault, named by their roles before it.
-type survivors struct{ primary, follower bool }
+type survivors struct{ primary, replica bool }
 
 var (
-	neither     = survivors{}
-	thePrimary  = survivors{primary: true}
-	theFollower = survivors{follower: true}
-	bothApart   = survivors{primary: true, follower: true} // the only case in which answered writes are lost
+	neither    = survivors{}
+	thePrimary = survivors{primary: true}
+	theReplica = survivors{replica: true}
+	bothApart  = survivors{primary: true, replica: true} // the only case in which answered writes are lost
 )
 
-func launchPrimary(s *site)  { s.launch(s.primary) }
-func launchFollower(s *site) { s.launch(s.follower) }
+func launchPrimary(s *site) { s.launch(s.primary) }
+func launchReplica(s *site) { s.launch(s.replica) }
 
 var faults = []fault{
 	{"`kill -9` of both, for 1 s", time.Second, neither, neither,
-		func(s *site) { s.primary.Kill(); s.follower.Kill() }, func(s *site) { launchPrimary(s); launchFollower(s) }},
-	{"primary stopped for 45 s", outage, theFollower, theFollower, func(s *site) { s.primary.Stop() }, launchPrimary},
-	{"`kill -9` of the primary, for 45 s", outage, theFollower, theFollower, func(s *site) { s.primary.Kill() }, launchPrimary},
-	{"primary's host dead for 45 s", outage, theFollower, theFollower, func(s *site) { s.primary.PowerOff() }, launchPrimary},
-	{"other host dead for 45 s", outage, thePrimary, thePrimary, func(s *site) { s.follower.PowerOff() }, launchFollower},
-	{"primary paused for 10 s", blip, neither, theFollower, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
-	{"primary's firewall rejects for 10 s", blip, thePrimary, theFollower, func(s *site) { s.Reject(s.primary) }, nil},
-	{"other host cut off for 10 s", blip, thePrimary, thePrimary, func(s *site) { s.Isolate(s.follower) }, nil},
-	{"primary cut off for 10 s", blip, thePrimary, theFollower, func(s *site) { s.Isolate(s.primary) }, nil},
-	{"primary cut off for 45 s", outage, bothApart, theFollower, func(s *site) { s.Isolate(s.primary) }, nil},
+		func(s *site) { s.primary.Kill(); s.replica.Kill() }, func(s *site) { launchPrimary(s); launchReplica(s) }},
+	{"primary stopped for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.Stop() }, launchPrimary},
+	{"`kill -9` of the primary, for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.Kill() }, launchPrimary},
+	{"primary's host dead for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.PowerOff() }, launchPrimary},
+	{"other host dead for 45 s", outage, thePrimary, thePrimary, func(s *site) { s.replica.PowerOff() }, launchReplica},
+	{"primary paused for 10 s", blip, neither, theReplica, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
+	{"primary's firewall rejects for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Reject(s.primary) }, nil},
+	{"other host cut off for 10 s", blip, thePrimary, thePrimary, func(s *site) { s.Isolate(s.replica) }, nil},
+	{"primary cut off for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
+	{"primary cut off for 45 s", outage, bothApart, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
 }
 
 // TestFailover measures, for each fault, the answered writes that are lost and the seconds without service: of Lateral
@@ -110,9 +110,9 @@ func (k siteKind) undergo(t *testing.T, f fault) faultResult {
 		t.Errorf("%d writes are lost that the primary has answered", r.primary.lost)
 	}
 	switch {
-	case goOn != bothApart && r.follower.lost > 0:
-		t.Errorf("%d writes are lost that the follower has answered", r.follower.lost)
-	case goOn == bothApart && r.follower.lost == 0:
+	case goOn != bothApart && r.replica.lost > 0:
+		t.Errorf("%d writes are lost that the follower has answered", r.replica.lost)
+	case goOn == bothApart && r.replica.lost == 0:
 		t.Error("no write is lost, but the manual says that one host's writes are given up")
 	}
 	return r
@@ -124,11 +124,11 @@ type harm struct {
 	lost     int // answered writes
 }
 
-type faultResult struct{ primary, follower harm }
+type faultResult struct{ primary, replica harm }
 
 func (r faultResult) String() string {
-	cell := fmt.Sprintf("%.1f / %.1f", r.primary.unserved.Seconds(), r.follower.unserved.Seconds())
-	if lost := r.primary.lost + r.follower.lost; lost > 0 {
+	cell := fmt.Sprintf("%.1f / %.1f", r.primary.unserved.Seconds(), r.replica.unserved.Seconds())
+	if lost := r.primary.lost + r.replica.lost; lost > 0 {
 		cell += fmt.Sprintf(", **%d lost**", lost)
 	}
 	return cell
@@ -137,39 +137,39 @@ func (r faultResult) String() string {
 // measureFault ends a fault only when the hosts that have to go on answer writes, and fails if they never do.
 func measureFault(s *site, f fault, goOn survivors) faultResult {
 	atPrimary := &application{site: s, host: s.primary}
-	atFollower := &application{site: s, host: s.follower}
+	atReplica := &application{site: s, host: s.replica}
 	ctx, stop := context.WithCancel(s.T.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { atPrimary.run(ctx) })
-	running.Go(func() { atFollower.run(ctx) })
-	awaitWrites(atPrimary, atFollower)
+	running.Go(func() { atReplica.run(ctx) })
+	awaitWrites(atPrimary, atReplica)
 	f.begin(s)
 	over := time.After(f.lasts)
 	if goOn.primary {
 		awaitWrites(atPrimary)
 	}
-	if goOn.follower {
-		awaitWrites(atFollower)
+	if goOn.replica {
+		awaitWrites(atReplica)
 	}
 	<-over
 	s.Heal()
 	if f.end != nil {
 		f.end(s)
 	}
-	awaitWrites(atPrimary, atFollower)
+	awaitWrites(atPrimary, atReplica)
 	s.settle()
-	awaitWrites(atPrimary, atFollower)
+	awaitWrites(atPrimary, atReplica)
 	stop()
 	running.Wait()
-	return faultResult{harm{atPrimary.unserved, atPrimary.lost()}, harm{atFollower.unserved, atFollower.lost()}}
+	return faultResult{harm{atPrimary.unserved, atPrimary.lost()}, harm{atReplica.unserved, atReplica.lost()}}
 }
 
 func awaitWrites(apps ...*application) {
 	for _, a := range apps {
 		goal := a.count.Load() + 20
-		lab.Eventually(a.T, lab.Patience, func() error {
+		lab.Eventually(a.T, lab.MaxWait, func() error {
 			if a.count.Load() < goal {
 				return fmt.Errorf("the application on %s is not served", a.host.Name)
 			}
@@ -228,7 +228,7 @@ func (a *application) try(request string) string {
 // lost repeats its request, which may miss replyTimeout on a busy machine.
 func (a *application) lost() int {
 	var reply string
-	lab.Eventually(a.T, lab.Patience, func() error {
+	lab.Eventually(a.T, lab.MaxWait, func() error {
 		reply = a.try("SMISMEMBER " + a.host.Name + " " + strings.Join(a.answered, " "))
 		if reply == "" {
 			return fmt.Errorf("the set of %s cannot be read", a.host.Name)

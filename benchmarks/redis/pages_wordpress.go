@@ -150,7 +150,7 @@ func (w *wordpress) start(r *harness.Run, n *network) (started harness.Group, er
 		}
 		started = append(started, p)
 	}
-	err = started.Await("the start of WordPress", patience, func() bool { return listens(address(near, databasePort)) && listens(webAddr) })
+	err = started.Await("the start of WordPress", maxWait, func() bool { return listens(address(near, databasePort)) && listens(webAddr) })
 	if err != nil {
 		return started, err
 	}
@@ -187,7 +187,7 @@ func (w *wordpress) get(path, cache, replica string) ([]byte, error) {
 	}
 	request.Header.Set("Cache-Address", cache)
 	request.Header.Set("Replica-Address", replica)
-	response, err := (&http.Client{Timeout: patience}).Do(request)
+	response, err := (&http.Client{Timeout: maxWait}).Do(request)
 	if err != nil {
 		return nil, err
 	}

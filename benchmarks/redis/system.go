@@ -26,8 +26,8 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// patience bounds every wait.
-const patience = 4 * time.Minute
+// maxWait bounds every wait.
+const maxWait = 4 * time.Minute
 
 // A layout says how a system is started.
 type layout struct {
@@ -290,7 +290,7 @@ func (h *host) checkBackup() error {
 }
 
 func (s *system) await(what string, done func() bool) error {
-	return s.processes().Await(what, patience, done)
+	return s.processes().Await(what, maxWait, done)
 }
 
 // isReplicating reports whether all hosts acknowledge a write, and serve it.

@@ -54,7 +54,7 @@ func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 		}
 		return cache.Reply{Found: rep.Found, Stamp: w.remove()}
 	case cache.Expire:
-		return w.setLifetime(c)
+		return w.setTTL(c)
 	}
 	return cache.Reply{Stamp: w.put(c)}
 }
@@ -114,8 +114,8 @@ func (w *Write) patchFor(v cache.Value) cache.Value {
 	return cache.Value{Bytes: borrow.String(patch), Form: changelog.FormPatch}
 }
 
-// setLifetime keeps the stamp of the value.
-func (w *Write) setLifetime(c *cache.Command) cache.Reply {
+// setTTL keeps the stamp of the value.
+func (w *Write) setTTL(c *cache.Command) cache.Reply {
 	fetched := !w.at.Live()
 	if fetched {
 		stored := w.storeFetched(c)
@@ -138,12 +138,12 @@ func (w *Write) Renew(attr *cache.Attributes) (done bool) {
 }
 
 func (w *Write) renew(attr *cache.Attributes, fetched bool) {
-	w.saveLifetime()
+	w.saveTTL()
 	life := cache.Element{Stamp: w.begin(saved)}
 	life.Attr = w.attributes(attr, life.Stamp)
 	e := w.at.Entry
 	w.restamp(e.Stamp(), e.AttrIn(new(cache.Attributes)).WithLife(&life))
-	how := cache.Value{Form: changelog.FormLifetime}
+	how := cache.Value{Form: changelog.FormTTL}
 	if fetched || !w.copied() || w.logsWhole { // other copies may lack the value
 		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
 		w.change.local = !w.copied()

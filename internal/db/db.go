@@ -37,8 +37,8 @@ type Log interface {
 	Note(key, note string)
 	// Announce follows each change of a key that clients can see, also an expiry or an eviction.
 	Announce(region, key, note string)
-	// Refills reports whether another copy is being refilled from this one.
-	Refills() bool
+	// IsSendingFullSync reports whether another copy is being refilled from this one.
+	IsSendingFullSync() bool
 	// CopiesAreEqual reports whether every host holds only what the log has given it.
 	CopiesAreEqual() bool
 }

@@ -56,7 +56,7 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	}
 	w.at.CountEdits(1)
 	if w.gathers {
-		w.db.table.Budget().Brake()
+		w.db.table.Budget().Throttle()
 	}
 	if len(w.operations) >= maxEdits && !w.gathers {
 		w.endEdits()

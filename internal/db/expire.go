@@ -35,7 +35,7 @@ func (w *Write) expire(now int64, fields int) {
 	case w.origin != cache.Application && w.db.table.Unwritten(e) && isIdle(e, now): // the primary may know of later reads
 	case !w.isOnlyIdle(now):
 		w.noteExpiry(now)
-		logged := w.db.refills() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
+		logged := w.db.isSendingFullSync() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
 		if !logged {
 			w.lose(cache.Expired, 0)
 		}
@@ -52,7 +52,7 @@ func (w *Write) expire(now int64, fields int) {
 	}
 }
 
-func (d *DB) refills() bool { return d.config.Log != nil && d.config.Log.Refills() }
+func (d *DB) isSendingFullSync() bool { return d.config.Log != nil && d.config.Log.IsSendingFullSync() }
 
 // isOnlyIdle reports whether a key that has expired is the primary's to remove.
 func (w *Write) isOnlyIdle(now int64) bool {

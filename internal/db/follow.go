@@ -77,9 +77,9 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		}
 		w.expire(at, math.MaxInt)
 	}
-	recalled := d.tiered.Load() && !base.IsZero() && w.at.Absent() && d.keys.Recall(&w.at, w.key, w.by.Now)
+	recalled := d.tiered.Load() && !base.IsZero() && w.at.Absent() && d.keys.Reload(&w.at, w.key, w.by.Now)
 	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
-	if d.partial.refilling.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) { // the primary had the key
+	if d.partial.inFullSync.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) { // the primary had the key
 		w.change.found = true
 	}
 	if p.Op == cache.Remove {
@@ -96,7 +96,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	case err != journal.ErrNoBase:
 	case replacedHere: // by the program, on this host alone
 		err = nil
-	case d.partial.refilling.Load(): // the key is still to come, unless only a tier has it
+	case d.partial.inFullSync.Load(): // the key is still to come, unless only a tier has it
 		d.passLost(p)
 		w.at.Drop()
 		w.announce()
@@ -124,9 +124,9 @@ func (w *Write) announce() {
 }
 
 func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
-	absent, refilling := !w.at.Live(), w.db.partial.refilling.Load()
+	absent, inFullSync := !w.at.Live(), w.db.partial.inFullSync.Load()
 	switch {
-	case absent && !refilling:
+	case absent && !inFullSync:
 	case absent && heat == idleHeat:
 		w.db.watchers.NotifyGone(cache.Expired, w.key, stamp)
 	case absent:
@@ -141,9 +141,9 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 
 // partial keeps a part of a collection from passing for all of it, on a follower that has left the rest to a tier.
 type partial struct {
-	last      atomic.Uint64 // identifies the last delta; a large one arrives in parts that have one stamp
-	dropped   atomic.Bool
-	refilling atomic.Bool // a key that is missing is still to come
+	last       atomic.Uint64 // identifies the last delta; a large one arrives in parts that have one stamp
+	dropped    atomic.Bool
+	inFullSync atomic.Bool // a key that is missing is still to come
 }
 
 // dropPartial leaves this copy and its disks without the key, of which they may have a version up to a stamp.
@@ -170,7 +170,7 @@ func (d *DB) AdmitsDelta(now int64, c *cache.Command, found bool) bool {
 	if found || (!laterPart && c.Replaced.IsZero()) {
 		return true
 	}
-	if !d.partial.refilling.Load() {
+	if !d.partial.inFullSync.Load() {
 		w := d.open(c.Key, hash, cache.FromLateral)
 		defer w.close()
 		w.by.Now = now
@@ -184,7 +184,7 @@ func (d *DB) Reset() {
 	d.table.Reset(math.MaxUint64, d.config.Reader.Cleared)
 	d.keys.DropParts()
 	d.partial.dropped.Store(false)
-	d.partial.refilling.Store(true)
+	d.partial.inFullSync.Store(true)
 	d.watchers.Doubt()
 }
 
@@ -199,7 +199,7 @@ func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 	if d.table.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}
-	err := d.keys.Restore(now, kind, c, journal.Refill)
+	err := d.keys.Restore(now, kind, c, journal.FullSync)
 	if err != journal.ErrNoBase || !d.tiered.Load() {
 		return err
 	}
@@ -212,7 +212,7 @@ func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 
 // EndImport follows the last record of a refill.
 func (d *DB) EndImport() {
-	d.partial.refilling.Store(false)
+	d.partial.inFullSync.Store(false)
 	if d.tiered.Load() {
 		d.table.Evict()
 	}

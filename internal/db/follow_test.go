@@ -22,7 +22,7 @@ import (
 
 // newCopy returns an empty host that removes nothing by itself.
 func (h *host) newCopy() *host {
-	other := newHost(h.t, setup{follower: true, local: h.local})
+	other := newHost(h.t, setup{replica: true, local: h.local})
 	other.now = h.now
 	other.countDigests()
 	return other
@@ -67,9 +67,9 @@ func TestEffectsGiveEqualCopies(t *testing.T) {
 		p.export(&snapshot, sometimes)
 		p.play(5)
 		p.settle()
-		follower := p.newCopy()
-		p.mustMatch("a follower", follower, follower.follow(p.log), !hasMerged)
-		for name, records := range map[string]tape{"the files": p.files, "the follower's files": follower.files, "the snapshot": append(snapshot, p.files[began:]...)} {
+		replica := p.newCopy()
+		p.mustMatch("a follower", replica, replica.follow(p.log), !hasMerged)
+		for name, records := range map[string]tape{"the files": p.files, "the follower's files": replica.files, "the snapshot": append(snapshot, p.files[began:]...)} {
 			restored := p.newCopy()
 			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // its mirror remembers removals of many
 			if !hasMerged {
@@ -77,13 +77,13 @@ func TestEffectsGiveEqualCopies(t *testing.T) {
 			}
 		}
 
-		p.log, follower.lagging = nil, true
+		p.log, replica.lagging = nil, true
 		p.export(&p.log, sometimes)
 		p.settle()
-		for _, d := range follower.dbs {
+		for _, d := range replica.dbs {
 			d.Reset()
 		}
-		p.mustMatch("a refill", follower, follower.follow(p.log), !hasMerged)
+		p.mustMatch("a refill", replica, replica.follow(p.log), !hasMerged)
 		p.audit()
 	})
 }
@@ -122,16 +122,16 @@ func TestLogAndFilesGetTheSameBytes(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](15, 3000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))
 		p.play(150)
-		follower := p.newCopy()
-		p.must(follower.follow(p.log))
+		replica := p.newCopy()
+		p.must(replica.follow(p.log))
 		if !slices.EqualFunc(p.log, p.files, func(a, b record) bool { return a.db == b.db && a.bytes == b.bytes }) {
 			t.Fatal("the files differ from the log")
 		}
-		if !slices.Equal(follower.files.bytes(), p.log.bytes()) {
+		if !slices.Equal(replica.files.bytes(), p.log.bytes()) {
 			t.Fatal("the follower's files differ from the log")
 		}
-		if !slices.EqualFunc(follower.files, p.files, func(a, b record) bool { return a.kind == b.kind }) || len(follower.log) > 0 {
-			t.Fatalf("the follower's files have other kinds, or its log has %d records", len(follower.log))
+		if !slices.EqualFunc(replica.files, p.files, func(a, b record) bool { return a.kind == b.kind }) || len(replica.log) > 0 {
+			t.Fatalf("the follower's files have other kinds, or its log has %d records", len(replica.log))
 		}
 		if slices.ContainsFunc(p.notes, func(note string) bool { return note != "note" }) {
 			t.Fatalf("the notes are %q", p.notes)
@@ -139,7 +139,7 @@ func TestLogAndFilesGetTheSameBytes(t *testing.T) {
 	})
 }
 
-func TestFollowerRefusesAnEffectWithoutItsBase(t *testing.T) {
+func TestReplicaRefusesAnEffectWithoutItsBase(t *testing.T) {
 	h := newHost(t, setup{})
 	d := h.dbs[0]
 	d.put("k", strings.Repeat("v", 100_000))
@@ -170,7 +170,7 @@ func TestFilesGrowByTheChange(t *testing.T) {
 	}
 }
 
-func TestFollowerKeepsNoPartOfACollection(t *testing.T) {
+func TestReplicaKeepsNoPartOfACollection(t *testing.T) {
 	for name, x := range map[string]struct {
 		evicts, onDisk, laterPart bool
 		want                      string
@@ -184,9 +184,9 @@ func TestFollowerKeepsNoPartOfACollection(t *testing.T) {
 			if x.laterPart && !deltas {
 				continue // each part of an effect names its base
 			}
-			p, follower := newPlayer(t, 0, setup{}), newHost(t, setup{follower: true, tiered: true, maxKeys: 1})
+			p, replica := newPlayer(t, 0, setup{}), newHost(t, setup{replica: true, tiered: true, maxKeys: 1})
 			p.merges, p.key = deltas, "set"
-			follower.dbs[0].disk.serves = x.onDisk
+			replica.dbs[0].disk.serves = x.onDisk
 			p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("x", "") })
 			p.now++
 			if x.evicts {
@@ -197,16 +197,16 @@ func TestFollowerKeepsNoPartOfACollection(t *testing.T) {
 			if x.laterPart { // it has the stamp of the first, and replaces nothing
 				p.log[len(p.log)-1] = p.log[0]
 			}
-			follower.now = p.now
-			p.must(follower.follow(p.log))
+			replica.now = p.now
+			p.must(replica.follow(p.log))
 			var members []string
-			follower.dbs[0].table.View(p.now, "set", collection.Set, func(c *collection.Collection) {
+			replica.dbs[0].table.View(p.now, "set", collection.Set, func(c *collection.Collection) {
 				for m := range c.All() {
 					members = append(members, strings.Clone(m.Name))
 				}
 			})
 			slices.Sort(members)
-			if got, dropped := strings.Join(members, " "), follower.dbs[0].DroppedPartial(); got != x.want || dropped != (x.want == "") {
+			if got, dropped := strings.Join(members, " "), replica.dbs[0].DroppedPartial(); got != x.want || dropped != (x.want == "") {
 				t.Errorf("%s, deltas %v: the follower has %q, want %q; dropped: %v", name, deltas, got, x.want, dropped)
 			}
 		}
@@ -218,17 +218,17 @@ func TestOnlyThePrimaryRemovesAnIdleKey(t *testing.T) {
 	h := newHost(t, setup{})
 	h.dbs[0].do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: &cache.Attributes{Lateral: true, MaxIdle: time.Second}})
 	h.now += 2000
-	follower, restored := h.newCopy(), h.newCopy()
-	h.must(follower.follow(h.log))
-	follower.settle()
+	replica, restored := h.newCopy(), h.newCopy()
+	h.must(replica.follow(h.log))
+	replica.settle()
 	h.must(restored.replay(h.files, journal.Files))
 	restored.lagging = false
 	restored.dbs[0].mirror.EndRestore(h.now)
-	h.mustEqual("a follower", follower.contents(), h.contents())
+	h.mustEqual("a follower", replica.contents(), h.contents())
 	h.mustEqual("a restart", restored.contents(), h.contents())
 	h.settle()
-	h.must(follower.follow(h.log[1:]))
-	h.mustEqual("the primary's notice", h.contents()+follower.contents(), "")
+	h.must(replica.follow(h.log[1:]))
+	h.mustEqual("the primary's notice", h.contents()+replica.contents(), "")
 }
 
 func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
@@ -291,7 +291,7 @@ func FuzzRestore(f *testing.F) {
 		f.Add(string(files), uint8(seed))
 	}
 	f.Fuzz(func(t *testing.T, files string, from uint8) {
-		h := newHost(t, setup{follower: true})
+		h := newHost(t, setup{replica: true})
 		h.countDigests()
 		for files != "" {
 			c, _, rest, err := changelog.Decode(files[1:], changelog.NoOwner, nil)

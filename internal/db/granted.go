@@ -72,7 +72,7 @@ func (d *DB) TakeGranted(now int64, key, records string) error {
 		if c.Element.Key != key {
 			return errGrant
 		}
-		if err := d.keys.Restore(now, records[0], &c, journal.Refill); err != nil {
+		if err := d.keys.Restore(now, records[0], &c, journal.FullSync); err != nil {
 			return err
 		}
 		records = rest

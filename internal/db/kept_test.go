@@ -15,16 +15,16 @@ import (
 func TestValuesThatTheFilesKeepNeverChange(t *testing.T) {
 	for _, inTx := range []bool{false, true} {
 		for _, size := range []int{changelog.MaxCopied + 1, changelog.PartSize, changelog.PartSize + 2*changelog.MaxCopied} {
-			primary, follower := newHost(t, setup{}), newHost(t, setup{follower: true})
+			primary, replica := newHost(t, setup{}), newHost(t, setup{replica: true})
 			writeLongValues(primary.dbs[0], inTx, size)
-			follower.must(follower.follow(primary.log))
-			for _, h := range []*host{primary, follower} {
+			replica.must(replica.follow(primary.log))
+			for _, h := range []*host{primary, replica} {
 				if len(h.kept) == 0 {
 					t.Fatalf("%d bytes: the files keep nothing", size)
 				}
 				for i, v := range h.kept {
 					if v[0] != v[1] {
-						t.Errorf("%d bytes, transaction %v, follower %v: value %d has changed", size, inTx, h.follower, i)
+						t.Errorf("%d bytes, transaction %v, follower %v: value %d has changed", size, inTx, h.replica, i)
 					}
 				}
 			}

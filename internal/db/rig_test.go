@@ -33,7 +33,7 @@ const base = int64(1_700_000_000_000)
 
 // A setup says how a host differs from a primary with unbounded memory.
 type setup struct {
-	follower bool
+	replica  bool
 	local    bool // it has files, but no log
 	maxKeys  int  // of each database; 0 is no bound
 	tiered   bool
@@ -71,9 +71,9 @@ type database struct {
 }
 
 func newHost(t testing.TB, s setup) *host {
-	h := &host{setup: s, t: t, now: base, lagging: s.follower}
+	h := &host{setup: s, t: t, now: base, lagging: s.replica}
 	h.clock.Node = 1
-	if s.follower {
+	if s.replica {
 		h.clock.Node = 2
 	}
 	h.budget = store.NewBudget(func() int64 { return h.now })
@@ -88,23 +88,23 @@ func (h *host) open(number int) *database {
 	d := &database{host: h, number: number}
 	files := sink{h, &h.files, number}
 	s := region.Settings{Name: strconv.Itoa(number), MaxObjects: -1, Attr: cache.DefaultAttributes, Budget: h.budget,
-		Journal: files, Copies: &h.copies, Join: fields.Merge, Mirror: d.completeTable, Admits: d.admits}
+		Journal: files, Copies: &h.copies, Join: fields.Merge, RegionAdapter: d.completeTable, Admits: d.admits}
 	if h.maxKeys > 0 {
 		s.MaxObjects = h.maxKeys
 	}
-	gates := region.Gates{UseLateral: true, UseDisk: true, AllowPut: true, Receive: true}
+	gates := region.Filters{UseLateral: true, UseDisk: true, AllowPut: true, Receive: true}
 	c := db.Config{Files: files, Tiered: h.tiered, Flushing: h.flushing}
 	if !h.local {
-		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: peers{log: sink{h, &h.log, number}}, Gates: gates}}
+		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: peers{log: sink{h, &h.log, number}}, Filters: gates}}
 		c.Log, c.Tx = logOf{h, number}, &h.tx
 	}
 	if h.tiered {
-		s.Auxiliaries = append(s.Auxiliaries, region.Binding{Kind: cache.Disk, Aux: &d.disk, Gates: gates})
+		s.Auxiliaries = append(s.Auxiliaries, region.Binding{Kind: cache.Disk, Aux: &d.disk, Filters: gates})
 	}
 	var err error
 	d.mirror, err = region.New(s, &h.clock, &d.digest)
 	h.must(err)
-	c.Dataset, c.Reader = d.mirror.Dataset(), region.Mirror{Region: d.mirror}
+	c.Dataset, c.Reader = d.mirror.Dataset(), region.RegionAdapter{Region: d.mirror}
 	d.DB, d.table = db.New(c), d.mirror.Table()
 	return d
 }
@@ -135,8 +135,8 @@ func (d *database) admits(c *cache.Command, found bool) bool {
 }
 
 func (h *host) Role() store.Role {
-	if h.follower {
-		return store.Follower
+	if h.replica {
+		return store.Replica
 	}
 	return store.Primary
 }
@@ -215,7 +215,7 @@ func (l logOf) Append(c *cache.Change, bytes string) {
 	sink{l.host, &l.host.log, l.db}.AppendEncoded(0, c, bytes)
 }
 
-func (logOf) Refills() bool { return false }
+func (logOf) IsSendingFullSync() bool { return false }
 
 func (l logOf) Note(_, note string) {
 	l.host.mu.Lock()
@@ -289,7 +289,7 @@ func (q *request) end() {
 func poisoned(length int) string { return strings.Repeat(string([]byte{borrow.Poison}), length) }
 
 // follow applies the records of a log, among which may be those of a refill.
-func (h *host) follow(records tape) error { return h.replay(records, journal.Refill) }
+func (h *host) follow(records tape) error { return h.replay(records, journal.FullSync) }
 
 // replay lends each record, so a string that is kept shows as a wrong value.
 func (h *host) replay(records tape, from journal.Origin) error {
@@ -299,7 +299,7 @@ func (h *host) replay(records tape, from journal.Origin) error {
 		c, _, _, err := changelog.Decode(bytes, changelog.NoOwner, nil)
 		switch e := &c.Element; {
 		case err != nil:
-		case from != journal.Refill:
+		case from != journal.FullSync:
 			err = d.Dataset().Restore(h.now, r.kind, &c, from)
 		case r.kind != 0:
 			err = d.Import(h.now, r.kind, &c)

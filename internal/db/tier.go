@@ -50,9 +50,9 @@ const (
 	QuietCaller = math.MaxUint64
 )
 
-// Recall logs the value of a key, with the version that it has, and returns the bytes of both. stored is the tier's element, or nil;
+// Reload logs the value of a key, with the version that it has, and returns the bytes of both. stored is the tier's element, or nil;
 // it counts if memory has no version of the key. The caller is the primary.
-func (d *DB) Recall(by *Writer, key string, stored *cache.Element) (logged int, _ error) {
+func (d *DB) Reload(by *Writer, key string, stored *cache.Element) (logged int, _ error) {
 	w := d.Begin(by, key)
 	defer w.End()
 	if stored != nil && w.at.Absent() {

@@ -184,7 +184,7 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 	}
 	follows := v.Form == was.Form && next.Replaced == last.Element.Stamp && len(was.Bytes)+len(last.joined)+len(v.Bytes) <= maxEdits
 	switch {
-	case v.Form == changelog.FormLifetime:
+	case v.Form == changelog.FormTTL:
 	case v.Form < changelog.FormOperations:
 		tx.bytes += publishedBytes("", v.Bytes) - publishedBytes("", was.Bytes) - len(was.Bytes) - len(last.joined)
 		*was, last.joined = tx.keepValue(w), nil

@@ -106,15 +106,15 @@ func TestPaddingAfterARollbackIsZeros(t *testing.T) {
 }
 
 // A patch that adds only zeros has no runs, as after SETBIT with a large offset and the bit 0.
-func TestJoinedPaddingReachesAFollower(t *testing.T) {
-	h, follower := newHost(t, setup{}), newHost(t, setup{follower: true})
+func TestJoinedPaddingReachesAReplica(t *testing.T) {
+	h, replica := newHost(t, setup{}), newHost(t, setup{replica: true})
 	for _, length := range []int{100, 200} {
 		h.dbs[0].apply(&db.Writer{Now: h.now, InTx: true},
 			cache.Command{Op: cache.Put, Key: "k", Value: text(strings.Repeat("\x00", length)), Depends: cache.Appends})
 	}
 	h.tx.Commit()
-	h.must(follower.follow(h.log))
-	h.mustEqual("a follower", follower.contents(), h.contents())
+	h.must(replica.follow(h.log))
+	h.mustEqual("a follower", replica.contents(), h.contents())
 }
 
 // A new lifetime may come with a value that memory lacks.

@@ -121,11 +121,11 @@ func (w *Write) saveText() {
 	}
 }
 
-// saveLifetime precedes a new lifetime.
-func (w *Write) saveLifetime() {
+// saveTTL precedes a new lifetime.
+func (w *Write) saveTTL() {
 	needsInverse := w.saveIfDue()
 	if needsInverse {
-		w.keepInverse(changelog.FormLifetime, nil)
+		w.keepInverse(changelog.FormTTL, nil)
 	}
 }
 
@@ -162,7 +162,7 @@ func (u *undo) invert(now int64) {
 	defer w.noteVersion()
 	text, isText := w.Text()
 	switch {
-	case u.form == changelog.FormLifetime && w.at.Live():
+	case u.form == changelog.FormTTL && w.at.Live():
 	case u.form == changelog.FormOperations && w.copied() && w.at.HoldsPlain():
 		members := w.at.OwnCollection()
 		members.Replay(u.inverse) // it fails only for another type, and then changes nothing

@@ -36,7 +36,7 @@ func TestInPlaceAsApply(t *testing.T) {
 	})
 }
 
-func TestLifetimeIgnoresFasterClocks(t *testing.T) {
+func TestTTLIgnoresFasterClocks(t *testing.T) {
 	h := newHost(t, setup{})
 	d := h.dbs[0]
 	h.clock.Observe(h.now, cache.StampAt(h.now+30, 2))
@@ -115,8 +115,8 @@ func TestExtendHasOneEvent(t *testing.T) {
 	if d.Extend(h.now, "k", 300, 201, part) == nil || d.Extend(h.now, "k", 200, 0, part) == nil {
 		t.Error("a part is taken that does not fit")
 	}
-	follower := h.newCopy()
-	h.mustMatch("a follower", follower, follower.follow(h.log), false)
+	replica := h.newCopy()
+	h.mustMatch("a follower", replica, replica.follow(h.log), false)
 }
 
 func TestKeptValueOfAnEditIsOverwritten(t *testing.T) {
@@ -177,8 +177,8 @@ func TestWriteKeepsNoArgument(t *testing.T) {
 			}
 		}
 	}
-	follower := h.newCopy()
-	h.mustMatch("a follower", follower, follower.follow(h.log), false)
+	replica := h.newCopy()
+	h.mustMatch("a follower", replica, replica.follow(h.log), false)
 }
 
 // A view is what a watcher knows of a database.
@@ -209,16 +209,16 @@ func (v view) learn(event *cache.Event) error {
 func TestEventsDescribeTheKeys(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](15, 3000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))
-		follower := p.newCopy()
+		replica := p.newCopy()
 		interest := []store.Interest{store.Keys, store.Values}[seed%2]
 		watchers := map[*database]*store.Watcher{}
-		for _, d := range append(p.dbs[:], follower.dbs[:]...) {
+		for _, d := range append(p.dbs[:], replica.dbs[:]...) {
 			watchers[d] = d.table.Watchers().Watch(store.MaxWatch)
 			watchers[d].SetInterest(interest)
 		}
 		p.play(150)
-		follower.now = p.now
-		p.must(follower.follow(p.log))
+		replica.now = p.now
+		p.must(replica.follow(p.log))
 		for d, w := range watchers {
 			known := view{}
 			for _, event := range w.Take() {

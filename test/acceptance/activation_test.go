@@ -69,7 +69,7 @@ func askOnce(addr net.Addr, request, want string) error {
 		return err
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(lab.Patience))
+	conn.SetDeadline(time.Now().Add(lab.MaxWait))
 	if _, err := io.WriteString(conn, request); err != nil {
 		return err
 	}

@@ -17,11 +17,11 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-const backlogPatience = 20 * time.Minute
+const backlogTimeout = 20 * time.Minute
 
 func awaitSuccess(t *testing.T, p *lab.Proc) {
 	t.Helper()
-	if err := p.Wait(backlogPatience); err != nil {
+	if err := p.Wait(backlogTimeout); err != nil {
 		t.Fatalf("%v: %q", err, p.Lines())
 	}
 }
@@ -88,11 +88,11 @@ func TestLargeBacklogOfSidekiq(t *testing.T) {
 	c.AwaitPrimary()
 	expectNotLogged(c, "cannot be sent the rest of the log")
 	stage(c, "back up the new host", func() { added.Lateral("backup", added.Path("jobs.rdb")) })
-	follower := c.After(c.AwaitPrimary())
-	follower.Client().Expect("OK", "FLUSHALL")
-	stage(c, "restore", func() { follower.Lateral("import", added.Path("jobs.rdb"), "--flush") })
+	replica := c.After(c.AwaitPrimary())
+	replica.Client().Expect("OK", "FLUSHALL")
+	stage(c, "restore", func() { replica.Lateral("import", added.Path("jobs.rdb"), "--flush") })
 	stage(c, "run", func() { awaitNumbered(t, jobs+late, sidekiq(c.Hosts[0], "work"), sidekiq(added, "work")) })
-	follower.Client().Expect("#0", "LLEN", "queue:default")
+	replica.Client().Expect("#0", "LLEN", "queue:default")
 }
 
 // awaitNumbered waits until the workers have run each job once.
@@ -141,7 +141,7 @@ func TestLargeString(t *testing.T) {
 	lab.Long(t)
 	c := process.Start(t, process.Options{Program: binary})
 	primary := c.AwaitPrimary()
-	follower := c.After(primary)
+	replica := c.After(primary)
 	value := strings.Repeat("0123456789abcdef", lab.Count(80, 512)<<16)
 	expect := func(h *process.Host, command string) {
 		if got := h.Client().Do(command, "k"); got != value {
@@ -149,16 +149,16 @@ func TestLargeString(t *testing.T) {
 		}
 	}
 	stage(c, "SET on the primary", func() { primary.Client().Expect("OK", "SET", "k", value) })
-	stage(c, "GETDEL on the other host", func() { expect(follower, "GETDEL") })
-	stage(c, "SET on the other host", func() { follower.Client().Expect("OK", "SET", "k", value) })
+	stage(c, "GETDEL on the other host", func() { expect(replica, "GETDEL") })
+	stage(c, "SET on the other host", func() { replica.Client().Expect("OK", "SET", "k", value) })
 	expectNotLogged(c, "writes go on without", "is refilled")
 	primary.Kill()
-	follower.Kill()
+	replica.Kill()
 	primary.Launch()
-	follower.Boot()
+	replica.Boot()
 	c.AwaitPrimary()
 	expect(primary, "GET")
-	stage(c, "backup", func() { follower.Lateral("backup", follower.Path("k.rdb")) })
-	stage(c, "restore", func() { follower.Lateral("import", follower.Path("k.rdb"), "--flush") })
-	expect(follower, "GET")
+	stage(c, "backup", func() { replica.Lateral("backup", replica.Path("k.rdb")) })
+	stage(c, "restore", func() { replica.Lateral("import", replica.Path("k.rdb"), "--flush") })
+	expect(replica, "GET")
 }

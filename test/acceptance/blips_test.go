@@ -45,10 +45,10 @@ func (q jobQueue) testBlips(t *testing.T) {
 		produce(4)
 	}
 	for _, h := range []*queueHost{a, b} {
-		h.producer.WaitLine("accepted "+h.job(h.enqueued-1), lab.Patience)
+		h.producer.WaitLine("accepted "+h.job(h.enqueued-1), lab.MaxWait)
 	}
 	// BullMQ takes a job from a worker that has lost it after up to a minute.
-	lab.Eventually(t, 2*lab.Patience, func() error {
+	lab.Eventually(t, 2*lab.MaxWait, func() error {
 		if lost := without(accepted(a, b), ran(a, b)); len(lost) > 0 {
 			return fmt.Errorf("%d accepted jobs have not run: %v", len(lost), lost)
 		}

@@ -107,16 +107,16 @@ func TestExpiredCertificate(t *testing.T) {
 	first := s.run(one, "groupware")
 	s.run(s.Hosts[1], "groupware")
 	s.whole(2, s.Hosts[:2]...)
-	s.runExpiring(ca, late).WaitLine("announcements are plain: they show names, and any host on the segment can forge them", lab.Patience)
+	s.runExpiring(ca, late).WaitLine("announcements are plain: they show names, and any host on the segment can forge them", lab.MaxWait)
 	s.whole(3, s.Hosts...)
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if st, _ := s.mesh(late); !strings.Contains(strings.Join(st.Notes, "\n"), "has expired, at") || !st.Complete {
 			return fmt.Errorf("complete %v, %q", st.Complete, st.Notes)
 		}
 		return nil
 	})
 	first.Kill()
-	s.run(one, "groupware").WaitLine("msg=started", lab.Patience)
+	s.run(one, "groupware").WaitLine("msg=started", lab.MaxWait)
 	s.told(one, "neighbour "+late.Addr.String()+": its certificate is good from")
 	s.told(late, "neighbour "+one.Addr.String()+": this host's certificate has expired, it was good until")
 	s.doctor(one, nil, func(out string, _ int) bool { return strings.Contains(out, "it has expired, or the clocks differ") })
@@ -145,7 +145,7 @@ func (s *site) runExpiring(ca *authority, h *lab.Host) *lab.Proc {
 		if code == 0 && strings.Contains(out, "is good until") {
 			return p
 		}
-		if 2*life > lab.Patience {
+		if 2*life > lab.MaxWait {
 			s.t.Fatalf("with a certificate for %v: exit %d\n%s", life, code, out)
 		}
 		if errors.Is(p.Wait(time.Millisecond), lab.ErrRunning) {
@@ -175,7 +175,7 @@ func TestClockOffByDays(t *testing.T) {
 		for _, h := range s.Hosts {
 			s.give(h, k)
 		}
-		s.run(s.Hosts[0], "groupware").WaitLine("msg=started", lab.Patience)
+		s.run(s.Hosts[0], "groupware").WaitLine("msg=started", lab.MaxWait)
 		off2 := s.Hosts[1]
 		cmd := exec.Command(os.Args[0], "groupware", s.runtimeDir(off2), s.files(off2, "groupware")[1])
 		cmd.Env = append(os.Environ(), clockOff+"="+off.String())
@@ -183,7 +183,7 @@ func TestClockOffByDays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.WaitLine("links are authenticated", lab.Patience)
+		p.WaitLine("links are authenticated", lab.MaxWait)
 		for _, h := range s.Hosts {
 			const why = "ahead of this node's clock"
 			s.eventually(h, why, func(st cache.MeshStatus) bool { return strings.Contains(fmt.Sprint(st), why) })

@@ -24,14 +24,14 @@ const (
 func startSmallHosts(t *testing.T) (*process.Cluster, *process.Host, *respconn.Conn) {
 	lab.Long(t)
 	c := process.Start(t, process.Options{Program: binary})
-	follower := c.After(c.AwaitPrimary())
+	replica := c.After(c.AwaitPrimary())
 	for _, h := range c.Hosts {
 		h.Client().Run(fmt.Sprintf("CONFIG SET maxmemory %dmb", smallHostMiB))
 	}
-	follower.Type("echo " + smallPassword + " | lateral config set requirepass -")
-	client := follower.Client()
+	replica.Type("echo " + smallPassword + " | lateral config set requirepass -")
+	client := replica.Client()
 	client.Expect("OK", "AUTH", smallPassword)
-	return c, follower, client
+	return c, replica, client
 }
 
 // numberAfter returns the number that follows a label in a text.
@@ -64,7 +64,7 @@ func fillWithSessions(client *respconn.Conn) {
 
 // TestQueuesAreClearedOnFullHosts has real libraries delete most of the data, which must cost no session.
 func TestQueuesAreClearedOnFullHosts(t *testing.T) {
-	_, follower, client := startSmallHosts(t)
+	_, replica, client := startSmallHosts(t)
 	packages, source := queuePaths(t)
 	count := func(pattern string) string {
 		return client.Do("EVAL_RO", "return #redis.call('keys', ARGV[1])", "0", pattern)
@@ -76,7 +76,7 @@ func TestQueuesAreClearedOnFullHosts(t *testing.T) {
 			{"php", "clear.php", "app:block*"},
 		} {
 			run := func(role string) {
-				awaitSuccess(t, follower.Start("env", "PASSWORD="+smallPassword, "NODE_PATH="+packages+"/node/node_modules",
+				awaitSuccess(t, replica.Start("env", "PASSWORD="+smallPassword, "NODE_PATH="+packages+"/node/node_modules",
 					library.program, source+"/"+library.file, role))
 			}
 			client.Run("FLUSHALL", "CONFIG SET maxmemory-policy "+policy)
@@ -99,9 +99,9 @@ func TestQueuesAreClearedOnFullHosts(t *testing.T) {
 }
 
 func TestScriptBorrowsMemoryUpToTheBound(t *testing.T) {
-	c, follower, client := startSmallHosts(t)
+	c, replica, client := startSmallHosts(t)
 	status := func(field string) int {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.After(follower).Proc.PID))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.After(replica).Proc.PID))
 		must(t, err)
 		return numberAfter(t, string(text), field+":")
 	}
@@ -120,7 +120,7 @@ func TestScriptBorrowsMemoryUpToTheBound(t *testing.T) {
 	if peak := status("VmHWM") >> 10; peak > 3*smallHostMiB+256 {
 		t.Errorf("the process has had %d MiB", peak)
 	}
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if resident := status("VmRSS") >> 10; resident > smallHostMiB*11/10 {
 			return fmt.Errorf("the process keeps %d MiB", resident)
 		}

@@ -79,7 +79,7 @@ func TestInvalidate(t *testing.T) {
 			if p == writer {
 				continue
 			}
-			lab.Eventually(t, lab.Patience, func() error {
+			lab.Eventually(t, lab.MaxWait, func() error {
 				for _, k := range []string{"k1", "k2"} {
 					if v, ok := s.get(p, region, k); ok {
 						return fmt.Errorf("%s still serves %s of %s: %q", p, k, region, v)
@@ -128,20 +128,20 @@ func TestReplicate(t *testing.T) {
 	s.complete(4, 7)
 	gw1, gw2 := place{s.Hosts[0], "groupware"}, place{s.Hosts[1], "groupware"}
 	s.put(gw1, "SessionCache", "session-4711", "anna")
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if v, _ := s.get(gw2, "SessionCache", "session-4711"); v != "anna" {
 			return fmt.Errorf("oxgw02 says %q", v)
 		}
 		return nil
 	})
 	s.must(gw2.Host, "rm", "SessionCache", "session-4711", "--service", "groupware")
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if v, ok := s.get(gw1, "SessionCache", "session-4711"); ok {
 			return fmt.Errorf("oxgw01 still has %q", v)
 		}
 		return nil
 	})
-	lab.Eventually(t, lab.Patience, func() error { // each node deletes the tombstone at its own time
+	lab.Eventually(t, lab.MaxWait, func() error { // each node deletes the tombstone at its own time
 		st1, st2 := s.status(gw1), s.status(gw2)
 		for i, r := range st1.Regions {
 			if r.Region == "SessionCache" && (r.Mode != "replicate" || r.Digest != st2.Regions[i].Digest) {

@@ -24,7 +24,7 @@ import (
 func (s *site) eventually(h *lab.Host, what string, ok func(cache.MeshStatus) bool) {
 	s.t.Helper()
 	began := time.Now()
-	lab.Eventually(s.t, lab.Patience, func() error {
+	lab.Eventually(s.t, lab.MaxWait, func() error {
 		st, _ := s.mesh(h)
 		if ok(st) {
 			return nil
@@ -37,7 +37,7 @@ func (s *site) eventually(h *lab.Host, what string, ok func(cache.MeshStatus) bo
 // awaitStatus waits until lateral status has an exit status, and a line that matches a pattern.
 func (s *site) awaitStatus(h *lab.Host, status int, pattern string) {
 	s.t.Helper()
-	lab.Eventually(s.t, lab.Patience, func() error {
+	lab.Eventually(s.t, lab.MaxWait, func() error {
 		if out, code := s.lateral(h, "status"); code != status || !regexp.MustCompile("(?m)"+pattern).MatchString(out) {
 			return fmt.Errorf("%s: exit status %d, want %d and %s\n%s", h.Name, code, status, pattern, out)
 		}
@@ -78,7 +78,7 @@ func TestSameInstant(t *testing.T) {
 		}
 		for _, p := range procs {
 			p.Kill()
-			p.Wait(lab.Patience)
+			p.Wait(lab.MaxWait)
 		}
 		if t.Failed() {
 			return
@@ -111,9 +111,9 @@ func TestNoRoute(t *testing.T) {
 	h.DropRoute(lab.PageRoute)
 	procs := s.runAll()
 	for _, p := range procs {
-		p.WaitLine("msg=started", lab.Patience)
+		p.WaitLine("msg=started", lab.MaxWait)
 	}
-	procs["oxgw02/groupware"].WaitLine("ip route add 224.0.0.0/8", lab.Patience)
+	procs["oxgw02/groupware"].WaitLine("ip route add 224.0.0.0/8", lab.MaxWait)
 	s.doctor(h, s.files(h, "groupware"), func(out string, code int) bool { return code == 2 && strings.Contains(out, "224.0.0.0/8") })
 	if st, code := s.mesh(s.Hosts[0], "--nodes", "4"); code == 0 || st.Nodes >= 4 {
 		t.Errorf("%s calls the mesh complete with %d nodes while oxgw02 is deaf", s.Hosts[0].Name, st.Nodes)
@@ -253,7 +253,7 @@ func TestPortConflict(t *testing.T) {
 	s.complete(1, 0)
 	s.edit = func(_, text string) string { return strings.ReplaceAll(text, "57461", "57462") }
 	second := s.run(h, "admindaemon")
-	if err := second.Wait(lab.Patience); err == nil {
+	if err := second.Wait(lab.MaxWait); err == nil {
 		t.Fatal("the second service ended with status 0")
 	}
 	said := strings.Join(second.Lines(), "\n")
@@ -286,14 +286,14 @@ func TestKill(t *testing.T) {
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
 	}
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, _ := s.lateral(gw1, "get", "SessionCache", "s1"); strings.TrimSpace(out) != "while away" {
 			return fmt.Errorf("the returned service says %q of a session put while it was away", out)
 		}
 		return nil
 	})
 	// What the killed service may have removed last is unknown: not served.
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, code := s.lateral(gw2, "get", "User", "stale", "--service", "groupware"); code == 0 {
 			return fmt.Errorf("an element of an invalidated region outlived the gap: %q", out)
 		}
@@ -311,7 +311,7 @@ func TestSilentDrop(t *testing.T) {
 	s.Block(gw1, gw2)
 	s.must(gw1, "put", "SessionCache", "during", "the drop")
 	s.eventually(gw2, "notices the silence", func(st cache.MeshStatus) bool { return !st.Complete })
-	procs["oxgw02/groupware"].WaitLine("nothing was received for 5s", lab.Patience)
+	procs["oxgw02/groupware"].WaitLine("nothing was received for 5s", lab.MaxWait)
 	s.awaitStatus(gw2, 1, "^✗ no link.*oxgw01")
 	s.Heal()
 	s.awaitStatus(gw2, 0, "^healthy")
@@ -319,7 +319,7 @@ func TestSilentDrop(t *testing.T) {
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
 	}
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, _ := s.lateral(gw2, "get", "SessionCache", "during"); strings.TrimSpace(out) != "the drop" {
 			return fmt.Errorf("oxgw02 says %q", out)
 		}
@@ -334,7 +334,7 @@ func TestRestart(t *testing.T) {
 	s.complete(4, 7)
 	p := procs["oxgw02/admindaemon"]
 	p.Signal(syscall.SIGTERM)
-	if err := p.Wait(lab.Patience); err != nil {
+	if err := p.Wait(lab.MaxWait); err != nil {
 		t.Fatal(err)
 	}
 	// It said goodbye: the others do not wait for it.
@@ -360,7 +360,7 @@ func TestLinksOutliveDiscovery(t *testing.T) {
 		h.Run("iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP")
 	}
 	// Members are stale, not forgotten: wait until that shows, well past the timeout.
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if out := s.must(s.Hosts[0], "mesh", "--json"); strings.Contains(out, `"complete": true`) || strings.Contains(out, `"complete":true`) {
 			return s.stale(s.Hosts[0])
 		}
@@ -390,7 +390,7 @@ func TestBadInput(t *testing.T) {
 	h.Do(func() {
 		for _, port := range []uint16{57461, 57462, 58849} {
 			for _, text := range []string{"", "G", "GET / HTTP/1.0\r\n\r\n", java, huge, "LTR1\x01\x00\x00\x00\x05{}{}{", strings.Repeat("\x00", 1<<16), "LTR1\x04\x00\x00\x00\x08xxxxxxxx"} {
-				c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.Patience)
+				c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.MaxWait)
 				if err != nil {
 					t.Errorf("port %d: %v", port, err)
 					continue
@@ -399,7 +399,7 @@ func TestBadInput(t *testing.T) {
 				c.Close()
 			}
 			for range 50 { // half open: said nothing, kept open until the test ends
-				if c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.Patience); err == nil {
+				if c, err := net.DialTimeout("tcp", netip.AddrPortFrom(h.Addr, port).String(), lab.MaxWait); err == nil {
 					t.Cleanup(func() { c.Close() })
 				}
 			}
@@ -419,7 +419,7 @@ func TestBadInput(t *testing.T) {
 			u.Write([]byte(text))
 		}
 	})
-	procs["oxgw01/groupware"].WaitLine("refused", lab.Patience)
+	procs["oxgw01/groupware"].WaitLine("refused", lab.MaxWait)
 	s.complete(4, 7)
 	for name, p := range procs {
 		if err := p.Wait(0); !errors.Is(err, lab.ErrRunning) {
@@ -427,7 +427,7 @@ func TestBadInput(t *testing.T) {
 		}
 	}
 	s.must(s.Hosts[1], "put", "SessionCache", "still", "here")
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if out, _ := s.lateral(h, "get", "SessionCache", "still"); strings.TrimSpace(out) != "here" {
 			return fmt.Errorf("got %q", out)
 		}

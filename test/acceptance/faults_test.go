@@ -27,7 +27,7 @@ const (
 	faultService = "groupware"
 	// equalWithin is generous: the aim, 2 s, is measured and said, and a machine
 	// that is busy with something else must not fail the test.
-	equalWithin = lab.Patience
+	equalWithin = lab.MaxWait
 	// clockSkew is how far the clock of the last host is off: within the minute
 	// that nodes bear.
 	clockSkew = 15 * time.Second

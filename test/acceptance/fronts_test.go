@@ -58,7 +58,7 @@ func (s *site) openDoor(h *lab.Host) *door {
 	d.proc = s.run(h, "groupware", "--http", d.http, "--http-token-file", file("http", httpWord), "--http-cert", cert, "--http-key", key,
 		"--http-read-token-file", file("http-read", readsWord), "--resp-read-password-file", file("resp-read", readsWord),
 		"--resp", d.resp, "--resp-map", "0=SessionCache", "--resp-password-file", file("resp", respWord), "--resp-cert", cert, "--resp-key", key)
-	d.proc.WaitLine("msg=started", lab.Patience)
+	d.proc.WaitLine("msg=started", lab.MaxWait)
 	return d
 }
 
@@ -143,7 +143,7 @@ func TestFloodedFronts(t *testing.T) {
 	lines := bufio.NewReader(in)
 	ask := func(text, want string) {
 		t.Helper()
-		in.SetDeadline(time.Now().Add(lab.Patience))
+		in.SetDeadline(time.Now().Add(lab.MaxWait))
 		io.WriteString(in, text+"\r\n")
 		if got, err := lines.ReadString('\n'); err != nil || strings.TrimSpace(got) != want {
 			t.Errorf("%s: %q, %v, want %s", text, got, err, want)

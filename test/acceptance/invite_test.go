@@ -16,7 +16,7 @@ import (
 // run is start for a host on which lateral is called without a file or a flag.
 func (n *keeper) run() {
 	n.start()
-	n.Proc.WaitLine("Add a host", lab.Patience)
+	n.Proc.WaitLine("Add a host", lab.MaxWait)
 }
 
 // TestInvitation follows the README, beside another installation in the same network.
@@ -78,9 +78,9 @@ func TestInvitation(t *testing.T) {
 			}
 
 			must(t, b.dbs[0].FlushAll(t.Context()).Err())
-			b.Proc.WaitLine(`msg="a client flushes" command=FLUSHALL client=127.0.0.1:`, lab.Patience)
+			b.Proc.WaitLine(`msg="a client flushes" command=FLUSHALL client=127.0.0.1:`, lab.MaxWait)
 			for _, n := range both {
-				n.Proc.WaitLine(fmt.Sprintf(`msg="database flushed" database=0 keys=%d written_by=oxgw0`, written), lab.Patience)
+				n.Proc.WaitLine(fmt.Sprintf(`msg="database flushed" database=0 keys=%d written_by=oxgw0`, written), lab.MaxWait)
 			}
 		})
 	}

@@ -61,7 +61,7 @@ func (n *keeper) start() {
 // awaitWaiting waits until a service that is alone says that it waits for the files of the others.
 func (n *keeper) awaitWaiting() {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		r, err := n.HTTP.Ready(n.T.Context())
 		if r.Ready {
 			n.T.Fatalf("%s is ready without the others", n.Name)

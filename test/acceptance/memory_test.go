@@ -71,7 +71,7 @@ func TestMemoryCap(t *testing.T) {
 	stop()
 	others.Wait()
 
-	lab.Eventually(t, 2*lab.Patience, func() error {
+	lab.Eventually(t, 2*lab.MaxWait, func() error {
 		out, err := a.Command(binary, "verify", "--runtime-dir", a.path("run")).CombinedOutput()
 		if err != nil {
 			return errors.New(string(out))
@@ -132,12 +132,12 @@ func startCapped(t *testing.T, h *lab.Host, most int) *capped {
 	proc, err := h.StartCmd(cmd)
 	must(t, err)
 	s.pid = proc.PID
-	proc.WaitLine("a cgroup is the reliable limit", lab.Patience)
+	proc.WaitLine("a cgroup is the reliable limit", lab.MaxWait)
 	for _, db := range []int{sessionDB, pageDB, jobDB} {
-		s.dbs[db] = redis.NewClient(&redis.Options{Network: "unix", Addr: s.path("resp"), DB: db, MaxRetries: -1, ReadTimeout: lab.Patience})
+		s.dbs[db] = redis.NewClient(&redis.Options{Network: "unix", Addr: s.path("resp"), DB: db, MaxRetries: -1, ReadTimeout: lab.MaxWait})
 		t.Cleanup(func() { s.dbs[db].Close() })
 	}
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		_, err := os.Stat(s.path("resp"))
 		return err
 	})

@@ -30,8 +30,8 @@ func TestWithoutSecret(t *testing.T) {
 	s := newSite(t, lab.Options{Hosts: 2})
 	h, evil := s.Hosts[0], s.Hosts[1]
 	p := s.run(h, "groupware")
-	p.WaitLine(open, lab.Patience)
-	p.WaitLine("msg=started", lab.Patience)
+	p.WaitLine(open, lab.MaxWait)
+	p.WaitLine("msg=started", lab.MaxWait)
 	s.told(h, open)
 	s.doctor(h, s.files(h, "groupware"), func(out string, _ int) bool {
 		return strings.Contains(out, "no cluster secret for LTCP, which listens on TCP port 57462 beyond loopback")
@@ -57,12 +57,12 @@ func TestWithoutSecret(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	p.WaitLine("a hello frame declares", lab.Patience)
+	p.WaitLine("a hello frame declares", lab.MaxWait)
 }
 
 // shows waits for a text among the events of a dashboard.
 func shows(t *testing.T, socket, text string) error {
-	c := &http.Client{Timeout: lab.Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	c := &http.Client{Timeout: lab.MaxWait, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
 	res, err := c.Get("http://localhost/dashboard/events")
@@ -96,9 +96,9 @@ func TestJavaUnderSecret(t *testing.T) {
 		h := s.Hosts[0]
 		s.give(h, secret.New())
 		p := s.run(h, "groupware")
-		p.WaitLine("msg=started", lab.Patience)
+		p.WaitLine("msg=started", lab.MaxWait)
 		if allowed {
-			p.WaitLine("Java nodes are accepted without authentication", lab.Patience)
+			p.WaitLine("Java nodes are accepted without authentication", lab.MaxWait)
 		}
 		for from, may := range map[*lab.Host]bool{s.Hosts[1]: false, h: allowed} {
 			to := "127.0.0.1:57462"
@@ -111,7 +111,7 @@ func TestJavaUnderSecret(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.Write([]byte{0xac, 0xed, 0, 5})
-			wait := lab.Patience
+			wait := lab.MaxWait
 			if may {
 				wait = 3 * time.Second // it stays open beyond OpenTimeOut
 			}

@@ -31,7 +31,7 @@ func inMemory(h *process.Host) {
 // goRedis returns a client that repeats nothing.
 func goRedis(h *process.Host, db int) *redis.Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return h.Dial(ctx) }
-	return redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: dial, DB: db, MaxRetries: -1, DialerRetries: 1, ReadTimeout: lab.Patience})
+	return redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: dial, DB: db, MaxRetries: -1, DialerRetries: 1, ReadTimeout: lab.MaxWait})
 }
 
 // TestOneOrder has clients on every host race for the same keys, through one fault after the other.
@@ -89,7 +89,7 @@ func TestPausedPrimaryDoesNotAnswer(t *testing.T) {
 	if ticket, err := other.Incr(t.Context(), "tickets").Result(); ticket != 1 {
 		t.Fatalf("the others begin with ticket %d: %v", ticket, err)
 	}
-	if !successor.Order().IsPrimary {
+	if !successor.Replication().IsPrimary {
 		successor = c.After(successor)
 	}
 	c.Partition(old, successor)

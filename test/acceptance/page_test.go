@@ -128,7 +128,7 @@ func (s *site) must(h *lab.Host, args ...string) string {
 // timeouts, which a busy machine may exceed.
 func (s *site) doctor(h *lab.Host, flags []string, right func(out string, code int) bool) {
 	s.t.Helper()
-	lab.Eventually(s.t, lab.Patience, func() error {
+	lab.Eventually(s.t, lab.MaxWait, func() error {
 		if out, code := s.lateral(h, append([]string{"doctor"}, flags...)...); !right(out, code) {
 			return fmt.Errorf("doctor on %s: exit %d\n%s", h.Name, code, out)
 		}
@@ -168,7 +168,7 @@ func links(n int) int { return n*(2*n-1) + n*(n-1)/2 }
 // two links dialled at once one goes; the two looks may fall on either side.
 func (s *site) agree(h *lab.Host, procs map[string]*lab.Proc) {
 	s.t.Helper()
-	lab.Eventually(s.t, lab.Patience, func() error { return s.differ(h, procs) })
+	lab.Eventually(s.t, lab.MaxWait, func() error { return s.differ(h, procs) })
 }
 
 func (s *site) differ(h *lab.Host, procs map[string]*lab.Proc) error {
@@ -240,7 +240,7 @@ func TestPage(t *testing.T) {
 			}
 			for name, p := range procs {
 				p.Signal(syscall.SIGTERM)
-				if err := p.Wait(lab.Patience); err != nil {
+				if err := p.Wait(lab.MaxWait); err != nil {
 					t.Errorf("%s after SIGTERM: %v", name, err)
 				}
 			}

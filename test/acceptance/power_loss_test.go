@@ -128,7 +128,7 @@ func (in *incrementer) run() {
 func (in *incrementer) awaitMore() {
 	in.t.Helper()
 	want := in.acknowledged.Load() + 100
-	lab.Eventually(in.t, lab.Patience, func() error {
+	lab.Eventually(in.t, lab.MaxWait, func() error {
 		if got := in.acknowledged.Load(); got < want {
 			return fmt.Errorf("the counter is at %d, want %d", got, want)
 		}

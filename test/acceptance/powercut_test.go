@@ -138,7 +138,7 @@ func (c *powerCuts) awaitWrites(more int) {
 		before[i] = w.acked.Load()
 	}
 	for i, w := range c.writers {
-		lab.Eventually(c.t, lab.Patience, func() error {
+		lab.Eventually(c.t, lab.MaxWait, func() error {
 			if w.failed.Load() {
 				c.t.Fatalf("writer %s of database %d has failed before the kill: %v", w.name, w.db, w.err)
 			}
@@ -248,7 +248,7 @@ func beyond(what string, a, b keySet) error {
 // settle waits until all hosts are equal, and takes their keys as the beginning of the next round.
 func (c *powerCuts) settle(db int) {
 	var first contents
-	lab.Eventually(c.t, lab.Patience, func() error {
+	lab.Eventually(c.t, lab.MaxWait, func() error {
 		first = c.read(c.nodes[0], db)
 		for _, n := range c.nodes[1:] {
 			other := c.read(n, db)
@@ -274,7 +274,7 @@ func awaitDisks(t *testing.T, nodes ...*keeper) {
 	t.Helper()
 	mark := time.Now()
 	for _, n := range nodes {
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			asked := time.Now()
 			st, err := n.HTTP.Status(t.Context())
 			if err == nil && asked.Add(-st.Persistence.Behind).Before(mark) {

@@ -174,7 +174,7 @@ func (q jobQueue) testKill(t *testing.T) {
 	awaitJobs(t, func() int { return quarter - len(accepted(killed)) })
 	killed.enqueue(quarter)
 	survivor.enqueue(quarter)
-	killed.producer.WaitLine("accepted "+killed.job(quarter+quarter/10), lab.Patience)
+	killed.producer.WaitLine("accepted "+killed.job(quarter+quarter/10), lab.MaxWait)
 	killed.worker.Signal(syscall.SIGSTOP) // else they may exit by themselves when their connections end
 	killed.producer.Signal(syscall.SIGSTOP)
 	killed.Kill()
@@ -203,16 +203,16 @@ func (q jobQueue) testClaim(t *testing.T) {
 	killed, survivor := startQueueHosts(t)
 	killed.worker, _ = killed.startRole(q, "hold")
 	survivor.producer, survivor.input = survivor.startRole(q, "produce")
-	killed.worker.WaitLine("ready", lab.Patience)
+	killed.worker.WaitLine("ready", lab.MaxWait)
 	survivor.enqueue(1)
 	held := survivor.job(0)
-	killed.worker.WaitLine("took "+held, lab.Patience)
+	killed.worker.WaitLine("took "+held, lab.MaxWait)
 	killed.worker.Kill()
 	killed.Kill()
 
 	conn := goRedis(survivor.Host, 0)
 	defer conn.Close()
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		wanted := redis.XPendingExtArgs{Stream: q.stream, Group: q.group, Idle: time.Second, Start: "-", End: "+", Count: 2}
 		idle, err := conn.XPendingExt(t.Context(), &wanted).Result()
 		if len(idle) != 1 {
@@ -222,7 +222,7 @@ func (q jobQueue) testClaim(t *testing.T) {
 	})
 	survivor.worker, _ = survivor.startRole(q, "claim")
 	survivor.enqueue(1) // taskiq claims only after it has read a job
-	survivor.worker.WaitLine("ran "+held, lab.Patience)
+	survivor.worker.WaitLine("ran "+held, lab.MaxWait)
 	awaitJobs(t, func() int { return q.reservedJobs(t, conn)[held] })
 	checkOnce(t, ran(survivor))
 }
@@ -251,22 +251,22 @@ type queueHost struct {
 	enqueued         int
 }
 
-func startQueueHosts(t *testing.T) (primary, follower *queueHost) {
+func startQueueHosts(t *testing.T) (primary, replica *queueHost) {
 	c := process.Start(t, process.Options{Program: binary})
 	first := c.AwaitPrimary()
 	return &queueHost{Host: first, cluster: c}, &queueHost{Host: c.After(first), cluster: c}
 }
 
-func (q jobQueue) start(t *testing.T) (primary, follower *queueHost) {
-	primary, follower = startQueueHosts(t)
-	for _, h := range []*queueHost{primary, follower} {
+func (q jobQueue) start(t *testing.T) (primary, replica *queueHost) {
+	primary, replica = startQueueHosts(t)
+	for _, h := range []*queueHost{primary, replica} {
 		h.producer, h.input = h.startRole(q, "produce")
 		h.worker, _ = h.startRole(q, "work")
 	}
-	for _, p := range []*lab.Proc{primary.producer, primary.worker, follower.producer, follower.worker} {
-		p.WaitLine("ready", lab.Patience)
+	for _, p := range []*lab.Proc{primary.producer, primary.worker, replica.producer, replica.worker} {
+		p.WaitLine("ready", lab.MaxWait)
 	}
-	return primary, follower
+	return primary, replica
 }
 
 func (h *queueHost) startRole(q jobQueue, role string) (*lab.Proc, io.Writer) {
@@ -330,7 +330,7 @@ func awaitJobs(t *testing.T, outstanding func() int) {
 	t.Helper()
 	for least := outstanding(); least > 0; {
 		goal := max(least-200, 0)
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			least = outstanding()
 			if least > goal {
 				return fmt.Errorf("%d jobs are outstanding", least)

@@ -85,7 +85,7 @@ func (r *race) awaitProgress() {
 			goals[c] = c.rounds.Load() + 10
 		}
 	}
-	lab.Eventually(r.t, lab.Patience, func() error {
+	lab.Eventually(r.t, lab.MaxWait, func() error {
 		if r.t.Failed() {
 			r.t.FailNow()
 		}

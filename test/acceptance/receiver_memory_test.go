@@ -113,7 +113,7 @@ func TestLargeWriteStaysWithinALeftOutReplica(t *testing.T) {
 
 	// Once the disk of the replica is full, the primary no longer refuses a write for the replica's sake.
 	replica.Run("sh", "-c", `head -c 64M /dev/zero > "$1/filler"; true`, "sh", disk)
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		client.Do("SET", "small", large[:1<<20])
 		if got := client.Do("SET", "large", large); got != "OK" {
 			return fmt.Errorf("the write gets %.100q", got)
@@ -125,8 +125,8 @@ func TestLargeWriteStaysWithinALeftOutReplica(t *testing.T) {
 
 	client.Run("DEL large")
 	replica.Run("rm", disk+"/filler")
-	lab.Eventually(t, lab.Patience, func() error {
-		if st := replica.Order(); st.Obstacle != "" {
+	lab.Eventually(t, lab.MaxWait, func() error {
+		if st := replica.Replication(); st.Obstacle != "" {
 			return fmt.Errorf("the replica still reports: %s", st.Problem)
 		}
 		return nil
@@ -151,7 +151,7 @@ func TestCommandLeavesTheApplicationItsMemory(t *testing.T) {
 
 	// The application exits, and leaves only page cache behind.
 	writeCgroupFile(h, "memory.stat", fmt.Sprint("anon 0\nfile ", applicationMiB<<20))
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if got := client.Do("EVAL", script, "0"); got != "#2000" {
 			return fmt.Errorf("alone in its cgroup, the script gets %.100q", got)
 		}

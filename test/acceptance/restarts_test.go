@@ -74,7 +74,7 @@ func TestRestartsInTurn(t *testing.T) {
 			stop()
 			running.Wait()
 			for _, u := range units {
-				lab.Eventually(t, lab.Patience, func() error { return holdsAll(t.Context(), u, apps) })
+				lab.Eventually(t, lab.MaxWait, func() error { return holdsAll(t.Context(), u, apps) })
 			}
 			for _, a := range apps {
 				t.Logf("%s: %d rounds of all commands, %d interrupted by its own restarts; the slowest other took %v", a.unit.Name, a.rounds, a.interrupted, a.slowest)
@@ -140,7 +140,7 @@ func (u *unit) listen() {
 func (u *unit) awaitReady() {
 	select {
 	case <-u.ready:
-	case <-time.After(lab.Patience):
+	case <-time.After(lab.MaxWait):
 		u.T.Fatalf("%s has not told systemd READY=1", u.Name)
 	}
 }
@@ -188,11 +188,11 @@ func fillSessions(t *testing.T, u *unit) {
 			for i := from + db; i < from+batch; i += exactDB {
 				pairs = append(pairs, sessionKey(i), sessionValue(sessionKey(i)))
 			}
-			lab.Eventually(t, lab.Patience, func() error { return dbs[db].MSet(t.Context(), pairs...).Err() })
+			lab.Eventually(t, lab.MaxWait, func() error { return dbs[db].MSet(t.Context(), pairs...).Err() })
 		}
 	}
 	for _, db := range dbs {
-		lab.Eventually(t, lab.Patience, func() error { return db.Set(t.Context(), "lock", "held", 0).Err() })
+		lab.Eventually(t, lab.MaxWait, func() error { return db.Set(t.Context(), "lock", "held", 0).Err() })
 	}
 	u.Lateral("verify")
 }

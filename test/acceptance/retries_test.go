@@ -38,8 +38,8 @@ func TestQueuesOfClientsThatRetry(t *testing.T) {
 	other.Client().Run("RPUSH waiting:py first second", "RPUSH waiting:js first second", "RPUSH waiting:go first second")
 	python, startPython := other.startRole(jobQueue{command: []string{"PYTHONPATH=" + packages + "/py", "python3", "-c"}}, retryingPython)
 	node, startNode := other.startRole(jobQueue{command: []string{"NODE_PATH=" + packages + "/node/node_modules", "node", "-e"}}, retryingNode)
-	python.WaitLine("ready", lab.Patience)
-	node.WaitLine("ready", lab.Patience)
+	python.WaitLine("ready", lab.MaxWait)
+	node.WaitLine("ready", lab.MaxWait)
 	client := redis.NewClient(&redis.Options{Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) { return other.Dial(ctx) }})
 	defer client.Close()
 
@@ -60,8 +60,8 @@ func TestQueuesOfClientsThatRetry(t *testing.T) {
 	if got := []any{<-results, <-results}; !slices.Contains(got, any("first")) || !slices.Contains(got, any(int64(1))) {
 		t.Errorf("go-redis gets %v", got)
 	}
-	python.WaitLine("result 1 first", lab.Patience)
-	node.WaitLine("result 1 first", lab.Patience)
+	python.WaitLine("result 1 first", lab.MaxWait)
+	node.WaitLine("result 1 first", lab.MaxWait)
 	for _, library := range []string{"py", "js", "go"} {
 		other.Client().Expect("[job]", "LRANGE", "pushed:"+library, "0", "-1")
 		other.Client().Expect("[second]", "LRANGE", "waiting:"+library, "0", "-1")

@@ -38,7 +38,7 @@ func TestRollingSecret(t *testing.T) {
 		for j, h := range s.Hosts {
 			was := count(procs[j], "cluster secrets reloaded")
 			s.give(h, step...)
-			lab.Eventually(t, lab.Patience, func() error {
+			lab.Eventually(t, lab.MaxWait, func() error {
 				if count(procs[j], "cluster secrets reloaded") == was {
 					return errors.New("the file is not read again")
 				}
@@ -55,7 +55,7 @@ func TestRollingSecret(t *testing.T) {
 	newest := stop()
 	for k, p := range procs {
 		var gaps []time.Duration
-		lab.Eventually(t, lab.Patience, func() (err error) { // a link that is up may have been said on one side only
+		lab.Eventually(t, lab.MaxWait, func() (err error) { // a link that is up may have been said on one side only
 			gaps, err = outages(p)
 			return err
 		})
@@ -66,7 +66,7 @@ func TestRollingSecret(t *testing.T) {
 	}
 	for _, h := range s.Hosts {
 		c := s.client(h)
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			for k, want := range newest {
 				rep, err := c.Do(t.Context(), cache.Command{Op: cache.Get, Region: "SessionCache", Key: k, Origin: cache.LocalOnly})
 				if err != nil || rep.Element.Value.Bytes != want {
@@ -78,7 +78,7 @@ func TestRollingSecret(t *testing.T) {
 	}
 	procs[0].Kill()
 	s.give(s.Hosts[0], old)
-	s.run(s.Hosts[0], "groupware").WaitLine("msg=started", lab.Patience)
+	s.run(s.Hosts[0], "groupware").WaitLine("msg=started", lab.MaxWait)
 	s.told(s.Hosts[1], "uses another secret, fingerprint "+old.Fingerprint())
 }
 

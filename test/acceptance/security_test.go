@@ -80,7 +80,7 @@ func (s *site) whole(nodes int, hosts ...*lab.Host) (st cache.MeshStatus) {
 // told waits for a note of a host's mesh.
 func (s *site) told(h *lab.Host, text string) {
 	s.t.Helper()
-	lab.Eventually(s.t, lab.Patience, func() error {
+	lab.Eventually(s.t, lab.MaxWait, func() error {
 		st, _ := s.mesh(h)
 		if all := strings.Join(st.Notes, "\n"); !strings.Contains(all, text) {
 			return fmt.Errorf("%s does not tell %q but %q", h.Name, text, all)
@@ -104,7 +104,7 @@ func TestNothingInClear(t *testing.T) {
 		s.runAll()
 		s.complete(4, 7)
 		s.must(s.Hosts[0], "put", "--service", "groupware", "SessionCache", "key-of-anna", "value-of-anna")
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			if out, _ := s.lateral(s.Hosts[1], "get", "--service", "groupware", "SessionCache", "key-of-anna"); !strings.Contains(out, "value-of-anna") {
 				return errors.New(out)
 			}
@@ -143,15 +143,15 @@ func TestStrangers(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := s.run(evil, "groupware")
-	p.WaitLine("chmod 600 "+filepath.Join(evil.Dir, "etc", "cluster.secret"), lab.Patience)
-	if err := p.Wait(lab.Patience); err == nil {
+	p.WaitLine("chmod 600 "+filepath.Join(evil.Dir, "etc", "cluster.secret"), lab.MaxWait)
+	if err := p.Wait(lab.MaxWait); err == nil {
 		t.Error("it runs with a loose file")
 	}
 	if err := os.Chmod(loose, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p = s.run(evil, "groupware")
-	p.WaitLine("msg=started", lab.Patience)
+	p.WaitLine("msg=started", lab.MaxWait)
 	s.told(members[0], "neighbour "+evil.Addr.String()+" uses another secret, fingerprint "+theirs.Fingerprint())
 	s.told(evil, "uses another secret, fingerprint "+ours.Fingerprint())
 	s.doctor(members[0], nil, func(out string, _ int) bool {
@@ -276,7 +276,7 @@ func TestFlood(t *testing.T) {
 	}
 	drip := dial()
 	drip.Write([]byte{0x16, 3, 1, 0x10, 0}) // more than the test will send
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if _, err := drip.Write([]byte{1}); err == nil {
 			return errors.New("a byte at a time goes on")
 		}
@@ -328,7 +328,7 @@ func (s *site) computes(members []*lab.Host, evil *lab.Host, victim *lab.Proc) {
 	p := s.run(members[1], "groupware")
 	s.whole(2, members...)
 	s.must(members[1], "put", "--service", "groupware", "SessionCache", "k", "during")
-	lab.Eventually(s.t, lab.Patience, func() error {
+	lab.Eventually(s.t, lab.MaxWait, func() error {
 		if out, _ := s.lateral(members[0], "get", "--service", "groupware", "SessionCache", "k"); !strings.Contains(out, "during") {
 			return errors.New(out)
 		}
@@ -364,7 +364,7 @@ func cpuOf(t *testing.T, p *lab.Proc) time.Duration {
 // ends waits for the other side to close, and returns what it said before.
 func ends(c net.Conn) (said []byte, err error) {
 	defer c.Close()
-	c.SetReadDeadline(time.Now().Add(lab.Patience))
+	c.SetReadDeadline(time.Now().Add(lab.MaxWait))
 	if said, err = io.ReadAll(c); errors.Is(err, syscall.ECONNRESET) {
 		err = nil
 	}

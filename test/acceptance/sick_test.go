@@ -55,7 +55,7 @@ func TestHostBehindBlackHoleTurnsUnready(t *testing.T) {
 	if err := healthy[ackedDB].Set(t.Context(), "s", strings.Repeat("v", 3000), 0).Err(); err != nil {
 		t.Fatal(err)
 	}
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		out, err := sick.Command(binary, "ready", "--runtime-dir", sick.Path("run")).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "does not keep up") {
 			return errors.New(string(out))

@@ -19,8 +19,8 @@ func TestFullStateDirectory(t *testing.T) {
 	must(t, os.Mkdir(n.Path("state"), 0o700))
 	n.Run("mount", "-t", "tmpfs", "-o", "size=4m,ro", "none", n.Path("state"))
 	n.Launch()
-	n.Proc.WaitLine("read-only file system", lab.Patience)
-	n.Proc.WaitLine("give --state-dir", lab.Patience)
+	n.Proc.WaitLine("read-only file system", lab.MaxWait)
+	n.Proc.WaitLine("give --state-dir", lab.MaxWait)
 	if status := n.AwaitExit(); status != 2 {
 		t.Errorf("with a read-only directory the exit status is %d", status)
 	}
@@ -50,7 +50,7 @@ func TestFullStateDirectory(t *testing.T) {
 	fill()
 	n.writeSessions(orderedDB, 200, 300)
 	n.Proc.Signal(syscall.SIGTERM)
-	n.Proc.WaitLine("the last changes are not on disk", lab.Patience)
+	n.Proc.WaitLine("the last changes are not on disk", lab.MaxWait)
 	if status := n.AwaitExit(); status != 1 {
 		t.Errorf("after a stop on a full disk the exit status is %d", status)
 	}

@@ -31,7 +31,7 @@ func TestStrictStopped(t *testing.T) {
 	from, to := place{s.Hosts[0], "groupware"}, place{s.Hosts[1], "groupware"}
 	hold := func() {
 		t.Helper()
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			s.put(to, "Once", "k", "old", "--local") // a removal from before may still be on its way
 			if v, ok := s.get(to, "Once", "k"); !ok || v != "old" {
 				return fmt.Errorf("it is not served: %q; %+v", v, s.status(to).Endpoints[0].Leases)

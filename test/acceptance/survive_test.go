@@ -62,7 +62,7 @@ func TestAckedSessionsSurvive(t *testing.T) {
 			}
 		})
 	}
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(acked) < 12 || slices.Min(slices.Collect(maps.Values(acked))) < 50 {
@@ -84,7 +84,7 @@ func TestAckedSessionsSurvive(t *testing.T) {
 	writes := 0
 	for _, h := range s.Hosts[2:] {
 		c := s.client(h)
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			writes = 0
 			for key, n := range before {
 				rep, err := c.Do(t.Context(), cache.Command{Op: cache.Get, Region: "SessionCache", Key: key})

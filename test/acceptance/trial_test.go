@@ -130,7 +130,7 @@ func (r *trial) toggle(hosts ...*process.Host) {
 }
 
 func (r *trial) awaitRecovery(name string, limit time.Duration, excused []*process.Host) {
-	lab.Eventually(r.T, lab.Patience, r.findPrimary)
+	lab.Eventually(r.T, lab.MaxWait, r.findPrimary)
 	r.toggle(excused...)
 	r.After(r.primary).AwaitHealthy()
 	r.awaitProgress()

@@ -276,7 +276,7 @@ func (p *tab) wait(expression string) {
 	p.t.Helper()
 	var ok bool
 	err := p.eval(`new Promise(done => {
-		const end = performance.now() + `+fmt.Sprint(patience.Milliseconds())+`
+		const end = performance.now() + `+fmt.Sprint(maxWait.Milliseconds())+`
 		let pause = 10
 		const look = () => { const ok = Boolean(`+expression+`); if (ok || performance.now() > end) done(ok); else setTimeout(look, pause = Math.min(pause * 1.2, 200)) }
 		look()
@@ -284,7 +284,7 @@ func (p *tab) wait(expression string) {
 	if err == nil && !ok {
 		var text string
 		p.eval("document.body.innerText.slice(0, 3000)", &text)
-		err = fmt.Errorf("after %v this is not so: %s\n%s", patience, expression, text)
+		err = fmt.Errorf("after %v this is not so: %s\n%s", maxWait, expression, text)
 	}
 	if err != nil {
 		p.t.Fatal(err)

@@ -61,7 +61,7 @@ func startCommand(t *testing.T, args ...string) *terminal {
 // expect skips lines until one matches, and returns the submatches.
 func (c *terminal) expect(pattern string) []string {
 	c.t.Helper()
-	for late := time.After(patience); ; {
+	for late := time.After(maxWait); ; {
 		select {
 		case line := <-c.lines:
 			c.t.Log(line)
@@ -77,13 +77,13 @@ func (c *terminal) expect(pattern string) []string {
 // answers repeats a Redis request until it gets a reply.
 func answers(t *testing.T, port, want string, request ...string) {
 	t.Helper()
-	lab.Eventually(t, patience, func() error {
+	lab.Eventually(t, maxWait, func() error {
 		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
-		reply, err := respclient.New(conn, patience).Do(request...)
+		reply, err := respclient.New(conn, maxWait).Do(request...)
 		if err != nil || reply.Text != want {
 			return fmt.Errorf("%v on %s: %+v, %v", request, port, reply, err)
 		}

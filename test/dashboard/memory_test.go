@@ -52,7 +52,7 @@ func newLimited(t *testing.T) *live {
 	if err := service.Start(); err != nil {
 		t.Fatal(err)
 	}
-	lab.Eventually(t, patience, func() error { return service.Client().Alive(t.Context()) })
+	lab.Eventually(t, maxWait, func() error { return service.Client().Alive(t.Context()) })
 	return l
 }
 
@@ -69,7 +69,7 @@ func TestDashboardMemoryIsFull(t *testing.T) {
 		t.Helper()
 		value := cache.Value{Bytes: strings.Repeat("x", 128<<10)}
 		written := 0
-		lab.Eventually(t, patience, func() error {
+		lab.Eventually(t, maxWait, func() error {
 			for range 32 {
 				written++
 				put := cache.Command{Op: cache.Put, Region: region, Key: fmt.Sprint("k", written), Value: value}

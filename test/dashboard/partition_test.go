@@ -64,7 +64,7 @@ func TestDashboardPartition(t *testing.T) {
 	clean(t, p, d)
 
 	for i, h := range net.Hosts {
-		lab.Eventually(t, patience, func() error {
+		lab.Eventually(t, maxWait, func() error {
 			mesh := h.Run("lateral", "mesh", "--wait", "30s", "--runtime-dir", filepath.Dir(sockets[i]))
 			if !strings.Contains(mesh, "the primary is oxgw0") || !strings.Contains(mesh, "App lock:7f3a…") {
 				return errors.New("lateral mesh lacks the primary or the keys:\n" + mesh)
@@ -72,7 +72,7 @@ func TestDashboardPartition(t *testing.T) {
 			return nil
 		})
 	}
-	lab.Eventually(t, patience, func() error {
+	lab.Eventually(t, maxWait, func() error {
 		doctor, _ := net.Hosts[0].Command("lateral", "doctor", "--runtime-dir", filepath.Dir(sockets[0])).Output() // warnings fail it
 		for _, want := range []string{"Jobs.cacheattributes.Mode=ordered", "cache.ccf:12", "were given up (keys changed: 2"} {
 			if !strings.Contains(string(doctor), want) {

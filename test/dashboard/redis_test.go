@@ -165,7 +165,7 @@ func TestDashboardOfAnExactRegion(t *testing.T) {
 	for range 100 {
 		hosts[1].do("INCR n")
 	}
-	lab.Eventually(t, patience, func() error {
+	lab.Eventually(t, maxWait, func() error {
 		var puts, received, reads uint64
 		for _, h := range hosts {
 			c := web.NewClient("groupware", h.socket)

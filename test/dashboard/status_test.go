@@ -49,7 +49,7 @@ func (d *redisDemo) connect(port, name string, requests ...[]string) *respclient
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	c := respclient.New(conn, patience)
+	c := respclient.New(conn, maxWait)
 	d.t.Cleanup(c.Close)
 	for _, request := range slices.Insert(requests, 0, []string{"CLIENT", "SETNAME", name}) {
 		if _, err := c.Do(request...); err != nil {

@@ -66,7 +66,7 @@ func (m *members) start(host int) {
 
 func (m *members) anew(host int) {
 	m.procs[host].Signal(syscall.SIGTERM)
-	must(m.t, m.procs[host].Wait(lab.Patience))
+	must(m.t, m.procs[host].Wait(lab.MaxWait))
 	m.start(host)
 	m.whole()
 }
@@ -86,7 +86,7 @@ func (m *members) shell(host int, line string) { m.t.Helper(); m.hosts[host].she
 // right gets the report and its tables, else the output as people see it.
 func (m *members) survey(host, exit int, flags string, right func(r doctor.Report, out string) error) {
 	m.t.Helper()
-	lab.Eventually(m.t, lab.Patience, func() error {
+	lab.Eventually(m.t, lab.MaxWait, func() error {
 		cmd := m.hosts[host].command(m.bin, "exec lateral doctor --cluster --runtime-dir run "+flags)
 		b, err := cmd.Output()
 		if e := (*exec.ExitError)(nil); !errors.As(err, &e) {
@@ -301,7 +301,7 @@ func (m *members) cut() {
 
 // missing waits until a link of a host is.
 func (m *members) missing(host int) {
-	lab.Eventually(m.t, lab.Patience, func() error {
+	lab.Eventually(m.t, lab.MaxWait, func() error {
 		out, _ := m.hosts[host].command(m.bin, "lateral mesh").CombinedOutput()
 		if !strings.Contains(string(out), "missing") {
 			return fmt.Errorf("the mesh is complete:\n%s", out)

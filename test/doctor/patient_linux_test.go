@@ -102,7 +102,7 @@ func (p *patient) serve(bin string) {
 	p.t.Helper()
 	p.proc = p.start(bin, "-c", p.trap.env+" exec lateral run --service groupware --config groupware/cache.ccf --runtime-dir run")
 	p.service = p.proc.PID
-	p.proc.WaitLine("msg=started", lab.Patience)
+	p.proc.WaitLine("msg=started", lab.MaxWait)
 	p.eventually(bin, func(r doctor.Report) error { // a link may be there before an announcement
 		for _, f := range r.Findings {
 			if f.Check == "neighbours" && f.Severity != doctor.Ok {
@@ -114,7 +114,7 @@ func (p *patient) serve(bin string) {
 	for _, c := range p.trap.then {
 		if c == "@TWO" {
 			two := p.start(bin, "run", "--service", "two", "--config", "two", "--runtime-dir", "run")
-			two.WaitLine("msg=started", lab.Patience)
+			two.WaitLine("msg=started", lab.MaxWait)
 			p.held = two.PID
 			continue
 		}
@@ -125,14 +125,14 @@ func (p *patient) serve(bin string) {
 // end stops the service.
 func (p *patient) end() {
 	p.proc.Signal(syscall.SIGTERM)
-	must(p.t, p.proc.Wait(lab.Patience))
+	must(p.t, p.proc.Wait(lab.MaxWait))
 }
 
 // eventually repeats the check until the report is right: running services need
 // some time.
 func (p *patient) eventually(bin string, right func(r doctor.Report) error) {
 	p.t.Helper()
-	lab.Eventually(p.t, lab.Patience, func() error { return right(p.look(bin, "")) })
+	lab.Eventually(p.t, lab.MaxWait, func() error { return right(p.look(bin, "")) })
 }
 
 // mayRaise reports whether this process may raise its limit of open files. In
@@ -148,7 +148,7 @@ func (p *patient) harm(bin, line string) {
 	p.t.Helper()
 	if name, what, ok := strings.Cut(line, " "); ok && name == "@HOLD" {
 		holder := p.h.Start(filepath.Join(bin, "hold"), strings.Fields(what)...)
-		holder.WaitLine("held", lab.Patience)
+		holder.WaitLine("held", lab.MaxWait)
 		p.held = holder.PID
 		return
 	}
@@ -191,7 +191,7 @@ func (p *patient) network(line string) bool {
 func (p *patient) named(bin string) (run []string) {
 	p.t.Helper()
 	var said []doctor.Finding
-	lab.Eventually(p.t, lab.Patience, func() (err error) {
+	lab.Eventually(p.t, lab.MaxWait, func() (err error) {
 		run, said, err = p.judge(bin, p.look(bin, p.trap.env))
 		if err != nil || p.page == nil {
 			return err
@@ -218,8 +218,8 @@ func (p *patient) judge(bin string, r doctor.Report) (run []string, said []docto
 			if f.Why == "" || f.Do == "" {
 				wrong = append(wrong, fmt.Errorf("no why or do in %+v", f))
 			}
-			mend, err := p.remedy(bin, f)
-			run, wrong = append(run, mend...), append(wrong, err)
+			repair, err := p.remedy(bin, f)
+			run, wrong = append(run, repair...), append(wrong, err)
 		case !slices.Contains(x.also, f.Check):
 			wrong = append(wrong, fmt.Errorf("beside the cause: %s: %s", f.Check, f.Saw))
 		}
@@ -238,8 +238,8 @@ func (p *patient) remedy(bin string, f doctor.Finding) (run []string, err error)
 		err = fmt.Errorf("nothing says that the service is to be started anew: %s", f.Do)
 	}
 	switch {
-	case x.mend != nil && !x.user:
-		return x.mend(f), err
+	case x.repair != nil && !x.user:
+		return x.repair(f), err
 	case x.user && len(f.Run) == 0 && strings.Contains(f.Do, "as root, lateral doctor"):
 		p.trap.user, p.trap.texts, p.trap.also = false, nil, []string{"security"} // the files belong to another user
 		defer func() { p.trap = x }()
@@ -289,7 +289,7 @@ var fingerprints = regexp.MustCompile("fingerprint [0-9a-f]{8}")
 // the neighbours have answered.
 func (p *patient) green(bin, before string) {
 	p.t.Helper()
-	lab.Eventually(p.t, lab.Patience, func() error {
+	lab.Eventually(p.t, lab.MaxWait, func() error {
 		if r := p.look(bin, before); r.ExitCode != 0 {
 			return fmt.Errorf("exit %d:\n%s", r.ExitCode, text(r))
 		}

@@ -24,11 +24,11 @@ func TestStateDirectory(t *testing.T) {
 	start := func(h *lab.Host, flags ...string) {
 		must(t, os.WriteFile(filepath.Join(h.Dir, "cache.ccf"), []byte("jcs.region.R.cacheattributes.Mode=replicate\n"), 0o600))
 		args := []string{"run", "--service", "s", "--config", "cache.ccf", "--runtime-dir", "run", "--state-dir", "state"}
-		h.Start("lateral", append(args, flags...)...).WaitLine("msg=started", lab.Patience)
+		h.Start("lateral", append(args, flags...)...).WaitLine("msg=started", lab.MaxWait)
 	}
 	expect := func(wanted bool, text string) {
 		t.Helper()
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			out, _ := h.Command("lateral", "doctor", "--runtime-dir", "run").CombinedOutput()
 			said := strings.Join(strings.Fields(string(out)), " ")
 			if strings.Contains(said, text) != wanted || !strings.Contains(said, "persistence s: ") {

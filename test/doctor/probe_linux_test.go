@@ -64,7 +64,7 @@ func (p *patient) resolve(nl *netlink.Handle, ip net.IP) {
 	if err := nl.NeighDel(entry); !errors.Is(err, unix.ENOENT) {
 		must(p.t, err)
 	}
-	lab.Eventually(p.t, lab.Patience, func() error {
+	lab.Eventually(p.t, lab.MaxWait, func() error {
 		must(p.t, nl.NeighSet(entry))
 		all, err := nl.NeighList(entry.LinkIndex, unix.AF_INET)
 		if err == nil && !slices.ContainsFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(ip) && n.State == netlink.NUD_REACHABLE }) {

@@ -133,7 +133,7 @@ func (p *patient) costs(bin string, way []string) (run []string) {
 
 // unharmed compares the host before and after something that runs commands on
 // it.
-func (p *patient) unharmed(bin string, mend func() []string) (run []string) {
+func (p *patient) unharmed(bin string, repair func() []string) (run []string) {
 	look := func(script string) []string {
 		out, err := p.command(bin, script).Output()
 		if err != nil {
@@ -142,7 +142,7 @@ func (p *patient) unharmed(bin string, mend func() []string) (run []string) {
 		return strings.Split(strings.TrimSpace(string(out)), "\n")
 	}
 	var before []string
-	lab.Eventually(p.t, lab.Patience, func() error { // addresses of IPv6 come by and by
+	lab.Eventually(p.t, lab.MaxWait, func() error { // addresses of IPv6 come by and by
 		now := look(had)
 		defer func() { before = now }()
 		if !slices.Equal(now, before) {
@@ -151,7 +151,7 @@ func (p *patient) unharmed(bin string, mend func() []string) (run []string) {
 		return nil
 	})
 	open := p.openPorts()
-	run = mend()
+	run = repair()
 	after := look(had)
 	for _, line := range before {
 		if !slices.Contains(after, line) {
@@ -209,12 +209,12 @@ func TestLoggedRemedies(t *testing.T) {
 				p.unharmed(bin, func() []string {
 					service := p.start(bin, "run", "--service", "groupware", "--config", "groupware", "--runtime-dir", "run")
 					defer service.Kill()
-					line := service.WaitLine("remedy=", lab.Patience)
+					line := service.WaitLine("remedy=", lab.MaxWait)
 					_, remedy, _ := strings.Cut(line, `remedy="`)
 					remedy, _, _ = strings.Cut(remedy, `"`)
 					remedy = strings.Replace(remedy, "IFACE", "eth0", 1)
 					p.shell(bin, remedy)
-					service.WaitLine(`msg="discovery: multicast active" endpoint=A interface=eth0`, lab.Patience)
+					service.WaitLine(`msg="discovery: multicast active" endpoint=A interface=eth0`, lab.MaxWait)
 					return []string{remedy}
 				})
 			})

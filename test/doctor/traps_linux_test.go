@@ -61,7 +61,7 @@ func TestTraps(t *testing.T) {
 	p.shell(bin, "ip addr add 10.77.0.250/24 dev eth0")                  // it is found there, too
 	p.write("helper.ccf", helperCCF())
 	service := p.start(bin, "run", "--service", "helper", "--config", "helper.ccf", "--runtime-dir", "run")
-	service.WaitLine("msg=started", lab.Patience)
+	service.WaitLine("msg=started", lab.MaxWait)
 
 	pg := &trapPage{said: map[string]string{}}
 	room := make(chan struct{}, 10) // at once: each doctor is a process
@@ -103,16 +103,16 @@ type trap struct {
 	setUp []string // for a shell on the host: what makes it wrong
 	// The finding that names the cause, and words of it. No other finding but
 	// this one may be printed as bad, unless it is of a check listed in also.
-	check string
-	texts []string
-	also  []string
-	mend  func(f doctor.Finding) []string // in place of f.Run, where something has to be filled in
-	runs  bool                            // a service runs on the host
-	then  []string                        // after it has started
-	anew  bool                            // the service is restarted after the remedy, as Do says
-	env   string                          // before the command: "ulimit -Hn 256;"
-	flags string
-	user  bool // the doctor runs as a user without privileges
+	check  string
+	texts  []string
+	also   []string
+	repair func(f doctor.Finding) []string // in place of f.Run, where something has to be filled in
+	runs   bool                            // a service runs on the host
+	then   []string                        // after it has started
+	anew   bool                            // the service is restarted after the remedy, as Do says
+	env    string                          // before the command: "ulimit -Hn 256;"
+	flags  string
+	user   bool // the doctor runs as a user without privileges
 }
 
 // plainCCF is the file of a healthy host. @HELPER is the address of another
@@ -159,13 +159,13 @@ var traps = []trap{
 		"for i in $(seq 1200); do ip link show docker0 | grep -q LOWER_UP && break; sleep 0.05; done"},
 		check: "multicast-route", texts: []string{"docker0", "network of containers"}},
 	{name: "interface down", setUp: []string{"ip link set eth0 down"}, check: "interfaces", texts: []string{"eth0 is down"}},
-	{name: "cable out", setUp: []string{"@CABLE out"}, check: "interfaces", texts: []string{"eth0 is up but has no carrier"}, mend: func(f doctor.Finding) []string {
+	{name: "cable out", setUp: []string{"@CABLE out"}, check: "interfaces", texts: []string{"eth0 is up but has no carrier"}, repair: func(f doctor.Finding) []string {
 		if !strings.HasPrefix(f.Do, "plug in the cable") {
 			return nil
 		}
 		return []string{"@CABLE in"}
 	}},
-	{name: "no address", setUp: []string{"ip addr flush dev eth0"}, check: "interfaces", texts: []string{"eth0 has no address of the family its groups need"}, mend: fillIn("ip ")},
+	{name: "no address", setUp: []string{"ip addr flush dev eth0"}, check: "interfaces", texts: []string{"eth0 has no address of the family its groups need"}, repair: fillIn("ip ")},
 	{name: "only IPv6 addresses", setUp: []string{"printf '::1 localhost\\n%s %s\\n' $(ip -6 -o addr show dev eth0 scope global | sed 's/.*inet6 //; s/\\/.*//') $(hostname) >hosts", "mount --bind hosts /etc/hosts",
 		"ip addr del @ADDR/24 dev eth0"}, check: "multicast-route", texts: []string{"IPv4 packets need an IPv4 address", "give all hosts of the cluster an IPv6 group"}},
 	{name: "port of a bridge", ccf: with("Interface=eth0"), setUp: []string{"ip link add br0 type bridge", "ip addr flush dev eth0", "ip link set eth0 master br0", "ip addr add @ADDR/24 dev br0", "ip link set br0 up",
@@ -174,7 +174,7 @@ var traps = []trap{
 	{name: "multicast flag off", setUp: []string{"ip link set eth0 multicast off"}, check: "interfaces", texts: []string{"multicast flag off"}},
 	{name: "interface misspelt", ccf: with("Interface=eth7"), check: "interfaces", texts: []string{"there is no interface eth7"}},
 	{name: "IPv6 switched off", ccf: with("UdpDiscoveryAddr=ff05::7", "UdpDiscoveryPort=6791", "Interface=eth0"), setUp: []string{"sysctl -wq net.ipv6.conf.eth0.disable_ipv6=1"},
-		check: "interfaces", texts: []string{"IPv6 is switched off on interface eth0", "/etc/sysctl.d"}, mend: fillIn("sysctl -w ")},
+		check: "interfaces", texts: []string{"IPv6 is switched off on interface eth0", "/etc/sysctl.d"}, repair: fillIn("sysctl -w ")},
 	{name: "no IPv6 multicast route", ccf: with("UdpDiscoveryAddr=ff05::7", "UdpDiscoveryPort=6791"), setUp: []string{"ip -6 route del ff00::/8 dev eth0 table local"},
 		check: "multicast-route", texts: []string{"there is no route for ff05::7", "to make it permanent"}},
 	{name: "TTL that counts for nothing", ccf: with("UdpTTL=8"), check: "multicast-route", texts: []string{"UdpTTL is 8", "239.1.2.3"}},
@@ -206,20 +206,20 @@ var traps = []trap{
 	{name: "hostname unknown", setUp: []string{"echo 127.0.0.1 localhost >hosts", "mount --bind hosts /etc/hosts"}, check: "hostname", texts: []string{"does not resolve"}},
 	{name: "hostname is another's", setUp: []string{"printf '127.0.0.1 localhost\\n10.9.9.9 %s\\n' $(hostname) >hosts", "mount --bind hosts /etc/hosts"}, check: "hostname", texts: []string{"resolves to 10.9.9.9, which this machine does not have"}},
 	{name: "address of another machine", ccf: with("TcpListenerHost=10.9.9.9"), check: "listener-ports", texts: []string{"10.9.9.9 is not an address of this machine"}},
-	{name: "TCP port taken", setUp: []string{"@HOLD tcp4 :57462"}, check: "listener-ports", texts: []string{"TCP port 57462", "is taken by"}, mend: fillIn("kill ")},
-	{name: "TCP port taken, seen by nobody", user: true, setUp: []string{"@HOLD tcp4 :57462"}, check: "listener-ports", texts: []string{"a process of another user", "as root, lateral doctor tells"}, mend: fillIn("kill ")},
-	{name: "UDP port not shared", setUp: []string{"@HOLD udp4 :6780"}, check: "udp-port", texts: []string{"can't be bound beside the others"}, also: []string{"neighbours"}, mend: fillIn("kill ")},
+	{name: "TCP port taken", setUp: []string{"@HOLD tcp4 :57462"}, check: "listener-ports", texts: []string{"TCP port 57462", "is taken by"}, repair: fillIn("kill ")},
+	{name: "TCP port taken, seen by nobody", user: true, setUp: []string{"@HOLD tcp4 :57462"}, check: "listener-ports", texts: []string{"a process of another user", "as root, lateral doctor tells"}, repair: fillIn("kill ")},
+	{name: "UDP port not shared", setUp: []string{"@HOLD udp4 :6780"}, check: "udp-port", texts: []string{"can't be bound beside the others"}, also: []string{"neighbours"}, repair: fillIn("kill ")},
 	{name: "TcpServers beside discovery", ccf: with("TcpServers=@HELPER:57462"), check: "config", texts: []string{"TcpServers beside UdpDiscoveryEnabled=true"}},
-	{name: "peer's name unknown", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), check: "peer-names", texts: []string{"the name gw does not resolve"}, mend: fillIn("ADDRESS gw")},
+	{name: "peer's name unknown", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), check: "peer-names", texts: []string{"the name gw does not resolve"}, repair: fillIn("ADDRESS gw")},
 	{name: "peer's name is this host", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57462"), setUp: []string{"printf '127.0.0.1 localhost\\n127.0.1.1 gw\\n@ADDR %s\\n' $(hostname) >hosts", "mount --bind hosts /etc/hosts"},
-		check: "peer-names", texts: []string{"the name gw resolves to 127.0.1.1", "dial itself"}, mend: fillIn("ADDRESS gw")},
+		check: "peer-names", texts: []string{"the name gw resolves to 127.0.1.1", "dial itself"}, repair: fillIn("ADDRESS gw")},
 	{name: "peer's name leads elsewhere now", ccf: with("UdpDiscoveryEnabled=false", "TcpServers=gw:57472"), setUp: []string{"cp /etc/hosts hosts", "echo @HELPER gw >>hosts", "mount --bind hosts /etc/hosts"}, runs: true, anew: true,
 		then:  []string{"lateral mesh --wait 1m --nodes 2", "sed 's/.* gw$/10.77.0.250 gw/' /etc/hosts >new && cat new >/etc/hosts"},
 		check: "peer-address-changed", texts: []string{"the name gw resolves to 10.77.0.250, and the link of groupware with the peer of that name is with @HELPER", "restart groupware"}},
 	{name: "advertised loopback", ccf: with("AdvertiseHost=127.0.0.1"), check: "advertised", texts: []string{"which is loopback"}},
 	{name: "another cluster's name", ccf: with("ClusterName=test", "UdpDiscoveryPort=6795"), flags: "--listen 5s", check: "neighbours", texts: []string{`announces a cluster "default"`}},
 	{name: "secret for all to read", setUp: []string{"chmod 644 cluster.secret"}, check: "security", texts: []string{"its mode is 0644"}},
-	{name: "another secret", ccf: with("UdpDiscoveryPort=6797"), flags: "--listen 5s", setUp: []string{"rm cluster.secret", "lateral keygen cluster.secret"}, check: "neighbours", texts: []string{"is rejected", "fingerprint", "scp"}, mend: fillIn("scp")},
+	{name: "another secret", ccf: with("UdpDiscoveryPort=6797"), flags: "--listen 5s", setUp: []string{"rm cluster.secret", "lateral keygen cluster.secret"}, check: "neighbours", texts: []string{"is rejected", "fingerprint", "scp"}, repair: fillIn("scp")},
 	{name: "packets larger than others take", ccf: with("UdpDiscoveryAddr=228.5.6.7", "UdpDiscoveryPort=6789", "Interface=eth0"), setUp: []string{"ip link set eth0 mtu 4000"}, check: "peers", texts: []string{"accepts packets of 1500 bytes"}},
 	{name: "a switch that loses large packets", setUp: []string{"@SWITCH 1400"}, check: "peers", texts: []string{"answers packets of 1400 bytes (ICMP echo) and none of 1500", "to make it permanent", "on all hosts of this network"}},
 	{name: "few files", env: "ulimit -n 256;", check: "file-limit", texts: []string{"no more than 256 files"}},
@@ -235,9 +235,9 @@ jcs.auxiliary.DC.attributes.DiskPath=@DIR/spool
 jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory
 jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
 `, setUp: []string{"redis-server --port 6379 --save '' --daemonize yes >redis.log", "for i in $(seq 1200); do redis-cli ping >ping 2>&1; grep -q PONG ping && break; sleep 0.05; done"}, check: "remote-tier",
-		texts: []string{"server of VC in groupware, 127.0.0.1:6390", "connection refused", "in place of SERVER:6379"}, mend: fillIn("sed -i ")},
+		texts: []string{"server of VC in groupware, 127.0.0.1:6390", "connection refused", "in place of SERVER:6379"}, repair: fillIn("sed -i ")},
 	{name: "container on a bridge", setUp: []string{"touch /run/.containerenv", "iptables -A INPUT -s @HELPER -p udp -j DROP"}, check: "neighbours",
-		texts: []string{"this is a container (", "--network host"}, mend: fillIn("sed -i ")},
+		texts: []string{"this is a container (", "--network host"}, repair: fillIn("sed -i ")},
 	{name: "a clock that is off", ccf: with("UdpDiscoveryPort=6799"), setUp: clockIs("-300ms"), runs: true, check: "clock", texts: []string{"ahead of this host's", "makestep"}},
 	{name: "a clock that is wrong", ccf: with("UdpDiscoveryPort=6801"), setUp: clockIs("-5s"), runs: true, check: "clock", texts: []string{"no link of", "ahead of this node's clock"}},
 	{name: "regions differ", ccf: with("UdpDiscoveryPort=6803") + "jcs.region.Differs=A\njcs.region.Differs.elementattributes.IsLateral=false\n", runs: true, anew: true, check: "regions",
@@ -246,7 +246,7 @@ jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
 		"echo jcs.region.Differs.elementattributes.IsLateral=false >>two/cache.ccf"}, flags: "--config @DIR/two", check: "config", texts: []string{"IsLateral is true here and false there", "wire the region alike"}},
 	{name: "a member that has gone for good", ccf: with("UdpDiscoveryPort=6805", "AnnounceInterval=1s"), setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf"}, runs: true,
 		then:  []string{"@TWO", "lateral mesh --wait 1m --nodes 3", "kill -9 @PID", "for i in $(seq 200); do lateral mesh | grep -q 'last heard' && break; sleep 0.5; done"},
-		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two is gone for good"}, mend: fillIn("lateral forget ")},
+		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two is gone for good"}, repair: fillIn("lateral forget ")},
 }
 
 // clockIs sets the clock of a host's services wrong. A stand-in for chronyc

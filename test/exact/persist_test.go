@@ -191,7 +191,7 @@ func TestCrashOfOneOfTwoHealsWithoutPersist(t *testing.T) {
 	}
 }
 
-func TestDamagedFileIsKeptAndRefilled(t *testing.T) {
+func TestDamagedFileIsKeptAndResynced(t *testing.T) {
 	c := persistentCluster(t, 2, 2)
 	awaitWhole(c)
 	answer(c, 0, "SET", "key", "kept")

@@ -47,7 +47,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 			}
 			awaitJob := func(n int) {
 				t.Helper()
-				lab.Eventually(t, 2*lab.Patience, func() error {
+				lab.Eventually(t, 2*lab.MaxWait, func() error {
 					for name, w := range workers {
 						if err := w.Wait(time.Millisecond); !errors.Is(err, lab.ErrRunning) {
 							t.Fatalf("%s has exited: %v", name, err)

@@ -113,7 +113,7 @@ func (x *installation) want(line string, status int, text string) {
 
 func (x *installation) await(line string, status int, text string) {
 	x.t.Helper()
-	lab.Eventually(x.t, lab.Patience, func() error { return x.try(line, status, text) })
+	lab.Eventually(x.t, lab.MaxWait, func() error { return x.try(line, status, text) })
 }
 
 // drops has every Java process load a key, and wants one command to remove it from all. The key is a region,
@@ -171,7 +171,7 @@ func TestOpenXchange(t *testing.T) {
 	}
 	x.drops("User key:424242,#3", readme["rm"][0], readme["rm"][1]) // no Java node has sent a key yet
 
-	lab.Eventually(t, lab.Patience, func() error { // Java sends nothing before it has discovered the node
+	lab.Eventually(t, lab.MaxWait, func() error { // Java sends nothing before it has discovered the node
 		x.java[3].want("ok", "remove User key:424242,#7")
 		return x.try(readme["keys"][0], 0, readme["keys"][1])
 	})
@@ -217,7 +217,7 @@ func (x *installation) removesLikeTheHelp() {
 
 // readsSessions uses the one region in which values travel. A key that is found by its context and ID has Java's bytes.
 func (x *installation) readsSessions(groupware *jvm) {
-	lab.Eventually(x.t, lab.Patience, func() error {
+	lab.Eventually(x.t, lab.MaxWait, func() error {
 		groupware.want("ok", "put SessionCache key:1,4c1f s:session")
 		return x.try("lateral get SessionCache 1:4c1f", 0, "session")
 	})

@@ -26,7 +26,7 @@ func TestOldKeysReachRelease(t *testing.T) {
 		c.awaitMesh()
 		keys := []string{"string", "lifetime", "hash"} // of the types that every release has
 		for _, n := range []*node{old, current} {
-			lab.Eventually(t, lab.Patience, func() error {
+			lab.Eventually(t, lab.MaxWait, func() error {
 				found, err := n.resp[r.name].Exists(t.Context(), keys...).Result()
 				if err == nil && int(found) != len(keys) {
 					return fmt.Errorf("%s has %d of %q", n, found, keys)

@@ -24,7 +24,7 @@ func TestCommandLine(t *testing.T) {
 			// Commands have timeouts of their own, so each line is safe to repeat.
 			prints := func(line, want string) {
 				t.Helper()
-				lab.Eventually(t, lab.Patience, func() error {
+				lab.Eventually(t, lab.MaxWait, func() error {
 					out, err := n.run(installed, strings.Fields(line)...)
 					if err == nil && !strings.Contains(out, want) {
 						return fmt.Errorf("lateral %s of %s at %s does not print %q:\n%s", line, installed.name, n, want, out)

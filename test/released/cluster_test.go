@@ -137,7 +137,7 @@ func (c *cluster) startAll(b build) {
 func (c *cluster) awaitMesh() {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		lab.Eventually(c.t, lab.Patience, func() error {
+		lab.Eventually(c.t, lab.MaxWait, func() error {
 			_, err := n.run(n.build, "mesh", "--wait", "5s", "--nodes", strconv.Itoa(len(c.nodes)))
 			return err
 		})
@@ -174,7 +174,7 @@ func (n *node) start(b build) {
 	for db, r := range n.layout.regions {
 		// A command that the client repeated could take effect twice.
 		client := redis.NewClient(&redis.Options{Network: "unix", Addr: n.Path("resp"), DB: db, Protocol: 2, DisableIdentity: true,
-			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.Patience, ReadTimeout: lab.Patience, WriteTimeout: lab.Patience})
+			MaxRetries: -1, DialerRetries: 1, DialTimeout: lab.MaxWait, ReadTimeout: lab.MaxWait, WriteTimeout: lab.MaxWait})
 		n.T.Cleanup(func() { client.Close() })
 		n.resp[r.name] = client
 	}

@@ -63,7 +63,7 @@ func (n *node) enter(b build, args ...string) string {
 
 func (n *node) awaitPrimary() {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		st, err := n.HTTP.Status(n.T.Context())
 		if err == nil && !st.Order.IsPrimary {
 			return fmt.Errorf("%s is not the primary: %+v", n, *st.Order)
@@ -142,9 +142,9 @@ func TestDefaultCluster(t *testing.T) {
 				c.nodes[i].start(b)
 				c.awaitMesh()
 			}
-			primary, follower := c.nodes[0], c.nodes[1]
+			primary, replica := c.nodes[0], c.nodes[1]
 			ledgers := databaseLedgers(t, p)
-			for _, n := range []*node{follower, primary} {
+			for _, n := range []*node{replica, primary} {
 				primary.awaitPrimary()
 				for _, l := range ledgers {
 					l.write(n)
@@ -162,10 +162,10 @@ func TestDefaultCluster(t *testing.T) {
 
 			c.awaitMesh()
 			primary.Proc.Kill()
-			follower.awaitPrimary()
+			replica.awaitPrimary()
 			for _, l := range ledgers {
-				l.check(follower)
-				l.write(follower)
+				l.check(replica)
+				l.write(replica)
 			}
 			primary.start(first)
 			c.awaitMesh()
@@ -230,8 +230,8 @@ func (n *node) checkRefusesFiles(old build) {
 	n.T.Helper()
 	n.build, n.Program = old, old.path
 	n.Launch()
-	n.Proc.WaitLine("has version 2, and this release reads version 1", lab.Patience)
-	if err := n.Proc.Wait(lab.Patience); err == nil {
+	n.Proc.WaitLine("has version 2, and this release reads version 1", lab.MaxWait)
+	if err := n.Proc.Wait(lab.MaxWait); err == nil {
 		n.T.Errorf("%s has ended without a failure", n)
 	}
 }
@@ -244,7 +244,7 @@ func (c *cluster) fillFiles(ledgers []*ledger) {
 	}
 	before := writer.awaitDisk().Snapshots
 	must(c.t, target{writer, database0.name, "ballast"}, command("SET", strings.Repeat("b", 4<<20)), command("DEL"))
-	lab.Eventually(c.t, lab.Patience, func() error {
+	lab.Eventually(c.t, lab.MaxWait, func() error {
 		if writer.awaitDisk().Snapshots == before {
 			return fmt.Errorf("%s has written no snapshot", writer)
 		}

@@ -97,7 +97,7 @@ func TestExactFiles(t *testing.T) {
 func takeLock(t *testing.T, n *node, key string) (fence int64) {
 	t.Helper()
 	client := n.resp[exact.name]
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		err := client.SetNX(t.Context(), key, "owner", day).Err()
 		if err != nil {
 			return err
@@ -142,7 +142,7 @@ func TestStateDirectory(t *testing.T) {
 // awaitRecord waits until a file of the state directory names another node.
 func (n *node) awaitRecord(other *node) {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		text, err := os.ReadFile(n.Path("state/s.members"))
 		if err == nil && !strings.Contains(string(text), other.member()) {
 			return fmt.Errorf("%s has recorded %s", n, text)
@@ -155,7 +155,7 @@ func (n *node) awaitRecord(other *node) {
 // must not accept a write meanwhile.
 func (n *node) awaitRefusal(absent *node) {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		_, err := target{n, exact.name, "refused"}.perform(command("SET", "v"))
 		if err == nil {
 			n.T.Fatalf("%s accepts writes, but should wait for %s", n, absent.member())
@@ -194,22 +194,22 @@ func (n *node) group() string { return n.mustExactStatus().Group }
 // leaderLast returns the nodes, with the present leader at the end.
 func (c *cluster) leaderLast() []*node {
 	leader := c.nodes[0].mustExactStatus().Leader
-	var followers, leaders []*node
+	var replicas, leaders []*node
 	for _, n := range c.nodes {
 		if n.member() == leader {
 			leaders = append(leaders, n)
 		} else {
-			followers = append(followers, n)
+			replicas = append(replicas, n)
 		}
 	}
-	return append(followers, leaders...)
+	return append(replicas, leaders...)
 }
 
 // awaitVoters waits until every node sees all nodes, and no others, as voters that have caught
 // up. Readiness and a complete mesh come earlier, when a stop could still cost the majority.
 func (c *cluster) awaitVoters() {
 	c.t.Helper()
-	lab.Eventually(c.t, lab.Patience, func() error {
+	lab.Eventually(c.t, lab.MaxWait, func() error {
 		for _, n := range c.nodes {
 			st, err := n.exactStatus()
 			if err != nil {

@@ -31,7 +31,7 @@ const withTimed = "map[plain:1 timed:1] | [-1 " + farDeadline + "]"
 func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 	t.Helper()
 	for _, act := range actions {
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			answer, err := at.perform(act)
 			if err == nil {
 				t.Fatalf("%s answers %s beside %s", at.node, answer, reason)
@@ -55,7 +55,7 @@ func TestExtensionsInMesh(t *testing.T) {
 		must(t, here, command("HSET", "plain", "1"), setTimed)
 		old.start(p.old)
 		c.awaitMesh()
-		current.Proc.WaitLine("is not sent hash fields with a TTL", lab.Patience)
+		current.Proc.WaitLine("is not sent hash fields with a TTL", lab.MaxWait)
 		awaitRefused(t, here, old, setTimed, expireField)
 
 		// The log has a field with a lifetime, and then one without.
@@ -96,7 +96,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 
 		last.Stop()
 		last.start(p.old)
-		lab.Eventually(t, lab.Patience, func() error { // until the leader knows of it
+		lab.Eventually(t, lab.MaxWait, func() error { // until the leader knows of it
 			if _, err := at.perform(setTimed); err == nil {
 				return errors.New("lifetimes are accepted")
 			}
@@ -126,7 +126,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 func TestExtensionsInTiers(t *testing.T) {
 	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		n := newCluster(t, layout{hosts: 1, regions: []region{swapped, spilled, logged, remote}}).nodes[0]
-		n.Start("redis-server", "--bind", "127.0.0.1", "--save", "", "--dir", n.Dir).WaitLine("Ready to accept", lab.Patience)
+		n.Start("redis-server", "--bind", "127.0.0.1", "--save", "", "--dir", n.Dir).WaitLine("Ready to accept", lab.MaxWait)
 		each := func(key string, f func(target)) {
 			for _, r := range n.layout.regions {
 				f(target{n, r.name, key})

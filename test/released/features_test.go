@@ -25,18 +25,18 @@ func TestDefaultFeatures(t *testing.T) {
 			c.add(n, builds[i], "--light")
 			n.AwaitReady()
 		}
-		for i, follower := range c.nodes {
+		for i, replica := range c.nodes {
 			primary := c.nodes[1-i]
-			follower.awaitOutput("", "failover", primary.Name)
+			replica.awaitOutput("", "failover", primary.Name)
 			primary.awaitPrimary()
-			long := strings.Repeat(follower.Name, 1000)
-			must(t, follower.probe(), command("SET", long))
-			awaitAnswer(t, follower.probe(), long, command("GET"))
+			long := strings.Repeat(replica.Name, 1000)
+			must(t, replica.probe(), command("SET", long))
+			awaitAnswer(t, replica.probe(), long, command("GET"))
 			for _, n := range lights {
 				n.awaitLocalRead(t, long)
 			}
-			follower.awaitOutput("2 of 2 equal", "verify", database0.name)
-			follower.checkNothingRefused()
+			replica.awaitOutput("2 of 2 equal", "verify", database0.name)
+			replica.checkNothingRefused()
 		}
 	})
 }

@@ -67,7 +67,7 @@ func TestObjectKeysInMesh(t *testing.T) {
 			}
 			awaitAnswer(t, at(old, shared), "0", command("EXISTS"))
 		}
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			_, err := current.run(p.current, "verify", plain.name, "--repair") // as the periodic sync would
 			return err
 		})

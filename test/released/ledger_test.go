@@ -77,7 +77,7 @@ func (l *ledger) changeOne(n *node, e entry) (entry, error) {
 func (l *ledger) create(n *node) {
 	l.t.Helper()
 	for _, s := range l.samples {
-		lab.Eventually(l.t, lab.Patience, func() error {
+		lab.Eventually(l.t, lab.MaxWait, func() error {
 			e, err := l.createOne(n, s)
 			switch {
 			case err == nil:
@@ -173,7 +173,7 @@ func (l *ledger) await(nodes ...*node) {
 	l.t.Helper()
 	for _, n := range nodes {
 		rest := l.entries
-		lab.Eventually(l.t, lab.Patience, func() (err error) {
+		lab.Eventually(l.t, lab.MaxWait, func() (err error) {
 			rest, err = l.verify(n, rest)
 			return err
 		})

@@ -68,7 +68,7 @@ func must(t *testing.T, at target, actions ...action) string {
 // awaitAnswer repeats actions until they have an answer.
 func awaitAnswer(t *testing.T, at target, want string, actions ...action) {
 	t.Helper()
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		got, err := at.perform(actions...)
 		if err == nil && got != want {
 			return fmt.Errorf("%s, key %q of %s: got %q, want %q", at.node, at.key, at.region, got, want)
@@ -114,7 +114,7 @@ func fetch(t *testing.T, from, to *node) {
 func take(t *testing.T, from, to *node) {
 	t.Helper()
 	attempts := 0
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		attempts++
 		here := target{from, sessions.name, fmt.Sprint("taken-from-", from.Name, ".", attempts)}
 		must(t, here, put("v", nil))
@@ -136,7 +136,7 @@ func publish(t *testing.T, from, to *node) {
 	subscription := to.resp[plain.name].Subscribe(t.Context(), "news")
 	defer subscription.Close()
 	messages := subscription.Channel()
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		must(t, target{from, plain.name, "news"}, command("PUBLISH", binary))
 		select {
 		case m := <-messages:
@@ -154,7 +154,7 @@ func publish(t *testing.T, from, to *node) {
 // digests of the same data, every periodic sync would transfer it again.
 func awaitEqual(t *testing.T, n *node, r region) {
 	t.Helper()
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		_, err := n.run(n.build, "verify", r.name)
 		return err
 	})

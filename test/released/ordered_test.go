@@ -69,7 +69,7 @@ func count(t *testing.T, r region, nodes []*node) {
 // awaitOutput repeats a command of the node's own build until it succeeds and prints a text.
 func (n *node) awaitOutput(want string, args ...string) {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		out, err := n.run(n.build, args...)
 		if err == nil && !strings.Contains(out, want) {
 			return fmt.Errorf("lateral %q at %s does not print %q:\n%s", args, n, want, out)

@@ -36,7 +36,7 @@ func TestPersistBesideRelease(t *testing.T) {
 			end()
 			l.change(old) // it removes some of the samples
 			current.start(p.current)
-			current.Proc.WaitLine("data restored", lab.Patience)
+			current.Proc.WaitLine("data restored", lab.MaxWait)
 			c.awaitMesh()
 			l.await(c.nodes...)
 			l.check(old)
@@ -58,7 +58,7 @@ func TestPersistBesideRelease(t *testing.T) {
 // awaitDisk waits until the node reports all its changes as on disk, and returns that report.
 func (n *node) awaitDisk() (p *cache.PersistenceStatus) {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		st, err := n.HTTP.Status(n.T.Context())
 		if err != nil {
 			return err
@@ -159,7 +159,7 @@ func writeFormatFiles(t *testing.T) {
 	}
 	do("Local", "ballast", command("SET", strings.Repeat("b", 1<<20))) // its removal makes a snapshot due
 	do("Local", "ballast", command("DEL"))
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		if n.awaitDisk().Snapshots == 0 {
 			return fmt.Errorf("%s has written no snapshot", n)
 		}

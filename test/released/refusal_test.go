@@ -29,7 +29,7 @@ func (n *node) waysOut() string {
 // awaitTooOld waits until the log and a failing status name the ways to upgrade a peer.
 func (n *node) awaitTooOld(old *node) {
 	n.T.Helper()
-	n.Proc.WaitLine(old.waysOut(), lab.Patience)
+	n.Proc.WaitLine(old.waysOut(), lab.MaxWait)
 	n.awaitFailure("status", "the release of "+old.member())
 	n.awaitFailure("status", "do "+old.waysOut())
 }
@@ -37,7 +37,7 @@ func (n *node) awaitTooOld(old *node) {
 // awaitFailure repeats a command of the node's own build until it fails and prints a text, however that is wrapped.
 func (n *node) awaitFailure(name, want string) {
 	n.T.Helper()
-	lab.Eventually(n.T, lab.Patience, func() error {
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		out, err := n.run(n.build, name)
 		if err == nil {
 			return fmt.Errorf("lateral %s at %s succeeds:\n%s", name, n, out)
@@ -67,7 +67,7 @@ func TestOlderPeerIsRefused(t *testing.T) {
 		current.awaitTooOld(old)
 		must(t, own(current, "beside"), setTimed) // an older peer could not hold that
 		must(t, target{current, plain.name, "mark"}, command("SET", "v"))
-		lab.Eventually(t, lab.Patience, func() error { // beside a view the peer may hold its clients back
+		lab.Eventually(t, lab.MaxWait, func() error { // beside a view the peer may hold its clients back
 			if len(old.ownKeys(plain)) == 0 {
 				return fmt.Errorf("%s lacks the key of the cache region", old)
 			}

@@ -128,10 +128,10 @@ func TestRefusedWitness(t *testing.T) {
 		}
 		copies[0].awaitTooOld(witness)
 		awaitAnswer(t, light.probe(), "before", command("GET"))
-		if light.Order().Light.Leased {
+		if light.Replication().Light.Leased {
 			t.Errorf("%s has a lease beside %s", light, witness)
 		}
-		for _, h := range copies[0].Order().Hosts {
+		for _, h := range copies[0].Replication().Hosts {
 			if h.Witness && h.State != cache.HostMissing {
 				t.Errorf("%s is %s", witness, h.State)
 			}
@@ -144,10 +144,10 @@ func TestRefusedWitness(t *testing.T) {
 // awaitLocalRead waits until a light host answers from its own memory.
 func (n *node) awaitLocalRead(t *testing.T, want string) {
 	n.T.Helper()
-	before := n.Order().Light.LocalReads
-	lab.Eventually(n.T, lab.Patience, func() error {
+	before := n.Replication().Light.LocalReads
+	lab.Eventually(n.T, lab.MaxWait, func() error {
 		awaitAnswer(t, n.probe(), want, command("GET"))
-		if st := n.Order().Light; st.LocalReads == before {
+		if st := n.Replication().Light; st.LocalReads == before {
 			return fmt.Errorf("%s has %+v", n, *st)
 		}
 		return nil

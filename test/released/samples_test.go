@@ -38,7 +38,7 @@ func do(actions ...action) []action { return actions }
 
 var samples = []sample{
 	{
-		name: "string", onDisk: release.Lifetimes, read: do(command("TYPE"), command("GET"), daysLeft),
+		name: "string", onDisk: release.TTLs, read: do(command("TYPE"), command("GET"), daysLeft),
 		create: do(command("SET", "größe")), created: "string | größe | no TTL",
 		change: do(command("APPEND", binary)), changed: "string | größe" + binary + " | no TTL",
 	},
@@ -48,7 +48,7 @@ var samples = []sample{
 		change: do(command("SET", "")), changed: "",
 	},
 	{
-		name: "counter", onDisk: release.Lifetimes, read: do(command("GET")),
+		name: "counter", onDisk: release.TTLs, read: do(command("GET")),
 		create: do(command("INCRBY", 41)), created: "41",
 		change: do(command("INCR")), changed: "42",
 	},
@@ -58,12 +58,12 @@ var samples = []sample{
 		change: do(command("DEL")), changed: gone,
 	},
 	{
-		name: "expire", onDisk: release.Lifetimes, read: do(command("GET"), daysLeft),
+		name: "expire", onDisk: release.TTLs, read: do(command("GET"), daysLeft),
 		create: do(command("SET", "v", "EX", days(3))), created: "v | 3 days",
 		change: do(command("EXPIRE", days(9))), changed: "v | 9 days",
 	},
 	{
-		name: "persist", onDisk: release.Lifetimes, read: do(command("GET"), daysLeft),
+		name: "persist", onDisk: release.TTLs, read: do(command("GET"), daysLeft),
 		create: do(command("SET", "v"), command("EXPIRE", days(5))), created: "v | 5 days",
 		change: do(command("PERSIST")), changed: "v | no TTL",
 	},
@@ -98,7 +98,7 @@ var samples = []sample{
 		change: do(removePrefix), changed: gone,
 	},
 	{
-		name: "hash", onDisk: release.Lifetimes, read: do(command("TYPE"), fields, daysLeft),
+		name: "hash", onDisk: release.TTLs, read: do(command("TYPE"), fields, daysLeft),
 		create: do(command("HSET", "a", 1, "b", 2, "c", 3), command("EXPIRE", days(2))), created: "hash | map[a:1 b:2 c:3] | 2 days",
 		change: do(command("HDEL", "a"), command("HINCRBY", "b", 5), command("HSET", "d", 4)), changed: "hash | map[b:7 c:3 d:4] | 2 days",
 	},
@@ -108,7 +108,7 @@ var samples = []sample{
 		change: do(command("DEL")), changed: gone,
 	},
 	{
-		name: "wide-hash", onDisk: release.Collections | release.Lifetimes, read: do(command("TYPE"), fields),
+		name: "wide-hash", onDisk: release.Collections | release.TTLs, read: do(command("TYPE"), fields),
 		create: do(setFields(0, 100)), created: "hash | " + fmt.Sprint(numbered(0, 100)),
 		change: do(command("HDEL", "f0"), setFields(100, 102)), changed: "hash | " + fmt.Sprint(numbered(1, 102)),
 	},

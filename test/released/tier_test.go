@@ -28,7 +28,7 @@ const positionsACL = "on >secret ~lateral:* -@all +hello +select +ping +info +sc
 func newTierPair(t *testing.T, p pair, keys int) (c *cluster, tier func(words string) string) {
 	c = newCluster(t, layout{hosts: 2, regions: databases, invited: true, backed: true})
 	first := c.nodes[0]
-	first.Start("redis-server", "--protected-mode", "no", "--port", "7000", "--save", "", "--dir", first.Dir).WaitLine("Ready to accept", lab.Patience)
+	first.Start("redis-server", "--protected-mode", "no", "--port", "7000", "--save", "", "--dir", first.Dir).WaitLine("Ready to accept", lab.MaxWait)
 	tier = func(words string) string { return first.Run("redis-cli", strings.Fields("-p 7000 "+words)...) }
 	acl := releasedACL
 	if p.Name == withPositions.Name {
@@ -140,12 +140,12 @@ func TestTierOf86bf055d(t *testing.T) {
 		c, tier := newTierPair(t, p, 8)
 		first := c.nodes[0]
 		tier("CONFIG SET maxmemory 1gb repl-diskless-sync-delay 0")
-		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.Patience)
+		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.MaxWait)
 		upgradeWithTier(c, p)
 		first.awaitOutput("lacks +eval +wait", "status")
 
 		tier("ACL SETUSER lateral +eval +wait")
-		lab.Eventually(t, lab.Patience, func() error {
+		lab.Eventually(t, lab.MaxWait, func() error {
 			out, err := first.run(first.build, "status")
 			if err == nil && strings.Contains(out, "Valkey") {
 				return fmt.Errorf("the status still has a warning:\n%s", out)

@@ -64,7 +64,7 @@ func (y *tally) check(c *cluster) {
 func (c *cluster) awaitView() {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		lab.Eventually(c.t, lab.Patience, func() error {
+		lab.Eventually(c.t, lab.MaxWait, func() error {
 			st, err := n.HTTP.Status(c.t.Context())
 			if err == nil && (st.Order.View == 0 || len(st.Order.Hosts) != len(c.nodes)) {
 				return fmt.Errorf("%s has %+v", n, *st.Order)

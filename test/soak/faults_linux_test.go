@@ -71,7 +71,7 @@ func (s *soak) stopService(h *host) {
 }
 
 func (s *soak) startService(h *host) {
-	s.mend()
+	s.repair()
 	h.Type("systemctl start --no-block lateral")
 }
 
@@ -90,7 +90,7 @@ func (s *soak) crash(h *host) {
 func (s *soak) kill(h *host) {
 	h.life.ends()
 	h.Type("systemctl kill --signal KILL lateral")
-	s.mend()
+	s.repair()
 }
 
 // crashUnderWrites has the other host forward pipelines, or evict for them, at the moment of the crash.
@@ -102,7 +102,7 @@ func (s *soak) crashUnderWrites(h *host) {
 	for began := time.Now(); h.ServicePID() == pid && time.Since(began) < time.Minute; {
 		s.fillCache(writer, mebibyte)
 	}
-	s.mend()
+	s.repair()
 }
 
 func (s *soak) powerOff(h *host) {
@@ -114,7 +114,7 @@ func (s *soak) powerOff(h *host) {
 func (s *soak) powerFailure(h *host) {
 	s.powerOff(h)
 	s.goOnWithout(h)
-	s.mend()
+	s.repair()
 	h.PowerOn()
 }
 
@@ -123,12 +123,12 @@ func (s *soak) pause(h *host) {
 	s.fail(h, afterSilence)
 	h.Type("systemctl service-watchdogs no && systemctl kill --signal STOP lateral")
 	s.goOnWithout(h)
-	s.mend()
+	s.repair()
 	h.Type("systemctl kill --signal CONT lateral && systemctl service-watchdogs yes")
 }
 
 func (s *soak) heal() {
-	s.mend()
+	s.repair()
 	s.Heal()
 }
 

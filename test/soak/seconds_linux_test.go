@@ -79,8 +79,8 @@ func (s *soak) excuse(hosts ...*host) {
 	}
 }
 
-// mend notes that the remedy of a fault begins.
-func (s *soak) mend() { s.mended = s.meter.now() }
+// repair notes that the remedy of a fault begins.
+func (s *soak) repair() { s.mended = s.meter.now() }
 
 // awaitReturn waits until the hosts that were excused serve again, and returns how long that took after the remedy.
 func (s *soak) awaitReturn() (took time.Duration) {

@@ -228,7 +228,7 @@ func (s *soak) restoreAll(h *host) {
 func (s *soak) importRedis(h *host) {
 	server := h.Start("redis-server", "--port", "6380", "--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", "0", "--dir", s.T.TempDir())
 	defer server.Kill()
-	server.WaitLine("Ready to accept", lab.Patience)
+	server.WaitLine("Ready to accept", lab.MaxWait)
 	value := fmt.Sprint("of-step-", s.tally.steps)
 	h.Run("redis-cli", "-p", "6380", "-n", fmt.Sprint(importDB), "SET", "moved", value)
 	h.Lateral("import", "redis://127.0.0.1:6380", "--once", "--merge")
@@ -262,7 +262,7 @@ func (s *soak) awaitDeparture(h *host) {
 
 // add joins a host, and only then starts its applications.
 func (s *soak) add(h, inviter *host) {
-	s.mend()
+	s.repair()
 	s.join(h, inviter)
 	if h.role != witness {
 		s.startClients(h)
@@ -304,7 +304,7 @@ func (s *soak) takeOver(survivor *host) {
 	for _, h := range lost {
 		h.stopClients()
 	}
-	s.mend()
+	s.repair()
 	survivor.Lateral("takeover", "--force")
 	for _, h := range lost {
 		survivor.Lateral("remove", h.Name)

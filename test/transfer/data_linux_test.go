@@ -41,7 +41,7 @@ SET x:lock# ?|INCR x:count#|RPUSH x:queue# ?|SET brief# % PX 40|INCR brief#|PEXP
 
 func newWriter(seed uint64, s server) *writer {
 	all := append(slices.Clone(templates), groupTemplates)
-	if s.fieldLifetimes {
+	if s.fieldTTLs {
 		all = append(all, fieldTemplates)
 	}
 	return &writer{Rand: rand.New(rand.NewPCG(seed, 0)), templates: strings.Split(strings.Join(all, "|"), "|")}
@@ -180,7 +180,7 @@ func fieldsOf(c *client, s server, key string) (fields []string) {
 		request = append(request, pairs[i])
 		fields = append(fields, pairs[i]+"="+pairs[i+1])
 	}
-	if s.fieldLifetimes {
+	if s.fieldTTLs {
 		for i, seconds := range c.do(request...).Items {
 			fields[i] += fmt.Sprint(" ", hours(seconds))
 		}

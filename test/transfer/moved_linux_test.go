@@ -37,7 +37,7 @@ func TestExpiryOfTheSourceSparesRenewedKeys(t *testing.T) {
 			f.source.until("EXISTS renewed x:renewed kept over", "0")
 			f.source.script("DEL logout")
 			f.expectReplies(map[string]string{"EXISTS renewed kept": "2", "GET x:renewed": "2", "EXISTS over logout": "0"})
-			if s.fieldLifetimes {
+			if s.fieldTTLs {
 				f.source.script("MULTI; HSET h a 1 b 1 c 1; HPEXPIRE h 1000 FIELDS 2 a b; HSET last a 1; HPEXPIRE last 1000 FIELDS 1 a; EXEC")
 				f.settle()
 				f.target.script("HSETEX h EX 1000 FIELDS 1 a 2; HSET last a 2")

@@ -25,14 +25,14 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-const patience = time.Minute
+const maxWait = time.Minute
 
 // A server is a kind of source, with what it can do.
 type server struct {
-	name           string
-	start          func(testing.TB, ...string) *redistest.Server
-	backupFor      string
-	fieldLifetimes bool
+	name      string
+	start     func(testing.TB, ...string) *redistest.Server
+	backupFor string
+	fieldTTLs bool
 }
 
 var (
@@ -100,7 +100,7 @@ func start(t *testing.T, args ...string) *process {
 // await waits until the process has printed a text so many times.
 func (p *process) await(text string, times int) {
 	p.t.Helper()
-	lab.Eventually(p.t, patience, func() error {
+	lab.Eventually(p.t, maxWait, func() error {
 		select {
 		case <-p.ended:
 			p.t.Fatalf("%s has ended before %q:\n%s", p.cmd.Args, text, p)
@@ -118,7 +118,7 @@ func (p *process) expect(status int, texts ...string) {
 	p.t.Helper()
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
+	case <-time.After(maxWait):
 		p.t.Fatalf("%s does not end:\n%s", p.cmd.Args, p)
 	}
 	if got := p.cmd.ProcessState.ExitCode(); got != status {
@@ -204,7 +204,7 @@ func dial(t *testing.T, addr string) *client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &client{t, respclient.New(conn, patience)}
+	c := &client{t, respclient.New(conn, maxWait)}
 	t.Cleanup(c.Close)
 	return c
 }
@@ -228,7 +228,7 @@ func (c *client) script(lines string) {
 
 func (c *client) until(line, want string) {
 	c.t.Helper()
-	lab.Eventually(c.t, patience, func() error {
+	lab.Eventually(c.t, maxWait, func() error {
 		if got := c.do(strings.Fields(line)...).Text; got != want {
 			return fmt.Errorf("%s: %q, want %q", line, got, want)
 		}

@@ -118,7 +118,7 @@ func isFarAhead(c *client) bool {
 // awaitWrites waits until a writer has made so many more rounds in database 0.
 func awaitWrites(c *client, rounds int64) {
 	goal := c.do("GET", "in").Int() + rounds
-	lab.Eventually(c.t, patience, func() error {
+	lab.Eventually(c.t, maxWait, func() error {
 		if n := c.do("GET", "in").Int(); n < goal {
 			return fmt.Errorf("round %d of %d", n, goal)
 		}

@@ -46,7 +46,7 @@ func runSuite(t *testing.T, paired bool) {
 	suiteOf(t, units[0])
 	start := func(t *testing.T) (port string) { return startService(t, "testdata/cache.ccf") }
 	if paired {
-		start = startFollower
+		start = startReplica
 	}
 	differences, counts := readDifferences(t, paired), &tally{n: map[string]int{}}
 	t.Cleanup(func() { t.Log(counts) })
@@ -143,8 +143,8 @@ func freeAddr(t *testing.T) *net.TCPAddr {
 	return free.Addr().(*net.TCPAddr)
 }
 
-// startFollower returns the port of one of two services. The other has started first, and so is the primary.
-func startFollower(t *testing.T) (port string) {
+// startReplica returns the port of one of two services. The other has started first, and so is the primary.
+func startReplica(t *testing.T) (port string) {
 	mesh := []*net.TCPAddr{freeAddr(t), freeAddr(t)}
 	var ports []string
 	for _, own := range mesh {

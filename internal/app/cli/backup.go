@@ -141,7 +141,7 @@ func (c *backupCmd) receive(conn *respclient.Conn, s *console.Streams) (r backup
 	reply, err := conn.Do("LATERAL.BACKUP", string(options))
 	if err != nil {
 		problem := &console.Problem{Saw: "no backup: " + strings.TrimPrefix(err.Error(), "ERR "), Err: err}
-		if strings.HasSuffix(err.Error(), rdb.ErrFieldLifetimes.Error()) {
+		if strings.HasSuffix(err.Error(), rdb.ErrFieldTTLs.Error()) {
 			problem.Do = "choose --for redis7.4 or --for valkey9, or add --drop-field-lifetimes"
 		}
 		return r, problem

@@ -92,7 +92,7 @@ func (g guess) try(t *testing.T) {
 		}
 	}
 	want := regexp.MustCompile("(?m)" + g.want)
-	lab.Eventually(t, lab.Patience, func() error {
+	lab.Eventually(t, lab.MaxWait, func() error {
 		cmd := h.Command("timeout", "20", "sh", "-c", g.ask)
 		cmd.Env = env
 		out, _ := cmd.CombinedOutput()

@@ -129,12 +129,12 @@ func printInvitation(s *console.Streams, m *member, v invitation.Invitation) {
 	}
 }
 
-// foundingPatience is how long invite waits for a node to found its cluster.
-const foundingPatience = 10 * time.Second
+// foundingTimeout is how long invite waits for a node to found its cluster.
+const foundingTimeout = 10 * time.Second
 
 // isReinstalled reports whether the node does not begin its cluster because of an earlier one, and says so.
 func isReinstalled(ctx context.Context, s *console.Streams, m *member) bool {
-	st, _ := m.await(ctx, foundingPatience, func(st *cache.Status) bool { return st.Order == nil || st.Order.View > 0 || st.Order.Obstacle != "" })
+	st, _ := m.await(ctx, foundingTimeout, func(st *cache.Status) bool { return st.Order == nil || st.Order.View > 0 || st.Order.Obstacle != "" })
 	if obstacleOf(st) != cache.ObstacleReinstalled {
 		return false
 	}

@@ -13,14 +13,14 @@ import (
 	"lateral/internal/app/console"
 )
 
-// linkPatience is how long join waits for the first link.
-const linkPatience = 10 * time.Second
+// linkTimeout is how long join waits for the first link.
+const linkTimeout = 10 * time.Second
 
 // awaitPeers fails unless the node gets a link, or needs none. If a host has answered, the link is
 // waited for in both cases.
 func awaitPeers(ctx context.Context, s *console.Streams, m *member, answered bool, needsNone func(*cache.Status) bool) error {
 	st := new(cache.Status)
-	m.await(ctx, linkPatience, func(now *cache.Status) bool {
+	m.await(ctx, linkTimeout, func(now *cache.Status) bool {
 		st = now
 		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
 	})
@@ -55,14 +55,14 @@ func isEntering(st *cache.Status) bool {
 // awaitEntry returns the status of a linked node once it has entered its cluster, or evidently waits for further hosts.
 func (m *member) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status {
 	unhindered := time.Now()
-	m.await(ctx, linkPatience, func(now *cache.Status) bool {
+	m.await(ctx, linkTimeout, func(now *cache.Status) bool {
 		if len(peersOf(now)) > 0 {
 			st = now
 		}
 		if obstacleOf(st) == "" {
 			unhindered = time.Now()
 		}
-		return !isEntering(st) || time.Since(unhindered) > obstaclePatience
+		return !isEntering(st) || time.Since(unhindered) > obstacleTimeout
 	})
 	return st
 }

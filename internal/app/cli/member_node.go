@@ -136,11 +136,11 @@ func hasSecret(st *cache.Status) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Secrets) > 0 })
 }
 
-// obstaclePatience is how long a node that has started may need to find the other hosts.
-const obstaclePatience = 3 * time.Second
+// obstacleTimeout is how long a node that has started may need to find the other hosts.
+const obstacleTimeout = 3 * time.Second
 
-// readyPatience is how long a command waits for a node that runs to become ready.
-const readyPatience = 30 * time.Second
+// readyTimeout is how long a command waits for a node that runs to become ready.
+const readyTimeout = 30 * time.Second
 
 // startUnit returns when the node is ready, or runs and waits for other hosts. systemctl alone would wait along with it.
 func (m *member) startUnit(ctx context.Context, verb string) error {
@@ -152,7 +152,7 @@ func (m *member) startUnit(ctx context.Context, verb string) error {
 	defer poll.Stop()
 	old := m.status.Node
 	absent, unhindered := time.Now(), time.Now()
-	for time.Since(unhindered) < obstaclePatience && time.Since(absent) < readyPatience {
+	for time.Since(unhindered) < obstacleTimeout && time.Since(absent) < readyTimeout {
 		select {
 		case err := <-restarted:
 			m.findNode(ctx)
@@ -194,10 +194,10 @@ func systemctl(ctx context.Context, unit string, verbs ...string) error {
 }
 
 const (
-	// reloadPatience is how long a node may take to begin its restart.
-	reloadPatience = 5 * time.Second
-	// restartPatience is how long it may then take to write its data, and to read it again.
-	restartPatience = 5 * time.Minute
+	// reloadTimeout is how long a node may take to begin its restart.
+	reloadTimeout = 5 * time.Second
+	// restartTimeout is how long it may then take to write its data, and to read it again.
+	restartTimeout = 5 * time.Minute
 )
 
 // restartInPlace sends SIGHUP, at which a node takes up a new cluster, or a new place in its own.
@@ -214,13 +214,13 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 	if err := process.Signal(syscall.SIGHUP); err != nil {
 		return false, fmt.Errorf("service %s, pid %d: %w", m.status.Service, pid, err)
 	}
-	_, began := m.await(ctx, reloadPatience, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
+	_, began := m.await(ctx, reloadTimeout, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
 	if !began {
 		return false, nil
 	}
 	ended := func() bool { return process.Signal(syscall.Signal(0)) != nil || isZombie(pid) }
 	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
-	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return runs(st) || ended() })
+	st, _ := m.await(ctx, restartTimeout, func(st *cache.Status) bool { return runs(st) || ended() })
 	if !runs(st) {
 		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why; the files are as they were",
 			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
@@ -229,8 +229,8 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 }
 
 // await asks the node for its status until that is as wanted. The status is empty while it does not answer.
-func (m *member) await(ctx context.Context, patience time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (m *member) await(ctx context.Context, maxWait time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	poll := time.NewTicker(50 * time.Millisecond)
 	defer poll.Stop()

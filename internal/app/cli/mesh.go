@@ -60,7 +60,7 @@ func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err er
 		r.AllowChange()
 	}
 	if r.Complete {
-		r.Judge(ctx)
+		r.Evaluate(ctx)
 	}
 	return r, c.passes(r), nil
 }

@@ -39,7 +39,7 @@ func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 		if err != nil {
 			return nil, false, err
 		}
-		r.Judge(ctx)
+		r.Evaluate(ctx)
 		return r, r.Status.Healthy, nil
 	}, func(r *inspect.Report) string { return r.Status.Summary })
 	if err != nil {

@@ -34,7 +34,7 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 	if want == cache.NoAcks || !store.Writes(op) {
 		return nil
 	}
-	if least := leastReplicas(want); m.ackedByOrder(least) {
+	if least := leastReplicas(want); m.ackedByReplicas(least) {
 		return m.awaitReplicas(ctx, least)
 	}
 	for _, e := range m.endpoints {
@@ -48,10 +48,10 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 	return nil
 }
 
-// ackedByOrder reports whether the copies of the order decide on so many acknowledgements. Only the mesh counts the
+// ackedByReplicas reports whether the copies of the order decide on so many acknowledgements. Only the mesh counts the
 // peers that share the region outside it.
-func (m *memoryEngine) ackedByOrder(want int) bool {
-	return m.order != nil && (want <= m.order.Replicas() || !m.merges())
+func (m *memoryEngine) ackedByReplicas(want int) bool {
+	return m.replicator != nil && (want <= m.replicator.Replicas() || !m.merges())
 }
 
 // leastReplicas is what remains to be asked of a write that every current copy has.
@@ -63,12 +63,12 @@ func leastReplicas(want cache.Acks) int {
 }
 
 func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
-	if want <= m.order.Replicas() {
+	if want <= m.replicator.Replicas() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cached.AckTimeout)
 	defer cancel()
-	if have := m.order.AwaitReplicas(ctx, want); have < want {
+	if have := m.replicator.AwaitReplicas(ctx, want); have < want {
 		return fmt.Errorf("%w: %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, textfmt.Region(m.Region.Name()), have, want)
 	}
 	return nil
@@ -91,8 +91,8 @@ func (m *memoryEngine) Acked(ctx context.Context, want int) (have int) {
 	if m.cached.Digest == nil {
 		return 0
 	}
-	if m.ackedByOrder(want) {
-		return m.order.AwaitReplicas(ctx, want)
+	if m.ackedByReplicas(want) {
+		return m.replicator.AwaitReplicas(ctx, want)
 	}
 	for _, e := range m.endpoints {
 		have = max(have, e.mesh.Supervisor().Acked(ctx, m.Region.Name(), e.mesh.Logged(), want))
@@ -112,7 +112,7 @@ func (m *memoryEngine) Unwritable() string {
 	}
 	need := max(int(m.cached.Acks), 1) // all: at least one
 	for _, e := range m.endpoints {
-		have := e.mesh.Roster().Replicas(m.Region.Name())
+		have := e.mesh.MemberList().Replicas(m.Region.Name())
 		if have < need {
 			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
 				m.cached.Acks, m.n.local.CCF.Position(m.Region.Name(), "Acks"), need, have)

@@ -129,7 +129,7 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 func (c *Channels) collect(ctx context.Context, question string, in <-chan peerAnswer) (answers []string, silent int) {
 	told := map[cache.NodeID]*mesh.Link{}
 	answered := map[cache.NodeID]bool{}
-	patience := relinkTime
+	maxWait := relinkTime
 	c.publishToRest(channelAsk, question, told)
 	for {
 		awaited := slices.DeleteFunc(slices.Sorted(maps.Keys(told)), func(node cache.NodeID) bool { return answered[node] })
@@ -146,7 +146,7 @@ func (c *Channels) collect(ctx context.Context, question string, in <-chan peerA
 			if len(in) > 0 { // its answer may be among these
 				continue
 			}
-			patience -= awaitRelink(ctx, told[awaited[0]], patience)
+			maxWait -= awaitRelink(ctx, told[awaited[0]], maxWait)
 			delete(told, awaited[0])
 			c.publishToRest(channelAsk, question, told)
 		case <-ctx.Done():
@@ -159,9 +159,9 @@ func (c *Channels) collect(ctx context.Context, question string, in <-chan peerA
 // all, however many hosts have failed.
 const relinkTime = time.Second
 
-func awaitRelink(ctx context.Context, ended *mesh.Link, patience time.Duration) (waited time.Duration) {
+func awaitRelink(ctx context.Context, ended *mesh.Link, maxWait time.Duration) (waited time.Duration) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	ended.Successor(ctx)
 	return time.Since(began)

@@ -10,5 +10,5 @@ import (
 // time, and so with one endpoint.
 func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
-	return m.order == nil && peers.Roster().DropsByAge() && peers.Roster().Owns(writer)
+	return m.replicator == nil && peers.MemberList().DropsByAge() && peers.MemberList().Owns(writer)
 }

@@ -25,13 +25,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The writes of an ordered region, and of a local one without tiers, go to an engine of package db. A region.Mirror has
+// The writes of an ordered region, and of a local one without tiers, go to an engine of package db. A region.RegionAdapter has
 // the same table. It tells the tiers of the engine's changes, and takes what that has no notion of: the changes of peers
 // that merge, values that stay on this node, and the flat hashes and versioned removals of the Go API.
 
 // completeTable is region.Settings.Mirror.
 func (m *memoryEngine) completeTable(name string, c *store.Config) {
-	if m.order == nil {
+	if m.replicator == nil {
 		return
 	}
 	if e := m.endpoints[0]; !e.c.Standalone { // so that a scan may go on at any host
@@ -44,34 +44,34 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 	if !c.HasCopies {
 		c.Order = hosted.EvictionOrder{Set: &m.n.dbs}
 	}
-	ofMirror := c.Hooks
-	c.Hooks.LogTime, c.Hooks.Chosen = m.order.Ticks.LogTime, nil
+	ofRegionAdapter := c.Hooks
+	c.Hooks.LogTime, c.Hooks.Chosen = m.replicator.Ticks.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
 		if m.merges() && m.hosted.Backing() == nil {
-			ofMirror.Expire(now, key, hash, fields)
+			ofRegionAdapter.Expire(now, key, hash, fields)
 		} else {
 			m.db.Expire(now, key, hash, fields)
 		}
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
 		if rec.State == cache.Live { // in a tier it would expire without a word to the clients that have cached it
-			m.order.Grants.Announce(name, rec.Key, "")
+			m.replicator.Grants.Announce(name, rec.Key, "")
 		}
-		return ofMirror.Evicted(rec)
+		return ofRegionAdapter.Evicted(rec)
 	}
 	c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { m.db.Evicted(rec, version) }
 }
 
 // openDatabase follows region.New. files may be nil.
 func (m *memoryEngine) openDatabase(files *persist.Journal) {
-	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: m.hosted.HasTiers(), Flushing: m.beginFlush}
+	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.RegionAdapter{Region: m.Region}, Tiered: m.hosted.HasTiers(), Flushing: m.beginFlush}
 	if files != nil {
 		c.Files = files
 	}
-	if m.order != nil {
-		c.Log = databaseLog{m.order, m.endpoints[0].mesh, m}
+	if m.replicator != nil {
+		c.Log = databaseLog{m.replicator, m.endpoints[0].mesh, m}
 	}
-	if m.order != nil && !c.Tiered {
+	if m.replicator != nil && !c.Tiered {
 		m.tx = &m.n.tx
 	}
 	c.Tx = m.tx
@@ -85,7 +85,7 @@ func (m *memoryEngine) merges() bool { return m.merger.Load() != nil }
 // chooseEngine decides which engine takes the writes of an ordered region. It is called when the region is opened, and
 // when its peers may have changed.
 func (m *memoryEngine) chooseEngine() {
-	if m.order == nil {
+	if m.replicator == nil {
 		return
 	}
 	m.choosing.Lock()
@@ -117,14 +117,14 @@ func (n *Node) anyMerges() bool {
 
 // isForDatabase reports whether the engine takes a command, in place of the mirror.
 func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
-	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.order == nil)
+	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.replicator == nil)
 	switch {
 	case m.db == nil, !own, !store.Writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
 		return false
 	case c.Op == cache.Expire:
 	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
 		return false
-	case m.order != nil && c.Attr != nil && !c.Attr.Lateral:
+	case m.replicator != nil && c.Attr != nil && !c.Attr.Lateral:
 		return false
 	}
 	return !m.merges() || (m.db.Complete() && m.exceedsPeers(c))
@@ -152,8 +152,8 @@ func (m *memoryEngine) ApplyOwned(now int64, c *cache.Command) (cache.Reply, err
 	if m.isForDatabase(c) {
 		return m.db.Apply(&db.Writer{Now: now, Began: c.Now, Caller: c.Caller, More: c.More}, c)
 	}
-	if m.order != nil && store.Writes(c.Op) {
-		m.order.NoteOwnValue()
+	if m.replicator != nil && store.Writes(c.Op) {
+		m.replicator.NoteOwnValue()
 	}
 	rep, err := m.Region.ApplyOwned(now, c)
 	return rep, m.explainLimit(c, err)
@@ -190,8 +190,8 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 		return m.hosted.FollowPosition(e.Value.Bytes)
 	}
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
-	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
-	if !ofMirror || isNotice || changelog.IsEffect(&c.Change) {
+	ofRegionAdapter := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
+	if !ofRegionAdapter || isNotice || changelog.IsEffect(&c.Change) {
 		return m.db.Follow(now, &c.Change, c.Head, c.Caller)
 	}
 	m.Region.Dataset().Observe(e)
@@ -210,12 +210,12 @@ func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 
 // follows reports whether only the primary's log may change the keys.
 func (m *memoryEngine) follows() bool {
-	return m.order != nil && hosted.EvictionOrder{Set: &m.n.dbs}.Role() == store.Follower
+	return m.replicator != nil && hosted.EvictionOrder{Set: &m.n.dbs}.Role() == store.Replica
 }
 
 // shrink removes what has expired.
 func (m *memoryEngine) shrink(now int64) {
-	if m.order == nil || m.merges() {
+	if m.replicator == nil || m.merges() {
 		m.Region.Shrink(now)
 		return
 	}
@@ -233,22 +233,22 @@ func (m *memoryEngine) isolate(key string, read func()) {
 	if !m.tx.TouchedAny(mark) || (key != "" && !m.tx.Touched(mark, key)) {
 		return
 	}
-	m.order.Gate().RLock()
-	defer m.order.Gate().RUnlock()
+	m.replicator.CommandLock().RLock()
+	defer m.replicator.CommandLock().RUnlock()
 	read()
 }
 
 // A databaseLog is the db.Log of an ordered region.
 type databaseLog struct {
-	Order *order.Order
-	mesh  *mesh.Mesh
-	m     *memoryEngine
+	Replicator *order.Replicator
+	mesh       *mesh.Mesh
+	m          *memoryEngine
 }
 
 // Append also serves the peers that share the region outside the order.
 func (l databaseLog) Append(c *cache.Change, record string) {
 	l.m.n.dbs.NoteOrdered(&c.Element)
-	l.Order.Executor.Append(c, record)
+	l.Replicator.Executor.Append(c, record)
 	if c.Op == cache.Put {
 		l.m.n.dbs.Coverage.Raise(c.Element.Stamp)
 	}
@@ -257,7 +257,9 @@ func (l databaseLog) Append(c *cache.Change, record string) {
 	}
 }
 
-func (l databaseLog) Note(key, note string)             { l.Order.Notes.Note(key, note) }
-func (l databaseLog) Announce(region, key, note string) { l.Order.Grants.Announce(region, key, note) }
-func (l databaseLog) Refills() bool                     { return l.Order.Lead.Refills() }
-func (l databaseLog) CopiesAreEqual() bool              { return l.Order.CopiesAreEqual() }
+func (l databaseLog) Note(key, note string) { l.Replicator.Notes.Note(key, note) }
+func (l databaseLog) Announce(region, key, note string) {
+	l.Replicator.Grants.Announce(region, key, note)
+}
+func (l databaseLog) IsSendingFullSync() bool { return l.Replicator.Lead.IsSendingFullSync() }
+func (l databaseLog) CopiesAreEqual() bool    { return l.Replicator.CopiesAreEqual() }

@@ -30,7 +30,7 @@ func database0(c *cluster.Cluster, host int) *node.Region {
 // halfway writes a part of a transaction on the primary, as a slow script does. undo takes that back.
 func halfway(c *cluster.Cluster, host int) (undo func()) {
 	n, d := node.OfNode(c.Nodes[host].Node), database0(c, host).Database()
-	gate, by := n.Order().Gate(), &db.Writer{Now: n.Now(), InTx: true}
+	gate, by := n.Replicator().CommandLock(), &db.Writer{Now: n.Now(), InTx: true}
 	gate.Lock()
 	gate.Prolong(func() bool { return false })
 	d.Apply(by, &cache.Command{Op: cache.Put, Key: "changed", Value: cache.Value{Bytes: "part"}})
@@ -107,8 +107,8 @@ func TestSnapshotHasNoPartOfATransaction(t *testing.T) {
 // A write pays for events, and the log has notes, only while a client depends on them.
 func TestWatchersEnd(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		primary, follower := c.AwaitPrimary(), c.Followers()[0]
-		client := c.Client(follower)
+		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+		client := c.Client(replica)
 		for _, step := range []struct {
 			request string
 			want    store.Interest
@@ -125,11 +125,11 @@ func TestWatchersEnd(t *testing.T) {
 		} {
 			client.Run(step.request)
 			time.Sleep(time.Second)
-			watchers := database0(c, follower).DirectMemory().Watchers()
+			watchers := database0(c, replica).DirectMemory().Watchers()
 			if !watchers.Want(step.want) || watchers.Want(step.want+1) {
 				t.Errorf("after %s the interest is not %d", step.request, step.want)
 			}
-			if got := node.OfNode(c.Nodes[primary].Node).Order().Notes.NotesWanted(); got != step.notes {
+			if got := node.OfNode(c.Nodes[primary].Node).Replicator().Notes.NotesWanted(); got != step.notes {
 				t.Errorf("after %s the log has notes: %t", step.request, got)
 			}
 		}
@@ -138,7 +138,7 @@ func TestWatchersEnd(t *testing.T) {
 
 func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		client := c.Client(c.Followers()[0])
+		client := c.Client(c.Replicas()[0])
 		counting := func() (hosts int) {
 			for host := range c.Nodes {
 				if database0(c, host).DirectMemory().Built().Counting() {

@@ -51,8 +51,8 @@ func (e *endpoint) JavaNode(addrs []string) bool {
 
 // RefusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
 func (e *endpoint) RefusedAt(addr string) {
-	if e.order != nil {
-		e.order.Views.Refused(addr)
+	if e.replicator != nil {
+		e.replicator.Views.Refused(addr)
 	}
 }
 

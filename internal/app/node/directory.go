@@ -20,7 +20,7 @@ func (e *endpoint) bound() (list []*memoryEngine) {
 			list = append(list, m)
 		}
 	}
-	return append(list, e.carriers()...)
+	return append(list, e.tempReplicas()...)
 }
 
 // regions is bound, for the mesh.

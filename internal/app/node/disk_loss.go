@@ -28,7 +28,7 @@ var errDiskLoss = fmt.Errorf("%w: the disk tier of this host has lost keys", cac
 
 // noteDiskLoss is disk.Config.Lost.
 func (m *memoryEngine) noteDiskLoss() {
-	if m.order != nil {
+	if m.replicator != nil {
 		m.diskLoss.CompareAndSwap(noLoss, lossFound)
 	}
 }
@@ -41,11 +41,11 @@ func (m *memoryEngine) checkDiskLoss() error {
 	return nil
 }
 
-// reviewDiskLoss is called once a second. A primary that no other host replaces goes on with the keys that it has.
-func (m *memoryEngine) reviewDiskLoss() {
+// reconcileDiskLoss is called once a second. A primary that no other host replaces goes on with the keys that it has.
+func (m *memoryEngine) reconcileDiskLoss() {
 	state := m.diskLoss.Load()
 	switch {
-	case state == noLoss || !m.order.Acts():
+	case state == noLoss || !m.replicator.Acts():
 	case state == lossHandedOver:
 		m.diskLoss.Store(noLoss)
 	case state == lossFound:
@@ -55,8 +55,8 @@ func (m *memoryEngine) reviewDiskLoss() {
 }
 
 func (m *memoryEngine) handOverAfterLoss() {
-	const patience = 10 * time.Second
-	ctx, cancel := context.WithTimeout(m.n.local.Life, patience)
+	const maxWait = 10 * time.Second
+	ctx, cancel := context.WithTimeout(m.n.local.Life, maxWait)
 	defer cancel()
 	_, err := m.n.Hosts().Failover(ctx, "")
 	if err != nil {

@@ -20,14 +20,14 @@ import (
 // protectsKeys reports whether a region is such a database. The disk of a cache region drops its oldest elements, as in JCS.
 func (m *memoryEngine) protectsKeys(name string) bool {
 	_, used := m.n.local.DatabasesOf(name)
-	return used && (m.order != nil || strings.HasPrefix(name, ccf.DatabasePrefix))
+	return used && (m.replicator != nil || strings.HasPrefix(name, ccf.DatabasePrefix))
 }
 
 // diskProtection is disk.Config.Protection.
 func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection(m.protection.Load()) }
 
-// reviewProtection follows a change of the rule or of the backing tier, which has every key.
-func (m *memoryEngine) reviewProtection() {
+// reconcileProtection follows a change of the rule or of the backing tier, which has every key.
+func (m *memoryEngine) reconcileProtection() {
 	protection := disk.ProtectAll
 	switch policy := m.Region.Table().ChosenRule().Policy; {
 	case len(m.cached.Disks) == 0, !m.protectsKeys(m.Region.Name()), m.hosted.Backing() != nil, policy.Takes(false):
@@ -53,7 +53,7 @@ func (m *memoryEngine) checkDisks() error {
 	if m.diskProtection() == disk.ProtectNone || m.follows() {
 		return nil
 	}
-	m.cached.AwaitDisks(diskPatience)
+	m.cached.AwaitDisks(diskTimeout)
 	if m.fillsDisk() {
 		m.n.local.Limiter.Refusals.Add(1)
 		return errDiskFull
@@ -65,8 +65,8 @@ func (m *memoryEngine) fillsDisk() bool {
 	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Full() })
 }
 
-// diskPatience is how long one write waits for a crowded disk. It is well below a lease, since links wait too.
-const diskPatience = 100 * time.Millisecond
+// diskTimeout is how long one write waits for a crowded disk. It is well below a lease, since links wait too.
+const diskTimeout = 100 * time.Millisecond
 
 // pinnedHook returns isPinned, or nil for a region without a disk, so that its evictions skip the call.
 func (m *memoryEngine) pinnedHook() func(key string, attr *cache.Attributes) bool {

@@ -99,7 +99,7 @@ func TestDiskExpires(t *testing.T) {
 }
 
 // A node whose file was harmed while it was away, or while it runs, serves nothing of it; its peers fill it.
-func TestHarmedDiskIsRefilled(t *testing.T) {
+func TestDamagedDiskIsResynced(t *testing.T) {
 	for _, running := range []bool{false, true} {
 		t.Run(fmt.Sprint("running ", running), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

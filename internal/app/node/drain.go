@@ -34,7 +34,7 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
 	}
 	if e := n.orderedEndpoint(); e != nil {
-		e.order.Views.AwaitSuccessor(ctx, e.c.DrainTimeout)
+		e.replicator.Views.AwaitSuccessor(ctx, e.c.DrainTimeout)
 	}
 	all.Wait()
 }
@@ -105,7 +105,7 @@ func (e *endpoint) handOver() (left []leftover) {
 
 // handoverAcks is mesh.Share.Want. An ordered region holds what Acks=linked would.
 func (m *memoryEngine) handoverAcks() cache.Acks {
-	if m.order != nil {
+	if m.replicator != nil {
 		return cache.LinkedAcks
 	}
 	return m.cached.Acks

@@ -41,13 +41,13 @@ type endpoint struct {
 	name  string
 	c     *ccf.Lateral
 
-	mesh     *mesh.Mesh
-	order    *order.Order   // nil unless isOrdered
-	gossip   *shared.Gossip // likewise
-	log      *changelog.Log
-	orderLog *changelog.Log // nil without an order
-	prober   link.Prober
-	rotator  *rotation.Rotator // nil unless rotates
+	mesh           *mesh.Mesh
+	replicator     *order.Replicator // nil unless isOrdered
+	gossip         *shared.Gossip    // likewise
+	log            *changelog.Log
+	replicationLog *changelog.Log // nil without an order
+	prober         link.Prober
+	rotator        *rotation.Rotator // nil unless rotates
 
 	hadRecord bool // there was a ViewFile at the start
 
@@ -71,7 +71,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	id := e.newID()
 	self := discovery.Self{ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
-		PID: n.local.PID, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.Net.Listener != nil && !e.isSpoke()}
+		PID: n.local.PID, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.Net.Listener != nil && !e.isLightPeer()}
 	if javanodes.Spoken(e.c) {
 		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion, Changed: n.chooseEngines}, a, id, port)
 	}
@@ -101,15 +101,15 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e.mesh = mesh.New(mc)
 	e.Net.Mesh = e.mesh
 	if e.isOrdered() {
-		e.orderLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
-		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
-		n.dbs.Owner, n.dbs.Net, n.dbs.Order, n.dbs.Files = e, &e.Net, e.order, e.orderedFiles()
-		e.hosts.Order = e.order
+		e.replicationLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
+		e.replicator = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
+		n.dbs.Owner, n.dbs.Net, n.dbs.Replicator, n.dbs.Files = e, &e.Net, e.replicator, e.orderedFiles()
+		e.hosts.Replicator = e.replicator
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
 		e.mesh.On.LinkReleased.Add(e.hosts.ForgetRemoved)
 		e.mesh.On.SharesChanged.Add(n.chooseEngines)
 		e.serveRequests()
-		e.order.Executor.Handle(order.Revocations, e.n.dbs.ServeRevocation)
+		e.replicator.Executor.Handle(order.Revocations, e.n.dbs.ServeRevocation)
 	}
 	e.mesh.On.LinkUp.Add(e.Net.Auth.ForgetLinked)
 	if e.Java != nil {
@@ -156,8 +156,8 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	if c.ListenOnly {
 		mc.Listener, mc.Receive = nil, false // the Java side accepts
 	}
-	if e.isSpoke() {
-		mc.Spoke, mc.Receive = true, false
+	if e.isLightPeer() {
+		mc.LightPeer, mc.Receive = true, false
 	}
 	if e.Net.Auth.Guard != nil {
 		mc.Guard, mc.AllowPlain = e.Net.Auth.Guard, e.Net.Auth.Optional()

@@ -158,8 +158,8 @@ type inspector interface {
 	// SampleReads and SampleWrites are store.Sampler.Start.
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
-	// NewImage prepares an Image. A caveat says what it may lack.
-	NewImage(ctx context.Context) (_ images.Image, caveat string, err error)
+	// NewSnapshot prepares an Image. A caveat says what it may lack.
+	NewSnapshot(ctx context.Context) (_ images.Snapshot, caveat string, err error)
 	// Watch opens a queue of at most room events.
 	Watch(room int) *store.Watcher
 	// Fronted notes that a listener serves the region, which logs evictions by itself.

@@ -13,27 +13,27 @@ import (
 )
 
 func (n *Node) connectExact() {
-	n.exact = groups.Set{Process: &n.local, WhySeparated: n.whySeparated, CommonAhead: n.commonAhead, OpenCarrier: n.openCarrier,
+	n.exact = groups.Set{Process: &n.local, WhySeparated: n.whySeparated, CommonAhead: n.commonAhead, OpenTempReplica: n.openTempReplica,
 		AwaitLoaded: func(ctx context.Context, x *groups.Region) error { return n.awaitLoaded(ctx, x, nil) }}
 }
 
-// carriers returns the carriers of the endpoint's exact regions.
-func (e *endpoint) carriers() (list []*memoryEngine) {
+// tempReplicas returns the carriers of the endpoint's exact regions.
+func (e *endpoint) tempReplicas() (list []*memoryEngine) {
 	for _, x := range e.n.exact.List {
-		if x.Change.Carrier.Load() != nil && x.Endpoint == &e.Net {
-			list = append(list, e.n.regions.lookup(x.Name()).carrier.Load())
+		if x.Change.TempReplica.Load() != nil && x.Endpoint == &e.Net {
+			list = append(list, e.n.regions.lookup(x.Name()).tempReplica.Load())
 		}
 	}
 	return list
 }
 
-func (n *Node) openCarrier(c *ccf.Region) (*groups.Carrier, error) {
+func (n *Node) openTempReplica(c *ccf.Region) (*groups.TempReplica, error) {
 	m, err := n.openMemory(c)
 	if err != nil {
 		return nil, err
 	}
-	n.regions.lookup(c.Name).carrier.Store(m)
-	return &groups.Carrier{Replica: m, Region: m.Region, ShrinkIfDue: m.shrinkIfDue}, nil
+	n.regions.lookup(c.Name).tempReplica.Store(m)
+	return &groups.TempReplica{Replica: m, Region: m.Region, ShrinkIfDue: m.shrinkIfDue}, nil
 }
 
 // Recover lets an exact region go on without a majority. See package lateral.

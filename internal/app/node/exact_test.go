@@ -71,7 +71,7 @@ func TestFoundingWaitsForSilentListedPeers(t *testing.T) {
 	}
 }
 
-func TestRosterInMemory(t *testing.T) {
+func TestMemberListInMemory(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "lateral")
 	defer os.RemoveAll(dir)
 	if mounts, _ := os.ReadFile("/proc/mounts"); err != nil || !strings.Contains(string(mounts), " /dev/shm tmpfs ") {
@@ -86,7 +86,7 @@ func TestRosterInMemory(t *testing.T) {
 	})
 }
 
-func TestRosterThatCannotBeRead(t *testing.T) {
+func TestMemberListThatCannotBeRead(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "s1.members")
 	if err := os.WriteFile(file, []byte(`{"X":["h2`), 0o600); err != nil {
@@ -99,7 +99,7 @@ func TestRosterThatCannotBeRead(t *testing.T) {
 	}
 }
 
-func TestRosterThatCannotBeWritten(t *testing.T) {
+func TestMemberListThatCannotBeWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, dir := memnet.New(), filepath.Join(t.TempDir(), "state")
 		r, err := openExact(t, n, 1, dir, "")

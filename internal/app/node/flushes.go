@@ -61,8 +61,8 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 	if !kept {
 		return note
 	}
-	refilling := m.order != nil && m.n.persistence.store.Refilling()
-	if refilling || m.WhyImporting() != "" || f.Tiered { // an import saves the keys itself, and the files lack those of a tier
+	inFullSync := m.replicator != nil && m.n.persistence.store.InFullSync()
+	if inFullSync || m.WhyImporting() != "" || f.Tiered { // an import saves the keys itself, and the files lack those of a tier
 		f.Keys = 0
 	}
 	m.n.flushes.Begin()

@@ -72,10 +72,10 @@ func (m monitored) Endpoints() (out []history.Endpoint) {
 		}
 		v := e.mesh.Vitals()
 		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
-		if e.hasOnlyOrder() { // its list of hosts says which are behind
+		if e.hasOnlyDatabases() { // its list of hosts says which are behind
 			h.Stable = cache.StableStatus{Known: true}
 		}
-		h.Stalls = e.order != nil && e.order.Stalls.Stalls()
+		h.Stalls = e.replicator != nil && e.replicator.Stalls.Stalls()
 		h.Apart, _ = e.Net.Apart()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, e.historyLink(l))
@@ -85,9 +85,9 @@ func (m monitored) Endpoints() (out []history.Endpoint) {
 	return out
 }
 
-// hasOnlyOrder reports whether no region of the endpoint depends on the progress of members.
-func (e *endpoint) hasOnlyOrder() bool {
-	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), func(m *memoryEngine) bool { return m.order == nil })
+// hasOnlyDatabases reports whether no region of the endpoint depends on the progress of members.
+func (e *endpoint) hasOnlyDatabases() bool {
+	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.bound(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 func (m monitored) Describe(l *history.Load) {
@@ -150,7 +150,7 @@ func (m *memoryEngine) Checksum() string {
 func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 	l := history.Link{Peer: v.Peer, Node: v.Node, Down: v.Down, Silence: v.Silence, Delay: v.Delay, Times: v.Times, Excluded: v.Excluded}
 	if v.Link != nil {
-		l.Spoke, l.Address = v.Link.IsSpoke(), cmp.Or(v.Link.Addrs()...)
+		l.LightPeer, l.Address = v.Link.IsLightPeer(), cmp.Or(v.Link.Addrs()...)
 		if v.Node == e.n.hub() {
 			l.HubOf = e.n.local.Clock.Node
 		}
@@ -161,7 +161,7 @@ func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 	return l
 }
 
-func (n *Node) reportFork(p cache.Partition) {
+func (n *Node) reportSplitBrain(p cache.Partition) {
 	if p.Acknowledged {
 		return
 	}
@@ -171,9 +171,9 @@ func (n *Node) reportFork(p cache.Partition) {
 	}
 }
 
-func (n *Node) spreadForks(ctx context.Context) {
+func (n *Node) spreadSplitBrains(ctx context.Context) {
 	if e := n.orderedEndpoint(); e != nil {
-		n.dbs.Forks.Records.Spread(ctx, e.linkedPeers)
+		n.dbs.SplitBrains.Records.Spread(ctx, e.linkedPeers)
 	}
 }
 
@@ -190,7 +190,7 @@ func (e *endpoint) linkedPeers() map[string]fork.Peer {
 // answerPeer answers a peer's request for history, or takes its record of a partition.
 func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if fork.IsMessage(request) {
-		return nil, n.dbs.Forks.Records.Receive(request)
+		return nil, n.dbs.SplitBrains.Records.Receive(request)
 	}
 	return n.recording.answer(ctx, asker, request)
 }

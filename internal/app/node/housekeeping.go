@@ -52,7 +52,7 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 	m.Region.Settle(now.UnixMilli())
 	m.cached.Compare()
 	m.cached.WatchDisks()
-	m.reviewDiskLoss()
+	m.reconcileDiskLoss()
 	m.cached.TellAlone()
 	m.cached.Refill()
 	m.cached.WarnFull()
@@ -64,7 +64,7 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 
 // reportsExpiry reports whether a watcher, or the client of a light host, may wait to hear that a key has expired.
 func (m *memoryEngine) reportsExpiry() bool {
-	return m.Region.Watchers().Want(store.Losses) || (m.order != nil && m.order.Grants.HasGrants())
+	return m.Region.Watchers().Want(store.Losses) || (m.replicator != nil && m.replicator.Grants.HasGrants())
 }
 
 // logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
@@ -75,13 +75,13 @@ func (m *memoryEngine) logFlush() {
 	}
 	writer := ""
 	for _, e := range m.endpoints {
-		writer = cmp.Or(writer, e.mesh.Roster().WriterName(flush.writer))
+		writer = cmp.Or(writer, e.mesh.MemberList().WriterName(flush.writer))
 	}
 	m.n.local.Log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
-	if m.expiryDue && m.order.Ticks.LogTime(now.UnixMilli()) > 0 {
+	if m.expiryDue && m.replicator.Ticks.LogTime(now.UnixMilli()) > 0 {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
 	}

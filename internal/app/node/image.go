@@ -10,17 +10,17 @@ import (
 	"lateral/internal/storage/images"
 )
 
-// NewImage waits until the region is loaded.
-func (m *memoryEngine) NewImage(ctx context.Context) (_ images.Image, caveat string, err error) {
-	if err := m.n.awaitLoaded(ctx, m, m.order); err != nil {
+// NewSnapshot waits until the region is loaded.
+func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ images.Snapshot, caveat string, err error) {
+	if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 		return nil, "", err
 	}
 	if b := m.hosted.Backed.Load(); b != nil && b.Stage != backing.Copying {
-		image, err := b.NewImage(ctx, m.newTierSpool())
+		snapshot, err := b.NewSnapshot(ctx, m.newTierSpool())
 		if err != nil {
 			return nil, "", err
 		}
-		return image, "", nil
+		return snapshot, "", nil
 	}
 	status := m.Status()
 	switch {
@@ -31,9 +31,9 @@ func (m *memoryEngine) NewImage(ctx context.Context) (_ images.Image, caveat str
 	case m.Mode().Invalidated():
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
-	image := m.cached.NewImage()
-	image.Check = m.hosted.CheckWhole
-	return image, caveat, nil
+	snapshot := m.cached.NewSnapshot()
+	snapshot.Check = m.hosted.CheckWhole
+	return snapshot, caveat, nil
 }
 
 func (m *memoryEngine) newTierSpool() *images.Spool {

@@ -44,7 +44,7 @@ func (m *memoryEngine) SizeOf(key string, v cache.Value, volatile, ownLife bool)
 }
 
 func (m *memoryEngine) Pace(ctx context.Context) {
-	if m.order == nil { // else the commit waits for them
+	if m.replicator == nil { // else the commit waits for them
 		m.cached.AwaitPeers(ctx, ingest.Pace)
 	}
 	m.awaitQueues(ctx)
@@ -108,7 +108,7 @@ func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) 
 }
 
 func (n *Node) holdRegions(names []string, remote bool) {
-	if o := n.Order(); o != nil && len(names) == 0 {
+	if o := n.Replicator(); o != nil && len(names) == 0 {
 		o.Executor.AwaitWhole() // a region lacks its marker while it is being cleared
 	}
 	held := n.importedRegions(names, remote)
@@ -135,7 +135,7 @@ func loadedFor(ctx context.Context, e engine) bool {
 
 func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 	l := &n.local.Limiter
-	l.Budget.Review()
+	l.Budget.Reconcile()
 	report := bulk.Report{Name: n.local.Host + "/" + n.local.Service, Regions: map[string]bulk.Usage{}}
 	if limit := l.Limit.Load(); limit > 0 {
 		report.Limit = max(n.local.Limiter.DataLimit(limit)-l.Overhead.Load(), 1)
@@ -163,7 +163,7 @@ func (n *Node) Bulk() bulk.Node { return &n.importer }
 func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err error) {
 	x.cached.AwaitPeers(ctx, ingest.Settle) // those that only replicate the region
 	receipts := make(chan commands.Receipt, 1)
-	commands.Batch{}.Start(x.order, x.n.importer.WriteAsPrimary, func(r commands.Receipt) { receipts <- r })
+	commands.Batch{}.Start(x.replicator, x.n.importer.WriteAsPrimary, func(r commands.Receipt) { receipts <- r })
 	receipt := <-receipts
 	if b := x.hosted.Backing(); b != nil && receipt.Err == nil {
 		return receipt.Time, b.AskSync(ctx)
@@ -173,5 +173,5 @@ func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err er
 
 func (n *Node) prepareBatch(region string) (paces, ok bool) {
 	m := n.orderedEndpoint().copyForRequest(region)
-	return m != nil && (m.order == nil || m.Region.Asks()), m != nil
+	return m != nil && (m.replicator == nil || m.Region.Asks()), m != nil
 }

@@ -72,7 +72,7 @@ func (e *endpoint) javaRegion(name string) (link.Region, bool) {
 	if m == nil {
 		return nil, false
 	}
-	if m.order != nil && !m.forJava.Load() {
+	if m.replicator != nil && !m.forJava.Load() {
 		e.n.local.Log.Warn("a Java node uses a Redis database; declare the region in the cache.ccf, or a node in TcpServers may miss changes after a restart", "region", name)
 		m.forJava.Store(true)
 		m.chooseEngine()

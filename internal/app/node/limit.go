@@ -32,7 +32,7 @@ func (m *memoryEngine) CheckMemory() error {
 		return err
 	}
 	fits := m.Region.Table().Admit() && !m.fillsTier()
-	if !fits && (m.order == nil || !m.order.Reads.Relays()) { // the copy of a host that relays may be outdated
+	if !fits && (m.replicator == nil || !m.replicator.Reads.Relays()) { // the copy of a host that relays may be outdated
 		m.n.local.Limiter.Refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
@@ -40,7 +40,7 @@ func (m *memoryEngine) CheckMemory() error {
 		m.n.local.Limiter.Budget.Admit() // what it cannot evict yet, it can when Valkey has it
 		return nil
 	}
-	if m.order != nil {
+	if m.replicator != nil {
 		return m.n.local.Limiter.CheckOrdered(m.Region.Table().Role())
 	}
 	return m.n.local.Limiter.Check(m.cached.Digest != nil)
@@ -82,8 +82,8 @@ func (n *Node) SetMaxMemory(limit int64) {
 			size = min(size, max(l.LogLimit(limit)/int64(len(n.endpoints)), minLog))
 		}
 		e.log.SetLimit(int(size))
-		if e.orderLog != nil {
-			e.orderLog.SetLimit(int(size))
+		if e.replicationLog != nil {
+			e.replicationLog.SetLimit(int(size))
 		}
 	}
 	n.dbs.SetDataLimit(n.local.Limiter.DataLimit(limit))
@@ -99,15 +99,15 @@ func (n *Node) SetMemoryOverhead(bytes int64) {
 
 // How often the memory is reviewed. A node that refuses writes is quick to report that it has room again.
 const (
-	memoryReviewEvery   = time.Second
-	refusingReviewEvery = 50 * time.Millisecond
+	memoryCheckInterval         = time.Second
+	memoryCheckIntervalWhenFull = 50 * time.Millisecond
 )
 
 // watchMemory exchanges reports with the peers until ctx ends.
 func (n *Node) watchMemory(ctx context.Context) {
 	l := &n.local.Limiter
-	review := time.NewTimer(memoryReviewEvery)
-	defer review.Stop()
+	reconcile := time.NewTimer(memoryCheckInterval)
+	defer reconcile.Stop()
 	for refusing := false; ; {
 		due := false
 		select {
@@ -115,16 +115,16 @@ func (n *Node) watchMemory(ctx context.Context) {
 			return
 		case <-l.Poke:
 		case <-l.Budget.Changed():
-		case <-review.C:
-			l.Budget.Review()
+		case <-reconcile.C:
+			l.Budget.Reconcile()
 			due = true
 		}
 		was := refusing
 		refusing = n.exchangeReports() >= store.Refusing
 		if refusing && (due || !was) {
-			review.Reset(refusingReviewEvery)
+			reconcile.Reset(memoryCheckIntervalWhenFull)
 		} else if due {
-			review.Reset(memoryReviewEvery)
+			reconcile.Reset(memoryCheckInterval)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func (n *Node) exchangeReports() store.Pressure {
 	var overflowed []string
 	for _, e := range n.endpoints {
 		e.mesh.Supervisor().SetMemory(report)
-		for _, peer := range e.mesh.Roster().PeerMemories() {
+		for _, peer := range e.mesh.MemberList().PeerMemories() {
 			if !e.sharesMemoryWith(peer.Name) {
 				continue
 			}
@@ -154,10 +154,10 @@ func (n *Node) exchangeReports() store.Pressure {
 		}
 	}
 	for _, m := range n.regions.memories() {
-		m.Region.Table().ReviewOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
+		m.Region.Table().ReconcileOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
 	}
 	refusals := l.Refusals.Load()
-	refused := l.Reviewed.Swap(refusals) != refusals // a burst may be over before the pressure is read
+	refused := l.Reconciled.Swap(refusals) != refusals // a burst may be over before the pressure is read
 	if refused || max(own, highest) >= store.Refusing {
 		l.RefusedAt.Store(n.local.Now())
 	}
@@ -224,8 +224,8 @@ func (n *Node) Memory() cache.MemoryStatus {
 	})
 	for _, e := range n.endpoints {
 		st.Log += int64(e.log.Memory())
-		if e.orderLog != nil {
-			st.Log += int64(e.orderLog.Memory())
+		if e.replicationLog != nil {
+			st.Log += int64(e.replicationLog.Memory())
 		}
 	}
 	return st
@@ -262,7 +262,7 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 		case used:
 			m.Region.Table().SetRule(settings.Rule(databases...))
 		}
-		m.reviewProtection()
+		m.reconcileProtection()
 		if b := m.hosted.Backing(); b != nil {
 			b.RuleChanged()
 		}
@@ -308,15 +308,15 @@ func (n *Node) applyRules() { n.applyEviction(n.regions.memories()...) }
 func (e *endpoint) sharesMemoryWith(peer string) bool {
 	regions := &e.n.regions
 	hasExact := len(regions.all()) > len(regions.memories())
-	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.order == nil && m.cached.Digest != nil })
+	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.replicator == nil && m.cached.Digest != nil })
 	return hasExact || merges || e.countsAsCopy(peer)
 }
 
 func (e *endpoint) countsAsCopy(peer string) bool {
-	if e.order == nil || !e.order.HasViews() {
+	if e.replicator == nil || !e.replicator.HasViews() {
 		return true
 	}
-	for _, h := range e.order.View().Hosts {
+	for _, h := range e.replicator.View().Hosts {
 		if h.Current && h.Name == peer {
 			return true
 		}

@@ -29,7 +29,7 @@ const vacancyTimeout = 35 * time.Second
 const loadPoll = 10 * time.Millisecond
 
 // awaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
-func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Order) error {
+func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Replicator) error {
 	if e.LoadedNow() {
 		return nil
 	}
@@ -66,14 +66,14 @@ func (n *Node) isWitnessed(e engine) bool {
 	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
 }
 
-func loadTimeout(o *order.Order) time.Duration {
+func loadTimeout(o *order.Replicator) time.Duration {
 	if o != nil && (o.Reads.Interrupted() || o.Loading()) {
 		return vacancyTimeout
 	}
 	return LoadTimeout
 }
 
-func relays(o *order.Order) bool {
+func relays(o *order.Replicator) bool {
 	return o != nil && o.Reads.Relays()
 }
 
@@ -104,11 +104,11 @@ func (m *memoryEngine) LoadedNow() bool {
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.held.Load() || m.Region.Table().Marked() || (m.order != nil && !m.order.Reads.Current()) {
+	if m.starting.Load() || m.held.Load() || m.Region.Table().Marked() || (m.replicator != nil && !m.replicator.Reads.Current()) {
 		return 0
 	}
 	until := int64(mesh.Always)
-	for _, g := range m.gates {
+	for _, g := range m.servingFlags {
 		until = min(until, g.Until())
 	}
 	return until
@@ -119,7 +119,7 @@ func (m *memoryEngine) whyStarting() string {
 	if why := m.ModeRefusal(); why != "" {
 		return why
 	}
-	for _, g := range m.gates {
+	for _, g := range m.servingFlags {
 		if g.Until() == 0 {
 			return "it is being loaded"
 		}
@@ -133,13 +133,13 @@ func (m *memoryEngine) whyStarting() string {
 
 // LoadSignal returns a channel that is closed when the first closed gate may have opened.
 func (m *memoryEngine) LoadSignal() <-chan struct{} {
-	for i, g := range m.gates {
+	for i, g := range m.servingFlags {
 		if g.Until() <= m.n.local.Now() {
-			return m.endpoints[i].mesh.Supervisor().GateOpened()
+			return m.endpoints[i].mesh.Supervisor().ServingStarted()
 		}
 	}
-	if m.order != nil {
-		return m.order.Changed()
+	if m.replicator != nil {
+		return m.replicator.Changed()
 	}
 	return nil
 }
@@ -158,8 +158,8 @@ func (m *memoryEngine) Unready() string {
 			return why
 		}
 	}
-	if m.order != nil {
-		return cmp.Or(m.n.orderedEndpoint().hosts.WhyOrderUnready(), m.cached.StalledDisk())
+	if m.replicator != nil {
+		return cmp.Or(m.n.orderedEndpoint().hosts.WhyDatabasesUnready(), m.cached.StalledDisk())
 	}
 	return m.cached.StalledDisk()
 }
@@ -186,8 +186,8 @@ func (m *memoryEngine) checkMode() {
 func (n *Node) Progress() (sum uint64) {
 	for _, e := range n.endpoints {
 		sum += e.mesh.Supervisor().SyncProgress()
-		if e.order != nil {
-			sum += e.order.Transferred()
+		if e.replicator != nil {
+			sum += e.replicator.Transferred()
 		}
 	}
 	if store := n.persistence.store; store != nil && n.local.Closed.Load() { // earlier, its writes would hide a sync that is stuck

@@ -104,12 +104,12 @@ func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 }
 
 // released reports whether the region follows the log of a view, and so must not change its copy by itself.
-func (m *memoryEngine) released() bool { return m.order != nil && m.endpoints[0].mesh.Released(m) }
+func (m *memoryEngine) released() bool { return m.replicator != nil && m.endpoints[0].mesh.Released(m) }
 
 // ListsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
 func (e *endpoint) ListsAllMembers() bool {
-	merges := func(m *memoryEngine) bool { return m.persists && m.order == nil }
-	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), merges)
+	merges := func(m *memoryEngine) bool { return m.persists && m.replicator == nil }
+	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.bound(), merges)
 }
 
 // storedMembers returns the peers with files that may have to be merged with this node's.
@@ -122,7 +122,7 @@ func (e *endpoint) storedMembers() []repair.StoredMember {
 
 // ForgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
 func (e *endpoint) ForgetHost(name string) {
-	unordered := func(m *memoryEngine) bool { return m.order == nil }
+	unordered := func(m *memoryEngine) bool { return m.replicator == nil }
 	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
 		e.mesh.Forget(name)
 	}
@@ -152,6 +152,6 @@ func (n *Node) Reset(rejoin bool) error { return n.registry.Reset(n.Hosts(), rej
 
 // Acknowledge ends the alerts about partitions, and about a loss in the tier. See package lateral.
 func (n *Node) Acknowledge() ([]cache.Partition, error) {
-	ended, err := n.dbs.Forks.Records.Acknowledge()
+	ended, err := n.dbs.SplitBrains.Records.Acknowledge()
 	return ended, errors.Join(err, n.tier.SetLoss(n.local.Life, ""))
 }

@@ -37,14 +37,14 @@ type memoryEngine struct {
 	Region *region.Region
 
 	// These fields do not change after openMemory.
-	n           *Node
-	endpoints   []*endpoint  // not empty unless the region is local
-	gates       []*mesh.Gate // in a replicated region, gates[i] belongs to endpoints[i]; else empty
-	shrinkEvery time.Duration
-	persists    bool         // it has a journal
-	order       *order.Order // nil unless the region is ordered; see orderedEngine
-	db          *db.DB       // nil for a cache region; see database.go
-	tx          *db.Tx       // nil unless transactions write to db in place
+	n            *Node
+	endpoints    []*endpoint         // not empty unless the region is local
+	servingFlags []*mesh.ServingFlag // in a replicated region, gates[i] belongs to endpoints[i]; else empty
+	shrinkEvery  time.Duration
+	persists     bool              // it has a journal
+	replicator   *order.Replicator // nil unless the region is ordered; see orderedEngine
+	db           *db.DB            // nil for a cache region; see database.go
+	tx           *db.Tx            // nil unless transactions write to db in place
 
 	merger   atomic.Pointer[string] // see merges; the name of such a peer, or nil
 	choosing sync.Mutex             // held to set merger
@@ -74,7 +74,7 @@ func removes(op cache.Op) bool {
 
 func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
 	if await && !m.LoadedNow() && !m.n.local.Closed.Load() {
-		if err := m.n.awaitLoaded(ctx, m, m.order); err != nil {
+		if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 			return rep, err
 		}
 	}
@@ -179,7 +179,7 @@ func (m *memoryEngine) Writable() bool {
 
 // Outdated ignores the peers of a region that is ordered or not replicated, since the older ones are sent no values.
 func (m *memoryEngine) Outdated() string {
-	if m.cached.Digest == nil || m.order != nil {
+	if m.cached.Digest == nil || m.replicator != nil {
 		return ""
 	}
 	for _, e := range m.endpoints {
@@ -226,7 +226,7 @@ func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.direct(
 
 // Mode is that of the region, to which an ordered one is a replicated one.
 func (m *memoryEngine) Mode() coherence.Mode {
-	if m.order != nil {
+	if m.replicator != nil {
 		return coherence.Ordered
 	}
 	return m.Region.Mode()
@@ -269,7 +269,7 @@ func (m *memoryEngine) Digest() *converge.Digest {
 
 // Empty is that of mesh.Region.
 func (m *memoryEngine) Empty() bool {
-	if m.order == nil {
+	if m.replicator == nil {
 		return m.cached.Digest.Root().IsZero()
 	}
 	return m.Region.Table().Size() == 0 && len(m.Region.Dataset().History.Ranges()) == 0
@@ -277,7 +277,7 @@ func (m *memoryEngine) Empty() bool {
 
 // summary is equal on equal replicas. A database keeps no digest unless a peer merges, and is compared by its content.
 func (m *memoryEngine) summary() converge.Sum {
-	if m.order == nil || m.merges() {
+	if m.replicator == nil || m.merges() {
 		return m.Digest().Root()
 	}
 	return converge.Sum{m.Region.Table().Fingerprint()}

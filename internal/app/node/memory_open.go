@@ -52,7 +52,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
-		m.order = m.endpoints[0].order
+		m.replicator = m.endpoints[0].replicator
 	}
 
 	var digest merge.Digest // stays a nil interface where there is none
@@ -61,7 +61,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.cached.Digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].Net.Cluster()))
 		digest = m.cached.Digest
 		for _, e := range m.endpoints {
-			m.gates = append(m.gates, e.mesh.Supervisor().Gate(c.Name))
+			m.servingFlags = append(m.servingFlags, e.mesh.Supervisor().ServingFlag(c.Name))
 		}
 	}
 	var err error
@@ -81,14 +81,14 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	s.Flushing = m.beginFlush
 	m.cached.AskMembers(&s, cache.Acks(c.Acks))
 	s.Renews = m.renews
-	if m.order != nil {
+	if m.replicator != nil {
 		s.Stable, s.Direct = m.orderedStable, nil
 	}
 	m.bind(c, &s, mode)
-	if m.order != nil || len(s.Auxiliaries) == 0 {
-		s.Mirror, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
+	if m.replicator != nil || len(s.Auxiliaries) == 0 {
+		s.RegionAdapter, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
 	}
-	m.hosted.Mirror, m.hosted.Set, m.hosted.Order = m, &n.dbs, m.order
+	m.hosted.RegionAdapter, m.hosted.Set, m.hosted.Replicator = m, &n.dbs, m.replicator
 	m.hosted.HasDisks, m.hosted.HasRemotes = len(m.cached.Disks) > 0, len(m.cached.Tiers) > 0
 	s.Pinned = m.pinnedHook()
 	m.Region, err = region.New(s, &n.local.Clock, digest)
@@ -102,7 +102,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	declared := c.Where != ccf.Pos{} && c.Where != n.local.CCF.Default.Where
 	m.forJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
 	m.chooseEngine()
-	if s.Mirror != nil {
+	if s.RegionAdapter != nil {
 		m.openDatabase(files)
 	}
 	m.hosted.Keys, m.hosted.DB = m.Region.Dataset(), m.db
@@ -120,7 +120,7 @@ func (m *memoryEngine) openJournal(c *ccf.Region, mode coherence.Mode) *persist.
 	m.persists = c.Persist && !mode.Invalidated() && m.cached.Observed == "" && n.persistence.store != nil
 	m.cached.FromFiles = m.persists && n.persistence.found
 	switch {
-	case m.persists && m.order != nil:
+	case m.persists && m.replicator != nil:
 		return n.persistence.store.OrderedJournal(n.storedName(c.Name, true), journal.ChangesContent)
 	case m.persists:
 		return n.persistence.store.Journal(c.Name)
@@ -130,7 +130,7 @@ func (m *memoryEngine) openJournal(c *ccf.Region, mode coherence.Mode) *persist.
 
 // chooseEndpoints notes the region's lateral auxiliaries, and returns the mode that they give it.
 func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
-	var gates []region.Gates
+	var gates []region.Filters
 	for _, name := range c.Auxiliaries {
 		e := m.n.endpoint(name)
 		if e == nil {
@@ -138,7 +138,7 @@ func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
 		}
 		m.endpoints = append(m.endpoints, e)
 		m.cached.Endpoints = append(m.cached.Endpoints, &e.Peers)
-		gates = append(gates, cached.GatesOf(e.c, c))
+		gates = append(gates, cached.FiltersOf(e.c, c))
 		if e.c.ListenOnly {
 			m.cached.Observed = e.name
 		}
@@ -159,8 +159,8 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			d := m.cached.OpenDisk(&a, s, mode, !c.DiskUpdate, m.diskProtection, m.noteDiskLoss)
 			m.cached.Disks = append(m.cached.Disks, d)
 			to.Kind, to.Aux = cache.Disk, d
-			to.Gates = region.Gates{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
-		case server != nil && server.Config.Backing && m.order != nil && m.cached.UseRemote:
+			to.Filters = region.Filters{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
+		case server != nil && server.Config.Backing && m.replicator != nil && m.cached.UseRemote:
 			if name != n.tier.OfFile.Auxiliary {
 				m.hosted.OwnBacking = name
 			}
@@ -170,12 +170,12 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			m.cached.Tiers = append(m.cached.Tiers, t)
 			to.Kind, to.Aux = cache.RemoteTier, t
 			to.MergesMembers = true
-			to.Gates = region.Gates{UseRemote: c.UseRemote}
+			to.Filters = region.Filters{UseRemote: c.UseRemote}
 		case e != nil:
 			to.Kind, to.Aux = cache.Lateral, e.Auxiliary(m.cached.Session)
-			to.Gates = cached.GatesOf(e.c, c)
-			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.Fetcher, databaseLog{m.order, e.mesh, m}, e.orderLog}, false
+			to.Filters = cached.FiltersOf(e.c, c)
+			if m.replicator != nil {
+				to.Aux, to.AllowGet = orderedLog{e.Fetcher, databaseLog{m.replicator, e.mesh, m}, e.replicationLog}, false
 			}
 			if m.cached.Session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false

@@ -90,7 +90,7 @@ type cacheView interface {
 	Known(now int64, key string) cache.Known
 	Gap() int
 	HoldKey(ctx context.Context, key string) (release func(), err error)
-	AwaitDisks(patience time.Duration)
+	AwaitDisks(maxWait time.Duration)
 	ExportDisks(to journal.Output) error
 }
 

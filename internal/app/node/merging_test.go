@@ -53,7 +53,7 @@ func withLayer(c *cluster.Cluster) (list []string) {
 func TestDefaultClusterBuildsNoMergeLayer(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		work := func(when string) {
-			client := c.Client(c.Followers()[0])
+			client := c.Client(c.Replicas()[0])
 			client.Run("SET a 1", "FLUSHDB", "SET brief 1 PX 10", "HSET h f 1 g 2", "HPEXPIRE h 10 FIELDS 1 f", "RPUSH l 1 2", "SETBIT b 9 1",
 				"WATCH b", "MULTI", "DEL b", "RENAME l m", "EXEC", "KEYS *", "SCAN 0", "INFO", "SET long 1 EX 9999", "SELECT 1", "SET a 1")
 			time.Sleep(time.Minute)
@@ -76,7 +76,7 @@ func TestDefaultClusterBuildsNoMergeLayer(t *testing.T) {
 
 func TestOnlyASharedDatabaseMerges(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		client := c.Client(c.Followers()[0])
+		client := c.Client(c.Replicas()[0])
 		client.Run("SET a 1", "SELECT 1", "SET k v")
 		peer := openCacheNode(c, "jcs.region.RespDB1=LTCP\njcs.region.RespDB1.cacheattributes.Mode=replicate\n")
 		time.Sleep(5 * time.Second)

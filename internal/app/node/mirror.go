@@ -23,7 +23,7 @@ import (
 )
 
 func (e *endpoint) orderedRegions() []*memoryEngine {
-	return slices.DeleteFunc(slices.Clone(e.n.regions.memories()), func(m *memoryEngine) bool { return m.order == nil })
+	return slices.DeleteFunc(slices.Clone(e.n.regions.memories()), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 // orderedRegion returns a region of the log, or nil if this node gives it another mode. Any current copy may
@@ -62,7 +62,7 @@ func (e *endpoint) CheckShared(name string) error {
 
 func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 	if m.diskProtection() != disk.ProtectNone {
-		m.cached.AwaitDisks(diskPatience)
+		m.cached.AwaitDisks(diskTimeout)
 	}
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
@@ -87,13 +87,13 @@ func (m *memoryEngine) HoldsOnlyTheLog() bool {
 func (m *memoryEngine) DropKeys() {
 	m.endpoints[0].Repairer.WithdrawCoverage(m.Region.Name())
 	m.db.Reset()
-	region.Mirror{Region: m.Region}.Rewind()
+	region.RegionAdapter{Region: m.Region}.Rewind()
 	m.cached.WipeDisks()
 	m.diskLoss.Store(noLoss)
 }
 
-func (m *memoryEngine) IsOnlyAck() bool        { return !m.cached.Session && !m.cached.Through() }
-func (m *memoryEngine) OwnImage() images.Image { return m.cached.NewImage() }
+func (m *memoryEngine) IsOnlyAck() bool              { return !m.cached.Session && !m.cached.Through() }
+func (m *memoryEngine) OwnSnapshot() images.Snapshot { return m.cached.NewSnapshot() }
 
 func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts bool) {
 	var bound region.Backing // stays a nil interface without a tier
@@ -116,13 +116,13 @@ func (e *endpoint) Redact(key string) string              { return merge.Redacte
 func (e *endpoint) Cleared()                              { e.n.rewind() }
 
 func databaseIn(m *memoryEngine) *hosted.Database {
-	if m == nil || m.order == nil {
+	if m == nil || m.replicator == nil {
 		return nil
 	}
 	return &m.hosted
 }
 
-func (e *endpoint) Refilled() {
+func (e *endpoint) FullSyncDone() {
 	if e.n.anyMerges() {
 		e.Repairer.Compare()
 	}
@@ -130,7 +130,7 @@ func (e *endpoint) Refilled() {
 
 // AddOrdered adds the writes of the order's log to a coverage, and reports whether this copy has them all.
 func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
-	return m.order != nil && m.order.HasViews() && m.n.dbs.Coverage.AddTo(coverage)
+	return m.replicator != nil && m.replicator.HasViews() && m.n.dbs.Coverage.AddTo(coverage)
 }
 
 // MayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that

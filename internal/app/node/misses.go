@@ -56,7 +56,7 @@ func (m *memoryEngine) Load(ctx context.Context, key string, from cached.Source)
 	if m.n.local.Closed.Load() {
 		return cache.Element{}, cache.ErrClosed
 	}
-	if err := m.n.awaitLoaded(ctx, m, m.order); err != nil {
+	if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 		return loadUncached(ctx, key, from, err)
 	}
 	return m.cached.LoadShared(ctx, key, from)
@@ -86,7 +86,7 @@ func (m *memoryEngine) Invalidate(ctx context.Context, removal cache.Command) er
 
 // NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
 func (m *memoryEngine) NeedsPrimary() bool {
-	if m.order == nil || !m.hosted.HasTiers() || !m.order.Follows() {
+	if m.replicator == nil || !m.hosted.HasTiers() || !m.replicator.Follows() {
 		return false
 	}
 	return len(m.cached.Tiers) > 0 || m.hosted.Backing() != nil || m.db.DroppedPartial() || slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool {
@@ -96,6 +96,6 @@ func (m *memoryEngine) NeedsPrimary() bool {
 }
 
 func (m *memoryEngine) findAtPrimary(ctx context.Context, key string) (cache.Element, bool, error) {
-	rep, err := commands.Forward(ctx, m.order, m.Region.Name(), &cache.Command{Op: cache.Get, Key: key})
+	rep, err := commands.Forward(ctx, m.replicator, m.Region.Name(), &cache.Command{Op: cache.Get, Key: key})
 	return rep.Element, rep.Found, err
 }

@@ -138,7 +138,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		c.MaxMemory = *n.local.CCF.MaxMemory
 	}
 	n.openPersistence(c.MaxMemory)
-	n.dbs.OpenForks(n.reportFork)
+	n.dbs.OpenSplitBrains(n.reportSplitBrain)
 	for _, a := range n.local.CCF.Auxiliaries {
 		if a.Lateral == nil {
 			continue
@@ -163,7 +163,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		err = n.openRegions()
 	}
 	if err == nil {
-		err = n.openOrder()
+		err = n.openReplicator()
 	}
 	if err == nil {
 		err = n.beginLoad(ctx)
@@ -190,7 +190,7 @@ func (n *Node) connectParts() {
 		n.tier.Compact = n.persistence.store.Compact
 	}
 	n.connectExact()
-	n.importer = ingest.Writer{Process: &n.local, Order: n.Order(), Held: n.holds, Prepare: n.prepareBatch,
+	n.importer = ingest.Writer{Process: &n.local, Replicator: n.Replicator(), Held: n.holds, Prepare: n.prepareBatch,
 		Region: func(name string) ingest.Region { return n.regions.lookup(name) }}
 }
 
@@ -244,9 +244,9 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
-	g.Go(func() error { n.spreadForks(ctx); return nil })
+	g.Go(func() error { n.spreadSplitBrains(ctx); return nil })
 	g.Go(func() error { n.keepShared(ctx); return nil })
-	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Order()); return nil })
+	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Replicator()); return nil })
 	g.Go(func() error { n.tier.Follow(ctx); return nil })
 	g.Go(func() error { n.tier.Steer(ctx); return nil })
 	g.Go(func() error { n.sendUses(ctx); return nil })
@@ -271,7 +271,7 @@ func (n *Node) Close() error {
 	n.local.AwaitFiles() // its error is that of the node
 	if !n.local.Stopping.Swap(true) {
 		n.tier.Drain()
-		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveOrder())
+		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveReplication())
 		left = n.drain()
 		n.stop()
 	}
@@ -286,7 +286,7 @@ func (n *Node) Done() <-chan struct{} { return n.local.Done }
 // Barrier returns when every linked peer has applied what was written on this
 // node before the call, or when ctx ends.
 func (n *Node) Barrier(ctx context.Context) error {
-	if o := n.Order(); o != nil {
+	if o := n.Replicator(); o != nil {
 		if err := o.AwaitWrites(ctx); err != nil {
 			return err
 		}

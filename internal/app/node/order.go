@@ -39,22 +39,22 @@ func (e *endpoint) orderedFiles() *persist.Store {
 	return e.n.persistence.store
 }
 
-// openOrder precedes loadFiles.
-func (n *Node) openOrder() error {
+// openReplicator precedes loadFiles.
+func (n *Node) openReplicator() error {
 	e := n.orderedEndpoint()
 	if e == nil {
 		return nil
 	}
 	h := order.Host{
 		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
-		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.orderLog,
+		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.replicationLog,
 		Spare: n.local.Limiter.Spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
 		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.awaitedByFounder, Room: n.dbs.Room, LacksRoom: n.local.Limiter.LacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkRoom
 	if n.local.Limiter.Heap == nil { // an application may be loading a value at any time, and that stays on its node
-		e.order.NoteOwnValue()
+		e.replicator.NoteOwnValue()
 	}
 	if e.c.Light {
 		h.Light = hosted.LightCopy{Set: &n.dbs}
@@ -66,7 +66,7 @@ func (n *Node) openOrder() error {
 		h.Resolved = e.Net.Discoverer.Resolved
 	}
 	for _, r := range e.orderedConfigs() {
-		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
+		h.MaxRestartWait, h.AckTimeout = max(h.MaxRestartWait, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
 	}
 	if store := e.orderedFiles(); store != nil {
 		path := filepath.Join(n.local.DataDir(), hosts.ViewFile)
@@ -89,12 +89,12 @@ func (n *Node) openOrder() error {
 		h.FilesLag = func() bool { return store.Status().Lagging }
 		h.Merged = e.hosts.HasMergedFiles()
 	}
-	e.order.Open(h)
+	e.replicator.Open(h)
 	return nil
 }
 
-// startOrder follows loadFiles.
-func (n *Node) startOrder() {
+// startReplicator follows loadFiles.
+func (n *Node) startReplicator() {
 	e, p := n.orderedEndpoint(), &n.persistence
 	if e == nil {
 		return
@@ -103,13 +103,13 @@ func (n *Node) startOrder() {
 	if e.orderedFiles() != nil {
 		r = order.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
 			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
-		n.dbs.Forks.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
+		n.dbs.SplitBrains.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
 	}
-	if e.orderedFiles() != nil && !e.order.HasViews() { // so the endpoint is not running yet
+	if e.orderedFiles() != nil && !e.replicator.HasViews() { // so the endpoint is not running yet
 		e.hosts.LostView = (e.hadRecord || p.mark != "") && len(e.hosts.StartMembership().Peers) > 0
 	}
 	e.relink()
-	e.order.Start(r)
+	e.replicator.Start(r)
 }
 
 // lostAtRestart reports whether the ordered regions may have had keys that the files have not brought back.
@@ -121,18 +121,18 @@ func (e *endpoint) lostAtRestart() bool {
 // orderedStable is region.Settings.Stable.
 func (e *endpoint) orderedStable(merges bool) uint64 {
 	switch {
-	case !e.order.HasViews():
+	case !e.replicator.HasViews():
 		return e.mesh.Stable()
 	case merges:
-		return min(e.mesh.Stable(), e.order.Ticks.Settled())
+		return min(e.mesh.Stable(), e.replicator.Ticks.Settled())
 	}
-	return e.order.Ticks.Settled()
+	return e.replicator.Ticks.Settled()
 }
 
 // awaitedByFounder is order.Host.Awaits. Files without a view do not say which host has written last, so all
 // that they record have to be compared.
 func (e *endpoint) awaitedByFounder() string {
-	if refusal := e.mesh.Roster().Refusal(); refusal != "" {
+	if refusal := e.mesh.MemberList().Refusal(); refusal != "" {
 		return refusal
 	}
 	// No host can reach a standalone node, such as the one that reads a directory for lateral restore.

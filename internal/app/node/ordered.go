@@ -26,16 +26,16 @@ import (
 // on the primary (package order). Reads are those of its memoryEngine.
 type orderedEngine struct{ *memoryEngine }
 
-// Order returns the order of the node's ordered regions, or nil if it can have none.
-func (n *Node) Order() *order.Order {
+// Replicator returns the order of the node's ordered regions, or nil if it can have none.
+func (n *Node) Replicator() *order.Replicator {
 	if e := n.orderedEndpoint(); e != nil {
-		return e.order
+		return e.replicator
 	}
 	return nil
 }
 
 func (n *Node) orderedEndpoint() *endpoint {
-	i := slices.IndexFunc(n.endpoints, func(e *endpoint) bool { return e.order != nil })
+	i := slices.IndexFunc(n.endpoints, func(e *endpoint) bool { return e.replicator != nil })
 	if i < 0 {
 		return nil
 	}
@@ -82,7 +82,7 @@ func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 	if x.n.local.Closed.Load() {
 		return cache.ErrClosed
 	}
-	if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.order); err != nil {
+	if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.replicator); err != nil {
 		return err
 	}
 	if err := x.Validate(*c); err != nil {
@@ -141,21 +141,21 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 
 // Unwritable leaves an obstacle to the condition that reports it once for all regions.
 func (x orderedEngine) Unwritable() string {
-	st := x.order.Status()
+	st := x.replicator.Status()
 	if st.Obstacle != "" || x.n.orderedEndpoint().hosts.IsUnadmitted() {
 		return ""
 	}
 	return st.Problem
 }
 
-// orderStatus is nil until the node has an ordered region.
-func (n *Node) orderStatus() *cache.OrderStatus {
-	if !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.order != nil }) {
+// replicationStatus is nil until the node has an ordered region.
+func (n *Node) replicationStatus() *cache.OrderStatus {
+	if !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.replicator != nil }) {
 		return nil
 	}
 	e := n.orderedEndpoint()
-	st := e.order.Status()
-	st.Endpoint, st.Partitions = e.name, n.dbs.Forks.Records.List(n.local.Host+"/"+n.local.Service)
+	st := e.replicator.Status()
+	st.Endpoint, st.Partitions = e.name, n.dbs.SplitBrains.Records.List(n.local.Host+"/"+n.local.Service)
 	st.TierLoss, _ = n.shared.Get(tiers.LossSetting)
 	st.Resetting, st.Brought = n.registry.Recorder.Resetting.Load(), n.broughtSettings()
 	if obstacle, problem := e.hosts.WhyUnadmitted(); obstacle != "" {
@@ -179,11 +179,11 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 	}
 	for range maxRereads {
 		if await && !x.LoadedNow() && !x.n.local.Closed.Load() {
-			if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.order); err != nil {
+			if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.replicator); err != nil {
 				return cache.Reply{}, err
 			}
 			if !x.LoadedNow() {
-				return commands.Forward(ctx, x.order, x.Region.Name(), &c)
+				return commands.Forward(ctx, x.replicator, x.Region.Name(), &c)
 			}
 		}
 		rep, err = x.readHere(ctx, c, false)
@@ -191,7 +191,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 		if err != nil || ticket == 0 {
 			return rep, err
 		}
-		err = x.order.AwaitRead(ctx, ticket)
+		err = x.replicator.AwaitRead(ctx, ticket)
 		if err == nil {
 			return rep, nil
 		}
@@ -201,7 +201,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 
 // readHere sees no part of a group or a transaction.
 func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	x.order.Executor.AwaitWhole()
+	x.replicator.Executor.AwaitWhole()
 	if store.Writes(c.Op) || await { // it stays on this node, or must not wait under the gate
 		return x.memoryEngine.Execute(ctx, c, await)
 	}
@@ -215,9 +215,9 @@ func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool
 
 func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
 	if read.Op == cache.Get || read.Op == cache.Touch {
-		return x.order.Reads.Uncommitted(read.Key)
+		return x.replicator.Reads.Uncommitted(read.Key)
 	}
-	return x.order.Reads.UncommittedAny()
+	return x.replicator.Reads.UncommittedAny()
 }
 
 // Load gives the region LoadTimeout, as the source is a better choice than a long wait.
@@ -234,8 +234,8 @@ func (x orderedEngine) Load(ctx context.Context, key string, from cached.Source)
 		return loadUncached(ctx, key, from, errors.Join(cache.ErrLoading, err))
 	}
 	e, err := x.memoryEngine.Load(ctx, key, from)
-	if ticket := x.order.Reads.Uncommitted(key); err == nil && ticket != 0 { // it may have found a write that came meanwhile
-		err = x.order.AwaitRead(ctx, ticket)
+	if ticket := x.replicator.Reads.Uncommitted(key); err == nil && ticket != 0 { // it may have found a write that came meanwhile
+		err = x.replicator.AwaitRead(ctx, ticket)
 	}
 	return e, err
 }

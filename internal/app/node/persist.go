@@ -64,8 +64,8 @@ func (n *Node) Atomic() func(open bool) {
 // Persists is that of repair.PersistentRegion.
 func (m *memoryEngine) Persists() bool { return m.persists }
 
-// Refillable is that of repair.PersistentRegion.
-func (m *memoryEngine) Refillable() bool { return m.persists && len(m.endpoints) == 1 }
+// CanFullSync is that of repair.PersistentRegion.
+func (m *memoryEngine) CanFullSync() bool { return m.persists && len(m.endpoints) == 1 }
 
 // SetFilesAside is that of repair.PersistentRegion.
 func (m *memoryEngine) SetFilesAside(end time.Time) {
@@ -98,30 +98,30 @@ func (n *Node) persistBytes() (sum int64) {
 // A snapshotOutput keeps transactions out during each step, since they write in place.
 type snapshotOutput struct {
 	*persist.Snapshot
-	gate *gate.Gate // nil without ordered regions
+	commandLock *gate.Lock // nil without ordered regions
 }
 
 func (s snapshotOutput) Begin(string) {
-	if s.gate != nil {
-		s.gate.RLock()
+	if s.commandLock != nil {
+		s.commandLock.RLock()
 	}
 }
 
 func (s snapshotOutput) End() {
-	if s.gate != nil {
-		s.gate.RUnlock()
+	if s.commandLock != nil {
+		s.commandLock.RUnlock()
 	}
 }
 
 func (n *Node) snapshot(s *persist.Snapshot) error {
 	to := snapshotOutput{Snapshot: s}
-	if o := n.Order(); o != nil {
-		to.gate = o.Gate()
+	if o := n.Replicator(); o != nil {
+		to.commandLock = o.CommandLock()
 	}
 	pass := n.dbs.Copies.Begin()
 	defer pass.Close()
 	for _, m := range n.persistent() {
-		if err := s.Region(n.storedName(m.Region.Name(), m.order != nil)); err != nil {
+		if err := s.Region(n.storedName(m.Region.Name(), m.replicator != nil)); err != nil {
 			return err
 		}
 		if err := m.hosted.Export(to, m.keepsTombstones()); err != nil {
@@ -136,7 +136,7 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 		if !m.persists {
 			continue
 		}
-		if err := s.Region(n.storedName(m.Region.Name(), m.order != nil)); err != nil {
+		if err := s.Region(n.storedName(m.Region.Name(), m.replicator != nil)); err != nil {
 			return err
 		}
 		if err := copied.From.ExportElements(to, copied.Element); err != nil {
@@ -208,7 +208,7 @@ func (n *Node) closePersistence() error {
 	for _, m := range n.persistent() {
 		m.cached.Kept.Store(true)
 	}
-	if o := n.Order(); o != nil {
+	if o := n.Replicator(); o != nil {
 		o.Views.FilesClosed()
 	}
 	n.dbs.SaveBacklog()

@@ -38,7 +38,7 @@ func (r restoring) Restore(kind byte, c *cache.Change) error {
 	if err := r.m.hosted.RestoreBacking(kind, c); err != nil {
 		return err
 	}
-	if r.m.order != nil {
+	if r.m.replicator != nil {
 		r.m.n.dbs.NoteOrdered(&c.Element)
 		p := &r.m.n.persistence
 		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
@@ -101,7 +101,7 @@ func (n *Node) loadFiles() error {
 	keys := 0
 	for _, m := range n.persistent() {
 		m.Region.EndRestore(n.local.Now())
-		m.expiryDue = m.order != nil
+		m.expiryDue = m.replicator != nil
 		keys += m.Region.Len()
 		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
 			p.store.Compact()

@@ -31,9 +31,9 @@ type Region struct {
 	// hits is the engine's memory, for the lookups below. They are direct calls, because an
 	// interface would cost time on every hit and move the caller's key to the heap. If the engine
 	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
-	hits    *memoryEngine
-	group   *groups.Region               // nil unless the region is exact
-	carrier atomic.Pointer[memoryEngine] // the last that was opened for group
+	hits        *memoryEngine
+	group       *groups.Region               // nil unless the region is exact
+	tempReplica atomic.Pointer[memoryEngine] // the last that was opened for group
 }
 
 // Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
@@ -52,12 +52,12 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	if m.cached.Outage != nil && m.cached.BypassAt(now) {
 		return "", nil, store.UseGet, true
 	}
-	if m.order != nil {
-		m.order.Executor.AwaitWhole()
+	if m.replicator != nil {
+		m.replicator.Executor.AwaitWhole()
 	}
 	mark := m.tx.Mark()
 	bytes, held, result = m.Region.Read(now, key)
-	if m.order != nil && (m.order.Reads.Uncommitted(key) != 0 || m.tx.Touched(mark, key)) {
+	if m.replicator != nil && (m.replicator.Reads.Uncommitted(key) != 0 || m.tx.Touched(mark, key)) {
 		return "", nil, store.UseGet, false
 	}
 	return bytes, held, result, true
@@ -112,7 +112,7 @@ func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []
 
 // Committed reports whether what Get has just returned for a key may be shown.
 func (r *Region) Committed(key string) bool {
-	return r.hits == nil || r.hits.order == nil || r.hits.order.Reads.Uncommitted(key) == 0
+	return r.hits == nil || r.hits.replicator == nil || r.hits.replicator.Reads.Uncommitted(key) == 0
 }
 
 // Warm prefetches what Get and Do need for some keys.
@@ -236,11 +236,11 @@ func (r *Region) Database() *db.DB {
 }
 
 // ordering returns the order of an ordered region, and else nil.
-func (r *Region) ordering() *order.Order {
+func (r *Region) ordering() *order.Replicator {
 	if r.hits == nil {
 		return nil
 	}
-	return r.hits.order
+	return r.hits.replicator
 }
 
 // replica returns what an endpoint applies its peers' changes to, or nil if it ignores them. An exact region is
@@ -252,15 +252,15 @@ func (r *Region) replica(e *endpoint) *memoryEngine {
 	if r.group == nil || r.group.Endpoint != &e.Net {
 		return nil
 	}
-	carrier := r.group.Carry()
-	if carrier == nil {
+	tempReplica := r.group.Carry()
+	if tempReplica == nil {
 		return nil
 	}
-	return r.carrier.Load()
+	return r.tempReplica.Load()
 }
 
-// MeanLifetime estimates how long the elements that expire have left. It is 0 if its sample has none.
-func (r *Region) MeanLifetime() time.Duration {
+// MeanTTL estimates how long the elements that expire have left. It is 0 if its sample has none.
+func (r *Region) MeanTTL() time.Duration {
 	const sample = 200
 	now := r.n.local.Now()
 	keys, _ := r.Scan(now, 0, sample) // they are in the order of their hashes

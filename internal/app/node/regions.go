@@ -93,7 +93,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	m.starting.Store(m.cached.Digest != nil) // an empty replica is not the cluster's data
 	next.memories = withSorted(next.memories, m)
 	r := &Region{engine: m, n: rs.n, hits: m}
-	if m.order != nil {
+	if m.replicator != nil {
 		r.engine = orderedEngine{m}
 	}
 	rs.publish(&next, r)

@@ -20,10 +20,10 @@ func (e *endpoint) serveRequests() {
 		}
 		return nil
 	}
-	e.order.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.local.Life, e.order, r, find) })
-	e.order.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, e.n.importer.WriteAsPrimary) })
-	e.order.Executor.Handle(order.Tiers, e.n.tier.Serve)
-	e.order.Executor.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
+	e.replicator.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.local.Life, e.replicator, r, find) })
+	e.replicator.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, e.n.importer.WriteAsPrimary) })
+	e.replicator.Executor.Handle(order.Tiers, e.n.tier.Serve)
+	e.replicator.Executor.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 
 // copyForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of
@@ -71,13 +71,13 @@ func (r requestCopy) Read(ctx context.Context, c cache.Command) (cache.Reply, er
 	return r.m.n.regions.lookup(r.m.Region.Name()).Do(ctx, &c)
 }
 
-func (r requestCopy) Awaits() bool { return r.m.order == nil || r.m.cached.Through() }
+func (r requestCopy) Awaits() bool { return r.m.replicator == nil || r.m.cached.Through() }
 
 // barrierTime bounds the wait for the peers of a region that the primary only replicates.
 const barrierTime = time.Second
 
 func (r requestCopy) AwaitWrites(ctx context.Context) error {
-	if r.m.order == nil { // the origin is to read its own write
+	if r.m.replicator == nil { // the origin is to read its own write
 		r.m.cached.AwaitPeers(ctx, barrierTime)
 	}
 	return r.m.cached.Written(ctx)

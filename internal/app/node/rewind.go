@@ -35,7 +35,7 @@ func (n *Node) aheadTooFar() (d time.Duration) {
 // mayRewind reports whether stamps are too far ahead of a clock that is known to be right. Those of the order's log
 // stay as they are, so the clock cannot go back behind them.
 func (n *Node) mayRewind(now, by int64) bool {
-	if o := n.Order(); o != nil && o.HasViews() && (o.Acts() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
+	if o := n.Replicator(); o != nil && o.HasViews() && (o.Acts() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
 		return false
 	}
 	if n.local.Time.IsDetached() {
@@ -91,12 +91,12 @@ func (n *Node) rewind() {
 }
 
 func (n *Node) isAllOrdered() bool {
-	return !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.order == nil })
+	return !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 func (n *Node) restartStamps(now int64) {
 	n.local.Clock.Restart(now)
-	if o := n.Order(); o != nil && o.HasViews() {
+	if o := n.Replicator(); o != nil && o.HasViews() {
 		n.local.Clock.Reached(n.dbs.Newest.Load() + 1)
 	}
 }

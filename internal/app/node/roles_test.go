@@ -69,12 +69,12 @@ func exchangeFrames(t *testing.T, table []mesh.Frame, r role.Role) {
 		}
 	}
 	meshtest.Join(t, stations...)
-	stations[0].Roster().Links()[0].SetRole(r)
+	stations[0].MemberList().Links()[0].SetRole(r)
 	want := map[string]bool{}
 	for _, f := range table {
 		frame := mesh.AppendFrame(nil, f.Type, nil)
 		for _, s := range stations {
-			out := &s.Roster().Links()[0].Out
+			out := &s.MemberList().Links()[0].Out
 			out.Queue(frame)
 			out.Offer(frame, 1000)
 			out.SendUrgent([][]byte{frame})

@@ -32,11 +32,11 @@ func (e *endpoint) registerRotation() {
 }
 
 func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
-	if e.order == nil || !e.order.HasViews() {
+	if e.replicator == nil || !e.replicator.HasViews() {
 		return nil, false
 	}
-	leads, self := e.order.Acts() && e.order.Reads.Current(), e.order.Self()
-	for _, h := range slices.Concat(e.order.View().Hosts, e.order.Grants.LinkedLights()) {
+	leads, self := e.replicator.Acts() && e.replicator.Reads.Current(), e.replicator.Self()
+	for _, h := range slices.Concat(e.replicator.View().Hosts, e.replicator.Grants.LinkedLights()) {
 		if h.ID != self {
 			hosts = append(hosts, rotation.Host{Name: h.Name, Process: h.Process})
 		}

@@ -90,7 +90,7 @@ func TestMissAsksPeers(t *testing.T) {
 
 // What is over its lifetime when all peers have answered is not found, although the
 // one that has it answered in time.
-func TestMissWaitsPastLifetime(t *testing.T) {
+func TestMissWaitsPastTTL(t *testing.T) {
 	for _, life := range []time.Duration{4 * far, 2*far - 5*time.Millisecond} {
 		inBubble(t, func(c *services) {
 			a := cache.DefaultAttributes

@@ -48,15 +48,15 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	case e == nil:
 		return nil
 	case e.hosts.IsUnadmitted() && len(e.orderedRegions()) > 0, e.hosts.IsRemoved():
-		return errors.New(e.order.Unready())
-	case !e.order.HasViews():
+		return errors.New(e.replicator.Unready())
+	case !e.replicator.HasViews():
 		return nil
 	}
-	return e.order.Calls.Barrier(ctx)
+	return e.replicator.Calls.Barrier(ctx)
 }
 
 func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
-	o := n.Order()
+	o := n.Replicator()
 	if o == nil || !o.HasViews() {
 		return nil, nil
 	}
@@ -133,7 +133,7 @@ func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Settings(
 
 func (n *Node) awaitsCluster() bool {
 	e := n.orderedEndpoint()
-	return e != nil && len(e.c.InvitedBy) > 0 && !e.order.HasViews()
+	return e != nil && len(e.c.InvitedBy) > 0 && !e.replicator.HasViews()
 }
 
 func (n *Node) awaitsFounding() bool {
@@ -151,8 +151,8 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 	if brought, _ := n.shared.Brought(); len(brought) == 0 || e == nil {
 		return nil
 	}
-	again = e.order.Changed()
-	v := e.order.View()
+	again = e.replicator.Changed()
+	v := e.replicator.View()
 	if v == nil {
 		return again
 	}

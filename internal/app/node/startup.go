@@ -28,16 +28,16 @@ const quickLoad = 50 * time.Millisecond
 // beginLoad returns when the files have been read, unless the node may link meanwhile.
 func (n *Node) beginLoad(ctx context.Context) error {
 	filesRead, linksFirst := ctx.Value(linkFirstKey{}).(func())
-	var patience <-chan time.Time
+	var maxWait <-chan time.Time
 	if linksFirst && n.mayLinkFirst() {
-		patience = time.After(quickLoad)
+		maxWait = time.After(quickLoad)
 	}
 	s := &n.local.Startup
 	go func() {
 		defer close(s.Done)
 		s.Err = n.loadFiles()
 		if s.Err == nil {
-			n.startOrder()
+			n.startReplicator()
 		}
 		if linksFirst {
 			filesRead()
@@ -46,7 +46,7 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	select {
 	case <-s.Done:
 		return s.Err
-	case <-patience:
+	case <-maxWait:
 		n.local.Log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.local.DataDir())
 		return nil
 	}
@@ -56,15 +56,15 @@ func (n *Node) beginLoad(ctx context.Context) error {
 // must know its files before it meets a peer.
 func (n *Node) mayLinkFirst() bool {
 	e, c := n.orderedEndpoint(), n.local.CCF
-	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.order.HasViews() {
+	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.replicator.HasViews() {
 		return false
 	}
 	merges := func(r ccf.Region) bool { return r.Persist && r.Mode != ccf.ModeOrdered }
-	return len(e.order.View().Hosts) > 1 && !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
+	return len(e.replicator.View().Hosts) > 1 && !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
 }
 
 // isRestoring reports whether the region belongs to the goroutine that reads the files.
-func (m *memoryEngine) isRestoring() bool { return m.order != nil && m.order.Loading() }
+func (m *memoryEngine) isRestoring() bool { return m.replicator != nil && m.replicator.Loading() }
 
 var errRelink = errors.New("this host has read its files, and links anew")
 
@@ -74,7 +74,7 @@ func (e *endpoint) relink() {
 	if e.n.local.Time.Synced() && !e.n.anyMerges() {
 		return
 	}
-	for _, l := range e.mesh.Roster().Links() {
+	for _, l := range e.mesh.MemberList().Links() {
 		l.End(errRelink)
 	}
 }

@@ -33,7 +33,7 @@ func (n *Node) Status() cache.Status {
 		st.Regions = append(st.Regions, n.regionStatus(r))
 	}
 	st.Databases = n.databaseRegions()
-	st.Memory, st.Order = n.Memory(), n.orderStatus()
+	st.Memory, st.Order = n.Memory(), n.replicationStatus()
 	st.Persistence = n.persistenceStatus()
 	st.Backup, st.Overridden = n.archive.Load().Status(), n.overridden()
 	if access := n.access.Load(); access != nil {
@@ -93,10 +93,10 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 	if len(e.c.TcpServers) > 0 || len(e.c.DnsPeers) > 0 || len(e.c.InvitedBy) > 0 {
 		return false
 	}
-	if e.order != nil && e.c.Secured() { // the host that has invited the others has no other mark in its file
+	if e.replicator != nil && e.c.Secured() { // the host that has invited the others has no other mark in its file
 		return false
 	}
-	return e.order == nil || slices.ContainsFunc(regions, func(m *memoryEngine) bool { return m.order == nil })
+	return e.replicator == nil || slices.ContainsFunc(regions, func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 // missingRoute is cache.EndpointStatus.MissingRoute.
@@ -117,7 +117,7 @@ func (m *memoryEngine) Status() cache.RegionStatus {
 	}
 	if peer := m.merger.Load(); peer != nil {
 		st.MergesWith = *peer
-	} else if m.order != nil && len(m.cached.Disks)+len(m.cached.Tiers) > 0 {
+	} else if m.replicator != nil && len(m.cached.Disks)+len(m.cached.Tiers) > 0 {
 		st.MergesWith = "its disk or remote cache"
 	}
 	if m.fillsDisk() {

@@ -12,8 +12,8 @@ import (
 )
 
 func TestWhoNeedsMulticast(t *testing.T) {
-	peers, ordered := []string{"peer:1"}, new(order.Order)
-	mixed := []*memoryEngine{{order: ordered}, {}}
+	peers, ordered := []string{"peer:1"}, new(order.Replicator)
+	mixed := []*memoryEngine{{replicator: ordered}, {}}
 	for name, c := range map[string]struct {
 		lateral ccf.Lateral
 		regions []*memoryEngine
@@ -27,7 +27,7 @@ func TestWhoNeedsMulticast(t *testing.T) {
 		"invited":      {ccf.Lateral{InvitedBy: peers}, mixed, false},
 		"inviting":     {ccf.Lateral{ClusterSecretFile: "secret"}, mixed, false},
 	} {
-		e := &endpoint{c: &c.lateral, order: c.regions[0].order}
+		e := &endpoint{c: &c.lateral, replicator: c.regions[0].replicator}
 		if got := e.needsMulticast(c.regions); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}

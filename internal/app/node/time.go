@@ -28,7 +28,7 @@ const offsetNote = "clock"
 // commonAhead is Ahead for times that clients of all hosts compare. It is 0 if another machine shows the shared clock.
 func (n *Node) commonAhead() int64 {
 	ahead := n.local.Ahead()
-	if ahead != 0 && n.local.Time.IsDetached() && n.orderedEndpoint().mesh.Roster().ConfirmsClock() {
+	if ahead != 0 && n.local.Time.IsDetached() && n.orderedEndpoint().mesh.MemberList().ConfirmsClock() {
 		return 0
 	}
 	return ahead
@@ -44,7 +44,7 @@ func (n *Node) receiveClock(ms int64) {
 
 // followClock is order.Host.PrimaryClock.
 func (e *endpoint) followClock(ms int64, unread time.Duration) {
-	trip := e.mesh.Roster().LastTrip(e.order.View().Epoch().Process)
+	trip := e.mesh.MemberList().LastTrip(e.replicator.View().Epoch().Process)
 	e.n.local.Time.Follow(time.UnixMilli(ms), trip+unread)
 }
 

@@ -78,7 +78,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
-	if v.Verdict == cache.Equal && m.order != nil && m.order.Reads.Current() {
+	if v.Verdict == cache.Equal && m.replicator != nil && m.replicator.Reads.Current() {
 		e.n.dbs.CompareContent(ctx, &v)
 	}
 	if v.Verdict == cache.Different {
@@ -101,10 +101,10 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 // hostsToVerify is survey.Config.Hosts.
 func (e *endpoint) hostsToVerify(region string) (hosts []survey.Host) {
 	r := e.n.regions.lookup(region)
-	if e.order == nil || !e.order.HasViews() || r == nil || r.Mode() != coherence.Ordered {
+	if e.replicator == nil || !e.replicator.HasViews() || r == nil || r.Mode() != coherence.Ordered {
 		return nil
 	}
-	for _, h := range e.order.View().Hosts {
+	for _, h := range e.replicator.View().Hosts {
 		hosts = append(hosts, survey.Host{Name: h.Name, Process: h.Process, Witness: h.Witness})
 	}
 	return hosts
@@ -112,10 +112,10 @@ func (e *endpoint) hostsToVerify(region string) (hosts []survey.Host) {
 
 // awaitCommitted is survey.Config.Committed.
 func (e *endpoint) awaitCommitted(ctx context.Context) error {
-	if e.order == nil {
+	if e.replicator == nil {
 		return nil
 	}
-	return e.order.AwaitRead(ctx, e.order.Reads.UncommittedAny())
+	return e.replicator.AwaitRead(ctx, e.replicator.Reads.UncommittedAny())
 }
 
 // Survey has all members of each of this node's groups send, listen and dial at one time, over

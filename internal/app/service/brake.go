@@ -14,7 +14,7 @@ import (
 // Go's limit is soft. Once the collector has had half of the CPU for a second, the runtime no longer makes goroutines
 // that allocate help it, and the heap grows by all that they allocate during a cycle. On a busy machine that
 // happens early, because the runtime measures wall time. A brake has them wait for the cycle instead.
-type brake struct {
+type throttle struct {
 	mu    sync.Mutex // guards began
 	began heapState  // the first that was read since a cycle has ended
 
@@ -23,15 +23,15 @@ type brake struct {
 
 // The waits of the brake add up to less than a lease, since the reader of a link may be the one that waits.
 const (
-	shortBrake = 50 * time.Millisecond
-	longBrake  = 200 * time.Millisecond
-	roomWait   = 500 * time.Millisecond
-	gapsWait   = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
+	shortThrottle = 50 * time.Millisecond
+	longThrottle  = 200 * time.Millisecond
+	roomWait      = 500 * time.Millisecond
+	gapsWait      = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
 )
 
 // longestWait is 0 unless the heap is beyond its goal or its limit. Each cycle allows a little, so that a heap without
 // any room still serves. tiedUp says that other work is about to release memory which no collection frees.
-func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration {
+func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration {
 	const leastPart, leastBytes = 256, 512 << 10
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -42,15 +42,15 @@ func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration
 	overdue := allocated > h.goal-h.live || h.inUse() > min(h.soft, p.most)
 	switch {
 	case overdue && allocated > max(p.usual/leastPart, leastBytes):
-		return longBrake
+		return longThrottle
 	case tiedUp && (h.inUse() > p.usual || p.isNearlyMapped(h)):
-		return shortBrake
+		return shortThrottle
 	}
 	return 0
 }
 
-// Brake slows down work that cannot be refused, and frees room for the size bytes that it allocates next.
-func (k *heapKeeper) Brake(size int64, by store.Step) {
+// Throttle slows down work that cannot be refused, and frees room for the size bytes that it allocates next.
+func (k *heapKeeper) Throttle(size int64, by store.Step) {
 	k.expect(size)
 	p, h := k.plan.Load(), readHeap()
 	const startPages = 24 << 20 // of the program, beyond its reserve; a refill can fill the heap while they are still resident
@@ -58,16 +58,16 @@ func (k *heapKeeper) Brake(size int64, by store.Step) {
 		trimProgramAbove(p.limit + p.limit/toleratedExcess)
 	}
 	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.moving.active.Load()) }
-	for began := time.Now(); time.Since(began) < k.brake.longestWait(h, p, tiedUp()); h = readHeap() {
+	for began := time.Now(); time.Since(began) < k.throttle.longestWait(h, p, tiedUp()); h = readHeap() {
 		time.Sleep(time.Millisecond)
 	}
-	justFailed := h.allocated+size-k.brake.failedAt.Load() < p.most-p.highest()
+	justFailed := h.allocated+size-k.throttle.failedAt.Load() < p.most-p.highest()
 	if p.hasRoom(h, size) || justFailed {
 		return
 	}
 	// Replies that are being sent free their memory within moments, so a large allocation waits for that.
-	for began := time.Now(); time.Since(began) < roomWait; time.Sleep(shortBrake) {
-		fits := k.free(size, shortBrake)
+	for began := time.Now(); time.Since(began) < roomWait; time.Sleep(shortThrottle) {
+		fits := k.free(size, shortThrottle)
 		if fits {
 			return
 		}
@@ -75,7 +75,7 @@ func (k *heapKeeper) Brake(size int64, by store.Step) {
 			break
 		}
 	}
-	k.brake.failedAt.Store(h.allocated)
+	k.throttle.failedAt.Store(h.allocated)
 }
 
 // Fits is the check for work that can be refused: it reports whether the process may grow by size bytes. Before it
@@ -86,7 +86,7 @@ func (k *heapKeeper) Fits(size int64) bool {
 }
 
 // free makes room for size bytes, and reports whether it has. A defragmentation that outlasts the patience goes on.
-func (k *heapKeeper) free(size int64, patience time.Duration) bool {
+func (k *heapKeeper) free(size int64, maxWait time.Duration) bool {
 	p := k.plan.Load()
 	if p.hasRoom(readHeap(), size) {
 		return true
@@ -95,14 +95,14 @@ func (k *heapKeeper) free(size int64, patience time.Duration) bool {
 	debug.FreeOSMemory()
 	h := readHeap()
 	if !p.hasRoomWhenClean(h, size) && h.inUse()-h.gaps+size <= p.highest() {
-		k.awaitDefragmentation(patience)
+		k.awaitDefragmentation(maxWait)
 		h = readHeap()
 	}
 	return p.hasRoomWhenClean(h, size)
 }
 
-func (k *heapKeeper) awaitDefragmentation(patience time.Duration) {
-	done, timeout := make(chan struct{}), time.After(patience)
+func (k *heapKeeper) awaitDefragmentation(maxWait time.Duration) {
+	done, timeout := make(chan struct{}), time.After(maxWait)
 	select {
 	case k.urgent <- done:
 	case <-timeout:

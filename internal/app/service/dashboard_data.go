@@ -114,12 +114,12 @@ func contentsOf(v cache.Value, rows int) web.Contents {
 		return out
 	}
 	out.Columns = columns[kind]
-	if c.HasLifetimes() {
+	if c.HasTTLs() {
 		out.Columns = []string{"Field", "Value", "Expires"}
 	}
 	for m := range c.Range(from, to, kind == collection.Stream) {
 		row := rowOf(kind, m, len(out.Rows))
-		if c.HasLifetimes() {
+		if c.HasTTLs() {
 			row = append(row, expiryText(m.Deadline()))
 		}
 		out.Rows = append(out.Rows, row)

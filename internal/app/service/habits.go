@@ -27,9 +27,9 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// habitOptions are read as the lines of a redis.conf are. The flag of a setting is a RedisLine, and needs no field. Those
+// redisFlagOptions are read as the lines of a redis.conf are. The flag of a setting is a RedisLine, and needs no field. Those
 // that have one differ in that an empty value counts as not given. Their help is in package setting.
-type habitOptions struct {
+type redisFlagOptions struct {
 	Port            string
 	Bind            []string `sep:"none"`
 	RequirePass     string   `name:"requirepass"`
@@ -42,8 +42,8 @@ type habitOptions struct {
 	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --save 60 1."`
 }
 
-// habits are what Resolve has made of those flags, of a redis.conf and of the addresses.
-type habits struct {
+// redisFlags are what Resolve has made of those flags, of a redis.conf and of the addresses.
+type redisFlags struct {
 	redis          *redisconf.Settings
 	stored         map[string]string // the cluster's settings in the state directory
 	storedNames    []string          // see Plan
@@ -60,8 +60,8 @@ type habits struct {
 // origin returns the flag or the variable that has set an option.
 func (o *Options) origin(flag string) string { return cmp.Or(o.Origins[flag], "--"+flag) }
 
-// applyHabits turns the flags and files of a Redis server into those of Lateral.
-func (o *Options) applyHabits() error {
+// applyRedisFlags turns the flags and files of a Redis server into those of Lateral.
+func (o *Options) applyRedisFlags() error {
 	if o.File != "" {
 		o.Config, o.File = append([]string{o.File}, o.Config...), ""
 	}
@@ -248,9 +248,9 @@ func (o *Options) refuse(directive, saw, why, do string) error {
 	return ccf.Errors{o.redis.Finding(ccf.Error, directive, saw, why, do)}
 }
 
-// logHabits applies what a redis.conf says about the log, and logs the findings about it. The node would
+// logRedisFlags applies what a redis.conf says about the log, and logs the findings about it. The node would
 // show them as warnings for as long as it runs.
-func (v *service) logHabits() error {
+func (v *service) logRedisFlags() error {
 	if err := v.setLevel(); err != nil {
 		return err
 	}
@@ -271,8 +271,8 @@ func (v *service) logHabits() error {
 	return nil
 }
 
-// finishHabits adds the findings about flags and redis.conf to those of the ccf files.
-func (o *Options) finishHabits(p *Plan) error {
+// finishRedisFlags adds the findings about flags and redis.conf to those of the ccf files.
+func (o *Options) finishRedisFlags(p *Plan) error {
 	o.noteIgnoredFiles(p)
 	for _, f := range o.UnusedVariables {
 		if f.Severity == ccf.Note {

@@ -125,7 +125,7 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 	}
 }
 
-func TestWrongHabitsFailInResolve(t *testing.T) {
+func TestWrongRedisFlagsFailInResolve(t *testing.T) {
 	inScratch(t, "mixed.ccf", "jcs.default=\nrequirepass hunter2",
 		"linked.ccf", "jcs.default.cacheattributes.Mode=ordered\n")
 	for words, want := range map[string]string{

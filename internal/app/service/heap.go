@@ -31,9 +31,9 @@ type heapKeeper struct {
 	urgent    chan chan struct{} // asks for all that can be freed, and is closed when that is done
 	stopped   chan struct{}
 
-	largest atomic.Int64 // allocation that has been announced lately; it fades with each tick
-	brake   brake
-	moving  defragmenter
+	largest  atomic.Int64 // allocation that has been announced lately; it fades with each tick
+	throttle throttle
+	moving   defragmenter
 
 	mu       sync.Mutex // guards the fields below; held to replace the plan
 	limit    int64
@@ -123,7 +123,7 @@ func (k *heapKeeper) afterCollection() {
 	h, p := readHeap(), k.plan.Load()
 	h.cycle = h.allocated - k.last.allocated
 	k.last, k.lastData = h, k.budget.Used()+k.budget.Withheld()-k.overhead
-	k.mapping.review(p, h, k.budget, k.largest.Load())
+	k.mapping.reconcile(p, h, k.budget, k.largest.Load())
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(min(p.gcPercent(h.live, k.largest.Load()), k.mapping.gcPercent(p, h.live)))
 	}
@@ -147,7 +147,7 @@ func (k *heapKeeper) run() {
 			k.moving.closeAllGaps()
 			close(done)
 		case <-tick.C:
-			swollen := k.review()
+			swollen := k.reconcile()
 			due := idle.tick(readHeap().collections, k.budget.Used(), swollen)
 			if due {
 				debug.FreeOSMemory()
@@ -156,8 +156,8 @@ func (k *heapKeeper) run() {
 	}
 }
 
-// review follows each second. It reports whether the heap is larger than usual, or takes room from the data.
-func (k *heapKeeper) review() (swollen bool) {
+// reconcile follows each second. It reports whether the heap is larger than usual, or takes room from the data.
+func (k *heapKeeper) reconcile() (swollen bool) {
 	left := k.bounds.leftByOthers(host.MemoryBound.UsedByOthers) // the kernel may take milliseconds for a large group
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -63,7 +63,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = o.applyHabits()
+	err = o.applyRedisFlags()
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if p.Config == nil {
 		return nil, err
 	}
-	err = cmp.Or(o.finishHabits(p), err, o.checkShadowing(p))
+	err = cmp.Or(o.finishRedisFlags(p), err, o.checkShadowing(p))
 	if err != nil {
 		return p, err
 	}

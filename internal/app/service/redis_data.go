@@ -140,11 +140,11 @@ func (v *service) loadRedisData(ctx context.Context) error {
 
 // mayImport is true of a node that is unready only because an earlier load was cut off.
 func (v *service) mayImport() bool {
-	if o := node.OfNode(v.node).Order(); o != nil && o.HasViews() {
+	if o := node.OfNode(v.node).Replicator(); o != nil && o.HasViews() {
 		return o.Reads.Current() || o.IsLight()
 	}
 	begun, _ := os.ReadFile(v.options.loadMarker())
-	return v.node.Ready() == nil || (len(begun) > 0 && node.OfNode(v.node).Order() == nil)
+	return v.node.Ready() == nil || (len(begun) > 0 && node.OfNode(v.node).Replicator() == nil)
 }
 
 // unmarkLoad is durable, or a power failure could have later writes replaced by Redis's files.

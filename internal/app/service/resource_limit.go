@@ -43,9 +43,9 @@ type mappedHeap struct {
 	needsRuns        bool // a quarter of the last cycle's bytes went to objects above smallObject
 }
 
-// review follows a collection. The estimate rises only while ordinary writes store values: the gaps that a
+// reconcile follows a collection. The estimate rises only while ordinary writes store values: the gaps that a
 // deletion leaves, and the buffers of a command, must not cause an eviction. largest is the latest large allocation.
-func (a *addressSpace) review(p *heapPlan, h heapState, b *store.Budget, largest int64) {
+func (a *addressSpace) reconcile(p *heapPlan, h heapState, b *store.Budget, largest int64) {
 	if p.mappable == 0 {
 		a.unusable = 0
 		return

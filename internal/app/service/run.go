@@ -145,7 +145,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		return nil, lns, err
 	}
 	v.config, v.databases = v.plan.Config, v.plan.databases
-	if err := v.logHabits(); err != nil {
+	if err := v.logRedisFlags(); err != nil {
 		return nil, lns, err
 	}
 	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)

@@ -37,16 +37,16 @@ type Options struct {
 
 	ccffiles.Properties
 	readyOptions
-	hostOptions  `group:"Among the hosts:"`
-	habitOptions `group:"Settings of this host:"`
-	respOptions  `group:"Redis clients:"`
-	httpOptions  `group:"HTTP API and dashboard:"`
+	hostOptions      `group:"Among the hosts:"`
+	redisFlagOptions `group:"Settings of this host:"`
+	respOptions      `group:"Redis clients:"`
+	httpOptions      `group:"HTTP API and dashboard:"`
 
 	// Origins has the flag or the variable that has set an option, by the name of the flag.
 	Origins    map[string]string `kong:"-"`
 	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
 	RedisTexts map[string][]byte `kong:"-"` // the contents of those of them that the caller has read
-	habits     `kong:"-"`
+	redisFlags `kong:"-"`
 
 	UnusedVariables []ccf.Finding `kong:"-"` // those that begin like Lateral's, and have no effect
 

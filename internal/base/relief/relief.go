@@ -36,7 +36,7 @@ type Watchdog struct {
 
 	mu       sync.Mutex // guards what follows; no lock is taken under it
 	shifts   []*Shift
-	relieved int // goroutines that have lost their loop, and still work
+	replaced int // goroutines that have lost their loop, and still work
 	ticks    int // until the timer stops; 0 while it is stopped
 	timer    *time.Timer
 	closed   bool
@@ -53,7 +53,7 @@ const idleTicks = 50
 func (w *Watchdog) Begin(resume func()) *Shift {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.relieved > 0 || w.closed {
+	if w.replaced > 0 || w.closed {
 		return nil
 	}
 	if w.ticks == 0 {
@@ -71,7 +71,7 @@ func (w *Watchdog) End(s *Shift) (relieved bool) {
 	defer w.mu.Unlock()
 	i := slices.Index(w.shifts, s)
 	if i < 0 {
-		w.relieved--
+		w.replaced--
 		return true
 	}
 	w.shifts = slices.Delete(w.shifts, i, i+1)
@@ -79,7 +79,7 @@ func (w *Watchdog) End(s *Shift) (relieved bool) {
 }
 
 func (w *Watchdog) tick() {
-	w.RelieveAll()
+	w.ReplaceAll()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ticks--
@@ -88,8 +88,8 @@ func (w *Watchdog) tick() {
 	}
 }
 
-// RelieveAll gives each loop that is at work to a new goroutine.
-func (w *Watchdog) RelieveAll() {
+// ReplaceAll gives each loop that is at work to a new goroutine.
+func (w *Watchdog) ReplaceAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, s := range w.shifts {
@@ -98,7 +98,7 @@ func (w *Watchdog) RelieveAll() {
 			s.resume()
 		}()
 	}
-	w.relieved += len(w.shifts)
+	w.replaced += len(w.shifts)
 	w.shifts = nil
 }
 
@@ -107,5 +107,5 @@ func (w *Watchdog) Close() {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	w.RelieveAll()
+	w.ReplaceAll()
 }

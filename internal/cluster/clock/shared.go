@@ -39,8 +39,8 @@ const (
 	clockTolerance = 20 * time.Millisecond
 	// helloTolerance is the same for the time in a hello, which may have waited for a busy host.
 	helloTolerance = 500 * time.Millisecond
-	// leadPatience is for how long heartbeats must be behind to set the clock back, as they may just be late.
-	leadPatience = 3 * time.Second
+	// leadTimeout is for how long heartbeats must be behind to set the clock back, as they may just be late.
+	leadTimeout = 3 * time.Second
 )
 
 // read returns what the clock shows, and by how much that is ahead of the machine's.
@@ -188,14 +188,14 @@ func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 		c.leading = time.Time{}
 	case c.leading.IsZero():
 		c.lead, c.leading = lead, time.Now()
-	case time.Since(c.leading) < leadPatience:
+	case time.Since(c.leading) < leadTimeout:
 		c.lead = min(c.lead, lead)
 	default:
 		c.shiftLocked(min(0, trip/2-min(c.lead, lead)))
 	}
 }
 
-// DropLead sets the clock back without waiting for leadPatience, when the node gives up its own history.
+// DropLead sets the clock back without waiting for leadTimeout, when the node gives up its own history.
 func (c *Shared) DropLead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

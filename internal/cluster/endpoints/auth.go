@@ -206,7 +206,7 @@ func (s *authenticator) mayGoPlain(err error) bool {
 // optionalText says what is left to do while a secret is being added.
 func (s *authenticator) optionalText() string {
 	text := fmt.Sprintf("%s: AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; ", s.e.Config.Where["AllowUnauthenticatedPeers"])
-	if plain := s.e.Mesh.Roster().PlainLinks(); len(plain) > 0 {
+	if plain := s.e.Mesh.MemberList().PlainLinks(); len(plain) > 0 {
 		return text + "these peers do not use it yet: " + strings.Join(plain, ", ")
 	}
 	return text + "all linked peers use it, so remove the line and restart, host by host"

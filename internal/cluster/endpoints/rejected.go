@@ -128,10 +128,10 @@ func (e *Endpoint) Apart() (why string, served bool) {
 	if why := e.Mesh.Dialer().Refused(); why != "" {
 		return "other hosts refuse this host: " + why, false
 	}
-	if why, served := e.rejected(); why != "" && e.Mesh.Roster().Lonely() {
+	if why, served := e.rejected(); why != "" && e.Mesh.MemberList().Lonely() {
 		return why, served
 	}
-	if !e.Mesh.Roster().Lonely() || (len(e.Discoverer.Members()) > 0 && !e.unnamed()) {
+	if !e.Mesh.MemberList().Lonely() || (len(e.Discoverer.Members()) > 0 && !e.unnamed()) {
 		return "", false
 	}
 	addrs, unresolved := e.Discoverer.Configured()

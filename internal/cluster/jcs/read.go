@@ -96,8 +96,8 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 		a.unit = time.Duration(n) * time.Millisecond
 	}
 	a.Created = f.time("createTime")
-	a.MaxLife = f.lifetime(a.unit, "maxLifeSeconds", "maxLife", "MaxLife")
-	a.MaxIdle = f.lifetime(a.unit, "maxIdleTimeSeconds", "maxIdleTime", "MaxIdleTime")
+	a.MaxLife = f.ttl(a.unit, "maxLifeSeconds", "maxLife", "MaxLife")
+	a.MaxIdle = f.ttl(a.unit, "maxIdleTimeSeconds", "maxIdleTime", "MaxIdleTime")
 	if h, ok := f.value("mutableLastAccessTime").(*javaser.Object); ok {
 		a.Accessed = fields{h}.time("lastAccessTime")
 	} else {
@@ -183,9 +183,9 @@ func (f fields) time(name string) time.Time {
 	return t.UTC()
 }
 
-// lifetime reads a time in units, or a Duration. -1 units, or a negative Duration, means
+// ttl reads a time in units, or a Duration. -1 units, or a negative Duration, means
 // unlimited.
-func (f fields) lifetime(unit time.Duration, names ...string) time.Duration {
+func (f fields) ttl(unit time.Duration, names ...string) time.Duration {
 	switch v := f.value(names...).(type) {
 	case int64:
 		switch {

@@ -78,11 +78,11 @@ const ProbeOpening = "LTR?"
 // A probeListener discards connections that measure packet sizes.
 type probeListener struct {
 	net.Listener
-	seat string
+	listenerID string
 }
 
-// Seat is that of mesh.Seated.
-func (d probeListener) Seat() string { return d.seat }
+// ListenerID is that of mesh.IdentifiedListener.
+func (d probeListener) ListenerID() string { return d.listenerID }
 
 // Accept is that of net.Listener.
 func (d probeListener) Accept() (net.Conn, error) {

@@ -90,7 +90,7 @@ type tally struct {
 }
 
 func (w *waiter) count() (t tally) {
-	peers := w.s.roster.Linked()
+	peers := w.s.memberList.Linked()
 	t.late = peers[:0]
 	for _, p := range peers {
 		p.mu.Lock()
@@ -136,7 +136,7 @@ func (w *waiter) timedOut() {
 	switch {
 	case waited < w.s.c.LinkTimeout && w.s.pausedWithin(w.Timeout):
 		return // their answers may be waiting in the socket
-	case waited < SyncPatience && w.largeAdvances(t.late):
+	case waited < SyncTimeout && w.largeAdvances(t.late):
 		return
 	case w.Want != cache.LinkedAcks:
 		w.givenUp = true
@@ -238,7 +238,7 @@ func (s *Supervisor) Acked(ctx context.Context, region string, change uint64, wa
 // without a link; Status reports whether the mesh is complete.
 func (m *Mesh) Barrier(ctx context.Context) error {
 	last := m.c.logged()
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		if err := p.WaitHolds(ctx, last); err != nil && ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}

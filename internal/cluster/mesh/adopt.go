@@ -11,7 +11,7 @@ import (
 // errDuplicate. Both sides decide by the same rule (prefer), so that of two links dialled at
 // once the same one survives on both.
 func (m *Mesh) adopt(l *Link) error {
-	p := m.roster.ensure(cache.NodeID(l.peerHello.ID))
+	p := m.memberList.ensure(cache.NodeID(l.peerHello.ID))
 	// A link that loses does not wait for its turn: the adoption under way may wait for the peer, and the peer for this link.
 	refused := m.isDuplicate(l, p.Link())
 	if refused {
@@ -53,7 +53,7 @@ func (m *Mesh) adopt(l *Link) error {
 	if m.closing || m.between || l.own.ID != id(m.ID()) {
 		return cache.ErrClosed
 	}
-	m.roster.keep(p)
+	m.memberList.keep(p)
 	l.peer, l.replaces = p, meeting == Instead
 	for _, create := range m.linkStates {
 		l.states = append(l.states, create(l))

@@ -33,7 +33,7 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 			st.Holder = p.Host + "/" + p.Service + "." + p.Endpoint
 		}
 	} else if id != 0 {
-		st.Holder, st.Linked = m.roster.NameOf(id), linked
+		st.Holder, st.Linked = m.memberList.NameOf(id), linked
 	}
 	return st
 }
@@ -42,7 +42,7 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 // preferred, because the linked ones may be waiting for it as well.
 func (m *Mesh) holder() (id cache.NodeID, linked bool) {
 	up := map[cache.NodeID]bool{m.ID(): true}
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		up[p.id] = true
 	}
 	set, _, _, _ := m.frontier.Set()
@@ -62,7 +62,7 @@ func (m *Mesh) holder() (id cache.NodeID, linked bool) {
 // Silence returns the longest time for which removals by a linked peer may not have reached
 // this node. ok is false if that is unknown for one of them.
 func (m *Mesh) Silence() (d time.Duration, ok bool) {
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		if !m.isCounted(p) {
 			continue
 		}

@@ -24,7 +24,7 @@ func TestSilentMemberLapses(t *testing.T) {
 			l.m.frontier.Unlinked(9)
 			countsAfter := func(d time.Duration) bool {
 				l.m.c.Now = func() time.Time { return time.Now().Add(d) }
-				l.m.reviewSilences()
+				l.m.reconcileSilences()
 				set, _, _, _ := l.m.frontier.Set()
 				return slices.ContainsFunc(set, func(m converge.Member) bool { return m.ID == 9 })
 			}

@@ -102,13 +102,13 @@ func (l *Link) appendState(frames []byte, region, key string) []byte {
 const AgelessVersion = 9
 
 // DropsByAge reports whether a peer before AgelessVersion is linked.
-func (r *Roster) DropsByAge() bool {
+func (r *MemberList) DropsByAge() bool {
 	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.peerHello.Version < AgelessVersion })
 }
 
 // Owns reports whether this node rewrites a writer's elements for such peers: it is the writer, or no
 // linked peer from AgelessVersion on is the writer or has a smaller id.
-func (r *Roster) Owns(writer cache.NodeID) bool {
+func (r *MemberList) Owns(writer cache.NodeID) bool {
 	if writer == r.c.Node {
 		return true
 	}

@@ -17,10 +17,10 @@ import (
 // predatesViews reports whether the sender of a hello is of c582e3b or earlier.
 func (h *hello) predatesViews() bool { return h.Version < viewVersion }
 
-func (h *hello) isTooOldForOrder() bool { return h.predatesViews() || h.oldLayer }
+func (h *hello) isTooOldForDatabases() bool { return h.predatesViews() || h.oldLayer }
 
-// IsTooOldForOrder reports whether the peer's build keeps it from the ordered regions.
-func (l *Link) IsTooOldForOrder() bool { return l.peerHello.isTooOldForOrder() }
+// IsTooOldForDatabases reports whether the peer's build keeps it from the ordered regions.
+func (l *Link) IsTooOldForDatabases() bool { return l.peerHello.isTooOldForDatabases() }
 
 // tooOld ends each sentence about the refusal of a hello's sender.
 func (h *hello) tooOld() string {
@@ -33,7 +33,7 @@ func (h *hello) tooOld() string {
 // isRefusedLocked reports whether the peer is linked, and is refused a region of which it has a replica. A peer of
 // 7ef80dee needs no common region for that, since all ordered regions of a cluster share one list of hosts.
 func (p *Member) isRefusedLocked() bool {
-	if p.active == nil || !p.known.isTooOldForOrder() {
+	if p.active == nil || !p.known.isTooOldForDatabases() {
 		return false
 	}
 	concerns := func(region string) bool { return p.known.hasViews() || p.shares[region].Replicated() }
@@ -48,7 +48,7 @@ func (p *Member) refusalLocked() string {
 }
 
 // Refusal names a linked peer that is refused a region, and the ways to upgrade it. Without one it returns "".
-func (r *Roster) Refusal() string {
+func (r *MemberList) Refusal() string {
 	for _, p := range r.Linked() {
 		p.mu.Lock()
 		why := p.refusalLocked()
@@ -60,11 +60,11 @@ func (r *Roster) Refusal() string {
 	return ""
 }
 
-// reviewRefusalLocked logs a refusal once for each process, and completes the report for the peer. Beside a view the
+// reconcileRefusalLocked logs a refusal once for each process, and completes the report for the peer. Beside a view the
 // copy of a refused peer is outdated, so it gets an exclusion that it cannot overrule, and holds its clients back.
 // Before the first view the peer has the data that is in use, and goes on serving. An exclusion would stop only the
 // cache regions of 7ef80dee, so package order holds the databases of that build back.
-func (p *Member) reviewRefusalLocked(r *report) {
+func (p *Member) reconcileRefusalLocked(r *report) {
 	if !p.isRefusedLocked() {
 		return
 	}

@@ -35,7 +35,7 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 		case errors.Is(err, errSelf):
 			err = errElsewhere{a, "this host itself"}
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
-			err = errElsewhere{a, d.roster.ensure(linked.id).Name()}
+			err = errElsewhere{a, d.memberList.ensure(linked.id).Name()}
 		case errors.Is(err, errDuplicate):
 			return nil, err
 		}
@@ -109,7 +109,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 		case errors.Is(err, errDead):
 			m.turnAway(conn, goaway{Reason: err.Error()})
 		case errors.Is(err, cache.ErrClosed): // otherwise the peer would take this for a crash
-			m.turnAway(conn, m.goodbye(m.roster.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
+			m.turnAway(conn, m.goodbye(m.memberList.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
 		}
 		m.dialer.leads(addr, cache.NodeID(l.peerHello.ID))
 	}
@@ -146,7 +146,7 @@ func wantsSecret(err error) bool {
 // for ever.
 func (d *Dialer) turnedAway(addr string, err error) {
 	var dup linkedAlready
-	if errors.As(err, &dup) && d.roster.HasLink(dup.id) {
+	if errors.As(err, &dup) && d.memberList.HasLink(dup.id) {
 		d.leads(addr, dup.id)
 	}
 }

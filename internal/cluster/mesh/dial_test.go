@@ -82,7 +82,7 @@ func TestReasonLetGo(t *testing.T) {
 			a.book.mu.Unlock()
 			a.book.poke()
 			time.Sleep(time.Second)
-			if down := b.roster.ensure(a.id).matrixRow().Down; len(down) != len(fixed) {
+			if down := b.memberList.ensure(a.id).matrixRow().Down; len(down) != len(fixed) {
 				t.Errorf("%d addresses are dialled, and the row has: %v", len(fixed), down)
 			}
 		}
@@ -126,12 +126,12 @@ func TestDialAgainKeepsTheLink(t *testing.T) {
 			b.run()
 			b.knows(a)
 			settled(t, time.Second, a, b)
-			first, dialled := a.roster.ensure(b.id).Link(), a.counters.dialled.Load()
+			first, dialled := a.memberList.ensure(b.id).Link(), a.counters.dialled.Load()
 			a.book.mu.Lock()
 			a.book.again = b.addr
 			a.book.mu.Unlock()
 			time.Sleep(3 * againEvery)
-			if a.counters.dialled.Load() == dialled || a.roster.ensure(b.id).Link() != first {
+			if a.counters.dialled.Load() == dialled || a.memberList.ensure(b.id).Link() != first {
 				t.Errorf("%d has dialled %d %d times, and its link has ended with: %v", a.id, b.id, a.counters.dialled.Load()-dialled, first.why())
 			}
 			a.close()

@@ -13,7 +13,7 @@ import (
 // A Dialer decides when to dial each peer (pursue.go, pace.go), and remembers how each dial has ended.
 type Dialer struct {
 	c               *Config
-	roster          *Roster
+	memberList      *MemberList
 	m               *Mesh
 	hints           chan string   // see Hint
 	prompt          bool          // clients may wait for any peer, so all count as missed; set before Run
@@ -85,7 +85,7 @@ func (d *Dialer) RefusesDials(p Peer) bool {
 func (d *Dialer) dialledSinceLink(member Peer) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := d.roster.Find(member.ID)
+	p := d.memberList.Find(member.ID)
 	if p == nil {
 		return true
 	}
@@ -98,10 +98,10 @@ func (d *Dialer) dialledSinceLink(member Peer) bool {
 // Unlinked names a live member that discovery knows and that has no link, or returns "". With
 // listed that includes configured addresses that are silent, rather than refuse connections.
 func (d *Dialer) Unlinked(listed bool) string {
-	linked := d.roster.Linked()
+	linked := d.memberList.Linked()
 	for _, p := range d.c.Directory.Peers() {
 		switch {
-		case p.ID == d.roster.self(), slices.ContainsFunc(linked, func(o *Member) bool { return o.id == p.ID }):
+		case p.ID == d.memberList.self(), slices.ContainsFunc(linked, func(o *Member) bool { return o.id == p.ID }):
 		case d.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, ""):
 		case p.ID != 0 && !p.Stale && p.Receive:
 			return p.Host + "/" + p.Service

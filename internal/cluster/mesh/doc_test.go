@@ -75,7 +75,7 @@ func TestDumpInDoc(t *testing.T) {
 			left = left[len(f):]
 		}
 		synctest.Wait()
-		if got := s.roster.ensure(1).acked.Load(); got != 1 {
+		if got := s.memberList.ensure(1).acked.Load(); got != 1 {
 			t.Errorf("acknowledged are %d changes", got)
 		}
 		s.close()

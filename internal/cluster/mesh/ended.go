@@ -34,12 +34,12 @@ func (p *Member) processEnded(proof string) {
 // too, because machines that are restored from one memory image have equal seats.
 func (m *Mesh) endPredecessors(l *Link) {
 	h, at := &l.peerHello, l.dialable()
-	if h.Seat == "" || !isLayer(m.layer) {
+	if h.ListenerID == "" || !isLayer(m.layer) {
 		return
 	}
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		p.mu.Lock()
-		succeeded := p.known.Seat == h.Seat && p.at == at && p.known.Node != h.Node
+		succeeded := p.known.ListenerID == h.ListenerID && p.at == at && p.known.Node != h.Node
 		p.mu.Unlock()
 		if succeeded {
 			p.processEnded("another process has its listener")
@@ -61,7 +61,7 @@ func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
 	if !isLayer(m.layer) || member == 0 {
 		return
 	}
-	p := m.roster.ensure(member)
+	p := m.memberList.ensure(member)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.reached = at

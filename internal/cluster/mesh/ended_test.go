@@ -73,7 +73,7 @@ func (w *watchedPair) expectEnded(t *testing.T, after time.Duration, want ...cac
 }
 
 // forgeFIN closes the lifeline as a middlebox does.
-func (w *watchedPair) forgeFIN() { w.listener.roster.Links()[0].lifeline.Load().conn.Close() }
+func (w *watchedPair) forgeFIN() { w.listener.memberList.Links()[0].lifeline.Load().conn.Close() }
 
 func TestEndOfProcessIsProven(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *watchedPair) *station{
@@ -112,13 +112,13 @@ func TestEndOfProcessIsProven(t *testing.T) {
 func TestLiveProcessIsNotReportedAsEnded(t *testing.T) {
 	for name, fault := range map[string]func(*watchedPair){
 		"rejecting firewall":           func(w *watchedPair) { w.rejecting.Store(true); w.net.Cut(at(1), at(2)) },
-		"link closed, dials rejected":  func(w *watchedPair) { w.rejecting.Store(true); w.listener.roster.Links()[0].conn.Close() },
+		"link closed, dials rejected":  func(w *watchedPair) { w.rejecting.Store(true); w.listener.memberList.Links()[0].conn.Close() },
 		"idle timeout, dials rejected": func(w *watchedPair) { w.rejecting.Store(true); w.forgeFIN() },
-		"both connections closed":      func(w *watchedPair) { w.forgeFIN(); w.listener.roster.Links()[0].conn.Close() },
+		"both connections closed":      func(w *watchedPair) { w.forgeFIN(); w.listener.memberList.Links()[0].conn.Close() },
 		"rejoin":                       func(w *watchedPair) { w.listener.rejoin("the test") },
 		"lifeline given up, dials rejected": func(w *watchedPair) {
 			w.rejecting.Store(true)
-			l := w.listener.roster.Links()[0]
+			l := w.listener.memberList.Links()[0]
 			l.lifeline.Load().interrupt()
 			l.conn.Close()
 		},
@@ -166,7 +166,7 @@ func FuzzLifeline(f *testing.F) {
 	f.Fuzz(func(t *testing.T, opening []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWatchedPair(t)
-			l, conn := w.listener.roster.Links()[0], stranger(t, w.net, 3, w.listener)
+			l, conn := w.listener.memberList.Links()[0], stranger(t, w.net, 3, w.listener)
 			conn.Write(AppendFrame([]byte(Magic), frameLifeline, opening))
 			conn.Read(make([]byte, maxControl))
 			conn.Close()

@@ -40,7 +40,7 @@ type ExactLink struct {
 func (x ExactLink) LocalAddr() net.Addr { return x.l.conn.LocalAddr() }
 
 // ExactLinks returns the links to the peers of an exact region.
-func (r *Roster) ExactLinks(region string) (links []ExactLink) {
+func (r *MemberList) ExactLinks(region string) (links []ExactLink) {
 	for _, l := range r.Links() {
 		if slices.Contains(l.peerHello.Exact, region) {
 			links = append(links, ExactLink{cache.NodeID(l.peerHello.Node), l, region})

@@ -103,9 +103,9 @@ func (p *Member) excludeIfBehind() {
 	}
 }
 
-// reviewExclusionLocked takes the next step towards admitting an excluded peer, and reports
+// reconcileExclusionLocked takes the next step towards admitting an excluded peer, and reports
 // whether that was the last.
-func (p *Member) reviewExclusionLocked(now time.Time, logged uint64) (admitted bool) {
+func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitted bool) {
 	x := &p.health.exclusion
 	if x.cause == "" {
 		return false
@@ -115,7 +115,7 @@ func (p *Member) reviewExclusionLocked(now time.Time, logged uint64) (admitted b
 		return false
 	}
 	if x.answered {
-		if now.Sub(x.sampled) >= reviewEvery {
+		if now.Sub(x.sampled) >= reconcileInterval {
 			x.sample(now, logged)
 		}
 		return false

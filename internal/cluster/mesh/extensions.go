@@ -28,7 +28,7 @@ func (m *Mesh) Outdated() string {
 	if begun == m.outdated.gone.Load() {
 		return ""
 	}
-	peers := m.roster.All()
+	peers := m.memberList.All()
 	for _, p := range peers {
 		name, linked := p.outdated()
 		if name != "" && (linked || m.mayRun(p)) {

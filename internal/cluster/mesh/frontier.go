@@ -63,7 +63,7 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 		return true
 	}
 	var ids []cache.NodeID
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		p.mu.Lock()
 		if cache.NodeID(p.known.Node) == s.Node {
 			ids = append(ids, p.id)
@@ -191,7 +191,7 @@ func (m *Mesh) neverLinked() bool {
 		if o.ID == m.ID() || o.Standing != converge.Counting {
 			continue
 		}
-		p := m.roster.Find(o.ID)
+		p := m.memberList.Find(o.ID)
 		if p == nil || !p.wasLinked() {
 			return true
 		}
@@ -203,7 +203,7 @@ func (m *Mesh) neverLinked() bool {
 // configured address or discovery reports it.
 func (m *Mesh) unmet() *Peer {
 	for _, p := range m.c.Directory.Peers() {
-		if p.ID == 0 || (!m.frontier.Counts(p.ID) && m.isCounted(m.roster.Find(p.ID))) {
+		if p.ID == 0 || (!m.frontier.Counts(p.ID) && m.isCounted(m.memberList.Find(p.ID))) {
 			return &p
 		}
 	}

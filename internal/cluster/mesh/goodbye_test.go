@@ -20,7 +20,7 @@ import (
 func TestGoodbyeSaysWhatIsUnread(t *testing.T) {
 	log := changelog.New(1, 0)
 	m := New(Config{ID: 1, Node: 1, Log: log})
-	p, hears := m.roster.ensure(2), &hello{Receive: true}
+	p, hears := m.memberList.ensure(2), &hello{Receive: true}
 	if g := m.goodbye(p, hears); !g.Leaving || g.Unread {
 		t.Errorf("%+v, and nothing was ever changed", g)
 	}
@@ -75,12 +75,12 @@ func TestGoodbyeListsEndedMembers(t *testing.T) {
 func TestCrashHasOneCause(t *testing.T) {
 	for name, end := range map[string]func(*station){
 		"FIN": func(s *station) { s.host.Exit() },
-		"RST": func(s *station) { reset(s.roster.Links()[0].conn) },
+		"RST": func(s *station) { reset(s.memberList.Links()[0].conn) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, b := two(t, memnet.New())
-				l := a.roster.ensure(b.id).Link()
+				l := a.memberList.ensure(b.id).Link()
 				b.dead.Store(true)
 				end(b)
 				<-l.done

@@ -53,21 +53,21 @@ func (s *Supervisor) beginHandover() *handover {
 
 // AwaitSuccessors returns when each region is loaded at a peer that stays, or is being loaded by
 // none. Clients may go on writing meanwhile. It gives up after patience without progress.
-func (s *Supervisor) AwaitSuccessors(ctx context.Context, shares []Share, patience time.Duration) {
+func (s *Supervisor) AwaitSuccessors(ctx context.Context, shares []Share, maxWait time.Duration) {
 	h := s.beginHandover()
 	loading := func(share Share) bool {
 		links := h.successors(share.Region)
 		hasCopy := func(l *Link) bool { return l.peer.HasCopy(share.Region) && h.stays(l) }
 		return s.IsFilled(share.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
 	}
-	for slices.ContainsFunc(shares, loading) && h.wait(ctx, patience) {
+	for slices.ContainsFunc(shares, loading) && h.wait(ctx, maxWait) {
 	}
 }
 
 // Handover returns when a peer that stays holds everything that this node had of the regions
 // when it was called. It returns the regions for which that is not so: at once if no such member
 // is known, otherwise after patience without progress, or when ctx ends.
-func (s *Supervisor) Handover(ctx context.Context, shares []Share, patience time.Duration) (left []Share) {
+func (s *Supervisor) Handover(ctx context.Context, shares []Share, maxWait time.Duration) (left []Share) {
 	h := s.beginHandover()
 	for {
 		hope := false
@@ -80,23 +80,23 @@ func (s *Supervisor) Handover(ctx context.Context, shares []Share, patience time
 			}
 			hope = hope || more
 		}
-		if !hope || !h.wait(ctx, patience) {
+		if !hope || !h.wait(ctx, maxWait) {
 			return left
 		}
 	}
 }
 
 // wait pauses for a tick, and reports whether to go on.
-func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
+func (h *handover) wait(ctx context.Context, maxWait time.Duration) bool {
 	progress := h.s.SyncProgress()
-	for _, p := range h.s.roster.All() {
+	for _, p := range h.s.memberList.All() {
 		progress += min(p.acked.Load(), h.last)
 	}
 	advanced := progress != h.progress && !h.stalled
 	if advanced || h.s.pausedWithin(handoverTick) {
 		h.progress, h.progressAt = progress, time.Now()
 	}
-	if time.Since(h.progressAt) >= patience {
+	if time.Since(h.progressAt) >= maxWait {
 		return false
 	}
 	sleep.For(ctx, handoverTick)
@@ -108,7 +108,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 	if h.last == 0 && h.s.c.Receive && !h.s.IsFilled(s.Region) {
 		return true, false // it has only a part of what others have
 	}
-	if h.s.IsLeftToOrder(s.Region) && h.s.roster.Replicas(s.Region) > 0 {
+	if h.s.IsLeftToReplicator(s.Region) && h.s.memberList.Replicas(s.Region) > 0 {
 		return true, false
 	}
 	links := h.successors(s.Region)
@@ -136,7 +136,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 
 // successors returns the links to the peers that replicate a region and do not stop.
 func (h *handover) successors(region string) []*Link {
-	links, _ := h.s.roster.ReplicaLinks(region)
+	links, _ := h.s.memberList.ReplicaLinks(region)
 	return slices.DeleteFunc(links, func(l *Link) bool {
 		l.peer.mu.Lock()
 		defer l.peer.mu.Unlock()
@@ -172,10 +172,10 @@ func (h *handover) holds(l *Link, s *Share) bool {
 // unlinked names the members without a link that may still take a share over.
 func (h *handover) unlinked(s *Share) (names []string) {
 	for _, member := range h.s.c.Directory.Peers() {
-		if member.ID == 0 || member.ID == h.s.roster.self() || !member.Receive {
+		if member.ID == 0 || member.ID == h.s.memberList.self() || !member.Receive {
 			continue
 		}
-		if !h.s.dialer.RefusesDials(member) && h.awaits(h.s.roster.ensure(member.ID), s, member.Stale) {
+		if !h.s.dialer.RefusesDials(member) && h.awaits(h.s.memberList.ensure(member.ID), s, member.Stale) {
 			names = append(names, member.Host+"/"+member.Service+"."+member.Endpoint)
 		}
 	}
@@ -204,7 +204,7 @@ func (h *handover) isHeir(p *Member) bool {
 	p.mu.Lock()
 	cutOff := p.lostAt.Add(-h.s.c.LinkTimeout)
 	p.mu.Unlock()
-	return slices.ContainsFunc(h.s.roster.All(), func(third *Member) bool {
+	return slices.ContainsFunc(h.s.memberList.All(), func(third *Member) bool {
 		third.mu.Lock()
 		defer third.mu.Unlock()
 		return third != p && (third.active != nil || third.lostAt.After(cutOff))
@@ -213,7 +213,7 @@ func (h *handover) isHeir(p *Member) bool {
 
 // crashed names a successor that has ended without a goodbye during the handover, or returns "".
 func (h *handover) crashed(region string) string {
-	for _, p := range h.s.roster.All() {
+	for _, p := range h.s.memberList.All() {
 		p.mu.Lock()
 		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
 		needed := p.replicatesLocked(region) && p.known.Receive && !p.hasCopyLocked(region)
@@ -238,7 +238,7 @@ func (p *Member) HasCopy(region string) bool {
 func (s *Supervisor) SyncProgress() uint64 {
 	progress := s.copied()
 	_, sent := s.repairs.Transferred()
-	for _, p := range s.roster.All() {
+	for _, p := range s.memberList.All() {
 		p.mu.Lock()
 		progress += p.health.in.Copied
 		if p.active != nil && p.known.Version < HealthVersion {

@@ -55,7 +55,7 @@ type peerHealth struct {
 	loaded    map[string]uint64
 	exclusion exclusion
 	ruling    ruling // on in.Excluded
-	refused   bool   // its refusal has been logged; see reviewRefusalLocked
+	refused   bool   // its refusal has been logged; see reconcileRefusalLocked
 	pending   uint64 // the end of our log when the peer last had caught up
 	pendingAt time.Time
 	probe     probe
@@ -179,7 +179,7 @@ func (l *Link) takeHealth(s *Payload) error {
 		l.m.c.MemoryChanged()
 	}
 	if donorChanged {
-		l.m.roster.WakeSyncs() // a fill prefers a peer that has not stood still
+		l.m.memberList.WakeSyncs() // a fill prefers a peer that has not stood still
 	}
 	return nil
 }

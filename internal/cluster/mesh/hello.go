@@ -107,19 +107,19 @@ type Word = id
 
 // identity is what a member tells all others about itself.
 type identity struct {
-	ID        id     `json:"id"`
-	Node      id     `json:"node"`
-	Host      string `json:"host"`
-	Service   string `json:"service"`
-	Endpoint  string `json:"endpoint"`
-	PID       int    `json:"pid"`
-	Port      int    `json:"port,omitempty"`      // of its listener; 0 if it has none
-	Advertise string `json:"advertise,omitempty"` // host to dial instead of the observed one
-	Seat      string `json:"seat,omitempty"`      // of its listener, see Seated
+	ID         id     `json:"id"`
+	Node       id     `json:"node"`
+	Host       string `json:"host"`
+	Service    string `json:"service"`
+	Endpoint   string `json:"endpoint"`
+	PID        int    `json:"pid"`
+	Port       int    `json:"port,omitempty"`      // of its listener; 0 if it has none
+	Advertise  string `json:"advertise,omitempty"` // host to dial instead of the observed one
+	ListenerID string `json:"seat,omitempty"`      // of its listener, see Seated
 	// Local is the member's own address of the connection on which this hello is sent. Behind
 	// a load balancer or a floating address it differs from the dialled one.
-	Local string `json:"local,omitempty"`
-	Spoke bool   `json:"spoke,omitempty"` // see spoke.go
+	Local     string `json:"local,omitempty"`
+	LightPeer bool   `json:"spoke,omitempty"` // see spoke.go
 }
 
 // hello is the first frame of both sides.
@@ -212,7 +212,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists, h.Synced = m.inForce(), m.c.Persists, synced
 	h.Rotates = m.c.Rotates
-	h.Silent = m.reviewSilences()
+	h.Silent = m.reconcileSilences()
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2
 	for _, r := range m.c.Regions() {
@@ -257,7 +257,7 @@ func (i *identity) dialable(at string) (addrs []string) {
 // check refuses overlong and unprintable names, as names appear in logs, tables and every
 // member's row.
 func (i *identity) check() error {
-	for _, f := range [...]struct{ what, name string }{{"host", i.Host}, {"service", i.Service}, {"endpoint", i.Endpoint}, {"advertised host", i.Advertise}, {"listener", i.Seat}, {"address", i.Local}} {
+	for _, f := range [...]struct{ what, name string }{{"host", i.Host}, {"service", i.Service}, {"endpoint", i.Endpoint}, {"advertised host", i.Advertise}, {"listener", i.ListenerID}, {"address", i.Local}} {
 		if len(f.name) > MaxName || Clean(f.name, MaxName) != f.name {
 			return fmt.Errorf("%w: a name of its %s with %d bytes, at most %d printable ones are allowed: %.64q",
 				ErrProtocol, f.what, len(f.name), MaxName, f.name)

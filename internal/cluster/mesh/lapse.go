@@ -36,12 +36,12 @@ type silences struct {
 func IsLongAbsence(since, now int64) bool { return since != 0 && now-since > MaxAbsence.Milliseconds() }
 
 func (m *Mesh) watchSilences(ctx context.Context) error {
-	sleep.Every(ctx, m.c.LinkTimeout, func() { m.reviewSilences() })
+	sleep.Every(ctx, m.c.LinkTimeout, func() { m.reconcileSilences() })
 	return nil
 }
 
-// reviewSilences lets members lapse, and returns hello.Silent.
-func (m *Mesh) reviewSilences() map[id]int64 {
+// reconcileSilences lets members lapse, and returns hello.Silent.
+func (m *Mesh) reconcileSilences() map[id]int64 {
 	s, now := &m.silences, m.c.Now().UnixMilli()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +52,7 @@ func (m *Mesh) reviewSilences() map[id]int64 {
 	}
 	set, _, _, _ := m.frontier.Set()
 	for _, member := range set {
-		if member.ID == m.ID() || m.roster.HasLink(member.ID) {
+		if member.ID == m.ID() || m.memberList.HasLink(member.ID) {
 			continue
 		}
 		began := s.since[id(member.ID)]
@@ -72,10 +72,10 @@ func (m *Mesh) reviewSilences() map[id]int64 {
 // restart in turn would wait for it for ever.
 func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 	since := now
-	if m.roster.metName(member) != "" {
+	if m.memberList.metName(member) != "" {
 		return since
 	}
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		p.mu.Lock()
 		since = min(since, cmp.Or(p.known.Silent[id(member)], now))
 		p.mu.Unlock()
@@ -91,8 +91,8 @@ func (m *Mesh) lapseLocked(member cache.NodeID) {
 	}
 	m.frontier.Lapse(member)
 	m.silences.lapsed[id(member)] = true
-	m.roster.ensure(member).lapsed.Store(true)
-	m.c.Logger.Warn("removals are no longer kept for a peer that has been unreachable for 90 days", "member", m.roster.NameOf(member))
+	m.memberList.ensure(member).lapsed.Store(true)
+	m.c.Logger.Warn("removals are no longer kept for a peer that has been unreachable for 90 days", "member", m.memberList.NameOf(member))
 }
 
 // boundSilencesLocked returns the latest maxSilent silences. The lapsed members before them count as ended.

@@ -23,9 +23,9 @@ type Layer interface {
 	// another has begun. The layer may work for any length of time, provided that it calls resume soon, in a new
 	// goroutine, and then reports relieved. That goroutine is the read loop from then on.
 	BeforeRead(l *Link, more bool, resume func()) (relieved bool)
-	// Reviewed says whether the ordered regions are loaded. It is called under the supervisor's lock after each of
+	// Reconciled says whether the ordered regions are loaded. It is called under the supervisor's lock after each of
 	// its reviews.
-	Reviewed(loaded bool)
+	Reconciled(loaded bool)
 }
 
 // SetLayer is called before Run.
@@ -33,8 +33,8 @@ func (m *Mesh) SetLayer(layer Layer) {
 	m.layer, m.dialer.prompt, m.supervisor.layer = layer, isLayer(layer), layer
 }
 
-// Review has the supervisor decide again whether regions may answer clients.
-func (s *Supervisor) Review() { s.wake() }
+// Reconcile has the supervisor decide again whether regions may answer clients.
+func (s *Supervisor) Reconcile() { s.wake() }
 
 // LayerHello returns what the peer's Layer has sent, or nil if it has none.
 func (l *Link) LayerHello() json.RawMessage { return l.peerHello.Layer }
@@ -46,7 +46,7 @@ func (noLayer) Hello() json.RawMessage                   { return nil }
 func (noLayer) CheckHello(json.RawMessage) (bool, error) { return false, nil }
 func (noLayer) AppendFrames(_ *Link, buf []byte) []byte  { return buf }
 func (noLayer) BeforeRead(*Link, bool, func()) bool      { return false }
-func (noLayer) Reviewed(bool)                            {}
+func (noLayer) Reconciled(bool)                          {}
 
 func isLayer(l Layer) bool { return l != noLayer{} }
 
@@ -65,11 +65,11 @@ func (s *Supervisor) IsOrdered(region string) bool {
 	return slices.Contains(s.OrderedRegions(), region)
 }
 
-// reviewOrdered reports whether the ordered regions have been loaded. One that is created later does not count, as
+// reconcileOrdered reports whether the ordered regions have been loaded. One that is created later does not count, as
 // commands wait for its load. It is called with supervisor.mu.
-func (s *Supervisor) reviewOrdered() (isLoaded bool) {
+func (s *Supervisor) reconcileOrdered() (isLoaded bool) {
 	names := s.OrderedRegions()
 	loading := func(name string) bool { return s.loadOf(name).stage != loaded }
-	s.orderLoaded = s.orderLoaded || (len(names) > 0 && !slices.ContainsFunc(names, loading))
-	return s.orderLoaded
+	s.databasesLoaded = s.databasesLoaded || (len(names) > 0 && !slices.ContainsFunc(names, loading))
+	return s.databasesLoaded
 }

@@ -140,7 +140,7 @@ func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *input
 
 // linkOfLifeline returns the accepted link that an opening names, or nil.
 func (m *Mesh) linkOfLifeline(o lifelineOpening) *Link {
-	p := m.roster.Find(cache.NodeID(o.From))
+	p := m.memberList.Find(cache.NodeID(o.From))
 	if p == nil {
 		return nil
 	}

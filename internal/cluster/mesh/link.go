@@ -141,10 +141,10 @@ type Link struct {
 	who    []cache.NodeID // members to ask the peer about
 	asked  []cache.NodeID // members that the peer has asked about
 	reason error          // why the link ended: the first reason given
-	echo   echo           // of the peer's last heartbeat
+	pong   pong           // of the peer's last heartbeat
 }
 
-type echo struct {
+type pong struct {
 	theirs   int64     // the peer's clock when it sent
 	received time.Time // our clock when it arrived
 }

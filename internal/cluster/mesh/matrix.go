@@ -36,7 +36,7 @@ func (m *Mesh) learn(up []seen) {
 }
 
 func (m *Mesh) recommend(s *seen) {
-	if s.Addr == "" || s.Spoke {
+	if s.Addr == "" || s.LightPeer {
 		return
 	}
 	addrs := s.dialable(s.Addr)
@@ -48,7 +48,7 @@ func (m *Mesh) recommend(s *seen) {
 // discovery and peers.
 func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
 	for _, n := range ids {
-		if n == m.ID() || m.roster.HasLink(n) {
+		if n == m.ID() || m.memberList.HasLink(n) {
 			continue
 		}
 		if p, ok := m.c.Directory.Peer(n); ok && (len(p.Addrs) > 0 || !p.Receive) {
@@ -66,7 +66,7 @@ func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
 // no peer is linked with. Members that appear in no row at all any more came from a row older
 // than their goodbye, and are retracted.
 func (m *Mesh) relearn() {
-	linked, rows := map[cache.NodeID]bool{m.ID(): true}, m.roster.Linked()
+	linked, rows := map[cache.NodeID]bool{m.ID(): true}, m.memberList.Linked()
 	for _, p := range rows {
 		linked[p.id] = true
 	}
@@ -103,7 +103,7 @@ func (m *Mesh) relearn() {
 // retract withdraws from the directory members without a link here that were learned from rows
 // and are no longer in any row, neither as linked nor as missing.
 func (m *Mesh) retract() {
-	for _, n := range m.unmentioned(m.roster.All()) {
+	for _, n := range m.unmentioned(m.memberList.All()) {
 		m.c.Directory.Retract(n)
 	}
 }
@@ -111,7 +111,7 @@ func (m *Mesh) retract() {
 // unmentioned returns the members of the directory that have no link here, and are in none of the rows of some peers.
 func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
 	for _, known := range m.c.Directory.Peers() {
-		if known.ID == 0 || m.roster.HasLink(known.ID) {
+		if known.ID == 0 || m.memberList.HasLink(known.ID) {
 			continue
 		}
 		if !slices.ContainsFunc(peers, func(p *Member) bool { return p.speaksOf(known.ID) }) {
@@ -166,10 +166,10 @@ func (m *Mesh) publishRows(ctx context.Context) error {
 			continue
 		case <-m.rowPoke:
 		}
-		links := m.roster.Linked()
+		links := m.memberList.Linked()
 		sleep.For(ctx, rowPause+time.Duration(len(links))*rowPausePerLink)
 		m.lookAtLinks()
-		for _, l := range m.roster.Links() {
+		for _, l := range m.memberList.Links() {
 			l.rowDue.Store(true)
 			l.Out.Wake()
 		}

@@ -49,14 +49,14 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 	set, _, _, _ := m.frontier.Set()
 	for _, s := range set {
 		if s.Standing == converge.Counting {
-			note(s.ID, m.roster.metName(s.ID), false)
+			note(s.ID, m.memberList.metName(s.ID), false)
 		}
 	}
 	for id, name := range m.leases.Counted() {
 		note(id, name, true)
 	}
 	delete(silent, m.ID())
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		delete(silent, p.id)
 	}
 	return silent
@@ -111,7 +111,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 			nameless = append(nameless, p.Addrs[0])
 		}
 	}
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		p.mu.Lock()
 		for id := range p.row.up {
 			if s, ok := m.names.get(id); ok {
@@ -123,7 +123,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 		p.mu.Unlock()
 	}
 	delete(by, m.ID())
-	maps.DeleteFunc(by, func(id cache.NodeID, _ Peer) bool { return m.frontier.Ended(id) || m.isKnownSpoke(id) })
+	maps.DeleteFunc(by, func(id cache.NodeID, _ Peer) bool { return m.frontier.Ended(id) || m.isKnownLightPeer(id) })
 	return by, nameless
 }
 
@@ -138,8 +138,8 @@ func portOf(p Peer) int {
 	return n
 }
 
-// reviewMembers is called whenever the directory has changed.
-func (m *Mesh) reviewMembers(known []Peer) {
+// reconcileMembers is called whenever the directory has changed.
+func (m *Mesh) reconcileMembers(known []Peer) {
 	m.dropReplaced(slices.Concat(known, m.silentPeers()))
 	m.supersede(known)
 	m.On.MembersReported.emit()
@@ -154,7 +154,7 @@ func (m *Mesh) supersede(known []Peer) {
 	}
 	var lost []*Member
 	m.mu.Lock()
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		if believed[p.id] || p.Link() != nil {
 			continue
 		}
@@ -164,7 +164,7 @@ func (m *Mesh) supersede(known []Peer) {
 		if !m.frontier.Ended(p.id) && m.isCounted(p) {
 			continue // other members may wait for it, and its name is needed
 		}
-		dropped := m.roster.dropUnused(p)
+		dropped := m.memberList.dropUnused(p)
 		if dropped {
 			m.arrived = max(m.arrived, p.acked.Load())
 		}

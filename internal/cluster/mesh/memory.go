@@ -37,7 +37,7 @@ func (s *Supervisor) SetMemory(own Memory) {
 }
 
 // PeerMemories returns the reports, other than zero, of the peers that hold copies of this node's data.
-func (r *Roster) PeerMemories() (reports []PeerMemory) {
+func (r *MemberList) PeerMemories() (reports []PeerMemory) {
 	for _, p := range r.All() {
 		p.mu.Lock()
 		current := p.active != nil || (!p.left && time.Since(p.health.reported) < memoryReportLife)

@@ -128,7 +128,7 @@ type Config struct {
 	PID                     int
 	Advertise               string
 	Receive                 bool
-	Spoke                   bool            // see spoke.go; Receive is false then, but there is a Listener
+	LightPeer               bool            // see spoke.go; Receive is false then, but there is a Listener
 	Siblings                []cache.Sibling // the process's other endpoints
 	Settings                *Settings       // compared with those of peers; nil: only modes are
 
@@ -214,9 +214,9 @@ type Config struct {
 	Followed func() bool
 }
 
-// Seated is a Listener with a unique identity, its seat: of listeners with equal seats, only
+// IdentifiedListener is a Listener with a unique identity, its seat: of listeners with equal seats, only
 // one is open at a time, on whatever host. "" is unknown.
-type Seated interface{ Seat() string }
+type IdentifiedListener interface{ ListenerID() string }
 
 // A Guard secures a connection before anything is sent on it, within the connection's
 // deadline. Its errors are meant for people.
@@ -227,9 +227,9 @@ type Guard interface {
 // A Mesh is one endpoint's links to all others of its group, and the lateral
 // auxiliary of the regions bound to it. Run must be running.
 type Mesh struct {
-	c      Config
-	self   identity // without ID
-	roster Roster
+	c          Config
+	self       identity // without ID
+	memberList MemberList
 
 	// On has the events that protocols subscribe to before Run.
 	On           Events
@@ -287,10 +287,10 @@ type counters struct {
 }
 
 // ID returns the current id of this endpoint.
-func (m *Mesh) ID() cache.NodeID { return m.roster.self() }
+func (m *Mesh) ID() cache.NodeID { return m.memberList.self() }
 
-// Roster returns the records of the other members.
-func (m *Mesh) Roster() *Roster { return &m.roster }
+// MemberList returns the records of the other members.
+func (m *Mesh) MemberList() *MemberList { return &m.memberList }
 
 // Config returns the configuration with its defaults. It must not be changed.
 func (m *Mesh) Config() *Config { return &m.c }

@@ -271,7 +271,7 @@ func settled(t *testing.T, d time.Duration, stations ...*station) time.Duration 
 		missing := ""
 		for _, a := range stations {
 			for _, b := range stations {
-				if a != b && (a.Mesh.roster.ensure(b.id).Link() == nil || !a.book.linked(b.id)) {
+				if a != b && (a.Mesh.memberList.ensure(b.id).Link() == nil || !a.book.linked(b.id)) {
 					missing = fmt.Sprintf("%d has no link to %d", a.id, b.id)
 				}
 			}

@@ -16,7 +16,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 		return
 	}
 	f := AppendFrame(nil, frameMessage, p)
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		node := cache.NodeID(l.peerHello.Node)
 		_, isTold := told[node]
 		if isTold || node == m.c.Node {

@@ -31,7 +31,7 @@ type Holders struct {
 
 // Holders returns what the other members do with a region.
 func (m *Mesh) Holders(region string) (h Holders) {
-	peers := m.roster.All()
+	peers := m.memberList.All()
 	for _, p := range peers {
 		one, present := p.holding(region)
 		if !present && (len(one.Inexact)+len(one.InForce) == 0 || !m.mayRun(p)) {

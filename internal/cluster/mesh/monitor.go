@@ -46,7 +46,7 @@ func (m *Mesh) Vitals() Vitals {
 	v.Holding = m.supervisor.holding
 	m.supervisor.mu.Unlock()
 	up := map[cache.NodeID]bool{m.ID(): true}
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		up[l.peer.id] = true
 		if l.Role() != role.Removed { // its problems are not the cluster's
 			v.Links = append(v.Links, l.vitals())
@@ -75,7 +75,7 @@ func (l *Link) vitals() LinkVitals {
 	h := &l.peerHello
 	v := LinkVitals{Peer: h.Host + "/" + h.Service, Node: cache.NodeID(h.Node), Silence: time.Since(l.since), Link: l}
 	l.mu.Lock()
-	received := l.echo.received
+	received := l.pong.received
 	l.mu.Unlock()
 	if !received.IsZero() {
 		v.Silence = l.m.c.Now().Sub(received)

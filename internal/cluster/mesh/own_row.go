@@ -47,7 +47,7 @@ const maxGone = 1024
 // lookAtLinks updates this node's row.
 func (m *Mesh) lookAtLinks() {
 	up := map[cache.NodeID]seen{}
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		if l := p.Link(); l != nil && len(up) < maxMembers {
 			up[p.id] = l.seen()
 		}

@@ -20,21 +20,21 @@ const maxPause = 250 * time.Millisecond
 // pauses is what the supervisor knows of pauses of this process, in ns of Config.Now: unlike the
 // monotonic clock, that goes on while the machine is suspended.
 type pauses struct {
-	reviewed atomic.Int64 // the last review; 0 while reviews are not periodic
-	ended    atomic.Int64 // the last pause
+	reconciled atomic.Int64 // the last review; 0 while reviews are not periodic
+	ended      atomic.Int64 // the last pause
 }
 
 // note records a review and reports whether a pause came before it.
 func (s *pauses) note(now time.Time, periodic bool) (paused bool) {
-	last := s.reviewed.Load()
+	last := s.reconciled.Load()
 	paused = last != 0 && now.UnixNano()-last > int64(maxPause)
 	if paused {
 		s.ended.Store(now.UnixNano())
 	}
 	if periodic {
-		s.reviewed.Store(now.UnixNano())
+		s.reconciled.Store(now.UnixNano())
 	} else {
-		s.reviewed.Store(0)
+		s.reconciled.Store(0)
 	}
 	return paused
 }
@@ -42,7 +42,7 @@ func (s *pauses) note(now time.Time, periodic bool) (paused bool) {
 // running returns for how long this process has run without a known pause.
 func (s *Supervisor) running() time.Duration {
 	pauses, now := &s.pauses, s.c.Now().UnixNano()
-	if last := pauses.reviewed.Load(); last != 0 && now-last > int64(maxPause) {
+	if last := pauses.reconciled.Load(); last != 0 && now-last > int64(maxPause) {
 		return 0 // the supervisor has not run yet since
 	}
 	if ended := pauses.ended.Load(); ended <= now {
@@ -65,7 +65,7 @@ type probe struct {
 // time. It is called with supervisor.mu.
 func (s *Supervisor) ask(now, lostAfter time.Time) {
 	s.asked++
-	for _, p := range s.roster.All() {
+	for _, p := range s.memberList.All() {
 		p.mu.Lock()
 		able := p.known.Version >= HealthVersion && p.known.Receive
 		if able && (p.active != nil || p.lostAt.After(lostAfter)) {
@@ -79,7 +79,7 @@ func (s *Supervisor) ask(now, lostAfter time.Time) {
 // unconfirmed names a peer whose confirmation is still awaited, or returns "". It is called with
 // supervisor.mu.
 func (s *Supervisor) unconfirmed(now time.Time) (name string) {
-	for _, p := range s.roster.All() {
+	for _, p := range s.memberList.All() {
 		p.mu.Lock()
 		if p.probingLocked(now, s.asked) {
 			name = textfmt.Host(p.known.name())

@@ -60,7 +60,7 @@ func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
 // arrivedLocked returns the last change of this node that some peer has acknowledged.
 func (m *Mesh) arrivedLocked() uint64 {
 	most := m.arrived
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		most = max(most, p.acked.Load())
 	}
 	return most
@@ -89,7 +89,7 @@ func (p *Member) knownName() string {
 func (m *Mesh) closeAll() {
 	var links []*Link
 	ended := m.endedIDs()
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		g := m.goodbye(l.peer, &l.peerHello)
 		if l.peerHello.Version >= endedVersion {
 			g.Ended = ended

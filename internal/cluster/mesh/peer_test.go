@@ -81,7 +81,7 @@ func TestSlowReader(t *testing.T) {
 		beats.Stop()
 		beats.Reset(time.Second)
 		<-ended
-		until(t, time.Second, "noticed", func() bool { return a.roster.ensure(103).Link() == nil })
+		until(t, time.Second, "noticed", func() bool { return a.memberList.ensure(103).Link() == nil })
 		a.close()
 		b.close()
 	})
@@ -164,7 +164,7 @@ func TestRowsFit(t *testing.T) {
 		name := strings.Repeat("<", MaxName) // six bytes each in JSON
 		for i := range 300 {
 			l := a.newLink(void{}, false, a.hello(void{}, 0), &hello{identity: identity{ID: id(1000 + i), Host: name, Service: name, Endpoint: name, Advertise: name, Port: 5}}, nil)
-			a.roster.ensure(cache.NodeID(1000 + i)).active = l
+			a.memberList.ensure(cache.NodeID(1000 + i)).active = l
 			to.asked = append(to.asked, cache.NodeID(1000+i))
 		}
 		var told uint64
@@ -181,7 +181,7 @@ func TestRowsFit(t *testing.T) {
 			t.Errorf("%d of 300 members", len(f.Up))
 		}
 		a.dialer.mu.Lock()
-		a.roster.clear()
+		a.memberList.clear()
 		for i := range 5000 {
 			a.dialer.failures[fmt.Sprint(i, name)] = strings.Repeat("\x1b", 1000)
 		}
@@ -241,7 +241,7 @@ func TestEndedLinkOfAFlappingPeerHasTrouble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		p := a.roster.ensure(2)
+		p := a.memberList.ensure(2)
 		ended := &Link{m: a.Mesh, peer: p, since: time.Now()}
 		b.close()
 		until(t, time.Second, "unlinked", func() bool { return p.Link() == nil })

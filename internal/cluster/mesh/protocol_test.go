@@ -31,13 +31,13 @@ func TestRegisteredFrame(t *testing.T) {
 			c, _ := greet(t, n, 2+i, a, func(h *hello) { h.Version = version })
 			c.Write(fr(frameProbe, uint64(7)))
 			synctest.Wait()
-			sent := a.roster.Links()[0].Send(frameProbe, nil)
+			sent := a.memberList.Links()[0].Send(frameProbe, nil)
 			if number := <-got; number != 7 || sent != (version > OldestVersion) {
 				t.Errorf("version %d: received %d, sent %v", version, number, sent)
 			}
 			c.Write(bad)
 			synctest.Wait()
-			if !a.roster.Lonely() || a.counters.bad.Load() != int64(i+1) {
+			if !a.memberList.Lonely() || a.counters.bad.Load() != int64(i+1) {
 				t.Errorf("after % x: %v", bad, a.countersOf())
 			}
 			for len(got) > 0 {

@@ -28,10 +28,10 @@ const (
 func (d *Dialer) pursueAll(ctx context.Context) error {
 	for {
 		known := d.c.Directory.Peers()
-		d.m.reviewMembers(known) // before any dial
+		d.m.reconcileMembers(known) // before any dial
 		wanted := map[string]Peer{}
 		for _, p := range known {
-			if p.ID != d.roster.self() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
+			if p.ID != d.memberList.self() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
 				wanted[p.Key()] = p
 			}
 		}
@@ -125,7 +125,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 	d.firstMove(ctx, id)
 	for ctx.Err() == nil {
 		if id != 0 {
-			d.roster.ensure(id).waitGone(ctx)
+			d.memberList.ensure(id).waitGone(ctx)
 			if ctx.Err() != nil {
 				return
 			}
@@ -143,7 +143,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		if t == nil {
 			return
 		}
-		if id != 0 && d.roster.ensure(id).Link() != nil {
+		if id != 0 && d.memberList.ensure(id).Link() != nil {
 			t.over()
 			continue
 		}
@@ -173,7 +173,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 			backoff = minBackoff
 		}
 		most := maxBackoff
-		if d.prompt || (id != 0 && d.roster.ensure(id).wasLinked()) {
+		if d.prompt || (id != 0 && d.memberList.ensure(id).wasLinked()) {
 			most = d.missedAtMost()
 		}
 		backoff = min(backoff, most)
@@ -190,7 +190,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	p := d.roster.ensure(id)
+	p := d.memberList.ensure(id)
 	p.await(ctx, func() bool { return p.active != nil })
 }
 
@@ -252,7 +252,7 @@ func (d *Dialer) dialAgain(ctx context.Context) error {
 	last := time.Now()
 	for ctx.Err() == nil {
 		sleep.For(ctx, time.Duration((0.8+0.4*rand.Float64())*float64(aloneEvery)))
-		if len(d.roster.Linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
+		if len(d.memberList.Linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
 			continue
 		}
 		last = time.Now()
@@ -311,14 +311,14 @@ func (d *Dialer) firstMove(ctx context.Context, id cache.NodeID) {
 	if id == 0 {
 		return
 	}
-	if d.roster.self() < id || d.c.Spoke { // no one dials a spoke
+	if d.memberList.self() < id || d.c.LightPeer { // no one dials a spoke
 		if most := d.spread(); most > 0 {
 			d.waitLinked(ctx, id, rand.N(most))
 		}
 		return
 	}
 	began := time.Now()
-	for d.c.DialGrace > 0 && ctx.Err() == nil && d.roster.ensure(id).Link() == nil {
+	for d.c.DialGrace > 0 && ctx.Err() == nil && d.memberList.ensure(id).Link() == nil {
 		wait := d.c.DialGrace + 2*d.spread() - time.Since(began) // there may be more peers in the meantime
 		if wait <= 0 {
 			return

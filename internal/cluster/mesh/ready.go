@@ -16,7 +16,7 @@ import (
 func (m *Mesh) RegionsChanged() {
 	m.supervisor.noteRegions()
 	m.On.SharesChanged.emit()
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		l.moreDue.Store(true)
 		l.Out.Wake()
 		if m.uncompared(l.peer) {
@@ -48,9 +48,9 @@ const (
 
 // A load is the way of a replicated region to its first answer. It is guarded by supervisor.mu.
 type load struct {
-	gate  Gate
-	stage int
-	since time.Time
+	servingFlag ServingFlag
+	stage       int
+	since       time.Time
 }
 
 // loadOf is called with supervisor.mu.
@@ -61,16 +61,16 @@ func (s *Supervisor) loadOf(region string) *load {
 	return s.loads[region]
 }
 
-// Gate returns the gate of a replicated region.
-func (s *Supervisor) Gate(region string) *Gate {
+// ServingFlag returns the gate of a replicated region.
+func (s *Supervisor) ServingFlag(region string) *ServingFlag {
 	if !s.c.Receive {
-		g := new(Gate)
+		g := new(ServingFlag)
 		g.until.Store(Always)
 		return g
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &s.loadOf(region).gate
+	return &s.loadOf(region).servingFlag
 }
 
 // Unready returns why a region may lack elements that peers hold, or "". A region is loaded when
@@ -136,10 +136,10 @@ func (s *Supervisor) restartLoads() {
 	now := time.Now()
 	s.repairs.RestartLoads(now)
 	s.filled.Store(nil)
-	s.orderLoaded = false
+	s.databasesLoaded = false
 	for region, d := range s.loads {
 		if !s.IsReleased(region) {
-			d.gate.until.Store(0)
+			d.servingFlag.until.Store(0)
 		}
 		d.stage, d.since = filling, now
 	}
@@ -174,15 +174,15 @@ func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 		d.stage = filled
 		s.filled.Store(new(append(slices.Clip(s.filledRegions()), r)))
 		s.ask(now, now)
-		s.roster.WakeSyncs()
+		s.memberList.WakeSyncs()
 	}
 	if d.stage == filled {
 		name := s.unconfirmed(now)
-		if name != "" && !s.IsLeftToOrder(r.Name()) {
+		if name != "" && !s.IsLeftToReplicator(r.Name()) {
 			return "catching up with " + name
 		}
 		d.stage = loaded
-		d.gate.until.Store(s.openUntil(r.Name()))
+		d.servingFlag.until.Store(s.openUntil(r.Name()))
 		s.wake() // the review wakes the callers that wait for the gate
 	}
 	return ""

@@ -249,7 +249,7 @@ func (l *Link) heartbeat(s *Payload) error {
 	}
 	now := l.m.c.Now()
 	l.mu.Lock()
-	l.echo = echo{theirs: theirs, received: now}
+	l.pong = pong{theirs: theirs, received: now}
 	l.mu.Unlock()
 	shared, offsets := l.m.sharesClock(&l.peerHello), time.Duration(0)
 	if shared && s.Rest != "" {

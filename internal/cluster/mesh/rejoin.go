@@ -123,11 +123,11 @@ func (m *Mesh) become() {
 	next := m.c.NewID()
 	m.frontier.Restart(next)
 	m.c.Rejoined(next, was)
-	m.roster.id.Store(uint64(next))
+	m.memberList.id.Store(uint64(next))
 	m.mu.Lock()
 	m.arrived = m.arrivedLocked()
 	m.dialer.forgetAnswers() // first: without its member, an old refusal would count as the end of a process
-	m.roster.clear()         // their logs are read from the beginning again
+	m.memberList.clear()     // their logs are read from the beginning again
 	m.between, m.joined = false, time.Now()
 	m.mu.Unlock()
 	m.supervisor.restartLoads() // again, now that the old peers and their comparisons are gone
@@ -142,7 +142,7 @@ func (m *Mesh) become() {
 func (m *Mesh) flush(ctx context.Context) []*Member {
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	last, peers := m.Logged(), m.roster.Linked()
+	last, peers := m.Logged(), m.memberList.Linked()
 	for _, p := range peers {
 		p.waitAcked(ctx, last)
 	}

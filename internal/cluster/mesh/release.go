@@ -32,7 +32,7 @@ func (s *Supervisor) IsReleased(region string) bool {
 // returns "" if there is none. A member without a link counts, as it will resume the log.
 // On.SharesChanged follows a change of the result.
 func (m *Mesh) Merger(region string) (name string) {
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		if p.needsMirror(region) {
 			name = max(name, p.Name())
 		}
@@ -84,7 +84,7 @@ func (p *Member) replicatesLocked(region string) bool {
 	return mode.Replicated()
 }
 
-// IsLeftToOrder reports whether a region is released, and no linked peer replicates it.
-func (s *Supervisor) IsLeftToOrder(region string) bool {
-	return s.IsReleased(region) && !slices.ContainsFunc(s.roster.Linked(), func(p *Member) bool { return p.Replicates(region) })
+// IsLeftToReplicator reports whether a region is released, and no linked peer replicates it.
+func (s *Supervisor) IsLeftToReplicator(region string) bool {
+	return s.IsReleased(region) && !slices.ContainsFunc(s.memberList.Linked(), func(p *Member) bool { return p.Replicates(region) })
 }

@@ -34,7 +34,7 @@ func TestExactResume(t *testing.T) {
 			func() { n.Block(at(1), at(2)); write(50); time.Sleep(12 * time.Second); n.HealAll() },
 			func() { n.Block(at(2), at(1)); write(50); time.Sleep(12 * time.Second); n.HealAll() },
 			func() { write(500); n.Cut(at(1), at(2)); write(50) }, // in the middle of it
-			func() { a.knows(b); l := a.roster.ensure(2).Link(); l.goaway(goaway{Reason: "test"}); write(50) },
+			func() { a.knows(b); l := a.memberList.ensure(2).Link(); l.goaway(goaway{Reason: "test"}); write(50) },
 		}
 		for k, brk := range breaks {
 			write(50)
@@ -136,14 +136,14 @@ func TestGapIsNoAcknowledgement(t *testing.T) {
 		sent := a.Logged()
 		synctest.Wait()
 		n.Partition(at(1), at(2))
-		until(t, 10*time.Second, "noticed", func() bool { return a.roster.ensure(2).Link() == nil && b.roster.ensure(1).Link() == nil })
+		until(t, 10*time.Second, "noticed", func() bool { return a.memberList.ensure(2).Link() == nil && b.memberList.ensure(1).Link() == nil })
 		for i := range 1000 {
 			a.put(a.state, fmt.Sprint("k", i), strings.Repeat("v", 1000))
 		}
 		lost := a.Logged() - 400
 		n.HealAll()
 		settled(t, 5*time.Second, a, b)
-		until(t, time.Second, "told of the gap", func() bool { return a.roster.ensure(2).acked.Load() == a.Logged() })
+		until(t, time.Second, "told of the gap", func() bool { return a.memberList.ensure(2).acked.Load() == a.Logged() })
 		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 		defer cancel()
 		if err := a.supervisor.WaitAcks(ctx, "State", lost, 1); !errors.Is(err, cache.ErrNotReplicated) {
@@ -156,7 +156,7 @@ func TestGapIsNoAcknowledgement(t *testing.T) {
 		if err := a.supervisor.WaitAcks(t.Context(), "State", a.Logged(), 1); err != nil {
 			t.Errorf("one from after it: %v", err)
 		}
-		p := a.roster.Find(2)
+		p := a.memberList.Find(2)
 		p.CompletePeerRound(1, p.State().Lost)
 		if err := a.supervisor.WaitAcks(t.Context(), "State", lost, 1); err != nil {
 			t.Errorf("one that a sync has brought: %v", err)

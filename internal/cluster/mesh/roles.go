@@ -59,10 +59,12 @@ func (l *Link) Forbids(r Region) bool { return l.Role() < role.Full && isOrdered
 // withholds reports whether the peer is refused a region, for its role or its build.
 func (l *Link) withholds(r Region) bool { return l.withholdsOrdered() && isOrderedRegion(r) }
 
-func (l *Link) withholdsOrdered() bool { return l.Role() < role.Full || l.peerHello.isTooOldForOrder() }
+func (l *Link) withholdsOrdered() bool {
+	return l.Role() < role.Full || l.peerHello.isTooOldForDatabases()
+}
 
 func (p *Member) withholdsOrderedLocked() bool {
-	return p.Role() < role.Full || p.known.isTooOldForOrder()
+	return p.Role() < role.Full || p.known.isTooOldForDatabases()
 }
 
 // withholdOrdered replaces the records of ordered regions, which the log has for Java nodes and for peers with

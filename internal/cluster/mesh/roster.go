@@ -13,8 +13,8 @@ import (
 	"lateral/cache"
 )
 
-// A Roster has the records of the other members, with or without a link.
-type Roster struct {
+// A MemberList has the records of the other members, with or without a link.
+type MemberList struct {
 	c  *Config
 	id atomic.Uint64 // of this endpoint
 	m  *Mesh
@@ -23,17 +23,17 @@ type Roster struct {
 	peers map[cache.NodeID]*Member
 }
 
-func (r *Roster) self() cache.NodeID { return cache.NodeID(r.id.Load()) }
+func (r *MemberList) self() cache.NodeID { return cache.NodeID(r.id.Load()) }
 
 // Find returns the record of an id, or nil.
-func (r *Roster) Find(id cache.NodeID) *Member {
+func (r *MemberList) Find(id cache.NodeID) *Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.peers[id]
 }
 
 // ensure returns the record of an id, which it creates if needed.
-func (r *Roster) ensure(id cache.NodeID) *Member {
+func (r *MemberList) ensure(id cache.NodeID) *Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.peers[id]
@@ -49,14 +49,14 @@ func (r *Roster) ensure(id cache.NodeID) *Member {
 }
 
 // keep puts back a record that may have been dropped since ensure returned it.
-func (r *Roster) keep(p *Member) {
+func (r *MemberList) keep(p *Member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.peers[p.id], p.touched = p, time.Now()
 }
 
 // dropUnused drops a record that has not been asked for within keepForgotten, and reports whether it has.
-func (r *Roster) dropUnused(p *Member) bool {
+func (r *MemberList) dropUnused(p *Member) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	unused := time.Since(p.touched) > keepForgotten
@@ -66,21 +66,21 @@ func (r *Roster) dropUnused(p *Member) bool {
 	return unused
 }
 
-func (r *Roster) clear() {
+func (r *MemberList) clear() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.peers)
 }
 
 // All returns all records.
-func (r *Roster) All() []*Member {
+func (r *MemberList) All() []*Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Collect(maps.Values(r.peers))
 }
 
 // Linked returns the members with a link.
-func (r *Roster) Linked() []*Member {
+func (r *MemberList) Linked() []*Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := make([]*Member, 0, len(r.peers))
@@ -93,7 +93,7 @@ func (r *Roster) Linked() []*Member {
 }
 
 // Links returns the links that are up.
-func (r *Roster) Links() []*Link {
+func (r *MemberList) Links() []*Link {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := make([]*Link, 0, len(r.peers))
@@ -106,13 +106,13 @@ func (r *Roster) Links() []*Link {
 }
 
 // HasLink reports whether there is a link with a member.
-func (r *Roster) HasLink(id cache.NodeID) bool {
+func (r *MemberList) HasLink(id cache.NodeID) bool {
 	p := r.Find(id)
 	return p != nil && p.Link() != nil
 }
 
 // metName returns the name of a member that this node has been linked with, otherwise "".
-func (r *Roster) metName(id cache.NodeID) string {
+func (r *MemberList) metName(id cache.NodeID) string {
 	p := r.Find(id)
 	if p == nil {
 		return ""
@@ -121,12 +121,12 @@ func (r *Roster) metName(id cache.NodeID) string {
 }
 
 // NameOf returns the name of a member, or its id if the name is unknown.
-func (r *Roster) NameOf(id cache.NodeID) string {
+func (r *MemberList) NameOf(id cache.NodeID) string {
 	return cmp.Or(r.metName(id), "peer "+id.String())
 }
 
 // WriterName returns the name of the node whose versions have this node id, or "" if unknown.
-func (r *Roster) WriterName(node cache.NodeID) string {
+func (r *MemberList) WriterName(node cache.NodeID) string {
 	if node == r.c.Node {
 		return r.c.Host + "/" + r.c.Service
 	}
@@ -146,7 +146,7 @@ func (r *Roster) WriterName(node cache.NodeID) string {
 // ReplicaLinks returns the links to the peers that replicate a region, smallest id first, and the
 // number of members that do: this node, these peers, and those reported by discovery that are
 // not known to do otherwise.
-func (r *Roster) ReplicaLinks(region string) (links []*Link, of int) {
+func (r *MemberList) ReplicaLinks(region string) (links []*Link, of int) {
 	known := map[cache.NodeID]bool{r.self(): true}
 	r.mu.Lock()
 	for id, p := range r.peers {
@@ -170,7 +170,7 @@ func (r *Roster) ReplicaLinks(region string) (links []*Link, of int) {
 }
 
 // Replicas counts the linked peers that replicate a region, and so can acknowledge its writes.
-func (r *Roster) Replicas(region string) (n int) {
+func (r *MemberList) Replicas(region string) (n int) {
 	for _, p := range r.Linked() {
 		p.mu.Lock()
 		if p.active != nil && p.active.peerHello.Receive && p.shares[region].Replicated() {
@@ -182,12 +182,12 @@ func (r *Roster) Replicas(region string) (n int) {
 }
 
 // Lonely reports whether there is no link.
-func (r *Roster) Lonely() bool { return len(r.Linked()) == 0 }
+func (r *MemberList) Lonely() bool { return len(r.Linked()) == 0 }
 
 // Alone reports whether none of the peers that this node was linked with is left: each has
 // said goodbye, or was silent for so long that the directory dropped it. After Run has
 // returned, it tells whether this node was the last to leave.
-func (r *Roster) Alone() bool {
+func (r *MemberList) Alone() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, p := range r.peers {

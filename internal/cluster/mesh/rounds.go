@@ -13,8 +13,8 @@ import (
 // Package repair runs the rounds. They are counted here, because acknowledgements, health and the
 // handover depend on what they have made up for.
 
-// SyncPatience is how long a peer may take for a step of a sync, or of another large transfer.
-const SyncPatience = 30 * time.Second
+// SyncTimeout is how long a peer may take for a step of a sync, or of another large transfer.
+const SyncTimeout = 30 * time.Second
 
 // A round compares all replicated regions with a peer, one after the other. It is complete
 // when every region of this node that was replicated at its start has been compared, the
@@ -26,7 +26,7 @@ const SyncPatience = 30 * time.Second
 //   - the peer holds everything that this node held then, or something newer.
 //
 // A round that is interrupted, because the link ends or the peer does not answer for
-// SyncPatience, is repeated as soon as there is a link again. A side starts no round while one
+// SyncTimeout, is repeated as soon as there is a link again. A side starts no round while one
 // of the other side is making progress, since that one already merges most of the differences.
 // If two rounds cross, the one of the smaller id continues, and the other is repeated after
 // it.
@@ -76,7 +76,7 @@ func (l *Link) RequestRound() uint64 {
 func (l *Link) SyncWakeups() <-chan struct{} { return l.syncPoke }
 
 // WakeSyncs makes every link check whether its sync can continue.
-func (r *Roster) WakeSyncs() {
+func (r *MemberList) WakeSyncs() {
 	for _, l := range r.Links() {
 		sleep.Wake(l.syncPoke)
 	}
@@ -90,7 +90,7 @@ func (m *Mesh) syncSurvivors(lost *Link) {
 	if !m.c.Receive || m.isClosing() {
 		return
 	}
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		if l.peer != lost.peer {
 			l.RequestRound()
 		}

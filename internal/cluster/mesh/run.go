@@ -32,25 +32,25 @@ func New(c Config) *Mesh {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), rowPoke: make(chan struct{}, 1)}
-	m.roster.m, m.roster.c, m.roster.peers = m, &m.c, map[cache.NodeID]*Member{}
-	m.roster.id.Store(uint64(c.ID))
+	m.memberList.m, m.memberList.c, m.memberList.peers = m, &m.c, map[cache.NodeID]*Member{}
+	m.memberList.id.Store(uint64(c.ID))
 	m.Handle(linkFrames()...)
-	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise, Spoke: c.Spoke}
+	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise, LightPeer: c.LightPeer}
 	if c.Listener != nil {
 		if a, ok := c.Listener.Addr().(*net.TCPAddr); ok {
 			m.self.Port = a.Port
 		}
-		if s, ok := c.Listener.(Seated); ok {
-			m.self.Seat = s.Seat()
+		if s, ok := c.Listener.(IdentifiedListener); ok {
+			m.self.ListenerID = s.ListenerID()
 		}
 	}
 	m.silences.lapsed = map[id]bool{}
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
-	m.dialer = Dialer{c: &m.c, roster: &m.roster, m: m, hints: make(chan string, handful),
+	m.dialer = Dialer{c: &m.c, memberList: &m.memberList, m: m, hints: make(chan string, handful),
 		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
 		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, answers: map[string]answer{}}
-	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
+	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, memberList: &m.memberList, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
 		poke: make(chan struct{}, 1), loads: map[string]*load{}}
 	m.SetLeases(noLeases{})
 	m.SetLayer(noLayer{})

@@ -85,7 +85,7 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 func Overloaded(why error) bool { return errors.Is(why, errEager) || errors.Is(why, errFlood) }
 
 // PlainLinks names the linked peers that have not authenticated.
-func (r *Roster) PlainLinks() (names []string) {
+func (r *MemberList) PlainLinks() (names []string) {
 	for _, l := range r.Links() {
 		if _, secured := l.conn.(interface{ ConnectionState() tls.ConnectionState }); !secured {
 			names = append(names, l.peerHello.Host+"/"+l.peerHello.Service)

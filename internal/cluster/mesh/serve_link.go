@@ -80,7 +80,7 @@ func (m *Mesh) release(l *Link) bool {
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
 	p.mu.Lock()
-	current, left := p.active == l, p.left || l.IsSpoke()
+	current, left := p.active == l, p.left || l.IsLightPeer()
 	if current {
 		p.left = left
 		p.m.plain.Add(-l.plain())

@@ -36,7 +36,7 @@ type RegionSettings struct {
 	MaxBytes   cache.Setting `json:"max_bytes,omitzero"`
 	Acks       cache.Setting `json:"acks,omitzero"`
 	Strict     cache.Setting `json:"strict,omitzero"`
-	Lifetime   cache.Setting `json:"lifetime,omitzero"`
+	TTL        cache.Setting `json:"lifetime,omitzero"`
 	Persist    cache.Setting `json:"persist,omitzero"`
 	Witness    bool          `json:"witness,omitempty"`
 	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
@@ -72,7 +72,7 @@ type side struct {
 }
 
 func newSide(h *hello, modes map[string]coherence.Mode) *side {
-	s := &side{service: h.Service, receives: h.Receive, version: h.Version, tooOld: h.isTooOldForOrder(), modes: map[string]coherence.Mode{}}
+	s := &side{service: h.Service, receives: h.Receive, version: h.Version, tooOld: h.isTooOldForDatabases(), modes: map[string]coherence.Mode{}}
 	if h.Settings != nil {
 		s.Settings = *h.Settings
 	}
@@ -201,7 +201,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	add("MaxBytes", "0", a.MaxBytes, b.MaxBytes, limit)
 	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the host")
 	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")
-	add("lifetime", "unlimited", a.Lifetime, b.Lifetime, "") // an element takes its lifetime with it
+	add("lifetime", "unlimited", a.TTL, b.TTL, "") // an element takes its lifetime with it
 	add(health.PersistKey, "false", a.Persist, b.Persist, "")
 	return list
 }

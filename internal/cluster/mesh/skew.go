@@ -54,7 +54,7 @@ func (m *Mesh) checkClock(h *hello) error {
 }
 
 // ConfirmsClock reports whether the machine of a linked peer shows the time of the SharedClock.
-func (r *Roster) ConfirmsClock() bool {
+func (r *MemberList) ConfirmsClock() bool {
 	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.confirmsClock.Load() })
 }
 
@@ -97,7 +97,7 @@ func (d *Dialer) Refused() (why string) {
 		}
 	}
 	d.mu.Unlock()
-	if n <= len(d.roster.Linked()) {
+	if n <= len(d.memberList.Linked()) {
 		return ""
 	}
 	return why

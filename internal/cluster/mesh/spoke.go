@@ -15,35 +15,35 @@ import (
 // has none of its own. No one dials it, and the end of its link counts as its goodbye. It listens only so that the end
 // of its process can be proven (lifeline.go).
 
-// IsSpoke reports whether the peer is a spoke.
-func (l *Link) IsSpoke() bool { return l.peerHello.Spoke }
+// IsLightPeer reports whether the peer is a spoke.
+func (l *Link) IsLightPeer() bool { return l.peerHello.LightPeer }
 
 // isDialled reports whether other members look for this one.
-func (i *identity) isDialled() bool { return i.Port != 0 && !i.Spoke }
+func (i *identity) isDialled() bool { return i.Port != 0 && !i.LightPeer }
 
 // isCounted reports whether the two ends of a link are members of each other's frontier.
-func (l *Link) isCounted() bool { return !l.own.Spoke && !l.peerHello.Spoke }
+func (l *Link) isCounted() bool { return !l.own.LightPeer && !l.peerHello.LightPeer }
 
 // isCounted is that of its links. It is true of a member that has had none, except on a spoke. p may be nil.
 func (m *Mesh) isCounted(p *Member) bool {
-	if m.c.Spoke || p == nil {
-		return !m.c.Spoke
+	if m.c.LightPeer || p == nil {
+		return !m.c.LightPeer
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.known.Spoke
+	return !p.known.LightPeer
 }
 
 // hides reports whether the entry of a row is kept from the peer.
-func (l *Link) hides(s *seen) bool { return s.Spoke && l.IsSpoke() && s.ID != l.peerHello.ID }
+func (l *Link) hides(s *seen) bool { return s.LightPeer && l.IsLightPeer() && s.ID != l.peerHello.ID }
 
 // dropUnlisted makes a spoke forget the members that its peers have forgotten, which others learn from the frontier.
 // One without any link keeps all, as it has no other way back.
 func (m *Mesh) dropUnlisted() {
-	if !m.c.Spoke {
+	if !m.c.LightPeer {
 		return
 	}
-	peers := m.roster.Linked()
+	peers := m.memberList.Linked()
 	if len(peers) == 0 {
 		return
 	}
@@ -52,20 +52,20 @@ func (m *Mesh) dropUnlisted() {
 	}
 }
 
-// withoutOtherSpokes filters the members in the status of a spoke. Two spokes are linked if an invitation or a host
+// withoutOtherLightPeers filters the members in the status of a spoke. Two spokes are linked if an invitation or a host
 // of 7ef80dee has named one to the other. The rows omit that spoke, so the status would report its other links as missing.
-func (m *Mesh) withoutOtherSpokes(members []cache.Member) []cache.Member {
-	if !m.c.Spoke {
+func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
+	if !m.c.LightPeer {
 		return members
 	}
-	for _, l := range m.roster.Links() {
-		members = slices.DeleteFunc(members, func(o cache.Member) bool { return l.IsSpoke() && o.ID == l.peer.id.String() })
+	for _, l := range m.memberList.Links() {
+		members = slices.DeleteFunc(members, func(o cache.Member) bool { return l.IsLightPeer() && o.ID == l.peer.id.String() })
 	}
 	return members
 }
 
-// isKnownSpoke reports whether a link or a peer has shown a member to be a spoke.
-func (m *Mesh) isKnownSpoke(id cache.NodeID) bool {
+// isKnownLightPeer reports whether a link or a peer has shown a member to be a spoke.
+func (m *Mesh) isKnownLightPeer(id cache.NodeID) bool {
 	s, _ := m.names.get(id)
-	return s.Spoke || (!m.c.Spoke && !m.isCounted(m.roster.Find(id)))
+	return s.LightPeer || (!m.c.LightPeer && !m.isCounted(m.memberList.Find(id)))
 }

@@ -27,9 +27,9 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		st.Members = append(st.Members, member(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
-	st.Members = m.withoutOtherSpokes(st.Members)
+	st.Members = m.withoutOtherLightPeers(st.Members)
 	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.dialer.Failures()}
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		st.Links = append(st.Links, m.linkStatus(l))
 		own.Up = append(own.Up, l.peer.id.String())
 		st.Matrix = append(st.Matrix, l.peer.matrixRow())
@@ -51,7 +51,7 @@ func (m *Mesh) knownToPeers(listed []cache.Member) (out []cache.Member) {
 	for i := range listed {
 		known[listed[i].ID] = true
 	}
-	for _, p := range m.roster.Linked() {
+	for _, p := range m.memberList.Linked() {
 		p.mu.Lock()
 		up, heard := slices.Collect(maps.Keys(p.row.up)), p.heard
 		p.mu.Unlock()

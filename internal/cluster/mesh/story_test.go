@@ -65,8 +65,8 @@ func TestLossIsNoticed(t *testing.T) {
 		} {
 			cut()
 			// the side that still receives notices when the other closes the link
-			took := until(t, 11*time.Second, "noticed", func() bool { return a.roster.ensure(2).Link() == nil && b.roster.ensure(1).Link() == nil })
-			first := a.roster.ensure(2).Link() == nil || b.roster.ensure(1).Link() == nil
+			took := until(t, 11*time.Second, "noticed", func() bool { return a.memberList.ensure(2).Link() == nil && b.memberList.ensure(1).Link() == nil })
+			first := a.memberList.ensure(2).Link() == nil || b.memberList.ensure(1).Link() == nil
 			if took > 5*time.Second && name == "both" || !first {
 				t.Errorf("%s: noticed after %v", name, took)
 			}
@@ -76,7 +76,7 @@ func TestLossIsNoticed(t *testing.T) {
 			oneEach(t, n, a, b)
 		}
 		b.kill()
-		if took := until(t, time.Second, "noticed", func() bool { return a.roster.ensure(2).Link() == nil }); took > 0 {
+		if took := until(t, time.Second, "noticed", func() bool { return a.memberList.ensure(2).Link() == nil }); took > 0 {
 			t.Errorf("a killed process is missed after %v", took)
 		}
 		b.close()
@@ -137,7 +137,7 @@ func TestGoodbyeFlushes(t *testing.T) {
 		if got := b.state.OpsFromLog(); !slices.Equal(got, puts(0, 3000)) {
 			t.Errorf("%d of 3000 changes arrived", len(got))
 		}
-		if len(n.Established()) != 0 || b.roster.ensure(1).Link() != nil {
+		if len(n.Established()) != 0 || b.memberList.ensure(1).Link() != nil {
 			t.Errorf("%v", n.Established())
 		}
 		if b.user.Gaps != 0 {
@@ -211,8 +211,8 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 			synctest.Wait()
 			a.dialer.mu.Lock()
 			defer a.dialer.mu.Unlock()
-			if len(a.roster.All()) != peers || len(a.dialer.pursuits) != 0 || len(a.dialer.failures) != 0 {
-				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.roster.All()), len(a.dialer.pursuits), a.dialer.failures)
+			if len(a.memberList.All()) != peers || len(a.dialer.pursuits) != 0 || len(a.dialer.failures) != 0 {
+				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.memberList.All()), len(a.dialer.pursuits), a.dialer.failures)
 			}
 		}
 		kept(1) // the frontier still waits for it, and has its name
@@ -241,7 +241,7 @@ func TestHearsayIsRepeated(t *testing.T) {
 		}
 		settled(t, time.Second, all...)
 		n.Partition(at(1), at(3))
-		until(t, 10*time.Second, "noticed", func() bool { return a.roster.ensure(3).Link() == nil && c.roster.ensure(1).Link() == nil })
+		until(t, 10*time.Second, "noticed", func() bool { return a.memberList.ensure(3).Link() == nil && c.memberList.ensure(1).Link() == nil })
 		a.book.forget(3)
 		c.book.forget(1)
 		time.Sleep(time.Second)

@@ -71,7 +71,7 @@ func TestStrangers(t *testing.T) {
 			if got := s.counters.refused.Load(); what != "myself" && got != 1 {
 				t.Errorf("%s: %d refused", what, got)
 			}
-			if len(s.roster.Linked()) != 0 || waiting(s) != 0 {
+			if len(s.memberList.Linked()) != 0 || waiting(s) != 0 {
 				t.Errorf("%s: became a link", what)
 			}
 			c.Close()

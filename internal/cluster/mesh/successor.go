@@ -42,7 +42,7 @@ func (d *Dialer) Led(addr string) Lead {
 		return ToNoName
 	case a.behind:
 		return ToSelfOnly
-	case a.id == d.roster.self():
+	case a.id == d.memberList.self():
 		return ToSelf
 	case a.id != 0:
 		return ToMember
@@ -86,7 +86,7 @@ func (m *Mesh) traceOf(p Peer) trace {
 	if s, ok := m.names.get(p.ID); ok {
 		t.identity = s.identity
 	}
-	known := m.roster.Find(p.ID)
+	known := m.memberList.Find(p.ID)
 	if known != nil {
 		known.mu.Lock()
 		if known.known.ID != 0 {
@@ -112,31 +112,31 @@ type successor struct {
 
 // successors returns the linked members and this node, by the seat of their listener and by
 // name.
-func (m *Mesh) successors() (bySeat map[string]successor, byName map[string][]successor) {
-	bySeat, byName = map[string]successor{}, map[string][]successor{}
+func (m *Mesh) successors() (byListenerID map[string]successor, byName map[string][]successor) {
+	byListenerID, byName = map[string]successor{}, map[string][]successor{}
 	note := func(s successor) {
-		if s.Seat != "" {
-			bySeat[s.Seat] = s
+		if s.ListenerID != "" {
+			byListenerID[s.ListenerID] = s
 		}
 		byName[s.name()] = append(byName[s.name()], s)
 	}
 	own := m.self
 	own.ID = id(m.ID())
 	note(successor{identity: own, began: m.c.Started})
-	for _, l := range m.roster.Links() {
+	for _, l := range m.memberList.Links() {
 		s := successor{identity: l.peerHello.identity, at: l.dialable()}
 		if l.peerHello.Age > 0 {
 			s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
 		}
 		note(s)
 	}
-	return bySeat, byName
+	return byListenerID, byName
 }
 
 // silentPeers returns the peers that had a link and still count, whether or not discovery has
 // dropped them.
 func (m *Mesh) silentPeers() (out []Peer) {
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		id := p.id
 		if p.Link() == nil && p.wasLinked() && m.frontier.Counts(id) && !m.frontier.Ended(id) {
 			out = append(out, Peer{ID: id})
@@ -148,21 +148,21 @@ func (m *Mesh) silentPeers() (out []Peer) {
 // dropReplaced removes members whose process has ended without a goodbye, as proven by a
 // successor.
 func (m *Mesh) dropReplaced(known []Peer) {
-	var bySeat map[string]successor
+	var byListenerID map[string]successor
 	var byName map[string][]successor
 	dropped := false
 	for _, p := range known {
-		if p.ID == 0 || p.ID == m.ID() || m.roster.HasLink(p.ID) {
+		if p.ID == 0 || p.ID == m.ID() || m.memberList.HasLink(p.ID) {
 			continue
 		}
 		if byName == nil {
-			bySeat, byName = m.successors()
+			byListenerID, byName = m.successors()
 		}
 		t := m.traceOf(p)
-		by, seated := bySeat[t.Seat]
-		seated = seated && t.Seat != "" && by.ID != t.ID
+		by, seated := byListenerID[t.ListenerID]
+		seated = seated && t.ListenerID != "" && by.ID != t.ID
 		if m.frontier.Ended(p.ID) { // already known, here or from a peer's member set
-			if m.roster.ensure(p.ID).ended.CompareAndSwap(false, true) || seated { // a member that keeps announcing itself is shown as missing
+			if m.memberList.ensure(p.ID).ended.CompareAndSwap(false, true) || seated { // a member that keeps announcing itself is shown as missing
 				m.c.Directory.Ended(p.ID)
 			}
 			continue
@@ -172,7 +172,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			by, ok = m.replaced(&t, byName[t.name()])
 		}
 		if ok {
-			logged := m.roster.ensure(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
+			logged := m.memberList.ensure(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
 			if !logged {
 				m.c.Logger.Info("peer replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
 			}
@@ -195,7 +195,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 // started after this one had gone silent, so the two are not machines cloned from one image;
 // and at every address of this one, another endpoint answers now, or none.
 func (m *Mesh) replaced(t *trace, named []successor) (by successor, ok bool) {
-	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.roster.upElsewhere(cache.NodeID(t.ID)) {
+	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.memberList.upElsewhere(cache.NodeID(t.ID)) {
 		return by, false
 	}
 	for _, s := range named {
@@ -224,7 +224,7 @@ func (d *Dialer) absent(t *trace, taken string) bool {
 func (m *Mesh) noticed() time.Duration { return m.c.LinkTimeout + relearnEvery + time.Second }
 
 // upElsewhere reports whether a linked peer has a link with a member.
-func (r *Roster) upElsewhere(id cache.NodeID) bool {
+func (r *MemberList) upElsewhere(id cache.NodeID) bool {
 	for _, p := range r.Linked() {
 		p.mu.Lock()
 		_, up := p.row.up[id]

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// reviewEvery is the period of reviews while pauses or excluded peers are watched.
-	reviewEvery = 100 * time.Millisecond
-	// reviewSoon is the period while clients may be waiting.
-	reviewSoon = 20 * time.Millisecond
+	// reconcileInterval is the period of reviews while pauses or excluded peers are watched.
+	reconcileInterval = 100 * time.Millisecond
+	// reconcileSoon is the period while clients may be waiting.
+	reconcileSoon = 20 * time.Millisecond
 )
 
 // A Supervisor decides when regions may answer clients, and which peers a write or a stop waits for.
@@ -27,7 +27,7 @@ const (
 type Supervisor struct {
 	c             *Config
 	sharesChanged func()
-	roster        *Roster
+	memberList    *MemberList
 	dialer        *Dialer
 	ackers        *Notifier
 	counters      *counters
@@ -51,20 +51,20 @@ type Supervisor struct {
 	takesNotices atomic.Bool // see Supervisor.TakesNotices
 	noting       sync.Mutex  // held by noteRegions, so that an older list does not replace a newer one
 
-	mu       sync.Mutex       // guards what follows
-	loads    map[string]*load // by region
-	reviewed time.Time
-	asked    uint64    // the last Ask
-	resuming time.Time // when a pause ended that peers have yet to confirm; zero if none
-	isolated uint64    // a change that none of the peers on two or more hosts has acknowledged; 0 if none
-	holding  string    // why clients are held back although the regions are loaded
-	until    int64     // for the gates of loaded regions
-	stopping time.Time // when the handover began; zero before
-	stopAsk  uint64    // the Ask of that moment
-	memory   Memory    // of this node
-	changed  chan struct{}
+	mu         sync.Mutex       // guards what follows
+	loads      map[string]*load // by region
+	reconciled time.Time
+	asked      uint64    // the last Ask
+	resuming   time.Time // when a pause ended that peers have yet to confirm; zero if none
+	isolated   uint64    // a change that none of the peers on two or more hosts has acknowledged; 0 if none
+	holding    string    // why clients are held back although the regions are loaded
+	until      int64     // for the gates of loaded regions
+	stopping   time.Time // when the handover began; zero before
+	stopAsk    uint64    // the Ask of that moment
+	memory     Memory    // of this node
+	changed    chan struct{}
 
-	orderLoaded bool // the ordered regions have been loaded; see reviewOrdered
+	databasesLoaded bool // the ordered regions have been loaded; see reconcileOrdered
 }
 
 func (s *Supervisor) wake() { sleep.Wake(s.poke) }
@@ -76,17 +76,17 @@ func (s *Supervisor) filledRegions() []Region {
 	return nil
 }
 
-// A Gate says whether a region may answer clients.
-type Gate struct{ until atomic.Int64 }
+// A ServingFlag says whether a region may answer clients.
+type ServingFlag struct{ until atomic.Int64 }
 
 // Always is the result of Gate.Until that needs no look at the clock.
 const Always = math.MaxInt64
 
 // Until returns the time (ms of Config.Now) before which the region may answer; 0 while it may not.
-func (g *Gate) Until() int64 { return g.until.Load() }
+func (g *ServingFlag) Until() int64 { return g.until.Load() }
 
-// GateOpened returns a channel that is closed when a gate may have opened.
-func (s *Supervisor) GateOpened() <-chan struct{} {
+// ServingStarted returns a channel that is closed when a gate may have opened.
+func (s *Supervisor) ServingStarted() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.changed == nil {
@@ -95,12 +95,12 @@ func (s *Supervisor) GateOpened() <-chan struct{} {
 	return s.changed
 }
 
-// setGates opens or closes the gates of the loaded regions.
-func (s *Supervisor) setGates(until int64) {
+// setServingFlags opens or closes the gates of the loaded regions.
+func (s *Supervisor) setServingFlags(until int64) {
 	s.until = until
 	for region, d := range s.loads {
 		if d.stage == loaded {
-			d.gate.until.Store(s.openUntil(region))
+			d.servingFlag.until.Store(s.openUntil(region))
 		}
 	}
 	if until != 0 && s.changed != nil {
@@ -129,8 +129,8 @@ func (s *Supervisor) supervise(ctx context.Context) error {
 		case <-s.poke:
 		case <-timer.C:
 		}
-		peers := s.roster.All()
-		if next := s.review(peers); next > 0 {
+		peers := s.memberList.All()
+		if next := s.reconcile(peers); next > 0 {
 			timer.Reset(next)
 		}
 		if len(peers) > handful { // each of N peers causes reviews, and each review visits N peers
@@ -139,8 +139,8 @@ func (s *Supervisor) supervise(ctx context.Context) error {
 	}
 }
 
-// review returns the time until the next review is due, or 0 if only an event makes it so.
-func (s *Supervisor) review(peers []*Member) (next time.Duration) {
+// reconcile returns the time until the next review is due, or 0 if only an event makes it so.
+func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, wall := time.Now(), s.c.Now()
@@ -150,32 +150,32 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 	paused := s.pauses.note(wall, periodic)
 	if paused && s.AwaitsLinked() {
 		s.resuming = now
-		s.ask(now, s.reviewed)
+		s.ask(now, s.reconciled)
 	}
-	s.reviewed = now
+	s.reconciled = now
 	s.noteVersions(peers)
 	s.sharesChanged()
 	loading := s.advanceLoads(now)
 	if !s.resuming.IsZero() && s.unconfirmed(now) == "" {
 		s.resuming = time.Time{}
 	}
-	holding, excluding := s.reviewPeers(peers, now)
-	s.hold(cmp.Or(holding, s.reviewIsolation(peers)))
-	s.layer.Reviewed(s.reviewOrdered())
+	holding, excluding := s.reconcilePeers(peers, now)
+	s.hold(cmp.Or(holding, s.reconcileIsolation(peers)))
+	s.layer.Reconciled(s.reconcileOrdered())
 	switch {
 	case s.holding != "" || !s.resuming.IsZero():
-		s.setGates(0)
-		return reviewSoon
+		s.setServingFlags(0)
+		return reconcileSoon
 	case leased:
-		s.setGates(wall.Add(maxPause).UnixMilli())
+		s.setServingFlags(wall.Add(maxPause).UnixMilli())
 	default:
-		s.setGates(Always)
+		s.setServingFlags(Always)
 	}
 	switch {
 	case loading:
-		return reviewSoon
+		return reconcileSoon
 	case periodic || excluding || !s.stopping.IsZero():
-		return reviewEvery
+		return reconcileInterval
 	}
 	return 0
 }
@@ -197,16 +197,16 @@ func (s *Supervisor) isHolding() bool {
 	return s.holding != ""
 }
 
-// reviewPeers updates exclusions and reports. It returns why a peer makes this node hold its
+// reconcilePeers updates exclusions and reports. It returns why a peer makes this node hold its
 // clients back, and whether a linked peer is excluded.
-func (s *Supervisor) reviewPeers(peers []*Member, now time.Time) (holding string, excluding bool) {
+func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding string, excluding bool) {
 	logged, keepingUp := s.c.logged(), 0
-	paused := s.pausedWithin(reviewEvery)
+	paused := s.pausedWithin(reconcileInterval)
 	disputed := slices.ContainsFunc(peers, (*Member).disputed)
 	for _, p := range peers {
 		p.mu.Lock()
 		p.noteSilenceLocked(now, !paused)
-		admitted := p.reviewExclusionLocked(now, logged)
+		admitted := p.reconcileExclusionLocked(now, logged)
 		overdue := p.overdueLocked(now, logged)
 		p.testLocked(now, disputed)
 		if p.vouchesLocked(now) && !overdue {
@@ -230,7 +230,7 @@ func (s *Supervisor) reviewPeers(peers []*Member, now time.Time) (holding string
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.holdsUsLocked(now))
 		if holding != "" {
-			s.setGates(0) // before the report leaves, which confirms the exclusion
+			s.setServingFlags(0) // before the report leaves, which confirms the exclusion
 		}
 		p.mu.Unlock()
 	}
@@ -245,7 +245,7 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 		r.Others = keepingUp // which does not include this peer
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
-	p.reviewRefusalLocked(&r)
+	p.reconcileRefusalLocked(&r)
 	h.ruling = p.ruleLocked(&r)
 	r.Overruled = h.ruling == overrule
 	r.Confirmed = h.out.Confirmed
@@ -281,8 +281,8 @@ func (s *Supervisor) isolate(change uint64) {
 	s.wake()
 }
 
-// reviewIsolation returns why this node takes itself for the sick one, or "".
-func (s *Supervisor) reviewIsolation(peers []*Member) string {
+// reconcileIsolation returns why this node takes itself for the sick one, or "".
+func (s *Supervisor) reconcileIsolation(peers []*Member) string {
 	if s.isolated == 0 {
 		return ""
 	}

@@ -26,7 +26,7 @@ func oneEach(t *testing.T, n *memnet.Net, stations ...*station) {
 			if a == b {
 				continue
 			}
-			la, lb := a.roster.ensure(b.id).Link(), b.roster.ensure(a.id).Link()
+			la, lb := a.memberList.ensure(b.id).Link(), b.memberList.ensure(a.id).Link()
 			if la == nil || lb == nil || la.conn.LocalAddr().String() != lb.conn.RemoteAddr().String() || la.out == lb.out {
 				t.Errorf("%d and %d do not speak of the same link", a.id, b.id)
 			}
@@ -120,11 +120,11 @@ func TestStaticAddressIsOneLink(t *testing.T) {
 			a.run()
 			b.run()
 			settled(t, 100*time.Millisecond, a, b)
-			since := a.roster.ensure(b.id).Link().since
+			since := a.memberList.ensure(b.id).Link().since
 			time.Sleep(3 * time.Second)
 			settled(t, 0, a, b)
 			oneEach(t, n, a, b)
-			if l := a.roster.ensure(b.id).Link(); !l.since.Equal(since) || a.counters.dialled.Load() != 2 {
+			if l := a.memberList.ensure(b.id).Link(); !l.since.Equal(since) || a.counters.dialled.Load() != 2 {
 				t.Errorf("the link is from %v, not %v; %d dials", l.since, since, a.counters.dialled.Load())
 			}
 			a.close()

@@ -38,7 +38,7 @@ func (m *Mesh) trimOnce() (long bool) {
 	defer m.mu.Unlock()
 	st := m.c.Log.Status()
 	read := st.Next - 1
-	for _, p := range m.roster.All() {
+	for _, p := range m.memberList.All() {
 		if p.reads() && !m.frontier.Ended(p.id) {
 			read = min(read, p.acked.Load())
 		}

@@ -12,7 +12,7 @@ import (
 // RoundTrip returns the smallest packet round trip on the link with a writer, or 0 if unknown.
 // Heartbeat round trips are not precise enough: on a busy host each may take many times as
 // long.
-func (r *Roster) RoundTrip(writer cache.NodeID) time.Duration {
+func (r *MemberList) RoundTrip(writer cache.NodeID) time.Duration {
 	for _, l := range r.Links() {
 		if cache.NodeID(l.peerHello.Node) == writer {
 			return leastTrip(rawConn(l.conn))
@@ -43,7 +43,7 @@ func rawConn(conn net.Conn) net.Conn {
 }
 
 // LastTrip returns the last round trip that was measured with a node, queues included, or 0.
-func (r *Roster) LastTrip(node cache.NodeID) time.Duration {
+func (r *MemberList) LastTrip(node cache.NodeID) time.Duration {
 	for _, l := range r.Links() {
 		if cache.NodeID(l.peerHello.Node) == node {
 			return time.Duration(l.trip.Load())

@@ -36,7 +36,7 @@ func (p *Member) testLocked(now time.Time, disputed bool) {
 		w.failed = now
 	}
 	w.waiting = w.waiting && p.health.in.Pong < x.ping
-	if !w.waiting && now.Sub(w.pinged) >= reviewEvery {
+	if !w.waiting && now.Sub(w.pinged) >= reconcileInterval {
 		x.ping++
 		w.pinged, w.waiting = now, true
 	}

@@ -247,7 +247,7 @@ func (w *Writer) appendBeat(buf []byte) []byte {
 	l.frontDue.Store(true)
 	w.wantRound()
 	l.mu.Lock()
-	e := l.echo
+	e := l.pong
 	l.mu.Unlock()
 	now := l.m.c.Now()
 	held := int64(0)

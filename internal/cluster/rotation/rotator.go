@@ -23,8 +23,8 @@ import (
 const (
 	frameSecret mesh.FrameType = 80 // the sender's state of the rotation
 
-	// reviewEvery is how often a pending rotation looks at the list of hosts, and a failed write is repeated.
-	reviewEvery = 250 * time.Millisecond
+	// reconcileInterval is how often a pending rotation looks at the list of hosts, and a failed write is repeated.
+	reconcileInterval = 250 * time.Millisecond
 )
 
 // Config connects a Rotator with its node.
@@ -120,7 +120,7 @@ func (r *Rotator) record() Record {
 
 // links returns those whose peers may have the secret.
 func (r *Rotator) links() []*mesh.Link {
-	return slices.DeleteFunc(r.mesh.Roster().Links(), func(l *mesh.Link) bool { return !l.Permits(frameSecret) })
+	return slices.DeleteFunc(r.mesh.MemberList().Links(), func(l *mesh.Link) bool { return !l.Permits(frameSecret) })
 }
 
 // run makes all changes, one at a time, because each waits for the disk.
@@ -141,7 +141,7 @@ func (r *Rotator) run(ctx context.Context) error {
 		r.announce()
 		due = nil
 		if own := r.record(); own.isPending() || r.own.Load().problem != "" {
-			due = time.After(reviewEvery)
+			due = time.After(reconcileInterval)
 		}
 	}
 }

@@ -102,9 +102,9 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 			return err
 		}
 	}
-	beaconFrom := len(commands)
-	commands, next := w.appendBeacon(commands, l, b)
-	beaconTo := len(commands)
+	watermarkFrom := len(commands)
+	commands, next := w.appendWatermark(commands, l, b)
+	watermarkTo := len(commands)
 	if b.probes {
 		commands = append(commands, masters.Command{"INFO"})
 	}
@@ -124,10 +124,10 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 		l.garbage = appendDeletion(l.garbage, it.change.name, w.replacedBy(it, replies[at+1].Err, fields))
 	}
 	if b.probes {
-		b.info = replies[beaconTo]
+		b.info = replies[watermarkTo]
 	}
-	writeErr := l.beaconWriteError(b, commands[beaconFrom:beaconTo-1], replies[beaconFrom:beaconTo-1])
-	return w.testBeacon(ctx, l, b.addr, next, writeErr, &replies[beaconTo-1])
+	writeErr := l.watermarkWriteError(b, commands[watermarkFrom:watermarkTo-1], replies[watermarkFrom:watermarkTo-1])
+	return w.testWatermark(ctx, l, b.addr, next, writeErr, &replies[watermarkTo-1])
 }
 
 // storeCommand returns the command that stores an item, and sets its field. A write is observed before the log has it, so
@@ -192,7 +192,7 @@ func (w *writer) replacedBy(it *item, err error, fields []string) (useless []str
 func (w *writer) finish(l *lane, b *batch, began time.Time, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r := receipt{beacon: l.confirmed.Time, stored: time.Now(), writes: make([]storedWrite, 0, len(b.items))}
+	r := receipt{watermark: l.confirmed.Time, stored: time.Now(), writes: make([]storedWrite, 0, len(b.items))}
 	for i := range b.items {
 		it := &b.items[i]
 		switch failure := cmp.Or(err, it.err); {

@@ -16,12 +16,12 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// A beacon shows how far a master has come. It is a hash that gets a field after each batch, so a snapshot, a replica
+// A watermark shows how far a master has come. It is a hash that gets a field after each batch, so a snapshot, a replica
 // or an append-only file that has the field has the batch too.
 //
 // The name of a field is a time, and its value names the field before it, which the writer has seen there. A field
 // counts only beside that predecessor. So a write that arrives after a loss cannot hide the loss.
-type beacon struct {
+type watermark struct {
 	Slot int    `json:"slot"`
 	Time uint64 `json:"time"`
 
@@ -36,16 +36,16 @@ type beacon struct {
 	Replicas replicaSet `json:"replicas,omitzero"` // only in a checkpoint; a lane keeps it in its replicaTracker
 }
 
-// beacons has the beacon of each master at one checkpoint.
-type beacons struct {
-	Owner  string   `json:"owner,omitempty"` // of the Setting; the beacons say nothing of another tier
-	At     uint64   `json:"at"`              // a version time, which orders the notes of different databases in the files
-	All    []beacon `json:"all"`
-	Losses uint64   `json:"losses,omitempty"` // grows with each loss, and has the followers write what they hold
+// watermarks has the beacon of each master at one checkpoint.
+type watermarks struct {
+	Owner  string      `json:"owner,omitempty"` // of the Setting; the beacons say nothing of another tier
+	At     uint64      `json:"at"`              // a version time, which orders the notes of different databases in the files
+	All    []watermark `json:"all"`
+	Losses uint64      `json:"losses,omitempty"` // grows with each loss, and has the followers write what they hold
 }
 
-// appendBeacon ends a request. next is the time of the field that it writes, or 0.
-func (w *writer) appendBeacon(commands []masters.Command, l *lane, b *batch) (_ []masters.Command, next uint64) {
+// appendWatermark ends a request. next is the time of the field that it writes, or 0.
+func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *batch) (_ []masters.Command, next uint64) {
 	key, last := w.KeyInSlot(l.confirmed.Slot), l.confirmed.Time
 	if b.writes {
 		next = max(w.tier.now(), last+1)
@@ -58,9 +58,9 @@ func (w *writer) appendBeacon(commands []masters.Command, l *lane, b *batch) (_ 
 	return append(commands, masters.Command{"HGETALL", key}), next
 }
 
-// beaconWriteError is given the commands of appendBeacon that write, and their replies. It returns nil if one of them has
+// watermarkWriteError is given the commands of appendWatermark that write, and their replies. It returns nil if one of them has
 // stored the field, and notes in the batch whether the master is full.
-func (l *lane) beaconWriteError(b *batch, writes []masters.Command, replies []masters.Reply) error {
+func (l *lane) watermarkWriteError(b *batch, writes []masters.Command, replies []masters.Reply) error {
 	if len(writes) == 0 {
 		return nil
 	}
@@ -93,10 +93,10 @@ func headOf(fields map[string]string) (head uint64, useless []string) {
 	return head, useless
 }
 
-var errOtherBeacon = errors.New("another primary or a loss has changed the master meanwhile")
+var errOtherWatermark = errors.New("another primary or a loss has changed the master meanwhile")
 
-// testBeacon is given the results of the commands of appendBeacon. After nil the master has stored the batch.
-func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
+// testWatermark is given the results of the commands of appendWatermark. After nil the master has stored the batch.
+func (w *writer) testWatermark(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
 	fields, err := read.AsStrMap()
 	if err != nil || read.Err != nil {
 		return cmp.Or(read.Err, err)
@@ -105,7 +105,7 @@ func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written u
 	w.mu.Lock()
 	lost := head < l.logged
 	if head != l.confirmed.Time && (head != written || written == 0) { // the master may lack batches that it has acknowledged
-		l.replicas.forgetBeacons()
+		l.replicas.forgetWatermarks()
 		w.resendLocked(l)
 	}
 	// The receipts do not cover writes that the replicas had acknowledged, nor keys that came with a moving slot.
@@ -124,7 +124,7 @@ func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written u
 	defer w.mu.Unlock()
 	l.confirmed.Time, l.replicated, l.logged = head, min(l.replicated, head), min(l.logged, head)
 	if writeErr == nil && (lost || (written != 0 && head != written)) {
-		return errOtherBeacon
+		return errOtherWatermark
 	}
 	return writeErr
 }
@@ -202,7 +202,7 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	}
 	l.outdated = l.outdated || (next.Moved == next.Time && !next.Share.Moving)
 	if next != l.confirmed || next.Time != l.logged {
-		w.logBeacons()
+		w.logWatermarks()
 	}
 	l.confirmed, l.checked, l.denied, l.evicts = next, tested, denied, evicts
 	retired = l.addr == addr && w.byMaster[addr] != l

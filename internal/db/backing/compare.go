@@ -182,11 +182,11 @@ func (d *Database) Recompare(context.Context) error {
 	return nil
 }
 
-// repairAsFollower runs until ctx ends. After a loss a follower may hold the only copy of a key, which it would serve while
+// repairAsReplica runs until ctx ends. After a loss a follower may hold the only copy of a key, which it would serve while
 // the other hosts miss it. So it writes such keys, and the primary then drops the older versions that it has read.
-func (t *Tier) repairAsFollower(ctx context.Context) {
+func (t *Tier) repairAsReplica(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.For(ctx, t.Client().Heartbeat) {
-		due := t.repairDue.Load() && t.c.Order.Reads.Current() && t.repairDue.Swap(false)
+		due := t.repairDue.Load() && t.c.Replicator.Reads.Current() && t.repairDue.Swap(false)
 		for _, d := range *t.databases.Load() {
 			if !due {
 				break
@@ -206,7 +206,7 @@ func (d *Database) repair(ctx context.Context) error {
 			lost = append(lost, here)
 		}
 	}, func() error {
-		if !d.order.Reads.Current() {
+		if !d.replicator.Reads.Current() {
 			return errMissed
 		}
 		var commands []masters.Command

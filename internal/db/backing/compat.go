@@ -243,7 +243,7 @@ func (t *Tier) followOldPrimary(ctx context.Context) {
 		pause := t.Client().Heartbeat / 4
 		for _, d := range *t.databases.Load() {
 			newest := d.old.newest.Load() // first, so that it is not from a later primary
-			if !t.c.Order.Roster.PrimaryLogsNoPosition() || t.c.Order.Loading() {
+			if !t.c.Replicator.MemberList.PrimaryLogsNoPosition() || t.c.Replicator.Loading() {
 				break
 			}
 			pause = 10 * poll
@@ -257,8 +257,8 @@ func (t *Tier) followOldPrimary(ctx context.Context) {
 
 func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
 	err := d.ask(ctx, Request{Action: Confirm})
-	d.order.Gate().Lock()
-	defer d.order.Gate().Unlock()
+	d.replicator.CommandLock().Lock()
+	defer d.replicator.CommandLock().Unlock()
 	if err == nil && d.old.newest.Load() >= newest && d.table.Stored().Lacks("", newest) {
 		d.setPosition(&store.Position{Time: newest})
 		appendNote(d.files, d.note())

@@ -25,7 +25,7 @@ import (
 // A Database is one database together with its tier. Its methods may be called concurrently.
 type Database struct {
 	tier       *Tier
-	order      *order.Order
+	replicator *order.Replicator
 	db         *db.DB
 	table      *store.Table
 	files      journal.Sink            // may be nil
@@ -54,7 +54,7 @@ type Database struct {
 // it. No write and no other call may run meanwhile, and Run must follow.
 func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
 	name := of.Dataset().Name
-	d := &Database{tier: t, order: t.c.Order, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
+	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
 	d.table.SetStored(&store.Position{Time: stored})
@@ -82,7 +82,7 @@ func (d *Database) Reset() {
 	d.old.reset()
 	d.damaged.Store(false)
 	d.table.SetStored(new(store.Position))
-	d.tier.beacons.Store(new(beacons))
+	d.tier.watermarks.Store(new(watermarks))
 }
 
 // dropReaders ends the pins and the images under way, which would miss changes.
@@ -188,7 +188,7 @@ func (d *Database) Sync(ctx context.Context) error {
 func (d *Database) until(ctx context.Context, holds func(*writer) bool) error {
 	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.Pause(began)/4)) {
 		w := d.tier.current()
-		if w == nil && (!d.order.Acts() || d.tier.link.Load().replaced.Err() != nil) {
+		if w == nil && (!d.replicator.Acts() || d.tier.link.Load().replaced.Err() != nil) {
 			return errDeposed
 		}
 		done := w != nil && holds(w)
@@ -208,7 +208,7 @@ func (d *Database) AskSync(ctx context.Context) error { return d.ask(ctx, Reques
 // ask sends the primary a request about this database.
 func (d *Database) ask(ctx context.Context, r Request) error {
 	r.Region = d.name
-	report, err := Ask(ctx, d.order, r)
+	report, err := Ask(ctx, d.replicator, r)
 	if err == nil && report.Refusal != "" {
 		return errors.New(report.Refusal)
 	}

@@ -45,7 +45,7 @@ func (r rig) promote(master int) (wait func()) {
 
 func (r rig) handOver() {
 	r.T.Helper()
-	_, err := node.OfNode(r.Nodes[1].Node).Order().Failovers.Failover(r.T.Context(), 0)
+	_, err := node.OfNode(r.Nodes[1].Node).Replicator().Failovers.Failover(r.T.Context(), 0)
 	r.check(err)
 }
 

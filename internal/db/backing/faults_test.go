@@ -105,7 +105,7 @@ func TestHandoverLosesNoReply(t *testing.T) {
 		}
 		for range 6 {
 			time.Sleep(1010 * time.Millisecond)
-			_, err := node.OfNode(r.Nodes[1].Node).Order().Failovers.Failover(r.T.Context(), 0)
+			_, err := node.OfNode(r.Nodes[1].Node).Replicator().Failovers.Failover(r.T.Context(), 0)
 			r.check(err)
 		}
 	})

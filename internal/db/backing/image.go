@@ -22,12 +22,12 @@ type Spool interface {
 	Close()
 }
 
-// An Image is all keys of a database at one moment. Any current host can make one while clients write.
+// An Snapshot is all keys of a database at one moment. Any current host can make one while clients write.
 //
 // The tier has no snapshots, so the moment comes last. The image reads all keys, and then again those that have changed
 // meanwhile, until few are left. The image takes these last ones from the log.
 // The tier gets a change only when every current host has it, so nothing that was read is later than the moment.
-type Image struct {
+type Snapshot struct {
 	d        *Database
 	ctx      context.Context
 	spool    Spool
@@ -45,9 +45,9 @@ type Image struct {
 // maxPasses bounds how often an image begins again because the tier has moved keys.
 const maxPasses = 3
 
-// NewImage reads all keys. The methods of the result are called in the order of their declarations.
-func (d *Database) NewImage(ctx context.Context, to Spool) (*Image, error) {
-	i := &Image{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
+// NewSnapshot reads all keys. The methods of the result are called in the order of their declarations.
+func (d *Database) NewSnapshot(ctx context.Context, to Spool) (*Snapshot, error) {
+	i := &Snapshot{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
 	err := i.readAll()
 	for pass := 1; pass < maxPasses && errors.Is(err, masters.ErrMoved); pass++ {
 		sleep.For(ctx, time.Second)
@@ -60,7 +60,7 @@ func (d *Database) NewImage(ctx context.Context, to Spool) (*Image, error) {
 	return i, nil
 }
 
-func (i *Image) readAll() error {
+func (i *Snapshot) readAll() error {
 	i.first = i.added
 	if err := i.d.ask(i.ctx, Request{Action: Sync}); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (i *Image) readAll() error {
 	})
 }
 
-func (i *Image) add(elements []cache.Element, changed bool) error {
+func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 	for n := range elements {
 		if changed {
 			i.latest[elements[n].Key] = i.added
@@ -85,7 +85,7 @@ func (i *Image) add(elements []cache.Element, changed bool) error {
 }
 
 // Approach catches up with the writers. Take has to follow soon, or else another call.
-func (i *Image) Approach() error {
+func (i *Snapshot) Approach() error {
 	const fewKeys, maxRounds = 1024, 8
 	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {
 		if err := i.catchUp(); err != nil {
@@ -101,7 +101,7 @@ func (i *Image) Approach() error {
 
 var errMissed = errors.New("this host has lost its copy or its tier meanwhile; try again")
 
-func (i *Image) catchUp() error {
+func (i *Snapshot) catchUp() error {
 	c, whole := i.recorder.take()
 	if !whole {
 		return errMissed
@@ -111,7 +111,7 @@ func (i *Image) catchUp() error {
 }
 
 // apply puts changes into the spool, and returns the keys that it has had to read from the tier.
-func (i *Image) apply(c changes) (read []string, _ error) {
+func (i *Snapshot) apply(c changes) (read []string, _ error) {
 	const page = 1024
 	i.ranges = append(i.ranges, c.ranges...)
 	var known []cache.Element
@@ -135,15 +135,15 @@ func (i *Image) apply(c changes) (read []string, _ error) {
 }
 
 // Take chooses the moment. The caller holds the gate exclusively.
-func (i *Image) Take() {
+func (i *Snapshot) Take() {
 	i.last, i.whole = i.recorder.take()
-	i.whole = i.whole && i.d.order.Reads.Current()
+	i.whole = i.whole && i.d.replicator.Reads.Current()
 }
 
 var errOvertaken = errors.New("keys have changed before their values could be read; try again")
 
 // Detach completes the spool.
-func (i *Image) Detach() error {
+func (i *Snapshot) Detach() error {
 	defer i.d.endRecording(i.recorder)
 	if !i.whole {
 		return errMissed
@@ -158,14 +158,14 @@ func (i *Image) Detach() error {
 		_, changed := later.keys[key]
 		return changed
 	})
-	if changed || len(later.ranges) > 0 || !whole || !i.d.order.Reads.Current() {
+	if changed || len(later.ranges) > 0 || !whole || !i.d.replicator.Reads.Current() {
 		return errOvertaken
 	}
 	return nil
 }
 
 // Each yields the elements that live at a time. They are only lent.
-func (i *Image) Each(now int64, yield func(*cache.Element) bool) error {
+func (i *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	n := -1
 	return i.spool.Each(func(e *cache.Element) bool {
 		n++
@@ -177,7 +177,7 @@ func (i *Image) Each(now int64, yield func(*cache.Element) bool) error {
 }
 
 // Close releases the image.
-func (i *Image) Close() {
+func (i *Snapshot) Close() {
 	i.d.endRecording(i.recorder)
 	i.spool.Close()
 }

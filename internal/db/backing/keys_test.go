@@ -157,7 +157,7 @@ func TestLimitCoversTheTier(t *testing.T) {
 	})
 }
 
-func TestSilentFollowerIsNoFaultOfTheTier(t *testing.T) {
+func TestSilentReplicaIsNoFaultOfTheTier(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		request := onRequest(r.server)
 		request.Server.GetTimeout = 500 * time.Millisecond

@@ -26,9 +26,9 @@ type lane struct {
 	replicas        replicaTracker
 
 	// The times of these beacons are in the order logged <= replicated <= confirmed.Time.
-	confirmed  beacon // the master has had it after the last batch
-	replicated uint64 // the replicas have acknowledged it
-	logged     uint64 // the log has it; memory still has what was written after it
+	confirmed  watermark // the master has had it after the last batch
+	replicated uint64    // the replicas have acknowledged it
+	logged     uint64    // the log has it; memory still has what was written after it
 
 	full     bool      // the master has refused the last beacon for lack of memory
 	outdated bool      // the beacon is to be written although no key has changed
@@ -49,7 +49,7 @@ type lane struct {
 func (w *writer) resumeLanes(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	logged := w.tier.beacons.Load()
+	logged := w.tier.watermarks.Load()
 	w.losses = logged.Losses
 	for _, b := range logged.All {
 		if logged.Owner == w.owner {
@@ -58,7 +58,7 @@ func (w *writer) resumeLanes(ctx context.Context) {
 	}
 }
 
-func (w *writer) startLaneLocked(ctx context.Context, b beacon) {
+func (w *writer) startLaneLocked(ctx context.Context, b watermark) {
 	l := &lane{wake: make(chan struct{}, 1), uploadDue: make(chan struct{}, 1), confirmed: b, replicated: b.Time, logged: b.Time}
 	l.replicas.replicaSet, l.confirmed.Replicas = b.Replicas, replicaSet{}
 	w.lanes[b.Slot] = l
@@ -114,7 +114,7 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	for _, addr := range layout.Masters {
 		served := slices.ContainsFunc(slices.Collect(maps.Keys(w.lanes)), func(slot int) bool { return layout.Master(slot) == addr })
 		if !served {
-			w.startLaneLocked(ctx, w.firstBeaconLocked(addr))
+			w.startLaneLocked(ctx, w.firstWatermarkLocked(addr))
 		}
 	}
 	for _, slot := range slices.Sorted(maps.Keys(w.lanes)) {
@@ -130,9 +130,9 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	delete(w.byMaster, "")
 }
 
-// firstBeaconLocked returns the beacon of a master that has none. Its last one may have moved away with a slot. What was
+// firstWatermarkLocked returns the beacon of a master that has none. Its last one may have moved away with a slot. What was
 // known of its process then goes to the new one, so that a failure in between is reported.
-func (w *writer) firstBeaconLocked(addr string) (first beacon) {
+func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 	for slot, l := range w.lanes {
 		if b := l.confirmed; b.Addr != w.layout.Master(slot) && first.Addr != addr {
 			first = b // with another address, it may be from before a failover
@@ -218,7 +218,7 @@ func (w *writer) rest(ctx context.Context, l *lane, addr string, untilProbe time
 // noteAttempt counts only the time in which the master has failed. The wait for the commit is a follower's fault, and a
 // master that shows another beacon works.
 func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limit time.Duration) {
-	if err == errOtherBeacon {
+	if err == errOtherWatermark {
 		err = nil
 	}
 	if l.failure.Err != nil {

@@ -36,14 +36,14 @@ type limit struct {
 	slack atomic.Int64
 	full  atomic.Bool // the last count was above the limit, and the policy allows no eviction
 
-	due      chan struct{}                 // has room for one
-	reviewed atomic.Pointer[chan struct{}] // is closed after each review
+	due        chan struct{}                 // has room for one
+	reconciled atomic.Pointer[chan struct{}] // is closed after each review
 }
 
 func (l *limit) open() {
 	l.room.Store(math.MaxInt64)
 	l.due = make(chan struct{}, 1)
-	l.reviewed.Store(new(make(chan struct{})))
+	l.reconciled.Store(new(make(chan struct{})))
 }
 
 func counted(key string, size int) int64 { return int64(len(key) + size + store.KeyOverhead) }
@@ -65,9 +65,9 @@ func (l *limit) overrun() bool {
 
 // awaitRoom gives up silently when ctx ends, since the write has been made.
 func (l *limit) awaitRoom(ctx context.Context) {
-	for reviewed := l.reviewed.Load(); l.overrun() && ctx.Err() == nil; reviewed = l.reviewed.Load() {
+	for reconciled := l.reconciled.Load(); l.overrun() && ctx.Err() == nil; reconciled = l.reconciled.Load() {
 		select {
-		case <-*reviewed:
+		case <-*reconciled:
 		case <-ctx.Done():
 		}
 	}
@@ -93,8 +93,8 @@ func (d *Database) Run(ctx context.Context) {
 	var last basis
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := d.reviewLimit(ctx, &last)
-		close(*d.limit.reviewed.Swap(new(make(chan struct{}))))
+		err := d.reconcileLimit(ctx, &last)
+		close(*d.limit.reconciled.Swap(new(make(chan struct{}))))
 		if err != nil || d.Full() { // the status shows both
 			sleep.For(ctx, max(2*time.Since(began), leastRest))
 			continue
@@ -107,8 +107,8 @@ func (d *Database) Run(ctx context.Context) {
 	}
 }
 
-func (d *Database) reviewLimit(ctx context.Context, last *basis) error {
-	l, now := &d.limit, basis{CurrentTerm(d.order), d.table.ChosenRule()}
+func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
+	l, now := &d.limit, basis{CurrentTerm(d.replicator), d.table.ChosenRule()}
 	most := now.rule.Limit
 	switch {
 	case now.term == nil || most == 0:

@@ -211,7 +211,7 @@ func TestRestartAfterAMoveIsNoLoss(t *testing.T) {
 	})
 }
 
-func TestLossAfterTheBeaconHasMovedIsReported(t *testing.T) {
+func TestLossAfterTheWatermarkHasMovedIsReported(t *testing.T) {
 	for _, unattended := range []bool{false, true} {
 		runOnCluster(t, func(r rig) {
 			r.Client(2).Do("SET", "k", "v")

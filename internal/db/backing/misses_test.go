@@ -107,7 +107,7 @@ func TestMissHoldsUpNoOtherClient(t *testing.T) {
 }
 
 // The tier may be behind the log, so a follower must not read it.
-func TestFollowerRelaysWhatItLacks(t *testing.T) {
+func TestReplicaRelaysWhatItLacks(t *testing.T) {
 	runWithFewKeys(t, func(r rig) {
 		r.Partition(2, tierHost)
 		r.tryMissing(2, func(send func()) { send() })

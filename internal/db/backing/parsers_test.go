@@ -41,7 +41,7 @@ func FuzzNotes(f *testing.F) {
 	client := masters.New(remote.Config{}, masters.NoneKnown)
 	f.Fuzz(func(t *testing.T, text string) {
 		n, err := parseNote(text)
-		for _, b := range n.Beacons.All {
+		for _, b := range n.Watermarks.All {
 			if err == nil && masters.Slot(client.KeyInSlot(b.Slot)) != b.Slot {
 				t.Errorf("slot %d has no key", b.Slot)
 			}
@@ -55,8 +55,8 @@ func FuzzNotes(f *testing.F) {
 	})
 }
 
-// FuzzBeacon: deleting the useless fields leaves the head, and a field without its predecessor does not count.
-func FuzzBeacon(f *testing.F) {
+// FuzzWatermark: deleting the useless fields leaves the head, and a field without its predecessor does not count.
+func FuzzWatermark(f *testing.F) {
 	f.Add("3", "2")
 	f.Add("9", "8")
 	f.Add("x", "")
@@ -76,7 +76,7 @@ func FuzzBeacon(f *testing.F) {
 }
 
 // The lifetimes have one stamp and one millisecond.
-func TestLastLifetimeWinsInAnyOrder(t *testing.T) {
+func TestLastTTLWinsInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := cache.Element{Stamp: cache.StampAt(1.8e12, 1)}
 		var fields []string

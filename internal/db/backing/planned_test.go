@@ -88,14 +88,14 @@ func failOverUnderLoad(t *testing.T, request backing.Request, failOver func(roun
 	conn := r.Client(2)
 	version := func(i int) string { return fmt.Sprintf("%09d", i) }
 	check := func(i int) {
-		conn.SetDeadline(time.Now().Add(lab.Patience))
+		conn.SetDeadline(time.Now().Add(lab.MaxWait))
 		conn.Expect(version(i), "GETRANGE", fmt.Sprint("large", i%values), "-9", "-1")
 	}
 	stopValues := meanwhile(func(i int) {
 		if i >= values {
 			check(i - values)
 		}
-		conn.SetDeadline(time.Now().Add(lab.Patience))
+		conn.SetDeadline(time.Now().Add(lab.MaxWait))
 		conn.Expect(fmt.Sprint("#", valueSize), "SETRANGE", fmt.Sprint("large", i%values), strconv.Itoa(valueSize-9), version(i))
 		written.Add(1)
 		time.Sleep(10 * time.Millisecond) // the load that two cores can carry in addition to the servers

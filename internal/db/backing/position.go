@@ -35,11 +35,11 @@ const (
 
 // A note carries the position of one database through the log, the files and a refill.
 type note struct {
-	Stored    uint64   `json:"stored"`
-	Except    []uint32 `json:"except,omitempty"` // see store.Position
-	Beacons   beacons  `json:"beacons"`
-	Floors    [][]byte `json:"floors,omitempty"` // as fields; a name need not be UTF-8
-	AllFloors bool     `json:"all_floors,omitempty"`
+	Stored     uint64     `json:"stored"`
+	Except     []uint32   `json:"except,omitempty"` // see store.Position
+	Watermarks watermarks `json:"beacons"`
+	Floors     [][]byte   `json:"floors,omitempty"` // as fields; a name need not be UTF-8
+	AllFloors  bool       `json:"all_floors,omitempty"`
 }
 
 // positionNote is the first byte of a note, before its JSON. It is stored. The smaller ones are in compat.go.
@@ -47,8 +47,8 @@ const positionNote = 4
 
 // A checkpoint is what Valkey had at one moment.
 type checkpoint struct {
-	beacons   beacons
-	databases map[*Database]*progress
+	watermarks watermarks
+	databases  map[*Database]*progress
 }
 
 type progress struct {
@@ -70,8 +70,8 @@ func (w *writer) logPosition(d *Database) {
 	sleep.Wake(w.checkpointDue)
 }
 
-// logBeacons has a checkpoint follow. The note of any database carries the beacons.
-func (w *writer) logBeacons() {
+// logWatermarks has a checkpoint follow. The note of any database carries the beacons.
+func (w *writer) logWatermarks() {
 	if all := *w.tier.databases.Load(); len(all) > 0 {
 		w.logPosition(all[0])
 	}
@@ -86,7 +86,7 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 		case <-w.checkpointDue:
 		}
 		w.tier.inGroup(w.term, w.logCheckpoint) // it fails only with the term
-		w.tier.c.Order.Calls.Flush()
+		w.tier.c.Replicator.Calls.Flush()
 		pause := checkpointEvery
 		for _, d := range *w.tier.databases.Load() {
 			d.table.Evict()
@@ -110,12 +110,12 @@ func (w *writer) logCheckpoint() error {
 	if due == nil || w != w.tier.current() {
 		return nil
 	}
-	for _, b := range due.beacons.All {
+	for _, b := range due.watermarks.All {
 		if l := w.lanes[b.Slot]; l != nil {
 			l.logged = b.Time
 		}
 	}
-	w.tier.beacons.Store(&due.beacons)
+	w.tier.watermarks.Store(&due.watermarks)
 	for _, d := range *w.tier.databases.Load() {
 		p := due.databases[d]
 		if p == nil {
@@ -124,7 +124,7 @@ func (w *writer) logCheckpoint() error {
 		d.setPosition(&p.Position)
 		d.complete.Store(p.complete)
 		text := d.note()
-		d.order.Executor.LogPosition(d.name, text)
+		d.replicator.Executor.LogPosition(d.name, text)
 		appendNote(d.files, text)
 	}
 	return nil
@@ -134,7 +134,7 @@ func (w *writer) logCheckpoint() error {
 // master that is down would keep the keys of all others in memory.
 func (w *writer) prepareLocked() *checkpoint {
 	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
-	next := &checkpoint{beacons{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*progress{}}
+	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*progress{}}
 	for _, d := range *w.tier.databases.Load() {
 		moved := d.scanned.Load() == w.pass.Load() && !d.damaged.Load() && d.moved.Swap(false)
 		if moved {
@@ -161,7 +161,7 @@ func (w *writer) prepareLocked() *checkpoint {
 		}
 		b := l.confirmed
 		b.Time, b.Replicas = l.replicated, l.replicas.replicaSet
-		next.beacons.All = append(next.beacons.All, b)
+		next.watermarks.All = append(next.watermarks.All, b)
 	}
 	return next
 }
@@ -192,7 +192,7 @@ func (d *Database) setPosition(p *store.Position) {
 // note returns the position in force as a text.
 func (d *Database) note() string {
 	p := d.table.Stored()
-	n := note{Stored: p.Time, Except: slices.Collect(maps.Keys(p.Except)), Beacons: *d.tier.beacons.Load(), AllFloors: d.floors.whole.Load()}
+	n := note{Stored: p.Time, Except: slices.Collect(maps.Keys(p.Except)), Watermarks: *d.tier.watermarks.Load(), AllFloors: d.floors.whole.Load()}
 	for _, field := range d.floors.fields() {
 		n.Floors = append(n.Floors, []byte(field))
 	}
@@ -202,7 +202,7 @@ func (d *Database) note() string {
 
 func parseNote(text string) (n note, err error) {
 	err = json.Unmarshal([]byte(text), &n)
-	if err != nil || slices.ContainsFunc(n.Beacons.All, func(b beacon) bool { return b.Slot < 0 || b.Slot >= masters.Slots }) {
+	if err != nil || slices.ContainsFunc(n.Watermarks.All, func(b watermark) bool { return b.Slot < 0 || b.Slot >= masters.Slots }) {
 		return n, fmt.Errorf("%w: the position of the tier", changelog.ErrRecord)
 	}
 	return n, nil
@@ -223,10 +223,10 @@ func (d *Database) readNote(text string) error {
 	}
 	d.setPosition(p)
 	d.old.begun = false
-	if n.Beacons.At >= d.tier.beacons.Load().At {
-		d.tier.beacons.Store(&n.Beacons)
+	if n.Watermarks.At >= d.tier.watermarks.Load().At {
+		d.tier.watermarks.Store(&n.Watermarks)
 	}
-	sameTier := n.Beacons.Owner == d.tier.link.Load().owner
+	sameTier := n.Watermarks.Owner == d.tier.link.Load().owner
 	for _, field := range n.Floors {
 		if k, stamp, ok := format.ParseFloor(string(field)); ok && (sameTier || p.Lacks("", stamp.Time)) {
 			d.floors.raise(k, stamp)
@@ -245,16 +245,16 @@ func appendNote(to journal.Sink, text string) {
 
 // Follow is given each position of the primary's log, and does not keep the text.
 func (d *Database) Follow(text string) error {
-	before := d.tier.beacons.Load()
+	before := d.tier.watermarks.Load()
 	if err := d.readNote(text); err != nil {
 		return err
 	}
-	after := d.tier.beacons.Load()
+	after := d.tier.watermarks.Load()
 	if after.Losses != before.Losses {
 		d.tier.repairDue.Store(true)
 	}
 	for _, b := range after.All { // as the next primary, this host must not use a master that the log has left behind
-		known := slices.ContainsFunc(before.All, func(old beacon) bool { return old.Slot == b.Slot && old.Addr == b.Addr })
+		known := slices.ContainsFunc(before.All, func(old watermark) bool { return old.Slot == b.Slot && old.Addr == b.Addr })
 		if !known && b.Addr != "" {
 			d.tier.Client().Expect(b.Slot, b.Addr)
 		}

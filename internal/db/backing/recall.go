@@ -18,8 +18,8 @@ import (
 // ErrNoRoom ends a Recall of keys that do not fit into memory.
 var ErrNoRoom = errors.New("the keys do not fit into the memory of every host")
 
-// A recall gives every copy all keys, by way of the log.
-type recall struct {
+// A reload gives every copy all keys, by way of the log.
+type reload struct {
 	Database  *Database
 	term      *order.Term
 	checkRoom func() error
@@ -27,12 +27,12 @@ type recall struct {
 	evicted   uint64 // keys of the table, at the start
 }
 
-// Recall is the work of Returning, on the primary. No host may evict by itself meanwhile, and the primary must keep
+// Reload is the work of Returning, on the primary. No host may evict by itself meanwhile, and the primary must keep
 // nothing that it reads from the tier. checkRoom fails if a copy is full, and progress is given the keys of each step.
 //
 // With forced the copies must be equal already, and Recall adds only what Valkey still gives and memory has room for.
-func (d *Database) Recall(ctx context.Context, term *order.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
-	r := recall{d, term, checkRoom, progress, d.evictions()}
+func (d *Database) Reload(ctx context.Context, term *order.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
+	r := reload{d, term, checkRoom, progress, d.evictions()}
 	if forced {
 		return r.logRemains(ctx)
 	}
@@ -45,7 +45,7 @@ func (d *Database) Recall(ctx context.Context, term *order.Term, forced bool, ch
 	return r.logTier(ctx)
 }
 
-func (r recall) logRemains(ctx context.Context) error {
+func (r reload) logRemains(ctx context.Context) error {
 	r.Database.readFloors(ctx, false) // their master may be the lost one
 	r.Database.floors.whole.Store(true)
 	err := r.logTier(ctx)
@@ -55,7 +55,7 @@ func (r recall) logRemains(ctx context.Context) error {
 	return err
 }
 
-func (r recall) logTier(ctx context.Context) error {
+func (r reload) logTier(ctx context.Context) error {
 	if err := r.checkRoom(); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
@@ -74,14 +74,14 @@ func (d *Database) evictions() uint64 {
 }
 
 // logMemory logs the keys that the primary has, since the others may have evicted them.
-func (r recall) logMemory(ctx context.Context) (err error) {
+func (r reload) logMemory(ctx context.Context) (err error) {
 	const stepKeys, stepBytes = 512, 1 << 20 // clients wait meanwhile
 	keys := r.Database.table.Keys(r.Database.tier.c.Now(), func(string) bool { return true })
 	for len(keys) > 0 && err == nil {
 		err = r.step(ctx, func(by *db.Writer) (done int, err error) {
 			for bytes := 0; done < min(len(keys), stepKeys) && bytes < stepBytes && err == nil; done++ {
 				var logged int
-				logged, err = r.Database.db.Recall(by, keys[done], nil)
+				logged, err = r.Database.db.Reload(by, keys[done], nil)
 				bytes += logged
 			}
 			keys = keys[done:]
@@ -92,7 +92,7 @@ func (r recall) logMemory(ctx context.Context) (err error) {
 }
 
 // logStored stores and logs those of some keys that memory lacks. It returns the keys that may have changed meanwhile.
-func (r recall) logStored(ctx context.Context, keys []string) (again []string, err error) {
+func (r reload) logStored(ctx context.Context, keys []string) (again []string, err error) {
 	generations := r.Database.generations(keys)
 	keys = slices.DeleteFunc(keys, func(key string) bool {
 		_, held := r.Database.table.Lookup(key)
@@ -106,7 +106,7 @@ func (r recall) logStored(ctx context.Context, keys []string) (again []string, e
 					again = append(again, e.Key)
 					continue
 				}
-				_, err := r.Database.db.Recall(by, e.Key, e)
+				_, err := r.Database.db.Reload(by, e.Key, e)
 				if err != nil {
 					return done, fmt.Errorf("key %.100q: %w", e.Key, err)
 				}
@@ -119,9 +119,9 @@ func (r recall) logStored(ctx context.Context, keys []string) (again []string, e
 }
 
 // step is write, and fails as soon as memory cannot keep what has been logged.
-func (r recall) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
+func (r reload) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
 	err := r.Database.write(ctx, r.term, func(by *db.Writer) error {
-		if r.Database.order.Notes.NotesWanted() {
+		if r.Database.replicator.Notes.NotesWanted() {
 			by.Note = db.QuietNote
 		}
 		keys, err := log(by)

@@ -14,9 +14,9 @@ import (
 // A receipt lists the writes of a batch that the master has stored, and that its replicas may still lack. The position
 // does not pass those writes, and their changes stay in the writer, which sends them again if the master is replaced.
 type receipt struct {
-	beacon uint64 // the time of the beacon that followed the batch
-	stored time.Time
-	writes []storedWrite
+	watermark uint64 // the time of the beacon that followed the batch
+	stored    time.Time
+	writes    []storedWrite
 }
 
 type storedWrite struct {
@@ -47,7 +47,7 @@ func (w *writer) confirm(ctx context.Context, l *lane, addr string, info *master
 	}
 	if safe > l.replicated || l.replicas.replicaSet != before {
 		l.replicated = max(l.replicated, safe)
-		w.logBeacons()
+		w.logWatermarks()
 	}
 	w.releaseReceiptsLocked(l)
 
@@ -64,7 +64,7 @@ func (l *lane) lacksWait() bool { return slices.Contains(l.denied, "+wait") }
 
 func (w *writer) releaseReceiptsLocked(l *lane) {
 	n := 0
-	for ; n < len(l.receipts) && l.receipts[n].beacon <= l.replicated; n++ {
+	for ; n < len(l.receipts) && l.receipts[n].watermark <= l.replicated; n++ {
 		for _, write := range l.receipts[n].writes {
 			c := write.change
 			c.db.moved.Store(true)
@@ -79,7 +79,7 @@ func (w *writer) releaseReceiptsLocked(l *lane) {
 	if n > 0 {
 		sleep.Wake(w.checkpointDue)
 	}
-	w.reviewUnreplicatedLocked()
+	w.reconcileUnreplicatedLocked()
 }
 
 // resendLocked turns the writes of a lane's receipts into pending changes again. It follows any doubt that the server
@@ -102,12 +102,12 @@ func (w *writer) resendLocked(l *lane) {
 		}
 	}
 	l.receipts = nil
-	w.reviewUnreplicatedLocked()
+	w.reconcileUnreplicatedLocked()
 }
 
-// reviewUnreplicatedLocked adapts the bound on unreplicated bytes to the hosts' memory, and wakes the clients that wait
+// reconcileUnreplicatedLocked adapts the bound on unreplicated bytes to the hosts' memory, and wakes the clients that wait
 // for it. No host can evict those keys, so they may take only a small part of the smallest one.
-func (w *writer) reviewUnreplicatedLocked() {
+func (w *writer) reconcileUnreplicatedLocked() {
 	const partOfMemory = 8
 	w.maxUnreplicated = w.MaxQueuedBytes / 2
 	if room := w.tier.c.Room(); room > 0 {

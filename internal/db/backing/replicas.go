@@ -45,14 +45,14 @@ type replicaTracker struct {
 
 // An offsetMark says that the master's replication stream contains a beacon before an offset.
 type offsetMark struct {
-	beacon, offset uint64
-	seen           time.Time
+	watermark, offset uint64
+	seen              time.Time
 }
 
 // observe is given the state of a master that has the given beacon. masterConfirmed is when Sentinel or the Cluster last
 // named that server as the master. It returns the latest beacon that has become safe, or 0, and whether it has stopped
 // waiting for a replica.
-func (t *replicaTracker) observe(r masters.Replication, beacon uint64, now, masterConfirmed time.Time) (safe uint64, timedOut bool) {
+func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, masterConfirmed time.Time) (safe uint64, timedOut bool) {
 	t.followProcess(r)
 	inSync := countAtLeast(r.Acked, max(t.CatchUp, 1))
 	t.Required = max(t.Required, inSync)
@@ -67,7 +67,7 @@ func (t *replicaTracker) observe(r masters.Replication, beacon uint64, now, mast
 		t.Syncs = r.Syncs
 	}
 
-	t.marks = append(t.marks, offsetMark{beacon, r.Offset, now})
+	t.marks = append(t.marks, offsetMark{watermark, r.Offset, now})
 	for len(t.marks) > 0 {
 		mark := t.marks[0]
 		if have := countAtLeast(r.Acked, mark.offset); have < t.Required {
@@ -77,7 +77,7 @@ func (t *replicaTracker) observe(r masters.Replication, beacon uint64, now, mast
 			}
 			t.Required, t.CatchUp, timedOut = have, max(r.Offset, 1), true
 		}
-		safe, t.marks = max(safe, mark.beacon), t.marks[1:]
+		safe, t.marks = max(safe, mark.watermark), t.marks[1:]
 	}
 	t.noteShortage(r, now)
 	return safe, timedOut
@@ -112,10 +112,10 @@ func (t *replicaTracker) noteShortage(r masters.Replication, now time.Time) {
 	}
 }
 
-// forgetBeacons follows a change of the master that has taken beacons back. The marks still time the replicas.
-func (t *replicaTracker) forgetBeacons() {
+// forgetWatermarks follows a change of the master that has taken beacons back. The marks still time the replicas.
+func (t *replicaTracker) forgetWatermarks() {
 	for i := range t.marks {
-		t.marks[i].beacon = 0
+		t.marks[i].watermark = 0
 	}
 }
 

@@ -79,7 +79,7 @@ type Progress struct {
 var errUnsuited = errors.New("this host has no copy of the data")
 
 // Ask has the primary answer a request.
-func Ask(ctx context.Context, o *order.Order, r Request) (report Report, err error) {
+func Ask(ctx context.Context, o *order.Replicator, r Request) (report Report, err error) {
 	request, _ := json.Marshal(r) // it has only texts and numbers
 	reply, err := o.Calls.Do(ctx, order.Tiers, request)
 	if errors.Is(err, order.ErrUnsuited) {

@@ -61,13 +61,13 @@ func (r rig) crashBoth() {
 	r.Boot(1, 2)
 }
 
-func (r rig) crashFollower() {
+func (r rig) crashReplica() {
 	r.Kill(2)
 	r.Boot(2)
 	r.AwaitPrimary()
 }
 
-func (r rig) refillFollower() {
+func (r rig) refillReplica() {
 	r.Kill(2)
 	r.Reinstall(2)
 	r.Boot(2)
@@ -93,13 +93,13 @@ func (r rig) losePrimary() { r.Kill(1) }
 
 var mishaps = map[string][]func(rig){
 	"new connections":                    {rig.reconnect, rig.losePrimary},
-	"refill in a long outage":            {rig.forgetRemovals, rig.refillFollower, rig.losePrimary},
+	"refill in a long outage":            {rig.forgetRemovals, rig.refillReplica, rig.losePrimary},
 	"both crash":                         {rig.crashBoth},
 	"both crash after snapshots":         {rig.compact, rig.crashBoth},
-	"restarted follower":                 {rig.crashFollower, rig.losePrimary},
-	"follower restarted from a snapshot": {rig.compact, rig.crashFollower, rig.crashFollower, rig.losePrimary},
-	"refilled follower":                  {rig.refillFollower, rig.losePrimary},
-	"refilled and restarted follower":    {rig.refillFollower, rig.crashFollower, rig.losePrimary},
+	"restarted follower":                 {rig.crashReplica, rig.losePrimary},
+	"follower restarted from a snapshot": {rig.compact, rig.crashReplica, rig.crashReplica, rig.losePrimary},
+	"refilled follower":                  {rig.refillReplica, rig.losePrimary},
+	"refilled and restarted follower":    {rig.refillReplica, rig.crashReplica, rig.losePrimary},
 }
 
 // Memory keeps the source of a move, so the next primary finds that half. The follower has never held the destination.

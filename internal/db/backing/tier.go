@@ -18,9 +18,9 @@ import (
 
 // Config is what a Tier is made from. All fields are required.
 type Config struct {
-	Order *order.Order
-	Now   func() int64
-	Clock *cache.Clock
+	Replicator *order.Replicator
+	Now        func() int64
+	Clock      *cache.Clock
 	// Observe makes all later versions follow a time.
 	Observe func(time uint64)
 	// Open opens a region that has keys in Valkey, and returns its Database, or nil if it has no tier.
@@ -35,12 +35,12 @@ type Config struct {
 
 // A Tier is one Valkey with the databases that it backs, as one host sees them. Its methods may be called concurrently.
 type Tier struct {
-	c         Config
-	link      atomic.Pointer[link]
-	writer    atomic.Pointer[writer]      // of the last term, or nil
-	databases atomic.Pointer[[]*Database] // a list never changes
-	beacons   atomic.Pointer[beacons]     // the latest of the log or the files; never nil
-	repairDue atomic.Bool                 // the primary has found a loss, and this copy has not been compared with Valkey since
+	c          Config
+	link       atomic.Pointer[link]
+	writer     atomic.Pointer[writer]      // of the last term, or nil
+	databases  atomic.Pointer[[]*Database] // a list never changes
+	watermarks atomic.Pointer[watermarks]  // the latest of the log or the files; never nil
+	repairDue  atomic.Bool                 // the primary has found a loss, and this copy has not been compared with Valkey since
 }
 
 // A link is the way to Valkey under one setting.
@@ -57,7 +57,7 @@ type link struct {
 func NewTier(c Config) *Tier {
 	t := &Tier{c: c}
 	t.databases.Store(new([]*Database))
-	t.beacons.Store(new(beacons))
+	t.watermarks.Store(new(watermarks))
 	return t
 }
 
@@ -90,13 +90,13 @@ func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	loops.Go(func() { t.followOldPrimary(ctx) })
-	loops.Go(func() { t.repairAsFollower(ctx) })
+	loops.Go(func() { t.repairAsReplica(ctx) })
 	for ctx.Err() == nil {
-		reviewed := t.c.Order.Changed()
-		if term := CurrentTerm(t.c.Order); term != nil {
+		reconciled := t.c.Replicator.Changed()
+		if term := CurrentTerm(t.c.Replicator); term != nil {
 			t.write(ctx, term)
 		} else {
-			sleep.Until(ctx, reviewed, time.Second)
+			sleep.Until(ctx, reconciled, time.Second)
 		}
 	}
 	t.link.Load().replace()
@@ -116,7 +116,7 @@ const poll = 2 * time.Millisecond
 
 // awaitWriter returns the writer once it knows all unwritten keys of a database. It returns nil on a follower.
 func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
-	for began := time.Now(); d.order.Acts(); sleep.For(ctx, poll) {
+	for began := time.Now(); d.replicator.Acts(); sleep.For(ctx, poll) {
 		if w := d.tier.current(); w != nil && d.scanned.Load() == w.pass.Load() {
 			return w, nil
 		}
@@ -129,7 +129,7 @@ func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 }
 
 // CurrentTerm returns the one in which this host is the primary, or nil.
-func CurrentTerm(o *order.Order) *order.Term {
+func CurrentTerm(o *order.Replicator) *order.Term {
 	term := o.Executor.Enter()
 	if term != nil {
 		o.Executor.Leave()
@@ -141,9 +141,9 @@ var errDeposed = errors.New("this host is no longer the primary")
 
 // inGroup calls f while no client runs.
 func (t *Tier) inGroup(term *order.Term, f func() error) error {
-	o := t.c.Order
-	o.Gate().Lock()
-	defer o.Gate().Unlock()
+	o := t.c.Replicator
+	o.CommandLock().Lock()
+	defer o.CommandLock().Unlock()
 	o.Executor.Begin()
 	defer o.Executor.End()
 	if o.Executor.Term() != term {

@@ -94,7 +94,7 @@ func (r rig) workOnQueues(mayRefuse bool) (stop func()) {
 		conn := r.Client(host)
 		persist := func(request ...string) string {
 			for {
-				conn.SetDeadline(time.Now().Add(lab.Patience))
+				conn.SetDeadline(time.Now().Add(lab.MaxWait))
 				if reply := conn.Do(request...); !mayRefuse || !strings.Contains(reply, "remote tier") { // such a refusal has had no effect
 					return reply
 				}
@@ -145,7 +145,7 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 			promoted(servers[4])
 		},
 		func() {
-			r.awaitBeacons() // a failure right after a move counts as a possible loss
+			r.awaitWatermarks() // a failure right after a move counts as a possible loss
 			servers[2].Kill()
 			promoted(servers[5])
 		},
@@ -153,7 +153,7 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 		var moving sync.WaitGroup
 		moving.Go(func() {
 			lab.Eventually(r.T, time.Minute, func() error {
-				_, err := node.OfNode(r.Nodes[1].Node).Order().Failovers.Failover(r.T.Context(), 0)
+				_, err := node.OfNode(r.Nodes[1].Node).Replicator().Failovers.Failover(r.T.Context(), 0)
 				return err
 			})
 		})
@@ -165,8 +165,8 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 	}
 }
 
-// awaitBeacons returns when the log says that no slot moves. One round notices the move, one covers it, and one logs that.
-func (r rig) awaitBeacons() {
+// awaitWatermarks returns when the log says that no slot moves. One round notices the move, one covers it, and one logs that.
+func (r rig) awaitWatermarks() {
 	for range 3 {
 		lab.Eventually(r.T, time.Minute, func() (err error) {
 			for _, n := range r.Nodes { // it succeeds only on the primary

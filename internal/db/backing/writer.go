@@ -116,7 +116,7 @@ func (t *Tier) write(ctx context.Context, term *order.Term) {
 	}
 	defer context.AfterFunc(term.Context(), cancel)()
 	defer context.AfterFunc(w.replaced, cancel)()
-	w.pass.Store(&pass{repairs: t.beacons.Load().Owner != w.owner})
+	w.pass.Store(&pass{repairs: t.watermarks.Load().Owner != w.owner})
 	t.writer.Store(w)
 	defer t.writer.Store(nil)
 	defer w.tasks.Wait()
@@ -376,7 +376,7 @@ func (w *writer) each(d *Database, visit func(*change)) {
 
 // awaitCommit returns nil when no failover can undo what the log has now. Valkey gets nothing before that.
 func (w *writer) awaitCommit(ctx context.Context) error {
-	o := w.tier.c.Order
+	o := w.tier.c.Replicator
 	err := o.AwaitRead(ctx, o.Reads.UncommittedAny())
 	if err != nil || !o.Reads.Current() || !w.term.Lasts() {
 		return errDeposed

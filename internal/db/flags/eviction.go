@@ -37,8 +37,8 @@ type Eviction struct {
 	Shared  *shared.Store
 	Changed func() // is called when the host's own flags begin or cease to count
 
-	reviewed atomic.Bool // this host has published what it may, so the flags of others count before its own
-	passive  atomic.Bool // it may publish nothing, so its own flags do not count
+	reconciled atomic.Bool // this host has published what it may, so the flags of others count before its own
+	passive    atomic.Bool // it may publish nothing, so its own flags do not count
 }
 
 func (p *Eviction) publishedFlags() map[string]publishedFlag {
@@ -58,10 +58,10 @@ func (p *Eviction) Settings() map[string]cache.Setting {
 	for name, f := range p.publishedFlags() {
 		all[name] = f.Setting
 	}
-	reviewed, passive := p.reviewed.Load(), p.passive.Load()
+	reconciled, passive := p.reconciled.Load(), p.passive.Load()
 	for name, own := range p.Process.CCF.Directives {
 		published, exists := all[name]
-		if !reviewed || published.Value == own.Value || (!exists && !passive) {
+		if !reconciled || published.Value == own.Value || (!exists && !passive) {
 			all[name] = own
 		}
 	}
@@ -73,31 +73,31 @@ func (p *Eviction) Settings() map[string]cache.Setting {
 }
 
 // PublishFlags runs until ctx ends.
-func (p *Eviction) PublishFlags(ctx context.Context, o *order.Order) {
+func (p *Eviction) PublishFlags(ctx context.Context, o *order.Replicator) {
 	changed, stop := p.Shared.Changes()
 	defer stop()
 	for o != nil && ctx.Err() == nil {
-		reviewed := o.Changed()
+		reconciled := o.Changed()
 		var retry <-chan time.Time
 		if o.IsLight() {
-			p.noteFlagsReviewed(true)
+			p.noteFlagsReconciled(true)
 		}
 		if o.Reads.Current() {
-			if err := p.reviewFlags(ctx, o); err != nil {
+			if err := p.reconcileFlags(ctx, o); err != nil {
 				p.Process.Log.Debug("the flags about eviction are not published yet", "error", err)
 				retry = time.After(time.Second)
 			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-reviewed:
+		case <-reconciled:
 		case <-changed:
 		case <-retry:
 		}
 	}
 }
 
-func (p *Eviction) reviewFlags(ctx context.Context, o *order.Order) error {
+func (p *Eviction) reconcileFlags(ctx context.Context, o *order.Replicator) error {
 	if len(p.flagChanges(o)) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
 		defer cancel()
@@ -106,19 +106,19 @@ func (p *Eviction) reviewFlags(ctx context.Context, o *order.Order) error {
 			return err
 		}
 	}
-	p.noteFlagsReviewed(o.View().Host(o.Self()).Ephemeral && !o.Acts())
+	p.noteFlagsReconciled(o.View().Host(o.Self()).Ephemeral && !o.Acts())
 	return nil
 }
 
-func (p *Eviction) noteFlagsReviewed(passive bool) {
-	wasPassive, wasReviewed := p.passive.Swap(passive), p.reviewed.Swap(true)
-	if passive != wasPassive || !wasReviewed {
+func (p *Eviction) noteFlagsReconciled(passive bool) {
+	wasPassive, wasReconciled := p.passive.Swap(passive), p.reconciled.Swap(true)
+	if passive != wasPassive || !wasReconciled {
 		p.Changed()
 	}
 }
 
 // flagChanges returns what this host has to publish or to withdraw.
-func (p *Eviction) flagChanges(o *order.Order) (entries []shared.Entry) {
+func (p *Eviction) flagChanges(o *order.Replicator) (entries []shared.Entry) {
 	v, primary, published := o.View(), o.Acts(), p.publishedFlags()
 	self := v.Host(o.Self())
 	for name, f := range published {

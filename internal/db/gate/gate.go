@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 )
 
-// A Gate is free in its zero value.
-type Gate struct {
+// A Lock is free in its zero value.
+type Lock struct {
 	mu   sync.RWMutex
 	hold atomic.Pointer[Hold]
 }
@@ -30,7 +30,7 @@ type Hold struct {
 }
 
 // Prolong makes the caller's exclusive lock a Hold, until Shorten.
-func (g *Gate) Prolong(kill func() bool) *Hold {
+func (g *Lock) Prolong(kill func() bool) *Hold {
 	h := &Hold{ID: rand.Uint64() | 1, Kill: kill, done: make(chan struct{}), busy: make(chan struct{})}
 	g.hold.Store(h)
 	g.mu.Unlock()
@@ -38,13 +38,13 @@ func (g *Gate) Prolong(kill func() bool) *Hold {
 }
 
 // Shorten makes the Hold an exclusive lock again.
-func (g *Gate) Shorten() {
+func (g *Lock) Shorten() {
 	g.mu.Lock()
 	close(g.hold.Swap(nil).done)
 }
 
 // Hold returns the current one, or nil.
-func (g *Gate) Hold() *Hold { return g.hold.Load() }
+func (g *Lock) Hold() *Hold { return g.hold.Load() }
 
 // SetBusy ends the waits in AwaitUnlessBusy. The holder calls it at most once.
 func (h *Hold) SetBusy() { close(h.busy) }
@@ -83,7 +83,7 @@ const (
 )
 
 // Try locks the gate if that takes no wait.
-func (g *Gate) Try(a Access) (locked bool) {
+func (g *Lock) Try(a Access) (locked bool) {
 	if a == Exclusive {
 		locked = g.mu.TryLock()
 	} else {
@@ -93,7 +93,7 @@ func (g *Gate) Try(a Access) (locked bool) {
 }
 
 // Acquire locks the gate, or returns the Hold that keeps it from that.
-func (g *Gate) Acquire(a Access) *Hold {
+func (g *Lock) Acquire(a Access) *Hold {
 	if a == Exclusive {
 		g.mu.Lock()
 	} else {
@@ -103,7 +103,7 @@ func (g *Gate) Acquire(a Access) *Hold {
 }
 
 // yield releases the mutex if there is a Hold, and returns that.
-func (g *Gate) yield(a Access) *Hold {
+func (g *Lock) yield(a Access) *Hold {
 	h := g.hold.Load()
 	switch {
 	case h == nil:
@@ -115,20 +115,20 @@ func (g *Gate) yield(a Access) *Hold {
 	return h
 }
 
-func (g *Gate) await(a Access) {
+func (g *Lock) await(a Access) {
 	for h := g.Acquire(a); h != nil; h = g.Acquire(a) {
 		h.Await()
 	}
 }
 
 // Lock locks the gate exclusively, however long that takes.
-func (g *Gate) Lock() { g.await(Exclusive) }
+func (g *Lock) Lock() { g.await(Exclusive) }
 
 // Unlock ends an exclusive lock.
-func (g *Gate) Unlock() { g.mu.Unlock() }
+func (g *Lock) Unlock() { g.mu.Unlock() }
 
 // RLock shares the gate, however long that takes.
-func (g *Gate) RLock() { g.await(Shared) }
+func (g *Lock) RLock() { g.await(Shared) }
 
 // RUnlock ends a shared lock.
-func (g *Gate) RUnlock() { g.mu.RUnlock() }
+func (g *Lock) RUnlock() { g.mu.RUnlock() }

@@ -45,7 +45,7 @@ func (m *Database) SetBacking(name string, tier *backing.Tier, stage backing.Sta
 	if next != nil {
 		next.Name, next.Stage, bound = name, stage, next.Database
 	}
-	m.Mirror.BindBacking(name, bound, stage == backing.On)
+	m.RegionAdapter.BindBacking(name, bound, stage == backing.On)
 	m.Backed.Store(next)
 	m.DB.SetTiered(m.HasTiers())
 	for _, changed := range m.tierWatchers {
@@ -58,7 +58,7 @@ func (m *Database) openBacking(tier *backing.Tier, stage backing.Stage) *backedR
 	if stage == backing.Copying { // the policy may go on evicting the earlier keys, and the stage lasts until Valkey has the rest
 		stored = cache.StampAt(m.Set.Newest.Load(), 0).Time
 	}
-	database := tier.Back(m.DB, m.Files, m.Mirror.Generation, stored)
+	database := tier.Back(m.DB, m.Files, m.RegionAdapter.Generation, stored)
 	return &backedRegion{Database: database, stop: m.Set.Process.Remotes.Start(database.Run)}
 }
 
@@ -106,7 +106,7 @@ func (v BackingView) State() (backed, whole bool) {
 }
 
 // NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
-func (v BackingView) NeedsPrimary() bool { return v.Of.Mirror.NeedsPrimary() }
+func (v BackingView) NeedsPrimary() bool { return v.Of.RegionAdapter.NeedsPrimary() }
 
 // A Pin is that of package keyspace.
 type Pin = interface {
@@ -117,7 +117,7 @@ type Pin = interface {
 // Pin is that of backing.Database.
 func (v BackingView) Pin(key string) Pin {
 	b := v.Of.Backing()
-	if b == nil || !v.Of.Order.Acts() {
+	if b == nil || !v.Of.Replicator.Acts() {
 		return nil
 	}
 	return b.Pins().Pin(key)
@@ -138,7 +138,7 @@ func (v BackingView) Crowded() bool {
 }
 
 // IsOnlyAck reports whether a write waits for no peer and no other tier.
-func (v BackingView) IsOnlyAck() bool { return v.Of.Mirror.IsOnlyAck() }
+func (v BackingView) IsOnlyAck() bool { return v.Of.RegionAdapter.IsOnlyAck() }
 
 // Scan lists a page of the tier's keys.
 func (v BackingView) Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error) {

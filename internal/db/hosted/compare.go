@@ -19,16 +19,16 @@ func (c *Set) Regions() (names []string) {
 	return names
 }
 
-func (c *Set) Image(region string, now int64, also func()) (sum func() order.Sum) {
+func (c *Set) Snapshot(region string, now int64, also func()) (sum func() order.Sum) {
 	m := c.Owner.Database(region)
-	if m == nil || !m.Mirror.HoldsOnlyTheLog() {
+	if m == nil || !m.RegionAdapter.HoldsOnlyTheLog() {
 		return nil
 	}
 	sink := &sumSink{now: now, sum: order.Sum{Known: true}}
-	image := m.Keys.Table.NewImage(sink, false)
-	image.Take(also)
+	snapshot := m.Keys.Table.NewSnapshot(sink, false)
+	snapshot.Take(also)
 	return func() order.Sum {
-		image.Copy() // its sink does not fail
+		snapshot.Copy() // its sink does not fail
 		return sink.sum
 	}
 }
@@ -58,7 +58,7 @@ func (*sumSink) Flush() error { return nil }
 
 // CompareContent compares the content of an ordered region after its versions were found equal, and updates the verdict.
 func (c *Set) CompareContent(ctx context.Context, v *cache.RegionVerdict) {
-	result, err := c.Order.Comparisons.Compare(ctx, v.Region)
+	result, err := c.Replicator.Comparisons.Compare(ctx, v.Region)
 	switch {
 	case err != nil:
 		v.Verdict, v.Why = cache.Unknown, append(v.Why, "the content could not be compared: "+err.Error())
@@ -73,7 +73,7 @@ func (c *Set) CompareContent(ctx context.Context, v *cache.RegionVerdict) {
 
 // dataHosts counts the listed hosts that are not witnesses.
 func (c *Set) dataHosts() (n int) {
-	for _, h := range c.Order.View().Hosts {
+	for _, h := range c.Replicator.View().Hosts {
 		if !h.Witness {
 			n++
 		}

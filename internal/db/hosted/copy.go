@@ -21,7 +21,7 @@ func (c *Set) Apply(changes []replica.Change) error {
 		}
 		if m := c.Owner.Database(name); m != nil {
 			m.Keys.Table.Warm(keys[:count])
-			if err := m.Mirror.ApplyLogged(now, changes[:count]); err != nil {
+			if err := m.RegionAdapter.ApplyLogged(now, changes[:count]); err != nil {
 				return err
 			}
 		} else if err := c.Owner.CheckShared(name); err != nil {
@@ -47,18 +47,18 @@ func (c *Set) Restore(kind byte, change *cache.Change) error {
 	}
 	c.NoteOrdered(&change.Element)
 	c.Coverage.Raise(change.Element.Stamp)
-	m.Mirror.AwaitDisks(time.Second) // the link is not read meanwhile
+	m.RegionAdapter.AwaitDisks(time.Second) // the link is not read meanwhile
 	return m.DB.Import(c.Process.Now(), kind, change)
 }
 
-func (c *Set) Export(to *replica.Refill) error {
+func (c *Set) Export(to *replica.FullSync) error {
 	pass := c.Copies.Begin()
 	defer pass.Close()
 	for _, m := range c.Owner.Databases() {
 		if err := m.Export(to, true); err != nil {
 			return err
 		}
-		if err := m.Mirror.ExportDisks(to); err != nil {
+		if err := m.RegionAdapter.ExportDisks(to); err != nil {
 			return err
 		}
 	}
@@ -80,10 +80,10 @@ func (c *Set) Export(to *replica.Refill) error {
 func (c *Set) Clear() {
 	c.Coverage.setPartial(true)
 	if store := c.Files; store != nil {
-		store.BeginRefill()
+		store.BeginFullSync()
 	}
 	for _, m := range c.Owner.Databases() {
-		m.Mirror.DropKeys()
+		m.RegionAdapter.DropKeys()
 		if t := m.Backing(); t != nil {
 			t.Reset()
 		}
@@ -93,7 +93,7 @@ func (c *Set) Clear() {
 	c.Owner.Cleared()
 }
 
-func (c *Set) BeginRefill() {
+func (c *Set) BeginFullSync() {
 	for _, m := range c.Owner.Databases() {
 		m.DB.BeginImport()
 	}
@@ -103,14 +103,14 @@ func (c *Set) Filled(ctx context.Context) {
 	for _, m := range c.Owner.Databases() {
 		m.DB.EndImport()
 	}
-	c.settleFork(ctx) // first, since a restart finds the fork again only in the old files
+	c.settleSplitBrain(ctx) // first, since a restart finds the fork again only in the old files
 	if store := c.Files; store != nil {
-		store.EndRefill(ctx) // the store reports its own trouble, and the host goes on from memory
+		store.EndFullSync(ctx) // the store reports its own trouble, and the host goes on from memory
 	}
 	if ctx.Err() == nil {
 		c.Coverage.setPartial(false)
 	}
-	c.Owner.Refilled()
+	c.Owner.FullSyncDone()
 }
 
 func (c *Set) Keys() (sum int) {

@@ -23,11 +23,11 @@ import (
 	"lateral/internal/storage/images"
 )
 
-// forks is the wiring of package fork.
-type forks struct {
+// splitBrains is the wiring of package fork.
+type splitBrains struct {
 	Records    fork.Records
 	Incomplete atomic.Bool                 // the copy has lost keys at the start, and has not been refilled since
-	pending    atomic.Pointer[lostHistory] // from SetAside until settleFork has ended
+	pending    atomic.Pointer[lostHistory] // from SetAside until settleSplitBrain has ended
 }
 
 type lostHistory struct {
@@ -36,29 +36,29 @@ type lostHistory struct {
 	revoke bool
 }
 
-func (c *Set) OpenForks(report func(cache.Partition)) {
+func (c *Set) OpenSplitBrains(report func(cache.Partition)) {
 	path := ""
 	if c.Process.DataLock != nil {
 		path = filepath.Join(c.Process.DataDir(), "partitions.json")
 	}
-	if err := c.Forks.Records.Open(c.Process.FS, path, report); err != nil {
+	if err := c.SplitBrains.Records.Open(c.Process.FS, path, report); err != nil {
 		c.Process.Log.Warn("cannot read the record of earlier partitions", "file", path, "error", err)
 	}
 }
 
-// forkImages returns the ordered regions as they are at a time, until release.
-func (c *Set) forkImages(now int64) (regions []fork.Region, release func(), err error) {
-	var images []images.Image
+// splitBrainSnapshots returns the ordered regions as they are at a time, until release.
+func (c *Set) splitBrainSnapshots(now int64) (regions []fork.Region, release func(), err error) {
+	var snapshots []images.Snapshot
 	for _, m := range c.Owner.Databases() {
-		image := m.Mirror.OwnImage()
-		image.Take()
-		images, err = append(images, image), errors.Join(err, image.Detach())
+		snapshot := m.RegionAdapter.OwnSnapshot()
+		snapshot.Take()
+		snapshots, err = append(snapshots, snapshot), errors.Join(err, snapshot.Detach())
 		regions = append(regions, fork.Region{Name: m.Keys.Name, Database: c.DatabaseOf(m.Keys.Name), Partial: m.HasRemotes || m.Backing() != nil,
-			Each: func(yield func(*cache.Element) bool) error { return image.Each(now, yield) }})
+			Each: func(yield func(*cache.Element) bool) error { return snapshot.Each(now, yield) }})
 	}
 	return regions, func() {
-		for _, image := range images {
-			image.Close()
+		for _, snapshot := range snapshots {
+			snapshot.Close()
 		}
 	}, err
 }
@@ -82,9 +82,9 @@ func (c *Set) DatabaseOf(region string) int {
 }
 
 // SetAside saves what this host has changed in a history that it is about to give up.
-func (c *Set) SetAside(f order.Fork) error {
+func (c *Set) SetAside(f order.SplitBrain) error {
 	now := c.Process.Now()
-	regions, release, err := c.forkImages(now)
+	regions, release, err := c.splitBrainSnapshots(now)
 	defer release()
 	if err != nil {
 		return err
@@ -108,8 +108,8 @@ func (c *Set) SetAside(f order.Fork) error {
 		return fmt.Errorf("what this host has written apart from %s cannot be saved: %w", f.With, err)
 	}
 	record := fork.Record{ID: id, Partition: p}
-	c.Forks.pending.Store(&lostHistory{loss, record, f.Revoke && !c.Forks.Incomplete.Load()})
-	c.recordFork(record)
+	c.SplitBrains.pending.Store(&lostHistory{loss, record, f.Revoke && !c.SplitBrains.Incomplete.Load()})
+	c.recordSplitBrain(record)
 	return nil
 }
 
@@ -120,24 +120,24 @@ func (c *Set) saveLoss(loss *fork.Loss, id string, regions []fork.Region) (files
 	return loss.Save(c.Process.FS, filepath.Join(c.Process.DataDir(), "partition-"+id), regions, c.Process.Ahead())
 }
 
-func (c *Set) recordFork(r fork.Record) {
-	if err := c.Forks.Records.Add(r); err != nil {
+func (c *Set) recordSplitBrain(r fork.Record) {
+	if err := c.SplitBrains.Records.Add(r); err != nil {
 		c.Process.Log.Warn("cannot keep the record of a partition on disk", "error", err)
 	}
 }
 
-// settleFork follows a refill. It compares the history that was given up with the copy, and repeats its log-outs.
-func (c *Set) settleFork(ctx context.Context) {
-	c.Forks.Incomplete.Store(false)
-	lost := c.Forks.pending.Load()
+// settleSplitBrain follows a refill. It compares the history that was given up with the copy, and repeats its log-outs.
+func (c *Set) settleSplitBrain(ctx context.Context) {
+	c.SplitBrains.Incomplete.Store(false)
+	lost := c.SplitBrains.pending.Load()
 	if lost == nil {
 		return
 	}
 	const attempts = 5 // a request is in doubt if the primary changes
-	err := c.compareFork(ctx, lost)
+	err := c.compareSplitBrain(ctx, lost)
 	for i := 1; i < attempts && err != nil && ctx.Err() == nil; i++ {
 		sleep.For(ctx, time.Second)
-		err = c.compareFork(ctx, lost)
+		err = c.compareSplitBrain(ctx, lost)
 	}
 	if ctx.Err() != nil {
 		return // the next refill goes on with it
@@ -145,18 +145,18 @@ func (c *Set) settleFork(ctx context.Context) {
 	if err != nil {
 		c.Process.Log.Error("keys that this host has deleted during the partition may be back", "error", err)
 	}
-	c.Forks.pending.CompareAndSwap(lost, nil)
+	c.SplitBrains.pending.CompareAndSwap(lost, nil)
 }
 
-func (c *Set) compareFork(ctx context.Context, lost *lostHistory) error {
-	regions, release, err := c.forkImages(c.Process.Now())
+func (c *Set) compareSplitBrain(ctx context.Context, lost *lostHistory) error {
+	regions, release, err := c.splitBrainSnapshots(c.Process.Now())
 	defer release()
 	if err != nil {
 		return err
 	}
 	record := lost.record
 	record.Revision++
-	ask := func(request []byte) ([]byte, error) { return c.Order.Calls.Do(ctx, order.Revocations, request) }
+	ask := func(request []byte) ([]byte, error) { return c.Replicator.Calls.Do(ctx, order.Revocations, request) }
 	for _, r := range regions {
 		deleted, err := lost.Compare(r, func(key string) { record.AddCollision(r.Name + " " + c.Owner.Redact(key)) })
 		revoked := 0
@@ -168,17 +168,17 @@ func (c *Set) compareFork(ctx context.Context, lost *lostHistory) error {
 		}
 		record.Revoked += revoked
 	}
-	c.recordFork(record)
+	c.recordSplitBrain(record)
 	return nil
 }
 
-// ServeRevocation is the order.Handler of the requests of settleFork.
+// ServeRevocation is the order.Handler of the requests of settleSplitBrain.
 func (c *Set) ServeRevocation(r *order.Request) {
 	r.Answer(fork.Serve(r.Payload, func(cmd cache.Command) (cache.Reply, error) {
 		m := c.Owner.Database(cmd.Region)
 		if m == nil {
 			return cache.Reply{}, nil
 		}
-		return m.Mirror.Execute(c.Process.Life, cmd, false)
+		return m.RegionAdapter.Execute(c.Process.Life, cmd, false)
 	}))
 }

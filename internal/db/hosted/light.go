@@ -23,11 +23,11 @@ func (m *Database) CompleteLightTable(name string, c *store.Config) {
 	c.HasCopies, c.Marker = true, ""
 	c.Hooks.Chosen = nil
 	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
-		m.Order.Light.Losing(name, key)
+		m.Replicator.Light.Losing(name, key)
 		m.DB.ExpireGranted(key, hash)
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		m.Order.Light.Losing(name, rec.Key)
+		m.Replicator.Light.Losing(name, rec.Key)
 		m.Keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
 		return false
 	}

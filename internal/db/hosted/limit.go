@@ -19,18 +19,18 @@ import (
 // EvictionOrder is the store.Order of an ordered region.
 type EvictionOrder struct{ Set *Set }
 
-func (o EvictionOrder) Enter() bool { return o.Set.Order.Executor.Join() }
+func (o EvictionOrder) Enter() bool { return o.Set.Replicator.Executor.Join() }
 
-func (o EvictionOrder) Leave() { o.Set.Order.Executor.Leave() }
+func (o EvictionOrder) Leave() { o.Set.Replicator.Executor.Leave() }
 
 func (o EvictionOrder) Role() store.Role {
 	switch {
 	case o.Set.RestoresCopy.Load():
-		return store.Follower
-	case o.Set.Order.Executor.Writing():
+		return store.Replica
+	case o.Set.Replicator.Executor.Writing():
 		return store.Primary
-	case o.Set.Order.Follows() && !o.Set.Order.Loading():
-		return store.Follower
+	case o.Set.Replicator.Follows() && !o.Set.Replicator.Loading():
+		return store.Replica
 	}
 	return store.Independent // it is still loading, from its files or from peers with another mode
 }
@@ -52,25 +52,25 @@ func (c *Set) neededRoom() (sum int64) {
 	return sum - sum/64 // the last write that was admitted may have exceeded the room
 }
 
-// shortfallPatience leaves the time to lower the primary's limit too, before the follower is refused.
-const shortfallPatience = 10 * time.Second
+// shortfallTimeout leaves the time to lower the primary's limit too, before the follower is refused.
+const shortfallTimeout = 10 * time.Second
 
 // SetDataLimit needs limiter.setting.
 func (c *Set) SetDataLimit(limit int64) {
 	l := &c.Process.Limiter
-	if c.Order != nil && c.Order.Follows() && !l.Light {
+	if c.Replicator != nil && c.Replicator.Follows() && !l.Light {
 		l.Shortfall.CompareAndSwap(nil, &limits.Shortfall{FormerRoom: l.Budget.Room()})
-		defer c.reviewShortfall()
+		defer c.reconcileShortfall()
 	}
 	l.Budget.SetLimit(limit)
 }
 
-// reviewShortfall needs limiter.setting.
-func (c *Set) reviewShortfall() {
+// reconcileShortfall needs limiter.setting.
+func (c *Set) reconcileShortfall() {
 	recorded := &c.Process.Limiter.Shortfall
 	switch s := recorded.Load(); {
 	case s == nil:
-	case c.Order.Acts(), c.Fits(c.neededRoom()) == nil:
+	case c.Replicator.Acts(), c.Fits(c.neededRoom()) == nil:
 		recorded.Store(nil)
 	case s.Since.IsZero():
 		recorded.Store(&limits.Shortfall{FormerRoom: s.FormerRoom, Since: time.Now()})
@@ -88,9 +88,9 @@ func (c *Set) Room() order.Room {
 	settled := l.Setting.TryLock()
 	if settled {
 		defer l.Setting.Unlock()
-		c.reviewShortfall()
+		c.reconcileShortfall()
 	}
-	return order.Room{Bytes: s.FormerRoom, Headroom: l.Budget.Headroom(), TooSmall: !s.Since.IsZero() && time.Since(s.Since) > shortfallPatience}
+	return order.Room{Bytes: s.FormerRoom, Headroom: l.Budget.Headroom(), TooSmall: !s.Since.IsZero() && time.Since(s.Since) > shortfallTimeout}
 }
 
 // SetPeerRoom is order.Host.PeerRoom.

@@ -17,16 +17,16 @@ import (
 // pinFor returns nil unless a write needs a pin on this host.
 func (m *Database) pinFor(c *cache.Command) *backing.Pin {
 	b := m.Backing()
-	if b == nil || !commands.Depends(c) || !m.Order.Acts() {
+	if b == nil || !commands.Depends(c) || !m.Replicator.Acts() {
 		return nil
 	}
 	return b.Pins().Pin(c.Key)
 }
 
 func (m *Database) fillPin(ctx context.Context, pin *backing.Pin, key string) (err error) {
-	e, found := m.Mirror.Peek(m.Set.Process.Now(), key)
+	e, found := m.RegionAdapter.Peek(m.Set.Process.Now(), key)
 	if !found {
-		e, found, err = m.Mirror.Search(ctx, key, false)
+		e, found, err = m.RegionAdapter.Search(ctx, key, false)
 	}
 	if err == nil {
 		pin.Fill(e, found)
@@ -42,7 +42,7 @@ func (m *Database) CheckPinned(key string) error {
 		return nil
 	}
 	_, _, known := b.Pins().Pinned(key)
-	_, held := m.Mirror.Peek(m.Set.Process.Now(), key)
+	_, held := m.RegionAdapter.Peek(m.Set.Process.Now(), key)
 	if known || held {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (m *Database) writeOnce(ctx context.Context, here commands.Region, c *cache
 			return cache.Reply{}, err
 		}
 	}
-	return commands.Write(ctx, m.Order, here, c)
+	return commands.Write(ctx, m.Replicator, here, c)
 }
 
 // A resumedWrite is the request that has waited for its pin, while it runs. The gate guards it.
@@ -83,7 +83,7 @@ func (m *Database) Prepare(request *order.Request, c *cache.Command) (postponed 
 	if m.resumed.request == request {
 		return false, m.resumed.err
 	}
-	if _, held := m.Mirror.Peek(m.Set.Process.Now(), c.Key); held {
+	if _, held := m.RegionAdapter.Peek(m.Set.Process.Now(), c.Key); held {
 		return false, nil
 	}
 	pin, key := m.pinFor(c), c.Key

@@ -30,18 +30,18 @@ import (
 
 // A Set is this host's copy of all ordered regions. It is the order.Copy.
 type Set struct {
-	Owner    Owner
-	Process  *local.Process
-	Net      *endpoints.Endpoint // nil on a node without ordered regions
-	Order    *order.Order        // likewise
-	Files    *persist.Store      // nil unless an ordered region has Persist
-	Creating *sync.Mutex         // held while a region is created; taken under the gate
+	Owner      Owner
+	Process    *local.Process
+	Net        *endpoints.Endpoint // nil on a node without ordered regions
+	Replicator *order.Replicator   // likewise
+	Files      *persist.Store      // nil unless an ordered region has Persist
+	Creating   *sync.Mutex         // held while a region is created; taken under the gate
 
 	Newest       atomic.Int64 // ms of the newest stamp in the ordered regions
 	RestoresCopy atomic.Bool  // the files have a position in the log, and the view is not read yet
 	Copies       journal.Copies
 	Coverage     orderedCoverage
-	Forks        forks
+	SplitBrains  splitBrains
 }
 
 // An Owner has the regions of the node.
@@ -55,17 +55,17 @@ type Owner interface {
 	CheckShared(name string) error
 	// Cleared precedes a refill, and Refilled follows it.
 	Cleared()
-	Refilled()
+	FullSyncDone()
 	// Redact returns the part of a key that a report may show.
 	Redact(key string) string
 }
 
 // A Database is one ordered region. A region of another mode has one without an order, which never gets a tier.
 type Database struct {
-	Mirror               Mirror
+	RegionAdapter        RegionAdapter
 	Set                  *Set
 	Keys                 *journal.Dataset
-	Order                *order.Order
+	Replicator           *order.Replicator
 	DB                   *db.DB
 	HasDisks, HasRemotes bool                         // of the kind that cache regions have
 	OwnBacking           string                       // the name of a backing tier of the ccf that is not the cluster's
@@ -75,8 +75,8 @@ type Database struct {
 	tierWatchers         []func() // guarded by Set.Creating
 }
 
-// A Mirror connects an ordered region with what cache regions have: disks, remote caches, and peers that merge.
-type Mirror interface {
+// A RegionAdapter connects an ordered region with what cache regions have: disks, remote caches, and peers that merge.
+type RegionAdapter interface {
 	Peek(now int64, key string) (cache.Element, bool)
 	Generation(key string) uint64
 	Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
@@ -92,9 +92,9 @@ type Mirror interface {
 	IsOnlyAck() bool
 	// BindBacking has misses and changes go to a backing tier, or with nil to none.
 	BindBacking(name string, tier *backing.Database, evicts bool)
-	// OwnImage returns an image of memory and disks.
-	OwnImage() images.Image
-	AwaitDisks(patience time.Duration)
+	// OwnSnapshot returns an image of memory and disks.
+	OwnSnapshot() images.Snapshot
+	AwaitDisks(maxWait time.Duration)
 	ExportDisks(to journal.Output) error
 	// DropKeys drops all keys, for a refill.
 	DropKeys()
@@ -114,10 +114,10 @@ func (c *Set) NoteOrdered(e *cache.Element) {
 func (c *Set) backlogPath() string { return filepath.Join(c.Process.DataDir(), "backlog") }
 
 func (c *Set) SaveBacklog() {
-	if c.Files == nil || !c.Order.Lead.HasAbsent() {
+	if c.Files == nil || !c.Replicator.Lead.HasAbsent() {
 		return
 	}
-	if err := vfs.WriteFile(c.Process.FS, c.backlogPath(), c.Order.WriteBacklog); err != nil {
+	if err := vfs.WriteFile(c.Process.FS, c.backlogPath(), c.Replicator.WriteBacklog); err != nil {
 		c.Process.Log.Warn("the end of the log is not kept, so an absent host will be refilled", "error", err)
 	}
 }
@@ -131,19 +131,19 @@ func (c *Set) TakeBacklog() string {
 	return borrow.String(backlog)
 }
 
-// LeaveOrder hands the ordered regions over. It fails if their data ends with this node although another wanted it.
-func (c *Set) LeaveOrder() error {
-	if c.Order == nil || !c.Order.HasViews() {
+// LeaveReplication hands the ordered regions over. It fails if their data ends with this node although another wanted it.
+func (c *Set) LeaveReplication() error {
+	if c.Replicator == nil || !c.Replicator.HasViews() {
 		return nil
 	}
-	lacking := c.Order.Views.AwaitSuccessor(c.Process.Life, c.Net.Config.DrainTimeout)
-	c.Order.Views.Stop(c.Process.Life)
+	lacking := c.Replicator.Views.AwaitSuccessor(c.Process.Life, c.Net.Config.DrainTimeout)
+	c.Replicator.Views.Stop(c.Process.Life)
 	keys := c.Keys()
 	switch {
 	case c.Files != nil || c.Net.Config.Light || keys == 0 || c.Process.Life.Err() != nil:
 	case lacking != "":
 		return fmt.Errorf("%w: %s has not got its copy of the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
-	case c.Order.Acts():
+	case c.Replicator.Acts():
 		c.Process.Log.Warn("this is the last host with the databases: their keys in memory end with it; Persist=true or --persist would keep them", "elements", keys)
 	}
 	return nil

@@ -78,7 +78,7 @@ func (reg *Registry) dropOwnView() error {
 // address. Anyone can send such a dial, so it has no effect once there is a view.
 func (hl *List) NoteForeignDial(from netip.Addr, why error) {
 	_, foreign := errors.AsType[*secret.Other](why)
-	if !foreign || hl.Order == nil || hl.Order.HasViews() || !hl.needsRight() || hl.dialledBy() != "" {
+	if !foreign || hl.Replicator == nil || hl.Replicator.HasViews() || !hl.needsRight() || hl.dialledBy() != "" {
 		return
 	}
 	address := from.Unmap().String()
@@ -97,7 +97,7 @@ func (hl *List) dialledBy() string {
 // one after the other, so the dial of a host that has followed since does not count.
 func (hl *List) isMissedElsewhere() bool {
 	address := hl.dialledBy()
-	return address != "" && !slices.ContainsFunc(hl.Net.Mesh.Roster().Links(), func(l *mesh.Link) bool {
+	return address != "" && !slices.ContainsFunc(hl.Net.Mesh.MemberList().Links(), func(l *mesh.Link) bool {
 		host, _, _ := net.SplitHostPort(l.RemoteAddr().String())
 		return host == address
 	})
@@ -121,7 +121,7 @@ func (hl *List) foundingObstacle() (obstacle, problem string) {
 	m := hl.StartMembership()
 	named, unlinked := hl.invitedHosts()
 	lacksRight := hl.needsRight() && !m.Founder && m.Views
-	linked := len(hl.Net.Mesh.Roster().Linked()) + 1
+	linked := len(hl.Net.Mesh.MemberList().Linked()) + 1
 	switch {
 	case hl.Net.Config.Witness, hl.Net.Config.Light, m.Rejoins, hl.LostView:
 		return cache.ObstacleUnadmitted, unreached
@@ -174,12 +174,12 @@ func (hl *List) WhyUnadmitted() (obstacle, problem string) {
 	return hl.foundingObstacle()
 }
 
-// WhyOrderUnready adds to the order's reason what a host without a view waits for.
-func (hl *List) WhyOrderUnready() string {
+// WhyDatabasesUnready adds to the order's reason what a host without a view waits for.
+func (hl *List) WhyDatabasesUnready() string {
 	if _, problem := hl.WhyUnadmitted(); problem != "" {
 		return problem
 	}
-	return hl.Order.Unready()
+	return hl.Replicator.Unready()
 }
 
 // FoundsViews is order.Host.MayFound.

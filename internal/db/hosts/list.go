@@ -29,7 +29,7 @@ type List struct {
 	Owner         Owner
 	Net           *endpoints.Endpoint
 	Registry      *Registry
-	Order         *order.Order                        // nil without ordered regions
+	Replicator    *order.Replicator                   // nil without ordered regions
 	Persists      bool                                // an ordered region is kept in files, and so is the view
 	LostView      bool                                // the files are those of one of several hosts, but their list cannot be read
 	recordedPeers atomic.Pointer[map[string][]string] // membership.Peers; nil before it is renewed
@@ -52,18 +52,18 @@ type Owner interface {
 }
 
 func (hl *List) All() []order.HostState {
-	if hl.Order == nil {
+	if hl.Replicator == nil {
 		return nil
 	}
-	return hl.Order.Views.Hosts()
+	return hl.Replicator.Views.Hosts()
 }
 
 func (hl *List) IsRemoved() bool {
-	return slices.ContainsFunc(hl.All(), func(h order.HostState) bool { return h.Self && hl.Order.View().HasRemoved(h.ID) })
+	return slices.ContainsFunc(hl.All(), func(h order.HostState) bool { return h.Self && hl.Replicator.View().HasRemoved(h.ID) })
 }
 
 func (hl *List) IsUnadmitted() bool {
-	return !hl.Order.HasViews() && !hl.mayFound()
+	return !hl.Replicator.HasViews() && !hl.mayFound()
 }
 
 // departureMemory is how long the link of a host may last after it has left the list.
@@ -72,7 +72,7 @@ const departureMemory = time.Minute
 // ForgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends. Its last pass
 // keeps the files from naming a host that has just left.
 func (hl *List) ForgetDeparted(ctx context.Context) {
-	if hl.Order == nil || hl.Net.Config.Standalone {
+	if hl.Replicator == nil || hl.Net.Config.Standalone {
 		return
 	}
 	lastListed := map[string]time.Time{}
@@ -82,10 +82,10 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 			hl.forgetUnlisted(name)
 		}
 		// The mesh notices a restart by itself only at the same address, which a container does not keep.
-		for _, id := range hl.Order.Views.Succeeded() {
+		for _, id := range hl.Replicator.Views.Succeeded() {
 			hl.forgetUnlisted(id.String())
 		}
-		for _, id := range hl.Order.Grants.VanishedLights(lightPatience) {
+		for _, id := range hl.Replicator.Grants.VanishedLights(lightTimeout) {
 			hl.forgetUnlisted(id.String())
 		}
 		sleep.For(ctx, membershipInterval)
@@ -108,7 +108,7 @@ func (hl *List) departed(lastListed map[string]time.Time) []string {
 }
 
 func (hl *List) forgetUnlisted(name string) {
-	if hl.Order.Acts() {
+	if hl.Replicator.Acts() {
 		hl.Owner.ForgetHost(name)
 	}
 }
@@ -124,7 +124,7 @@ func unchanged(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", cache.ErrHostsUnchanged, fmt.Errorf(format, args...))
 }
 
-var errNoOrder = unchanged("this host has no databases or ordered regions, and so no list of hosts")
+var errNoReplicator = unchanged("this host has no databases or ordered regions, and so no list of hosts")
 
 // IsCalled reports whether a word is the id of a host, its name with or without service and endpoint, or an address.
 func (hl *List) IsCalled(h order.HostState, word string) bool {
@@ -139,7 +139,7 @@ func (hl *List) IsCalled(h order.HostState, word string) bool {
 
 // findHost returns the one listed host that a word stands for.
 func (hl *List) findHost(name string) (none order.HostState, err error) {
-	if !hl.Order.HasViews() {
+	if !hl.Replicator.HasViews() {
 		return none, errNoList
 	}
 	if hl.Net.Config.Light {
@@ -159,7 +159,7 @@ func (hl *List) findHost(name string) (none order.HostState, err error) {
 // Failover has the primary hand over. See package lateral.
 func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatus, err error) {
 	if hl == nil {
-		return none, errNoOrder
+		return none, errNoReplicator
 	}
 	if hl.Net.Config.Light {
 		return none, errLightDecides
@@ -172,11 +172,11 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	if err != nil {
 		return none, err
 	}
-	id, err := hl.Order.Failover(ctx, named.ID)
+	id, err := hl.Replicator.Failover(ctx, named.ID)
 	if err != nil {
 		return none, err
 	}
-	primary := order.HostState{Host: hl.Order.View().Host(id), Primary: true, Listed: true, Linked: true, Self: id == hl.Order.Self()}
+	primary := order.HostState{Host: hl.Replicator.View().Host(id), Primary: true, Listed: true, Linked: true, Self: id == hl.Replicator.Self()}
 	hl.Net.Process.Log.Info("failover by operator", "primary", primary.Name)
 	return primary.Status(), nil
 }
@@ -184,7 +184,7 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 // RemoveHost takes a host off the list. See package lateral.
 func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
 	if hl == nil {
-		return cache.HostStatus{}, errNoOrder
+		return cache.HostStatus{}, errNoReplicator
 	}
 	h, err := hl.findHost(name)
 	if err != nil {
@@ -205,12 +205,12 @@ var errLightDecides = unchanged("a light host has no say in the list of hosts; r
 var errNoList = unchanged("this host has no list of hosts yet; lateral status says what it waits for")
 
 func (hl *List) RemoveListed(ctx context.Context, h order.HostState) error {
-	err := hl.Order.Views.Remove(ctx, h.ID)
+	err := hl.Replicator.Views.Remove(ctx, h.ID)
 	switch {
 	case err == nil:
 		hl.Net.Process.Log.Warn("host removed by operator", "host", h.Name)
 		return nil
-	case !hl.Order.Reads.Current() && !hl.Order.Reads.Relays() && !hl.Net.Config.Witness && !h.Self:
+	case !hl.Replicator.Reads.Current() && !hl.Replicator.Reads.Relays() && !hl.Net.Config.Witness && !h.Self:
 		return unchanged("%w; use a host that is ready, or if there is none, lateral takeover", err)
 	}
 	return unchanged("%w", err)
@@ -219,14 +219,14 @@ func (hl *List) RemoveListed(ctx context.Context, h order.HostState) error {
 // Leave takes this host off the list. See package lateral.
 func (hl *List) Leave(ctx context.Context) error {
 	if hl == nil {
-		return errNoOrder
+		return errNoReplicator
 	}
 	hl.Net.Process.AwaitFiles() // the request is a part of the rules
 	hosts := hl.All()
 	self := slices.IndexFunc(hosts, func(h order.HostState) bool { return h.Self && h.Listed })
 	switch {
 	case self >= 0:
-		hl.Order.Views.AwaitSuccessor(ctx, hl.Net.Config.DrainTimeout)
+		hl.Replicator.Views.AwaitSuccessor(ctx, hl.Net.Config.DrainTimeout)
 		return hl.RemoveListed(ctx, hosts[self])
 	case len(hosts) == 0 && !hl.IsUnadmitted():
 		return errNoList
@@ -237,13 +237,13 @@ func (hl *List) Leave(ctx context.Context) error {
 // Takeover makes this host the primary. See package lateral.
 func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	if hl == nil {
-		return "", errNoOrder
+		return "", errNoReplicator
 	}
 	risk, err = hl.takeoverRisk()
 	if err != nil || !confirm {
 		return risk, err
 	}
-	if err := hl.Order.Views.Takeover(ctx); err != nil {
+	if err := hl.Replicator.Views.Takeover(ctx); err != nil {
 		return "", unchanged("%w", err)
 	}
 	hl.Net.Process.Log.Warn("takeover by operator", "risk", risk)
@@ -251,7 +251,7 @@ func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err er
 }
 
 func (hl *List) takeoverRisk() (string, error) {
-	st, hosts := hl.Order.Status(), hl.All()
+	st, hosts := hl.Replicator.Status(), hl.All()
 	switch {
 	case hl.Net.Config.Witness:
 		return "", unchanged("a witness has no data; run this on a host with a copy")
@@ -261,7 +261,7 @@ func (hl *List) takeoverRisk() (string, error) {
 		return "", unchanged("this host was removed; lateral join --again brings it back")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
 		return "", unchanged("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
-	case hl.Order.Loading():
+	case hl.Replicator.Loading():
 		return "", unchanged("this host is still reading its files")
 	case len(hosts) == 0:
 		return "it has never had the cluster's data, and serves without all of that", nil
@@ -309,5 +309,5 @@ func (hl *List) WithHost(list []cache.SilentMember, h order.HostState) []cache.S
 	return list
 }
 
-// lightPatience is after how long without a link the mesh stops missing a light host that is no spoke. It outlasts a new dial.
-const lightPatience = 3 * time.Second
+// lightTimeout is after how long without a link the mesh stops missing a light host that is no spoke. It outlasts a new dial.
+const lightTimeout = 3 * time.Second

@@ -285,7 +285,7 @@ func (hl *List) renew(m *membership) {
 	}
 	m.Met = m.Met || hl.Net.Linkings.Load() > 0
 	m.Founder = m.Founder && len(hl.All()) < 2
-	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Order.HasViews()) { // it has no other source of addresses yet
+	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Replicator.HasViews()) { // it has no other source of addresses yet
 		return
 	}
 	m.Removed = hl.IsRemoved()

@@ -24,7 +24,7 @@ const (
 // SeekHosts gives the mesh those addresses of missing hosts at which a node answers, until ctx ends. It would
 // report the others as missing links, and dial them ever more rarely.
 func (hl *List) SeekHosts(ctx context.Context) {
-	if hl.Net.Config.Standalone || (hl.Order == nil && len(hl.Net.Config.InvitedBy) == 0) {
+	if hl.Net.Config.Standalone || (hl.Replicator == nil && len(hl.Net.Config.InvitedBy) == 0) {
 		return
 	}
 	var attempts sync.WaitGroup
@@ -33,7 +33,7 @@ func (hl *List) SeekHosts(ctx context.Context) {
 	defer tick.Stop()
 	answers, answered := make(chan string), map[string]time.Time{}
 	seek := func() {
-		if hl.Order != nil && hl.IsUnadmitted() { // DNS may list a container only some time after its start
+		if hl.Replicator != nil && hl.IsUnadmitted() { // DNS may list a container only some time after its start
 			hl.Net.Discoverer.Refresh()
 		}
 		sought := hl.sought()
@@ -75,7 +75,7 @@ func (hl *List) sought() (list []string) {
 		list = append(list, h.Addrs...) // none for a founder, until it has admitted a second host
 	}
 	// A host that is alone because the others were removed misses none. They may have begun other clusters.
-	retired := len(hosts) == 1 && len(hl.Order.View().Removed) > 0
+	retired := len(hosts) == 1 && len(hl.Replicator.View().Removed) > 0
 	if len(missing) > 0 || (len(hosts) < 2 && !retired) {
 		list = append(list, hl.invitedBy()...)
 	}

@@ -24,7 +24,7 @@ func isRequest(message string) bool { return message != "" && message[0] == requ
 func (e *Executor) receiveRequest(from cache.NodeID, message string, lent bool) error {
 	in := valuecodec.Reader{Rest: message[1:]}
 	r := &Request{executor: e}
-	r.id, r.claim, r.service = in.Uvarint64(), in.Uvarint64(), Service(in.Byte())
+	r.id, r.epochNumber, r.service = in.Uvarint64(), in.Uvarint64(), Service(in.Byte())
 	if in.Bad != "" {
 		return errMessage
 	}
@@ -54,7 +54,7 @@ func (e *Executor) decoderOf(s Service, payload string) *Decoder {
 func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	e.core.mu.Lock()
 	defer e.core.mu.Unlock()
-	m := e.roster.members[from]
+	m := e.memberList.members[from]
 	if m == nil || m.link == nil || !m.ordered {
 		return errMessage
 	}
@@ -66,7 +66,7 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	}
 	origin := e.core.roleOf(m)
 	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed {
-		r.claim = 0 // it is sent back
+		r.epochNumber = 0 // it is sent back
 	}
 	r.forbidden = !r.service.permits(origin)
 	e.core.queue.add(job{request: r})

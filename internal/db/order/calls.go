@@ -33,12 +33,12 @@ type Call struct {
 
 // An attempt is one sending of a call.
 type attempt struct {
-	id    uint64
-	to    *member // nil: this member
-	link  Link    // nil if that has ended, or to is nil
-	claim uint64
-	gaps  uint64 // followed.gaps when it was sent
-	at    time.Time
+	id          uint64
+	to          *member // nil: this member
+	link        Link    // nil if that has ended, or to is nil
+	epochNumber uint64
+	gaps        uint64 // followed.gaps when it was sent
+	at          time.Time
 	// notBefore is an index in the log of that claim. The attempt has run after it, if at all.
 	notBefore uint64
 
@@ -52,12 +52,12 @@ type attempt struct {
 
 // Calls is the origin's side of requests. It sends each until it has run once, and delivers its reply.
 type Calls struct {
-	core   *core
-	stalls *Stalls
-	roster *Roster
-	probes *probes
-	syncs  *Syncs
-	lead   *Lead
+	core       *core
+	stalls     *Stalls
+	memberList *MemberList
+	probes     *probes
+	syncs      *Syncs
+	lead       *Lead
 
 	lastID   uint64
 	waiting  []*Call
@@ -212,20 +212,20 @@ const retryAfter = 10 * time.Millisecond
 
 func (cs *Calls) sendWaiting(now time.Time) {
 	var to *member
-	claim := cs.core.state.Claim
-	if cs.roster.primaryActs() {
-		to, claim = cs.roster.primary, cs.roster.primary.state.Claim
+	epochNumber := cs.core.state.EpochNumber
+	if cs.memberList.primaryActs() {
+		to, epochNumber = cs.memberList.primary, cs.memberList.primary.state.EpochNumber
 	}
 	vacant := to == nil && !cs.core.state.Acting
 	last := len(cs.waiting) - 1
 	kept := cs.waiting[:0]
 	for i, c := range cs.waiting {
-		tooSoon := c.claim == claim && now.Sub(c.at) < retryAfter
+		tooSoon := c.epochNumber == epochNumber && now.Sub(c.at) < retryAfter
 		if vacant || tooSoon || c.isExpired(now) {
 			kept = append(kept, c)
 			continue
 		}
-		cs.send(c, attempt{to: to, claim: claim, at: now}, i == 0 && i == last)
+		cs.send(c, attempt{to: to, epochNumber: epochNumber, at: now}, i == 0 && i == last)
 	}
 	clear(cs.waiting[len(kept):])
 	cs.waiting = kept
@@ -237,23 +237,23 @@ const maxCopied = 4 << 20
 func (cs *Calls) send(c *Call, a attempt, single bool) {
 	cs.lastID++
 	a.id = cs.lastID
-	if a.claim != c.claim { // a blocked pop may outlast many primaries
+	if a.epochNumber != c.epochNumber { // a blocked pop may outlast many primaries
 		c.since = a.at
 	}
 	c.attempt = a
 	cs.sent[c.id] = c
 	if a.to == nil {
-		r := &Request{Payload: c.payload, executor: cs.core.queue.executor, requestKey: requestKey{id: c.id}, node: cs.core.config.Node, claim: a.claim, service: c.service}
+		r := &Request{Payload: c.payload, executor: cs.core.queue.executor, requestKey: requestKey{id: c.id}, node: cs.core.config.Node, epochNumber: a.epochNumber, service: c.service}
 		cs.core.queue.push(job{request: r})
 		return
 	}
 	c.link, c.gaps = a.to.link, cs.core.followed.gaps
 	defer cs.probes.expect(a.to) // the request need not wait for that system call
-	if p := &a.to.received.Position; p.Epoch.First == a.claim && !p.Inexact {
+	if p := &a.to.received.Position; p.Epoch.First == a.epochNumber && !p.Inexact {
 		c.notBefore = p.Index
 	}
 	message := binary.AppendUvarint(append(cs.buffer[:0], requestMessage), c.id)
-	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
+	message = append(binary.AppendUvarint(message, a.epochNumber), byte(c.service))
 	if len(c.payload) > maxCopied {
 		c.link.SendLong(slices.Clone(message), c.payload)
 		return
@@ -305,7 +305,7 @@ func (cs *Calls) takeRefusal(c *Call, s status, then *callbacks) {
 		cs.resend(c, then)
 	case s == statusUnsuited:
 		cs.finish(c, nil, ErrUnsuited, then)
-	case c.to != nil && c.service.isPatient(): // a primary that stops does not know, but the next one does
+	case c.to != nil && c.service.waitsWithoutTimeout(): // a primary that stops does not know, but the next one does
 		cs.orphan(c)
 		cs.core.wake()
 	default:
@@ -387,7 +387,7 @@ func (cs *Calls) orphan(c *Call) {
 		cs.resend(c, nil)
 		return
 	}
-	if !c.ran && c.gaps == cs.core.followed.gaps && c.claim == cs.core.followed.appliedIn {
+	if !c.ran && c.gaps == cs.core.followed.gaps && c.epochNumber == cs.core.followed.appliedIn {
 		c.notBefore = max(c.notBefore, cs.core.followed.applied)
 	}
 	cs.orphans = append(cs.orphans, c)
@@ -398,7 +398,7 @@ const removedPause = 100 * time.Millisecond
 
 var errRemoved = fmt.Errorf("%w: this host has been removed from its cluster", cache.ErrLoading)
 
-func (cs *Calls) review(now time.Time, then *callbacks) {
+func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 	if orphans := cs.orphans; len(orphans) > 0 {
 		cs.orphans = nil
 		cs.addBarrier(inquiryAbout(orphans), now, func(answer []byte, err error) { cs.resolve(orphans, answer, err) })
@@ -406,12 +406,12 @@ func (cs *Calls) review(now time.Time, then *callbacks) {
 	cs.abandonBarriers(then)
 	cs.deliverAnswered(then)
 	cs.sendWaiting(now)
-	patience, why := maxVacancy, errNoPrimary
+	maxWait, why := maxVacancy, errNoPrimary
 	if cs.core.isRemoved() {
-		patience, why = removedPause, errRemoved
+		maxWait, why = removedPause, errRemoved
 	}
 	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
-		overdue := now.Sub(c.since) > patience
+		overdue := now.Sub(c.since) > maxWait
 		if overdue {
 			cs.finish(c, nil, why, then)
 		} else if c.isExpired(now) {
@@ -461,7 +461,7 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 		}
 		switch {
 		case cs.sent[c.id] != c: // the Order is closed
-		case !wasAnswered(barrierErr) && c.service.isPatient() && !cs.core.isRemoved():
+		case !wasAnswered(barrierErr) && c.service.waitsWithoutTimeout() && !cs.core.isRemoved():
 			cs.orphans = append(cs.orphans, c)
 			cs.core.wake()
 		case known.fate == fateNotRun: // also if it was answered, but no survivor has its changes
@@ -517,21 +517,21 @@ func (cs *Calls) Barrier(ctx context.Context) error {
 // choosePrimary finds the member to which calls go. What an earlier one answers no longer counts.
 func (cs *Calls) choosePrimary() {
 	v := cs.core.View()
-	next := cs.roster.linkedProcess(v.Epoch().Process)
-	if was := cs.roster.primary; was != next && was != nil && was.link != nil {
+	next := cs.memberList.linkedProcess(v.Epoch().Process)
+	if was := cs.memberList.primary; was != next && was != nil && was.link != nil {
 		cs.orphanAll(was)
 	}
 	if v.HasRemoved(cs.core.self) { // the primary still answers, or sends back, what it has been sent
 		next = nil
 	}
-	cs.roster.primary = next
+	cs.memberList.primary = next
 	if next != nil && next.clock != 0 {
 		cs.core.host.PrimaryClock(next.clock+time.Since(next.clockAt).Milliseconds(), 2*cs.stalls.late) // a stall lasts twice the mean delay
 		next.clock = 0
 	}
-	if cs.roster.primaryName() != "" {
-		cs.roster.vacant = time.Time{}
-	} else if cs.roster.vacant.IsZero() {
-		cs.roster.vacant = time.Now()
+	if cs.memberList.primaryName() != "" {
+		cs.memberList.vacant = time.Time{}
+	} else if cs.memberList.vacant.IsZero() {
+		cs.memberList.vacant = time.Now()
 	}
 }

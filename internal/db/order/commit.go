@@ -15,12 +15,12 @@ import (
 
 // A Term is a time in which this member acts as the primary.
 type Term struct {
-	lead   *Lead
-	claim  uint64
-	epoch  view.EpochID
-	doubts uint64 // core.doubts at its beginning
-	ctx    context.Context
-	cancel context.CancelFunc
+	lead        *Lead
+	epochNumber uint64
+	epoch       view.EpochID
+	doubts      uint64 // core.doubts at its beginning
+	ctx         context.Context
+	cancel      context.CancelFunc
 }
 
 // Lasts reports whether the term has not ended. A writer that has entered it may finish in either case.
@@ -72,7 +72,7 @@ const maxVacancy = 40 * time.Second
 var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxVacancy)
 
 func (l *Lead) beginTerm() {
-	t := &Term{lead: l, claim: l.core.state.Claim, epoch: l.core.View().Epoch(), doubts: l.core.doubts.Load()}
+	t := &Term{lead: l, epochNumber: l.core.state.EpochNumber, epoch: l.core.View().Epoch(), doubts: l.core.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	l.core.state.Acting, l.drained = true, false
 	l.core.term.Store(t)
@@ -110,15 +110,15 @@ func MayRelay(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }
 // A commit is a reply that waits until every member that answers reads has the log up to a position.
 // A command that has changed nothing waits too, since what it has read may not be committed yet.
 type commit struct {
-	number   uint64
-	position uint64
-	origin   *member // which is not waited for, as it applies the log before it replies; may be nil
-	link     Link    // on which done holds a reply back; may be nil
-	term     *Term
-	since    time.Time
-	patient  bool // it waits for longer than maxVacancy
-	late     bool // the copy had been given up before, so position is not one of the term's log
-	done     func(error)
+	number    uint64
+	position  uint64
+	origin    *member // which is not waited for, as it applies the log before it replies; may be nil
+	link      Link    // on which done holds a reply back; may be nil
+	term      *Term
+	since     time.Time
+	noTimeout bool // it waits for longer than maxVacancy
+	late      bool // the copy had been given up before, so position is not one of the term's log
+	done      func(error)
 }
 
 // abort ends a commit of an Order that is closed.
@@ -156,23 +156,23 @@ func (t *Term) doubted() bool { return t.doubts != t.lead.core.doubts.Load() }
 // Any goroutine may call done, which must not block. The changes leave with the next Flush.
 func (t *Term) Commit(done func(error)) { t.commit(false, done) }
 
-// CommitPatiently is Commit without a limit of time. A Redis client that is disconnected has lost what it has
+// CommitWithoutTimeout is Commit without a limit of time. A Redis client that is disconnected has lost what it has
 // popped, whereas one that waits learns the outcome when the network is whole again.
-func (t *Term) CommitPatiently(done func(error)) { t.commit(true, done) }
+func (t *Term) CommitWithoutTimeout(done func(error)) { t.commit(true, done) }
 
 func (t *Term) commit(patient bool, done func(error)) {
 	var then callbacks
 	t.lead.core.mu.Lock()
 	defer t.lead.core.unlock(&then)
-	t.lead.addCommit(commit{position: t.lead.core.logEnd(), term: t, patient: patient, done: done}, &then)
+	t.lead.addCommit(commit{position: t.lead.core.logEnd(), term: t, noTimeout: patient, done: done}, &then)
 	t.lead.advanceLocked(&then)
 }
 
 // Await is Commit for a caller that can wait.
 func (t *Term) Await(ctx context.Context) error { return t.await(ctx, false) }
 
-// AwaitPatiently is CommitPatiently for such a caller.
-func (t *Term) AwaitPatiently(ctx context.Context) error { return t.await(ctx, true) }
+// AwaitWithoutTimeout is CommitWithoutTimeout for such a caller.
+func (t *Term) AwaitWithoutTimeout(ctx context.Context) error { return t.await(ctx, true) }
 
 func (t *Term) await(ctx context.Context, patient bool) error {
 	if t.Alone() {
@@ -207,7 +207,7 @@ type quorum struct {
 
 func (l *Lead) quorum() quorum {
 	q := quorum{least: math.MaxUint64, second: math.MaxUint64}
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		if f.awaited() {
 			q.add(f.member, f.acked)
 		}
@@ -263,7 +263,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 		case inLog && !leads && c.position <= l.core.log.Committed():
 		case c.term.settled():
 			err = c.verdict()
-		case l.core.reviewed.Sub(c.since) > maxVacancy && (!c.patient || l.core.isRemoved()):
+		case l.core.reconciled.Sub(c.since) > maxVacancy && (!c.noTimeout || l.core.isRemoved()):
 			err = errNoCopies
 		default:
 			return false
@@ -274,7 +274,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 		return true
 	})
 	l.reads.advance(then)
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		if f.feed != nil && (f.announced < l.syncs.flushed || f.notified < min(q.without(f.member), shown)) {
 			f.announced = l.syncs.flushed
 			due = due.with(f.member.link)
@@ -305,7 +305,7 @@ func (l *Lead) durable() filePlace {
 	if !l.syncs.lagging {
 		return place
 	}
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		if f.awaited() && f.member != nil && f.member.state.Syncs && f.acked >= place.index {
 			place = filePlace{f.acked, l.syncs.writtenCommit}
 		}

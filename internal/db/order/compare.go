@@ -84,8 +84,8 @@ func (c *Comparisons) answer(r *Request) {
 	})
 }
 
-// review begins a comparison in the background when that is due.
-func (c *Comparisons) review(now time.Time) {
+// reconcile begins a comparison in the background when that is due.
+func (c *Comparisons) reconcile(now time.Time) {
 	if c.running || !c.reads.Current() {
 		return
 	}
@@ -93,7 +93,7 @@ func (c *Comparisons) review(now time.Time) {
 	case c.outvoted != "" && c.core.followed.whole: // the next primary is to find it too
 		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
-	case !c.core.Acts() || len(c.lead.followers) == 0:
+	case !c.core.Acts() || len(c.lead.replicas) == 0:
 		c.lastAt = now
 	case now.Sub(c.lastAt) >= minComparePause && now.Sub(c.lastAt) >= pausePerKey*time.Duration(c.core.host.Copy.Keys()):
 		c.lastAt = now
@@ -121,7 +121,7 @@ func (c *Comparisons) compare(region string) Comparison {
 	if len(asked) == 0 {
 		return Comparison{}
 	}
-	term, sum := c.takeImage(id, region)
+	term, sum := c.takeSnapshot(id, region)
 	if term == nil {
 		return Comparison{}
 	}
@@ -141,7 +141,7 @@ func (c *Comparisons) compare(region string) Comparison {
 	if !term.Lasts() {
 		return Comparison{}
 	}
-	return c.judgeSums(region, own, asked)
+	return c.compareSums(region, own, asked)
 }
 
 // An askedCopy is a follower as it was when the mark was logged.
@@ -151,8 +151,8 @@ type askedCopy struct {
 }
 
 // stillFollows returns nil if the copy has been left out since, or has subscribed anew.
-func (c *Comparisons) stillFollows(a askedCopy) *follower {
-	f := c.lead.followers[a.process]
+func (c *Comparisons) stillFollows(a askedCopy) *replicaState {
+	f := c.lead.replicas[a.process]
 	if f == nil || !f.listed || f.feed == nil || f.subscription != a.subscription {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (c *Comparisons) begin() (id uint64, asked []askedCopy) {
 	c.core.mu.Lock()
 	defer c.core.mu.Unlock()
 	c.lastID, c.sums = c.lastID+1, map[cache.NodeID]Sum{}
-	for process, f := range c.lead.followers {
+	for process, f := range c.lead.replicas {
 		if f.listed && f.feed != nil {
 			asked = append(asked, askedCopy{process, f.subscription})
 		}
@@ -171,10 +171,10 @@ func (c *Comparisons) begin() (id uint64, asked []askedCopy) {
 	return c.lastID, asked
 }
 
-// takeImage takes the primary's image. The term is nil if this host does not act, or cannot be compared.
-func (c *Comparisons) takeImage(id uint64, region string) (*Term, func() Sum) {
-	c.core.gate.Lock()
-	defer c.core.gate.Unlock()
+// takeSnapshot takes the primary's image. The term is nil if this host does not act, or cannot be compared.
+func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum) {
+	c.core.commandLock.Lock()
+	defer c.core.commandLock.Unlock()
 	term := c.executor.Enter()
 	if term == nil {
 		return nil, nil
@@ -183,15 +183,15 @@ func (c *Comparisons) takeImage(id uint64, region string) (*Term, func() Sum) {
 	now := max(c.core.config.Now().UnixMilli(), c.ticks.reached.Load()) // no copy has removed what expires later
 	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.core.config.Node))
 	mark = binary.AppendUvarint(binary.AppendUvarint(mark, id), uint64(now))
-	sum := c.core.host.Copy.Image(region, now, func() { c.core.mark(string(mark) + region) })
+	sum := c.core.host.Copy.Snapshot(region, now, func() { c.core.mark(string(mark) + region) })
 	if sum == nil {
 		return nil, nil
 	}
 	return term, sum
 }
 
-func (c *Comparisons) judgeSums(region string, own Sum, asked []askedCopy) (result Comparison) {
-	sums := map[*follower]Sum{}
+func (c *Comparisons) compareSums(region string, own Sum, asked []askedCopy) (result Comparison) {
+	sums := map[*replicaState]Sum{}
 	votes := map[Sum]int{own: 1}
 	for _, a := range asked {
 		f, sum := c.stillFollows(a), c.sums[a.process]
@@ -240,9 +240,9 @@ func (t target) Compare(mark string) {
 	}
 	var sum func() Sum
 	if _, partial := t.core.log.Position(); !partial {
-		t.core.gate.RLock()
-		sum = t.core.host.Copy.Image(in.Rest, now, func() {})
-		t.core.gate.RUnlock()
+		t.core.commandLock.RLock()
+		sum = t.core.host.Copy.Snapshot(in.Rest, now, func() {})
+		t.core.commandLock.RUnlock()
 	}
 	go func() {
 		var s Sum

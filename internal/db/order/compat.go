@@ -36,7 +36,7 @@ type compatTier struct {
 var ownCompatTier = compatTier{Known: true, Positions: true}
 
 // PrimaryLogsNoPosition reports whether this member follows a primary of 173fc03f.
-func (r *Roster) PrimaryLogsNoPosition() bool {
+func (r *MemberList) PrimaryLogsNoPosition() bool {
 	r.core.mu.Lock()
 	defer r.core.mu.Unlock()
 	return r.primary != nil && !r.core.leading.Load() && !r.primary.state.Tier.Positions
@@ -44,10 +44,10 @@ func (r *Roster) PrimaryLogsNoPosition() bool {
 
 // compatSubscribe is part of a subscription. Without Echoes, a primary of 173fc03f sends a follower's values back to it.
 type compatSubscribe struct {
-	Echoes bool `json:"echoes,omitempty"`
+	ValueRefs bool `json:"echoes,omitempty"`
 }
 
-var ownCompatSubscribe = compatSubscribe{Echoes: true}
+var ownCompatSubscribe = compatSubscribe{ValueRefs: true}
 
 // IsTooOld reports whether a hello is from a build before 173fc03f, which takes no part in the order. The protocol
 // number cannot tell, as 7ef80dee has the same. But those builds do not name their host in a hello.
@@ -69,7 +69,7 @@ type oldHost struct {
 
 // ReceiveFromOld takes a message of a member that is too old, and drops all but the heartbeats of 7ef80dee. It does not
 // keep the message.
-func (o *Order) ReceiveFromOld(from cache.NodeID, message string) {
+func (o *Replicator) ReceiveFromOld(from cache.NodeID, message string) {
 	if message == "" || message[0] != stateMessage {
 		return
 	}
@@ -80,19 +80,19 @@ func (o *Order) ReceiveFromOld(from cache.NodeID, message string) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	m := o.Roster.members[from]
+	m := o.MemberList.members[from]
 	if m == nil || m.link == nil {
 		return
 	}
-	m.old = oldHost{view: cmp.Or(h.Rules.View, m.old.view), sent: h.Rules.Sent, leads: h.Claim != 0}
+	m.old = oldHost{view: cmp.Or(h.Rules.View, m.old.view), sent: h.Rules.Sent, leads: h.EpochNumber != 0}
 	m.host, m.witness = h.Rules.ID, h.Rules.Witness // its role still limits what the other protocols tell it
 	o.passRole(m)
 	o.wake()
 }
 
-// reviewOldHosts precedes each step of the rules.
-func (v *Views) reviewOldHosts(now time.Time) {
-	for _, m := range v.roster.members {
+// reconcileOldHosts precedes each step of the rules.
+func (v *Views) reconcileOldHosts(now time.Time) {
+	for _, m := range v.memberList.members {
 		if m.link == nil || m.old.sent == 0 {
 			continue
 		}
@@ -108,7 +108,7 @@ func (v *Views) reviewOldHosts(now time.Time) {
 }
 
 // refusal is the reason for a wait beside a member that is too old, or "". The status of that member shows it too.
-func (r *Roster) refusal() string {
+func (r *MemberList) refusal() string {
 	if r.core.config.Refusal == nil || r.primaryName() != "" {
 		return ""
 	}

@@ -91,7 +91,7 @@ type Host struct {
 	Witness, Ephemeral bool
 	TakeoverAfter      time.Duration // negative: never
 	TakeoverAtStart    bool          // see view.Config
-	Patience           time.Duration // likewise
+	MaxRestartWait     time.Duration // likewise
 	Discovery          time.Duration // likewise
 	AckTimeout         time.Duration // a copy may take that long for every write, and half a lease for some
 
@@ -131,8 +131,8 @@ type Room struct {
 	TooSmall bool  // the host has lost a part of it, and is not to count as a copy any more
 }
 
-// A Fork describes a history that has given way to another.
-type Fork = view.Fork
+// A SplitBrain describes a history that has given way to another.
+type SplitBrain = view.SplitBrain
 
 // A Copy is the ordered regions of this host.
 type Copy interface {
@@ -146,13 +146,13 @@ type Copy interface {
 	Size() int64
 	// Limit gives the primary the smallest Room of the other current copies, or 0. It must not block.
 	Limit(bytes int64, host string)
-	Export(to *replica.Refill) error
+	Export(to *replica.FullSync) error
 
 	// Regions returns their names, and must not block.
 	Regions() []string
-	// Image is called under the gate. It fixes the content of a region, and calls also at that moment. sum must then be
+	// Snapshot is called under the gate. It fixes the content of a region, and calls also at that moment. sum must then be
 	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
-	Image(region string, now int64, also func()) (sum func() Sum)
+	Snapshot(region string, now int64, also func()) (sum func() Sum)
 
 	// Prepare, Admit and EffectCost guard this host's memory before a write is applied; see replica.Target.
 	Prepare(size int)
@@ -161,10 +161,10 @@ type Copy interface {
 	// CheckGrowth fails if the data has grown too far beyond this host's limit. It may wait for the collector.
 	CheckGrowth() error
 
-	// A refill has the steps Fits, SetAside after a fork, Clear, BeginRefill, Restore and Apply, and Filled.
+	// A refill has the steps Fits, SetAside after a fork, Clear, BeginFullSync, Restore and Apply, and Filled.
 	Fits(size int64) error
-	SetAside(Fork) error
-	BeginRefill()
+	SetAside(SplitBrain) error
+	BeginFullSync()
 	Filled(context.Context)
 }
 

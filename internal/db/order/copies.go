@@ -22,18 +22,18 @@ import (
 
 // Lead is the primary's side of the log. It feeds the followers, decides for which of them writes wait, and commits.
 type Lead struct {
-	core   *core
-	roster *Roster
-	stalls *Stalls
-	probes *probes
-	reads  *Reads
-	grants *Grants
-	syncs  *Syncs
+	core       *core
+	memberList *MemberList
+	stalls     *Stalls
+	probes     *probes
+	reads      *Reads
+	grants     *Grants
+	syncs      *Syncs
 
-	followers     map[cache.NodeID]*follower // by process; nil unless this member leads
-	refills       atomic.Int32               // that are being sent
-	allPresent    time.Time                  // when no host was absent last
-	lastCopyDelay time.Duration              // see SetLastCopyDelay
+	replicas        map[cache.NodeID]*replicaState // by process; nil unless this member leads
+	activeFullSyncs atomic.Int32                   // that are being sent
+	allPresent      time.Time                      // when no host was absent last
+	lastCopyDelay   time.Duration                  // see SetLastCopyDelay
 
 	commits    []commit                   // by position; they may outlast the lead
 	lastCommit atomic.Uint64              // the number of the last commit
@@ -42,15 +42,15 @@ type Lead struct {
 	settlement atomic.Pointer[settlement] // the latest, or nil
 }
 
-// A follower is another copy as the primary sees it. core.mu guards it.
-type follower struct {
-	member       *member // nil while it has no subscription
-	subscription uint64
-	feed         *replica.Feed // nil during a refill, and while it needs one
-	filled       *replica.Feed // that of a refill, until the follower has all of it
-	filling      *replica.Feed // that of a refill under way
-	endRefill    context.CancelFunc
-	needsRefill  bool // it needs one, and has not been offered one yet
+// A replicaState is another copy as the primary sees it. core.mu guards it.
+type replicaState struct {
+	member        *member // nil while it has no subscription
+	subscription  uint64
+	feed          *replica.Feed // nil during a refill, and while it needs one
+	filled        *replica.Feed // that of a refill, until the follower has all of it
+	filling       *replica.Feed // that of a refill under way
+	endFullSync   context.CancelFunc
+	needsFullSync bool // it needs one, and has not been offered one yet
 
 	acked     uint64
 	whole     bool   // it has a whole copy, up to acked
@@ -68,7 +68,7 @@ type follower struct {
 	late      bool          // it has missed a sample, and has acknowledged none in time since
 }
 
-func (f *follower) awaited() bool { return f.listed || f.joined }
+func (f *replicaState) awaited() bool { return f.listed || f.joined }
 
 func (l *Lead) begin() {
 	v := l.core.View()
@@ -76,10 +76,10 @@ func (l *Lead) begin() {
 		l.core.log.Reset(v.Epochs[0].Start, false)
 	}
 	l.core.log.Continue(v.Epoch())
-	l.core.ledger.begin(logPlace{claim: v.Epoch().First})
+	l.core.ledger.begin(logPlace{epochNumber: v.Epoch().First})
 	l.core.marker.mark(l.core.log, true)
-	l.core.state.Claim, l.core.state.Refused = v.Epoch().First, ""
-	l.followers, l.syncs.flushed = map[cache.NodeID]*follower{}, 0
+	l.core.state.EpochNumber, l.core.state.Refused = v.Epoch().First, ""
+	l.replicas, l.syncs.flushed = map[cache.NodeID]*replicaState{}, 0
 	l.syncs.reset()
 	l.grants.begin()
 	l.core.leading.Store(true)
@@ -87,11 +87,11 @@ func (l *Lead) begin() {
 
 func (l *Lead) end() {
 	l.endTerm()
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		f.unsubscribe()
 	}
-	l.followers, l.core.state.Claim = nil, 0
-	l.roster.forgetPaces()
+	l.replicas, l.core.state.EpochNumber = nil, 0
+	l.memberList.forgetPaces()
 	l.syncs.reset()
 	l.core.leading.Store(false)
 	l.grants.directory.End()
@@ -99,12 +99,12 @@ func (l *Lead) end() {
 	l.core.host.Copy.Limit(0, "")
 }
 
-func (l *Lead) followerOf(process cache.NodeID) *follower {
-	if l.followers[process] == nil {
-		l.followers[process] = new(follower)
+func (l *Lead) replicaOf(process cache.NodeID) *replicaState {
+	if l.replicas[process] == nil {
+		l.replicas[process] = new(replicaState)
 		l.reads.alone.Store(false)
 	}
-	return l.followers[process]
+	return l.replicas[process]
 }
 
 var errTooSmall = errors.New("its maxmemory was set below the size of the data")
@@ -112,21 +112,21 @@ var errTooSmall = errors.New("its maxmemory was set below the size of the data")
 // awaitCopies is given the processes that every write must reach.
 func (l *Lead) awaitCopies(listed []cache.NodeID) {
 	for _, process := range listed {
-		l.followerOf(process).joined = false
+		l.replicaOf(process).joined = false
 	}
 	var limit int64
 	var smallest string
-	for process, f := range l.followers {
+	for process, f := range l.replicas {
 		f.listed = slices.Contains(listed, process)
 		switch {
 		case f.member == nil && !f.listed:
-			delete(l.followers, process)
+			delete(l.replicas, process)
 		case f.member == nil:
 		case f.member.state.TooSmall && f.feed != nil:
 			l.loseFeed(f, errTooSmall)
-		case f.needsRefill && !f.listed && f.member.received.View.Epoch() == l.core.View().Epoch():
+		case f.needsFullSync && !f.listed && f.member.received.View.Epoch() == l.core.View().Epoch():
 			// No host drops a copy that counts, or one whose position the rules have not seen.
-			f.needsRefill = false
+			f.needsFullSync = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
 			offer = binary.AppendUvarint(offer, uint64(l.core.host.Copy.Size()))
 			f.member.link.Send(binary.AppendUvarint(offer, l.core.log.Committed()), true)
@@ -135,14 +135,14 @@ func (l *Lead) awaitCopies(listed []cache.NodeID) {
 		}
 	}
 	l.core.host.Copy.Limit(limit, smallest)
-	l.reads.alone.Store(len(l.followers) == 0 && l.core.host.Files == nil && len(l.core.View().Lights) == 0)
+	l.reads.alone.Store(len(l.replicas) == 0 && l.core.host.Files == nil && len(l.core.View().Lights) == 0)
 }
 
 // maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
 func (l *Lead) maxDelay() time.Duration { return max(l.core.host.AckTimeout, l.core.config.Silence/2) }
 
 // transferTime keeps a current copy in the view through a long write, unless the writes behind it would fail.
-func (l *Lead) transferTime(f *follower) time.Duration {
+func (l *Lead) transferTime(f *replicaState) time.Duration {
 	const bytesPerSecond = 16 << 20
 	if !f.listed || f.feed == nil {
 		return 0
@@ -150,15 +150,15 @@ func (l *Lead) transferTime(f *follower) time.Duration {
 	return min(time.Duration(l.core.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
 }
 
-// reviewCopies returns view.Input.InSync and Late.
-func (l *Lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
-	l.reviewPaces()
-	for process, f := range l.followers {
+// reconcileCopies returns view.Input.InSync and Late.
+func (l *Lead) reconcileCopies(now time.Time) (inSync, late []cache.NodeID) {
+	l.reconcilePaces()
+	for process, f := range l.replicas {
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
 		}
-		l.judge(f, now)
-		if f.late || f.needsRefill || f.isLeftOut() {
+		l.evaluateSample(f, now)
+		if f.late || f.needsFullSync || f.isLeftOut() {
 			late = append(late, process)
 		}
 		if f.joined && f.acked >= f.joinAt {
@@ -168,8 +168,8 @@ func (l *Lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
 	return inSync, late
 }
 
-// judge ends a sample. A follower that has taken one in time is waited for from then on.
-func (l *Lead) judge(f *follower, now time.Time) {
+// evaluateSample ends a sample. A follower that has taken one in time is waited for from then on.
+func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	if f.sampledAt.IsZero() {
 		return
 	}
@@ -210,7 +210,7 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 	if s.ID == 0 || !l.core.leading.Load() || s.Epoch != v.Epoch() || l.core.roleOf(m) < role.Full || m.state.Light {
 		return nil
 	}
-	f := l.followerOf(m.process)
+	f := l.replicaOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
 	fits := f.listed || m.state.Limit == 0 || l.core.host.Copy.Size() <= m.state.Limit // else it refuses the offer
@@ -221,56 +221,56 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 	case f.feed != nil:
 		m.link.Wake()
 	case s.Cleared:
-		l.beginRefill(f)
+		l.beginFullSync(f)
 	default:
-		f.needsRefill = true
+		f.needsFullSync = true
 	}
 	l.core.wake()
 	return nil
 }
 
 func (l *Lead) endFeed(m *member) {
-	if f := l.followers[m.process]; f != nil && f.member == m {
+	if f := l.replicas[m.process]; f != nil && f.member == m {
 		f.unsubscribe()
 	}
 }
 
-func (f *follower) unsubscribe() {
-	if f.endRefill != nil {
-		f.endRefill()
+func (f *replicaState) unsubscribe() {
+	if f.endFullSync != nil {
+		f.endFullSync()
 	}
-	f.member, f.subscription, f.feed, f.filled, f.endRefill = nil, 0, nil, nil, nil
-	f.filling, f.needsRefill, f.joined = nil, false, false
+	f.member, f.subscription, f.feed, f.filled, f.endFullSync = nil, 0, nil, nil, nil
+	f.filling, f.needsFullSync, f.joined = nil, false, false
 }
 
-func (l *Lead) beginRefill(f *follower) {
+func (l *Lead) beginFullSync(f *replicaState) {
 	ctx, cancel := context.WithCancel(l.core.life)
-	f.endRefill, f.acked = cancel, 0
+	f.endFullSync, f.acked = cancel, 0
 	link, id := f.member.link, f.subscription
-	l.refills.Add(1)
+	l.activeFullSyncs.Add(1)
 	l.core.tasks.Go(func() {
-		defer l.refills.Add(-1)
+		defer l.activeFullSyncs.Add(-1)
 		emit, flush := link.Bulk(ctx)
-		refill, err := l.core.log.Refill(id, &l.core.gate, emit, func() error {
+		fullSync, err := l.core.log.FullSync(id, &l.core.commandLock, emit, func() error {
 			l.core.transferred.Add(1)
 			return flush(false)
 		})
 		if err == nil {
-			l.noteFilling(f, id, refill.Feed)
-			err = l.core.host.Copy.Export(refill)
+			l.noteFilling(f, id, fullSync.Feed)
+			err = l.core.host.Copy.Export(fullSync)
 		}
 		if err == nil {
-			err = refill.Finish()
+			err = fullSync.Finish()
 		}
-		l.endRefill(f, id, refill, err)
+		l.endFullSync(f, id, fullSync, err)
 		flush(true) // it fails only with the subscription
 	})
 }
 
-// Refills reports whether a follower is being sent this member's copy.
-func (l *Lead) Refills() bool { return l.refills.Load() > 0 }
+// IsSendingFullSync reports whether a follower is being sent this member's copy.
+func (l *Lead) IsSendingFullSync() bool { return l.activeFullSyncs.Load() > 0 }
 
-func (l *Lead) noteFilling(f *follower, id uint64, feed *replica.Feed) {
+func (l *Lead) noteFilling(f *replicaState, id uint64, feed *replica.Feed) {
 	l.core.mu.Lock()
 	defer l.core.mu.Unlock()
 	if f.subscription == id {
@@ -279,7 +279,7 @@ func (l *Lead) noteFilling(f *follower, id uint64, feed *replica.Feed) {
 	}
 }
 
-func (l *Lead) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
+func (l *Lead) endFullSync(f *replicaState, id uint64, fullSync *replica.FullSync, err error) {
 	l.core.mu.Lock()
 	defer l.core.mu.Unlock()
 	switch {
@@ -287,20 +287,20 @@ func (l *Lead) endRefill(f *follower, id uint64, refill *replica.Refill, err err
 	case err != nil:
 		l.loseFeed(f, err)
 	default:
-		f.filled, f.filling = refill.Feed, nil
+		f.filled, f.filling = fullSync.Feed, nil
 	}
 }
 
-func (l *Lead) loseFeed(f *follower, why error) {
+func (l *Lead) loseFeed(f *replicaState, why error) {
 	l.core.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
 	f.feed, f.filling = nil, nil
-	f.whole, f.joined, f.needsRefill = false, false, true
+	f.whole, f.joined, f.needsFullSync = false, false, true
 	l.core.wake()
 }
 
 func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, index, whole := in.Uvarint64(), in.Uvarint64(), in.Byte() == 1
-	f := l.followers[m.process]
+	f := l.replicas[m.process]
 	if in.Bad != "" || f == nil || f.member != m || f.subscription != id {
 		return
 	}
@@ -313,7 +313,7 @@ func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	}
 	f.acked, f.whole = max(f.acked, min(index, l.core.log.Index())), f.whole || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
-		l.judge(f, time.Now())
+		l.evaluateSample(f, time.Now())
 		if f.whole && (f.late || !f.listed) && !f.isLeftOut() {
 			l.core.wake()
 		}
@@ -327,7 +327,7 @@ func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 		return
 	}
 	l.core.mu.Lock()
-	f := l.followers[to]
+	f := l.replicas[to]
 	if f == nil || f.feed == nil || f.member.link != link {
 		l.core.mu.Unlock()
 		return
@@ -367,7 +367,7 @@ func (l *Lead) retainLog() {
 		return
 	}
 	sent := uint64(math.MaxUint64)
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		if feed := cmp.Or(f.feed, f.filled, f.filling); feed != nil {
 			sent = min(sent, feed.Sent())
 		}
@@ -383,7 +383,7 @@ func (l *Lead) HasAbsent() bool {
 func (l *Lead) trimLog() {
 	l.retainLog()
 	needed := l.core.log.Committed()
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		needed = min(needed, f.acked)
 	}
 	absent := l.HasAbsent()

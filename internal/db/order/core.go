@@ -27,13 +27,13 @@ type core struct {
 	endLife context.CancelFunc
 	tasks   sync.WaitGroup
 
-	gate     gate.Gate
-	log      *replica.Log // nil before Open
-	marker   marker
-	ledger   ledger
-	watchdog relief.Watchdog
-	queue    queue // the jobs of the executor
-	clock    monotonic
+	commandLock gate.Lock
+	log         *replica.Log // nil before Open
+	marker      marker
+	ledger      ledger
+	watchdog    relief.Watchdog
+	queue       queue // the jobs of the executor
+	clock       monotonic
 
 	view        atomic.Pointer[view.View] // the one in force; never nil again once it is set
 	loading     atomic.Bool               // see Loading
@@ -45,14 +45,14 @@ type core struct {
 	transferred atomic.Uint64
 	minReplicas atomic.Int64
 
-	mu       sync.Mutex // guards the fields below, and those of the parts, members and calls unless they say otherwise
-	closed   bool
-	followed followed
-	state    State // what this member announces; each part sets the fields that concern it
-	self     view.HostID
-	changed  chan struct{} // closed at the next review; may be nil
-	reviewed time.Time     // zero while reviews are not periodic
-	resumed  time.Time     // the end of the last pause of this process
+	mu         sync.Mutex // guards the fields below, and those of the parts, members and calls unless they say otherwise
+	closed     bool
+	followed   followed
+	state      State // what this member announces; each part sets the fields that concern it
+	self       view.HostID
+	changed    chan struct{} // closed at the next review; may be nil
+	reconciled time.Time     // zero while reviews are not periodic
+	resumed    time.Time     // the end of the last pause of this process
 }
 
 func (c *core) wake() { sleep.Wake(c.poke) }
@@ -144,9 +144,9 @@ func (c *core) promptTime() time.Duration {
 	return c.host.AckTimeout + c.config.Silence/beatsPerSilence
 }
 
-// Gate returns the lock under which ordered regions are read and written: shared for one change, and
+// CommandLock returns the lock under which ordered regions are read and written: shared for one change, and
 // exclusively, between Begin and End, for several that belong together.
-func (c *core) Gate() *gate.Gate { return &c.gate }
+func (c *core) CommandLock() *gate.Lock { return &c.commandLock }
 
 // Index returns the index of the last record of the log.
 func (c *core) Index() uint64 { return c.log.Index() }

@@ -77,8 +77,8 @@ func wasAnswered(barrierErr error) bool {
 	return barrierErr == nil || errors.Is(barrierErr, errLogSkipped)
 }
 
-// reviewSettlement sends a barrier if a commit waits for one.
-func (o *Order) reviewSettlement(now time.Time) {
+// reconcileSettlement sends a barrier if a commit waits for one.
+func (o *Replicator) reconcileSettlement(now time.Time) {
 	needed := slices.ContainsFunc(o.Lead.commits, func(c commit) bool { return c.term.doubted() })
 	if !needed || o.Lead.settling {
 		return

@@ -16,7 +16,7 @@
 // then takes the reply from the log: three hops in place of four (peer_acks.go). The log returns a long value to
 // its origin as a reference to the request (replica/echo.go).
 //
-// The fields of [Order] are its parts, in the order in which they build on each other. These packages are below it:
+// The fields of [Replicator] are its parts, in the order in which they build on each other. These packages are below it:
 //
 //	view       the primary, the current copies, and their leases
 //	ballot     the agreement on one view

@@ -9,12 +9,12 @@ import (
 	"lateral/internal/db/order/replica"
 )
 
-// minEcho is the length from which a value is not sent back to the host that it came from; see replica.Echo.
-const minEcho = 256
+// minValueRefBytes is the length from which a value is not sent back to the host that it came from; see replica.ValueRef.
+const minValueRefBytes = 256
 
-// An echoSource finds the values of changes in the request that runs. It compares bytes, so it knows no command, and is
+// An valueRefSource finds the values of changes in the request that runs. It compares bytes, so it knows no command, and is
 // right for a change from any source.
-type echoSource struct {
+type valueRefSource struct {
 	mu      sync.Mutex    // guards what follows; a writer that merges holds no gate
 	feed    *replica.Feed // of the origin; nil while no such request runs
 	request uint64
@@ -22,32 +22,32 @@ type echoSource struct {
 	from    int // the end of the last value
 }
 
-// beginEchoes precedes a request, and reports whether endEchoes has to follow.
-func (e *Executor) beginEchoes(r *Request) (begun bool) {
-	if len(r.Payload) < minEcho || r.Local() || r.Relayed() { // a relaying origin does not wait for the log
+// beginValueRefs precedes a request, and reports whether endValueRefs has to follow.
+func (e *Executor) beginValueRefs(r *Request) (begun bool) {
+	if len(r.Payload) < minValueRefBytes || r.Local() || r.Relayed() { // a relaying origin does not wait for the log
 		return false
 	}
-	feed := e.lead.feedForEchoes(r)
+	feed := e.lead.feedForValueRefs(r)
 	if feed == nil {
 		return false
 	}
-	s := &e.echoes
+	s := &e.valueRefs
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.feed, s.request, s.payload, s.from = feed, r.id, stringOf(r.Payload), 0
 	return true
 }
 
-func (e *Executor) endEchoes() {
-	e.echoes.mu.Lock()
-	defer e.echoes.mu.Unlock()
-	e.echoes.feed, e.echoes.payload = nil, ""
+func (e *Executor) endValueRefs() {
+	e.valueRefs.mu.Lock()
+	defer e.valueRefs.mu.Unlock()
+	e.valueRefs.feed, e.valueRefs.payload = nil, ""
 }
 
-func (l *Lead) feedForEchoes(r *Request) *replica.Feed {
+func (l *Lead) feedForValueRefs(r *Request) *replica.Feed {
 	l.core.mu.Lock()
 	defer l.core.mu.Unlock()
-	f := l.followers[r.node]
+	f := l.replicas[r.node]
 	if f == nil || f.member == nil || f.member.link != r.link {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (l *Lead) feedForEchoes(r *Request) *replica.Feed {
 }
 
 // note follows a put with an index in the log. A value is looked for just behind the last, so the cost stays linear.
-func (s *echoSource) note(index uint64, value string) {
+func (s *valueRefSource) note(index uint64, value string) {
 	const window, probe = 1 << 10, 64
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,7 +67,7 @@ func (s *echoSource) note(index uint64, value string) {
 	if at < 0 || !strings.HasPrefix(rest[at:], value) {
 		return
 	}
-	s.feed.Echo(replica.Echo{Index: index, Request: s.request, Offset: s.from + at, Length: len(value)})
+	s.feed.ValueRef(replica.ValueRef{Index: index, Request: s.request, Offset: s.from + at, Length: len(value)})
 	s.from += at + len(value)
 }
 

@@ -16,10 +16,10 @@ import (
 
 // Failovers moves the role of the primary to another current copy: on request, and when the primary is slow.
 type Failovers struct {
-	core   *core
-	roster *Roster
-	stalls *Stalls
-	views  *Views
+	core       *core
+	memberList *MemberList
+	stalls     *Stalls
+	views      *Views
 
 	request view.Failover // of the operator, while Failover waits for it
 }
@@ -36,7 +36,7 @@ func (fo *Failovers) Failover(ctx context.Context, to view.HostID) (view.HostID,
 		return to, nil
 	}
 	defer fo.core.update(func() { fo.request = view.Failover{} })
-	moved := func() bool { return fo.core.View().Epoch() != request.From && fo.roster.primaryName() != "" }
+	moved := func() bool { return fo.core.View().Epoch() != request.From && fo.memberList.primaryName() != "" }
 	if err := fo.core.awaitView(ctx, fo.core.config.LinkTimeout, moved); err != nil {
 		return 0, fmt.Errorf("the handover has not ended in time; lateral status shows the primary: %w", err)
 	}
@@ -54,7 +54,7 @@ func (fo *Failovers) begin(to view.HostID) (request view.Failover, err error) {
 	switch {
 	case fo.request != request:
 		return request, errors.New("a failover is under way")
-	case fo.roster.primaryName() == "":
+	case fo.memberList.primaryName() == "":
 		return request, ErrNoPrimary
 	case to == v.Primary:
 		return request, nil
@@ -83,7 +83,7 @@ func (fo *Failovers) checkSuccessor(h view.Host) error {
 	switch {
 	case h.Witness:
 		why = "is a witness"
-	case fo.roster.isSlow(h.Process) && !fo.roster.isSlow(primary.Process):
+	case fo.memberList.isSlow(h.Process) && !fo.memberList.isSlow(primary.Process):
 		why = "is slow"
 	case !h.Current:
 		why = "lacks the latest writes"
@@ -106,7 +106,7 @@ func (fo *Failovers) statusOf(h view.Host) (status view.Status, linked bool) {
 	if h.Process == fo.core.config.Node {
 		return fo.views.machine.OwnStatus(), true
 	}
-	m := fo.roster.linkedProcess(h.Process)
+	m := fo.memberList.linkedProcess(h.Process)
 	if m == nil {
 		return status, false
 	}
@@ -119,7 +119,7 @@ func (fo *Failovers) paceOf(h view.Host) pace {
 	if h.Process == fo.core.config.Node {
 		return fo.stalls.own.pace
 	}
-	m := fo.roster.linkedProcess(h.Process)
+	m := fo.memberList.linkedProcess(h.Process)
 	p := m.pace()
 	p.delay = max(p.delay, m.link.Silence()-2*fo.core.config.Silence/beatsPerSilence)
 	return p

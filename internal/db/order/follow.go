@@ -18,17 +18,17 @@ import (
 
 // Following is this member's subscription to the primary's log. It applies the log, and acknowledges it.
 type Following struct {
-	core     *core
-	roster   *Roster
-	probes   *probes
-	ticks    *Ticks
-	reads    *Reads
-	views    *Views
-	notes    *Notes
-	syncs    *Syncs
-	calls    *Calls
-	lead     *Lead
-	executor *Executor
+	core       *core
+	memberList *MemberList
+	probes     *probes
+	ticks      *Ticks
+	reads      *Reads
+	views      *Views
+	notes      *Notes
+	syncs      *Syncs
+	calls      *Calls
+	lead       *Lead
+	executor   *Executor
 
 	subscription  *replica.Subscription // nil without one
 	id            uint64
@@ -70,21 +70,21 @@ type progress struct {
 	awaited []cache.NodeID
 }
 
-func (f *Following) review() {
+func (f *Following) reconcile() {
 	v := f.core.View()
-	wanted := f.views.out.Follows && f.roster.primary != nil && f.roster.primary.state.Claim == v.Epoch().First && !f.core.host.Witness
+	wanted := f.views.out.Follows && f.memberList.primary != nil && f.memberList.primary.state.EpochNumber == v.Epoch().First && !f.core.host.Witness
 	if !wanted {
 		f.unsubscribe()
 	}
 	if !wanted || f.subscription != nil || !f.isIdle() || time.Now().Before(f.retryAt) {
 		return
 	}
-	if !f.roster.primary.state.Tier.admits(f.core.state.Tier) {
+	if !f.memberList.primary.state.Tier.admits(f.core.state.Tier) {
 		return
 	}
 	f.id++
 	f.epoch, f.core.followed.awaited = v.Epoch(), nil
-	f.core.followed.link, f.subscription = f.roster.primary.link, f.core.log.Subscribe(f.id, v.Epoch(), target{f})
+	f.core.followed.link, f.subscription = f.memberList.primary.link, f.core.log.Subscribe(f.id, v.Epoch(), target{f})
 	position, _ := f.core.log.Position()
 	if f.wantsFullSync {
 		position, f.wantsFullSync = view.Position{}, false
@@ -107,7 +107,7 @@ func (f *Following) unsubscribe() {
 	f.noted = f.frames
 	f.subscription, f.core.followed.link, f.core.followed.whole, f.unwritten = nil, nil, false, nil
 	f.calls.logged = nil
-	for _, m := range f.roster.members {
+	for _, m := range f.memberList.members {
 		m.tick = Tick{}
 	}
 }
@@ -138,7 +138,7 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
-	case err == replica.ErrEcho:
+	case err == replica.ErrValueRef:
 		f.unsubscribe()
 		f.core.wake()
 	case err != nil && f.keepsCopyAfter(err):
@@ -146,7 +146,7 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	case err != nil:
 		f.reads.lease.Store(0)
 		f.core.log.Reset(view.Position{}, true)
-		pause := failedRefillPause
+		pause := failedFullSyncPause
 		if s.Whole() { // the copy has come to differ, which a refill mends
 			pause = 0
 		}
@@ -227,7 +227,7 @@ func (f *Following) noteApplied(p progress, then *callbacks) {
 	f.core.followed.awaited = p.awaited
 	f.syncs.begin()
 	f.commitByPeers(then)
-	f.probes.settle(f.roster.primary)
+	f.probes.settle(f.memberList.primary)
 	f.acknowledge(first, then)
 }
 
@@ -253,7 +253,7 @@ func (f *Following) becomeWhole() {
 	f.core.state.Refused = ""
 	f.core.wake()
 	if !f.core.followed.unfinished {
-		f.views.machine.Fork = nil
+		f.views.machine.SplitBrain = nil
 	}
 	if !f.core.followed.unfinished || f.endFilled != nil || f.core.closed {
 		return
@@ -269,7 +269,7 @@ func (f *Following) becomeWhole() {
 		if ctx.Err() != nil {
 			return
 		}
-		f.core.followed.unfinished, f.endFilled, f.views.machine.Fork = false, nil, nil
+		f.core.followed.unfinished, f.endFilled, f.views.machine.SplitBrain = false, nil, nil
 		if f.core.followed.whole {
 			f.core.followed.link.Send(f.ack(), true)
 		}
@@ -278,8 +278,8 @@ func (f *Following) becomeWhole() {
 
 // The pauses before a host that had no room asks for a copy again. An attempt that failed has cost the primary work.
 const (
-	refusedPause      = 2 * time.Second
-	failedRefillPause = 30 * time.Second
+	refusedPause        = 2 * time.Second
+	failedFullSyncPause = 30 * time.Second
 )
 
 func (f *Following) refuse(why error, pause time.Duration) {
@@ -306,12 +306,12 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 		f.core.log.Commit(min(committed, position.Index))
 		f.reads.advance(then)
 	}
-	fork := cmp.Or(f.views.machine.Fork, f.core.View().Loss(position))
-	diverged := fork != nil && !partial && !f.core.followed.unfinished && !f.core.View().Contains(position)
+	splitBrain := cmp.Or(f.views.machine.SplitBrain, f.core.View().Loss(position))
+	diverged := splitBrain != nil && !partial && !f.core.followed.unfinished && !f.core.View().Contains(position)
 	f.changeCopy(func() error {
 		err := f.core.host.Copy.Fits(size)
 		if err == nil && diverged {
-			err = f.core.host.Copy.SetAside(*fork)
+			err = f.core.host.Copy.SetAside(*splitBrain)
 		}
 		if err == nil {
 			f.clearCopy()
@@ -346,8 +346,8 @@ func (f *Following) changeCopy(clear func() error) {
 }
 
 func (f *Following) clearCopy() {
-	f.core.gate.Lock()
-	defer f.core.gate.Unlock()
+	f.core.commandLock.Lock()
+	defer f.core.commandLock.Unlock()
 	f.core.log.Reset(view.Position{}, true)
 	f.core.ledger.reset()
 	f.ticks.reached.Store(0)
@@ -363,7 +363,7 @@ func (t target) Admit(size int) error { return t.core.host.Copy.Admit(size) }
 
 func (t target) EffectCost(c cache.Change) int { return t.core.host.Copy.EffectCost(c) }
 
-func (t target) BeginRefill() { t.core.host.Copy.BeginRefill() }
+func (t target) BeginFullSync() { t.core.host.Copy.BeginFullSync() }
 
 func (t target) Restore(kind byte, c *cache.Change) error { return t.core.host.Copy.Restore(kind, c) }
 
@@ -384,8 +384,8 @@ func (t target) Apply(changes []replica.Change, more func() []replica.Change, en
 	if endMark != "" {
 		return t.executor.Apply(endMark, apply)
 	}
-	t.core.gate.RLock() // a transaction that only reads runs here, and must see no change
-	defer t.core.gate.RUnlock()
+	t.core.commandLock.RLock() // a transaction that only reads runs here, and must see no change
+	defer t.core.commandLock.RUnlock()
 	return apply()
 }
 

@@ -14,10 +14,10 @@ import (
 
 // Grants is the primary's side of the light hosts: their leases, and the directory of the keys that they hold.
 type Grants struct {
-	core   *core
-	roster *Roster
-	stalls *Stalls
-	views  *Views
+	core       *core
+	memberList *MemberList
+	stalls     *Stalls
+	views      *Views
 
 	directory partial.Directory
 	terms     partial.Terms
@@ -40,19 +40,19 @@ func (g *Grants) describeLights(in *view.Input) {
 	if !g.core.leading.Load() {
 		return
 	}
-	for _, m := range g.roster.members {
+	for _, m := range g.memberList.members {
 		if m.link != nil && m.state.Light && !m.received.Stopping {
 			in.LinkedLights = append(in.LinkedLights, m.process)
-			g.reviewPace(m)
+			g.reconcilePace(m)
 		}
 	}
 	g.terms.Listed = slices.DeleteFunc(g.terms.Listed, func(p cache.NodeID) bool { return !slices.Contains(in.LinkedLights, p) })
-	in.KnowsLeases, in.LeasedLights = true, g.reviewDirectory(in.LinkedLights)
+	in.KnowsLeases, in.LeasedLights = true, g.reconcileDirectory(in.LinkedLights)
 	g.linked = in.LinkedLights
 }
 
-// reviewPace judges a light host as a copy is judged. Its recalls take the place of acknowledgements.
-func (g *Grants) reviewPace(m *member) {
+// reconcilePace judges a light host as a copy is judged. Its recalls take the place of acknowledgements.
+func (g *Grants) reconcilePace(m *member) {
 	waited, measured := g.directory.TakeWait(m.process)
 	if now := time.Now(); measured || now.Sub(m.waits.began) >= paceWindow {
 		m.waits.add(now, max(waited-g.stalls.late, 0))
@@ -66,15 +66,15 @@ func (g *Grants) enforce(out view.Output) {
 	g.core.state.Announces = g.core.host.MayGrant == nil || g.core.host.MayGrant()
 	if out.Writes && g.core.state.Announces {
 		g.terms.Until = out.Lease
-		slow := g.roster.leftOut()
+		slow := g.memberList.leftOut()
 		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.linked, p) || slices.Contains(slow, p) })
 	}
-	g.reviewDirectory(g.linked)
+	g.reconcileDirectory(g.linked)
 }
 
-func (g *Grants) reviewDirectory(linked []cache.NodeID) (leased []cache.NodeID) {
+func (g *Grants) reconcileDirectory(linked []cache.NodeID) (leased []cache.NodeID) {
 	isLinked := func(p cache.NodeID) bool { return slices.Contains(linked, p) }
-	return g.directory.Review(g.now(), g.terms, isLinked, g.views.machine.HasEnded)
+	return g.directory.Reconcile(g.now(), g.terms, isLinked, g.views.machine.HasEnded)
 }
 
 // directoryEntries bounds the directory to about a thirty-second of the room for data.
@@ -136,16 +136,16 @@ func (r *Request) Grant(region, key string, expires int64, value []byte) {
 	}
 }
 
-// Recall takes a key that the request will write back from the light hosts.
-func (r *Request) Recall(region, key string) {
-	if r.recalls.Done == nil {
-		r.recalls.Done = func() { r.executor.core.queue.push(job{resume: r}) }
+// Invalidate takes a key that the request will write back from the light hosts.
+func (r *Request) Invalidate(region, key string) {
+	if r.invalidations.Done == nil {
+		r.invalidations.Done = func() { r.executor.core.queue.push(job{resume: r}) }
 	}
-	r.executor.grants.directory.Recall(region, key, &r.recalls)
+	r.executor.grants.directory.Invalidate(region, key, &r.invalidations)
 }
 
-// AwaitsRecalls reports whether a key of Recall is still held.
-func (r *Request) AwaitsRecalls() bool { return r.recalls.Pending() }
+// AwaitsInvalidations reports whether a key of Recall is still held.
+func (r *Request) AwaitsInvalidations() bool { return r.invalidations.Pending() }
 
 // Postpone has the handler called again when the recalls have ended. The request has had no effect.
 func (r *Request) Postpone() {
@@ -157,7 +157,7 @@ func (r *Request) Postpone() {
 func (r *Request) Resumed() bool { return r.resumed }
 
 func (e *Executor) resume(r *Request) {
-	if !r.postponed || r.AwaitsRecalls() || e.core.queue.parked[r.requestKey] != r {
+	if !r.postponed || r.AwaitsInvalidations() || e.core.queue.parked[r.requestKey] != r {
 		return
 	}
 	delete(e.core.queue.parked, r.requestKey)
@@ -172,7 +172,7 @@ func (e *Executor) resume(r *Request) {
 func (g *Grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
 	g.core.mu.Lock()
 	defer g.core.mu.Unlock()
-	for id, m := range g.roster.members {
+	for id, m := range g.memberList.members {
 		if m.state.Light && m.link == nil && time.Since(m.lostAt) >= after {
 			list = append(list, id)
 		}
@@ -185,7 +185,7 @@ func (g *Grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
 func (g *Grants) LinkedLights() (list []view.Host) {
 	g.core.mu.Lock()
 	defer g.core.mu.Unlock()
-	for _, m := range g.roster.members {
+	for _, m := range g.memberList.members {
 		if m.link != nil && m.state.Light && m.received.ID != 0 {
 			list = append(list, view.Host{Identity: m.received.Identity, Addrs: m.addrs})
 		}
@@ -203,7 +203,7 @@ func (g *Grants) lightHosts() (list []cache.HostStatus) {
 	defer g.core.mu.Unlock()
 	for _, h := range hosts {
 		h.Ephemeral, h.Current = true, true
-		st := (&HostState{Host: h, Linked: true, Slow: g.roster.isSlow(h.Process), Self: h.Process == g.core.config.Node}).Status()
+		st := (&HostState{Host: h, Linked: true, Slow: g.memberList.isSlow(h.Process), Self: h.Process == g.core.config.Node}).Status()
 		st.Light = true
 		list = append(list, st)
 	}

@@ -180,8 +180,8 @@ func (e *Executor) commitAnswers() {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
-		patient := a.request.Local() && a.request.service.isPatient() // another origin inquires by itself
-		e.lead.addCommit(commit{position: position, origin: origin, link: a.request.link, term: g.term, patient: patient, done: done}, &then)
+		patient := a.request.Local() && a.request.service.waitsWithoutTimeout() // another origin inquires by itself
+		e.lead.addCommit(commit{position: position, origin: origin, link: a.request.link, term: g.term, noTimeout: patient, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0
@@ -190,7 +190,7 @@ func (e *Executor) commitAnswers() {
 
 // Apply calls f, which applies a group of another member, while no client reads. mark is its end mark.
 func (e *Executor) Apply(mark string, f func() error) error {
-	e.core.gate.Lock()
+	e.core.commandLock.Lock()
 	if invariant.Enabled {
 		e.checkGroup(false)
 	}
@@ -199,7 +199,7 @@ func (e *Executor) Apply(mark string, f func() error) error {
 	err := f()
 	e.core.config.Atomic(false)
 	e.group.partial.Store(false)
-	e.core.gate.Unlock()
+	e.core.commandLock.Unlock()
 	if err == nil && len(mark) > 1 {
 		e.calls.recordOutcomes(mark[1:])
 	}
@@ -210,8 +210,8 @@ func (e *Executor) Apply(mark string, f func() error) error {
 // needs no gate: if it sees a change of the next group, the next read waits for the rest.
 func (e *Executor) AwaitWhole() {
 	if e.group.partial.Load() {
-		e.core.gate.RLock()
-		defer e.core.gate.RUnlock()
+		e.core.commandLock.RLock()
+		defer e.core.commandLock.RUnlock()
 	}
 }
 
@@ -240,17 +240,17 @@ func (e *Executor) Append(c *cache.Change, head string) {
 	}
 	e.grants.changing(c)
 	index := e.core.log.Append(c, head)
-	if value := c.Element.Value.Bytes; len(value) >= minEcho && c.Op == cache.Put {
-		e.echoes.note(index, value)
+	if value := c.Element.Value.Bytes; len(value) >= minValueRefBytes && c.Op == cache.Put {
+		e.valueRefs.note(index, value)
 	}
 }
 
 // checkGroup verifies that the gate is held exclusively, and whether a group of this member is open.
 // Checking builds call it, and no message of another member can make it fail.
 func (e *Executor) checkGroup(open bool) {
-	shared := e.core.gate.Try(gate.Shared)
+	shared := e.core.commandLock.Try(gate.Shared)
 	if shared {
-		e.core.gate.RUnlock()
+		e.core.commandLock.RUnlock()
 	}
 	invariant.Check(!shared, "a group is used without the gate")
 	invariant.Check(e.group.open.Load() == open, "groups nest, or one is used after its end")

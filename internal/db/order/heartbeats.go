@@ -13,11 +13,11 @@ import (
 
 // Heartbeats sends the state of this member to the others.
 type Heartbeats struct {
-	core   *core
-	roster *Roster
-	stalls *Stalls
-	ticks  *Ticks
-	views  *Views
+	core       *core
+	memberList *MemberList
+	stalls     *Stalls
+	ticks      *Ticks
+	views      *Views
 
 	announced State // core.state as it was last sent
 }
@@ -48,8 +48,8 @@ type State struct {
 	Tier Tier `json:"tier,omitzero"`
 
 	// Of the primary; else zero.
-	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch
-	Acting bool   `json:"acting,omitempty"` // it runs writes
+	EpochNumber uint64 `json:"claim,omitempty"`  // the first view of its epoch
+	Acting      bool   `json:"acting,omitempty"` // it runs writes
 
 	Announces bool `json:"announces,omitempty"` // as the primary, it tells light hosts of changed keys on request
 
@@ -82,7 +82,7 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 	changed := b.core.state != b.announced
 	b.announced = b.core.state
 	ticked := false
-	for _, m := range b.roster.members {
+	for _, m := range b.memberList.members {
 		if !m.votes() || b.ignores(m) {
 			continue
 		}
@@ -126,7 +126,7 @@ func (b *Heartbeats) beatsFor(m *member) bool {
 		return true
 	case b.core.IsLight(), m.state.Light:
 		return false
-	case !b.roster.vacant.IsZero(), m.received.View.ID() != v.ID():
+	case !b.memberList.vacant.IsZero(), m.received.View.ID() != v.ID():
 		return true
 	}
 	return v.Host(m.received.ID).Votes && v.Host(b.core.self).Votes
@@ -156,7 +156,7 @@ func (b *Heartbeats) heartbeat(to *member, rules *view.Heartbeat) []byte {
 		h.Tick = b.ticks.own
 	}
 	if b.core.leading.Load() {
-		h.Clock, h.LeavesOut = b.core.config.Now().UnixMilli(), b.roster.leftOut()
+		h.Clock, h.LeavesOut = b.core.config.Now().UnixMilli(), b.memberList.leftOut()
 	}
 	text, _ := json.Marshal(&h) // none of its types can fail
 	return append([]byte{stateMessage}, text...)

@@ -50,17 +50,17 @@ func (v *Views) Hosts() (list []HostState) {
 			i, list = len(list), append(list, HostState{Host: view.Host{Identity: who, Addrs: addrs}})
 		}
 		list[i].Linked, list[i].Refused, list[i].Position = true, refused, p
-		list[i].Slow = v.roster.isSlow(who.Process)
+		list[i].Slow = v.memberList.isSlow(who.Process)
 		list[i].Restarted = list[i].Process != who.Process
 		if list[i].Restarted && len(addrs) > 0 {
 			list[i].Addrs = addrs
 		}
 		return &list[i]
 	}
-	for _, id := range slices.Sorted(maps.Keys(v.roster.members)) {
-		m := v.roster.members[id]
+	for _, id := range slices.Sorted(maps.Keys(v.memberList.members)) {
+		m := v.memberList.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
-		case m.link == nil, m.received.ID == 0, m.state.Light, v.roster.isOutsider(m):
+		case m.link == nil, m.received.ID == 0, m.state.Light, v.memberList.isOutsider(m):
 		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2: // its link takes longer to time out
 		case !m.isLoading() || v.core.IsLight(): // no heartbeat for a light host has a time
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
@@ -117,11 +117,11 @@ func (v *Views) Takeover(ctx context.Context) error {
 
 // AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
 // without progress, and then returns the name of that host.
-func (v *Views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
+func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lacking string) {
 	settled := func() bool {
-		m := v.roster.find(func(m *member) bool {
+		m := v.memberList.find(func(m *member) bool {
 			mayLead := !m.received.Witness && !m.received.CannotVote && v.core.View().MayLead(m.received.Identity)
-			return m.stays() && mayLead && m.state.Refused == "" && !v.roster.isOutsider(m)
+			return m.stays() && mayLead && m.state.Refused == "" && !v.memberList.isOutsider(m)
 		})
 		if m == nil || !v.core.leading.Load() || v.core.View().HasHeir(v.core.self) {
 			return true
@@ -131,7 +131,7 @@ func (v *Views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lac
 	}
 	for range maxSuccessorRounds {
 		before := v.core.Transferred()
-		err := v.core.awaitView(ctx, patience, settled)
+		err := v.core.awaitView(ctx, maxWait, settled)
 		if err == nil {
 			return ""
 		}
@@ -152,7 +152,7 @@ func (v *Views) Stop(ctx context.Context) {
 	v.core.update(func() { v.stopping = true })
 	v.core.awaitView(ctx, v.core.config.Silence*5/4, func() bool {
 		inForce := v.core.View()
-		heir := v.roster.find(func(m *member) bool {
+		heir := v.memberList.find(func(m *member) bool {
 			return m.stays() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
 		})
 		return heir == nil || inForce.Host(v.core.self).ID == 0 || v.out.Spared
@@ -164,7 +164,7 @@ func (v *Views) Succeeded() (list []cache.NodeID) {
 	hosts := slices.DeleteFunc(v.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
 	v.core.mu.Lock()
 	defer v.core.mu.Unlock()
-	for id, m := range v.roster.members {
+	for id, m := range v.memberList.members {
 		succeeds := func(h HostState) bool { return h.ID == m.received.ID && h.Process != m.received.Process }
 		if m.link == nil && slices.ContainsFunc(hosts, succeeds) {
 			list = append(list, id)
@@ -192,7 +192,7 @@ func (h *HostState) Status() cache.HostStatus {
 }
 
 // Status returns this member's view of the order, without partitions.
-func (o *Order) Status() cache.OrderStatus {
+func (o *Replicator) Status() cache.OrderStatus {
 	st := o.primaryStatus()
 	st.Light, st.GrantedKeys = o.Light.lightStatus(), o.Grants.directory.Entries()
 	hosts := o.Views.Hosts()
@@ -262,12 +262,12 @@ func isDeadlocked(hosts []HostState) bool {
 	return awaited && able <= voters/2 && slices.ContainsFunc(hosts, func(h HostState) bool { return h.CannotVote })
 }
 
-func (o *Order) primaryStatus() cache.OrderStatus {
+func (o *Replicator) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	st := cache.OrderStatus{Primary: o.Roster.primaryName(), IsPrimary: o.state.Acting, Relays: o.Reads.Relays() && !o.IsLight()}
-	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.Roster.vacant.IsZero() && time.Since(o.Roster.vacant) > o.config.Silence {
-		st.Problem = "no host has been the primary for " + time.Since(o.Roster.vacant).Round(time.Second).String() + ", so writes wait"
+	st := cache.OrderStatus{Primary: o.MemberList.primaryName(), IsPrimary: o.state.Acting, Relays: o.Reads.Relays() && !o.IsLight()}
+	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.MemberList.vacant.IsZero() && time.Since(o.MemberList.vacant) > o.config.Silence {
+		st.Problem = "no host has been the primary for " + time.Since(o.MemberList.vacant).Round(time.Second).String() + ", so writes wait"
 	}
 	st.Problem = cmp.Or(o.Views.awaited(), st.Problem)
 	if name := o.Scripts.busyMember(); name != "" {
@@ -277,14 +277,14 @@ func (o *Order) primaryStatus() cache.OrderStatus {
 }
 
 // Unready says why this member has no lease, or returns "". A witness only has to be listed, and a light host to reach the primary.
-func (o *Order) Unready() string {
+func (o *Replicator) Unready() string {
 	if o.Reads.Current() || (o.IsLight() && o.Reads.Relays()) {
 		return ""
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	v := o.View()
-	own, refusal := v.Host(o.self), o.Roster.refusal()
+	own, refusal := v.Host(o.self), o.MemberList.refusal()
 	switch {
 	case refusal != "" && !v.HasRemoved(o.self):
 		return refusal
@@ -302,23 +302,23 @@ func (o *Order) Unready() string {
 		return awaitsTakeoverText
 	case o.state.Refused != "":
 		return "this host cannot take a copy: " + o.state.Refused
-	case o.Roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
+	case o.MemberList.primaryActs() && o.host.Witness && own.Process == o.config.Node:
 		return ""
-	case o.Roster.primaryActs() && !o.Roster.primary.state.Tier.admits(o.state.Tier):
-		return "this host has another tier than " + textfmt.Host(o.Roster.primary.received.Name) +
+	case o.MemberList.primaryActs() && !o.MemberList.primary.state.Tier.admits(o.state.Tier):
+		return "this host has another tier than " + textfmt.Host(o.MemberList.primary.received.Name) +
 			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
-	case o.Roster.primaryActs() && o.followed.unfinished:
-		return "copying the data from " + textfmt.Host(o.Roster.primary.received.Name)
-	case o.Roster.primaryActs() && o.Roster.isSlow(o.config.Node):
-		return "this host is slow, and passes its commands to " + textfmt.Host(o.Roster.primary.received.Name)
-	case o.Roster.primaryActs():
-		return "catching up with " + textfmt.Host(o.Roster.primary.received.Name)
+	case o.MemberList.primaryActs() && o.followed.unfinished:
+		return "copying the data from " + textfmt.Host(o.MemberList.primary.received.Name)
+	case o.MemberList.primaryActs() && o.MemberList.isSlow(o.config.Node):
+		return "this host is slow, and passes its commands to " + textfmt.Host(o.MemberList.primary.received.Name)
+	case o.MemberList.primaryActs():
+		return "catching up with " + textfmt.Host(o.MemberList.primary.received.Name)
 	case !own.Current && !own.Witness:
 		return "this host lacks the latest writes, and waits for " + o.Views.nameOf(v.Host(v.Primary))
 	}
 	var missing []string
 	for _, h := range v.Hosts {
-		m := o.Roster.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
+		m := o.MemberList.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
 		if m != nil && m.isLoading() {
 			return "waiting for " + o.Views.nameOf(h) + ", which reads the data on its disk"
 		}

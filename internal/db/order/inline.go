@@ -11,7 +11,7 @@ package order
 
 // WorkInLoop follows Receive and ReceiveLog, when no further message is at hand. more says that one is arriving. If
 // the result is true, another goroutine has called resume, and the caller must leave the loop to it.
-func (o *Order) WorkInLoop(more bool, resume func()) (relieved bool) {
+func (o *Replicator) WorkInLoop(more bool, resume func()) (relieved bool) {
 	runs := o.queue.pending()
 	if runs && (more || o.queue.served.Load()) { // a burst is decoded by the loop while the executor's goroutine runs it
 		o.queue.wake()
@@ -37,13 +37,13 @@ func (o *Order) WorkInLoop(more bool, resume func()) (relieved bool) {
 }
 
 // FlushInLoop is Calls.Flush for an event loop. Its argument and result are those of WorkInLoop.
-func (o *Order) FlushInLoop(resume func()) (relieved bool) {
+func (o *Replicator) FlushInLoop(resume func()) (relieved bool) {
 	o.Calls.sendSubmitted()
 	return o.Lead.flushInLoop(resume, o.queue.wake) // the executor flushes even without a job
 }
 
 // delegate leaves the work of the loops to goroutines that give up on a stalled disk.
-func (o *Order) delegate() {
+func (o *Replicator) delegate() {
 	o.queue.wake()
 	o.mu.Lock()
 	defer o.mu.Unlock()

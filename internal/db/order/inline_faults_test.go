@@ -11,7 +11,7 @@ import (
 
 func TestFirstProgressOfASubscriptionPassesTheFiles(t *testing.T) {
 	tr := new(trace)
-	o := newFollower(t, tr)
+	o := newReplica(t, tr)
 	o.host.Files = tr
 	const start = "\x01\x01{}"
 	err := o.Following.ReceiveLog(tr, start)
@@ -27,7 +27,7 @@ func TestFirstProgressOfASubscriptionPassesTheFiles(t *testing.T) {
 func TestLateReplyIsFollowedByProbes(t *testing.T) {
 	tr := new(trace)
 	o := primaryWithRequest(tr, nil)
-	o.Lead.followers[2] = &follower{member: o.Roster.members[2], feed: new(replica.Feed), listed: true}
+	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
 	o.Receive(2, string([]byte{probeMessage, 7}))
 	o.mark(string(rune(endMark)))
 	o.FlushInLoop(nil)
@@ -39,7 +39,7 @@ func TestEventLoopLeavesAStalledDiskToTheExecutor(t *testing.T) {
 	o := primaryWithRequest(tr, nil)
 	resumed := make(chan struct{})
 	o.watchdog.Begin(func() { close(resumed) })
-	o.watchdog.RelieveAll()
+	o.watchdog.ReplaceAll()
 	<-resumed
 	<-o.queue.poke
 	o.FlushInLoop(nil)

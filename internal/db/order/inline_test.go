@@ -41,15 +41,15 @@ func (tr *trace) expect(t *testing.T, want string) {
 }
 
 // primaryWithRequest returns a primary without goroutines, which has received a request of member 2.
-func primaryWithRequest(tr *trace, run func(*Order)) *Order {
+func primaryWithRequest(tr *trace, run func(*Replicator)) *Replicator {
 	o := newMember(Host{Files: tr, MayFound: func() bool { return true }})
-	o.review()
+	o.reconcile()
 	o.Executor.Handle(RESP, func(r *Request) {
 		run(o)
 		r.Answer(nil)
 	})
 	o.Linked(fakePeer{2}, tr, new(State))
-	o.Roster.members[2].received.View = o.View()
+	o.MemberList.members[2].received.View = o.View()
 	o.queue.poke, tr.steps = make(chan struct{}, 1), nil
 	o.Receive(2, string([]byte{requestMessage, 1, 1, byte(RESP)}))
 	return o
@@ -57,7 +57,7 @@ func primaryWithRequest(tr *trace, run func(*Order)) *Order {
 
 func TestLoneRequestStaysInItsLoop(t *testing.T) {
 	tr := new(trace)
-	o := primaryWithRequest(tr, func(*Order) { tr.note("run") })
+	o := primaryWithRequest(tr, func(*Replicator) { tr.note("run") })
 	relieved := o.WorkInLoop(false, nil)
 	tr.expect(t, "run write reply send")
 	if relieved || len(o.queue.poke) > 0 {
@@ -65,10 +65,10 @@ func TestLoneRequestStaysInItsLoop(t *testing.T) {
 	}
 }
 
-func TestLoopDoesNotWaitForTheGate(t *testing.T) {
+func TestLoopDoesNotWaitForTheCommandLock(t *testing.T) {
 	tr := new(trace)
-	o := primaryWithRequest(tr, func(*Order) { tr.note("run") })
-	o.gate.Lock()
+	o := primaryWithRequest(tr, func(*Replicator) { tr.note("run") })
+	o.commandLock.Lock()
 	o.WorkInLoop(false, nil)
 	tr.expect(t, "")
 	if len(o.queue.poke) == 0 {
@@ -80,7 +80,7 @@ func TestLongRequestGivesUpItsLoop(t *testing.T) {
 	for _, isScript := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			began, resumed := time.Now(), make(chan struct{})
-			o := primaryWithRequest(new(trace), func(o *Order) {
+			o := primaryWithRequest(new(trace), func(o *Replicator) {
 				if isScript {
 					o.Scripts.HoldChanged()
 				}
@@ -100,17 +100,17 @@ func TestLongRequestGivesUpItsLoop(t *testing.T) {
 
 func TestPromptReplyClearsTheAlarm(t *testing.T) {
 	tr := new(trace)
-	o := newFollower(t, tr)
+	o := newReplica(t, tr)
 	o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
 	o.FlushInLoop(nil)
 	o.Receive(2, string([]byte{replyMessage, 1, byte(statusDone), 0}))
 	tr.expect(t, "set clear")
 }
 
-func TestOnlyFollowerIsProbedOnceAClientWaits(t *testing.T) {
+func TestOnlyReplicaIsProbedOnceAClientWaits(t *testing.T) {
 	tr := new(trace)
 	o := primaryWithRequest(tr, nil)
-	o.Lead.followers[2] = &follower{member: o.Roster.members[2], feed: new(replica.Feed), listed: true}
+	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
 	o.mark(string(rune(endMark)))
 	o.FlushInLoop(nil)
 	tr.expect(t, "write send")
@@ -123,7 +123,7 @@ func TestOnlyFollowerIsProbedOnceAClientWaits(t *testing.T) {
 func TestManyWaitingCommitsLeaveTheLogToTheWriteLoop(t *testing.T) {
 	tr := new(trace)
 	o := primaryWithRequest(tr, nil)
-	o.Lead.followers[2] = &follower{member: o.Roster.members[2], feed: new(replica.Feed), listed: true}
+	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
 	o.mark(string(rune(endMark)))
 	for range maxUnbatched + 1 {
 		o.term.Load().Commit(func(error) {})

@@ -13,7 +13,7 @@ import (
 func TestInvariants(t *testing.T) {
 	for want, c := range map[string]struct{ fault, check, call func(*openGroup) }{
 		"without the gate": {
-			fault: func(x *openGroup) { x.gate.Unlock() },
+			fault: func(x *openGroup) { x.commandLock.Unlock() },
 			check: func(x *openGroup) { x.Executor.checkGroup(true) },
 			call:  func(x *openGroup) { x.Executor.End() },
 		},
@@ -43,7 +43,7 @@ func TestInvariants(t *testing.T) {
 		"left more often": {
 			fault: func(x *openGroup) { x.Executor.End(); x.Executor.Leave() },
 			check: func(x *openGroup) { x.checkRole() },
-			call:  func(x *openGroup) { x.review() },
+			call:  func(x *openGroup) { x.reconcile() },
 		},
 	} {
 		finders := []func(*openGroup){c.check}
@@ -63,13 +63,13 @@ func TestInvariants(t *testing.T) {
 
 // An openGroup is a primary that runs a request.
 type openGroup struct {
-	*Order
+	*Replicator
 	request *Request
 }
 
 func newOpenGroup() *openGroup {
 	o := newHost(nil, nil)
-	o.gate.Lock()
+	o.commandLock.Lock()
 	o.Executor.Begin()
 	return &openGroup{o, &Request{executor: &o.Executor}}
 }

@@ -53,7 +53,7 @@ func (cs *Calls) SetReadOnly(s Service, test func(payload string) bool) {
 
 // AdmitMessage returns why this host refuses a message of a size that begins with head. It may wait for the collector.
 // After a refusal the caller skips the message, and calls ReceiveRefused instead of Receive.
-func (o *Order) AdmitMessage(head string, size int) (refusal error) {
+func (o *Replicator) AdmitMessage(head string, size int) (refusal error) {
 	if size < leastChecked || !o.HasViews() {
 		return nil
 	}
@@ -91,11 +91,11 @@ func (cs *Calls) refusalOfReply(id uint64, size, needed int) error {
 }
 
 // ReceiveRefused handles a message that AdmitMessage has refused. It needs only the head, and does not keep that.
-func (o *Order) ReceiveRefused(from cache.NodeID, head string, refusal error) error {
+func (o *Replicator) ReceiveRefused(from cache.NodeID, head string, refusal error) error {
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
-	m := o.Roster.members[from]
+	m := o.MemberList.members[from]
 	in := valuecodec.Reader{Rest: head}
 	kind, id := in.Byte(), in.Uvarint64()
 	switch {
@@ -113,9 +113,9 @@ func (o *Order) ReceiveRefused(from cache.NodeID, head string, refusal error) er
 }
 
 // declineForMemory answers a request that was skipped. If it was meant for another primary, its origin sends it again.
-func (o *Order) declineForMemory(origin *member, id, claim uint64) {
+func (o *Replicator) declineForMemory(origin *member, id, epochNumber uint64) {
 	s, body := statusUnsuited, declinedForMemory
-	if !o.state.Acting || o.state.Claim != claim {
+	if !o.state.Acting || o.state.EpochNumber != epochNumber {
 		s, body = statusNotRun, ""
 	}
 	origin.link.Send(append(appendReplyHead(nil, id, s, 0), body...), true)

@@ -14,12 +14,12 @@ import (
 // Light is the part of a member that keeps only the keys which its clients read. It takes no part in the rules. It adopts
 // the views of a primary, relays its clients' commands there, and holds what that grants it (package partial).
 type Light struct {
-	core    *core
-	roster  *Roster
-	session *session
-	reads   *Reads
-	views   *Views
-	calls   *Calls
+	core       *core
+	memberList *MemberList
+	session    *session
+	reads      *Reads
+	views      *Views
+	calls      *Calls
 
 	epoch     view.EpochID // of the session
 	renewedAt time.Time
@@ -35,19 +35,19 @@ type Grant = partial.Grant
 // IsLight reports whether this member keeps only the keys that its clients read.
 func (c *core) IsLight() bool { return c.host.Light != nil }
 
-// review takes the place of the rules.
-func (l *Light) review(then *callbacks) {
+// reconcile takes the place of the rules.
+func (l *Light) reconcile(then *callbacks) {
 	now := l.views.now()
 	l.chooseView()
 	l.calls.choosePrimary()
-	serves := l.roster.mayRelay()
+	serves := l.memberList.mayRelay()
 	l.reads.renew(view.Output{}, serves)
 
 	var link Link
 	if serves && !l.views.stopping {
-		link = l.roster.primary.link
+		link = l.memberList.primary.link
 	}
-	announced := link != nil && l.roster.primary.state.Announces
+	announced := link != nil && l.memberList.primary.state.Announces
 	was := l.announced.Swap(announced)
 	switch {
 	case link == nil:
@@ -80,18 +80,18 @@ func (s *session) end() {
 
 // chooseView follows the branch of the present view. It changes to another branch only if the own has no primary.
 func (l *Light) chooseView() {
-	for _, m := range l.roster.members {
+	for _, m := range l.memberList.members {
 		if next := m.received.View; m.link != nil && !m.state.Light && next != nil && l.core.View() != nil && l.core.View().Precedes(next) {
 			l.adopt(next)
 		}
 	}
 	l.calls.choosePrimary()
-	if l.roster.primaryActs() {
+	if l.memberList.primaryActs() {
 		return
 	}
-	other := l.roster.find(func(m *member) bool {
+	other := l.memberList.find(func(m *member) bool {
 		theirs := m.received.View
-		acts := m.link != nil && m.state.Acting && theirs.Epoch().Process == m.process && theirs.Epoch().First == m.state.Claim
+		acts := m.link != nil && m.state.Acting && theirs.Epoch().Process == m.process && theirs.Epoch().First == m.state.EpochNumber
 		return acts && (l.core.View() == nil || !theirs.Precedes(l.core.View()))
 	})
 	if other != nil {
@@ -106,7 +106,7 @@ func (l *Light) adopt(next *view.View) {
 	}
 	l.core.view.Store(next)
 	l.views.logView(was, next)
-	for _, m := range l.roster.members {
+	for _, m := range l.memberList.members {
 		l.core.passRole(m)
 	}
 }

@@ -31,7 +31,7 @@ func (c *core) Loading() bool { return c.loading.Load() }
 func (c *core) runsRules() bool { return !c.Loading() && !c.IsLight() }
 
 // Start starts the rules, when the files have been read. It follows Open, and Run may be running.
-func (o *Order) Start(r Restored) {
+func (o *Replicator) Start(r Restored) {
 	if o.IsLight() {
 		o.loading.Store(false)
 		return
@@ -52,8 +52,8 @@ func (o *Order) Start(r Restored) {
 		o.log.Rename(stored)
 	}
 	o.loading.Store(false)
-	for _, id := range slices.Sorted(maps.Keys(o.Roster.members)) {
-		if m := o.Roster.members[id]; m.link != nil && m.received.ID != 0 && !m.state.Light {
+	for _, id := range slices.Sorted(maps.Keys(o.MemberList.members)) {
+		if m := o.MemberList.members[id]; m.link != nil && m.received.ID != 0 && !m.state.Light {
 			v.machine.Receive(v.now(), m.received, m.addrs)
 			m.unanswered = true
 		}
@@ -61,17 +61,17 @@ func (o *Order) Start(r Restored) {
 	o.wake()
 }
 
-// reviewRelay takes the place of the rules while the files are read. It puts the latest view in force to which this
+// reconcileRelay takes the place of the rules while the files are read. It puts the latest view in force to which this
 // host would yield with any content of its files.
-func (o *Order) reviewRelay() {
-	for _, m := range o.Roster.members {
+func (o *Replicator) reconcileRelay() {
+	for _, m := range o.MemberList.members {
 		next := m.received.View
 		if m.link != nil && !m.state.Light && o.Views.machine.YieldsTo(next) && next.Number > o.View().Number {
 			o.view.Store(next)
 		}
 	}
 	o.Calls.choosePrimary()
-	o.Reads.renew(view.Output{}, o.Roster.mayRelay())
+	o.Reads.renew(view.Output{}, o.MemberList.mayRelay())
 }
 
 // heartbeat returns the next for a member.

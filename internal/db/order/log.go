@@ -54,8 +54,8 @@ func (l *Lead) flushLogBy(writeOut func(Files)) {
 // and probes for them, so its acknowledgement matters only once a client of this host waits, or once its own probes
 // have begun to back off.
 func (l *Lead) expectAcks() {
-	awaited := len(l.followers) > 1 || len(l.commits)+len(l.reads.waiting) > 0
-	for _, f := range l.followers {
+	awaited := len(l.replicas) > 1 || len(l.commits)+len(l.reads.waiting) > 0
+	for _, f := range l.replicas {
 		if f.feed != nil && max(f.acked, f.expected) < l.syncs.flushed && (awaited || f.member.probing.asked) {
 			f.expected, f.member.probing.asked = l.syncs.flushed, false
 			l.probes.expect(f.member)
@@ -64,10 +64,10 @@ func (l *Lead) expectAcks() {
 }
 
 func (l *Lead) markFiles() {
-	quiet := l.core.gate.Try(gate.Exclusive)
+	quiet := l.core.commandLock.Try(gate.Exclusive)
 	l.core.marker.mark(l.core.log, quiet)
 	if quiet {
-		l.core.gate.Unlock()
+		l.core.commandLock.Unlock()
 	}
 }
 

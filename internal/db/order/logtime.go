@@ -19,8 +19,8 @@ type Tick struct {
 
 // Ticks is the time of the log, as primary and as follower.
 type Ticks struct {
-	core   *core
-	roster *Roster
+	core       *core
+	memberList *MemberList
 
 	own     Tick
 	takenAt time.Time
@@ -40,10 +40,10 @@ func (t *Ticks) LogTime(now int64) int64 {
 
 // renew takes a tick while the gate is free. It holds up clients for one only if that is long overdue.
 func (t *Ticks) renew(now time.Time) {
-	free := t.core.gate.Try(gate.Exclusive)
+	free := t.core.commandLock.Try(gate.Exclusive)
 	if free {
 		t.take()
-		t.core.gate.Unlock()
+		t.core.commandLock.Unlock()
 	} else if !t.queued && now.Sub(t.takenAt) > t.core.config.Silence/2 {
 		t.queued = true
 		t.core.queue.push(job{tick: true})
@@ -69,18 +69,18 @@ func (t *Ticks) runJob() {
 
 // receive keeps a tick unless an earlier one is still ahead: a member that always lags would reach none.
 func (t *Ticks) receive(from *member, tick Tick) {
-	if from != t.roster.primary || !from.state.Acting {
+	if from != t.memberList.primary || !from.state.Acting {
 		return
 	}
-	t.review()
+	t.reconcile()
 	if from.tick == (Tick{}) {
 		from.tick = tick
 	}
-	t.review()
+	t.reconcile()
 }
 
-func (t *Ticks) review() {
-	m := t.roster.primary
+func (t *Ticks) reconcile() {
+	m := t.memberList.primary
 	if m == nil || m.tick == (Tick{}) {
 		return
 	}

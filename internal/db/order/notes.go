@@ -18,7 +18,7 @@ import (
 // the log before each change.
 type Notes struct {
 	core       *core
-	roster     *Roster
+	memberList *MemberList
 	heartbeats *Heartbeats
 
 	wanted atomic.Bool // by another member
@@ -46,8 +46,8 @@ func (n *Notes) ReadNotes(read NoteReader) {
 // NotesWanted reports whether changes are to have notes.
 func (n *Notes) NotesWanted() bool { return n.wanted.Load() }
 
-func (n *Notes) review() {
-	n.wanted.Store(n.roster.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
+func (n *Notes) reconcile() {
+	n.wanted.Store(n.memberList.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
 }
 
 // Note appends a note for the next change of a key.

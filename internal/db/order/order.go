@@ -20,14 +20,14 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// An Order is one member's part in ordering the writes of a cluster. Its methods may be called
+// An Replicator is one member's part in ordering the writes of a cluster. Its methods may be called
 // concurrently. Run must be running.
 //
 // It hands messages and links to its parts, and reviews them in turn. A part uses the core, and the parts that are declared
 // before it. What needs a later part is a method of the Order.
-type Order struct {
+type Replicator struct {
 	core
-	Roster      Roster      // the other members, their links, and which of them is the primary
+	MemberList  MemberList  // the other members, their links, and which of them is the primary
 	session     session     // a light host's keys
 	Stalls      Stalls      // how promptly this host works
 	probes      probes      // the messages that make the kernel repeat a lost packet early
@@ -51,28 +51,28 @@ type Order struct {
 }
 
 // New returns an Order that is not running yet. Open must follow.
-func New(c Config) *Order {
+func New(c Config) *Replicator {
 	if c.Atomic == nil {
 		c.Atomic = func(bool) {}
 	}
-	o := &Order{core: core{config: c, poke: make(chan struct{}, 1)}}
-	o.Roster = Roster{core: &o.core, members: map[cache.NodeID]*member{}, vacant: time.Now()}
-	o.Stalls = Stalls{core: &o.core, roster: &o.Roster}
+	o := &Replicator{core: core{config: c, poke: make(chan struct{}, 1)}}
+	o.MemberList = MemberList{core: &o.core, members: map[cache.NodeID]*member{}, vacant: time.Now()}
+	o.Stalls = Stalls{core: &o.core, memberList: &o.MemberList}
 	o.probes = probes{core: &o.core, awaits: o.awaitsMessage, began: time.Now()}
-	o.Ticks = Ticks{core: &o.core, roster: &o.Roster}
-	o.Reads = Reads{core: &o.core, roster: &o.Roster, probes: &o.probes}
-	o.Views = Views{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads}
-	o.Heartbeats = Heartbeats{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, ticks: &o.Ticks, views: &o.Views}
-	o.Notes = Notes{core: &o.core, roster: &o.Roster, heartbeats: &o.Heartbeats}
-	o.Failovers = Failovers{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, views: &o.Views}
-	o.Grants = Grants{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, views: &o.Views}
-	o.Syncs = Syncs{core: &o.core, roster: &o.Roster, reads: &o.Reads, synced: o.afterSync}
-	o.Lead = Lead{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastCopyDelay}
-	o.Calls = Calls{core: &o.core, stalls: &o.Stalls, roster: &o.Roster, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
-	o.Scripts = Scripts{core: &o.core, roster: &o.Roster, heartbeats: &o.Heartbeats, calls: &o.Calls}
-	o.Light = Light{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
-	o.Executor = Executor{core: &o.core, roster: &o.Roster, ticks: &o.Ticks, reads: &o.Reads, grants: &o.Grants, calls: &o.Calls, lead: &o.Lead}
-	o.Following = Following{core: &o.core, roster: &o.Roster, probes: &o.probes, ticks: &o.Ticks, reads: &o.Reads, views: &o.Views, notes: &o.Notes, syncs: &o.Syncs, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor}
+	o.Ticks = Ticks{core: &o.core, memberList: &o.MemberList}
+	o.Reads = Reads{core: &o.core, memberList: &o.MemberList, probes: &o.probes}
+	o.Views = Views{core: &o.core, memberList: &o.MemberList, session: &o.session, reads: &o.Reads}
+	o.Heartbeats = Heartbeats{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, ticks: &o.Ticks, views: &o.Views}
+	o.Notes = Notes{core: &o.core, memberList: &o.MemberList, heartbeats: &o.Heartbeats}
+	o.Failovers = Failovers{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
+	o.Grants = Grants{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
+	o.Syncs = Syncs{core: &o.core, memberList: &o.MemberList, reads: &o.Reads, synced: o.afterSync}
+	o.Lead = Lead{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastCopyDelay}
+	o.Calls = Calls{core: &o.core, stalls: &o.Stalls, memberList: &o.MemberList, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
+	o.Scripts = Scripts{core: &o.core, memberList: &o.MemberList, heartbeats: &o.Heartbeats, calls: &o.Calls}
+	o.Light = Light{core: &o.core, memberList: &o.MemberList, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
+	o.Executor = Executor{core: &o.core, memberList: &o.MemberList, ticks: &o.Ticks, reads: &o.Reads, grants: &o.Grants, calls: &o.Calls, lead: &o.Lead}
+	o.Following = Following{core: &o.core, memberList: &o.MemberList, probes: &o.probes, ticks: &o.Ticks, reads: &o.Reads, views: &o.Views, notes: &o.Notes, syncs: &o.Syncs, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor}
 	o.Comparisons = Comparisons{core: &o.core, ticks: &o.Ticks, reads: &o.Reads, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor, turn: make(chan struct{}, 1)}
 	o.queue = queue{executor: &o.Executor, poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.Executor.Handle(comparison, o.Comparisons.answer)
@@ -84,14 +84,14 @@ func New(c Config) *Order {
 }
 
 const (
-	// reviewSoon is the period of reviews while something is waited for.
-	reviewSoon = 20 * time.Millisecond
+	// reconcileSoon is the period of reviews while something is waited for.
+	reconcileSoon = 20 * time.Millisecond
 	// beatsPerSilence is the number of heartbeats in Config.Silence.
 	beatsPerSilence = 10
 )
 
 // Open gives the order its host, before that reads its files. It is called before Run and Start.
-func (o *Order) Open(h Host) {
+func (o *Replicator) Open(h Host) {
 	v := &o.Views
 	stored, err := decodeRecord(h.Record)
 	if err != nil && h.Record != nil {
@@ -115,7 +115,7 @@ func (o *Order) Open(h Host) {
 }
 
 // Run elects, and serves requests, until ctx ends.
-func (o *Order) Run(ctx context.Context) error {
+func (o *Replicator) Run(ctx context.Context) error {
 	var serving sync.WaitGroup
 	serving.Go(func() { o.Executor.serve(ctx) })
 	serving.Go(func() { o.Stalls.run(ctx) })
@@ -141,14 +141,14 @@ func (o *Order) Run(ctx context.Context) error {
 		case <-o.poke:
 		case <-timer.C:
 		}
-		timer.Reset(o.review())
+		timer.Reset(o.reconcile())
 		flusher.flush() // evictions have no commit
 		o.Views.recorder.store(o.Views.recorder.latest, o.config.Silence/8)
 	}
 }
 
 // close fails everything that waits.
-func (o *Order) close() {
+func (o *Replicator) close() {
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
@@ -184,21 +184,21 @@ const (
 	syncedMessage
 	sumMessage
 	probeMessage
-	echoMessage
+	pongMessage
 	partialMessage
 )
 
 var errMessage = errors.New("a malformed message")
 
 // Receive handles a message of a linked member. It does not block. WorkInLoop must follow.
-func (o *Order) Receive(from cache.NodeID, message string) error {
+func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	if isRequest(message) {
 		return o.Executor.receiveRequest(from, message, false)
 	}
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
-	m := o.Roster.members[from]
+	m := o.MemberList.members[from]
 	if m == nil || m.link == nil || !m.ordered {
 		return errMessage
 	}
@@ -224,8 +224,8 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.Comparisons.receiveSum(m, &r)
 	case probeMessage:
 		o.probes.receiveProbe(m, &r)
-	case echoMessage:
-		o.probes.receiveEcho(m, &r)
+	case pongMessage:
+		o.probes.receivePong(m, &r)
 	case partialMessage:
 		return o.receivePartial(m, r.Rest, &then)
 	case replyMessage:
@@ -243,7 +243,7 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 }
 
 // ReceiveLent is Receive for a message that it must not keep.
-func (o *Order) ReceiveLent(from cache.NodeID, message string) error {
+func (o *Replicator) ReceiveLent(from cache.NodeID, message string) error {
 	if refusal := o.AdmitMessage(message, len(message)); refusal != nil {
 		return o.ReceiveRefused(from, message, refusal)
 	}
@@ -253,7 +253,7 @@ func (o *Order) ReceiveLent(from cache.NodeID, message string) error {
 	return o.Receive(from, borrow.Join("", message))
 }
 
-func (o *Order) receivePartial(from *member, message string, then *callbacks) error {
+func (o *Replicator) receivePartial(from *member, message string, then *callbacks) error {
 	if o.IsLight() {
 		o.Light.receive(from, message, then)
 		return nil
@@ -266,17 +266,17 @@ func (o *Order) receivePartial(from *member, message string, then *callbacks) er
 }
 
 // Linked is called before anything is read from a new link. hello is nil if the peer takes no part.
-func (o *Order) Linked(p Peer, l Link, hello *State) {
+func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	m := o.Roster.members[p.ID()]
+	m := o.MemberList.members[p.ID()]
 	if m != nil && m.link != nil { // the end of the link that this one replaces is reported later
 		o.unlink(m, now)
 	}
 	if m == nil || m.peer != p {
 		m = &member{id: p.ID(), peer: p, gone: true}
-		o.Roster.members[m.id] = m
+		o.MemberList.members[m.id] = m
 	}
 	m.link, m.ordered = l, hello != nil
 	m.beaten, m.confirmed = time.Time{}, 0
@@ -284,7 +284,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
-	o.Roster.company.Store(true)
+	o.MemberList.company.Store(true)
 	if hello != nil {
 		o.takeState(m, *hello)
 		m.host, m.witness = hello.Host, hello.Witness
@@ -295,16 +295,16 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 }
 
 // Unlinked is called when nothing more is read from a link.
-func (o *Order) Unlinked(id cache.NodeID, l Link) {
+func (o *Replicator) Unlinked(id cache.NodeID, l Link) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if m := o.Roster.members[id]; m != nil && m.link == l {
+	if m := o.MemberList.members[id]; m != nil && m.link == l {
 		o.unlink(m, time.Now())
 		o.wake()
 	}
 }
 
-func (o *Order) unlink(m *member, now time.Time) {
+func (o *Replicator) unlink(m *member, now time.Time) {
 	o.queue.push(job{abandon: m.link})
 	o.Calls.orphanAll(m)
 	o.Lead.endFeed(m)
@@ -319,7 +319,7 @@ func (o *Order) unlink(m *member, now time.Time) {
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
 }
 
-func (o *Order) takeState(m *member, s State) {
+func (o *Replicator) takeState(m *member, s State) {
 	if s == m.state && !m.beaten.IsZero() { // a heartbeat
 		return
 	}
@@ -331,16 +331,16 @@ func (o *Order) takeState(m *member, s State) {
 }
 
 // isSettled reports whether a heartbeat without news can wait for the next periodic review.
-func (o *Order) isSettled() bool { return o.Reads.Current() || o.session.link != nil }
+func (o *Replicator) isSettled() bool { return o.Reads.Current() || o.session.link != nil }
 
-func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error {
+func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) error {
 	var h heartbeat
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		return errMessage
 	}
 	o.takeState(m, h.State)
 	o.Ticks.receive(m, h.Tick)
-	o.Scripts.review(then)
+	o.Scripts.reconcile(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
 	m.stall, m.leavesOut, m.reportsLoss = h.Stall, h.LeavesOut, h.Lossy
 	m.workRoom = h.WorkRoom

@@ -48,7 +48,7 @@ func (l *fakeLink) SetRole(role.Role)           {}
 func (l *fakeLink) Abandon(error)               {}
 
 // newMember returns an Order that only the test reviews.
-func newMember(h Host) *Order {
+func newMember(h Host) *Replicator {
 	o := New(Config{Node: 1, Name: "h1", Silence: time.Hour, LinkTimeout: 2 * time.Hour, Now: time.Now, ViewsBegin: func() {},
 		Logger: slog.New(slog.DiscardHandler)})
 	h.Name, h.Copy, h.Records = "h1", emptyCopy{}, changelog.New(1, 0)
@@ -59,13 +59,13 @@ func newMember(h Host) *Order {
 	return o
 }
 
-// newFollower returns member 1, which has joined the view of the primary 2 and has subscribed to its log.
-func newFollower(t *testing.T, l Link) *Order {
+// newReplica returns member 1, which has joined the view of the primary 2 and has subscribed to its log.
+func newReplica(t *testing.T, l Link) *Replicator {
 	o := newMember(Host{MayFound: func() bool { return false }})
-	o.Linked(fakePeer{2}, l, &State{InView: true, Claim: 1, Acting: true})
+	o.Linked(fakePeer{2}, l, &State{InView: true, EpochNumber: 1, Acting: true})
 	o.Receive(2, "\x01"+`{"in_view":true,"claim":1,"acting":true,"rules":{"id":2,"process":2,"sent":1,"view":{"number":1,"primary":2,`+
 		`"hosts":[{"id":2,"process":2,"current":true,"votes":true}],"epochs":[{"first":1,"process":2}]}}}`)
-	o.review()
+	o.reconcile()
 	if o.Following.subscription == nil {
 		t.Fatal("the member does not follow")
 	}
@@ -84,7 +84,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add("\x01"+`{"paces":true,"slow":true,"stall":-1,"leaves_out":[1]}`, "\x0e\x01")
 	f.Fuzz(func(t *testing.T, first, second string) {
 		link := new(bulkLink)
-		o := newFollower(t, link)
+		o := newReplica(t, link)
 		defer o.tasks.Wait()
 		ended := 0
 		o.Calls.Submit(RESP, []byte("request"), func([]byte, error) { ended++ })
@@ -92,13 +92,13 @@ func FuzzReceive(f *testing.F) {
 		for _, message := range []string{first, second} {
 			o.Receive(2, message)
 			o.Executor.Apply(message, func() error { return nil })
-			o.review()
+			o.reconcile()
 			for o.queue.pending() {
 				o.Executor.tryGroup()
 			}
 		}
 		o.Unlinked(2, link)
-		o.review()
+		o.reconcile()
 		o.close()
 		if ended != 1 {
 			t.Fatalf("the call has ended %d times", ended)
@@ -108,7 +108,7 @@ func FuzzReceive(f *testing.F) {
 
 // A reply travels in the urgent lane, and so may overtake its changes.
 func TestOriginAppliesBeforeReply(t *testing.T) {
-	o := newFollower(t, &fakeLink{})
+	o := newReplica(t, &fakeLink{})
 	o.followed.whole, o.followed.applied = true, 4
 	got := ""
 	o.Calls.Submit(RESP, []byte("request"), func(reply []byte, _ error) { got = string(reply) })
@@ -118,7 +118,7 @@ func TestOriginAppliesBeforeReply(t *testing.T) {
 		t.Fatalf("with 4 of 5 changes it delivers %q", got)
 	}
 	o.followed.applied++
-	o.review()
+	o.reconcile()
 	if got != "ok" {
 		t.Fatalf("with all changes it delivers %q", got)
 	}

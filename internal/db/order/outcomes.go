@@ -18,10 +18,10 @@ import (
 // copy also keeps the outcomes until their origin confirms them, and whichever is the primary answers an inquiry.
 
 // A logPlace is an index in the log of the epoch that has a claim.
-type logPlace struct{ claim, index uint64 }
+type logPlace struct{ epochNumber, index uint64 }
 
 func (p logPlace) after(other logPlace) bool {
-	return p.claim > other.claim || (p.claim == other.claim && p.index > other.index)
+	return p.epochNumber > other.epochNumber || (p.epochNumber == other.epochNumber && p.index > other.index)
 }
 
 // A ledger has the outcomes of other members' requests that this copy's log has had.
@@ -200,7 +200,7 @@ func (l *ledger) answer(origin cache.NodeID, inquiry string) (answer []byte) {
 	}
 	for in := (valuecodec.Reader{Rest: inquiry}); in.Rest != "" && in.Bad == ""; {
 		id := in.Uvarint64()
-		notBefore := logPlace{claim: in.Uvarint64(), index: in.Uvarint64()}
+		notBefore := logPlace{epochNumber: in.Uvarint64(), index: in.Uvarint64()}
 		o, found := byID[id]
 		delete(byID, id) // a repeated id must not multiply a large reply
 		watched := l.since != logPlace{} && !l.since.after(notBefore)
@@ -216,7 +216,7 @@ func (l *ledger) answer(origin cache.NodeID, inquiry string) (answer []byte) {
 func inquiryAbout(calls []*Call) (inquiry []byte) {
 	for _, c := range calls {
 		inquiry = binary.AppendUvarint(inquiry, c.id)
-		inquiry = binary.AppendUvarint(inquiry, c.claim)
+		inquiry = binary.AppendUvarint(inquiry, c.epochNumber)
 		inquiry = binary.AppendUvarint(inquiry, c.notBefore)
 	}
 	return inquiry
@@ -270,8 +270,8 @@ func (cs *Calls) recordOutcomes(outcomes string) {
 	}
 }
 
-// reviewOutcomes confirms this member's outcomes, and drops those whose origin sends no confirmations.
-func (cs *Calls) reviewOutcomes(now time.Time) {
+// reconcileOutcomes confirms this member's outcomes, and drops those whose origin sends no confirmations.
+func (cs *Calls) reconcileOutcomes(now time.Time) {
 	if now.Sub(cs.confirmedAt) < cs.core.config.Silence/beatsPerSilence/2 {
 		return
 	}
@@ -279,7 +279,7 @@ func (cs *Calls) reviewOutcomes(now time.Time) {
 	cs.sendConfirmations()
 	for _, origin := range cs.core.ledger.origins() {
 		confirms := func(m *member) bool { return m.process == origin && m.ordered }
-		if cs.roster.find(confirms) == nil {
+		if cs.memberList.find(confirms) == nil {
 			cs.core.ledger.forget(origin)
 		}
 	}
@@ -287,7 +287,7 @@ func (cs *Calls) reviewOutcomes(now time.Time) {
 
 func (cs *Calls) sendConfirmations() {
 	var message []byte
-	for _, m := range cs.roster.members {
+	for _, m := range cs.memberList.members {
 		if !m.votes() || m.state.Light || m.confirmed == cs.ended {
 			continue
 		}

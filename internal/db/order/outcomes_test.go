@@ -13,7 +13,7 @@ import (
 )
 
 func ask(l *ledger, id uint64, notBefore logPlace) outcome {
-	c := &Call{attempt: attempt{id: id, claim: notBefore.claim, notBefore: notBefore.index}}
+	c := &Call{attempt: attempt{id: id, epochNumber: notBefore.epochNumber, notBefore: notBefore.index}}
 	in := valuecodec.Reader{Rest: string(l.answer(7, string(inquiryAbout([]*Call{c}))))}
 	return outcome{id: id, fate: fate(in.Byte()), reply: in.Text()}
 }
@@ -52,7 +52,7 @@ func TestLedgerDeniesOnlyWhatItWouldHaveSeen(t *testing.T) {
 
 func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	link := new(fakeLink)
-	origin := newFollower(t, link)
+	origin := newReplica(t, link)
 	for range 4 {
 		origin.Calls.Submit(RESP, nil, func([]byte, error) {})
 	}
@@ -62,7 +62,7 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	}
 	origin.Calls.sendConfirmations()
 
-	keeper := newFollower(t, new(fakeLink))
+	keeper := newReplica(t, new(fakeLink))
 	keeper.ledger.note(2, outcome{1, fateAnswered, "confirmed"})
 	keeper.ledger.note(2, outcome{2, fateAnswered, "open"})
 	if err := keeper.Receive(2, link.sent[len(link.sent)-1]); err != nil {
@@ -77,9 +77,9 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 
 // If the reply to a barrier has no outcomes, the marks in the log decide.
 func TestPrimaryWithoutALedger(t *testing.T) {
-	for _, refilled := range []bool{false, true} {
+	for _, fullSyncDone := range []bool{false, true} {
 		link := new(fakeLink)
-		o := newFollower(t, link)
+		o := newReplica(t, link)
 		o.followed.whole = true
 		var reply string
 		var failure error
@@ -87,11 +87,11 @@ func TestPrimaryWithoutALedger(t *testing.T) {
 		o.Calls.Flush()
 		o.Receive(2, string([]byte{replyMessage, 1, byte(statusInDoubt), 0}))
 		o.Calls.recordOutcomes("\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x03job")
-		o.followed.gaps += uint64(bit(refilled))
-		o.review()
+		o.followed.gaps += uint64(bit(fullSyncDone))
+		o.reconcile()
 		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
-		if errors.Is(failure, cache.ErrInDoubt) != refilled || (reply == "job") == refilled {
-			t.Errorf("refilled %v: %q, %v", refilled, reply, failure)
+		if errors.Is(failure, cache.ErrInDoubt) != fullSyncDone || (reply == "job") == fullSyncDone {
+			t.Errorf("refilled %v: %q, %v", fullSyncDone, reply, failure)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (m *lossMeter) isLossy() bool {
 
 // lossyLinks samples the links to the other voters, and returns the processes whose link is lossy in either direction.
 // With two voters it measures nothing, because a single link cannot show which end is at fault.
-func (r *Roster) lossyLinks(now time.Time) (lossy []cache.NodeID) {
+func (r *MemberList) lossyLinks(now time.Time) (lossy []cache.NodeID) {
 	v := r.core.View()
 	measures := len(v.Voters()) > 2
 	for _, m := range r.members {

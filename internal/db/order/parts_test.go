@@ -8,14 +8,14 @@ import (
 )
 
 func TestPartsCallDownward(t *testing.T) {
-	rank := map[reflect.Type]int{reflect.TypeFor[*Order](): reflect.TypeFor[Order]().NumField()}
-	for part := range reflect.TypeFor[Order]().Fields() {
+	rank := map[reflect.Type]int{reflect.TypeFor[*Replicator](): reflect.TypeFor[Replicator]().NumField()}
+	for part := range reflect.TypeFor[Replicator]().Fields() {
 		rank[reflect.PointerTo(part.Type)] = part.Index[0]
 		if part.Anonymous && part.Name != "core" {
 			t.Errorf("the part %s is embedded", part.Name)
 		}
 	}
-	for part := range reflect.TypeFor[Order]().Fields() {
+	for part := range reflect.TypeFor[Replicator]().Fields() {
 		for field := range part.Type.Fields() {
 			used, isPart := rank[field.Type]
 			if isPart && (used > part.Index[0] || field.Anonymous) {

@@ -28,11 +28,11 @@ type loggedCall struct{ id, index uint64 }
 
 // appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
 // primary's disk or for light hosts, of which only the primary knows.
-func (l *Lead) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
+func (l *Lead) appendAwaited(list []cache.NodeID, except *replicaState) []cache.NodeID {
 	if l.core.state.Syncs || l.syncs.soleCopy.Load() || len(l.core.View().Lights) > 0 {
 		return list
 	}
-	for process, f := range l.followers {
+	for process, f := range l.replicas {
 		if f != except && f.awaited() {
 			list = append(list, process)
 		}
@@ -43,7 +43,7 @@ func (l *Lead) appendAwaited(list []cache.NodeID, except *follower) []cache.Node
 
 func (f *Following) ackToOrigins(then *callbacks) {
 	for _, process := range f.core.followed.origins {
-		m := f.roster.linkedProcess(process)
+		m := f.memberList.linkedProcess(process)
 		if m == nil {
 			continue
 		}
@@ -73,7 +73,7 @@ func (f *Following) ackedByPeers() uint64 {
 	}
 	index := f.core.followed.applied
 	for _, process := range f.core.followed.awaited {
-		m := f.roster.linkedProcess(process)
+		m := f.memberList.linkedProcess(process)
 		if m == nil || m.acked.first != f.epoch.First || m.acked.primary != f.epoch.Process {
 			return 0
 		}

@@ -7,7 +7,7 @@ package order
 
 // NoteOwnValue says that this host may hold a value that the log does not have, until the process ends. It takes no lock.
 // The primary learns that half a round trip later. A node within an application calls it before it has a link.
-func (o *Order) NoteOwnValue() {
+func (o *Replicator) NoteOwnValue() {
 	noted := o.hasOwnValues.Swap(true)
 	if !noted {
 		o.wake()
@@ -15,19 +15,19 @@ func (o *Order) NoteOwnValue() {
 }
 
 // CopiesAreEqual reports whether all hosts are linked, and none holds a value that the log does not have. It takes no lock.
-func (o *Order) CopiesAreEqual() bool { return o.peersAreEqual.Load() && !o.hasOwnValues.Load() }
+func (o *Replicator) CopiesAreEqual() bool { return o.peersAreEqual.Load() && !o.hasOwnValues.Load() }
 
-// reviewPeerMemory needs the lock.
-func (o *Order) reviewPeerMemory() {
+// reconcilePeerMemory needs the lock.
+func (o *Replicator) reconcilePeerMemory() {
 	o.state.OnlyLogged = !o.hasOwnValues.Load()
 	v := o.View()
 	if v == nil {
 		return
 	}
-	equal := o.Roster.find(func(m *member) bool { return m.votes() && !m.witness && !m.state.OnlyLogged }) == nil
+	equal := o.MemberList.find(func(m *member) bool { return m.votes() && !m.witness && !m.state.OnlyLogged }) == nil
 	var least Room
 	for _, h := range v.Hosts {
-		switch m := o.Roster.linkedProcess(h.Process); {
+		switch m := o.MemberList.linkedProcess(h.Process); {
 		case h.Process == o.config.Node, h.Witness:
 		case m == nil:
 			equal = false

@@ -92,11 +92,11 @@ func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {
 	sent := in.Uvarint64()
 	if in.Bad == "" {
 		m.probing.asked = true
-		m.link.Send(binary.AppendUvarint([]byte{echoMessage}, sent), true)
+		m.link.Send(binary.AppendUvarint([]byte{pongMessage}, sent), true)
 	}
 }
 
-func (p *probes) receiveEcho(m *member, in *valuecodec.Reader) {
+func (p *probes) receivePong(m *member, in *valuecodec.Reader) {
 	trip := time.Since(p.began) - time.Duration(in.Uvarint64())
 	// The bound keeps the first echo of a host that was paused from ending the probes, which alone could correct it.
 	trip = min(trip, maxProbeGap/4)

@@ -12,7 +12,7 @@ import (
 )
 
 // probesWithin returns those that a member sends on a link while some time passes.
-func probesWithin(o *Order, l *fakeLink, d time.Duration) []string {
+func probesWithin(o *Replicator, l *fakeLink, d time.Duration) []string {
 	time.Sleep(d)
 	synctest.Wait()
 	o.mu.Lock()
@@ -25,7 +25,7 @@ func probesWithin(o *Order, l *fakeLink, d time.Duration) []string {
 func TestProbesFollowALateReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := &fakeLink{rings: true}
-		o := newFollower(t, link)
+		o := newReplica(t, link)
 		call := func() {
 			o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
 			o.Calls.Flush()
@@ -45,7 +45,7 @@ func TestProbesFollowALateReply(t *testing.T) {
 		call()
 		first := expect(1, probeSlack, "when the reply is late")[0]
 		expect(5, time.Minute, "for a blocked command")
-		o.Receive(2, string([]byte{echoMessage})+first[1:])
+		o.Receive(2, string([]byte{pongMessage})+first[1:])
 		call()
 		expect(1, maxProbeGap, "after the echo of a host that was paused")
 		o.close()
@@ -56,10 +56,10 @@ func TestProbesAllowForTheRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 10 * time.Millisecond
 		link := &fakeLink{rings: true}
-		o := newFollower(t, link)
+		o := newReplica(t, link)
 		defer o.close()
 		time.Sleep(trip)
-		o.Receive(2, string(binary.AppendUvarint([]byte{echoMessage}, 0)))
+		o.Receive(2, string(binary.AppendUvarint([]byte{pongMessage}, 0)))
 		o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
 		o.Calls.Flush()
 		early, due := probesWithin(o, link, 2*trip), probesWithin(o, link, probeSlack)
@@ -72,10 +72,10 @@ func TestProbesAllowForTheRoundTrip(t *testing.T) {
 // The echo is the later segment that reveals a lost acknowledgement.
 func TestProbeIsEchoed(t *testing.T) {
 	link := new(fakeLink)
-	o := newFollower(t, link)
+	o := newReplica(t, link)
 	link.sent = nil
 	o.Receive(2, string([]byte{probeMessage, 7}))
-	if got := strings.Join(link.sent, " "); got != string([]byte{echoMessage, 7}) {
+	if got := strings.Join(link.sent, " "); got != string([]byte{pongMessage, 7}) {
 		t.Errorf("it sends %q", got)
 	}
 }

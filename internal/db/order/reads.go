@@ -16,9 +16,9 @@ import (
 // A read is linearizable if this member had a lease when it began, and if its result is shown only when
 // all current copies have the changes that it has seen.
 type Reads struct {
-	core   *core
-	roster *Roster
-	probes *probes
+	core       *core
+	memberList *MemberList
+	probes     *probes
 
 	lease   atomic.Int64 // the view.Time until which the copy is current; 0 once it is given up
 	relays  atomic.Bool  // a primary acts, and would run the commands of this member
@@ -92,7 +92,7 @@ func (rs *Reads) CommitRead(ticket uint64, done func(error)) {
 		return
 	}
 	rs.waiting = append(rs.waiting, r)
-	rs.probes.expect(rs.roster.primary)
+	rs.probes.expect(rs.memberList.primary)
 	if index, _ := rs.core.log.IndexOf(ticket); index > rs.core.logEnd() {
 		rs.awaitGroup.Store(true)
 	}
@@ -104,7 +104,7 @@ func (rs *Reads) end(r read, then *callbacks) (ended bool) {
 	case valid && index <= rs.core.log.Committed():
 	case rs.core.closed:
 		err = cache.ErrClosed
-	case !valid || rs.core.reviewed.Sub(r.since) > maxVacancy:
+	case !valid || rs.core.reconciled.Sub(r.since) > maxVacancy:
 		err = errUnconfirmed
 	default:
 		return false

@@ -89,7 +89,7 @@ type recorder struct {
 }
 
 // store waits for the disk, unless that has failed to keep up already.
-func (r *recorder) store(latest record, patience time.Duration) {
+func (r *recorder) store(latest record, maxWait time.Duration) {
 	r.latest = latest
 	if r.isSaved() || r.result != nil || time.Now().Before(r.retryAt) {
 		return
@@ -102,7 +102,7 @@ func (r *recorder) store(latest record, patience time.Duration) {
 		result <- r.save(text)
 		r.saved()
 	}()
-	r.await(patience)
+	r.await(maxWait)
 }
 
 // repeat has the latest record written once more.
@@ -116,8 +116,8 @@ func (r *recorder) isSaved() bool {
 	return r.save == nil || (r.result == nil && r.stored == r.latest)
 }
 
-func (r *recorder) await(patience time.Duration) {
-	timeout := time.NewTimer(patience)
+func (r *recorder) await(maxWait time.Duration) {
+	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	select {
 	case <-timeout.C:
@@ -139,12 +139,12 @@ func (r *recorder) finish(err error) {
 }
 
 // close makes a last attempt.
-func (r *recorder) close(patience time.Duration) {
+func (r *recorder) close(maxWait time.Duration) {
 	if r.result != nil {
-		r.await(patience)
+		r.await(maxWait)
 	}
 	r.retryAt = time.Time{}
-	r.store(r.latest, patience)
+	r.store(r.latest, maxWait)
 }
 
 // FilesClosed follows Run, if the files have taken every change. A disk that was slow or full may have caught up only then.

@@ -26,16 +26,16 @@ import (
 // Executor admits the writers of a term, encloses their changes in groups, and runs the requests of all origins.
 // core.mu guards none of its fields.
 type Executor struct {
-	core   *core
-	roster *Roster
-	ticks  *Ticks
-	reads  *Reads
-	grants *Grants
-	calls  *Calls
-	lead   *Lead
+	core       *core
+	memberList *MemberList
+	ticks      *Ticks
+	reads      *Reads
+	grants     *Grants
+	calls      *Calls
+	lead       *Lead
 
-	group  group
-	echoes echoSource
+	group     group
+	valueRefs valueRefSource
 }
 
 // A Service is what understands the payload of a request. These are wire numbers.
@@ -55,9 +55,9 @@ const (
 	services
 )
 
-// isPatient reports whether a call that may have run waits for its outcome without a limit of time. The
-// callers of other services have an error for the doubt; see Term.CommitPatiently.
-func (s Service) isPatient() bool { return s == RESP }
+// waitsWithoutTimeout reports whether a call that may have run waits for its outcome without a limit of time. The
+// callers of other services have an error for the doubt; see Term.CommitWithoutTimeout.
+func (s Service) waitsWithoutTimeout() bool { return s == RESP }
 
 // A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Postpone, Defer and Decline.
 type Handler func(r *Request)
@@ -79,22 +79,22 @@ type Request struct {
 
 	executor *Executor
 	requestKey
-	from      *member // nil: this member
-	node      cache.NodeID
-	claim     uint64
-	service   Service
-	began     uint64 // the index of the log before it ran
-	light     bool   // its origin is a light host
-	pooled    bool   // Payload is of borrow.Take
-	published bool
-	forbidden bool                  // to the role of its origin
-	withdraw  func()                // of a request that is parked
-	after     func() ([]byte, bool) // see ReadAfter
-	delayed   bool                  // see AnswerDelayed
+	from        *member // nil: this member
+	node        cache.NodeID
+	epochNumber uint64
+	service     Service
+	began       uint64 // the index of the log before it ran
+	light       bool   // its origin is a light host
+	pooled      bool   // Payload is of borrow.Take
+	published   bool
+	forbidden   bool                  // to the role of its origin
+	withdraw    func()                // of a request that is parked
+	after       func() ([]byte, bool) // see ReadAfter
+	delayed     bool                  // see AnswerDelayed
 
 	originRoom int64 // see OriginRoom
 
-	recalls            partial.Wait
+	invalidations      partial.Wait
 	postponed, resumed bool
 	withdrawn          bool // while it was postponed; see Blocks
 }
@@ -377,7 +377,7 @@ func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool)
 		q.served.Store(true)
 		for more := true; more; more = q.pending() {
 			if q.pending() {
-				e.core.gate.Lock()
+				e.core.commandLock.Lock()
 				e.runGroup()
 			}
 			relieved = e.lead.flushInLoop(resume, e.lead.flushLog) // also without a job, for a loop that has been relieved
@@ -395,7 +395,7 @@ func (e *Executor) tryGroup() {
 	if !admitted {
 		return
 	}
-	locked := e.core.gate.Try(gate.Exclusive)
+	locked := e.core.commandLock.Try(gate.Exclusive)
 	if locked {
 		e.runGroup()
 	}
@@ -410,7 +410,7 @@ func (e *Executor) tryGroup() {
 
 // runGroup is called under the exclusive gate, and unlocks it.
 func (e *Executor) runGroup() {
-	defer e.core.gate.Unlock()
+	defer e.core.commandLock.Unlock()
 	e.Begin()
 	defer e.leaveGroup()
 	defer e.closeGroup()
@@ -464,14 +464,14 @@ func (e *Executor) unpark(r *Request) {
 }
 
 func (e *Executor) runRequest(r *Request) {
-	if t := e.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
+	if t := e.group.term; t == nil || !t.Lasts() || t.epochNumber != r.epochNumber {
 		r.Defer()
 		return
 	}
 	r.began = e.core.log.Index()
-	echoes := e.beginEchoes(r)
-	if echoes {
-		defer e.endEchoes()
+	valueRefs := e.beginValueRefs(r)
+	if valueRefs {
+		defer e.endValueRefs()
 	}
 	switch {
 	case r.forbidden:

@@ -9,53 +9,53 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// review lets each part act on what has changed, and returns the time until the next review is due.
-func (o *Order) review() (next time.Duration) {
+// reconcile lets each part act on what has changed, and returns the time until the next review is due.
+func (o *Replicator) reconcile() (next time.Duration) {
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
 	now := time.Now()
-	if !o.reviewed.IsZero() && now.Sub(o.reviewed) > o.grace() {
+	if !o.reconciled.IsZero() && now.Sub(o.reconciled) > o.grace() {
 		o.resumed = now
 	}
-	unsettled := o.Roster.review(now, &then)
-	o.Notes.review()
-	o.Scripts.review(&then)
-	o.Views.reviewOldHosts(now)
-	o.reviewRole(&then)
-	o.reviewPeerMemory()
+	unsettled := o.MemberList.reconcile(now, &then)
+	o.Notes.reconcile()
+	o.Scripts.reconcile(&then)
+	o.Views.reconcileOldHosts(now)
+	o.reconcileRole(&then)
+	o.reconcilePeerMemory()
 	now = time.Now() // the disk may have taken its time
-	o.Ticks.review()
-	o.Syncs.review()
+	o.Ticks.reconcile()
+	o.Syncs.reconcile()
 	if o.followed.whole {
 		o.Following.acknowledge(false, &then)
 	}
 	o.Heartbeats.announce(now, true)
 	o.Views.sendVotes()
 	o.Lead.advanceLocked(&then)
-	o.reviewSettlement(now)
-	o.Calls.review(now, &then)
-	o.Calls.reviewOutcomes(now)
-	o.Comparisons.review(now)
+	o.reconcileSettlement(now)
+	o.Calls.reconcile(now, &then)
+	o.Calls.reconcileOutcomes(now)
+	o.Comparisons.reconcile(now)
 	if invariant.Enabled {
 		o.checkRole()
 	}
 
-	o.reviewed = now
+	o.reconciled = now
 	if o.changed != nil {
 		close(o.changed)
 		o.changed = nil
 	}
-	return o.nextReview(unsettled)
+	return o.nextReconcile(unsettled)
 }
 
-func (o *Order) reviewRole(then *callbacks) {
+func (o *Replicator) reconcileRole(then *callbacks) {
 	if o.IsLight() {
-		o.Light.review(then)
+		o.Light.reconcile(then)
 		return
 	}
 	if o.Loading() {
-		o.reviewRelay()
+		o.reconcileRelay()
 		return
 	}
 	out := o.stepViews()
@@ -71,20 +71,20 @@ func (o *Order) reviewRole(then *callbacks) {
 	}
 }
 
-func (o *Order) nextReview(unsettled bool) time.Duration {
-	electing := !o.Roster.vacant.IsZero() && o.Roster.hasClaimant()
+func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
+	electing := !o.MemberList.vacant.IsZero() && o.MemberList.hasClaimant()
 	switch {
-	case unsettled, electing, o.Roster.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
-		return reviewSoon
-	case o.Roster.company.Load(), len(o.Lead.commits) > 0, !o.Acts(), view.Time(o.Reads.lease.Load()) != view.Never:
+	case unsettled, electing, o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
+		return reconcileSoon
+	case o.MemberList.company.Load(), len(o.Lead.commits) > 0, !o.Acts(), view.Time(o.Reads.lease.Load()) != view.Never:
 		return o.config.Silence / beatsPerSilence / 2
 	}
-	o.reviewed = time.Time{}
+	o.reconciled = time.Time{}
 	return o.config.Silence / 2
 }
 
 // stepViews applies the rules until their record is stored. It releases core.mu meanwhile.
-func (o *Order) stepViews() view.Output {
+func (o *Replicator) stepViews() view.Output {
 	v := &o.Views
 	for {
 		epoch := v.machine.View.Epoch()
@@ -99,13 +99,13 @@ func (o *Order) stepViews() view.Output {
 		r := v.record()
 		startsEmpty := out.Leads && in.Partial
 		unchanged := r == v.recorder.latest
-		o.Syncs.reviewSoleCopy(out.SoleCopy && !o.Lead.prefersSpeed(), unchanged && !in.Unsaved)
+		o.Syncs.reconcileSoleCopy(out.SoleCopy && !o.Lead.prefersSpeed(), unchanged && !in.Unsaved)
 		if unchanged && !startsEmpty {
 			return out
 		}
 		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
 			for _, process := range out.Awaited {
-				o.Lead.followerOf(process).listed = true
+				o.Lead.replicaOf(process).listed = true
 			}
 		}
 		o.mu.Unlock()
@@ -120,13 +120,13 @@ func (o *Order) stepViews() view.Output {
 	}
 }
 
-func (o *Order) input() view.Input {
+func (o *Replicator) input() view.Input {
 	v := &o.Views
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Failover = o.Failovers.due()
-	in.Moved, in.Vacated = v.reviewAddresses()
+	in.Moved, in.Vacated = v.reconcileAddresses()
 	in.Behind = o.filesLag()
-	in.Lossy = o.Roster.lossyLinks(time.Now())
+	in.Lossy = o.MemberList.lossyLinks(time.Now())
 	if in.Behind && !o.Syncs.lagging { // only a write shows whether this disk still stores a vote
 		v.recorder.repeat()
 	}
@@ -139,7 +139,7 @@ func (o *Order) input() view.Input {
 	in.Idle = o.Following.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
 	if o.leading.Load() {
-		in.InSync, in.Late = o.Lead.reviewCopies(time.Now())
+		in.InSync, in.Late = o.Lead.reconcileCopies(time.Now())
 		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
 	}
 	o.Grants.describeLights(&in)
@@ -150,7 +150,7 @@ func (o *Order) input() view.Input {
 }
 
 // enforce puts the result of a step in force.
-func (o *Order) enforce(out view.Output) {
+func (o *Replicator) enforce(out view.Output) {
 	v := &o.Views
 	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
 	if next != o.View() {
@@ -180,20 +180,20 @@ func (o *Order) enforce(out view.Output) {
 		o.Lead.beginTerm()
 	}
 	o.Calls.choosePrimary()
-	o.Following.review()
+	o.Following.reconcile()
 
 	position, _ := o.log.Position()
 	if !next.Contains(position) {
 		out.Lease = 0
 	}
-	o.Reads.renew(out, o.Roster.mayRelay() && !out.Apart)
+	o.Reads.renew(out, o.MemberList.mayRelay() && !out.Apart)
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}
 }
 
 // adopt makes a view the one in force.
-func (o *Order) adopt(next *view.View) {
+func (o *Replicator) adopt(next *view.View) {
 	was := o.View()
 	if was == nil {
 		o.state.InView = true
@@ -206,7 +206,7 @@ func (o *Order) adopt(next *view.View) {
 	}
 	o.view.Store(next)
 	o.removed.Store(next.HasRemoved(o.self))
-	for _, m := range o.Roster.members {
+	for _, m := range o.MemberList.members {
 		o.passRole(m)
 		if m.link != nil && next.HasRemoved(m.host) && !was.HasRemoved(m.host) {
 			o.queue.push(job{abandon: m.link})
@@ -216,7 +216,7 @@ func (o *Order) adopt(next *view.View) {
 }
 
 // checkRole verifies what holds after every review, whatever other members send. Checking builds call it under core.mu.
-func (o *Order) checkRole() {
+func (o *Replicator) checkRole() {
 	invariant.Check(o.Acts() == o.state.Acting, "the announced role differs from the term")
 	invariant.Check(!o.Acts() || o.HasViews(), "a host acts without a view")
 	invariant.Check(o.writers.Load() >= 0, "a term was left more often than it was entered")

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// Roster knows the other members, and which of them is the primary.
-type Roster struct {
+// MemberList knows the other members, and which of them is the primary.
+type MemberList struct {
 	core *core
 
 	members map[cache.NodeID]*member
@@ -68,7 +68,7 @@ type member struct {
 func (m *member) votes() bool { return m.link != nil && m.ordered }
 
 // find returns the member with the smallest id among those that match, or nil.
-func (r *Roster) find(matches func(*member) bool) (found *member) {
+func (r *MemberList) find(matches func(*member) bool) (found *member) {
 	for _, m := range r.members {
 		if matches(m) && (found == nil || m.id < found.id) {
 			found = m
@@ -78,7 +78,7 @@ func (r *Roster) find(matches func(*member) bool) (found *member) {
 }
 
 // Hello returns the State for the first frame of a link.
-func (r *Roster) Hello() *State {
+func (r *MemberList) Hello() *State {
 	r.core.mu.Lock()
 	defer r.core.mu.Unlock()
 	hello := r.core.state
@@ -93,8 +93,8 @@ const (
 	keepEnded = 10 * time.Minute
 )
 
-// review ends silent links and gives members up. It reports whether one is about to be.
-func (r *Roster) review(now time.Time, then *callbacks) (unsettled bool) {
+// reconcile ends silent links and gives members up. It reports whether one is about to be.
+func (r *MemberList) reconcile(now time.Time, then *callbacks) (unsettled bool) {
 	company := false
 	for id, m := range r.members {
 		switch {
@@ -113,7 +113,7 @@ func (r *Roster) review(now time.Time, then *callbacks) (unsettled bool) {
 	return unsettled
 }
 
-func (r *Roster) givesUp(m *member, now time.Time) bool {
+func (r *MemberList) givesUp(m *member, now time.Time) bool {
 	lost := now.Sub(m.lostAt)
 	if m.peer.Ended() || lost >= r.core.config.LinkTimeout {
 		return true
@@ -127,8 +127,8 @@ func (r *Roster) givesUp(m *member, now time.Time) bool {
 }
 
 // watch ends the link between the primary and another member if it is silent.
-func (r *Roster) watch(m *member, now time.Time, then *callbacks) {
-	if !m.votes() || (r.core.state.Claim == 0 && m.state.Claim == 0) {
+func (r *MemberList) watch(m *member, now time.Time, then *callbacks) {
+	if !m.votes() || (r.core.state.EpochNumber == 0 && m.state.EpochNumber == 0) {
 		m.watched = time.Time{}
 		return
 	}
@@ -143,12 +143,12 @@ func (r *Roster) watch(m *member, now time.Time, then *callbacks) {
 }
 
 // hasClaimant reports whether a member leads a view, and so is about to act.
-func (r *Roster) hasClaimant() bool {
-	return r.core.state.Claim != 0 || r.find(func(m *member) bool { return m.votes() && m.state.Claim != 0 }) != nil
+func (r *MemberList) hasClaimant() bool {
+	return r.core.state.EpochNumber != 0 || r.find(func(m *member) bool { return m.votes() && m.state.EpochNumber != 0 }) != nil
 }
 
 // primaryName is "" while none acts.
-func (r *Roster) primaryName() string {
+func (r *MemberList) primaryName() string {
 	switch {
 	case r.core.state.Acting:
 		return r.core.config.Name
@@ -158,27 +158,27 @@ func (r *Roster) primaryName() string {
 	return ""
 }
 
-func (r *Roster) primaryActs() bool {
+func (r *MemberList) primaryActs() bool {
 	p := r.primary
 	if p == nil || p.link == nil || !p.state.Acting {
 		return false
 	}
-	return p.state.Claim == r.core.View().Epoch().First
+	return p.state.EpochNumber == r.core.View().Epoch().First
 }
 
 // mayRelay reports whether the primary may answer this member's reads. Its hello does not suffice: only with its
 // first heartbeat does this member have the cluster's users, and learn whether it has been removed.
-func (r *Roster) mayRelay() bool {
+func (r *MemberList) mayRelay() bool {
 	return !r.core.host.Witness && r.primaryActs() && r.primary.received.View.Epoch() == r.core.View().Epoch()
 }
 
 // isOutsider reports whether a member will not become a host of this cluster by itself.
-func (r *Roster) isOutsider(m *member) bool {
+func (r *MemberList) isOutsider(m *member) bool {
 	v, theirs := r.core.View(), m.received.View
 	return v.HasRemoved(m.received.ID) || (v != nil && theirs != nil && !v.IsRelated(theirs))
 }
 
 // linkedProcess returns nil if a process has no link.
-func (r *Roster) linkedProcess(process cache.NodeID) *member {
+func (r *MemberList) linkedProcess(process cache.NodeID) *member {
 	return r.find(func(m *member) bool { return m.process == process && m.votes() })
 }

@@ -19,7 +19,7 @@ import (
 // carry the request to end it.
 type Scripts struct {
 	core       *core
-	roster     *Roster
+	memberList *MemberList
 	heartbeats *Heartbeats
 	calls      *Calls
 
@@ -36,16 +36,16 @@ func (s *Scripts) PrimaryBusy() bool { return s.busy.Load() }
 // HoldChanged is called when the gate has got or lost a Hold, or that has become busy. Other members learn
 // of it before any later reply.
 func (s *Scripts) HoldChanged() {
-	s.core.watchdog.RelieveAll() // the script may run in the goroutine that reads heartbeats
+	s.core.watchdog.ReplaceAll() // the script may run in the goroutine that reads heartbeats
 	var then callbacks
 	s.core.mu.Lock()
 	defer s.core.unlock(&then)
-	h := s.core.gate.Hold()
+	h := s.core.commandLock.Hold()
 	s.core.state.Script, s.core.state.Busy = 0, h.Busy()
 	if h != nil {
 		s.core.state.Script = h.ID
 	}
-	s.review(&then)
+	s.reconcile(&then)
 	s.heartbeats.announce(time.Now(), false)
 }
 
@@ -89,7 +89,7 @@ func (s *Scripts) KillScript(ctx context.Context) (killed bool, err error) {
 func (s *Scripts) addKill() *kill {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()
-	m := s.roster.find(func(m *member) bool { return m.link != nil && m.state.Script != 0 })
+	m := s.memberList.find(func(m *member) bool { return m.link != nil && m.state.Script != 0 })
 	if m == nil {
 		return nil
 	}
@@ -99,10 +99,10 @@ func (s *Scripts) addKill() *kill {
 	return k
 }
 
-func (s *Scripts) review(then *callbacks) {
-	p := s.roster.primary
+func (s *Scripts) reconcile(then *callbacks) {
+	p := s.memberList.primary
 	s.busy.Store(p != nil && p.link != nil && p.state.Busy) // first, or the command after SCRIPT KILL could be refused
-	s.reviewOwnKills()
+	s.reconcileOwnKills()
 	s.obeyKills()
 	if s.core.state.Busy {
 		for _, r := range s.core.queue.takeRequests() {
@@ -114,7 +114,7 @@ func (s *Scripts) review(then *callbacks) {
 	}
 }
 
-func (s *Scripts) reviewOwnKills() {
+func (s *Scripts) reconcileOwnKills() {
 	s.kills = slices.DeleteFunc(s.kills, func(k *kill) bool {
 		ended := k.member.gone || k.member.state.Script != k.script
 		if ended {
@@ -129,8 +129,8 @@ func (s *Scripts) reviewOwnKills() {
 }
 
 func (s *Scripts) obeyKills() {
-	h := s.core.gate.Hold()
-	if h == nil || s.roster.find(func(m *member) bool { return m.state.Kills == h.ID }) == nil {
+	h := s.core.commandLock.Hold()
+	if h == nil || s.memberList.find(func(m *member) bool { return m.state.Kills == h.ID }) == nil {
 		return
 	}
 	killed := h.Kill()

@@ -31,7 +31,7 @@ func (m *member) pace() pace {
 
 // noteWait takes a sample of how long a follower has held the log up. Catching up is no sign of slowness, and
 // neither is a wait while this host is slow itself.
-func (l *Lead) noteWait(f *follower, now time.Time, waited time.Duration) {
+func (l *Lead) noteWait(f *replicaState, now time.Time, waited time.Duration) {
 	if f.member == nil {
 		return
 	}
@@ -44,11 +44,11 @@ func (l *Lead) noteWait(f *follower, now time.Time, waited time.Duration) {
 	}
 }
 
-// reviewPaces decides which followers are left out for being slow.
-func (l *Lead) reviewPaces() {
+// reconcilePaces decides which followers are left out for being slow.
+func (l *Lead) reconcilePaces() {
 	substitutes := l.substitutes()
 	mayBeAlone := l.prefersSpeed() && !l.core.state.Slow
-	for _, f := range l.followers {
+	for _, f := range l.replicas {
 		m := f.member
 		if m == nil {
 			continue
@@ -79,13 +79,13 @@ func (m *member) keepsUpWith(others []*member) bool {
 
 func (m *member) isLeftOut() bool { return m.outpaced || m.tooSlow }
 
-func (f *follower) isLeftOut() bool { return f.member != nil && f.member.isLeftOut() }
+func (f *replicaState) isLeftOut() bool { return f.member != nil && f.member.isLeftOut() }
 
 // substitutes returns the current copies that are not slow. It returns none unless these suffice: one must
 // have a vote, so that it can take over, and they must be as many as a write needs.
 func (l *Lead) substitutes() (prompt []*member) {
 	v, votes := l.core.View(), false
-	for process, f := range l.followers {
+	for process, f := range l.replicas {
 		m := f.member
 		if m != nil && v.IsCurrent(process) && m.stays() && !f.late && !m.pace().slow {
 			prompt = append(prompt, m)
@@ -99,7 +99,7 @@ func (l *Lead) substitutes() (prompt []*member) {
 }
 
 // leftOut returns the processes that this primary leaves out for being slow.
-func (r *Roster) leftOut() (list []cache.NodeID) {
+func (r *MemberList) leftOut() (list []cache.NodeID) {
 	for _, m := range r.members {
 		if m.link != nil && m.isLeftOut() {
 			list = append(list, m.process)
@@ -110,14 +110,14 @@ func (r *Roster) leftOut() (list []cache.NodeID) {
 }
 
 // forgetPaces drops what this member has concluded as the primary.
-func (r *Roster) forgetPaces() {
+func (r *MemberList) forgetPaces() {
 	for _, m := range r.members {
 		m.waits, m.outpaced, m.tooSlow = gauge{}, false, false
 	}
 }
 
 // isSlow reports whether a process says that it is slow, or the primary leaves it out for that.
-func (r *Roster) isSlow(process cache.NodeID) bool {
+func (r *MemberList) isSlow(process cache.NodeID) bool {
 	if r.primary != nil && slices.Contains(r.primary.leavesOut, process) {
 		return true
 	}

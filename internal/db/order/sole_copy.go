@@ -22,9 +22,9 @@ import (
 // maxSyncWait is how long a sole copy waits for one sync. Files that are this far behind count as lagging.
 const maxSyncWait = time.Second
 
-// reviewSoleCopy follows each step of the view rules. When a replica returns, the primary keeps syncing until that view
+// reconcileSoleCopy follows each step of the view rules. When a replica returns, the primary keeps syncing until that view
 // is on disk, since a restart would otherwise forget the replica.
-func (s *Syncs) reviewSoleCopy(isSoleCopy, viewIsStored bool) {
+func (s *Syncs) reconcileSoleCopy(isSoleCopy, viewIsStored bool) {
 	needed := isSoleCopy || (s.soleCopy.Load() && !viewIsStored)
 	s.soleCopy.Store(needed && s.core.host.Files != nil)
 }
@@ -34,7 +34,7 @@ func (s *Syncs) syncsAsSoleCopy() bool {
 	if !s.soleCopy.Load() || s.lagging {
 		return false
 	}
-	return !s.running || s.core.reviewed.Sub(s.startedAt) <= maxSyncWait
+	return !s.running || s.core.reconciled.Sub(s.startedAt) <= maxSyncWait
 }
 
 // syncBeforeView is called without core.mu, before the record of the view rules is stored. On a sole copy it returns
@@ -49,7 +49,7 @@ func (s *Syncs) syncBeforeView() {
 	// Files.Sync would outwait a full disk. Such a disk can still store a vote, which must not be delayed.
 	go func() {
 		for ctx.Err() == nil && !s.core.filesLag() {
-			sleep.For(ctx, reviewSoon)
+			sleep.For(ctx, reconcileSoon)
 		}
 		cancel()
 	}()

@@ -12,8 +12,8 @@ import (
 // Stalls measures the pace of this host. A round trip cannot tell which of its two ends is slow. But a timer that fires
 // late can, and so can files that are behind, and links of which most are late or lossy.
 type Stalls struct {
-	core   *core
-	roster *Roster
+	core       *core
+	memberList *MemberList
 
 	own    gauge
 	late   time.Duration // the moving average of how late its timers fire
@@ -26,7 +26,7 @@ const ailingDelay = 2 * paceFactor * slowDelay
 // run samples until ctx ends. A witness and a host without peers delay no writes, and count as prompt.
 func (s *Stalls) run(ctx context.Context) {
 	for turn := 0; !s.core.host.Witness && ctx.Err() == nil; turn++ {
-		alone := !s.roster.company.Load()
+		alone := !s.memberList.company.Load()
 		pause := stallPause(turn)
 		if alone {
 			pause = time.Second

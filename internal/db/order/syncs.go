@@ -19,9 +19,9 @@ import (
 
 // Syncs is the progress of this host's disk in the log of the present epoch.
 type Syncs struct {
-	core   *core
-	roster *Roster
-	reads  *Reads
+	core       *core
+	memberList *MemberList
+	reads      *Reads
 
 	always    bool
 	lagging   bool      // the files are behind, as of the last review
@@ -47,8 +47,8 @@ type filePlace struct {
 
 // A syncPoint is an index in the log of an epoch.
 type syncPoint struct {
-	Claim uint64 `json:"claim"`
-	Index uint64 `json:"index"`
+	EpochNumber uint64 `json:"claim"`
+	Index       uint64 `json:"index"`
 }
 
 // SyncAlways says whether a write is answered only when it outlasts a power failure.
@@ -76,12 +76,12 @@ func (s *Syncs) written() (p filePlace, ok bool) {
 	return filePlace{index: s.core.followed.applied}, s.core.followed.whole
 }
 
-// review follows the setting and the requests of the members, and answers those.
-func (s *Syncs) review() {
-	primarySyncs := s.roster.primary != nil && s.roster.primary.state.Syncs && !s.core.leading.Load()
+// reconcile follows the setting and the requests of the members, and answers those.
+func (s *Syncs) reconcile() {
+	primarySyncs := s.memberList.primary != nil && s.memberList.primary.state.Syncs && !s.core.leading.Load()
 	s.core.state.Syncs = s.core.host.Files != nil && (s.always || primarySyncs)
 	s.wanted = s.askedIndex(s.core.state.AsksSync)
-	for _, m := range s.roster.members {
+	for _, m := range s.memberList.members {
 		if m.link == nil || m.received.View.Epoch() != s.core.View().Epoch() {
 			continue
 		}
@@ -89,8 +89,8 @@ func (s *Syncs) review() {
 		s.wanted = max(s.wanted, asked)
 		answered := s.askedIndex(m.syncAnswered)
 		if answered < min(asked, s.done.index) { // also a part of the way: an earlier request may wait for that
-			m.syncAnswered = syncPoint{m.state.AsksSync.Claim, s.done.index}
-			m.link.Send(binary.AppendUvarint(binary.AppendUvarint([]byte{syncedMessage}, m.syncAnswered.Claim), s.done.index), true)
+			m.syncAnswered = syncPoint{m.state.AsksSync.EpochNumber, s.done.index}
+			m.link.Send(binary.AppendUvarint(binary.AppendUvarint([]byte{syncedMessage}, m.syncAnswered.EpochNumber), s.done.index), true)
 		}
 	}
 	s.begin()
@@ -98,7 +98,7 @@ func (s *Syncs) review() {
 
 // askedIndex returns 0 for a point in another epoch.
 func (s *Syncs) askedIndex(p syncPoint) uint64 {
-	if p.Claim != s.core.View().Epoch().First {
+	if p.EpochNumber != s.core.View().Epoch().First {
 		return 0
 	}
 	return p.Index
@@ -177,11 +177,11 @@ func (s *Syncs) askForSync() syncPoint {
 }
 
 func (s *Syncs) countSynced(goal syncPoint) (own bool, others int) {
-	if goal.Claim == 0 {
+	if goal.EpochNumber == 0 {
 		return false, 0
 	}
-	for _, m := range s.roster.members {
-		hasGoal := m.synced.Claim == goal.Claim && m.synced.Index >= goal.Index
+	for _, m := range s.memberList.members {
+		hasGoal := m.synced.EpochNumber == goal.EpochNumber && m.synced.Index >= goal.Index
 		if m.link != nil && (hasGoal || (goal.Index == 0 && s.core.View().IsCurrent(m.process))) {
 			others++
 		}

@@ -24,15 +24,15 @@ type Tier struct {
 }
 
 // admits reports whether a follower with a tier may copy from a primary with this one.
-func (t Tier) admits(follower Tier) bool {
-	if follower.Evicts && !t.Evicts {
+func (t Tier) admits(replica Tier) bool {
+	if replica.Evicts && !t.Evicts {
 		return false
 	}
-	return t.Name == "" || t.Name == follower.Name
+	return t.Name == "" || t.Name == replica.Name
 }
 
 // Tiers returns the tiers of the other members that hold keys or are about to, by their names.
-func (r *Roster) Tiers() map[string]Tier {
+func (r *MemberList) Tiers() map[string]Tier {
 	r.core.mu.Lock()
 	defer r.core.mu.Unlock()
 	tiers := map[string]Tier{}
@@ -82,18 +82,18 @@ func (r *Request) AnswerDelayed(reply []byte, wait func()) {
 
 var errEqualize = errors.New("it holds other keys than the primary")
 
-// RefillAll makes the other copies equal to the primary's, and returns when they are current again.
-func (t *Term) RefillAll(ctx context.Context) error {
+// FullSyncAll makes the other copies equal to the primary's, and returns when they are current again.
+func (t *Term) FullSyncAll(ctx context.Context) error {
 	l := t.lead
 	l.core.update(func() {
-		for _, f := range l.followers {
+		for _, f := range l.replicas {
 			if f.feed != nil {
 				l.loseFeed(f, errEqualize)
 			}
 		}
 	})
 	return l.core.awaitView(ctx, math.MaxInt64, func() bool {
-		return !l.HasAbsent() && !slices.ContainsFunc(slices.Collect(maps.Values(l.followers)), func(f *follower) bool { return !f.whole })
+		return !l.HasAbsent() && !slices.ContainsFunc(slices.Collect(maps.Values(l.replicas)), func(f *replicaState) bool { return !f.whole })
 	})
 }
 

@@ -18,10 +18,10 @@ import (
 // Views runs the rules of package view. The machine may be ahead of core.view, since a step is in force only after
 // its record has gone to the recorder. core.mu does not guard the recorder.
 type Views struct {
-	core    *core
-	roster  *Roster
-	session *session
-	reads   *Reads
+	core       *core
+	memberList *MemberList
+	session    *session
+	reads      *Reads
 
 	machine  *view.Machine  // nil before Open
 	ballot   *ballot.Ballot // nil until it is needed
@@ -78,7 +78,7 @@ func (v *Views) now() view.Time {
 // newMachine starts the rules from the record that the host had at its start.
 func (v *Views) newMachine() {
 	h := &v.core.host
-	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.core.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
+	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.core.config.Silence), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
 	c.Prompt, c.TakeoverAtStart = v.core.promptTime(), h.TakeoverAtStart
 	if h.TakeoverAfter < 0 {
 		c.TakeoverAfter = view.Never
@@ -146,7 +146,7 @@ func (v *Views) sendVotes() {
 	}
 	for _, message := range v.ballot.TakeMessages() {
 		text, _ := json.Marshal(vote{v.ballotOf, message.Encode()})
-		for _, m := range v.roster.members {
+		for _, m := range v.memberList.members {
 			if m.link != nil && uint64(m.received.ID) == message.To() {
 				m.link.Send(append([]byte{voteMessage}, text...), true)
 			}
@@ -186,7 +186,7 @@ func (v *Views) record() record {
 	if v.machine.View == nil {
 		return v.recorder.latest
 	}
-	v.reviewPlace()
+	v.reconcilePlace()
 	r := record{Version: recordVersion, Record: v.machine.DiskRecord(), Place: v.places.own}
 	if v.hasBallot() && r.Voted {
 		r.Ballot = v.ballot.State()
@@ -234,9 +234,9 @@ func (v *Views) SetLoaded(loaded bool) {
 func (v *Views) describeFounder(in *view.Input) {
 	in.Position = view.Position{Writes: uint64(v.core.host.Copy.Keys()), Time: v.newest}
 	in.Unshared = v.restored
-	in.Loaded = v.loaded.Load() && v.awaited() == "" && v.roster.find(v.mayBringView) == nil
+	in.Loaded = v.loaded.Load() && v.awaited() == "" && v.memberList.find(v.mayBringView) == nil
 	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.
-	joins := v.core.host.Merged && v.roster.find(func(m *member) bool { return m.received.View != nil }) != nil
+	joins := v.core.host.Merged && v.memberList.find(func(m *member) bool { return m.received.View != nil }) != nil
 	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins
 }
 
@@ -254,7 +254,7 @@ func (v *Views) mayBringView(m *member) bool {
 	if m.link != nil {
 		return m.ordered && m.received.Sent == 0 && !m.state.Light
 	}
-	return m.state.InView && time.Since(m.lostAt) < max(v.core.host.Patience, v.core.config.LinkTimeout)
+	return m.state.InView && time.Since(m.lostAt) < max(v.core.host.MaxRestartWait, v.core.config.LinkTimeout)
 }
 
 // A place is where a host was when the view last listed its process. A clone has another.
@@ -275,11 +275,11 @@ func newPlaces(stored place, h *Host) places {
 	return places{own: stored, moved: stored != place{} && (stored.Name != h.Name || readdressed)}
 }
 
-// reviewPlace also covers a network that has come up after this process.
-func (v *Views) reviewPlace() {
+// reconcilePlace also covers a network that has come up after this process.
+func (v *Views) reconcilePlace() {
 	p := &v.places
 	here := place{Name: v.core.host.Name}
-	for _, m := range v.roster.members {
+	for _, m := range v.memberList.members {
 		if m.link != nil && (here.IP != p.own.IP || here.IP == "") {
 			here.IP = m.localIP
 		}
@@ -295,9 +295,9 @@ func (v *Views) reviewPlace() {
 	p.moved = p.moved && here != p.own
 }
 
-// reviewAddresses returns view.Input.Moved and Vacated. Where a DNS name stands for all hosts, as for pods, the
+// reconcileAddresses returns view.Input.Moved and Vacated. Where a DNS name stands for all hosts, as for pods, the
 // platform says which addresses exist. A host whose old address is gone from that name has no original that still runs.
-func (v *Views) reviewAddresses() (moved bool, vacated []view.HostID) {
+func (v *Views) reconcileAddresses() (moved bool, vacated []view.HostID) {
 	p, latest := &v.places, v.machine.View
 	if v.core.host.Resolved == nil || latest == nil {
 		return p.moved, nil
@@ -317,7 +317,7 @@ func (v *Views) reviewAddresses() (moved bool, vacated []view.HostID) {
 			vacated = append(vacated, h.ID)
 		}
 	}
-	inherited := v.roster.find(func(m *member) bool {
+	inherited := v.memberList.find(func(m *member) bool {
 		return m.link != nil && m.received.ID != 0 && m.received.ID != v.machine.Host && hasIP(m.addrs, p.own.IP)
 	})
 	succeeds := p.own.Name == v.core.host.Name && (!slices.Contains(ips, p.own.IP) || inherited != nil)

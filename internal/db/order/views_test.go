@@ -17,12 +17,12 @@ import (
 
 type emptyCopy struct{ Copy }
 
-func (emptyCopy) Limit(int64, string)          {}
-func (emptyCopy) Keys() int                    { return 0 }
-func (emptyCopy) Size() int64                  { return 0 }
-func (emptyCopy) Fits(int64) error             { return cache.ErrMemory }
-func (emptyCopy) CheckGrowth() error           { return nil }
-func (emptyCopy) Export(*replica.Refill) error { return nil }
+func (emptyCopy) Limit(int64, string)            {}
+func (emptyCopy) Keys() int                      { return 0 }
+func (emptyCopy) Size() int64                    { return 0 }
+func (emptyCopy) Fits(int64) error               { return cache.ErrMemory }
+func (emptyCopy) CheckGrowth() error             { return nil }
+func (emptyCopy) Export(*replica.FullSync) error { return nil }
 
 type bulkLink struct{ fakeLink }
 
@@ -31,9 +31,9 @@ func (*bulkLink) Bulk(context.Context) (replica.Emit, func(bool) error) {
 }
 
 // newHost returns a member that has founded a view, or has read one.
-func newHost(stored []byte, save func([]byte) error) *Order {
+func newHost(stored []byte, save func([]byte) error) *Replicator {
 	o := newMember(Host{Record: stored, Save: save, MayFound: func() bool { return true }})
-	o.review()
+	o.reconcile()
 	return o
 }
 
@@ -51,7 +51,7 @@ func FuzzViews(f *testing.F) {
 		o.Linked(fakePeer{2}, new(bulkLink), new(State))
 		for _, message := range []string{a, b, c} {
 			o.Receive(2, message)
-			o.review()
+			o.reconcile()
 		}
 		if err := o.View().Check(); err != nil || !o.HasViews() {
 			t.Fatal(err)
@@ -111,7 +111,7 @@ func TestGroupOfAWriterThatOutlastsItsTerm(t *testing.T) {
 	o := newHost(nil, nil)
 	o.Executor.Enter()
 	o.Lead.endTerm()
-	o.gate.Lock()
+	o.commandLock.Lock()
 	o.Executor.Begin()
 	o.Executor.Append(&cache.Change{Op: cache.RemoveAll}, "")
 	if end := o.logEnd(); end != 0 {

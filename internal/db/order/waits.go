@@ -13,7 +13,7 @@ import (
 // The waits of clients that depend on several parts of the order.
 
 // AwaitRead is CommitRead for a caller that can wait.
-func (o *Order) AwaitRead(ctx context.Context, ticket uint64) error {
+func (o *Replicator) AwaitRead(ctx context.Context, ticket uint64) error {
 	if ticket == 0 {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (o *Order) AwaitRead(ctx context.Context, ticket uint64) error {
 }
 
 // AwaitWrites returns when all current copies have the writes that have run on this member.
-func (o *Order) AwaitWrites(ctx context.Context) error {
+func (o *Replicator) AwaitWrites(ctx context.Context) error {
 	ticket := o.Reads.UncommittedAny()
 	switch {
 	case ticket == 0 || !o.leading.Load(): // a forwarded write returns only then
@@ -41,7 +41,7 @@ func (o *Order) AwaitWrites(ctx context.Context) error {
 }
 
 // AwaitReplicas waits until so many Replicas have those writes, or ctx ends, and returns how many are known to.
-func (o *Order) AwaitReplicas(ctx context.Context, want int) int {
+func (o *Replicator) AwaitReplicas(ctx context.Context, want int) int {
 	if err := o.AwaitWrites(ctx); err != nil {
 		return 0
 	}
@@ -53,13 +53,13 @@ func (o *Order) AwaitReplicas(ctx context.Context, want int) int {
 
 // AwaitSynced waits until all answered writes are synced on so many other hosts, and with own on this one, or until ctx
 // ends. It returns where they are known to be.
-func (o *Order) AwaitSynced(ctx context.Context, own bool, others int) (isOwn bool, onOthers int) {
+func (o *Replicator) AwaitSynced(ctx context.Context, own bool, others int) (isOwn bool, onOthers int) {
 	if err := o.AwaitWrites(ctx); err != nil {
 		return false, 0
 	}
 	var goal syncPoint
 	o.awaitView(ctx, math.MaxInt64, func() bool {
-		if claim := o.View().Epoch().First; goal.Claim != claim || claim == 0 {
+		if epochNumber := o.View().Epoch().First; goal.EpochNumber != epochNumber || epochNumber == 0 {
 			goal = o.Syncs.askForSync()
 		}
 		isOwn, onOthers = o.Syncs.countSynced(goal)
@@ -71,7 +71,7 @@ func (o *Order) AwaitSynced(ctx context.Context, own bool, others int) (isOwn bo
 // Failover hands the role of the primary over, as Failovers.Failover does. If the caller names no successor, it first
 // waits for an empty write. A replica that has only just died holds that write up until it is no longer in sync, so it
 // cannot be chosen. The handover would have to wait for that replica anyway.
-func (o *Order) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
+func (o *Replicator) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
 	if to == 0 && (o.Reads.Current() || o.Reads.Relays()) {
 		barrierCtx, cancel := context.WithTimeout(ctx, o.config.LinkTimeout)
 		defer cancel()
@@ -81,7 +81,7 @@ func (o *Order) Failover(ctx context.Context, to view.HostID) (view.HostID, erro
 }
 
 // afterSync ends the waits for this host's disk.
-func (o *Order) afterSync(then *callbacks) {
+func (o *Replicator) afterSync(then *callbacks) {
 	if o.followed.whole {
 		o.Following.commitByPeers(then)
 		o.Following.acknowledge(false, then)
@@ -92,12 +92,12 @@ func (o *Order) afterSync(then *callbacks) {
 
 // awaitsMessage reports whether a client still waits for a message of a member. Of the calls only the last counts: the
 // replies to earlier ones have a segment behind them, or are those of blocked commands.
-func (o *Order) awaitsMessage(m *member) bool {
+func (o *Replicator) awaitsMessage(m *member) bool {
 	if m.link == nil || o.closed {
 		return false
 	}
-	if f := o.Lead.followers[m.process]; f != nil {
+	if f := o.Lead.replicas[m.process]; f != nil {
 		return f.awaited() && f.acked < o.Syncs.flushed
 	}
-	return m == o.Roster.primary && (o.Calls.sent[o.Calls.lastID] != nil || len(o.Reads.waiting) > 0)
+	return m == o.MemberList.primary && (o.Calls.sent[o.Calls.lastID] != nil || len(o.Reads.waiting) > 0)
 }

@@ -160,7 +160,7 @@ func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
 		if err := g.store.Save(); err != nil {
 			problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
 		}
-		if l.IsSpoke() && problem == "" {
+		if l.IsLightPeer() && problem == "" {
 			problem = g.confirmOnward(ctx, l)
 		}
 		for _, number := range numbers {
@@ -171,10 +171,10 @@ func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
 
 // confirmOnward is Confirm on behalf of a spoke, which has no links with the others. It returns what has failed.
 func (g *Gossip) confirmOnward(ctx context.Context, from *mesh.Link) (problem string) {
-	if g.mesh.Config().Spoke {
+	if g.mesh.Config().LightPeer {
 		return ""
 	}
-	others := slices.DeleteFunc(g.mesh.Roster().Links(), func(l *mesh.Link) bool { return !l.IsSpoke() || l == from })
+	others := slices.DeleteFunc(g.mesh.MemberList().Links(), func(l *mesh.Link) bool { return !l.IsLightPeer() || l == from })
 	if err := g.confirmWith(ctx, others); err != nil {
 		return err.Error()
 	}
@@ -189,7 +189,7 @@ func (g *Gossip) receiveStored(l *mesh.Link, p *mesh.Payload) error {
 
 // Confirm returns when each peer has stored this member's entries and passed them on, or has lost its link.
 func (g *Gossip) Confirm(ctx context.Context) error {
-	return g.confirmWith(ctx, g.mesh.Roster().Links())
+	return g.confirmWith(ctx, g.mesh.MemberList().Links())
 }
 
 func (g *Gossip) confirmWith(ctx context.Context, links []*mesh.Link) error {

@@ -23,7 +23,7 @@ func (g *Gossip) Report(settings map[string]cache.Setting) {
 		return
 	}
 	g.own = settings
-	for _, l := range g.mesh.Roster().Links() {
+	for _, l := range g.mesh.MemberList().Links() {
 		g.sendReport(l)
 	}
 }
@@ -56,7 +56,7 @@ func (g *Gossip) receiveReport(l *mesh.Link, p *mesh.Payload) error {
 func (g *Gossip) Differences() (list []cache.HostDifference) {
 	g.reporting.Lock()
 	defer g.reporting.Unlock()
-	for _, l := range g.mesh.Roster().Links() {
+	for _, l := range g.mesh.MemberList().Links() {
 		for _, name := range slices.Sorted(maps.Keys(g.own)) {
 			here := g.own[name]
 			there, reported := g.stateOf(l).reported[name]

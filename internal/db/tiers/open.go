@@ -25,7 +25,7 @@ import (
 
 // newTier returns a tier that has yet to be given its setting and to be run.
 func (t *Cluster) newTier() *backing.Tier {
-	return backing.NewTier(backing.Config{Order: t.Databases.Order, Now: t.Process.Now, Clock: &t.Process.Clock, Open: t.openBacked, MayWrite: t.hostsHaveTier,
+	return backing.NewTier(backing.Config{Replicator: t.Databases.Replicator, Now: t.Process.Now, Clock: &t.Process.Clock, Open: t.openBacked, MayWrite: t.hostsHaveTier,
 		Room: func() int64 {
 			room, _ := t.smallestRoom()
 			return room
@@ -61,7 +61,7 @@ func (t *Cluster) openBacked(region string) *backing.Database {
 func (t *Cluster) hostsHaveTier() bool {
 	state := t.state.Load()
 	lacks := func(other order.Tier) bool { return other.Name != state.Server.Name() }
-	return state.Stage != backing.Copying || !slices.ContainsFunc(slices.Collect(maps.Values(t.Databases.Order.Roster.Tiers())), lacks)
+	return state.Stage != backing.Copying || !slices.ContainsFunc(slices.Collect(maps.Values(t.Databases.Replicator.MemberList.Tiers())), lacks)
 }
 
 // connectTier returns a client that runs until stop. If a file is missing here, the status of the tier says so.
@@ -104,7 +104,7 @@ func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
 
 // Drain precedes a stop. The last host may have no files, which would keep the writes that no client has waited for.
 func (t *Cluster) Drain() {
-	if t.Databases.Order == nil {
+	if t.Databases.Replicator == nil {
 		return
 	}
 	limit := t.state.Load().Server.DrainTimeout
@@ -115,7 +115,7 @@ func (t *Cluster) Drain() {
 	ctx, cancel := context.WithTimeout(t.Process.Life, limit)
 	defer cancel()
 	for _, m := range t.Databases.Owner.Databases() {
-		if b := m.Backing(); b != nil && m.Order.Replicas() == 0 {
+		if b := m.Backing(); b != nil && m.Replicator.Replicas() == 0 {
 			b.Await(ctx, 0)
 		}
 	}

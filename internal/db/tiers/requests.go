@@ -30,7 +30,7 @@ func (t *Cluster) Ask(ctx context.Context, request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := t.Databases.Order
+	o := t.Databases.Replicator
 	if o == nil {
 		return nil, errors.New("this host has no database with Mode=ordered")
 	}

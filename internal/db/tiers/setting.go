@@ -154,7 +154,7 @@ func (t *Cluster) withOwnFiles(s backing.Setting) backing.Server {
 func (t *Cluster) Follow(ctx context.Context) {
 	changed, stop := t.Shared.Changes()
 	defer stop()
-	for t.Databases.Order != nil && ctx.Err() == nil {
+	for t.Databases.Replicator != nil && ctx.Err() == nil {
 		t.applyTier()
 		t.announceTier()
 		var again <-chan time.Time
@@ -197,7 +197,7 @@ func (t *Cluster) applyTier() {
 }
 
 func (t *Cluster) switchTier(next *tierState) {
-	gate := t.Databases.Order.Gate()
+	gate := t.Databases.Replicator.CommandLock()
 	gate.Lock()
 	defer gate.Unlock()
 	t.Databases.Creating.Lock()
@@ -205,7 +205,7 @@ func (t *Cluster) switchTier(next *tierState) {
 	last := t.state.Swap(next)
 	next.use(t.Process)
 	if next.client != nil && next.client != last.client { // it may have keys that light hosts know as absent
-		t.Databases.Order.Grants.RevokeGrants()
+		t.Databases.Replicator.Grants.RevokeGrants()
 	}
 	for _, m := range t.Databases.Owner.Databases() {
 		t.Give(m)
@@ -215,7 +215,7 @@ func (t *Cluster) switchTier(next *tierState) {
 }
 
 func (t *Cluster) announceTier() {
-	o := t.Databases.Order
+	o := t.Databases.Replicator
 	if o == nil {
 		return
 	}
@@ -241,7 +241,7 @@ func newTierOwner() string { return rand.Text() }
 func (t *Cluster) Give(m *hosted.Database) {
 	state := t.state.Load()
 	switch {
-	case m.Order == nil:
+	case m.Replicator == nil:
 	case m.OwnBacking != "":
 		m.SetBacking(m.OwnBacking, t.ownTiers[m.OwnBacking](), backing.On)
 	case state.tier != nil && state.Covers(m.Keys.Name):

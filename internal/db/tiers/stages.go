@@ -25,20 +25,20 @@ import (
 
 // A tierWork is that work for one setting in one term.
 type tierWork struct {
-	t     *Cluster
-	order *order.Order
-	term  *order.Term
-	state *tierState
+	t          *Cluster
+	replicator *order.Replicator
+	term       *order.Term
+	state      *tierState
 }
 
 // Steer runs until ctx ends.
 func (t *Cluster) Steer(ctx context.Context) {
-	o := t.Databases.Order
+	o := t.Databases.Replicator
 	for o != nil && ctx.Err() == nil {
 		state := t.state.Load()
-		var reviewed <-chan struct{}
+		var reconciled <-chan struct{}
 		if state.tier != nil {
-			reviewed = o.Changed()
+			reconciled = o.Changed()
 		}
 		if term := backing.CurrentTerm(o); term != nil && state.tier != nil {
 			tierWork{t, o, term, state}.run(ctx)
@@ -47,7 +47,7 @@ func (t *Cluster) Steer(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-state.replaced.Done():
-		case <-reviewed:
+		case <-reconciled:
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (w tierWork) openStored(ctx context.Context) error {
 
 // checkHosts fails while another host has not put the stage in force.
 func (w tierWork) checkHosts() error {
-	tiers := w.order.Roster.Tiers()
+	tiers := w.replicator.MemberList.Tiers()
 	for _, name := range slices.Sorted(maps.Keys(tiers)) {
 		switch t := tiers[name]; {
 		case t.Name != w.state.Server.Name() || t.Evicts:
@@ -214,7 +214,7 @@ func (w tierWork) endReturning(ctx context.Context) error {
 		return err
 	}
 	next := w.state.Setting
-	err := w.recall(ctx)
+	err := w.reload(ctx)
 	if errors.Is(err, backing.ErrNoRoom) {
 		next.Stage, next.Undone = backing.On, err.Error()
 		return w.t.publishTier(ctx, w.state, next)
@@ -231,19 +231,19 @@ func (w tierWork) endReturning(ctx context.Context) error {
 		return err
 	}
 	for _, m := range databases { // a copy may have a key that the tier has lost
-		w.order.Comparisons.Compare(w.t.Process.Life, m.Keys.Name) // it refills one that differs, and is repeated regularly
+		w.replicator.Comparisons.Compare(w.t.Process.Life, m.Keys.Name) // it refills one that differs, and is repeated regularly
 	}
 	return nil
 }
 
-func (w tierWork) recall(ctx context.Context) error {
+func (w tierWork) reload(ctx context.Context) error {
 	w.report(func(p *backing.Progress) { p.Keys, p.Waiting = 0, "" })
 	forced := w.state.Forced
 	if err := w.openStored(ctx); err != nil && (!forced || !errors.Is(err, masters.ErrSkipped)) {
 		return err
 	}
 	if forced { // each host holds other keys, and may lack the room for the primary's keys beside its own
-		if err := w.term.RefillAll(ctx); err != nil {
+		if err := w.term.FullSyncAll(ctx); err != nil {
 			return err
 		}
 	}
@@ -254,7 +254,7 @@ func (w tierWork) recall(ctx context.Context) error {
 			return hosted.ErrTierChanged
 		}
 		checkRoom := func() error { return w.t.Process.Limiter.CheckOrdered(m.Keys.Table.Role()) }
-		if err := b.Recall(ctx, w.term, forced, checkRoom, progress); err != nil {
+		if err := b.Reload(ctx, w.term, forced, checkRoom, progress); err != nil {
 			return err
 		}
 	}
@@ -272,17 +272,17 @@ func (w tierWork) awaitDisks(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
 	defer cancel()
 	others := 0
-	for _, h := range w.order.View().Hosts {
-		if h.Current && !h.Witness && !h.Ephemeral && h.ID != w.order.Self() {
+	for _, h := range w.replicator.View().Hosts {
+		if h.Current && !h.Witness && !h.Ephemeral && h.ID != w.replicator.Self() {
 			others++
 		}
 	}
-	w.order.AwaitSynced(ctx, true, others)
+	w.replicator.AwaitSynced(ctx, true, others)
 }
 
 // checkAllCurrent fails for a host that might take its part of the keys for all of them, once the tier is off.
 func (t *Cluster) checkAllCurrent() error {
-	for _, h := range t.Databases.Order.View().Hosts {
+	for _, h := range t.Databases.Replicator.View().Hosts {
 		if !h.Current && !h.Witness {
 			return fmt.Errorf("%s is no current copy", textfmt.Host(h.Name))
 		}

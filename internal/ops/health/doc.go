@@ -11,7 +11,7 @@
 //   - Samples. What shows only over time is measured by package history, which raises it by its code.
 //   - Series in Prometheus. contrib/prometheus/alerts.yml is generated from the rows.
 //
-// Each host sums up its problems in a [Report], and [Judge] makes one [Status] of the reports of all. That
+// Each host sums up its problems in a [Report], and [Evaluate] makes one [Status] of the reports of all. That
 // is the verdict of lateral status, mesh and top, of the dashboard, and of the metric lateral_healthy.
 //
 // Code decides by codes and fields, and never by a sentence. Where released builds send only a

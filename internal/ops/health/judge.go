@@ -12,8 +12,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Judge returns the verdict of a node. The first report is its own, and the others are those of its peers.
-func Judge(n *cache.Status, reports ...Report) Status {
+// Evaluate returns the verdict of a node. The first report is its own, and the others are those of its peers.
+func Evaluate(n *cache.Status, reports ...Report) Status {
 	cluster := Of(*n)
 	s := Status{Now: n.Now.UTC(), Hosts: hostsOf(n, reports), Databases: databasesOf(n), Problems: []Problem{}, Warnings: []Problem{}}
 	s.Survives = survivalOf(n, s.Hosts, reports...)

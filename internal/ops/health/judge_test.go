@@ -15,7 +15,7 @@ func TestCopyWithoutAVoteDoesNotTakeOver(t *testing.T) {
 		{Name: "a", State: cache.HostCurrent, Primary: true, Votes: true},
 		{Name: "b", State: cache.HostMissing},
 		{Name: "c", State: cache.HostCurrent, Ephemeral: true}}}
-	if s := orderSurvives(o); s.Hosts != 0 {
+	if s := databaseSurvival(o); s.Hosts != 0 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -34,7 +34,7 @@ func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
 		{[]cache.HostStatus{current, current, current, missing}, 1},
 	} {
 		primary := cache.HostStatus{Name: "a", State: cache.HostCurrent, Votes: true, Primary: true}
-		s := orderSurvives(&cache.OrderStatus{Hosts: append(c.others, primary)})
+		s := databaseSurvival(&cache.OrderStatus{Hosts: append(c.others, primary)})
 		if s.Hosts != c.want || strings.Contains(s.Text[0], "lateral takeover") != (c.want == 0) {
 			t.Errorf("beside %+v: %+v", c.others, s)
 		}

@@ -25,7 +25,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	// Only c582e3b has a primary without a list of hosts, and its ordered regions merge.
 	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
 	if listed {
-		s.limitTo(orderSurvives(n.Order))
+		s.limitTo(databaseSurvival(n.Order))
 	}
 	for _, x := range ExactRegions([]cache.Status{*n}) {
 		s.limitTo(Survival{Hosts: x.SurvivesHosts, Split: true, Text: []string{"The " + x.Summary() + "."}})
@@ -107,8 +107,8 @@ func primaryOf(o *cache.OrderStatus) string {
 	return textfmt.Host(o.Hosts[i].Name)
 }
 
-// orderSurvives follows the rules of package order/view.
-func orderSurvives(o *cache.OrderStatus) Survival {
+// databaseSurvival follows the rules of package order/view.
+func databaseSurvival(o *cache.OrderStatus) Survival {
 	votes := votesOf(o)
 	copies, heirs, primary := 0, 0, primaryOf(o)
 	for _, h := range o.Hosts {

@@ -4,8 +4,8 @@ package history
 
 import "lateral/internal/ops/health"
 
-// reportOfPulse is for peers of 513e499 and c582e3b, which send findings and no report.
-func reportOfPulse(peer string, p pulse) (r health.Report) {
+// reportOfLiveStatus is for peers of 513e499 and c582e3b, which send findings and no report.
+func reportOfLiveStatus(peer string, p liveStatus) (r health.Report) {
 	for _, f := range observedBy(peer, p.Findings) {
 		if c := health.Lookup(f.Kind); c.Sampled && !c.Relative {
 			f.addTo(&r)

@@ -31,24 +31,24 @@ const (
 
 // A request is what members ask each other, as JSON. Unknown fields are ignored.
 type request struct {
-	Pulse     bool     `json:"pulse,omitempty"`
-	Load      bool     `json:"load,omitempty"`   // with the pulse
-	Report    bool     `json:"report,omitempty"` // likewise
-	Checksums bool     `json:"checksums,omitempty"`
-	Query     *query   `json:"query,omitempty"`
-	Inquiry   *inquiry `json:"inquiry,omitempty"` // takes the place of all others
+	LiveStatus bool     `json:"pulse,omitempty"`
+	Load       bool     `json:"load,omitempty"`   // with the pulse
+	Report     bool     `json:"report,omitempty"` // likewise
+	Checksums  bool     `json:"checksums,omitempty"`
+	Query      *query   `json:"query,omitempty"`
+	Inquiry    *inquiry `json:"inquiry,omitempty"` // takes the place of all others
 
 	OnwardFrom cache.NodeID `json:"onward_from,omitempty"` // the spoke for which the receiver is to ask the others instead
 }
 
 type response struct {
-	Pulse     pulse             `json:"pulse,omitzero"`
-	Load      *Load             `json:"load,omitempty"`
-	Report    *health.Report    `json:"report,omitempty"`
-	Checksums map[string]string `json:"checksums,omitempty"` // by region
-	Reports   []report          `json:"reports,omitempty"`
-	Insight   *insight          `json:"insight,omitempty"`
-	Onward    []onwardAnswer    `json:"onward,omitempty"`
+	LiveStatus liveStatus        `json:"pulse,omitzero"`
+	Load       *Load             `json:"load,omitempty"`
+	Report     *health.Report    `json:"report,omitempty"`
+	Checksums  map[string]string `json:"checksums,omitempty"` // by region
+	Reports    []report          `json:"reports,omitempty"`
+	Insight    *insight          `json:"insight,omitempty"`
+	Onward     []onwardAnswer    `json:"onward,omitempty"`
 }
 
 // A query selects series over Points intervals of Step seconds.
@@ -135,7 +135,7 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 	case r.Inquiry != nil && asker <= role.Witness:
 		return nil, errWitness
 	case r.OnwardFrom != 0:
-		a.Onward = m.askSpokes(ctx, r)
+		a.Onward = m.askLightPeers(ctx, r)
 	case r.Inquiry != nil:
 		ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
 		defer cancel()
@@ -144,14 +144,14 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 			return nil, err
 		}
 		a.Insight = &in
-	case r.Pulse:
-		a.Pulse = m.pulse(m.source.Endpoints())
+	case r.LiveStatus:
+		a.LiveStatus = m.liveStatus(m.source.Endpoints())
 		if r.Load {
 			a.Load = m.load()
 		}
 		if r.Report {
 			st := m.nodeStatus()
-			a.Report = new(m.report(&st, a.Pulse))
+			a.Report = new(m.report(&st, a.LiveStatus))
 		}
 	case r.Checksums:
 		a.Checksums = m.checksums()

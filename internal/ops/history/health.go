@@ -26,16 +26,16 @@ type Health struct {
 	Notes    []string      `json:"notes"`    // members that are not included, and why
 }
 
-// A pulse is the present state of one member.
-type pulse struct {
+// A liveStatus is the present state of one member.
+type liveStatus struct {
 	Findings    []Finding     `json:"findings,omitempty"`
 	Delay       time.Duration `json:"delay,omitempty"`  // of its slowest link
 	Behind      time.Duration `json:"behind,omitempty"` // age of the stable time, which released versions show
 	Unconfirmed bool          `json:"unconfirmed,omitempty"`
 }
 
-// A peerPulse is the latest answer of a peer.
-type peerPulse struct {
+// A peerLiveStatus is the latest answer of a peer.
+type peerLiveStatus struct {
 	answer
 	name   string
 	at     time.Time
@@ -43,16 +43,16 @@ type peerPulse struct {
 }
 
 const (
-	// pulseWait is how long Health waits for peers. Later answers count for the next call, so
+	// liveStatusWait is how long Health waits for peers. Later answers count for the next call, so
 	// a slow member does not delay the news about itself.
-	pulseWait = 100 * time.Millisecond
-	// A peer is asked at most every pulseEvery plus pulsePerPeer for each member.
-	pulseEvery   = 200 * time.Millisecond
-	pulsePerPeer = 4 * time.Millisecond
+	liveStatusWait = 100 * time.Millisecond
+	// A peer is asked at most every liveStatusEvery plus liveStatusPerPeer for each member.
+	liveStatusEvery   = 200 * time.Millisecond
+	liveStatusPerPeer = 4 * time.Millisecond
 )
 
-// pulse reads the links now, and takes the conditions of counters from the latest samples.
-func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
+// liveStatus reads the links now, and takes the conditions of counters from the latest samples.
+func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 	for e, l := range links(endpoints) {
 		if !e.stalled(l) {
 			p.Delay = max(p.Delay, l.Delay)
@@ -85,7 +85,7 @@ func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
 
 // Sampled returns a code for each problem that this node has at present. It asks no peer.
 func (m *Monitor) Sampled() (codes []string) {
-	for _, f := range m.pulse(m.source.Endpoints()).Findings {
+	for _, f := range m.liveStatus(m.source.Endpoints()).Findings {
 		if f.Level > health.OK {
 			codes = append(codes, f.Kind)
 		}
@@ -93,8 +93,8 @@ func (m *Monitor) Sampled() (codes []string) {
 	return codes
 }
 
-// pollPulses asks the peers whenever Health wants it, with one open request to each at most.
-func (m *Monitor) pollPulses(ctx context.Context) {
+// pollLiveStatuses asks the peers whenever Health wants it, with one open request to each at most.
+func (m *Monitor) pollLiveStatuses(ctx context.Context) {
 	var rounds sync.WaitGroup
 	defer rounds.Wait()
 	for {
@@ -104,41 +104,41 @@ func (m *Monitor) pollPulses(ctx context.Context) {
 		case done := <-m.refresh:
 			rounds.Go(func() {
 				defer close(done)
-				m.askPulses(ctx)
+				m.askLiveStatuses(ctx)
 			})
 		}
 	}
 }
 
-var pulseRequest = request{Pulse: true, Load: true, Report: true}
+var liveStatusRequest = request{LiveStatus: true, Load: true, Report: true}
 
-// knownPulses returns those of the peers, and then those of the other spokes. It is called with Monitor.mu.
-func (m *Monitor) knownPulses() (list []*peerPulse) {
-	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
-		list = append(list, m.pulses[id])
+// knownLiveStatuses returns those of the peers, and then those of the other spokes. It is called with Monitor.mu.
+func (m *Monitor) knownLiveStatuses() (list []*peerLiveStatus) {
+	for _, id := range slices.Sorted(maps.Keys(m.liveStatuses)) {
+		list = append(list, m.liveStatuses[id])
 	}
 	return append(list, m.onward.list...)
 }
 
-func (m *Monitor) askPulses(ctx context.Context) {
+func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	peers := m.peers()
 	var all sync.WaitGroup
 	defer all.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	before := m.pulses
-	m.pulses = make(map[cache.NodeID]*peerPulse, len(peers))
-	interval := pulseEvery + time.Duration(m.clusterSize(peers)-1)*pulsePerPeer
+	before := m.liveStatuses
+	m.liveStatuses = make(map[cache.NodeID]*peerLiveStatus, len(peers))
+	interval := liveStatusEvery + time.Duration(m.clusterSize(peers)-1)*liveStatusPerPeer
 	if age := time.Since(m.onward.at); !m.onward.asking && age >= interval {
 		if age > 2*askTimeout {
 			m.onward.list = nil
 		}
 		m.onward.asking = true
-		all.Go(func() { m.askPulsesBeyond(ctx, peers) })
+		all.Go(func() { m.askLiveStatusesBeyond(ctx, peers) })
 	}
 	for _, p := range peers {
-		s := cmp.Or(before[p.Node], &peerPulse{name: p.Peer})
-		m.pulses[p.Node] = s
+		s := cmp.Or(before[p.Node], &peerLiveStatus{name: p.Peer})
+		m.liveStatuses[p.Node] = s
 		pause := interval
 		if keepsNoHistory(s.err) {
 			pause = backupEvery
@@ -150,7 +150,7 @@ func (m *Monitor) askPulses(ctx context.Context) {
 		}
 		s.asking = true
 		all.Go(func() {
-			a := p.ask(ctx, pulseRequest)
+			a := p.ask(ctx, liveStatusRequest)
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			s.answer, s.at, s.asking = a, time.Now(), false
@@ -158,10 +158,10 @@ func (m *Monitor) askPulses(ctx context.Context) {
 	}
 }
 
-// refreshPulses asks the peers, and waits a moment for their answers.
-func (m *Monitor) refreshPulses(ctx context.Context) {
+// refreshLiveStatuses asks the peers, and waits a moment for their answers.
+func (m *Monitor) refreshLiveStatuses(ctx context.Context) {
 	m.mu.Lock()
-	wait := pulseWait
+	wait := liveStatusWait
 	if time.Since(m.pulsed) > 2*askTimeout { // there are no recent answers to fall back on
 		wait = askTimeout / 2
 	}
@@ -183,17 +183,17 @@ func (m *Monitor) refreshPulses(ctx context.Context) {
 
 // Health merges the present state of this node and of all members that are linked with it.
 func (m *Monitor) Health(ctx context.Context) Health {
-	m.refreshPulses(ctx)
-	sum := m.pulse(m.source.Endpoints())
+	m.refreshLiveStatuses(ctx)
+	sum := m.liveStatus(m.source.Endpoints())
 	findings, absent := observedBy(m.name, sum.Findings), absences{}
 	var reports []health.Report
 	m.mu.Lock()
 	m.watched = time.Now()
-	for _, p := range m.knownPulses() {
+	for _, p := range m.knownLiveStatuses() {
 		absent.add(p.name, p.err)
 		reports = append(reports, p.reportOf(p.name))
-		findings = append(findings, observedBy(p.name, p.Pulse.Findings)...)
-		sum.Delay, sum.Unconfirmed = max(sum.Delay, p.Pulse.Delay), sum.Unconfirmed || p.Pulse.Unconfirmed
+		findings = append(findings, observedBy(p.name, p.LiveStatus.Findings)...)
+		sum.Delay, sum.Unconfirmed = max(sum.Delay, p.LiveStatus.Delay), sum.Unconfirmed || p.LiveStatus.Unconfirmed
 	}
 	replicas := m.replicas
 	m.mu.Unlock()
@@ -206,7 +206,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas, nouns), Findings: sum.Findings, Notes: absent.notes()}
 }
 
-func tiles(sum *pulse, members int, replicas comparison, nouns textfmt.Nouns) []health.Tile {
+func tiles(sum *liveStatus, members int, replicas comparison, nouns textfmt.Nouns) []health.Tile {
 	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
 	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Agreement", Headline: "In sync", Detail: "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
 	loss := health.Tile{Topic: health.TopicLoss, Title: "Loss", Headline: "Nothing lost", Detail: "no evictions, no dropped changes"}

@@ -99,11 +99,11 @@ func (r *recorder) operations() (perSecond float32) {
 
 // Loads returns those of this node, and of the linked nodes that report one.
 func (m *Monitor) Loads(ctx context.Context) []Load {
-	m.refreshPulses(ctx)
+	m.refreshLiveStatuses(ctx)
 	loads := []Load{*m.load()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, p := range m.knownPulses() {
+	for _, p := range m.knownLiveStatuses() {
 		if p.err != nil || p.Load == nil {
 			continue
 		}

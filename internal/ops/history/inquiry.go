@@ -100,7 +100,7 @@ func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in insight, er
 }
 
 // request adds the pulse, which is all that a release without inquiries answers.
-func (q *inquiry) request() request { return request{Pulse: true, Inquiry: q} }
+func (q *inquiry) request() request { return request{LiveStatus: true, Inquiry: q} }
 
 // noteEarlier gives the answers of such releases an error.
 func noteEarlier(answers []answer) []answer {

@@ -66,9 +66,9 @@ type Link struct {
 	Ask      func(ctx context.Context, request []byte) ([]byte, error)
 
 	// See spokes.go.
-	Spoke   bool         // the peer is one
-	Address string       // of the peer
-	HubOf   cache.NodeID // this node, if it is a spoke and the peer is its hub; else 0
+	LightPeer bool         // the peer is one
+	Address   string       // of the peer
+	HubOf     cache.NodeID // this node, if it is a spoke and the peer is its hub; else 0
 }
 
 // stalled reports whether a heartbeat is overdue. This shows a partition seconds before
@@ -106,21 +106,21 @@ type Monitor struct {
 	refresh   chan chan struct{}
 	ended     chan struct{}
 
-	mu       sync.Mutex // guards the fields below
-	store    *store
-	journal  journal
-	recorder recorder
-	copies   map[string]*backup
-	pulses   map[cache.NodeID]*peerPulse
-	onward   onwardPulses
-	watched  time.Time // of the last call of Health
-	judged   time.Time // of the last call of Status
-	reasons  func(*cache.Status) []cache.Reason
-	pulsed   time.Time // of the last call of refreshPulses
-	replicas comparison
-	clients  func() (n int, served bool) // may be nil
-	own      *Load                       // as of ownAt
-	ownAt    time.Time
+	mu           sync.Mutex // guards the fields below
+	store        *store
+	journal      journal
+	recorder     recorder
+	copies       map[string]*backup
+	liveStatuses map[cache.NodeID]*peerLiveStatus
+	onward       onwardLiveStatuses
+	watched      time.Time // of the last call of Health
+	judged       time.Time // of the last call of Status
+	reasons      func(*cache.Status) []cache.Reason
+	pulsed       time.Time // of the last call of refreshLiveStatuses
+	replicas     comparison
+	clients      func() (n int, served bool) // may be nil
+	own          *Load                       // as of ownAt
+	ownAt        time.Time
 
 	listClients func(most int) any // may be nil
 }
@@ -130,7 +130,7 @@ func New(name, version string, source Source) *Monitor {
 	m := &Monitor{name: name, source: source, store: newStore(12, 1250), recorder: newRecorder(),
 		querying: make(chan struct{}, 1), scanning: make(chan struct{}, 1), refresh: make(chan chan struct{}), ended: make(chan struct{}),
 		inquiring: make(chan struct{}, 1), sampling: make(chan struct{}, 1),
-		copies: map[string]*backup{}, pulses: map[cache.NodeID]*peerPulse{}, judging: make(chan struct{}, 1), reasons: health.Reasons}
+		copies: map[string]*backup{}, liveStatuses: map[cache.NodeID]*peerLiveStatus{}, judging: make(chan struct{}, 1), reasons: health.Reasons}
 	m.Mark("started, version " + version)
 	return m
 }
@@ -140,7 +140,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	defer close(m.ended)
 	var all sync.WaitGroup
 	defer all.Wait()
-	all.Go(func() { m.pollPulses(ctx) })
+	all.Go(func() { m.pollLiveStatuses(ctx) })
 	all.Go(func() { m.maintain(ctx) })
 	next := time.NewTimer(0)
 	defer next.Stop()

@@ -124,7 +124,7 @@ func TestReplicasDiffer(t *testing.T) {
 	}{{"a", 0, 0}, {"b", 0, 0}, {"c", 0, 0}, {"c", 1, 1}, {"c", 1, 1}, {"d", 1, 1}, {"a", 1, 0}} {
 		b.sum, m.watched = step.sum, time.Now()
 		m.compareReplicas(t.Context())
-		if got := m.pulse(nil).Findings; a.verified != step.verified || len(got) != step.differ {
+		if got := m.liveStatus(nil).Findings; a.verified != step.verified || len(got) != step.differ {
 			t.Errorf("round %d: verified %d times, %+v", i, a.verified, got)
 		}
 	}
@@ -206,7 +206,7 @@ func TestExactRegionOnTheMeshTile(t *testing.T) {
 			f.now = f.now.Add(time.Second)
 			m.record()
 		}
-		p := m.pulse(nil)
+		p := m.liveStatus(nil)
 		p.Findings = mergeFindings(observedBy("a", p.Findings), textfmt.JCS)
 		if got := tiles(&p, 2, m.replicas, textfmt.JCS)[0]; got.Headline != c.want {
 			t.Errorf("step %d: %+v, want %s", i, got, c.want)

@@ -15,8 +15,8 @@ import (
 // Spokes have no links with each other (package mesh), so one asks the others through its hub, in a single request.
 
 const (
-	// otherSpokes stands for all of them when the hub does not answer.
-	otherSpokes = "the other light hosts"
+	// otherLightPeers stands for all of them when the hub does not answer.
+	otherLightPeers = "the other light hosts"
 	// maxOnwardBytes leaves room in the frame of the hub's answer.
 	maxOnwardBytes = 3 << 20
 	// onwardSlack is how much longer than the hub a spoke waits.
@@ -34,15 +34,15 @@ type onwardAnswer struct {
 	Overdue  bool            `json:"overdue,omitempty"`
 }
 
-// askSpokes is the hub's part.
-func (m *Monitor) askSpokes(ctx context.Context, r request) (out []onwardAnswer) {
-	spokes := slices.DeleteFunc(m.peers(), func(p peer) bool { return !p.Spoke || p.Node == r.OnwardFrom })
+// askLightPeers is the hub's part.
+func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []onwardAnswer) {
+	lightPeers := slices.DeleteFunc(m.peers(), func(p peer) bool { return !p.LightPeer || p.Node == r.OnwardFrom })
 	r.OnwardFrom = 0
 	room := maxOnwardBytes
-	for i, a := range askAll(ctx, spokes, r) {
-		o := onwardAnswer{Peer: spokes[i].Peer, Node: spokes[i].Node, Overdue: a.overdue}
+	for i, a := range askAll(ctx, lightPeers, r) {
+		o := onwardAnswer{Peer: lightPeers[i].Peer, Node: lightPeers[i].Node, Overdue: a.overdue}
 		if a.Report != nil {
-			a.Report.Host.Address = spokes[i].Address
+			a.Report.Host.Address = lightPeers[i].Address
 		}
 		data, err := json.Marshal(a.response)
 		switch {
@@ -79,7 +79,7 @@ func (m *Monitor) askBeyond(ctx context.Context, linked []peer, r request) (peer
 	r.OnwardFrom = linked[hub].HubOf
 	all := linked[hub].ask(ctx, r)
 	if all.err != nil {
-		return []peer{{Link: &Link{Peer: otherSpokes}}}, []answer{{err: all.err}}
+		return []peer{{Link: &Link{Peer: otherLightPeers}}}, []answer{{err: all.err}}
 	}
 	for _, o := range all.Onward {
 		if !slices.ContainsFunc(linked, func(p peer) bool { return p.Node == o.Node }) {
@@ -101,20 +101,20 @@ func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]p
 // clusterSize counts this node, its peers, and the other spokes as of the last request.
 func (m *Monitor) clusterSize(linked []peer) int { return 1 + len(linked) + int(m.beyond.Load()) }
 
-// askPulsesBeyond replaces the pulses of the other spokes.
-func (m *Monitor) askPulsesBeyond(ctx context.Context, linked []peer) {
-	peers, answers := m.askBeyond(ctx, linked, pulseRequest)
+// askLiveStatusesBeyond replaces the pulses of the other spokes.
+func (m *Monitor) askLiveStatusesBeyond(ctx context.Context, linked []peer) {
+	peers, answers := m.askBeyond(ctx, linked, liveStatusRequest)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.onward = onwardPulses{at: time.Now()}
+	m.onward = onwardLiveStatuses{at: time.Now()}
 	for i, p := range peers {
-		m.onward.list = append(m.onward.list, &peerPulse{answer: answers[i], name: p.Peer, at: m.onward.at})
+		m.onward.list = append(m.onward.list, &peerLiveStatus{answer: answers[i], name: p.Peer, at: m.onward.at})
 	}
 }
 
-// onwardPulses are the latest answers of the other spokes.
-type onwardPulses struct {
-	list   []*peerPulse
+// onwardLiveStatuses are the latest answers of the other spokes.
+type onwardLiveStatuses struct {
+	list   []*peerLiveStatus
 	at     time.Time
 	asking bool
 }

@@ -36,7 +36,7 @@ func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, 
 		return health.Status{}, err
 	}
 	defer release()
-	peers, answers := ask(ctx, m.peers(), request{Pulse: true, Report: true})
+	peers, answers := ask(ctx, m.peers(), request{LiveStatus: true, Report: true})
 	var reports []health.Report
 	for i, a := range answers {
 		reports = append(reports, a.reportOf(peers[i].Peer))
@@ -45,11 +45,11 @@ func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, 
 	m.judged = time.Now()
 	m.mu.Unlock()
 	st := m.nodeStatus()
-	return m.judge(&st, m.pulse(m.source.Endpoints()), reports), ctx.Err()
+	return m.judge(&st, m.liveStatus(m.source.Endpoints()), reports), ctx.Err()
 }
 
-func (m *Monitor) judge(st *cache.Status, own pulse, peers []health.Report) health.Status {
-	return health.Judge(st, append([]health.Report{m.report(st, own)}, peers...)...)
+func (m *Monitor) judge(st *cache.Status, own liveStatus, peers []health.Report) health.Status {
+	return health.Evaluate(st, append([]health.Report{m.report(st, own)}, peers...)...)
 }
 
 func (m *Monitor) nodeStatus() cache.Status {
@@ -67,7 +67,7 @@ func (m *Monitor) UseReasons(reasons func(*cache.Status) []cache.Reason) {
 }
 
 // report returns this node's part of the verdict.
-func (m *Monitor) report(st *cache.Status, p pulse) health.Report {
+func (m *Monitor) report(st *cache.Status, p liveStatus) health.Report {
 	m.mu.Lock()
 	reasons, clients := m.reasons, m.clients
 	m.mu.Unlock()
@@ -108,7 +108,7 @@ func (a *answer) reportOf(peer string) (r health.Report) {
 		r = *a.Report
 		r.Problems, r.Warnings = r.Problems[:min(len(r.Problems), maxProblems)], r.Warnings[:min(len(r.Warnings), maxProblems)]
 	default:
-		r = reportOfPulse(peer, a.Pulse)
+		r = reportOfLiveStatus(peer, a.LiveStatus)
 	}
 	r.Host.Name = peer // a peer reports on itself alone
 	return r

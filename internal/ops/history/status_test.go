@@ -116,7 +116,7 @@ var hostFaults = []struct {
 	}},
 }
 
-func (s site) mend(host int) {
+func (s site) repair(host int) {
 	s.Heal()
 	s.Delay(host, s.others(host)[0], testcluster.Hop)
 	s.ahead[host].Store(0)
@@ -139,7 +139,7 @@ func TestStatusNamesTheFaultyHost(t *testing.T) {
 					if st := s.status(observer); !strings.Contains(st.Summary, name) {
 						s.T.Errorf("after ten seconds the first problem is not about %s: %+v", name, st.Problems)
 					}
-					s.mend(x.faulty)
+					s.repair(x.faulty)
 					s.awaitHealthy()
 				})
 			})

@@ -12,23 +12,23 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// An Order is the order of the ordered regions as a service of this host sees it.
-type Order struct {
+// An Replication is the order of the ordered regions as a service of this host sees it.
+type Replication struct {
 	Service string `json:"service"`
 	cache.OrderStatus
 }
 
-func orders(nodes []cache.Status) (all []Order) {
+func replications(nodes []cache.Status) (all []Replication) {
 	for _, n := range nodes {
 		if n.Order != nil {
-			all = append(all, Order{n.Service, *n.Order})
+			all = append(all, Replication{n.Service, *n.Order})
 		}
 	}
 	return all
 }
 
-// printOrders prints the primary and the partitions, once where services agree. A problem is a fault.
-func printOrders(s *console.Screen, all []Order) {
+// printReplications prints the primary and the partitions, once where services agree. A problem is a fault.
+func printReplications(s *console.Screen, all []Replication) {
 	var primaries []string
 	var partitions []cache.Partition
 	for _, o := range all {

@@ -19,7 +19,7 @@ func TestOrdersArePrintedOnce(t *testing.T) {
 		return &cache.OrderStatus{Primary: "a/app.LTCP", Partitions: []cache.Partition{p}}
 	}
 	var out strings.Builder
-	printOrders(&console.Screen{Writer: &out}, orders([]cache.Status{
+	printReplications(&console.Screen{Writer: &out}, replications([]cache.Status{
 		{Service: "app", Order: order(0)}, {Service: "cache"}, {Service: "worker", Order: order(time.Second)}}))
 	want := `ordered regions of app: the primary is a/app.LTCP
 2026-01-02 03:05:05: a partition from b/app.LTCP ended after 1m0s; 3 keys were written on both sides

@@ -68,7 +68,7 @@ func Print(s *console.Screen, r *Report) {
 		printReplicated(s, r)
 	}
 	if !r.alone {
-		printOrders(s, r.Order)
+		printReplications(s, r.Replication)
 	}
 	printNotes(s, r)
 	for _, f := range r.Faults {

@@ -19,13 +19,13 @@ import (
 // the JSON of lateral mesh.
 type Report struct {
 	cache.MeshStatus
-	Healthy    bool           `json:"healthy"`                // as Status has it
-	Wanted     int            `json:"nodes_wanted,omitempty"` // --nodes
-	Services   []Service      `json:"services"`               // that were asked
-	Groups     []Group        `json:"groups"`
-	Replicated []Replicated   `json:"seen"` // of each endpoint of this host
-	Exact      []health.Exact `json:"exact,omitempty"`
-	Order      []Order        `json:"order,omitempty"` // of each service with ordered regions
+	Healthy     bool           `json:"healthy"`                // as Status has it
+	Wanted      int            `json:"nodes_wanted,omitempty"` // --nodes
+	Services    []Service      `json:"services"`               // that were asked
+	Groups      []Group        `json:"groups"`
+	Replicated  []Replicated   `json:"seen"` // of each endpoint of this host
+	Exact       []health.Exact `json:"exact,omitempty"`
+	Replication []Replication  `json:"order,omitempty"` // of each service with ordered regions
 
 	Problems []health.Problem `json:"problems,omitempty"` // all that the status of the services shows
 
@@ -94,7 +94,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)
-	r.Order, r.Nouns = orders(nodes), health.NounsOf(nodes...)
+	r.Replication, r.Nouns = replications(nodes), health.NounsOf(nodes...)
 	r.alone = AllStandalone(nodes)
 	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)

@@ -12,8 +12,8 @@ import (
 	"lateral/web"
 )
 
-// Judge asks the services for their verdicts, which cover the other hosts too, and joins them in Status.
-func (r *Report) Judge(ctx context.Context) {
+// Evaluate asks the services for their verdicts, which cover the other hosts too, and joins them in Status.
+func (r *Report) Evaluate(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	verdicts, errs := make([]health.Status, len(r.answers)), make([]error, len(r.answers))
@@ -43,7 +43,7 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 	defer a.Client.Close()
 	verdict, err := a.Client.Cluster(ctx)
 	if errors.Is(err, web.ErrRequest) { // it lacks the route
-		return health.Judge(&a.Status, health.ReportOf(&a.Status, health.Reasons(&a.Status))), nil
+		return health.Evaluate(&a.Status, health.ReportOf(&a.Status, health.Reasons(&a.Status))), nil
 	}
 	return verdict, err
 }

@@ -112,7 +112,7 @@ func parseSeconds(arg []byte, now int64) (time.Duration, error) {
 	case ms >= float64(math.MaxInt64-now):
 		return 0, errLongTimeout
 	}
-	return time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond, nil
+	return time.Duration(min(ms, keyspace.MaxTTL)) * time.Millisecond, nil
 }
 
 // ParseMilliseconds reads a timeout, or returns Redis's error.
@@ -126,7 +126,7 @@ func ParseMilliseconds(arg []byte) (time.Duration, error) {
 	case ms > math.MaxInt64-time.Now().UnixMilli():
 		return 0, errLongTimeout
 	}
-	return time.Duration(min(ms, keyspace.MaxLifetime)) * time.Millisecond, nil
+	return time.Duration(min(ms, keyspace.MaxTTL)) * time.Millisecond, nil
 }
 
 // span turns the inclusive indexes of Redis, which count from the end if negative, into the

@@ -239,7 +239,7 @@ func runBitOp(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 		longest = max(longest, len(operands[i]))
 	}
-	if err := ks.ClaimToStore(2*longest, longest); err != nil { // the result, and its copy behind the key
+	if err := ks.ReserveToStore(2*longest, longest); err != nil { // the result, and its copy behind the key
 		return err
 	}
 	result := append(make([]byte, 0, longest), operands[0]...)

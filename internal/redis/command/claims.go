@@ -18,8 +18,8 @@ const (
 	keyBytes    = 16  // a key in the result of KEYS
 )
 
-// claimEvery is after how many short items a result of unknown length renews its claim.
-const claimEvery = 1 << 16
+// reserveEvery is after how many short items a result of unknown length renews its claim.
+const reserveEvery = 1 << 16
 
 // storedBytes returns what it takes to store so many members, whose names and values have a size: the collection, and
 // its operations.
@@ -47,10 +47,10 @@ func storeResult(ks *keyspace.Session, w *wire.Writer, key []byte, kind collecti
 	for _, all := range sources {
 		count, size = count+all.Len(), size+textsOf(all, all.Len())
 	}
-	err := ks.ClaimToStore(storedBytes(kind, count, size), size)
+	err := ks.ReserveToStore(storedBytes(kind, count, size), size)
 	if err != nil {
 		count, size = measure(members)
-		err = ks.ClaimToStore(storedBytes(kind, count, size), size)
+		err = ks.ReserveToStore(storedBytes(kind, count, size), size)
 	}
 	if err != nil {
 		return err
@@ -74,10 +74,10 @@ func measure(members iter.Seq[collection.Member]) (count, size int) {
 	return count, size
 }
 
-// claimPops precedes the removal of so many members for a reply, each of which is listed, copied and written.
-func claimPops(ks *keyspace.Session, all *collection.Collection, count int) error {
+// reserveForPops precedes the removal of so many members for a reply, each of which is listed, copied and written.
+func reserveForPops(ks *keyspace.Session, all *collection.Collection, count int) error {
 	const perMember = 2*listedBytes + mappedBytes
-	return ks.Claim(count*perMember + (1+wire.ReplyCopies)*textsOf(all, count))
+	return ks.Reserve(count*perMember + (1+wire.ReplyCopies)*textsOf(all, count))
 }
 
 // writeEach ends a reply with members of a collection that never changes, which have about a size.

@@ -40,7 +40,7 @@ func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspa
 	if t.from == "" {
 		stored = len(v.Raw().Bytes)
 	}
-	if err := ks.ClaimToStore(len(v.Raw().Bytes)+stored, stored); err != nil { // a string is stored together with its key, and may go to the files
+	if err := ks.ReserveToStore(len(v.Raw().Bytes)+stored, stored); err != nil { // a string is stored together with its key, and may go to the files
 		return err
 	}
 	err := ks.Copy(v, to, t.to, t.from == "")

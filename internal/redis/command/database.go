@@ -35,8 +35,8 @@ func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
 		if matches {
 			found++
 		}
-		if matches && found%claimEvery == 0 {
-			err = ks.Claim(found * keyBytes)
+		if matches && found%reserveEvery == 0 {
+			err = ks.Reserve(found * keyBytes)
 		}
 		return matches
 	})
@@ -77,7 +77,7 @@ func runScan(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	if o.count > keyspace.ManyKeys {
-		err = ks.Claim(min(o.count, ks.Len()) * listedBytes)
+		err = ks.Reserve(min(o.count, ks.Len()) * listedBytes)
 	}
 	if err != nil {
 		return err

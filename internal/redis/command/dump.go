@@ -103,11 +103,11 @@ type restoration struct {
 }
 
 func parseRestoration(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, absolute bool) (it restoration, err error) {
-	lifetime, err := ParseInt(args[2])
+	ttl, err := ParseInt(args[2])
 	if err != nil {
 		return it, err
 	}
-	if lifetime < 0 {
+	if ttl < 0 {
 		return it, wire.Error("ERR Invalid TTL value, must be >= 0")
 	}
 	const memberCost = 25 // as a region counts it
@@ -128,14 +128,14 @@ func parseRestoration(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, 
 		}
 		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
 	case err == nil && it.value.Kind == rdb.String:
-		err = ks.ClaimToStore(it.value.Size(0), it.value.Size(0))
+		err = ks.ReserveToStore(it.value.Size(0), it.value.Size(0))
 	case err == nil:
-		err = ks.ClaimToStore(collectionCopies*it.value.Size(memberCost), it.value.Size(0))
+		err = ks.ReserveToStore(collectionCopies*it.value.Size(memberCost), it.value.Size(0))
 	}
-	if err != nil || lifetime == 0 {
+	if err != nil || ttl == 0 {
 		return it, err
 	}
-	it.deadline, err = deadlineOf(r, lifetime, milliseconds, absolute)
+	it.deadline, err = deadlineOf(r, ttl, milliseconds, absolute)
 	return it, err
 }
 

@@ -59,8 +59,8 @@ func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err 
 	if !distinct {
 		return cache.Value{}, false, errBadData
 	}
-	if e.HasLifetimes() {
-		err = r.CheckExtension(keyspace.FieldLifetimes)
+	if e.HasTTLs() {
+		err = r.CheckExtension(keyspace.FieldTTLs)
 	}
 	return e.Value(), e.Len() > 0, err
 }

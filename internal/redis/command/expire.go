@@ -163,7 +163,7 @@ func (c expireCondition) allows(current, next int64) bool {
 // ownDeadline returns that of a value, or 0. The region's default lifetime counts as none.
 func ownDeadline(v *keyspace.Value) int64 {
 	deadline, expires := v.Deadline()
-	if !expires || !v.HasOwnLifetime() {
+	if !expires || !v.HasOwnTTL() {
 		return 0
 	}
 	return deadline
@@ -172,7 +172,7 @@ func ownDeadline(v *keyspace.Value) int64 {
 func runPersist(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	applied := false
 	err := ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
-		applied = old.Found() && old.HasOwnLifetime()
+		applied = old.Found() && old.HasOwnTTL()
 		if !applied {
 			return keyspace.Change{}, nil
 		}

@@ -308,7 +308,7 @@ func (s *geoSearch) find(ks *keyspace.Session, places []foundPlace) ([]foundPlac
 	}
 	for place := range s.eachInside {
 		if len(places) == cap(places) { // the quarters by which append grows it would leave four times its size as garbage
-			if err := ks.Claim(len(places) * placeBytes); err != nil {
+			if err := ks.Reserve(len(places) * placeBytes); err != nil {
 				return nil, err
 			}
 			places = slices.Grow(places, len(places))

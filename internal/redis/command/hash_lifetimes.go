@@ -15,7 +15,7 @@ import (
 
 const fieldsUsage = "FIELDS n field [field …]"
 
-var fieldLifetimeCommands = []Command{
+var fieldTTLCommands = []Command{
 	{Name: "HEXPIRE", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: seconds}.runOnFields,
 		Usage: "key seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "gives fields a lifetime"},
 	{Name: "HPEXPIRE", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds}.runOnFields,
@@ -42,7 +42,7 @@ func firstCountedField(args [][]byte) []byte { return args[4] }
 // What these commands answer for each field.
 const (
 	noField      = -2
-	noLifetime   = -1
+	noTTL        = -1
 	fieldSkipped = 0
 	fieldChanged = 1
 	fieldRemoved = 2
@@ -99,7 +99,7 @@ func (end fieldEnd) check(r keyspace.RegionAt) error {
 	if end.over {
 		return nil
 	}
-	return r.CheckExtension(keyspace.FieldLifetimes)
+	return r.CheckExtension(keyspace.FieldTTLs)
 }
 
 func (end fieldEnd) event() string {
@@ -180,7 +180,7 @@ func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte
 			case !found:
 				w.Int(noField)
 			case deadline == 0:
-				w.Int(noLifetime)
+				w.Int(noTTL)
 			default:
 				w.Int((max(deadline-base, 1) + e.unit - 1) / e.unit) // rounded up, unlike that of a key
 			}
@@ -198,7 +198,7 @@ func runHPersist(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 
 func persistField(e *collection.Edit, name string) int8 {
 	if e.Deadline(name) == 0 {
-		return noLifetime
+		return noTTL
 	}
 	e.SetDeadline(name, 0)
 	return fieldChanged

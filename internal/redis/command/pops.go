@@ -111,7 +111,7 @@ func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end colle
 		return popped{}, nil
 	}
 	if !e.IsPlain() { // each member needs a change of its own
-		if err := claimPops(ks, e.Base(), count); err != nil {
+		if err := reserveForPops(ks, e.Base(), count); err != nil {
 			return popped{}, err
 		}
 	}

@@ -63,14 +63,14 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if writes && cmd.ReadsSeveral(args) && r.Session.MayFetch() {
 		r.requireWritable(cmd, args)
 	}
-	r.Session.BeginClaims()
+	r.Session.BeginReservations()
 	var err error
 	if cmd.Run != nil {
 		err = cmd.Run(r.Session, w, args)
 	} else {
 		err = cmd.Control(r, w, args)
 	}
-	r.Session.EndClaims()
+	r.Session.EndReservations()
 	if unread := keyspace.TakeReadError(r.Session); unread != nil {
 		err = unread
 	}

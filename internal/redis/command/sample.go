@@ -34,7 +34,7 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		if err != nil && all.Len() > 0 { // as Redis, which checks the options last
 			return err
 		}
-		if err := ks.Claim(min(o.count, all.Len()) * 2 * listedBytes); err != nil { // the members, and their words
+		if err := ks.Reserve(min(o.count, all.Len()) * 2 * listedBytes); err != nil { // the members, and their words
 			return err
 		}
 		var found []collection.Member
@@ -92,7 +92,7 @@ func randomMembers(kind collection.Kind, withValues string) Func {
 		if err != nil {
 			return err
 		}
-		if err := ks.Claim(max(min(n, all.Len()), -n) * (listedBytes + mappedBytes/2)); err != nil {
+		if err := ks.Reserve(max(min(n, all.Len()), -n) * (listedBytes + mappedBytes/2)); err != nil {
 			return err
 		}
 		picked := pick(all, n)

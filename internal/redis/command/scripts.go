@@ -122,7 +122,7 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 		host.reply = wire.Writer{B: host.reply.B[:0], Failed: w.Failed, Limit: w.Limit, Admit: w.Admit}
 		host.run.Prepare(sc, host, keys, argv)
 		if ks.Keyspace().Budget().Measured() {
-			host.run.Heap, host.reply.Admit = ks, host.claim
+			host.run.Heap, host.reply.Admit = ks, host.reserve
 		}
 	}
 	prepare() // outside the gate
@@ -146,8 +146,8 @@ func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 	if e.readOnly {
 		return wire.Error("ERR Can not execute a script with write flag using *_ro command.")
 	}
-	if ks.Turn.Held() && ks.Turn.NeedsReplicas() {
-		if err := ks.Turn.CheckReplicas(); err != nil {
+	if ks.WritePermit.Held() && ks.WritePermit.NeedsReplicas() {
+		if err := ks.WritePermit.CheckReplicas(); err != nil {
 			return err
 		}
 	}
@@ -181,13 +181,13 @@ type scriptHost struct {
 	declared bool                 // it has flags, by which the memory was checked before it began
 	wrote    bool                 // a command that may write has been admitted
 	reply    wire.Writer          // of the last command
-	claim    func(size int) error // admitReply, bound once
+	reserve  func(size int) error // admitReply, bound once
 }
 
 // scriptHosts spares a short script most of its garbage.
 var scriptHosts = sync.Pool{New: func() any {
 	h := new(scriptHost)
-	h.claim = h.admitReply
+	h.reserve = h.admitReply
 	return h
 }}
 
@@ -195,7 +195,7 @@ var scriptHosts = sync.Pool{New: func() any {
 func (h *scriptHost) release() {
 	const keptReply = 16 << 10
 	reply := h.reply.B
-	*h = scriptHost{claim: h.claim}
+	*h = scriptHost{reserve: h.reserve}
 	if cap(reply) <= keptReply {
 		h.reply.B = reply
 	}
@@ -234,7 +234,7 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 }
 
 // admitReply claims one buffer, since the reply to a command of a script stays on this host.
-func (h *scriptHost) admitReply(size int) error { return h.runner.Session.Claim(size) }
+func (h *scriptHost) admitReply(size int) error { return h.runner.Session.Reserve(size) }
 
 func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	switch {

@@ -55,8 +55,8 @@ func (op setOperation) of(sets []*collection.Collection) iter.Seq[collection.Mem
 // product, so the names of more sets are merged in a map.
 const fewSets = 8
 
-// claimMerging precedes the use of op.of.
-func (op setOperation) claimMerging(ks *keyspace.Session, sets []*collection.Collection) error {
+// reserveForMerge precedes the use of op.of.
+func (op setOperation) reserveForMerge(ks *keyspace.Session, sets []*collection.Collection) error {
 	if op == intersection || len(sets) <= fewSets {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (op setOperation) claimMerging(ks *keyspace.Session, sets []*collection.Col
 	for _, set := range sets {
 		names += set.Len()
 	}
-	return ks.Claim(names * mappedBytes)
+	return ks.Reserve(names * mappedBytes)
 }
 
 func anyHas(sets []*collection.Collection, name string) bool {
@@ -128,7 +128,7 @@ func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]
 	if err != nil {
 		return err
 	}
-	if err := op.claimMerging(ks, sets); err != nil {
+	if err := op.reserveForMerge(ks, sets); err != nil {
 		return err
 	}
 	var listed []collection.Member
@@ -153,7 +153,7 @@ func (op setOperation) storeSets(event string) Func {
 		if err != nil {
 			return err
 		}
-		if err := op.claimMerging(ks, sets); err != nil {
+		if err := op.reserveForMerge(ks, sets); err != nil {
 			return err
 		}
 		return storeResult(ks, w, args[1], collection.Set, event, sets, op.of(sets))

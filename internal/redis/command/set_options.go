@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	lifetimeUsage = "[EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]"
-	setUsage      = "[NX|XX|IFEQ value] [GET] " + lifetimeUsage
+	ttlUsage = "[EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]"
+	setUsage = "[NX|XX|IFEQ value] [GET] " + ttlUsage
 )
 
 // setOptions are the options of SET.
@@ -76,9 +76,9 @@ func (o *setOptions) change(old *keyspace.Value, value cache.Value, deadline int
 	return change
 }
 
-// onlyLifetime returns the lifetime in ms if the options are an ordinary one and nothing else. Such
+// onlyTTL returns the lifetime in ms if the options are an ordinary one and nothing else. Such
 // a write does not need the old value.
-func (o *setOptions) onlyLifetime() (ms int64, ok bool) {
+func (o *setOptions) onlyTTL() (ms int64, ok bool) {
 	conditional := o.nx || o.xx || o.compares || o.get
 	if conditional {
 		return 0, false
@@ -130,7 +130,7 @@ func (e *expiry) ordinary() (ms int64, ok bool) {
 		return 0, false
 	}
 	n, _ := wire.ParseInt(e.number)
-	return n * e.unit, n > 0 && n <= keyspace.MaxLifetime/seconds
+	return n * e.unit, n > 0 && n <= keyspace.MaxTTL/seconds
 }
 
 // parse reads the option at the start of args, and returns how many of them it has used. That is 0

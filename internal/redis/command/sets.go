@@ -143,7 +143,7 @@ func popPicked(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, count i
 	if e.Defer(count) {
 		return popped{}, nil
 	}
-	if err := claimPops(ks, e.Base(), count); err != nil {
+	if err := reserveForPops(ks, e.Base(), count); err != nil {
 		return popped{}, err
 	}
 	picked := pick(e.Base(), count)

@@ -102,7 +102,7 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		s.by = nil
 	}
 	skip, n := page(s.offset, s.count, all.Len())
-	if err := ks.Claim(s.memory(all, n)); err != nil {
+	if err := ks.Reserve(s.memory(all, n)); err != nil {
 		return err
 	}
 	items, err := s.sorted(ks, all, skip, n)
@@ -151,7 +151,7 @@ func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortI
 		size += len(value)
 		if bytes := storedBytes(collection.List, i, size); bytes > claimed {
 			claimed = bytes + bytes/8
-			if err := ks.ClaimToStore(claimed, size); err != nil {
+			if err := ks.ReserveToStore(claimed, size); err != nil {
 				return err
 			}
 		}

@@ -128,7 +128,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	if ms, ok := o.onlyLifetime(); ok {
+	if ms, ok := o.onlyTTL(); ok {
 		w.OK()
 		return ks.PutFor(key, value, ms)
 	}
@@ -146,7 +146,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 func setExpiring(unit int64) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		o := setOptions{expiry: expiry{args[2], expire{unit: unit}}}
-		if ms, ok := o.onlyLifetime(); ok {
+		if ms, ok := o.onlyTTL(); ok {
 			w.OK()
 			return ks.PutFor(args[1], args[3], ms)
 		}

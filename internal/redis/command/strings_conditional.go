@@ -16,7 +16,7 @@ var conditionalCommands = []Command{
 		Usage: "key value", Summary: "removes a key if it holds this text"},
 	{Name: "MSETEX", Arity: -4, Flags: Write | DenyOOM | Atomic | Stores, Keys: Keys{NumKeys: 1, Pairs: true}, Run: runMSetEX,
 		Overwrites: msetIgnoresOldValues,
-		Usage:      "numkeys key value [key value …] [NX|XX] " + lifetimeUsage, Summary: "stores several texts with one lifetime"},
+		Usage:      "numkeys key value [key value …] [NX|XX] " + ttlUsage, Summary: "stores several texts with one lifetime"},
 }
 
 func runDelIfEq(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -75,7 +75,7 @@ func runMSetEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return putAll(ks, pairs)
 	}
 	err = ks.Transaction().CheckWrites(cache.Put, pairs, 2)
-	ms, plain := o.onlyLifetime()
+	ms, plain := o.onlyTTL()
 	for i := 0; i < len(pairs) && err == nil; i += 2 {
 		if plain {
 			err = ks.PutFor(pairs[i], pairs[i+1], ms)

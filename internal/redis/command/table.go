@@ -28,7 +28,7 @@ func dataGroups() []Group {
 	return []Group{
 		{"Strings", "string", slices.Concat(stringCommands, conditionalCommands, lcsCommands, counterCommands)},
 		{"Keys", "keyspace", slices.Concat(keyCommands, expireCommands, copyCommands, databaseCommands)},
-		{"Hashes", "hash", slices.Concat(hashCommands, fieldLifetimeCommands, fieldAccessCommands)},
+		{"Hashes", "hash", slices.Concat(hashCommands, fieldTTLCommands, fieldAccessCommands)},
 		{"Sets", "set", slices.Concat(setCommands, setOperationCommands)},
 		{"Sorted sets", "sortedset", slices.Concat(sortedSetCommands, rangeCommands, sortedPopCommands, sortedOperationCommands)},
 		{"Lists", "list", slices.Concat(listCommands, listPopCommands, sortCommands)},

@@ -44,7 +44,7 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 	if err != nil {
 		return err
 	}
-	if err := op.claimMerging(ks, sets); err != nil {
+	if err := op.reserveForMerge(ks, sets); err != nil {
 		return err
 	}
 	var result []collection.Member
@@ -55,7 +55,7 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 			result = append(result, m)
 		}
 	}
-	if err := ks.Claim(count * listedBytes); err != nil {
+	if err := ks.Reserve(count * listedBytes); err != nil {
 		return err
 	}
 	if count > maxListed {
@@ -76,7 +76,7 @@ func (op setOperation) storeSorted(event string) Func {
 		if err != nil {
 			return err
 		}
-		if err := op.claimMerging(ks, sets); err != nil {
+		if err := op.reserveForMerge(ks, sets); err != nil {
 			return err
 		}
 		return storeResult(ks, w, args[1], collection.SortedSet, event, sets, c.of(sets))

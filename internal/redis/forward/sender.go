@@ -270,7 +270,7 @@ func (s *Sender) isSlow(target Target, u *Unit) bool {
 func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	ks := s.runner.Session
 	ks.MayWait()
-	ks.Turn.Leave()
+	ks.WritePermit.Leave()
 	s.client.AwaitPublished()
 	target.NoteWrite(ks)
 	request, slow := s.encode(target, units, newBuffer)

@@ -79,7 +79,7 @@ func (s *Session) EndRequest() {
 
 func awaitAcks(s *Session) error {
 	s.MayWait()
-	s.Turn.Leave()
+	s.WritePermit.Leave()
 	unacked := s.writes.unacked
 	s.writes.unacked = unacked[:0]
 	return unacked.awaitAcks(s.ctx, s.writes.unackedSince)
@@ -180,7 +180,7 @@ func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers 
 	if s.Transaction().Active() { // its writes are not in the log yet
 		return 0, 0, nil
 	}
-	isOwn, onOthers := s.Turn.order.AwaitSynced(ctx, own > 0, others)
+	isOwn, onOthers := s.WritePermit.replicator.AwaitSynced(ctx, own > 0, others)
 	if isOwn && regions.AllSyncable() {
 		onOwn = 1
 	}

@@ -81,7 +81,7 @@ func (l lister) count(r *Region) int {
 		failListing(l.Session, err)
 		return n
 	case l.drafting():
-		return l.Session.draft.len(l.Session.now, r)
+		return l.Session.writeBuffer.len(l.Session.now, r)
 	}
 	return r.Len()
 }

@@ -113,12 +113,12 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	waiter.session.Origin, waiter.session.Repeated = s.Origin, true
 	waiter.session.writes.ever = s.writes.ever
 	if r.takes() && waiter.regions.AnyOrdered() {
-		waiter.Term = s.Turn.held
-		waiter.session.Turn = Turn{order: s.Turn.order, held: waiter.Term}
+		waiter.Term = s.WritePermit.held
+		waiter.session.WritePermit = WritePermit{replicator: s.WritePermit.replicator, held: waiter.Term}
 	}
 	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Ceiling: w.Ceiling, Room: noRoom{}}
 	if w.Admit != nil { // the blocked session must not be used by the one that serves it
-		waiter.reply.Admit = waiter.session.Claim
+		waiter.reply.Admit = waiter.session.Reserve
 	}
 	waiter.served = make(chan struct{})
 	s.waiter = waiter
@@ -196,7 +196,7 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 			k.waiters.postponed.Store(true)
 			continue
 		}
-		if w.Term != nil && w.Term != k.config.Order.Executor.Term() { // it is on its way to the next primary
+		if w.Term != nil && w.Term != k.config.Replicator.Executor.Term() { // it is on its way to the next primary
 			continue
 		}
 		w.session.now = now
@@ -216,9 +216,9 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 			continue
 		}
 		w.reply.BeginReply(!w.takes()) // then it can be repeated
-		w.session.Turn.BeginSpan()
+		w.session.WritePermit.BeginSpan()
 		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
-		w.Span = w.session.Turn.EndSpan()
+		w.Span = w.session.WritePermit.EndSpan()
 		if refusal := w.reply.EndReply(); err == nil {
 			err = refusal
 		}
@@ -283,8 +283,8 @@ func (w *Waiter) Wait(ctx context.Context) (served bool) {
 
 func (w *Waiter) withdraw() (served bool) {
 	k := w.session.space
-	k.gate.RLock() // reads are served under the exclusive gate
-	defer k.gate.RUnlock()
+	k.commandLock.RLock() // reads are served under the exclusive gate
+	defer k.commandLock.RUnlock()
 	select {
 	case <-w.served:
 		return true
@@ -301,8 +301,8 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	s.writes = w.session.writes
 	s.writes.unsettled = unsettled
 	if w.Term != nil {
-		s.Turn.uncommitted = w.Term
-		s.Turn.quorate = s.Turn.NeedsReplicas()
+		s.WritePermit.uncommitted = w.Term
+		s.WritePermit.quorate = s.WritePermit.NeedsReplicas()
 	}
 	return w.reply.B, w.err
 }
@@ -325,7 +325,7 @@ func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error)
 // loaded.
 func (k *Keyspace) RetryPostponed() {
 	postponed := k.waiters.postponed.Swap(false)
-	if o := k.config.Order; o != nil { // a refill reports no writes
+	if o := k.config.Replicator; o != nil { // a refill reports no writes
 		transferred := o.Transferred()
 		refilled := k.waiters.transferred.Swap(transferred) != transferred
 		postponed = postponed || refilled

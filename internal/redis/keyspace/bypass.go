@@ -26,19 +26,19 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	if d == nil {
 		return b, false
 	}
-	shared := s.space.gate.Try(gate.Shared) // an Export does not concern this database
+	shared := s.space.commandLock.Try(gate.Shared) // an Export does not concern this database
 	s.shared = shared
 	s.ReadClock()
-	if shared || s.space.gate.Hold() != nil {
+	if shared || s.space.commandLock.Hold() != nil {
 		return b, false
 	}
 	// A transaction must not find a key live that this read has found expired.
 	s.now, possible = base.memory.Region.Table().Budget().ReaderInstant(s.now)
-	return Bypass{s, d, s.Turn.order.Reads.LastWhole(), d.Tx().Mark()}, possible
+	return Bypass{s, d, s.WritePermit.replicator.Reads.LastWhole(), d.Tx().Mark()}, possible
 }
 
 // Allows reports whether a key has not been written since the bypass began, nor by the group that was open then.
 func (b Bypass) Allows(key []byte) bool {
 	k := b.s.Key(key)
-	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.Turn.order.Reads.UnchangedSince(b.lastWhole, k.Name)
+	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.WritePermit.replicator.Reads.UnchangedSince(b.lastWhole, k.Name)
 }

@@ -36,67 +36,67 @@ func (s *Session) Room() int {
 	return room
 }
 
-// A claim is the memory that the running command is about to allocate, so that commands beside it do not count on it.
-type claim struct {
-	lasts bool // EndClaims will follow; otherwise a claim is only a check
+// A reservation is the memory that the running command is about to allocate, so that commands beside it do not count on it.
+type reservation struct {
+	lasts bool // EndReservations will follow; otherwise a claim is only a check
 	bytes int64
 }
 
-// BeginClaims precedes a command, and EndClaims follows it.
-func (s *Session) BeginClaims() { s.claim.lasts = true }
+// BeginReservations precedes a command, and EndReservations follows it.
+func (s *Session) BeginReservations() { s.reservation.lasts = true }
 
-// EndClaims releases what the command has claimed.
-func (s *Session) EndClaims() {
-	s.claim.lasts = false
-	if s.claim.bytes > 0 {
-		s.releaseClaim()
+// EndReservations releases what the command has claimed.
+func (s *Session) EndReservations() {
+	s.reservation.lasts = false
+	if s.reservation.bytes > 0 {
+		s.releaseReservation()
 	}
 }
 
-func (s *Session) releaseClaim() {
-	s.space.Budget().Release(s.claim.bytes)
-	s.claim.bytes = 0
+func (s *Session) releaseReservation() {
+	s.space.Budget().Release(s.reservation.bytes)
+	s.reservation.bytes = 0
 }
 
-// Claim returns why there is no room for bytes that the command is about to allocate. It replaces the command's earlier
+// Reserve returns why there is no room for bytes that the command is about to allocate. It replaces the command's earlier
 // claim. A large claim measures the heap, so a loop makes one only now and then.
-func (s *Session) Claim(bytes int) error {
+func (s *Session) Reserve(bytes int) error {
 	if bytes < store.LeastWork {
 		return nil
 	}
-	s.releaseClaim()
-	granted := bytes <= s.Room() && s.space.Budget().Claim(int64(bytes))
+	s.releaseReservation()
+	granted := bytes <= s.Room() && s.space.Budget().Reserve(int64(bytes))
 	if !granted {
 		return wire.NoRoomToWork(bytes)
 	}
-	s.claim.bytes = int64(bytes)
-	if !s.claim.lasts {
-		s.releaseClaim()
+	s.reservation.bytes = int64(bytes)
+	if !s.reservation.lasts {
+		s.releaseReservation()
 	}
 	return nil
 }
 
 const errCannotStore = wire.LimitError("OOM the command would store more than 'maxmemory' has room for: store less, delete keys, or raise maxmemory")
 
-// ClaimToStore is Claim for a command that keeps some of the bytes as data.
-func (s *Session) ClaimToStore(bytes, stored int) error {
+// ReserveToStore is Claim for a command that keeps some of the bytes as data.
+func (s *Session) ReserveToStore(bytes, stored int) error {
 	if stored > store.LeastWork && !s.space.Budget().CanStore(int64(stored)) {
 		return errCannotStore
 	}
-	return s.Claim(bytes)
+	return s.Reserve(bytes)
 }
 
 // checkRoom returns why a transaction may not go on. Other hosts receive all its writes before they apply the first.
 func (t Transaction) checkRoom() error {
-	s, d, bytes := t.s, t.s.draft, t.bytes()
+	s, d, bytes := t.s, t.s.writeBuffer, t.bytes()
 	switch {
 	case bytes <= store.LeastWork:
 		return nil
 	case d.grown()+int64(d.stored) > store.LeastWork && !s.space.Budget().CanStore(int64(d.stored)):
 		return errCannotStore
 	}
-	atCommit := (draftCopies-1)*d.bytes + d.tx.RecordBytes()
-	fits := bytes <= s.Room() && s.Claim(max(atCommit, store.LeastWork)) == nil
+	atCommit := (writeBufferCopies-1)*d.bytes + d.tx.RecordBytes()
+	fits := bytes <= s.Room() && s.Reserve(max(atCommit, store.LeastWork)) == nil
 	if !fits {
 		return wire.NoRoomToWork(bytes)
 	}

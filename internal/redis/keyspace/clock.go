@@ -37,8 +37,8 @@ func CommonAhead(s *Session) int64 {
 	switch {
 	case base.Forwarded:
 		return 0
-	case s.Turn.order != nil && s.tx == nil:
-		return s.Turn.order.CommonAhead()
+	case s.WritePermit.replicator != nil && s.tx == nil:
+		return s.WritePermit.replicator.CommonAhead()
 	}
 	return base.Ahead()
 }

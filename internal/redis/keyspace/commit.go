@@ -39,7 +39,7 @@ type stepValue struct {
 var errRestart = errors.New("a key was written by a peer while the transaction ran")
 
 // outdated reports whether a key that the draft writes has changed since it was read.
-func (d *draft) outdated(now int64) bool {
+func (d *writeBuffer) outdated(now int64) bool {
 	for k, seen := range d.read {
 		if _, written := d.keys[k]; written && !seen.holds(now, k) {
 			return true
@@ -59,7 +59,7 @@ func (c condition) holds(now int64, k Key) bool {
 
 // commit returns errRestart, before it has written anything, only if mayRestart is set. Any other error is the
 // failure of a tier or the stop of the node.
-func (d *draft) commit(s *Session, mayRestart bool) (err error) {
+func (d *writeBuffer) commit(s *Session, mayRestart bool) (err error) {
 	if mayRestart && d.outdated(s.now) {
 		return errRestart
 	}
@@ -85,7 +85,7 @@ func (d *draft) commit(s *Session, mayRestart bool) (err error) {
 	return err
 }
 
-func (d *draft) applyFirst(s *Session) error {
+func (d *writeBuffer) applyFirst(s *Session) error {
 	first := &d.steps[0]
 	seen, wasRead := d.read[first.key]
 	if !wasRead {
@@ -103,7 +103,7 @@ func (d *draft) applyFirst(s *Session) error {
 func (st *step) apply(s *Session) error {
 	k, v := st.key, st.value
 	if _, ofOrigin := k.Region.Store.(*excerpt); ofOrigin {
-		s.space.guest.writes = st.append(s.space.guest.writes, s.space)
+		s.space.originKeyspace.writes = st.append(s.space.originKeyspace.writes, s.space)
 		return nil
 	}
 	caller := uint64(st.event)<<eventShift | s.caller
@@ -115,8 +115,8 @@ func (st *step) apply(s *Session) error {
 		return st.applyCopy(s, caller)
 	}
 	kind := v.changes.Kind()
-	keepsLifetime := v.attr != nil && v.attr.LifeFrom != 0
-	if st.op == cache.Put && kind == collection.None && !keepsLifetime {
+	keepsTTL := v.attr != nil && v.attr.LifeFrom != 0
+	if st.op == cache.Put && kind == collection.None && !keepsTTL {
 		_, err := s.do(k, cache.Command{Op: cache.Put, Value: v.value, Attr: v.attr, Depends: v.depends, Caller: caller})
 		return err
 	}
@@ -131,9 +131,9 @@ func (st *step) apply(s *Session) error {
 	return s.update(k, func(old Value) (Change, error) {
 		switch {
 		case st.op == cache.Put:
-			return Change{action: put, value: v.value, attr: old.keptLifetime(), depends: v.depends, event: event}, nil
+			return Change{action: put, value: v.value, attr: old.keptTTL(), depends: v.depends, event: event}, nil
 		case old.found:
-			return Change{action: setLifetime, attr: v.attr, event: event}, nil
+			return Change{action: setTTL, attr: v.attr, event: event}, nil
 		}
 		return Change{}, nil
 	})
@@ -148,7 +148,7 @@ func (st *step) lostBase(s *Session) bool {
 
 func (st *step) applyChanges(s *Session, event Event) error {
 	changes := &st.value.changes
-	err := s.editUnderGate(st.key, changes.Kind(), event.Name, true, func(e *collection.Edit) error {
+	err := s.editUnderCommandLock(st.key, changes.Kind(), event.Name, true, func(e *collection.Edit) error {
 		e.Repeat(changes)
 		return nil
 	})

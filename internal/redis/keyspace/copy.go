@@ -14,12 +14,12 @@ func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
 		return err
 	}
 	to = to.Clone()
-	cmd := cache.Command{Op: cache.Put, Attr: v.remainingLifetime(to.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
-	if s.drafts(to.Region) && v.copiesByName(to.Region) {
+	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(to.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
+	if s.buffersWrites(to.Region) && v.copiesByName(to.Region) {
 		if keeps { // the copy counts against the memory limit, whatever it shares
-			s.draft.bytes += int(store.Weight(to.Name, &v.element.Value))
+			s.writeBuffer.bytes += int(store.Weight(to.Name, &v.element.Value))
 		}
-		return s.draft.copy(s, v, to, &cmd)
+		return s.writeBuffer.copy(s, v, to, &cmd)
 	}
 	return v.putCopy(s, to, cmd)
 }
@@ -36,7 +36,7 @@ func (v *Value) checkCopy(to *Region) error {
 	case members.HasGroups():
 		return to.CheckGroups()
 	case members.NextDeadline() != 0:
-		return to.CheckExtension(FieldLifetimes)
+		return to.CheckExtension(FieldTTLs)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func (v *Value) copiesByName(to *Region) bool {
 
 func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 	var byName bool
-	if source := s.databaseOf(v.region); source != nil && !s.drafts(to.Region) && v.copiesByName(to.Region) {
+	if source := s.databaseOf(v.region); source != nil && !s.buffersWrites(to.Region) && v.copiesByName(to.Region) {
 		cmd.Value, byName = source.Source(v.element)
 	}
 	switch {
@@ -69,9 +69,9 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 
 // copy adds a step that copies what the source holds at that point of the commit. So no later write of either key
 // may join an earlier step.
-func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
+func (d *writeBuffer) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
 	from := Key{v.region, v.element.Key}.Clone()
-	for _, key := range []*draftKey{d.keys[from], d.keys[to]} {
+	for _, key := range []*writeBufferKey{d.keys[from], d.keys[to]} {
 		if key != nil {
 			key.last, key.fork = nil, nil
 		}

@@ -13,11 +13,11 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A draft has the writes of a transaction or script to cache regions until it ends. Its own commands read them, and
+// A writeBuffer has the writes of a transaction or script to cache regions until it ends. Its own commands read them, and
 // nothing else can: no region, link, file, tier or watcher is involved before the commit (commit.go). So it is undone by
 // being dropped. A database is written in place, and its db.Tx undoes that.
-type draft struct {
-	keys     map[Key]*draftKey // that it has written; nil for one that it has removed
+type writeBuffer struct {
+	keys     map[Key]*writeBufferKey // that it has written; nil for one that it has removed
 	cleared  Regions
 	relieved Regions           // in which it has removed a key, or given one a lifetime
 	read     map[Key]condition // what it has found of keys that others can write meanwhile
@@ -36,8 +36,8 @@ type draft struct {
 	used    int64         // of the budget, before those writes
 }
 
-// smallDraft is the number of steps for which memory is kept.
-const smallDraft = 64
+// smallWriteBuffer is the number of steps for which memory is kept.
+const smallWriteBuffer = 64
 
 type engine struct {
 	region *Region
@@ -46,7 +46,7 @@ type engine struct {
 
 // inPlace returns the engine of a region that the transaction writes in place, or nil. The first answer holds, although
 // a peer that merges may come or go meanwhile.
-func (d *draft) inPlace(r *Region) *db.DB {
+func (d *writeBuffer) inPlace(r *Region) *db.DB {
 	for _, e := range d.engines {
 		if e.region == r {
 			return e.db
@@ -62,15 +62,15 @@ func (d *draft) inPlace(r *Region) *db.DB {
 }
 
 // grown returns by how many bytes the writes in place have made the data larger, or smaller.
-func (d *draft) grown() int64 {
+func (d *writeBuffer) grown() int64 {
 	if !d.tx.HasWrites() {
 		return 0
 	}
 	return d.budget.Used() - d.used
 }
 
-// A draftKey is what a key will hold.
-type draftKey struct {
+// A writeBufferKey is what a key will hold.
+type writeBufferKey struct {
 	element cache.Element    // its stamps only order the writes of the draft
 	pending *collection.Edit // makes its value, if that is ever read
 	last    *stepValue       // of its last write
@@ -94,7 +94,7 @@ const (
 const maxReads = 1 << 16
 
 // lookup returns what the draft makes of a key, if it has written that.
-func (d *draft) lookup(k Key) (e *cache.Element, written bool) {
+func (d *writeBuffer) lookup(k Key) (e *cache.Element, written bool) {
 	key, written := d.keys[k]
 	if key == nil {
 		return nil, written || slices.Contains(d.cleared, k.Region)
@@ -110,7 +110,7 @@ func (d *draft) lookup(k Key) (e *cache.Element, written bool) {
 }
 
 // noteRead follows a read of a region. The draft may be nil.
-func (d *draft) noteRead(k Key, seen condition) {
+func (d *writeBuffer) noteRead(k Key, seen condition) {
 	if d == nil || k.Region.Ordered || len(d.read) >= maxReads { // all writers of an ordered region take the gate
 		return
 	}
@@ -120,7 +120,7 @@ func (d *draft) noteRead(k Key, seen condition) {
 }
 
 // write adds a write that the region would accept. old is the element that an edit or a new lifetime is for.
-func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element) {
+func (d *writeBuffer) write(s *Session, k Key, cmd *cache.Command, old *cache.Element) {
 	next := step{key: k, op: cmd.Op, event: byte(cmd.Caller >> eventShift)}
 	key, known := d.keys[k]
 	if !known {
@@ -131,13 +131,13 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 	}
 	switch cmd.Op {
 	case cache.RemoveAll:
-		maps.DeleteFunc(d.keys, func(other Key, _ *draftKey) bool { return other.Region == k.Region })
+		maps.DeleteFunc(d.keys, func(other Key, _ *writeBufferKey) bool { return other.Region == k.Region })
 		d.cleared = d.cleared.With(k.Region)
 	case cache.Remove:
 		d.keys[k] = nil
 	default:
 		if key == nil {
-			key = new(draftKey)
+			key = new(writeBufferKey)
 			d.keys[k] = key
 			d.bytes += entryBytes
 		}
@@ -156,7 +156,7 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 
 // record puts a write into key.last, where it can together with the previous one. So a series of increments keeps
 // one value, and one of pushes is few records in the log. named says that each write needs its keyspace event.
-func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Element, named bool) (needsStep bool) {
+func (d *writeBuffer) record(k Key, key *writeBufferKey, cmd *cache.Command, old *cache.Element, named bool) (needsStep bool) {
 	if d.supersedes(k, key.last, cmd) {
 		d.bytes += len(cmd.Value.Bytes) - len(key.last.value.Bytes)
 		key.last.value = cmd.Value
@@ -191,7 +191,7 @@ func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Elem
 }
 
 // supersedes reports whether a write stores a string in the same way as the last write of its key.
-func (d *draft) supersedes(k Key, last *stepValue, cmd *cache.Command) bool {
+func (d *writeBuffer) supersedes(k Key, last *stepValue, cmd *cache.Command) bool {
 	if last == nil || !last.isText || cmd.Op != cache.Put || cmd.Value.Form == cache.FormCollection {
 		return false
 	}
@@ -205,7 +205,7 @@ func (d *draft) supersedes(k Key, last *stepValue, cmd *cache.Command) bool {
 }
 
 // preview makes key.element what the region will make of a write.
-func (d *draft) preview(now int64, k Key, key *draftKey, cmd *cache.Command, old *cache.Element) {
+func (d *writeBuffer) preview(now int64, k Key, key *writeBufferKey, cmd *cache.Command, old *cache.Element) {
 	present := cache.StampAt(now, 0)
 	e := cache.Element{Key: k.Name, Value: cmd.Value, Attr: cmp.Or(cmd.Attr, k.Region.defaults), Stamp: present, Accessed: now}
 	edit, isEdit := cmd.Value.Held.(*collection.Edit)
@@ -230,7 +230,7 @@ func (d *draft) preview(now int64, k Key, key *draftKey, cmd *cache.Command, old
 }
 
 // edited returns the result of the pending edit, in the encoding that the region will choose.
-func (d *draft) edited(key *draftKey) cache.Value {
+func (d *writeBuffer) edited(key *writeBufferKey) cache.Value {
 	edit := key.pending
 	if edit.IsPlain() {
 		if base := edit.Base(); base != key.fork || key.lookups > 1 || !base.IsPlain() {
@@ -254,7 +254,7 @@ func (d *draft) edited(key *draftKey) cache.Value {
 }
 
 // len returns the number of keys that a region will have in memory.
-func (d *draft) len(now int64, r *Region) (n int) {
+func (d *writeBuffer) len(now int64, r *Region) (n int) {
 	cleared := slices.Contains(d.cleared, r)
 	for k, key := range d.keys {
 		if k.Region != r {
@@ -274,7 +274,7 @@ func (d *draft) len(now int64, r *Region) (n int) {
 }
 
 // scan is Store.Scan with the writes of the draft. The keys that it has added come with the first call.
-func (d *draft) scan(l lister, r *Region, from uint64, n int) (names []string, next uint64) {
+func (d *writeBuffer) scan(l lister, r *Region, from uint64, n int) (names []string, next uint64) {
 	cleared := slices.Contains(d.cleared, r)
 	if !cleared {
 		names, next = l.stored(r, from, n)
@@ -296,7 +296,7 @@ func (d *draft) scan(l lister, r *Region, from uint64, n int) (names []string, n
 }
 
 // sample replaces the keys that the draft has written, in a sample of a region, by some that it stores.
-func (d *draft) sample(r *Region, names []string) []string {
+func (d *writeBuffer) sample(r *Region, names []string) []string {
 	names = slices.DeleteFunc(names, func(name string) bool {
 		_, written := d.lookup(Key{r, name})
 		return written
@@ -323,21 +323,23 @@ func relieves(s *Session, k Key, cmd *cache.Command) bool {
 }
 
 // makesRoom reports whether a region that is full now may have room for a key by the commit.
-func (d *draft) makesRoom(k Key) bool {
+func (d *writeBuffer) makesRoom(k Key) bool {
 	return d.keys[k] != nil || slices.Contains(d.relieved, k.Region)
 }
 
 // hasEffect reports whether a commit would do anything.
-func (d *draft) hasEffect() bool { return len(d.steps) > 0 || len(d.effects) > 0 || d.tx.HasWrites() }
+func (d *writeBuffer) hasEffect() bool {
+	return len(d.steps) > 0 || len(d.effects) > 0 || d.tx.HasWrites()
+}
 
 // reset empties the draft, and keeps the memory of a small one.
-func (d *draft) reset() {
-	if d.keys == nil || len(d.steps) > smallDraft || len(d.read) > smallDraft {
-		*d = draft{keys: map[Key]*draftKey{}, read: map[Key]condition{}}
+func (d *writeBuffer) reset() {
+	if d.keys == nil || len(d.steps) > smallWriteBuffer || len(d.read) > smallWriteBuffer {
+		*d = writeBuffer{keys: map[Key]*writeBufferKey{}, read: map[Key]condition{}}
 		return
 	}
 	clear(d.keys)
 	clear(d.read)
 	clear(d.steps)
-	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0], engines: d.engines[:0]}
+	*d = writeBuffer{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0], engines: d.engines[:0]}
 }

@@ -93,13 +93,13 @@ func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f f
 }
 
 func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) error {
-	if !s.mayLeaveGate() {
-		return s.editUnderGate(k, kind, event, quick, f)
+	if !s.mayLeaveCommandLock() {
+		return s.editUnderCommandLock(k, kind, event, quick, f)
 	}
 	if other := s.space.large.of(k); other != nil {
-		s.outsideGate(func() { <-other.done })
+		s.outsideCommandLock(func() { <-other.done })
 	}
-	err := s.editUnderGate(k, kind, event, quick, func(e *collection.Edit) error { return hurried(e, f) })
+	err := s.editUnderCommandLock(k, kind, event, quick, func(e *collection.Edit) error { return hurried(e, f) })
 	if err != errDeferred {
 		return err
 	}
@@ -107,10 +107,10 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 	if err != errOutdated {
 		return err
 	}
-	return s.editUnderGate(k, kind, event, quick, f)
+	return s.editUnderCommandLock(k, kind, event, quick, f)
 }
 
-func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
+func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
 	const fewMembers = 128 // such as the active jobs of a queue
 	if w := s.begin(k, Event{classOf(kind), event}); w != nil {
 		done, changed := w.Edit(kind, func(e *collection.Edit) bool {
@@ -171,14 +171,14 @@ func (s *Session) Fold(result *collection.Edit) {
 	const stepMembers = 16
 	result.Fold()
 	if result.Len()%stepMembers == 0 {
-		s.space.Budget().Brake()
+		s.space.Budget().Throttle()
 	}
 }
 
 // Store replaces a key by a result of collection.Replace(kind), or removes it if that is empty.
 func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
-	if result.HasLifetimes() {
-		if err := s.Key(key).Region.CheckExtension(FieldLifetimes); err != nil {
+	if result.HasTTLs() {
+		if err := s.Key(key).Region.CheckExtension(FieldTTLs); err != nil {
 			return err
 		}
 	}

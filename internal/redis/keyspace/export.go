@@ -29,7 +29,7 @@ type Export struct {
 // BeginExport waits for a primary, and for the end of another Export. End must follow, also after an error.
 func BeginExport(s *Session) (*Export, error) {
 	s.MayWait()
-	s.Turn.Leave()
+	s.WritePermit.Leave()
 	s.space.OpenUsed()
 	x := &Export{session: s, keys: map[Key]bool{}, ended: make(chan struct{})}
 	return x, x.reserve()
@@ -40,7 +40,7 @@ const reachedFor = 100 * time.Millisecond
 
 // reserve asks the primary first: the other sessions do not need one, and must not wait out its absence.
 func (x *Export) reserve() error {
-	k, primary := x.session.space, x.session.Turn.order
+	k, primary := x.session.space, x.session.WritePermit.replicator
 	if k.Regions().Ordered() || k.export.Load() == x {
 		return nil
 	}
@@ -76,11 +76,11 @@ func yieldToExport(s *Session, access gate.Access) (yielded bool) {
 	case x == nil, x.session == s:
 		return false
 	case access == gate.Exclusive:
-		s.space.gate.Unlock()
+		s.space.commandLock.Unlock()
 	case s.selected.db.Regions.Ordered(): // SELECT releases the gate
 		return false
 	default:
-		s.space.gate.RUnlock()
+		s.space.commandLock.RUnlock()
 	}
 	s.MayWait()
 	<-x.ended
@@ -109,7 +109,7 @@ func (x *Export) AddMissing(missing string) error {
 	return x.reserve() // a region may have been opened
 }
 
-// Encode returns the argument of Keyspace.Guest.
+// Encode returns the argument of Keyspace.OriginKeyspace.
 func (x *Export) Encode() (b []byte, err error) {
 	space := x.session.space
 	b = appendMap(b, space.config.Map, space.config.OnDemand)
@@ -153,7 +153,7 @@ func (x *Export) appendContent(b []byte, k Key) ([]byte, error) {
 // Commit makes the writes that Guest.Writes has returned, and calls then as the last part of their transaction.
 func (x *Export) Commit(writes string, then func()) error {
 	s := x.session
-	var d draft
+	var d writeBuffer
 	in := valuecodec.Reader{Rest: writes}
 	for in.Rest != "" {
 		d.steps = append(d.steps, s.space.readStep(&in))

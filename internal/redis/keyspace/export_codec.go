@@ -86,7 +86,7 @@ func appendSettings(b []byte, r *Region) []byte {
 }
 
 // readSettings returns nil for an ordered region.
-func (g *Guest) readSettings(in *valuecodec.Reader) (name string, _ *Region) {
+func (g *OriginKeyspace) readSettings(in *valuecodec.Reader) (name string, _ *Region) {
 	name, mode := strings.Clone(in.Text()), strings.Clone(in.Text())
 	if coherence.Mode(mode) == coherence.Ordered {
 		return name, nil
@@ -100,7 +100,7 @@ func (g *Guest) readSettings(in *valuecodec.Reader) (name string, _ *Region) {
 	return name, newRegion(Backend{Store: x, Forwarded: forwarded}, 0)
 }
 
-func (g *Guest) readContent(in *valuecodec.Reader) {
+func (g *OriginKeyspace) readContent(in *valuecodec.Reader) {
 	at := location{in.Text(), in.Text()}
 	if at.name == "" {
 		var names []string

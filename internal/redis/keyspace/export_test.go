@@ -20,7 +20,7 @@ func FuzzExport(f *testing.F) {
 	})
 	origin := resptest.NewClient(k)
 	do(origin, "ZADD z 1 a")
-	run := func(g *keyspace.Guest) {
+	run := func(g *keyspace.OriginKeyspace) {
 		c := resptest.NewClient(g.Keyspace)
 		c.Session.Transaction().Run(true, func() {
 			for _, request := range []string{"ZINCRBY z 1 a", "COPY z r:z", "EXPIRE z 100", "KEYS *"} {
@@ -34,7 +34,7 @@ func FuzzExport(f *testing.F) {
 		x.AddMissing(missing)
 		encoded, _ := x.Encode()
 		x.End()
-		g, err := k.Guest(string(encoded))
+		g, err := k.OriginKeyspace(string(encoded))
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -46,7 +46,7 @@ func FuzzExport(f *testing.F) {
 		missing = string(g.Missing())
 	}
 	f.Fuzz(func(t *testing.T, export, missing, writes string) {
-		if g, err := k.Guest(export); err == nil {
+		if g, err := k.OriginKeyspace(export); err == nil {
 			run(g)
 		}
 		x, _ := keyspace.BeginExport(origin.Session)

@@ -145,7 +145,7 @@ func FetchWanted(s *Session) {
 
 // MayReadAhead reports whether WantAhead can have anything to do.
 func MayReadAhead(s *Session) bool {
-	return s.selected.db.Base.Backed() && s.Turn.order.Acts()
+	return s.selected.db.Base.Backed() && s.WritePermit.replicator.Acts()
 }
 
 // WantAhead is given the keys that a pipeline will read, which would otherwise wait for the tier once for each. It

@@ -61,16 +61,16 @@ func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
 		return nil
 	}
 	s.Release()
-	acquired := s.space.gate.Try(access) || awaitGate(s, access, unlessBusy)
+	acquired := s.space.commandLock.Try(access) || awaitCommandLock(s, access, unlessBusy)
 	for acquired && s.space.export.Load() != nil {
 		yielded := yieldToExport(s, access)
 		if !yielded {
 			break
 		}
-		acquired = awaitGate(s, access, unlessBusy)
+		acquired = awaitCommandLock(s, access, unlessBusy)
 	}
 	if unlessBusy { // the command begins only now, and what others have written meanwhile is not in its span
-		s.Turn.BeginSpan()
+		s.WritePermit.BeginSpan()
 	}
 	switch {
 	case !acquired:
@@ -86,14 +86,14 @@ func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
 	return nil
 }
 
-func awaitGate(s *Session, access gate.Access, unlessBusy bool) (acquired bool) {
+func awaitCommandLock(s *Session, access gate.Access, unlessBusy bool) (acquired bool) {
 	began := time.Now()
 	defer func() { s.Waited += time.Since(began) }()
 	if s.loop != nil {
 		s.loop.Flush() // peers must not wait for writes that have been answered
 	}
 	for {
-		hold := s.space.gate.Acquire(access)
+		hold := s.space.commandLock.Acquire(access)
 		if hold == nil {
 			return true
 		}
@@ -115,7 +115,7 @@ func (s *Session) Sharing() bool { return s.shared }
 func (s *Session) Release() {
 	if s.shared {
 		s.shared = false
-		s.space.gate.RUnlock()
+		s.space.commandLock.RUnlock()
 	}
 }
 
@@ -137,17 +137,17 @@ func (s *Session) Unlock() {
 
 // Probe returns unless commands hang on the gate. Behind a long script they do not: they are refused.
 func (k *Keyspace) Probe() {
-	hold := k.gate.Acquire(gate.Shared)
+	hold := k.commandLock.Acquire(gate.Shared)
 	if hold == nil {
-		k.gate.RUnlock()
+		k.commandLock.RUnlock()
 	}
 }
 
 // Contended reports whether the gate is held exclusively, or a session waits for that. It is for tests.
 func (k *Keyspace) Contended() bool {
-	acquired := k.gate.Try(gate.Shared)
+	acquired := k.commandLock.Try(gate.Shared)
 	if acquired {
-		k.gate.RUnlock()
+		k.commandLock.RUnlock()
 	}
 	return !acquired
 }

@@ -5,7 +5,7 @@ package keyspace
 import "lateral/internal/db/order"
 
 // HasGrants reports whether this member is the primary, and a light host may hold a key.
-func (t *Turn) HasGrants() bool { return t.order.Grants.HasGrants() }
+func (t *WritePermit) HasGrants() bool { return t.replicator.Grants.HasGrants() }
 
 // Grant gives the light host from which a request has come a key of up to so many bytes, if it may have that.
 func (s *Session) Grant(r *order.Request, k Key, most int) {

@@ -18,9 +18,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Guest is the Keyspace of another member, as the primary makes it from an Export. Its ordered regions are the
+// A OriginKeyspace is the Keyspace of another member, as the primary makes it from an Export. Its ordered regions are the
 // primary's own. The others are excerpts, which only a Transaction may use. All is guarded by the exclusive gate.
-type Guest struct {
+type OriginKeyspace struct {
 	*Keyspace
 	// Unordered says that the primary has Mode=replicate for one of the member's ordered regions. The mesh then
 	// carries its writes, and a commit does not wait for them.
@@ -38,14 +38,14 @@ type Guest struct {
 // A location is a Key by the name of its region.
 type location struct{ region, name string }
 
-// maxGuestRegions bounds the regions that are open although the node's map does not name them.
-const maxGuestRegions = 256
+// maxOriginKeyspaceRegions bounds the regions that are open although the node's map does not name them.
+const maxOriginKeyspaceRegions = 256
 
 var errIncomplete = errors.New("the request needs further keys of its origin")
 
-// Guest decodes a result of Export.Encode, of which it keeps parts until EndRequest.
-func (k *Keyspace) Guest(export string) (*Guest, error) {
-	g := &Guest{described: map[string]*Region{}}
+// OriginKeyspace decodes a result of Export.Encode, of which it keeps parts until EndRequest.
+func (k *Keyspace) OriginKeyspace(export string) (*OriginKeyspace, error) {
+	g := &OriginKeyspace{described: map[string]*Region{}}
 	g.EndRequest()
 	in, c := valuecodec.Reader{Rest: export}, k.config
 	c.Map, c.OnDemand = readMap(&in)
@@ -53,7 +53,7 @@ func (k *Keyspace) Guest(export string) (*Guest, error) {
 		_, open := g.described[name]
 		return open || k.config.Exists(name)
 	}
-	g.Keyspace = &Keyspace{common: k.common, config: c, guest: g, mapSum: sumOfMap(c.Map, c.OnDemand)}
+	g.Keyspace = &Keyspace{common: k.common, config: c, originKeyspace: g, mapSum: sumOfMap(c.Map, c.OnDemand)}
 	for n := in.Uvarint(); n > 0 && in.Bad == ""; n-- {
 		name, r := g.readSettings(&in)
 		g.described[name] = r
@@ -76,16 +76,16 @@ func (k *Keyspace) Visit(s *Session) {
 }
 
 // EndRequest drops the keys of the member. The map can serve its further requests for ordered regions.
-func (g *Guest) EndRequest() {
+func (g *OriginKeyspace) EndRequest() {
 	g.elements, g.names = map[location]reading{}, map[string][]string{}
 	g.missing, g.writes = map[location]bool{}, nil
 }
 
 // Incomplete reports whether a transaction was discarded because the Export lacks a key. The Guest may be nil.
-func (g *Guest) Incomplete() bool { return g != nil && len(g.missing) > 0 }
+func (g *OriginKeyspace) Incomplete() bool { return g != nil && len(g.missing) > 0 }
 
 // Missing returns the argument of Export.AddMissing.
-func (g *Guest) Missing() (b []byte) {
+func (g *OriginKeyspace) Missing() (b []byte) {
 	for at := range g.missing {
 		b = valuecodec.AppendText(valuecodec.AppendText(b, at.region), at.name)
 	}
@@ -93,9 +93,9 @@ func (g *Guest) Missing() (b []byte) {
 }
 
 // Writes returns the argument of Export.Commit.
-func (g *Guest) Writes() []byte { return g.writes }
+func (g *OriginKeyspace) Writes() []byte { return g.writes }
 
-func (g *Guest) region(name string) (*Region, error) {
+func (g *OriginKeyspace) region(name string) (*Region, error) {
 	r, described := g.described[name]
 	if r != nil {
 		return r, nil
@@ -103,7 +103,7 @@ func (g *Guest) region(name string) (*Region, error) {
 	if described && g.config.CreateOrdered != nil {
 		g.config.CreateOrdered(name)
 	}
-	r, err := g.home.openForGuest(name)
+	r, err := g.home.openForOriginKeyspace(name)
 	if err != nil || r.Ordered {
 		return r, err
 	}
@@ -119,15 +119,15 @@ func (g *Guest) region(name string) (*Region, error) {
 	return newRegion(Backend{Store: x}, 0), nil
 }
 
-func (k *Keyspace) openForGuest(name string) (*Region, error) {
+func (k *Keyspace) openForOriginKeyspace(name string) (*Region, error) {
 	k.opening.Lock()
 	defer k.opening.Unlock()
 	open := k.open.Load()
 	if r := open.all.named(name); r != nil {
 		return r, nil
 	}
-	if len(open.all)-len(open.regions) == maxGuestRegions {
-		return nil, fmt.Errorf("other hosts map more than %d regions that the primary does not", maxGuestRegions)
+	if len(open.all)-len(open.regions) == maxOriginKeyspaceRegions {
+		return nil, fmt.Errorf("other hosts map more than %d regions that the primary does not", maxOriginKeyspaceRegions)
 	}
 	open = open.clone()
 	r, err := k.openStore(open, name)
@@ -140,19 +140,19 @@ func (k *Keyspace) openForGuest(name string) (*Region, error) {
 // An excerpt is the keys that an Export has of a region. Any other key counts as absent, and as missing, so that
 // one run finds many of them.
 type excerpt struct {
-	Store      // one of the primary, for its clock and its memory
-	guest      *Guest
-	name, mode string
-	defaults   *cache.Attributes
-	outdated   string
+	Store          // one of the primary, for its clock and its memory
+	originKeyspace *OriginKeyspace
+	name, mode     string
+	defaults       *cache.Attributes
+	outdated       string
 
 	putRefusal, refusal error // of the member's region, for puts and for other writes
 	undescribed         bool  // the member has yet to open it
 	conflict            error // the member has it as ordered, and the primary has no copy of that
 }
 
-func (g *Guest) newExcerpt(name, mode string) *excerpt {
-	return &excerpt{Store: g.home.Database(0).Base.Store, guest: g, name: name, mode: mode, defaults: &cache.DefaultAttributes}
+func (g *OriginKeyspace) newExcerpt(name, mode string) *excerpt {
+	return &excerpt{Store: g.home.Database(0).Base.Store, originKeyspace: g, name: name, mode: mode, defaults: &cache.DefaultAttributes}
 }
 
 // Conflict returns why the primary cannot stand in for an ordered region of a Guest, or nil.
@@ -167,7 +167,7 @@ func (x *excerpt) Name() string                  { return x.name }
 func (x *excerpt) Mode() string                  { return x.mode }
 func (x *excerpt) Attributes() *cache.Attributes { return x.defaults }
 func (x *excerpt) Outdated() string              { return x.outdated }
-func (x *excerpt) Ahead() int64                  { return x.guest.home.Database(0).Base.Ahead() }
+func (x *excerpt) Ahead() int64                  { return x.originKeyspace.home.Database(0).Base.Ahead() }
 func (x *excerpt) Acks() bool                    { return false }
 func (x *excerpt) Asks() bool                    { return false }
 func (x *excerpt) Waits() bool                   { return false }
@@ -176,17 +176,17 @@ func (x *excerpt) Removals(string) uint64        { return 0 }
 func (x *excerpt) Len() int                      { return len(x.Sample(0, 0)) }
 
 func (x *excerpt) Get(_ int64, name string) (cache.Element, bool) {
-	r, exported := x.guest.elements[location{x.name, name}]
+	r, exported := x.originKeyspace.elements[location{x.name, name}]
 	if !exported && len(name) <= cache.MaxKey {
-		x.guest.missing[location{x.name, strings.Clone(name)}] = true
+		x.originKeyspace.missing[location{x.name, strings.Clone(name)}] = true
 	}
 	return r.element, r.found
 }
 
 func (x *excerpt) Sample(uint64, int) []string {
-	names, exported := x.guest.names[x.name]
+	names, exported := x.originKeyspace.names[x.name]
 	if !exported {
-		x.guest.missing[location{region: x.name}] = true
+		x.originKeyspace.missing[location{region: x.name}] = true
 	}
 	return slices.Clone(names)
 }

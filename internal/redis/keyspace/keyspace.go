@@ -30,8 +30,8 @@ type Config struct {
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
-	// Order is required if a region is ordered. Its gate is then that of the Keyspace.
-	Order *order.Order
+	// Replicator is required if a region is ordered. Its gate is then that of the Keyspace.
+	Replicator *order.Replicator
 	// CreateOrdered makes a region that another member has as ordered, unless the node has it. It may be nil.
 	CreateOrdered func(region string)
 	// Atomic is order.Config.Atomic for a node without an Order. It may be nil.
@@ -50,11 +50,11 @@ type Config struct {
 // concurrently.
 type Keyspace struct {
 	*common
-	config   Config
-	prefixes []Prefix  // longest first
-	fallback *Database // stands for every database that is not open; nil except in a TxSession
-	mapSum   uint64    // see MapSum
-	guest    *Guest    // nil unless the map is that of another member
+	config         Config
+	prefixes       []Prefix        // longest first
+	fallback       *Database       // stands for every database that is not open; nil except in a TxSession
+	mapSum         uint64          // see MapSum
+	originKeyspace *OriginKeyspace // nil unless the map is that of another member
 
 	opening sync.Mutex // held to replace open, and to start watching regions
 	open    atomic.Pointer[catalog]
@@ -66,10 +66,10 @@ type common struct {
 	nonce  uint64                 // in the Caller of each write, to distinguish it from those of other APIs
 	export atomic.Pointer[Export] // the one that has reserved the regions outside the order, or nil
 
-	gate   *gate.Gate    // see the package comment
-	script runningScript // the one that holds the gate
+	commandLock *gate.Lock    // see the package comment
+	script      runningScript // the one that holds the gate
 
-	draft draft // of the transaction that holds the gate
+	writeBuffer writeBuffer // of the transaction that holds the gate
 
 	busyThreshold atomic.Int64 // a time.Duration
 	stopping      atomic.Bool
@@ -168,22 +168,22 @@ func newKeyspace(c Config) *Keyspace {
 	}
 	k := &Keyspace{config: c}
 	k.common = &common{home: k, nonce: (rand.Uint64() & callerMask) >> nonceShift}
-	k.gate = new(gate.Gate)
-	k.draft.reset()
-	if c.Order != nil {
-		k.gate, k.events.order = c.Order.Gate(), c.Order
+	k.commandLock = new(gate.Lock)
+	k.writeBuffer.reset()
+	if c.Replicator != nil {
+		k.commandLock, k.events.order = c.Replicator.CommandLock(), c.Replicator
 	}
 	k.mapSum = sumOfMap(c.Map, c.OnDemand)
 	k.waiters.wake = make(chan struct{}, 1)
 	k.waiters.byKey = map[Key][]*Waiter{}
-	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand)+maxGuestRegions)
+	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand)+maxOriginKeyspaceRegions)
 	return k
 }
 
 // openRegion returns a region that the map names, and adds it to an unpublished catalog.
 func (k *Keyspace) openRegion(open *catalog, name string) (r *Region, err error) {
-	if k.guest != nil {
-		r, err = k.guest.region(name)
+	if k.originKeyspace != nil {
+		r, err = k.originKeyspace.region(name)
 	} else {
 		r, err = k.openStore(open, name)
 	}
@@ -202,7 +202,7 @@ func (k *Keyspace) openStore(open *catalog, name string) (*Region, error) {
 		return nil, err
 	}
 	r := newRegion(backend, len(open.all))
-	if r.Ordered && k.config.Order == nil {
+	if r.Ordered && k.config.Replicator == nil {
 		return nil, fmt.Errorf("region %s is ordered, and the listener has no access to its primary", name)
 	}
 	open.all = append(open.all, r)

@@ -15,12 +15,12 @@ import (
 // region's locks, and then stored in a short step. If the key has been written meanwhile, the change
 // is made again in the usual way, for which other clients wait. So is one in a transaction or script.
 
-// mayLeaveGate reports whether the session holds the gate shared, and nothing depends on its keeping it.
-func (s *Session) mayLeaveGate() bool { return s.shared && !s.atomic && s.series.write == nil }
+// mayLeaveCommandLock reports whether the session holds the gate shared, and nothing depends on its keeping it.
+func (s *Session) mayLeaveCommandLock() bool { return s.shared && !s.atomic && s.series.write == nil }
 
-// outsideGate calls f, if it can where no other client waits for it.
-func (s *Session) outsideGate(f func()) {
-	if !s.mayLeaveGate() {
+// outsideCommandLock calls f, if it can where no other client waits for it.
+func (s *Session) outsideCommandLock(f func()) {
+	if !s.mayLeaveCommandLock() {
 		f()
 		return
 	}
@@ -91,7 +91,7 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 			return Change{}, errOutdated
 		}
 		tried = true
-		s.outsideGate(func() {
+		s.outsideCommandLock(func() {
 			change, err = old.edited(kind, event, f)
 			endPlan = plan(k, change.value)
 		})

@@ -9,8 +9,8 @@ import (
 	"lateral/cache"
 )
 
-// MaxLifetime is the longest lifetime that fits a time.Duration, in ms: about 292 years.
-const MaxLifetime = math.MaxInt64 / 1_000_000
+// MaxTTL is the longest lifetime that fits a time.Duration, in ms: about 292 years.
+const MaxTTL = math.MaxInt64 / 1_000_000
 
 // Deadline returns when a value expires if it is not read, in ms since 1970 on the region's clock.
 func (v *Value) Deadline() (at int64, expires bool) {
@@ -34,8 +34,8 @@ func (v *Value) TimeLeft(deadline int64) int64 {
 	return max(deadline-max(v.now, v.element.LifeBegan()), 0)
 }
 
-// HasOwnLifetime reports whether the value was given a lifetime other than the region's default.
-func (v *Value) HasOwnLifetime() bool {
+// HasOwnTTL reports whether the value was given a lifetime other than the region's default.
+func (v *Value) HasOwnTTL() bool {
 	attr, defaults := v.element.Attr, v.region.defaults
 	if attr == nil || attr == defaults || attr.Eternal {
 		return false
@@ -48,34 +48,34 @@ func (v *Value) ExpireAt(at int64) Change {
 	if at <= v.now {
 		return v.Remove()
 	}
-	return Change{action: setLifetime, attr: v.region.expiringIn(at - v.now), event: Event{classGeneric, "expire"}}
+	return Change{action: setTTL, attr: v.region.expiringIn(at - v.now), event: Event{classGeneric, "expire"}}
 }
 
 // Persist returns a value that was found to the region's default lifetime.
 func (v *Value) Persist() Change {
-	if !v.HasOwnLifetime() {
+	if !v.HasOwnTTL() {
 		return Change{}
 	}
-	return Change{action: setLifetime, event: Event{classGeneric, "persist"}}
+	return Change{action: setTTL, event: Event{classGeneric, "persist"}}
 }
 
-// keptLifetime returns the attributes for writing a value again without changing when it expires.
+// keptTTL returns the attributes for writing a value again without changing when it expires.
 // If it had no lifetime of its own, the region's starts again, unless a peer sets one at the same
 // time.
-func (v *Value) keptLifetime() *cache.Attributes {
+func (v *Value) keptTTL() *cache.Attributes {
 	if !v.found {
 		return nil
 	}
-	if !v.HasOwnLifetime() {
+	if !v.HasOwnTTL() {
 		return v.region.keptDefault
 	}
 	return v.region.defaults.WithLife(&v.element)
 }
 
-// remainingLifetime returns the attributes with which a copy in a region expires when v does.
-func (v *Value) remainingLifetime(in *Region) *cache.Attributes {
+// remainingTTL returns the attributes with which a copy in a region expires when v does.
+func (v *Value) remainingTTL(in *Region) *cache.Attributes {
 	at, expires := v.Deadline()
-	if !expires || !v.HasOwnLifetime() {
+	if !expires || !v.HasOwnTTL() {
 		return nil
 	}
 	return in.expiringIn(at - v.now)
@@ -87,20 +87,20 @@ func (r *Region) expiringIn(ms int64) *cache.Attributes {
 	attr := *r.defaults
 	attr.Eternal = false
 	attr.MaxIdle = -1
-	attr.MaxLife = time.Duration(min(max(ms, 1), MaxLifetime)) * time.Millisecond
+	attr.MaxLife = time.Duration(min(max(ms, 1), MaxTTL)) * time.Millisecond
 	return &attr
 }
 
-// A lifetime remembers a result of expiringIn, since a client mostly repeats one.
-type lifetime struct {
+// A ttl remembers a result of expiringIn, since a client mostly repeats one.
+type ttl struct {
 	region *Region
 	ms     int64
 	attr   *cache.Attributes
 }
 
-func (l *lifetime) of(r *Region, ms int64) *cache.Attributes {
+func (l *ttl) of(r *Region, ms int64) *cache.Attributes {
 	if l.region != r || l.ms != ms {
-		*l = lifetime{r, ms, r.expiringIn(ms)}
+		*l = ttl{r, ms, r.expiringIn(ms)}
 	}
 	return l.attr
 }

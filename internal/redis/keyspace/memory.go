@@ -12,7 +12,7 @@ import (
 
 // memoryOf returns the memory of a region if the session may use it now, and nil otherwise.
 func (s *Session) memoryOf(r *Region) *Memory {
-	if s.drafts(r) || s.guard != nil { // a draft has its own writes, and needs the versions of the rest
+	if s.buffersWrites(r) || s.guard != nil { // a draft has its own writes, and needs the versions of the rest
 		return nil
 	}
 	if len(s.fetched) > 0 { // a miss in memory may be a hit there
@@ -31,19 +31,21 @@ func (r *Region) database() *db.DB {
 
 // databaseOf is Region.database for a session. A transaction keeps the engine with which it has begun.
 func (s *Session) databaseOf(r *Region) *db.DB {
-	if s.draft != nil {
-		return s.draft.inPlace(r)
+	if s.writeBuffer != nil {
+		return s.writeBuffer.inPlace(r)
 	}
 	return r.database()
 }
 
-// drafts reports whether the session's writes to a region go to a draft.
-func (s *Session) drafts(r *Region) bool { return s.draft != nil && s.draft.inPlace(r) == nil }
+// buffersWrites reports whether the session's writes to a region go to a draft.
+func (s *Session) buffersWrites(r *Region) bool {
+	return s.writeBuffer != nil && s.writeBuffer.inPlace(r) == nil
+}
 
 // writable reports whether the session may write to the memory of a region without a check of the Store.
 func (s *Session) writable(r *Region) bool {
 	m := s.memoryOf(r)
-	return m != nil && m.Writable() && s.Turn.mayWrite(r)
+	return m != nil && m.Writable() && s.WritePermit.mayWrite(r)
 }
 
 // begin locks a key of a database. It returns nil if the caller has to use do, and else end must follow.
@@ -61,9 +63,9 @@ func (s *Session) begin(k Key, event Event) *db.Write {
 
 // writer describes a write of the session to a database. event is the bits that name it.
 func (s *Session) writer(r *Region, event uint64) db.Writer {
-	by := db.Writer{Now: s.now, Began: s.now, Caller: s.caller | event, More: s.InLoop(), InTx: s.draft != nil}
+	by := db.Writer{Now: s.now, Began: s.now, Caller: s.caller | event, More: s.InLoop(), InTx: s.writeBuffer != nil}
 	by.Named, by.SkipsAbsent = s.space.NamesEvents(), true
-	if s.Turn.needsNote(r) {
+	if s.WritePermit.needsNote(r) {
 		by.Note = s.note(by.Caller)
 	}
 	return by
@@ -80,7 +82,7 @@ func (s *Session) end(r *Region, w *db.Write, changed bool) {
 func (s *Session) wrote(r *Region) {
 	s.NoteWrite(r)
 	s.deferFlush(r)
-	if s.draft != nil {
+	if s.writeBuffer != nil {
 		s.Transaction().grown()
 	}
 }

@@ -99,7 +99,7 @@ func Expect(s *Session, k Key) {
 // too late.
 func Require(s *Session, key []byte) {
 	k := s.Key(key)
-	if s.draft != nil || !k.Region.Backed() {
+	if s.writeBuffer != nil || !k.Region.Backed() {
 		return
 	}
 	if _, known := k.inHand(s.now); !known {
@@ -109,7 +109,7 @@ func Require(s *Session, key []byte) {
 
 // RequireWritable precedes a command that writes several keys, and fails it if the backing tier refuses one of them.
 func RequireWritable(s *Session, key []byte) {
-	if k := s.Key(key); s.draft == nil && s.unread == nil && k.Region.Backed() {
+	if k := s.Key(key); s.writeBuffer == nil && s.unread == nil && k.Region.Backed() {
 		s.unread = k.Region.Check(cache.Command{Op: cache.Remove, Key: k.Name})
 	}
 }
@@ -120,12 +120,12 @@ const maxRounds = 3
 
 // mayMiss reports whether the current request would run again.
 func (s *Session) mayMiss() bool {
-	return s.Repeated && !s.changed && !s.committing && (!s.atomic || (s.repeatable && s.draft != nil))
+	return s.Repeated && !s.changed && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
 }
 
 // mayHold reports whether the transaction can wait for the tier with a gate.Hold. That sends the group so far, which
 // must not have the writes of a forwarded request without its answer.
-func (s *Session) mayHold() bool { return s.draft != nil && (!s.grouped || s.Preempt == 0) }
+func (s *Session) mayHold() bool { return s.writeBuffer != nil && (!s.grouped || s.Preempt == 0) }
 
 // missKey ends the request, or else pins the key where that is possible.
 func (s *Session) missKey(k Key) {
@@ -178,10 +178,10 @@ func readLacking(s *Session, k Key) reading {
 		r.err = ErrMissed
 	case s.failure(k) != nil:
 		r.err = s.failure(k)
-	case k.Region.NeedsPrimary() && !s.Turn.Held(): // this host has lost its role during the request
+	case k.Region.NeedsPrimary() && !s.WritePermit.Held(): // this host has lost its role during the request
 		r.err = ErrLoading
 	default: // the request has begun to write, and a limit has evicted the key since
-		r = searchUnderGate(s, k)
+		r = searchUnderCommandLock(s, k)
 	}
 	if r.err != nil {
 		failListing(s, r.err)
@@ -196,7 +196,7 @@ func (s *Session) listing(f func()) {
 	behind := func(r *Region) bool { return listed(r) && r.NeedsPrimary() }
 	switch {
 	case !slices.ContainsFunc(regions, listed):
-		s.outsideGate(f)
+		s.outsideCommandLock(f)
 	case s.mayMiss() && slices.ContainsFunc(regions, behind):
 		s.noteMiss(MissedRelay)
 	case s.mayHold():
@@ -204,7 +204,7 @@ func (s *Session) listing(f func()) {
 	case s.mayMiss() && s.grouped:
 		s.noteMiss(MissedList)
 	default:
-		s.outsideGate(f)
+		s.outsideCommandLock(f)
 	}
 }
 

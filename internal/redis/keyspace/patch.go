@@ -47,7 +47,7 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 		if err != nil {
 			return Change{}, err
 		}
-		if err := s.ClaimToStore(patchCopies*length, length-len(present)); err != nil {
+		if err := s.ReserveToStore(patchCopies*length, length-len(present)); err != nil {
 			return Change{}, err
 		}
 		b := make([]byte, length)
@@ -81,7 +81,7 @@ func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done b
 		length, done = p.lengthInPlace(len(text))
 	}
 	if done && w.Moves(length) {
-		done = s.ClaimToStore(length, length-len(text)) == nil
+		done = s.ReserveToStore(length, length-len(text)) == nil
 	}
 	done = done && length <= changelog.MaxString
 	s.end(k.Region, w, done && w.Patch(length, p.Spans, p.Write))
@@ -100,11 +100,11 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	result := m.Region.Patch(s.now, k.Name, s.InLoop(), region.Patch{
 		Length: func(present int) (n int, ok bool) {
 			length, ok = p.lengthInPlace(present)
-			return length, ok && s.ClaimToStore(length-present, length-present) == nil
+			return length, ok && s.ReserveToStore(length-present, length-present) == nil
 		},
 		Write:       p.Write,
 		Frequent:    p.Frequent,
-		MayHoldBack: !k.Region.acks.Load() && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
+		MayHoldBack: !k.Region.acks.Load() && !s.WritePermit.Uncommitted() && !s.grouped, // else the reply waits for peers
 	})
 	if result == region.PatchDeclined {
 		return 0, false

@@ -14,11 +14,13 @@ import (
 const ErrNoReplicas = wire.Error("NOREPLICAS Not enough good replicas to write.")
 
 // NeedsReplicas reports whether there is a minimum of replicas.
-func (t *Turn) NeedsReplicas() bool { return t.order != nil && t.order.MinReplicas() > 0 }
+func (t *WritePermit) NeedsReplicas() bool {
+	return t.replicator != nil && t.replicator.MinReplicas() > 0
+}
 
 // CheckReplicas is then called before each command that writes to an ordered region.
-func (t *Turn) CheckReplicas() error {
-	if t.order.LacksReplicas() {
+func (t *WritePermit) CheckReplicas() error {
+	if t.replicator.LacksReplicas() {
 		return ErrNoReplicas
 	}
 	t.quorate = t.quorate || t.held != nil
@@ -26,28 +28,28 @@ func (t *Turn) CheckReplicas() error {
 }
 
 // ReadsMayWait reports whether a read that has just ended needs NoteRead. It costs a few atomic loads.
-func (t *Turn) ReadsMayWait() bool {
-	return t.order != nil && t.held == nil && t.order.Reads.UncommittedAny() != 0
+func (t *WritePermit) ReadsMayWait() bool {
+	return t.replicator != nil && t.held == nil && t.replicator.Reads.UncommittedAny() != 0
 }
 
 // NoteRead follows the read of a key. If a write of it is under way, the reply waits until every current copy has
 // that. Otherwise the client's next read, on another host, could find the older value.
-func (t *Turn) NoteRead(k Key) {
+func (t *WritePermit) NoteRead(k Key) {
 	if k.Region.Ordered {
-		t.ticket = max(t.ticket, t.order.Reads.Uncommitted(k.Name))
+		t.ticket = max(t.ticket, t.replicator.Reads.Uncommitted(k.Name))
 	}
 }
 
 // NoteReadOfAll is NoteRead for a request that does not name all the keys that it reads.
-func (t *Turn) NoteReadOfAll() { t.ticket = max(t.ticket, t.order.Reads.UncommittedAny()) }
+func (t *WritePermit) NoteReadOfAll() { t.ticket = max(t.ticket, t.replicator.Reads.UncommittedAny()) }
 
 // Uncommitted reports whether replies have to wait.
-func (t *Turn) Uncommitted() bool {
+func (t *WritePermit) Uncommitted() bool {
 	return t.ticket != 0 || (t.uncommitted != nil && !t.uncommitted.Alone())
 }
 
 // UncommittedTerm returns the term of the session's writes that may still be undone, or nil.
-func (t *Turn) UncommittedTerm() *order.Term {
+func (t *WritePermit) UncommittedTerm() *order.Term {
 	term := cmp.Or(t.uncommitted, t.held)
 	if term == nil || term.Alone() {
 		return nil
@@ -56,35 +58,35 @@ func (t *Turn) UncommittedTerm() *order.Term {
 }
 
 // BeginSpan precedes a command that may write.
-func (t *Turn) BeginSpan() {
-	if t.order != nil {
-		t.span = order.Span{From: t.order.Index()}
+func (t *WritePermit) BeginSpan() {
+	if t.replicator != nil {
+		t.span = order.Span{From: t.replicator.Index()}
 	}
 }
 
 // EndSpan follows it. The span has no term if the session does not have the turn.
-func (t *Turn) EndSpan() order.Span {
+func (t *WritePermit) EndSpan() order.Span {
 	if t.held != nil {
-		t.span.Term, t.span.To = t.held, t.order.Index()
+		t.span.Term, t.span.To = t.held, t.replicator.Index()
 	}
 	return t.span
 }
 
 // A Commit is what the replies of a session wait for. After an error they must not be sent.
 type Commit struct {
-	order   *order.Order
-	term    *order.Term // nil if it has not written
-	ticket  uint64
-	quorate bool
+	replicator *order.Replicator
+	term       *order.Term // nil if it has not written
+	ticket     uint64
+	quorate    bool
 }
 
 // Finish leaves the turn, and returns the Commit of the replies so far.
-func (t *Turn) Finish() Commit {
+func (t *WritePermit) Finish() Commit {
 	if t.uncommitted == nil && t.ticket == 0 {
 		return Commit{}
 	}
 	t.Leave()
-	c := Commit{t.order, t.uncommitted, t.ticket, t.quorate}
+	c := Commit{t.replicator, t.uncommitted, t.ticket, t.quorate}
 	t.uncommitted, t.ticket, t.quorate = nil, 0, false
 	if c.term != nil && !c.quorate && c.term.Alone() {
 		c.term = nil
@@ -94,7 +96,7 @@ func (t *Turn) Finish() Commit {
 
 // TakeQuorate reports whether a session that runs forwarded commands has written under a minimum of replicas since
 // the last call.
-func (t *Turn) TakeQuorate() bool {
+func (t *WritePermit) TakeQuorate() bool {
 	quorate := t.quorate
 	t.quorate = false
 	return quorate
@@ -103,39 +105,39 @@ func (t *Turn) TakeQuorate() bool {
 // Pending reports whether there is anything to wait for.
 func (c Commit) Pending() bool { return c.term != nil || c.ticket != 0 }
 
-// Notify calls done as order.Term.CommitPatiently does.
+// Notify calls done as order.Term.CommitWithoutTimeout does.
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:
-		c.order.Reads.CommitRead(c.ticket, done)
+		c.replicator.Reads.CommitRead(c.ticket, done)
 	case c.ticket == 0 && !c.quorate:
-		c.term.CommitPatiently(done)
+		c.term.CommitWithoutTimeout(done)
 	default:
-		c.term.CommitPatiently(func(err error) { c.afterWrites(err, done) })
+		c.term.CommitWithoutTimeout(func(err error) { c.afterWrites(err, done) })
 	}
 }
 
 func (c Commit) afterWrites(err error, done func(error)) {
 	if err == nil && c.quorate {
-		err = c.order.ConfirmReplicas()
+		err = c.replicator.ConfirmReplicas()
 	}
 	if err != nil || c.ticket == 0 {
 		done(err)
 		return
 	}
-	c.order.Reads.CommitRead(c.ticket, done)
+	c.replicator.Reads.CommitRead(c.ticket, done)
 }
 
 // Await is Notify for a caller that can wait.
 func (c Commit) Await(ctx context.Context) (err error) {
 	if c.term != nil {
-		err = c.term.AwaitPatiently(ctx)
+		err = c.term.AwaitWithoutTimeout(ctx)
 	}
 	if err == nil && c.quorate {
-		err = c.order.ConfirmReplicas()
+		err = c.replicator.ConfirmReplicas()
 	}
 	if err != nil || c.ticket == 0 {
 		return err
 	}
-	return c.order.AwaitRead(ctx, c.ticket)
+	return c.replicator.AwaitRead(ctx, c.ticket)
 }

@@ -15,8 +15,8 @@ func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
 // Lookup reads a resolved key, from memory, from a tier or from what Fetch has brought.
 func (s *Session) Lookup(k Key) (v Value) {
 	v.region, v.now = k.Region, s.NowIn(k.Region)
-	if s.draft != nil {
-		if e, written := s.draft.lookup(k); written {
+	if s.writeBuffer != nil {
+		if e, written := s.writeBuffer.lookup(k); written {
 			return v.drafted(s, e)
 		}
 	}
@@ -24,7 +24,7 @@ func (s *Session) Lookup(k Key) (v Value) {
 		return lookupTiered(s, k)
 	}
 	v.found = k.find(s, &v.element)
-	s.draft.noteRead(k, condition{stamp: v.element.Stamp})
+	s.writeBuffer.noteRead(k, condition{stamp: v.element.Stamp})
 	if !v.found && len(s.fetched) > 0 && !k.Region.Ordered { // there it is from a tier that has gone since
 		fetched := s.fetched[k]
 		v.element, v.found = fetched.element, fetched.found

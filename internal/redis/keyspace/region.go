@@ -99,7 +99,7 @@ func (k Key) find(s *Session, e *cache.Element) (found bool) {
 	switch {
 	case s.Writing:
 		*e, found = k.Region.probe(s.now, k.Name)
-	case s.draft != nil && k.Region.memory != nil: // the Store would wait for the end of this transaction
+	case s.writeBuffer != nil && k.Region.memory != nil: // the Store would wait for the end of this transaction
 		*e, found = k.Region.memory.Region.Table().Get(s.now, k.Name)
 	default:
 		*e, found = k.Region.Get(s.now, k.Name)
@@ -126,8 +126,8 @@ func (r *Region) CheckExtension(what string) error {
 	return errors.New(what + " need mesh protocol 8 on every host, and " + name + " runs an earlier release; upgrade it")
 }
 
-// FieldLifetimes is an argument of CheckExtension.
-const FieldLifetimes = "TTLs of hash fields"
+// FieldTTLs is an argument of CheckExtension.
+const FieldTTLs = "TTLs of hash fields"
 
 // Flush sends peers the writes that an event loop has deferred.
 func (r *Region) Flush() { r.Tell() }

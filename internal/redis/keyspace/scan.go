@@ -31,12 +31,14 @@ func (l lister) visible(r *Region, name string) (key string, ok bool) {
 }
 
 // drafting reports whether a transaction has written what the regions do not have yet.
-func (l lister) drafting() bool { return l.Session.draft != nil && len(l.Session.draft.steps) > 0 }
+func (l lister) drafting() bool {
+	return l.Session.writeBuffer != nil && len(l.Session.writeBuffer.steps) > 0
+}
 
 // names is Store.Scan as the session sees it.
 func (l lister) names(r *Region, from uint64, n int) (names []string, next uint64) {
 	if l.drafting() {
-		return l.Session.draft.scan(l, r, from, n)
+		return l.Session.writeBuffer.scan(l, r, from, n)
 	}
 	return l.stored(r, from, n)
 }
@@ -167,7 +169,7 @@ func tierMark(regions Regions) uint64 {
 
 func (l lister) hasKind(r *Region, name, kind string) bool {
 	if l.drafting() {
-		if e, written := l.Session.draft.lookup(Key{r, name}); written {
+		if e, written := l.Session.writeBuffer.lookup(Key{r, name}); written {
 			return e != nil && collection.KindOf(&e.Value).String() == kind
 		}
 	}
@@ -257,7 +259,7 @@ func (l lister) sampleKeys(r *Region) (keys []string) {
 		names = slices.Compact(names)
 	}
 	if l.drafting() {
-		names = l.Session.draft.sample(r, names)
+		names = l.Session.writeBuffer.sample(r, names)
 	}
 	for _, name := range names {
 		if key, ok := l.visible(r, name); ok {

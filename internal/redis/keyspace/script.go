@@ -102,7 +102,7 @@ func (sc *Script) end() error {
 		k.shorten()
 	}
 	if sc.hold != nil && s.grouped {
-		k.config.Order.Executor.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
+		k.config.Replicator.Executor.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
 	}
 	if killed {
 		return errKilled
@@ -113,16 +113,16 @@ func (sc *Script) end() error {
 // InScript reports whether a script runs the current command.
 func (s *Session) InScript() bool { return s.script != nil }
 
-// stopPatience is for how long a script may run while the node stops.
-const stopPatience = 5 * time.Second
+// stopTimeout is for how long a script may run while the node stops.
+const stopTimeout = 5 * time.Second
 
 // Poll is called every few milliseconds once the script is slow. It returns the heap that its writes hold.
 func (sc *Script) Poll(took time.Duration) (held int) {
 	s, k := sc.session, sc.session.space
-	if s.draft == nil { // an exact region has a time limit
+	if s.writeBuffer == nil { // an exact region has a time limit
 		return 0
 	}
-	if k.guest.Incomplete() { // it may loop for want of a key
+	if k.originKeyspace.Incomplete() { // it may loop for want of a key
 		sc.interpreter.Cancel(errIncomplete)
 		return s.Transaction().bytes()
 	}
@@ -141,7 +141,7 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 		sc.hold.SetBusy()
 		k.holdChanged()
 	}
-	if k.stopping.Load() && took >= stopPatience {
+	if k.stopping.Load() && took >= stopTimeout {
 		sc.interpreter.Cancel(errStopping)
 	}
 	if err := s.Transaction().checkRoom(); err != nil { // peers may fill memory, and nothing is evicted
@@ -194,23 +194,23 @@ func (t Transaction) TakeCancellation() error {
 // whether it has. Nothing that the script has written remains.
 func KillScript(s *Session) (killed bool, err error) {
 	k := s.space
-	hold := k.gate.Hold()
+	hold := k.commandLock.Hold()
 	killed = k.script.kill(anyRun)
 	if killed && hold != nil { // so that the next command is not refused
 		s.MayWait()
 		hold.Await()
 	}
-	if killed || k.config.Order == nil || s.atomic {
+	if killed || k.config.Replicator == nil || s.atomic {
 		return killed, nil
 	}
 	s.MayWait()
-	s.Turn.Leave()
-	return k.config.Order.Scripts.KillScript(s.ctx)
+	s.WritePermit.Leave()
+	return k.config.Replicator.Scripts.KillScript(s.ctx)
 }
 
 // Busy reports whether a script has passed the threshold, on this node or on the primary.
 func (k *Keyspace) Busy() bool {
-	return k.gate.Hold().Busy() || (k.config.Order != nil && k.config.Order.Scripts.PrimaryBusy())
+	return k.commandLock.Hold().Busy() || (k.config.Replicator != nil && k.config.Replicator.Scripts.PrimaryBusy())
 }
 
 // BusyThreshold returns after how long a script makes the Keyspace busy; 0 is never.

@@ -26,8 +26,8 @@ type Session struct {
 	// AllowOOM says that Redis would run the current command with its memory full. See cache.Command.AllowOOM.
 	AllowOOM bool
 	// Waited adds up the time for which the session has waited for others. Its owner resets it.
-	Waited time.Duration
-	Turn   Turn
+	Waited      time.Duration
+	WritePermit WritePermit
 	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
 	Origin uint64
 	// OriginHost describes that member. It is nil for a client of this one.
@@ -54,14 +54,14 @@ type Session struct {
 	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
-	draft        *draft     // of the transaction that runs; nil in a Tx, and during the commit
-	repeatable   bool       // that transaction can start again
-	refusal      error      // see Transaction.Refuse
-	committing   bool       // the writes are those of a draft
-	guard        *condition // of the next write, which fails with errRestart
-	script       *Script    // that is running
-	cancellation error      // see Transaction.Cancel
-	claim        claim
+	writeBuffer  *writeBuffer // of the transaction that runs; nil in a Tx, and during the commit
+	repeatable   bool         // that transaction can start again
+	refusal      error        // see Transaction.Refuse
+	committing   bool         // the writes are those of a draft
+	guard        *condition   // of the next write, which fails with errRestart
+	script       *Script      // that is running
+	cancellation error        // see Transaction.Cancel
+	reservation  reservation
 	series       series          // see RunSeries
 	prepared     preparedCopy    // see PrepareCopy
 	waiter       *Waiter         // registered by Block, and not yet taken
@@ -75,16 +75,16 @@ type Session struct {
 	fetch  *Fetch // of the current batch; nil until that misses a key
 
 	// Reused, so that frequent commands do not allocate.
-	lastLifetime lifetime
-	warm         []string
-	digits       [20]byte
-	noted        []byte // see note
+	lastTTL ttl
+	warm    []string
+	digits  [20]byte
+	noted   []byte // see note
 }
 
 // OriginHost is what forwarded commands need to know of the host of their client.
 type OriginHost struct {
 	Ahead         int64 // see Region.Ahead
-	LacksRoom     bool  // see order.Order.LacksRoom
+	LacksRoom     bool  // see order.Replicator.LacksRoom
 	LacksReplicas bool  // by its own minimum, which it cannot apply to a script
 }
 
@@ -92,8 +92,8 @@ type OriginHost struct {
 // unique among the sessions of the Keyspace.
 func (k *Keyspace) NewSession(ctx context.Context, id uint64, client fmt.Stringer) *Session {
 	s := &Session{space: k, ctx: ctx, client: client, caller: k.nonce<<nonceShift | id}
-	if k.config.Order != nil {
-		s.ctx, s.Turn.order = order.WithEntered(ctx), k.config.Order
+	if k.config.Replicator != nil {
+		s.ctx, s.WritePermit.replicator = order.WithEntered(ctx), k.config.Replicator
 	}
 	s.Reset()
 	return s

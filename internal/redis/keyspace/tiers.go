@@ -68,7 +68,7 @@ func (s *Session) Fetch(key []byte) error {
 	s.MayWait()
 	k = k.Clone()
 	origin := cache.Application
-	if k.Region.Ordered && s.Turn.Held() { // a next primary would wait for the end of the turn
+	if k.Region.Ordered && s.WritePermit.Held() { // a next primary would wait for the end of the turn
 		origin = withoutPeers
 	}
 	fetched := search(s.ctx, k, origin)
@@ -114,7 +114,7 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
 func lookupTiered(s *Session, k Key) Value {
 	r := readTiered(s, k)
 	failRead(s, k.Region, r.err)
-	s.draft.noteRead(k, condition{r.element.Stamp, r.generation})
+	s.writeBuffer.noteRead(k, condition{r.element.Stamp, r.generation})
 	v := r.value(k.Region, s.now)
 	if v.found {
 		s.Hits++
@@ -139,13 +139,13 @@ func readTiered(s *Session, k Key) (r reading) {
 	case s.fetched[k].generation == generation:
 		r = s.fetched[k].at(s.now)
 	default:
-		r = searchUnderGate(s, k)
+		r = searchUnderCommandLock(s, k)
 	}
 	r.generation = generation
 	return r
 }
 
-func searchUnderGate(s *Session, k Key) reading {
+func searchUnderCommandLock(s *Session, k Key) reading {
 	if s.loop != nil {
 		s.loop.Detach()
 		s.loop = nil

@@ -67,17 +67,17 @@ func (t Transaction) end() {
 }
 
 func (t Transaction) attempt(f func(), mayRestart bool) error {
-	s, d := t.s, &t.s.space.draft
+	s, d := t.s, &t.s.space.writeBuffer
 	defer d.reset()
 	defer func() { d.tx.Rollback(s.now) }() // after a commit there is nothing to undo
-	s.draft, s.refusal = d, nil
+	s.writeBuffer, s.refusal = d, nil
 	f()
-	if term := s.Turn.held; term != nil {
+	if term := s.WritePermit.held; term != nil {
 		t.Refuse(term.Err()) // after a pause the request may have run on the next primary
 	}
 	doomed := t.Doomed()
-	s.draft = nil
-	if s.space.guest.Incomplete() {
+	s.writeBuffer = nil
+	if s.space.originKeyspace.Incomplete() {
 		return Discarded{errIncomplete}
 	}
 	if doomed != nil {
@@ -91,7 +91,7 @@ func (t Transaction) Active() bool { return t.s.atomic }
 
 // NextCommand is called before each command. What earlier ones have read may change from then on.
 func (t Transaction) NextCommand() {
-	if d := t.s.draft; d != nil {
+	if d := t.s.writeBuffer; d != nil {
 		d.command++
 	}
 }
@@ -106,7 +106,7 @@ func (t Transaction) Refuse(why error) {
 // Doomed returns the refusal for which the transaction will be discarded, or nil. One that only reads has
 // nothing to discard, and keeps its other replies.
 func (t Transaction) Doomed() error {
-	if d := t.s.draft; d != nil && d.hasEffect() {
+	if d := t.s.writeBuffer; d != nil && d.hasEffect() {
 		return t.s.refusal
 	}
 	return nil
@@ -115,7 +115,7 @@ func (t Transaction) Doomed() error {
 // AtCommit postpones an effect until the writes are made, and reports whether a transaction runs. The effect
 // holds so many bytes until then.
 func (t Transaction) AtCommit(bytes int, effect func()) (postponed bool) {
-	d := t.s.draft
+	d := t.s.writeBuffer
 	if d == nil {
 		return false
 	}
@@ -128,8 +128,8 @@ func (t Transaction) AtCommit(bytes int, effect func()) (postponed bool) {
 // write adds a write to the draft. k must own its name.
 func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error {
 	s := t.s
-	if !s.Turn.mayWrite(k.Region) {
-		return errNoTurn
+	if !s.WritePermit.mayWrite(k.Region) {
+		return errNoWritePermit
 	}
 	cmd.Key = k.Name
 	check := cache.Command{Op: cmd.Op, Key: k.Name, Attr: cmd.Attr, AllowOOM: s.AllowOOM}
@@ -137,13 +137,13 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 		check.Value = cmd.Value
 	}
 	err := k.Region.Check(check)
-	if errors.Is(err, cache.ErrFull) && s.draft.makesRoom(k) {
+	if errors.Is(err, cache.ErrFull) && s.writeBuffer.makesRoom(k) {
 		err = nil
 	}
 	if err != nil {
 		return err
 	}
-	s.draft.write(s, k, cmd, old)
+	s.writeBuffer.write(s, k, cmd, old)
 	t.grown()
 	return nil
 }
@@ -151,18 +151,18 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 // roomGrain is by how much a draft grows between two checks of the memory.
 const roomGrain = 256 << 10
 
-// draftCopies is how often a write of a draft exists: the commit stores it, and logs it.
-const draftCopies = 3
+// writeBufferCopies is how often a write of a draft exists: the commit stores it, and logs it.
+const writeBufferCopies = 3
 
 // bytes estimates the heap that the writes of the transaction take.
 func (t Transaction) bytes() int {
-	d := t.s.draft
-	return draftCopies*d.bytes + max(d.tx.Bytes(), int(d.grown()))
+	d := t.s.writeBuffer
+	return writeBufferCopies*d.bytes + max(d.tx.Bytes(), int(d.grown()))
 }
 
 // grown follows each write.
 func (t Transaction) grown() {
-	if d := t.s.draft; t.bytes() >= d.checked+roomGrain {
+	if d := t.s.writeBuffer; t.bytes() >= d.checked+roomGrain {
 		d.checked = t.bytes()
 		t.Refuse(t.checkRoom())
 	}

@@ -12,8 +12,8 @@ import (
 // Still calls f while no command runs, and no group of the primary's changes is applied. The caller must not
 // hold the gate.
 func (k *Keyspace) Still(f func()) {
-	k.gate.Lock()
-	defer k.gate.Unlock()
+	k.commandLock.Lock()
+	defer k.commandLock.Unlock()
 	f()
 }
 

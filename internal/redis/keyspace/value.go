@@ -99,7 +99,7 @@ const (
 	keep action = iota
 	put
 	remove
-	setLifetime // the value stays
+	setTTL // the value stays
 )
 
 // A Kept is a value that outlasts its request.
@@ -144,7 +144,7 @@ func (v *Value) ReplaceUntil(next cache.Value, at int64) Change {
 
 // Overwrite stores a value and keeps the lifetime.
 func (v *Value) Overwrite(next cache.Value) Change {
-	return Change{action: put, value: next, attr: v.keptLifetime()}
+	return Change{action: put, value: next, attr: v.keptTTL()}
 }
 
 // Rewrite stores a string that was computed from the old one. It keeps the lifetime and the type of
@@ -154,7 +154,7 @@ func (v *Value) Rewrite(text, event string) (Change, error) {
 	if err != nil {
 		return Change{}, err
 	}
-	return Change{action: put, depends: cache.Increments, value: next, attr: v.keptLifetime(), event: Event{classString, event}}, nil
+	return Change{action: put, depends: cache.Increments, value: next, attr: v.keptTTL(), event: Event{classString, event}}, nil
 }
 
 func (v *Value) ofSameType(text string) (cache.Value, error) {

@@ -68,7 +68,7 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 		k.watchers.wanted = store.Losses
 	}
 	k.events.enabled.Store(i.Names)
-	if o := k.config.Order; o != nil && (i.Names || i.Callers) {
+	if o := k.config.Replicator; o != nil && (i.Names || i.Callers) {
 		o.Notes.ReadNotes(home.ReadNote)
 	} else if o != nil {
 		o.Notes.ReadNotes(nil)

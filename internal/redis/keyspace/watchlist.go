@@ -28,7 +28,7 @@ type Watchlist struct {
 type version struct {
 	stamp    cache.Stamp // zero: the key was absent
 	portable cache.Stamp // see portableVersion
-	lifetime uint64      // of its lifetime, which EXPIRE changes apart from the value
+	ttl      uint64      // of its lifetime, which EXPIRE changes apart from the value
 	removals uint64      // of a key that was absent, in an invalidated region
 }
 
@@ -57,7 +57,7 @@ func versionOf(k Key) (v version) {
 		v.removals = removals
 	}
 	if e.Attr != nil {
-		v.lifetime = e.Attr.LifeFrom
+		v.ttl = e.Attr.LifeFrom
 	}
 	return v
 }

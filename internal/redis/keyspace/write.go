@@ -24,11 +24,11 @@ func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	if edit, ok := cmd.Value.Held.(*collection.Edit); ok && !inPlace {
 		edit.Unfold()
 	}
-	if s.drafts(k.Region) {
+	if s.buffersWrites(k.Region) {
 		return reply, s.Transaction().write(k, &cmd, &cache.Element{})
 	}
-	if !s.Turn.mayWrite(k.Region) {
-		return reply, errNoTurn
+	if !s.WritePermit.mayWrite(k.Region) {
+		return reply, errNoWritePermit
 	}
 	cmd.Key, cmd.Now = k.Name, s.now
 	if len(s.fetched) > 0 {
@@ -66,8 +66,8 @@ func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 	cmd.AllowOOM = s.AllowOOM
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
-	if s.Turn.needsNote(k.Region) {
-		s.Turn.order.Notes.Note(k.Name, s.note(cmd.Caller))
+	if s.WritePermit.needsNote(k.Region) {
+		s.WritePermit.replicator.Notes.Note(k.Name, s.note(cmd.Caller))
 	}
 	if cmd.Value.Held != nil {
 		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
@@ -92,7 +92,7 @@ func (s *Session) Put(key, value []byte) error { return s.put(s.Key(key), value,
 // PutFor is Put with a lifetime of so many ms.
 func (s *Session) PutFor(key, value []byte, ms int64) error {
 	k := s.Key(key)
-	return s.put(k, value, s.lastLifetime.of(k.Region, ms))
+	return s.put(k, value, s.lastTTL.of(k.Region, ms))
 }
 
 func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
@@ -101,7 +101,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		event = setAndExpire
 	}
 	text, whole := borrow.String(value), ""
-	if len(text) > store.MaxPrivate && !s.drafts(k.Region) { // too long to copy under the lock
+	if len(text) > store.MaxPrivate && !s.buffersWrites(k.Region) { // too long to copy under the lock
 		whole = borrow.Join(k.Name, text)
 		text = whole[len(k.Name):]
 	}
@@ -116,7 +116,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		}
 	}
 	bits := s.space.events.bits(event)
-	if s.draft != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) { // Store.Put has its own time
+	if s.writeBuffer != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) { // Store.Put has its own time
 		if whole == "" {
 			text = borrow.Keep(value)
 		}
@@ -143,7 +143,7 @@ func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 	k, event := s.Key(key), Event{}
 	var attr *cache.Attributes
 	if ms != 0 {
-		attr, event = s.lastLifetime.of(k.Region, ms), setAndExpire
+		attr, event = s.lastTTL.of(k.Region, ms), setAndExpire
 	}
 	if max(len(expected), len(value)) > store.MaxPrivate { // too long to compare or copy under the lock
 		return false
@@ -170,7 +170,7 @@ func TryExpire(s *Session, key []byte, ms int64) (done bool) {
 	if w == nil {
 		return false
 	}
-	done = w.Renew(s.lastLifetime.of(k.Region, ms))
+	done = w.Renew(s.lastTTL.of(k.Region, ms))
 	if done {
 		s.Hits++
 	}
@@ -224,7 +224,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 			return err
 		}
 		cmd := s.commandFor(&change, &old.element, inMemory && old.generation == 0)
-		if s.drafts(k.Region) {
+		if s.buffersWrites(k.Region) {
 			return s.Transaction().write(k, &cmd, &old.element)
 		}
 		seen := condition{generation: old.generation}
@@ -266,7 +266,7 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 	switch change.action {
 	case remove:
 		cmd.Op = cache.Remove
-	case setLifetime:
+	case setTTL:
 		cmd.Op = cache.Expire
 		cmd.SeenAttr = old.Attr
 		if !inMemory { // the region may have no element to take them from
@@ -314,7 +314,7 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 func (s *Session) Delete(key []byte) (found bool, err error) {
 	k := s.Key(key).Clone()
 	elsewhere := s.fetched[k].found && !k.Region.Ordered
-	if s.drafts(k.Region) {
+	if s.buffersWrites(k.Region) {
 		elsewhere = s.Lookup(k).found
 	} else if k.Region.tiered.Load() {
 		old := readTiered(s, k).value(k.Region, s.now)

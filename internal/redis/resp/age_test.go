@@ -161,7 +161,7 @@ func TestLongTTLInShortLivedRegion(t *testing.T) {
 	})
 }
 
-func TestOutdatedHostIsRefilled(t *testing.T) {
+func TestOutdatedHostGetsAFullSync(t *testing.T) {
 	for name, story := range map[string]struct {
 		hosts            int
 		leave, meanwhile func(c *agingCluster)

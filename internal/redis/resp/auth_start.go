@@ -16,17 +16,17 @@ import (
 // other one that is new or has lost its disk. Until then it must not call a valid login wrong: libraries take WRONGPASS
 // as final, and stop connecting.
 
-// usersPatience bounds for how long a host that starts leaves its connections unserved.
-const usersPatience = 3 * time.Second
+// usersTimeout bounds for how long a host that starts leaves its connections unserved.
+const usersTimeout = 3 * time.Second
 
 // awaitUsers holds connections back until the host has reached the primary, if it keeps no settings. Those that it has
 // let in before would be closed when the password arrives, and those of a restart would find their user missing.
 func (s *Server) awaitUsers(ctx context.Context) {
 	resumes := s.config.Resumed.State != nil && len(s.config.Resumed.Clients) > 0
-	if s.config.Order == nil || s.config.Shared.IsKept() || !(s.isLight() || resumes) {
+	if s.config.Replicator == nil || s.config.Shared.IsKept() || !(s.isLight() || resumes) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(order.WithRelay(ctx), usersPatience)
+	ctx, cancel := context.WithTimeout(order.WithRelay(ctx), usersTimeout)
 	defer cancel()
 	s.space.Regions().AwaitLoaded(ctx) // after an error each login waits for itself
 }
@@ -35,7 +35,7 @@ func (s *Server) awaitUsers(ctx context.Context) {
 // Such a request waits for the primary as a read does. A wrong password is refused at once, because a wait would tell it
 // from the right one without counting the guess.
 func (c *clientAccess) lacksUser(cmd *command.Command, args [][]byte) bool {
-	if !cmd.Has(command.NoAuth) || c.client.server.config.Order == nil || c.client.server.isWitness() {
+	if !cmd.Has(command.NoAuth) || c.client.server.config.Replicator == nil || c.client.server.isWitness() {
 		return false
 	}
 	name, logsIn := loginName(cmd, args)

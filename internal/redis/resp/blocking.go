@@ -27,7 +27,7 @@ var errHungUp = errors.New("the client has closed the connection")
 func (c *client) beginWait() {
 	c.session.MayWait()
 	if !c.session.Transaction().Active() { // whose commands do not wait, and may be followed by writes
-		c.session.Turn.Leave()
+		c.session.WritePermit.Leave()
 	}
 	c.noteWait()
 }

@@ -61,7 +61,7 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 	s.space.Budget().Prepare(len(args[2]))
 	m := message{topic, string(args[2])}
 	send := func() {
-		receipt, held := b.add(m, ks.Turn.UncommittedTerm())
+		receipt, held := b.add(m, ks.WritePermit.UncommittedTerm())
 		if held != nil || receipt != (bus.Receipt{}) {
 			sent(receipt, held)
 		}
@@ -114,7 +114,7 @@ func (b *broker) release(h, earlier *heldMessages) {
 
 	s := b.server
 	if h.term != nil {
-		s.config.Order.Executor.AwaitWhole()
+		s.config.Replicator.Executor.AwaitWhole()
 		if err := h.term.Await(context.Background()); err != nil { // the writes may count or not
 			h.list = nil
 			s.config.Bus.ReportLoss()

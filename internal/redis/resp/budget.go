@@ -83,8 +83,8 @@ func (b *budget) setShare(share int64) {
 	b.wakeLocked()
 }
 
-// review closes the clients whose memory the data needs.
-func (b *budget) review() {
+// reconcile closes the clients whose memory the data needs.
+func (b *budget) reconcile() {
 	b.mu.Lock()
 	victims := b.shedLocked()
 	b.mu.Unlock()

@@ -281,7 +281,7 @@ func TestFetchesFollowMaxMemory(t *testing.T) {
 	}
 }
 
-func TestInfoCountsKeysWithALifetime(t *testing.T) {
+func TestInfoCountsKeysWithATTL(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c := h.connect()
 		for _, line := range []string{"SET a v", "SET b v EX 9", "SET c v EX 9", "PERSIST c", "RPUSH d v", "EXPIRE d 9", "SET e v EX 9", "DEL e"} {

@@ -7,8 +7,8 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// readBesideGate answers a quick read if the gate is taken for writes of other keys. After false it has written nothing.
-func readBesideGate(c *client, cmd *command.Command, args [][]byte) (answered bool) {
+// readBypassingCommandLock answers a quick read if the gate is taken for writes of other keys. After false it has written nothing.
+func readBypassingCommandLock(c *client, cmd *command.Command, args [][]byte) (answered bool) {
 	if !cmd.Has(command.Fast) || !cmd.Keys.Any() || len(args) > maxBatch || c.track.on {
 		return false
 	}

@@ -14,10 +14,10 @@ import (
 func TestDefaultCluster(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		count := 0
-		countEverywhere := func(followers string) {
+		countEverywhere := func(replicas string) {
 			t.Helper()
-			if got := fmt.Sprint(c.Followers()); followers != "" && got != followers {
-				t.Errorf("the followers are %s, want %s", got, followers)
+			if got := fmt.Sprint(c.Replicas()); replicas != "" && got != replicas {
+				t.Errorf("the followers are %s, want %s", got, replicas)
 			}
 			for _, host := range c.Running() {
 				count++

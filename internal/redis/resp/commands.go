@@ -63,8 +63,8 @@ func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error 
 	if c.sender != nil && c.server.router.Forwards() && forward.ReachOf(c.session, cmd, args).Forwarded() {
 		return keyspace.ErrCrossRegion
 	}
-	if c.server.config.Order != nil && !c.session.Turn.Held() {
-		if err := c.admitToOrder(cmd, args); err != nil {
+	if c.server.config.Replicator != nil && !c.session.WritePermit.Held() {
+		if err := c.admitToDatabase(cmd, args); err != nil {
 			return err
 		}
 	}

@@ -109,7 +109,7 @@ func TestFullCachesAreCompared(t *testing.T) {
 	})
 }
 
-func TestOutvotedPrimaryIsRefilled(t *testing.T) {
+func TestOutvotedPrimaryGetsAFullSync(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		primary := c.AwaitPrimary()
 		c.Client(1).Run("SET string sample")
@@ -154,7 +154,7 @@ func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
 		})
 		for range 100 {
 			time.Sleep(30 * time.Millisecond) // each host removes expired keys at its own time
-			result, err := node.OfNode(c.Nodes[2].Node).Order().Comparisons.Compare(c.T.Context(), database0)
+			result, err := node.OfNode(c.Nodes[2].Node).Replicator().Comparisons.Compare(c.T.Context(), database0)
 			if err != nil || len(result.Equal) != 3 {
 				t.Errorf("%+v, %v", result, err)
 				break

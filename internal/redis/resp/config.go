@@ -43,8 +43,8 @@ type Config struct {
 	Map  keyspace.Map
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
-	// Order is that of the node's ordered regions; nil if it can have none.
-	Order *order.Order
+	// Replicator is that of the node's ordered regions; nil if it can have none.
+	Replicator *order.Replicator
 	// CreateOrdered is that of keyspace.Config, and Barrier that of redis.Config. A primary needs them for a region
 	// that only another node has as ordered.
 	CreateOrdered func(region string)
@@ -60,9 +60,9 @@ type Config struct {
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory
 
-	// Image and RegionStatus serve backups and imports, which are refused if they are nil. SaveDir is the
+	// Snapshot and RegionStatus serve backups and imports, which are refused if they are nil. SaveDir is the
 	// directory of SAVE's file; it is made when first needed.
-	Image        backup.Source
+	Snapshot     backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
 	// Archive serves lateral restore and regular backups. It may be nil. BackupDir is that of archive.Config.
@@ -80,10 +80,10 @@ type Config struct {
 	Version string
 	Node    string // id, for INFO and HELLO
 
-	// Status returns the node's status, and MeanLifetime an estimate of how long the keys of a region that
+	// Status returns the node's status, and MeanTTL an estimate of how long the keys of a region that
 	// expire have left. Both are for INFO, and may be nil.
-	Status       func() cache.Status
-	MeanLifetime func(region string) time.Duration
+	Status  func() cache.Status
+	MeanTTL func(region string) time.Duration
 
 	// ObserveWait is called for one read or write in SampleRate, when its reply leaves. since is when the request
 	// was read. It may be nil, and must not block.

@@ -165,7 +165,7 @@ func (c *client) execute(cmd *command.Command, args [][]byte) {
 
 // carryOut is execute for a request that has been admitted.
 func (c *client) carryOut(cmd *command.Command, args [][]byte) {
-	if c.peers.forwarded && !c.session.Turn.Held() { // a message or a subscription must not overtake those
+	if c.peers.forwarded && !c.session.WritePermit.Held() { // a message or a subscription must not overtake those
 		c.peers.await(c)
 	}
 	c.session.Repeated = true
@@ -194,7 +194,7 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 	from := c.run(cmd, args)
 	c.session.Repeated = false
 	if held.kind != heldRead {
-		held.span = c.session.Turn.EndSpan()
+		held.span = c.session.WritePermit.EndSpan()
 	}
 	if c.session.Missed() {
 		c.out.Truncate(from)
@@ -216,7 +216,7 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 		held.span = waiter.Span
 	}
 	ofPrimary := waiter != nil && waiter.Term != nil // its reply does not come from this copy, which may be in a refill
-	if !ofPrimary && c.session.Turn.ReadsMayWait() {
+	if !ofPrimary && c.session.WritePermit.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
 	crowded := keyspace.DeferAcks(c.session)
@@ -227,7 +227,7 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
-	if c.session.Turn.Uncommitted() {
+	if c.session.WritePermit.Uncommitted() {
 		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
 		c.commit.hold(cmd, held)
 	}
@@ -274,7 +274,7 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
 		c.runExclusively(cmd, args)
 	case cmd.TouchesData():
-		answered := cmd.Has(command.ReadOnly) && !c.session.Sharing() && readBesideGate(c, cmd, args)
+		answered := cmd.Has(command.ReadOnly) && !c.session.Sharing() && readBypassingCommandLock(c, cmd, args)
 		if answered {
 			return from
 		}
@@ -309,7 +309,7 @@ func (c *client) runExclusively(cmd *command.Command, args [][]byte) {
 
 // writesSeveral reports whether a request writes several keys of ordered regions, which is one step there.
 func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
-	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.Turn.Held()
+	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.WritePermit.Held()
 }
 
 // share takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it

@@ -32,7 +32,7 @@ HSET $H $F $V|HSETNX $H $F $V|HINCRBY $H $F 1|HINCRBYFLOAT $H $F 0.5|HDEL $H $F|
 
 // Random requests on fields with lifetimes are answered as Redis 8 answers them, and a second node
 // then holds the same.
-func TestFieldLifetimesAsRedis(t *testing.T) {
+func TestFieldTTLsAsRedis(t *testing.T) {
 	theirs := respconn.Dial(t, redistest.Redis8.Start(t).Addr())
 	if flag.Lookup("rapid.seed").Value.String() == "0" {
 		flag.Set("rapid.seed", "1")

@@ -176,7 +176,7 @@ func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 
 // Three hosts write the same fields while these expire, over slow links and, with odd seeds, across a
 // partition. The few seeds are those in which a DEL crosses writes to a hash that has been empty.
-func TestReplicasAgreeOnFieldLifetimes(t *testing.T) {
+func TestReplicasAgreeOnFieldTTLs(t *testing.T) {
 	seeds := []uint64{9, 11, 126, 376}
 	for seed := range lab.Count[uint64](0, 300) {
 		seeds = append(seeds, 1000+seed)
@@ -233,7 +233,7 @@ func fieldsOn(c *cluster.Cluster, host int) string {
 }
 
 // The log has no record of an expiry, and its deadlines are over when it is read.
-func TestFieldLifetimesOutlastAPowerFailure(t *testing.T) {
+func TestFieldTTLsOutlastAPowerFailure(t *testing.T) {
 	for _, database := range []string{"0", "2", "3"} {
 		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			c.Client(1).Run("SELECT "+database, "HSETEX h EX 5 FIELDS 3 short 1 prolonged 2 persisted 3", "HSETEX only EX 5 FIELDS 1 a 1",

@@ -134,11 +134,11 @@ func TestRefusedCommandEvictsNothing(t *testing.T) {
 // expectNoEviction also covers the housekeeping after a function, which corrects the size of the data.
 func expectNoEviction(c *cluster.Cluster, f func()) {
 	c.T.Helper()
-	const review = 2 * time.Second // of virtual time
-	time.Sleep(review)
+	const reconcile = 2 * time.Second // of virtual time
+	time.Sleep(reconcile)
 	before := c.Nodes[1].Memory().Evictions
 	f()
-	time.Sleep(review)
+	time.Sleep(reconcile)
 	if evicted := c.Nodes[1].Memory().Evictions - before; evicted > 0 {
 		c.T.Errorf("%d keys are evicted", evicted)
 	}

@@ -56,7 +56,7 @@ func TestWitnessHoldsNothing(t *testing.T) {
 func TestRemovedHostTakesNoJobWithIt(t *testing.T) {
 	for _, delay := range []time.Duration{0, 2, 5, 10, 15, 20, 30, 40, 60, 500} {
 		cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
-			primary, leaver := c.AwaitPrimary(), c.Followers()[0]
+			primary, leaver := c.AwaitPrimary(), c.Replicas()[0]
 			c.Delay(primary, leaver, 10*time.Millisecond)
 			worker, producer := c.Client(leaver), c.Client(primary)
 			worker.Send("BRPOP", "jobs", "0")

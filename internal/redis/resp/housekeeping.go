@@ -20,7 +20,7 @@ func (s *Server) housekeeper() func() {
 		now := int64(time.Since(s.started) / time.Second)
 		s.second.Store(now)
 		s.rates.update(&s.counts, s.uptime())
-		s.budget.review()
+		s.budget.reconcile()
 		s.users.sweepAgain()
 		s.space.OpenUsed()
 		s.surveys.renew(s)

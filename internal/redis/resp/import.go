@@ -170,7 +170,7 @@ func startImport(c *client, o restore.Options, file io.ReaderAt, done func()) er
 		done()
 		return err
 	}
-	job := restore.New(restore.Config{Space: s.space, Node: s.config.Bulk, Image: s.config.Image,
+	job := restore.New(restore.Config{Space: s.space, Node: s.config.Bulk, Snapshot: s.config.Snapshot,
 		Forward: s.router.RunBatch, Dir: dir, Archive: s.archive, Logger: s.log}, o)
 	ctx, cancel := context.WithCancelCause(context.Background())
 	detach := context.AfterFunc(c.session.Context(), func() { cancel(errors.New("the importer has disconnected")) })
@@ -214,10 +214,10 @@ func abandonImport(c *client) error {
 // awaitAdmitted returns when the commands have run that were admitted before their region was held. A client
 // that stays busy for longer waits for a peer or for its socket, and asks again after that.
 func (s *Server) awaitAdmitted() {
-	const patience, pause = time.Second, time.Millisecond
+	const maxWait, pause = time.Second, time.Millisecond
 	s.space.Still(func() {}) // some may be queued behind a script
 	busy := slices.DeleteFunc(s.allClients(), betweenRequests)
-	for end := time.Now().Add(patience); len(busy) > 0 && time.Now().Before(end); {
+	for end := time.Now().Add(maxWait); len(busy) > 0 && time.Now().Before(end); {
 		time.Sleep(pause)
 		busy = slices.DeleteFunc(busy, betweenRequests)
 	}

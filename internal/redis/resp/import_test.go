@@ -461,11 +461,11 @@ func TestImporterOutwaitsAnotherImport(t *testing.T) {
 
 func TestImportGoesOnWithoutAHostThatHasJustFailed(t *testing.T) {
 	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
-		followers := c.Followers()
-		c.Isolate(followers[1])
-		(&importRun{host: followers[0]}).mustLoad(c, generation("new"))
+		replicas := c.Replicas()
+		c.Isolate(replicas[1])
+		(&importRun{host: replicas[0]}).mustLoad(c, generation("new"))
 		c.Heal()
-		c.AwaitReady(followers[1])
+		c.AwaitReady(replicas[1])
 		expectGeneration(c, "new")
 	})
 }

@@ -122,7 +122,7 @@ var infoSections = []infoSection{
 	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
 			// Exporters drop a line that has other fields than these.
-			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.survey().meanLifetimes[d.Index]))
+			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.survey().meanTTLs[d.Index]))
 		})
 	}},
 }
@@ -168,15 +168,15 @@ func writeReplication(s *Server, r *infoReport) {
 	st := r.survey()
 	r.line("role", "master")
 	r.line("connected_slaves", st.replicas)
-	if o := s.config.Order; o != nil && o.MinReplicas() > 0 {
+	if o := s.config.Replicator; o != nil && o.MinReplicas() > 0 {
 		r.line("min_slaves_good_slaves", o.Replicas())
 	}
-	if st.order != nil {
-		r.line("lateral_primary", st.order.Primary)
+	if st.replication != nil {
+		r.line("lateral_primary", st.replication.Primary)
 	}
-	if st.order != nil && st.order.Light != nil {
-		r.line("lateral_local_reads", st.order.Light.LocalReads)
-		r.line("lateral_relayed_reads", st.order.Light.RelayedReads)
+	if st.replication != nil && st.replication.Light != nil {
+		r.line("lateral_local_reads", st.replication.Light.LocalReads)
+		r.line("lateral_relayed_reads", st.replication.Light.RelayedReads)
 	}
 }
 

@@ -14,24 +14,24 @@ import (
 // A survey has the fields of INFO that are no counters. They need the node's whole status and a sample of the keys, which
 // cost ten times as much as all other fields.
 type survey struct {
-	at            time.Time
-	view          uint64 // the number of the view at that time, or 0
-	onDisk        *cache.PersistenceStatus
-	order         *cache.OrderStatus
-	replicas      int
-	meanLifetimes map[int]int64 // ms, by database
+	at          time.Time
+	view        uint64 // the number of the view at that time, or 0
+	onDisk      *cache.PersistenceStatus
+	replication *cache.OrderStatus
+	replicas    int
+	meanTTLs    map[int]int64 // ms, by database
 }
 
 func takeSurvey(s *Server) *survey {
-	taken := &survey{at: time.Now(), view: viewOf(s), meanLifetimes: map[int]int64{}}
+	taken := &survey{at: time.Now(), view: viewOf(s), meanTTLs: map[int]int64{}}
 	st := s.nodeStatus()
-	taken.onDisk, taken.order, taken.replicas = st.OnDisk(), st.Order, countReplicas(s, st)
-	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanLifetimes[d.Index] = s.meanLifetime(d) })
+	taken.onDisk, taken.replication, taken.replicas = st.OnDisk(), st.Order, countReplicas(s, st)
+	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanTTLs[d.Index] = s.meanTTL(d) })
 	return taken
 }
 
 func viewOf(s *Server) uint64 {
-	if o := s.config.Order; o != nil && o.HasViews() {
+	if o := s.config.Replicator; o != nil && o.HasViews() {
 		return o.View().Number
 	}
 	return 0
@@ -39,7 +39,7 @@ func viewOf(s *Server) uint64 {
 
 func countReplicas(s *Server, st *cache.Status) int {
 	if st.Order != nil && len(st.Order.LightHosts) > 0 { // they are linked, and no copies
-		return s.config.Order.Replicas()
+		return s.config.Replicator.Replicas()
 	}
 	region, peers := s.space.Database(0).Base.Name(), map[string]bool{}
 	for _, e := range st.Endpoints {
@@ -52,15 +52,15 @@ func countReplicas(s *Server, st *cache.Status) int {
 	return len(peers)
 }
 
-// meanLifetime estimates how many ms the keys of a database that expire have left.
-func (s *Server) meanLifetime(d *keyspace.Database) int64 {
+// meanTTL estimates how many ms the keys of a database that expire have left.
+func (s *Server) meanTTL(d *keyspace.Database) int64 {
 	var millis, keys float64
 	for _, r := range d.Regions {
 		n := float64(r.Expiring())
-		if n == 0 || s.config.MeanLifetime == nil {
+		if n == 0 || s.config.MeanTTL == nil {
 			continue
 		}
-		if mean := s.config.MeanLifetime(r.Name()); mean > 0 {
+		if mean := s.config.MeanTTL(r.Name()); mean > 0 {
 			millis += n * float64(mean.Milliseconds())
 			keys += n
 		}

@@ -48,11 +48,11 @@ func withDeadlines(c *respconn.Conn) string {
 }
 
 // The follower gets writes after the old lifetime has ended, and has been asked for the keys meanwhile.
-func TestFollowerAppliesAtThePrimarysTime(t *testing.T) {
+func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"renewed": 990 * time.Millisecond, "created again": 1010 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
-				primary, follower := c.Client(1), c.Client(2)
+				primary, replica := c.Client(1), c.Client(2)
 				first := []string{"HSET fields old 1 kept 1", "HPEXPIRE fields 1000 FIELDS 1 old"}
 				second := []string{"HINCRBY fields old 1", "HEXPIRE fields 900 FIELDS 1 old"}
 				for _, s := range specimens {
@@ -66,15 +66,15 @@ func TestFollowerAppliesAtThePrimarysTime(t *testing.T) {
 				go func() { written <- primary.Try(second...) }()
 				time.Sleep(50 * time.Millisecond)
 				for _, s := range specimens {
-					follower.Expect("#0", "EXISTS", s.key)
+					replica.Expect("#0", "EXISTS", s.key)
 				}
-				expectContents(follower, "fields=1 kept")
+				expectContents(replica, "fields=1 kept")
 				<-written
 				want := withDeadlines(primary)
 				if renewed := strings.Contains(want, "counter=11"); renewed != (name == "renewed") {
 					t.Fatal(want)
 				}
-				if got := withDeadlines(follower); got != want {
+				if got := withDeadlines(replica); got != want {
 					t.Errorf("the follower has\n%s\nand the primary\n%s", got, want)
 				}
 			})
@@ -82,12 +82,12 @@ func TestFollowerAppliesAtThePrimarysTime(t *testing.T) {
 	}
 }
 
-func TestFollowerRemovesByTheTimeOfAnIdleLog(t *testing.T) {
+func TestReplicaRemovesByTheTimeOfAnIdleLog(t *testing.T) {
 	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
-		follower := c.Client(2)
-		follower.Run("SET a 1 PX 100", "HSET h f 1", "HPEXPIRE h 100 FIELDS 1 f")
+		replica := c.Client(2)
+		replica.Run("SET a 1 PX 100", "HSET h f 1", "HPEXPIRE h 100 FIELDS 1 f")
 		time.Sleep(time.Minute)
-		follower.Expect("#0", "DBSIZE")
+		replica.Expect("#0", "DBSIZE")
 	})
 }
 
@@ -117,15 +117,15 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 }
 
 // The script is too short to count as slow.
-func TestWriteOfAFollowerWaitsForAShortScript(t *testing.T) {
+func TestWriteOfAReplicaWaitsForAShortScript(t *testing.T) {
 	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
-		primary, follower := c.Client(1), c.Client(2)
-		follower.Run("RPUSH log first")
+		primary, replica := c.Client(1), c.Client(2)
+		replica.Run("RPUSH log first")
 		c.Delay(2, 1, 3*time.Millisecond)
-		follower.Send("RPUSH", "log", "follower")
+		replica.Send("RPUSH", "log", "follower")
 		primary.Expect("#2", "EVAL", withNap+"nap(8) return redis.call('rpush', 'log', 'script')", "0")
-		expectPrefix(t, follower.Receive(), "#3")
-		expectContents(follower, "log=[first script follower]")
+		expectPrefix(t, replica.Receive(), "#3")
+		expectContents(replica, "log=[first script follower]")
 	})
 }
 

@@ -40,7 +40,7 @@ func expectNoLine(c *cluster.Cluster, text string) {
 
 func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 	cluster.Run(t, smallHosts(), func(c *cluster.Cluster) {
-		client := c.Client(c.Followers()[0])
+		client := c.Client(c.Replicas()[0])
 		value := strings.Repeat("v", share+1)
 		client.Expect("OK", "SET", "k", value)
 		client.Expect("#5242880", "SETRANGE", "k", "5242879", "v")
@@ -71,11 +71,11 @@ func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 	lab.Heavy(t)
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		primary, follower := c.AwaitPrimary(), c.Followers()[0]
-		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(follower), 20<<20)
-		c.Net.SetRate(cluster.Addr(follower), cluster.Addr(primary), 20<<20)
+		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(replica), 20<<20)
+		c.Net.SetRate(cluster.Addr(replica), cluster.Addr(primary), 20<<20)
 		c.Disks[primary].SetWriteDelay(15 * time.Millisecond) // for each part
-		client, value := c.Client(follower), strings.Repeat("v", 60<<20)
+		client, value := c.Client(replica), strings.Repeat("v", 60<<20)
 		client.Expect("OK", "SET", "k", value)
 		if got := client.Do("GETDEL", "k"); got != value {
 			t.Errorf("GETDEL: %.100q", got)
@@ -86,18 +86,18 @@ func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 
 func TestAbsentHostResumesAfterRestartOfBoth(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		primary, follower := c.AwaitPrimary(), c.Followers()[0]
-		sent := func() uint64 { return c.Net.Traffic(cluster.Addr(primary), cluster.Addr(follower)).Bytes }
+		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+		sent := func() uint64 { return c.Net.Traffic(cluster.Addr(primary), cluster.Addr(replica)).Bytes }
 		const size = 200_000
 		c.Client(primary).Expect("#1", "RPUSH", "q", strings.Repeat("v", size))
-		c.Stop(follower)
+		c.Stop(replica)
 		c.Client(primary).Expect("#2", "RPUSH", "q", "missed")
 		c.Restart(primary)
 		before := sent()
-		c.Boot(follower)
+		c.Boot(replica)
 		c.AwaitPrimary()
 		c.Stop(primary)
-		c.Client(follower).Expect("missed", "LINDEX", "q", "1")
+		c.Client(replica).Expect("missed", "LINDEX", "q", "1")
 		if got := sent() - before; got > size/2 {
 			t.Errorf("%d bytes for one command", got)
 		}
@@ -128,11 +128,11 @@ func largeKeys(now int64) []rdb.Entry {
 
 func TestLargeKeysAreImportedInParts(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		follower, entries := c.Followers()[0], largeKeys(time.Now().UnixMilli())
-		client := c.Client(follower)
+		replica, entries := c.Replicas()[0], largeKeys(time.Now().UnixMilli())
+		client := c.Client(replica)
 		client.Run("RPUSH k1 old", "HSET k4 old v", "CONFIG SET notify-keyspace-events KA")
-		c.Delay(follower, c.AwaitPrimary(), 50*time.Millisecond)
-		result, err := (&importRun{host: follower, existing: importer.Merge}).load(c, entries)
+		c.Delay(replica, c.AwaitPrimary(), 50*time.Millisecond)
+		result, err := (&importRun{host: replica, existing: importer.Merge}).load(c, entries)
 		if err != nil || result.Keys != len(entries) {
 			t.Fatalf("%+v, %v", result, err)
 		}
@@ -209,7 +209,7 @@ func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
 func TestOversizedCollectionIsNotEncoded(t *testing.T) {
 	lab.Heavy(t)
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		client := c.Client(c.Followers()[0])
+		client := c.Client(c.Replicas()[0])
 		for range 65 {
 			client.Do("RPUSH", "q", strings.Repeat("v", 1<<20))
 		}
@@ -227,7 +227,7 @@ func TestOversizedCollectionIsNotEncoded(t *testing.T) {
 }
 
 // The log stands still while a large key is sent, and meanwhile gets more than its limit.
-func TestRefillOutlastsWritesToLargeKey(t *testing.T) {
+func TestFullSyncOutlastsWritesToLargeKey(t *testing.T) {
 	lab.Heavy(t)
 	o := smallHosts()
 	o.Hosts = 1

@@ -16,16 +16,16 @@ import (
 	"lateral/lateraltest"
 )
 
-// lifetimeChanges change when a key expires, and nothing else.
-var lifetimeChanges = strings.Split(`EXPIRE K 5000|PEXPIRE K 5000000|EXPIRE K 5000 XX|EXPIREAT K AT|PEXPIREAT K AT000|PERSIST K|GETEX K EX 5000|GETEX K PERSIST|TOUCH K`, "|")
+// ttlChanges change when a key expires, and nothing else.
+var ttlChanges = strings.Split(`EXPIRE K 5000|PEXPIRE K 5000000|EXPIRE K 5000 XX|EXPIREAT K AT|PEXPIREAT K AT000|PERSIST K|GETEX K EX 5000|GETEX K PERSIST|TOUCH K`, "|")
 
-// TestLifetimesBesideWrites: while two nodes are disconnected, one changes the lifetime of a
+// TestTTLsBesideWrites: while two nodes are disconnected, one changes the lifetime of a
 // key, and the other removes or rewrites it. Then the removal or the newer value wins on both,
 // whichever came first.
-func TestLifetimesBesideWrites(t *testing.T) {
+func TestTTLsBesideWrites(t *testing.T) {
 	type scene struct{ first, read, change, write, want string }
 	var scenes []scene
-	for _, change := range lifetimeChanges {
+	for _, change := range ttlChanges {
 		scenes = append(scenes,
 			scene{"SET K old", "GET K", change, "DEL K", "nil"}, scene{"SET K old", "GET K", change, "SET K new", "new"},
 			scene{"HSET K f old", "HGET K f", change, "DEL K", "nil"}, scene{"HSET K f old", "HGET K f", change, "HSET K f new", "new"})
@@ -69,9 +69,9 @@ func TestLifetimesBesideWrites(t *testing.T) {
 	})
 }
 
-// TestLifetimeOfHashWrittenAgain: a hash that is removed, written again and given a lifetime
+// TestTTLOfHashWrittenAgain: a hash that is removed, written again and given a lifetime
 // has it on both nodes, also if only one of them has purged the tombstone.
-func TestLifetimeOfHashWrittenAgain(t *testing.T) {
+func TestTTLOfHashWrittenAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lateraltest.New(t, 2)
 		edit := func(*resp.Config) {}

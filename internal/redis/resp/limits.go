@@ -109,7 +109,7 @@ func (s *Server) admitReply(ks *keyspace.Session, size int) error {
 	if s.budget.share.Load() == 0 && int64(size) > most {
 		return wire.TooLong(int(most))
 	}
-	return ks.Claim(wire.ReplyCopies * min(size, math.MaxInt/wire.ReplyCopies))
+	return ks.Reserve(wire.ReplyCopies * min(size, math.MaxInt/wire.ReplyCopies))
 }
 
 // checkLarge returns why a host has no room for a large request or transaction that has arrived.
@@ -132,7 +132,7 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 		c.sender.Flush()
 		c.session.MayWait()
 	}
-	err := c.session.ClaimToStore(bytes, stored)
+	err := c.session.ReserveToStore(bytes, stored)
 	if err != nil || !executes {
 		return err
 	}
@@ -220,7 +220,7 @@ func (c *client) admitRequest(size int) error {
 	}
 	c.noteWait() // the collector may take seconds, in which the client is not idle
 	defer c.endWait()
-	return c.session.Claim(size)
+	return c.session.Reserve(size)
 }
 
 func (r *replyRoom) Reserve(size int) bool {

@@ -79,11 +79,13 @@ func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n need) boo
 	return false
 }
 
-func (s *Server) isWitness() bool { return s.config.Order != nil && s.config.Order.IsWitness() }
+func (s *Server) isWitness() bool {
+	return s.config.Replicator != nil && s.config.Replicator.IsWitness()
+}
 
 // checkRole fails on a host that the others exclude from messages and backups.
 func (s *Server) checkRole() error {
-	if o := s.config.Order; o != nil && o.Role() < role.Full {
+	if o := s.config.Replicator; o != nil && o.Role() < role.Full {
 		return wire.Error("ERR this host is " + o.Role().String() + "; connect to another host of the cluster")
 	}
 	return nil
@@ -226,7 +228,7 @@ func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) 
 		c.sender.Flush()
 		return false
 	}
-	ready = c.session.Turn.Take()
+	ready = c.session.WritePermit.Take()
 	if !ready {
 		awaitOwnMessages(c)
 		c.bound.send(cmd, args)
@@ -254,5 +256,5 @@ func (s *Server) followLoading() {
 		}
 	}
 	s.space.RetryPostponed()
-	s.reviewNotifier()
+	s.reconcileNotifier()
 }

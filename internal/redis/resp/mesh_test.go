@@ -35,7 +35,7 @@ func TestSetOnOneNodeSeenOnTheOther(t *testing.T) {
 	}
 }
 
-func TestLifetimesTravelWithValues(t *testing.T) {
+func TestTTLsTravelWithValues(t *testing.T) {
 	s := newSite(t, 2)
 	a, b := s.client(0, "2"), s.client(1, "2")
 	began := time.Now()

@@ -116,7 +116,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 	if size>>20 > c.tx.bytes>>20 { // EXEC will take at least as much again, so the rest need not be read first
 		c.sender.Flush()
 		c.session.MayWait()
-		if err := c.session.Claim(size); err != nil {
+		if err := c.session.Reserve(size); err != nil {
 			c.refuse(cmd, args, err)
 			return
 		}
@@ -178,7 +178,7 @@ func (tx *transaction) run(c *client) error {
 		tx.watched.Expect(c.session)
 		if tx.watched.Changed() {
 			for key := range tx.watched.All() {
-				c.session.Turn.NoteRead(key)
+				c.session.WritePermit.NoteRead(key)
 			}
 			c.out.NullArray()
 			return nil

@@ -22,7 +22,7 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	if !strings.ContainsAny(classes, "KE") {
 		return
 	}
-	lights := r.Ordered && s.config.Order.Acts() && s.config.Bus.HasLights()
+	lights := r.Ordered && s.config.Replicator.Acts() && s.config.Bus.HasLights()
 	for i := range changes {
 		change := &changes[i]
 		if change.Kind == cache.Missed && r.Ordered {
@@ -75,13 +75,13 @@ func (s *Server) deliverNotification(prefix string, db int, subject, text string
 	}
 }
 
-// reviewNotifier disconnects the subscribers of notifications on a light host that has lost its primary, since
+// reconcileNotifier disconnects the subscribers of notifications on a light host that has lost its primary, since
 // they may have missed some.
-func (s *Server) reviewNotifier() {
+func (s *Server) reconcileNotifier() {
 	if !s.isLight() {
 		return
 	}
-	changes := s.config.Order.Light.PrimaryChanges()
+	changes := s.config.Replicator.Light.PrimaryChanges()
 	known := s.primaryChanges.Swap(changes)
 	if known != changes {
 		s.disconnectIf("the primary", isNotification)
@@ -95,17 +95,17 @@ func (s *Server) openNotified(channel string) {
 	if !strings.HasPrefix(kind, "__key") {
 		return
 	}
-	s.reviewNotifier() // an earlier loss does not concern this subscriber
+	s.reconcileNotifier() // an earlier loss does not concern this subscriber
 	number, _, _ := strings.Cut(rest, "__")
 	if n, ok := wire.ParseInt([]byte(number)); ok {
 		s.space.Database(n)
 	}
 }
 
-// reviewEvents has the regions watched for what notifications and tracking depend on at present, and for no more.
-func (s *Server) reviewEvents() error {
-	s.reviewing.Lock()
-	defer s.reviewing.Unlock()
+// reconcileEvents has the regions watched for what notifications and tracking depend on at present, and for no more.
+func (s *Server) reconcileEvents() error {
+	s.reconciling.Lock()
+	defer s.reconciling.Unlock()
 	classes := *s.classes.Load()
 	var i keyspace.Interest
 	i.Losses = strings.ContainsAny(classes, "KE")

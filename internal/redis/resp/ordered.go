@@ -26,9 +26,9 @@ func (s *Server) servePrimary() {
 	}
 	executor := s.executorConfig()
 	executor.AnswerLimit = func() int { return s.limits.Load().unchecked }
-	s.config.Order.Calls.SetReadOnly(order.RESP, func(request string) bool { return forward.OnlyReads(executor.Table, request) })
-	s.config.Order.Executor.Decode(order.RESP, redis.NewDecoder(executor.Table))
-	s.config.Order.Executor.Handle(order.RESP, redis.NewHandler(executor, config))
+	s.config.Replicator.Calls.SetReadOnly(order.RESP, func(request string) bool { return forward.OnlyReads(executor.Table, request) })
+	s.config.Replicator.Executor.Decode(order.RESP, redis.NewDecoder(executor.Table))
+	s.config.Replicator.Executor.Handle(order.RESP, redis.NewHandler(executor, config))
 }
 
 func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }
@@ -73,7 +73,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 		return true
 	}
 	queues := c.sender.Pending() || (place == redis.OnPrimary && c.partial.writesGranted(cmd, args)) // pending commands come first
-	isPrimary := !queues && c.session.Turn.Take()
+	isPrimary := !queues && c.session.WritePermit.Take()
 	if !isPrimary && cmd.Has(command.Script|command.Executes) {
 		awaitOwnMessages(c)
 	}
@@ -143,12 +143,12 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 
 var errNotPrimary = errors.New("this host is not the primary, so a script beside commands of the connection must name its keys of databases in KEYS")
 
-// admitToOrder is called before a command of a script that has not named a key of an ordered region.
-func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
+// admitToDatabase is called before a command of a script that has not named a key of an ordered region.
+func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 	if redis.PlaceOf(c.session, cmd, args) == redis.Anywhere {
 		return nil
 	}
-	taken := c.session.Turn.Take()
+	taken := c.session.WritePermit.Take()
 	if taken {
 		return nil
 	}
@@ -159,8 +159,8 @@ func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
 // preemption returns after how long a script that only reads starts again on the primary, or 0. Here it would keep
 // the link from being read, and with that the primary's log and SCRIPT KILL.
 func (c *client) preemption() time.Duration {
-	o := c.server.config.Order
-	if o == nil || o.Acts() || c.session.Turn.Held() {
+	o := c.server.config.Replicator
+	if o == nil || o.Acts() || c.session.WritePermit.Held() {
 		return 0
 	}
 	if !c.session.Database().Regions.AnyOrdered() {
@@ -207,7 +207,7 @@ func awaitOwnMessages(c *client) {
 	}
 	if peers := c.server.config.Bus; peers.Unsettled() {
 		c.session.MayWait()
-		c.session.Turn.Leave()
+		c.session.WritePermit.Leave()
 		peers.Settle(c.session.Context())
 	}
 }

@@ -23,14 +23,14 @@ func backedSite(t *testing.T, server *redistest.Server) *site {
 func TestBackingTierHasAllKeys(t *testing.T) {
 	t.Parallel()
 	s := backedSite(t, redistest.Start(t))
-	follower := s.client(1, "0")
-	follower.Run("SET long more-than-MaxValueBytes", "SET timed v EX 100", "PERSIST timed", "SADD set a b", "SREM set a b")
-	writeLists(follower, 10, "a")
-	follower.Expect("more-than-MaxValueBytes", "GET", "long")
-	follower.Expect("#-1", "TTL", "timed")
-	follower.Expect("[]", "KEYS", "s*")
-	follower.Expect("[0 [long timed]]", "SCAN", "0", "COUNT", "1000", "TYPE", "string")
-	expectLast(follower, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
+	replica := s.client(1, "0")
+	replica.Run("SET long more-than-MaxValueBytes", "SET timed v EX 100", "PERSIST timed", "SADD set a b", "SREM set a b")
+	writeLists(replica, 10, "a")
+	replica.Expect("more-than-MaxValueBytes", "GET", "long")
+	replica.Expect("#-1", "TTL", "timed")
+	replica.Expect("[]", "KEYS", "s*")
+	replica.Expect("[0 [long timed]]", "SCAN", "0", "COUNT", "1000", "TYPE", "string")
+	expectLast(replica, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
 	if v, err := s.nodes[0].Verify(t.Context(), "O", false); err != nil || v.Verdict != cache.Unknown {
 		t.Errorf("the caches are compared: %+v, %v", v, err)
 	}
@@ -40,19 +40,19 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	s := backedSite(t, server)
-	follower := s.client(1, "0")
-	writeLists(follower, 10, "a")
+	replica := s.client(1, "0")
+	writeLists(replica, 10, "a")
 
 	server.CLI("CONFIG", "SET", "maxmemory", "1")
-	follower.Expect("#2", "RPUSH", "l0", "b") // the hosts keep it
-	expectPrefix(t, follower.Words("RPUSH l1 b"), "-OOM")
+	replica.Expect("#2", "RPUSH", "l0", "b") // the hosts keep it
+	expectPrefix(t, replica.Words("RPUSH l1 b"), "-OOM")
 	server.CLI("CONFIG", "SET", "maxmemory", "0")
-	follower.Until("OK", "SET", "k", "v")
-	writeLists(follower, 10, "c")
-	expectLists(follower, 0, 1, "[a b c]")
-	expectLists(follower, 1, 10, "[a c]")
+	replica.Until("OK", "SET", "k", "v")
+	writeLists(replica, 10, "c")
+	expectLists(replica, 0, 1, "[a b c]")
+	expectLists(replica, 1, 10, "[a c]")
 
-	follower.Run("SET k last")
+	replica.Run("SET k last")
 	for _, n := range s.nodes {
 		server.Until("memory has evicted the first list", func() bool {
 			opened, _ := n.Store("O")
@@ -64,7 +64,7 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	}
 	server.Kill()
 	for _, request := range []string{"LLEN l0", "EXISTS l0", "DEL l0", "SUNIONSTORE k l0", "SCAN 0", "KEYS *"} {
-		expectPrefix(t, follower.Words(request), "-ERR cannot read from the remote tier")
+		expectPrefix(t, replica.Words(request), "-ERR cannot read from the remote tier")
 	}
 	server.Start() // empty, as after a failover that has lost writes
 	server.Until("it has what memory holds", func() bool { return strings.Contains(server.CLI("HVALS", "lateral:O:k"), "last") })
@@ -72,14 +72,14 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 
 func TestBackingTierNamesItsLimit(t *testing.T) {
 	t.Parallel()
-	follower := backedSite(t, redistest.Start(t)).client(1, "0")
+	replica := backedSite(t, redistest.Start(t)).client(1, "0")
 	item := strings.Repeat("x", 33<<20)
 	for _, request := range [][]string{{"SETRANGE", "k", "70000000", "x"}, {"RPUSH", "k", item, item}} {
-		if reply := follower.Do(request...); !strings.Contains(reply, "64 MiB with a disk or remote tier") {
+		if reply := replica.Do(request...); !strings.Contains(reply, "64 MiB with a disk or remote tier") {
 			t.Errorf("%s: %s", request[0], reply)
 		}
 	}
-	follower.Expect("#0", "EXISTS", "k")
+	replica.Expect("#0", "EXISTS", "k")
 }
 
 func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
@@ -88,7 +88,7 @@ func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
 	s := backedSite(t, server)
 	s.client(1, "0").Run("SET k old")
 	server.CLI("HSET", "lateral:O:k", cache.StampAt(time.Now().UnixMilli()+50, 1).String(), "new")
-	if _, err := node.OfNode(s.nodes[0]).Order().Failovers.Failover(t.Context(), 0); err != nil { // each new primary compares
+	if _, err := node.OfNode(s.nodes[0]).Replicator().Failovers.Failover(t.Context(), 0); err != nil { // each new primary compares
 		t.Fatal(err)
 	}
 	for host := range 2 {

@@ -86,7 +86,7 @@ func (c boundPath) attempt(b *redis.BoundRequest) {
 		c.client.out.Truncate(from)
 		c.client.fail(err)
 	}
-	if c.client.session.Turn.Uncommitted() {
+	if c.client.session.WritePermit.Uncommitted() {
 		c.client.commit.add(heldReply{to: len(c.client.out.B), kind: heldOpaque})
 	}
 }

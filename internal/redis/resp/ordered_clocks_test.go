@@ -26,8 +26,8 @@ type skewedCluster struct {
 
 func (c *skewedCluster) setClock(host int, skew time.Duration) { c.skews[host].Store(int64(skew)) }
 
-// checkLifetimes allows the key to end later by slack, and has each host write one that ends soon.
-func (c *skewedCluster) checkLifetimes(slack time.Duration) {
+// checkTTLs allows the key to end later by slack, and has each host write one that ends soon.
+func (c *skewedCluster) checkTTLs(slack time.Duration) {
 	c.T.Helper()
 	c.AwaitPrimary()
 	for _, host := range c.Running() {
@@ -78,32 +78,32 @@ func eachWrongClock(t *testing.T, o cluster.Options, atBoot bool, test func(c *s
 
 func TestWrongClockAtBoot(t *testing.T) {
 	eachWrongClock(t, cluster.Options{}, true, func(c *skewedCluster, host int, skew time.Duration) {
-		c.checkLifetimes(0)
+		c.checkTTLs(0)
 		if seen := c.Nodes[3-host].Status().Endpoints[0].Links[0].Skew; (seen - skew).Abs() > 10*time.Millisecond {
 			c.T.Errorf("the other host reports a skew of %v", seen)
 		}
 		c.setClock(host, 0)
-		c.checkLifetimes(0)
+		c.checkTTLs(0)
 		c.checkLinkLasted()
 		c.Client(2).Run(fmt.Sprint("PEXPIREAT session ", c.written.Add(10*time.Minute).UnixMilli()))
 		c.Kill(1)
-		c.checkLifetimes(0)
+		c.checkTTLs(0)
 		c.Boot(1)
-		c.checkLifetimes(0)
+		c.checkTTLs(0)
 	})
 }
 
 func TestWrongClockByStep(t *testing.T) {
 	eachWrongClock(t, cluster.Options{}, false, func(c *skewedCluster, host int, skew time.Duration) {
 		c.setClock(host, skew)
-		c.checkLifetimes(0)
+		c.checkTTLs(0)
 		c.Client(3 - host).Run(fmt.Sprint("PEXPIREAT session ", c.written.Add(10*time.Minute).UnixMilli()))
 		c.checkLinkLasted()
 		for primary := 1; primary <= 2; primary++ {
 			c.Kill(primary)
-			c.checkLifetimes(0)
+			c.checkTTLs(0)
 			c.Boot(primary)
-			c.checkLifetimes(0)
+			c.checkTTLs(0)
 		}
 	})
 }
@@ -119,9 +119,9 @@ func TestWrongClockAfterAllHaveStopped(t *testing.T) {
 			slack = time.Since(c.written)
 		}
 		c.Boot(1, 2)
-		c.checkLifetimes(slack)
+		c.checkTTLs(slack)
 		c.Kill(1)
-		c.checkLifetimes(slack)
+		c.checkTTLs(slack)
 	})
 }
 
@@ -129,7 +129,7 @@ func TestWrongClockAfterAllHaveStopped(t *testing.T) {
 func TestWrongClockInDiscovery(t *testing.T) {
 	file := invitation.Regions + "jcs.auxiliary.LTCP.attributes.ClusterSecret=" + secret.New().Text() + "\n"
 	eachWrongClock(t, cluster.Options{Uninvited: true, File: cluster.Same(file)}, true, func(c *skewedCluster, _ int, _ time.Duration) {
-		c.checkLifetimes(0)
+		c.checkTTLs(0)
 		c.checkLinkLasted()
 	})
 }

@@ -18,17 +18,17 @@ func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
 	case !cmd.TouchesData(), cmd.Has(command.Script): // the commands of a script count
 	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
 		for key := range cmd.Keys.In(args) {
-			ks.Turn.NoteRead(ks.Key(key))
+			ks.WritePermit.NoteRead(ks.Key(key))
 		}
 	case ks.Database().Regions.AnyOrdered():
-		ks.Turn.NoteReadOfAll()
+		ks.WritePermit.NoteReadOfAll()
 	}
 }
 
 // beforeNested is called before each command of a transaction or script.
 func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 	c.trackReads(cmd, args)
-	if c.session.Turn.ReadsMayWait() {
+	if c.session.WritePermit.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
 }
@@ -36,7 +36,7 @@ func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 // await returns when the replies may be sent.
 func (c commitWait) await() {
 	c.awaitTier()
-	commit := c.client.session.Turn.Finish()
+	commit := c.client.session.WritePermit.Finish()
 	if !commit.Pending() {
 		c.ended(nil)
 		return
@@ -47,14 +47,14 @@ func (c commitWait) await() {
 
 // leaveToLoop reports whether the event loop is to wait for the commit, and keep the client.
 func (c commitWait) leaveToLoop() bool {
-	if !c.client.session.Turn.Uncommitted() || !c.client.session.InLoop() {
+	if !c.client.session.WritePermit.Uncommitted() || !c.client.session.InLoop() {
 		return false
 	}
 	if !c.client.mayLeavePending() || !c.client.output.empty() || keyspace.HasDeferred(c.client.session) {
 		return false
 	}
 	c.client.session.Release()
-	c.client.polled.awaited = c.client.session.Turn.Finish()
+	c.client.polled.awaited = c.client.session.WritePermit.Finish()
 	return c.client.polled.awaited.Pending()
 }
 

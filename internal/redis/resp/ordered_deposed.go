@@ -42,7 +42,7 @@ func (c commitWait) begin(cmd *command.Command) heldKind {
 	if cmd.Has(command.ReadOnly) {
 		return heldRead
 	}
-	c.client.session.Turn.BeginSpan()
+	c.client.session.WritePermit.BeginSpan()
 	changesClient := func(q command.Request) bool { return q.Command.Has(command.Connection | command.Selects) }
 	switch {
 	case c.client.replyMode != replyOn:
@@ -128,7 +128,7 @@ func (c commitWait) judge(r *heldReply, deposed bool) (stands, refusable bool) {
 		return r.span.Term != nil, false
 	}
 	kept, undone := r.span.Fate()
-	stands = kept && !c.client.server.config.Order.LacksReplicas()
+	stands = kept && !c.client.server.config.Replicator.LacksReplicas()
 	return stands, undone && r.kind == heldWrite && regions.Ordered()
 }
 

@@ -149,7 +149,7 @@ func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 }
 
 // The pops are relayed while the deposed primary is refilled, and their link then breaks.
-func TestJobsOutlastABreakDuringARefill(t *testing.T) {
+func TestJobsOutlastABreakDuringAFullSync(t *testing.T) {
 	onThreeSmallHosts(t, func(c *cluster.Cluster) {
 		c.Client(1).Expect("OK", "SET", "filler", strings.Repeat("x", 4<<20))
 		worker := c.Client(1)

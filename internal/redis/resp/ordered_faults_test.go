@@ -123,7 +123,7 @@ func TestOrderedTransactionArrivesInParts(t *testing.T) {
 	})
 }
 
-func TestOrderedFollowerCrashes(t *testing.T) {
+func TestOrderedReplicaCrashes(t *testing.T) {
 	forClusterSizes(t, func(c *cluster.Cluster, n int) {
 		r := newRace(c, cluster.UpTo(n)...)
 		time.Sleep(moment)
@@ -280,7 +280,7 @@ func TestOrderedHostResumesByPosition(t *testing.T) {
 }
 
 // Keys of every type change, end and begin again while a new host copies them.
-func TestOrderedRefillBesideWrites(t *testing.T) {
+func TestOrderedFullSyncBesideWrites(t *testing.T) {
 	writes := []string{"RPUSH l%d %d", "LPUSH l%d %d", "LPOP l%d 1%d", "LSET l%d 0 %d", "DEL l%d s%d", "SADD s%d %d", "SREM s%d %d", "HINCRBY h%d %d 1", "HDEL h%d %d",
 		"ZINCRBY z%d 1 %d", "ZREM z%d %d", "APPEND t%d %d", "SETBIT t%d 9%d 1", "PEXPIRE h%d 1%d0", "EXPIRE z%d 100%d", "RENAME s%d s%d", "XADD x%d MAXLEN 2 * f %d"}
 	reads := []string{"LRANGE l%d 0 -1", "SORT_RO s%d", "HMGET h%d 0 1 2 3", "ZRANGE z%d 0 -1 WITHSCORES", "GET t%d", "XRANGE x%d - +"}
@@ -300,7 +300,7 @@ func TestOrderedRefillBesideWrites(t *testing.T) {
 				time.Sleep(300 * time.Microsecond)
 			}
 			time.Sleep(time.Second)
-			two := c.Client(c.Followers()[0])
+			two := c.Client(c.Replicas()[0])
 			for i := range keys * len(reads) {
 				read := strings.Fields(fmt.Sprintf(reads[i/keys], i%keys))
 				two.Expect(one.Do(read...), read...)

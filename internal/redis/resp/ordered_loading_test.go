@@ -33,7 +33,7 @@ func startSlowly(c *cluster.Cluster, host int) {
 
 // withoutCopy calls a test on host 2 in each state in which it has none, and host 1 is the primary.
 func withoutCopy(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
-	slowRefill := func(c *cluster.Cluster) {
+	slowFullSync := func(c *cluster.Cluster) {
 		for i := range 200 {
 			c.Client(1).Expect("OK", "EVAL", "redis.call('select', 1) return redis.call('set', KEYS[1], string.rep('x', 65536))", "1", fmt.Sprint("ballast", i))
 		}
@@ -42,7 +42,7 @@ func withoutCopy(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.
 	for name, lose := range map[string]func(c *cluster.Cluster){
 		"restarted": func(c *cluster.Cluster) { c.Stop(2); startSlowly(c, 2) },
 		"killed":    func(c *cluster.Cluster) { c.Kill(2); startSlowly(c, 2) },
-		"new":       func(c *cluster.Cluster) { c.Stop(2); c.Reinstall(2); slowRefill(c); c.Start(2) },
+		"new":       func(c *cluster.Cluster) { c.Stop(2); c.Reinstall(2); slowFullSync(c); c.Start(2) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
@@ -170,7 +170,7 @@ func TestNotificationsWithoutACopy(t *testing.T) {
 }
 
 // The second subscription comes after the copy is cleared, but before the primary has fixed where its log begins.
-func TestSubscriberMissesNothingBeforeARefill(t *testing.T) {
+func TestSubscriberMissesNothingBeforeAFullSync(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		one := c.Client(1)
 		one.Run("CONFIG SET notify-keyspace-events EA", "SET k v")

@@ -105,7 +105,7 @@ func TestFullCopyReturns(t *testing.T) {
 	})
 }
 
-func TestFollowerFreesWhatHasExpired(t *testing.T) {
+func TestReplicaFreesWhatHasExpired(t *testing.T) {
 	cluster.Run(t, withMemory(map[int]int64{1: 4000, 2: 4000}), func(c *cluster.Cluster) {
 		for round := range 5 {
 			writeLarge(c, 1, fmt.Sprint(round, ":"), 200, " EX 1")
@@ -143,7 +143,7 @@ func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
 	}, func(o *cluster.Options) { o.File = cluster.Same(orderedFile + idle) })
 }
 
-func TestLoweredLimitHarmsOnlyItsFollower(t *testing.T) {
+func TestLoweredLimitHarmsOnlyItsReplica(t *testing.T) {
 	cluster.Run(t, withMemory(map[int]int64{1: 8000, 2: 8000}), func(c *cluster.Cluster) {
 		writeLarge(c, 2, "session", 200, " EX 9000")
 		c.Nodes[2].SetMaxMemory(500 << 10)

@@ -24,7 +24,7 @@ func (c *client) publishes(cmd *command.Command) bool {
 
 // publishesByPrimary reports whether the messages of a request must not leave from this host.
 func (c *client) publishesByPrimary(cmd *command.Command) bool {
-	o := c.server.config.Order
+	o := c.server.config.Replicator
 	if o == nil || !c.publishes(cmd) || o.Reads.Current() || !c.session.Database().Base.Ordered {
 		return false
 	}

@@ -20,7 +20,7 @@ type partialPath struct {
 	missed    bool           // the current request has found that it needs the primary
 }
 
-func (s *Server) isLight() bool { return s.config.Order != nil && s.config.Order.IsLight() }
+func (s *Server) isLight() bool { return s.config.Replicator != nil && s.config.Replicator.IsLight() }
 
 // lacksKeys reports whether a follower with tiers relays a request that writes nothing. One that it does not relay may
 // still miss a key, and then comes here again.
@@ -66,7 +66,7 @@ func (c *partialPath) repeat(cmd *command.Command, args [][]byte) {
 
 // readHeld answers a read on a light host. After false it has written nothing.
 func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bool) {
-	o := c.client.server.config.Order
+	o := c.client.server.config.Replicator
 	defer c.forgetGrants()
 	inTurn := !c.client.sender.Pending() && !c.client.sender.Refuses(c.client.server.primary) && !c.client.peers.forwarded && c.client.server.paused.Load() == nil
 	if !inTurn || !c.findAll(cmd, args) {
@@ -125,7 +125,7 @@ func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
 	}
 	for arg := range cmd.Keys.In(args) {
 		k := c.client.session.Key(arg)
-		g := c.client.server.config.Order.Light.FindGrant(k.Region.Name(), k.Name)
+		g := c.client.server.config.Replicator.Light.FindGrant(k.Region.Name(), k.Name)
 		if g == nil {
 			return false
 		}
@@ -136,7 +136,7 @@ func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
 
 // beforeSending precedes a request that a light host sends to the primary.
 func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
-	o := c.client.server.config.Order
+	o := c.client.server.config.Replicator
 	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.client.tx.queued, isWrite)) {
 		o.Light.CountRead(false)
 	}
@@ -149,7 +149,7 @@ func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 // writesGranted reports whether a request of the primary's own client names a key that a light host may hold. It then takes
 // the way of forwarded requests, on which it waits for the recall without holding up other writes.
 func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
-	o := c.client.server.config.Order
+	o := c.client.server.config.Replicator
 	if o.Grants.HasGrants() {
 		c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { granted = granted || o.Grants.IsGranted(k.Region.Name(), k.Name) })
 	}

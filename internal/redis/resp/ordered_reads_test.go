@@ -175,7 +175,7 @@ func TestMinReplicasToWrite(t *testing.T) {
 	}, withPrefixes)
 }
 
-func TestBlockedReadSeesWhatARefillBrings(t *testing.T) {
+func TestBlockedReadSeesWhatAFullSyncBrings(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, reader := c.Client(1), c.Client(2)
 		reader.Send("XREAD", "BLOCK", "60000", "STREAMS", "jobs", "$")

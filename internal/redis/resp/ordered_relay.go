@@ -19,7 +19,9 @@ const (
 	anyCopy need = true // the primary's will do
 )
 
-func (s *Server) relays() bool { return s.config.Order != nil && s.config.Order.Reads.Relays() }
+func (s *Server) relays() bool {
+	return s.config.Replicator != nil && s.config.Replicator.Reads.Relays()
+}
 
 // available reports whether a request may use some regions now.
 func (s *Server) available(regions keyspace.Regions, n need) bool {
@@ -96,7 +98,7 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 // cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when
 // that is outdated. A client with prefixes may also cache what it writes.
 func (c relayPath) cachesRelayed() bool {
-	if o := c.client.server.config.Order; !c.client.track.on || o.Reads.Current() || o.Light.HearsChanges() {
+	if o := c.client.server.config.Replicator; !c.client.track.on || o.Reads.Current() || o.Light.HearsChanges() {
 		return false
 	}
 	return c.client.track.broadcast || c.client.track.cachesNextRead()

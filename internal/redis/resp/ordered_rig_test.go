@@ -43,14 +43,14 @@ const withNap = `local function nap(ms)
 end `
 
 func allowNaps(_ int, c *resp.Config) {
-	if c.Order != nil {
-		c.Logger = slog.New(napHandler{c.Logger.Handler(), c.Order.Gate()})
+	if c.Replicator != nil {
+		c.Logger = slog.New(napHandler{c.Logger.Handler(), c.Replicator.CommandLock()})
 	}
 }
 
 type napHandler struct {
 	slog.Handler
-	gate *gate.Gate
+	commandLock *gate.Lock
 }
 
 func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
@@ -65,9 +65,9 @@ func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
 	}
 	// Until a script is slow it holds the gate's mutex, and virtual time stands still while a goroutine waits for a mutex.
 	// Behind a Hold it waits for a channel.
-	if h.gate.Hold() == nil {
-		h.gate.Prolong(func() bool { return false })
-		defer h.gate.Shorten()
+	if h.commandLock.Hold() == nil {
+		h.commandLock.Prolong(func() bool { return false })
+		defer h.commandLock.Shorten()
 	}
 	time.Sleep(time.Duration(ms) * time.Millisecond)
 	return nil

@@ -115,7 +115,7 @@ func TestOrderedReadsNeverGoBack(t *testing.T) {
 	}
 }
 
-func TestFollowerRunsTheWritesOfAClientThatHasClosed(t *testing.T) {
+func TestReplicaRunsTheWritesOfAClientThatHasClosed(t *testing.T) {
 	t.Parallel()
 	s := orderedSite(t)
 	for range 20 {

@@ -89,8 +89,8 @@ func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 		"INCR n|INCRBYFLOAT n 0.5|PEXPIREAT n 4000000000000|PERSIST n|DEL m n|COPY z y REPLACE|ZADD y N N|RENAME m r|LLEN l|ZRANK z N", "|")
 	dump := strings.Split("LRANGE l 0 -1|LRANGE r 0 -1|ZRANGE z 0 -1 WITHSCORES|ZRANGE y 0 -1 WITHSCORES|HGETALL h|XRANGE x - +|GET n|PEXPIRETIME n", "|")
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		random, follower := rand.New(rand.NewPCG(1, 2)), c.Followers()[0]
-		single, piped, queued := c.Client(follower), c.Client(follower), c.Client(follower)
+		random, replica := rand.New(rand.NewPCG(1, 2)), c.Replicas()[0]
+		single, piped, queued := c.Client(replica), c.Client(replica), c.Client(replica)
 		piped.Run("SELECT 1", "DBSIZE")
 		queued.Run("SELECT 2", "DBSIZE")
 		for range 40 {
@@ -125,26 +125,26 @@ func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 	})
 }
 
-func TestReadPassesTheGate(t *testing.T) {
-	orders := map[int]*order.Order{}
-	note := func(host int, c *resp.Config) { orders[host] = c.Order }
+func TestReadPassesTheCommandLock(t *testing.T) {
+	orders := map[int]*order.Replicator{}
+	note := func(host int, c *resp.Config) { orders[host] = c.Replicator }
 	cluster.Run(t, cluster.Options{ConfigureServer: note}, func(c *cluster.Cluster) {
-		c.Client(c.Followers()[0]).Run("SET k v", "HSET h f v")
+		c.Client(c.Replicas()[0]).Run("SET k v", "HSET h f v")
 		for host, o := range orders {
 			reader := c.Client(host)
 			settle()
-			o.Gate().Lock()
+			o.CommandLock().Lock()
 			reader.Expect("v", "GET", "k")
 			reader.Expect("v", "HGET", "h", "f")
 			reader.Expect("[v nil]", "MGET", "k", "none")
-			o.Gate().Unlock()
+			o.CommandLock().Unlock()
 		}
 	})
 }
 
-func TestReadBesideTheGateSeesNoPartOfATransaction(t *testing.T) {
+func TestReadBesideTheCommandLockSeesNoPartOfATransaction(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		writer, passing := c.Client(c.Followers()[0]), make(chan string, 2)
+		writer, passing := c.Client(c.Replicas()[0]), make(chan string, 2)
 		writer.Run("MSET k whole other v")
 		for _, n := range c.Nodes {
 			store, _ := n.Store("RespDB0")
@@ -165,10 +165,10 @@ func TestReadBesideTheGateSeesNoPartOfATransaction(t *testing.T) {
 
 func TestScriptTravelsAsItsHash(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		primary, follower := c.AwaitPrimary(), c.Followers()[0]
-		client, source := c.Client(follower), "return redis.call('INCR', 'n') --"+strings.Repeat("x", 100_000)
+		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
+		client, source := c.Client(replica), "return redis.call('INCR', 'n') --"+strings.Repeat("x", 100_000)
 		call := "EVALSHA " + strings.ToUpper(client.Do("SCRIPT", "LOAD", source)) + " 0"
-		sent := func() int { return int(c.Net.Traffic(cluster.Addr(follower), cluster.Addr(primary)).Bytes) }
+		sent := func() int { return int(c.Net.Traffic(cluster.Addr(replica), cluster.Addr(primary)).Bytes) }
 		for round, texts := range []int{0, 1, 0} {
 			before := sent()
 			io.WriteString(client, strings.Repeat("INCR n\r\n"+call+"\r\n", 2))
@@ -191,14 +191,14 @@ func TestScriptTravelsAsItsHash(t *testing.T) {
 
 func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
 	var skipped atomic.Int64
-	var primary *order.Order
+	var primary *order.Replicator
 	o := cluster.Options{Hosts: 1, Skipped: func(int) time.Duration { return time.Duration(skipped.Load()) }}
-	o.ConfigureServer = func(_ int, c *resp.Config) { primary = c.Order }
+	o.ConfigureServer = func(_ int, c *resp.Config) { primary = c.Replicator }
 	cluster.Run(t, o, func(c *cluster.Cluster) {
 		c.Client(1).Run("MSET k v other v")
 		store, _ := c.Nodes[1].Store("RespDB0")
-		primary.Gate().Lock()
-		defer primary.Gate().Unlock()
+		primary.CommandLock().Lock()
+		defer primary.CommandLock().Unlock()
 		store.Freeze()
 		defer store.Thaw()
 		early := c.Nodes[1].Server.Bypasses("k")
@@ -225,13 +225,13 @@ func (h logHook) Handle(ctx context.Context, r slog.Record) error {
 }
 
 // The log has nothing of a script until it ends.
-func TestReadBesideTheGateSeesNoPartOfAScript(t *testing.T) {
+func TestReadBesideTheCommandLockSeesNoPartOfAScript(t *testing.T) {
 	var logged func()
 	hook := func(_ int, c *resp.Config) { c.Logger = slog.New(logHook{c.Logger.Handler(), &logged}) }
 	cluster.Run(t, cluster.Options{ConfigureServer: hook}, func(c *cluster.Cluster) {
 		primary, got := c.Nodes[c.AwaitPrimary()].Server, ""
 		logged = func() { got = fmt.Sprint(primary.Bypasses("k"), primary.Bypasses("other")) }
-		writer := c.Client(c.Followers()[0])
+		writer := c.Client(c.Replicas()[0])
 		writer.Run("MSET k whole other v")
 		for call, want := range map[string]string{"'GET', 'k'": "true true", "'SET', 'k', 'part'": "false true", "'DEL', 'k'": "false true", "'FLUSHDB'": "false false"} {
 			writer.Do("EVAL", "redis.call("+call+") redis.log(redis.LOG_WARNING, 'halfway')", "0")

@@ -48,7 +48,7 @@ func expectLists(conn *respconn.Conn, from, to int, want string) {
 	}
 }
 
-func TestRefillBringsTheKeysOnDisk(t *testing.T) {
+func TestFullSyncBringsTheKeysOnDisk(t *testing.T) {
 	const keys = 300
 	settings := map[int]string{2: "jcs.auxiliary.DC.attributes.Restore=ALWAYS\njcs.auxiliary.DC.attributes.MaxPurgatorySize=50"}
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
@@ -67,7 +67,7 @@ func TestRefillBringsTheKeysOnDisk(t *testing.T) {
 }
 
 // The primary has the lists in memory, and so sends only their changes.
-func TestFollowerHasNoPartOfAnEvictedCollection(t *testing.T) {
+func TestReplicaHasNoPartOfAnEvictedCollection(t *testing.T) {
 	for _, setting := range []string{"", "jcs.auxiliary.DC.attributes.MaxKeySize=3"} {
 		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 			two := c.Client(2)
@@ -105,22 +105,22 @@ func TestConditionalWriteOfAKeyOnThePrimarysDisk(t *testing.T) {
 	}, onDisks(t, map[int]int{1: 1, 2: 100}, nil))
 }
 
-func TestFollowerWritesThroughThePrimary(t *testing.T) {
+func TestReplicaWritesThroughThePrimary(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	s := orderedSite(t, "jcs.region.O=LTCP,VC", "jcs.region.O.cacheattributes.MaxObjects=2", "jcs.auxiliary.VC=lateral.remote.ValkeyCacheFactory",
 		"jcs.auxiliary.VC.attributes.FailoverServers="+server.Addr(), "jcs.auxiliary.VC.attributes.WriteThrough=true",
 		"jcs.auxiliary.VC.attributes.GetTimeoutMillis=3000", "jcs.auxiliary.VC.attributes.DrainTimeout=1ms")
-	follower := s.client(1, "0")
-	writeLists(follower, 10, "a")
+	replica := s.client(1, "0")
+	writeLists(replica, 10, "a")
 	if stored := server.CLI("KEYS", "*l9"); !strings.Contains(stored, "l9") {
 		t.Errorf("an answered write is not on the server: %q", stored)
 	}
-	writeLists(follower, 10, "b")
-	expectLists(follower, 0, 10, "[a b]")
-	expectLast(follower, "[#3]", "WATCH l0", "MULTI", "RPUSH l0 c", "EXEC")
+	writeLists(replica, 10, "b")
+	expectLists(replica, 0, 10, "[a b]")
+	expectLast(replica, "[#3]", "WATCH l0", "MULTI", "RPUSH l0 c", "EXEC")
 	server.Kill()
-	expectPrefix(t, follower.Words("SET k v"), "-NOREPLICAS")
+	expectPrefix(t, replica.Words("SET k v"), "-NOREPLICAS")
 	if !orderOf(s.nodes[0]).Acts() {
 		t.Error("the role has moved")
 	}

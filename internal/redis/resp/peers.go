@@ -33,7 +33,7 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 	if t.Kind != bus.Channel && t.Kind != bus.ShardChannel {
 		return
 	}
-	s.Server.reviewNotifier() // the next primary may repeat an expiry
+	s.Server.reconcileNotifier() // the next primary may repeat an expiry
 	s.Server.broker.mu.Lock()
 	defer s.Server.broker.mu.Unlock()
 	s.Server.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
@@ -116,7 +116,7 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 		return nil, nil
 	}
 	c.session.MayWait()
-	c.session.Turn.Leave()
+	c.session.WritePermit.Leave()
 	ctx, cancel := context.WithTimeout(c.session.Context(), peerTime)
 	defer cancel()
 	replies, err := peers.Ask(ctx, 0, verbClient, request)
@@ -160,7 +160,7 @@ const receiptTime = time.Second
 func (w *peerWait) await(c *client) {
 	s, ctx := c.server, c.session.Context()
 	c.session.MayWait()
-	c.session.Turn.Leave()
+	c.session.WritePermit.Leave()
 	if w.forwarded {
 		s.broker.awaitForwarded(ctx, w.publisher)
 	}

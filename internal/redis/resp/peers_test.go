@@ -207,7 +207,7 @@ func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 }
 
 // No heartbeats of the primary watch the link between two other hosts.
-func TestSilentHostHoldsUpAFollowersMessagesBriefly(t *testing.T) {
+func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 	for name, options := range map[string]cluster.Options{"follower": {Hosts: 3}, "light": {Hosts: 3, Light: 3}} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, options, func(c *cluster.Cluster) {

@@ -146,7 +146,7 @@ func TestDataOutlastsAnyStop(t *testing.T) {
 	}
 }
 
-func TestLifetimesCountTheTimeOff(t *testing.T) {
+func TestTTLsCountTheTimeOff(t *testing.T) {
 	inBothModes(t, 1, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		on(1).Run("SET short 1 EX 100", "SET long 1 EX 1000", "SADD prolonged a", "EXPIRE prolonged 2", "EXPIRE prolonged 1000",
 			"HSET h short 1 long 2", "HEXPIRE h 100 FIELDS 1 short", "SET eternal 1")
@@ -280,10 +280,10 @@ func TestCopyStaysCurrentWhileItsDiskTakesALongWrite(t *testing.T) {
 		const size = 48 << 20
 		const perMegabyte, writesPerMegabyte = 64 * time.Millisecond, 16
 		primary := c.AwaitPrimary()
-		follower := 3 - primary
-		long, short := c.Client(follower), c.Client(follower)
+		replica := 3 - primary
+		long, short := c.Client(replica), c.Client(replica)
 		short.Run("SET before 1")
-		c.Disks[follower].SetWriteDelay(perMegabyte / writesPerMegabyte)
+		c.Disks[replica].SetWriteDelay(perMegabyte / writesPerMegabyte)
 		var behind sync.WaitGroup
 		behind.Go(func() {
 			time.Sleep(time.Second)
@@ -300,7 +300,7 @@ func TestCopyStaysCurrentWhileItsDiskTakesALongWrite(t *testing.T) {
 		}
 		c.Kill(1)
 		c.Kill(2)
-		c.Disks[follower].SetWriteDelay(0)
+		c.Disks[replica].SetWriteDelay(0)
 		c.Boot(1, 2)
 		c.Client(2).Expect(fmt.Sprint("#", size), "STRLEN", "long")
 		c.Client(2).Expect("1", "GET", "behind")

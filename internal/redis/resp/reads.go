@@ -104,7 +104,7 @@ func (c *client) awaitReplyBuffer(size int) ([]byte, error) {
 	if c.server.isLarge(size) { // the claim may wait for the collector
 		c.session.MayWait()
 	}
-	if err := c.session.Claim(size); err != nil {
+	if err := c.session.Reserve(size); err != nil {
 		return nil, err
 	}
 	c.mayOverdraw = true

@@ -204,7 +204,7 @@ func (c *client) readBatch() (more bool, err error) {
 	b.all, b.keys = b.all[:0], b.keys[:0]
 	b.commands = b.commands[:0]
 	b.last = nil
-	b.forwardsWrites = c.session.Database().Base.Ordered && c.server.config.Order.Follows()
+	b.forwardsWrites = c.session.Database().Base.Ordered && c.server.config.Replicator.Follows()
 	c.session.BeginBatch()
 	for len(b.all) < maxBatch {
 		var args [][]byte

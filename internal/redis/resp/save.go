@@ -115,7 +115,7 @@ func (v *saver) save() error {
 
 // Snapshot returns the databases as they are now. The server need not run.
 func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
-	return backup.Take(ctx, s.space, s.config.Image)
+	return backup.Take(ctx, s.space, s.config.Snapshot)
 }
 
 // take is the first half of save.
@@ -194,7 +194,7 @@ func (v *saver) describe(line func(string, any)) {
 func beginLongCommand(c *client) (end func()) {
 	c.flushBeforeWait()
 	c.session.MayWait()
-	c.session.Turn.Leave()
+	c.session.WritePermit.Leave()
 	c.setWaiting(true)
 	return func() {
 		c.lastActive.Store(c.server.second.Load())
@@ -214,7 +214,7 @@ func reply(c *client, status string, err error) error {
 }
 
 func runSave(c *client, _ [][]byte) error {
-	if c.server.config.Image == nil {
+	if c.server.config.Snapshot == nil {
 		return errNoBackups
 	}
 	reserved := c.server.saver.begin(false)
@@ -232,7 +232,7 @@ func runBackgroundSave(c *client, args [][]byte) error {
 	if len(args) > 1 && !schedule {
 		return command.ErrSyntax
 	}
-	if c.server.config.Image == nil {
+	if c.server.config.Snapshot == nil {
 		return errNoBackups
 	}
 	reserved := v.begin(schedule)

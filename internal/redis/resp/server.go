@@ -35,7 +35,7 @@ type Server struct {
 	router         *forward.Router
 	primary        forward.Target // nil if no region is ordered
 	backlogUntil   time.Time      // the connections that are accepted before it may have waited for the primary
-	primaryChanges atomic.Uint64  // see reviewNotifier
+	primaryChanges atomic.Uint64  // see reconcileNotifier
 	longReply      chan struct{}  // has an item while a relayed read fetches a long reply
 	loops          *eventloop.Group
 
@@ -67,7 +67,7 @@ type Server struct {
 	subscribers subscribers
 	users       userTable
 	tracking    tracking
-	reviewing   sync.Mutex // held by reviewEvents; taken under the gate
+	reconciling sync.Mutex // held by reconcileEvents; taken under the gate
 	settings    settings
 	classes     atomic.Pointer[string] // of notifications, as setting.Classes returns them; set by New
 	counts      counts
@@ -119,7 +119,7 @@ func New(c Config) (*Server, error) {
 		Open:          s.openRegion,
 		OnDemand:      c.OnDemand,
 		Exists:        c.Exists,
-		Order:         c.Order,
+		Replicator:    c.Replicator,
 		CreateOrdered: c.CreateOrdered,
 		Atomic:        c.Atomic,
 		FetchLimit:    s.replyLimit,
@@ -132,8 +132,8 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	s.router = forward.NewRouter(s.space, s.serveExact)
-	if c.Order != nil {
-		s.primary, s.longReply = redis.NewTarget(c.Order), make(chan struct{}, 1)
+	if c.Replicator != nil {
+		s.primary, s.longReply = redis.NewTarget(c.Replicator), make(chan struct{}, 1)
 	}
 	s.scripts.Limit = s.scriptLimit
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
@@ -150,7 +150,7 @@ func New(c Config) (*Server, error) {
 	if c.Bulk != nil {
 		c.Bulk.Holds().SetDrain(s.awaitAdmitted)
 	}
-	if c.Order != nil {
+	if c.Replicator != nil {
 		s.servePrimary()
 	}
 	c.Bus.Serve(peerServer{s})

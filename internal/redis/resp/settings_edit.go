@@ -88,7 +88,7 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 // lockSettings returns nil at once on a host that is cut off from the primary.
 func (c *client) lockSettings() *shared.Lock {
 	s := c.server
-	if s.space.Regions().AnyOrdered() && !s.config.Order.Reads.Current() && !s.relays() {
+	if s.space.Regions().AnyOrdered() && !s.config.Replicator.Reads.Current() && !s.relays() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)

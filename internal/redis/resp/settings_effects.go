@@ -32,7 +32,7 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 	case setting.Notify:
 		s.setClasses(v.Text)
 	case setting.BusyThreshold:
-		s.space.SetBusyThreshold(time.Duration(min(v.Number, keyspace.MaxLifetime)) * time.Millisecond)
+		s.space.SetBusyThreshold(time.Duration(min(v.Number, keyspace.MaxTTL)) * time.Millisecond)
 	case setting.DenialsLength:
 		s.users.denials.Limit.Store(min(v.Number, maxDenials))
 	case setting.SlowMicros:
@@ -50,12 +50,12 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 			s.log.Warn("appendfsync always has no effect on databases that are not on disk, or whose Mode is not ordered")
 		}
 	}
-	if s.config.Order != nil {
-		s.configureOrder(s.config.Order, row, v)
+	if s.config.Replicator != nil {
+		s.configureReplicator(s.config.Replicator, row, v)
 	}
 }
 
-func (s *Server) configureOrder(o *order.Order, row *setting.Setting, v setting.Value) {
+func (s *Server) configureReplicator(o *order.Replicator, row *setting.Setting, v setting.Value) {
 	switch row {
 	case setting.AppendFsync: // "no" is taken for "everysec", which costs a client nothing
 		o.Syncs.SyncAlways(v.Text == "always")
@@ -78,7 +78,7 @@ func (s *Server) replicasToWrite() int {
 func (s *Server) setClasses(text string) {
 	classes, _ := setting.Classes(text)
 	s.classes.Store(&classes)
-	if err := s.reviewEvents(); err != nil {
+	if err := s.reconcileEvents(); err != nil {
 		s.log.Error("keyspace notifications cannot be sent", "error", err)
 	}
 }

@@ -70,7 +70,7 @@ func TestSlowHostHarmsOnlyItself(t *testing.T) {
 				expectRoles(c, host, roles)
 			}
 			st := c.Nodes[3].Status()
-			if verdict := health.Judge(&st, health.ReportOf(&st, nil)); verdict.Summary != fmt.Sprintf("unhealthy: host h%d is slow", slow) {
+			if verdict := health.Evaluate(&st, health.ReportOf(&st, nil)); verdict.Summary != fmt.Sprintf("unhealthy: host h%d is slow", slow) {
 				t.Error(verdict.Summary)
 			}
 			if st.Order.View != view {
@@ -311,7 +311,7 @@ func TestSlowLightHostLosesItsLease(t *testing.T) {
 					time.Sleep(23 * time.Millisecond)
 				}
 				st := c.Nodes[2].Status()
-				if verdict := health.Judge(&st, health.ReportOf(&st, nil)); delayed > 0 || verdict.Summary != "unhealthy: host h3 is slow" {
+				if verdict := health.Evaluate(&st, health.ReportOf(&st, nil)); delayed > 0 || verdict.Summary != "unhealthy: host h3 is slow" {
 					t.Errorf("%d writes were delayed, and the cluster is %s", delayed, verdict.Summary)
 				}
 				c.Throttle(3, 0, 0)

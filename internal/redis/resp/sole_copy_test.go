@@ -142,7 +142,7 @@ func TestSoleCopyServesWithAFailedDisk(t *testing.T) {
 					t.Errorf("100 writes took %v, want at most one wait of about a second", took)
 				}
 				st := c.Nodes[1].Status()
-				verdict := fmt.Sprintf("%+v", health.Judge(&st, health.ReportOf(&st, health.Reasons(&st))))
+				verdict := fmt.Sprintf("%+v", health.Evaluate(&st, health.ReportOf(&st, health.Reasons(&st))))
 				if !strings.Contains(verdict, "in memory only") {
 					t.Errorf("status does not report the disk: %s", verdict)
 				}

@@ -95,7 +95,7 @@ func runBackup(c *client, args [][]byte) error {
 // keeps the old versions of what is written meanwhile.
 func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup.Summary, write func(io.Writer) error) error) error {
 	s := c.server
-	if s.config.Image == nil {
+	if s.config.Snapshot == nil {
 		return errNoBackups
 	}
 	defer beginLongCommand(c)()

@@ -27,6 +27,6 @@ func (c commitWait) awaitTier() {
 		return
 	}
 	c.client.session.MayWait()
-	c.client.session.Turn.Leave()
+	c.client.session.WritePermit.Leave()
 	await()
 }

@@ -48,7 +48,7 @@ func TestTiersAsRedis(t *testing.T) {
 }
 
 // The join of a new key with its removal invalidates the copy that EXPIRE has read, often within a millisecond.
-func TestLifetimeReachesTheRemoteTier(t *testing.T) {
+func TestTTLReachesTheRemoteTier(t *testing.T) {
 	s := tieredSite(t, "VC", 2, redistest.Start(t).Addr())
 	s.awaitTiers()
 	c, random := s.client(0, "0"), rand.New(rand.NewPCG(1, 1))
@@ -106,7 +106,7 @@ func (r *tierRun) compare(requests int) {
 				r.both(args...)
 			}
 		case "FLUSHDB":
-			r.compareLifetimes()
+			r.compareTTLs()
 			if r.random.IntN(4) == 0 {
 				r.both(args...)
 			}
@@ -154,8 +154,8 @@ func (r *tierRun) transaction(shapes []string) {
 	r.both("EXEC")
 }
 
-// compareLifetimes compares the lifetimes of the keys to within 10,000 s.
-func (r *tierRun) compareLifetimes() {
+// compareTTLs compares the lifetimes of the keys to within 10,000 s.
+func (r *tierRun) compareTTLs() {
 	rounded := func(c *respconn.Conn, key string) string {
 		var ttl int
 		fmt.Sscanf(c.Do("TTL", key), "#%d", &ttl)

@@ -94,7 +94,7 @@ func TestConcurrentWritesOfEvictedKeys(t *testing.T) {
 }
 
 // A key gets its lifetime in memory or on disk, and is evicted afterwards.
-func TestLifetimeReachesTheDisk(t *testing.T) {
+func TestTTLReachesTheDisk(t *testing.T) {
 	for _, tier := range diskTiers {
 		t.Run(tier, func(t *testing.T) {
 			c := tieredSite(t, tier, 2, "").client(0, "0")

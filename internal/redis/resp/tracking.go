@@ -182,10 +182,10 @@ func (t *tracking) countPrefixes() int {
 // add sends invalidations to a client from now on.
 func (t *tracking) add(c *client, mode trackMode, prefixes []string) error {
 	if t.server.isLight() {
-		t.server.config.Order.Light.Track(t.announce)
+		t.server.config.Replicator.Light.Track(t.announce)
 	}
 	t.record(c, mode, prefixes)
-	return t.server.reviewEvents()
+	return t.server.reconcileEvents()
 }
 
 func (t *tracking) record(c *client, mode trackMode, prefixes []string) {
@@ -211,7 +211,7 @@ func (t *tracking) record(c *client, mode trackMode, prefixes []string) {
 func (t *tracking) remove(c *client) {
 	if c.track.on {
 		t.forget(c)
-		t.server.reviewEvents() // it fails only to watch more
+		t.server.reconcileEvents() // it fails only to watch more
 	}
 }
 

@@ -289,7 +289,7 @@ func TestPodsWithNewAddressesAreNoClones(t *testing.T) {
 func TestSidecarsOutliveMostOfTheirPods(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		runPods(t, "jcs.default.cacheattributes.Persist=false\n", func(c *cluster.Cluster, publish func(...int)) {
-			survivor, dead := c.AwaitPrimary(), c.Followers()
+			survivor, dead := c.AwaitPrimary(), c.Replicas()
 			crash(c, dead...)
 			time.Sleep(2 * time.Minute)
 			expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")

@@ -12,8 +12,8 @@ import (
 
 // A Heap decides how much memory the scripts of a process with a memory limit may take.
 type Heap interface {
-	// Claim returns why the process may not grow by so many bytes. It may wait for the collector.
-	Claim(bytes int) error
+	// Reserve returns why the process may not grow by so many bytes. It may wait for the collector.
+	Reserve(bytes int) error
 }
 
 // maxMemory is by how much a script without any limit may take the process past the size at which the next collection
@@ -66,7 +66,7 @@ func (l *state) checkHeap(more uint64) {
 	switch most := m.heapMost + heldFactor*m.held; {
 	case used+more <= m.heapMost:
 	case l.run.Heap != nil:
-		if err := l.run.Heap.Claim(max(int(more), largeAllocation)); err != nil {
+		if err := l.run.Heap.Reserve(max(int(more), largeAllocation)); err != nil {
 			l.end(ErrMemory)
 		}
 	case used+more > most:

@@ -14,7 +14,7 @@ import (
 // A heapLimit is a Heap that lets the heap and the stacks of the test reach so many bytes.
 type heapLimit uint64
 
-func (limit heapLimit) Claim(bytes int) error {
+func (limit heapLimit) Reserve(bytes int) error {
 	for range 2 {
 		if used, _ := readMemory(); used+uint64(bytes) <= uint64(limit) {
 			return nil

@@ -111,7 +111,7 @@ func (m *Region) accompanied() bool {
 // accompanied reports whether there is another node, in either protocol: linked, or lost not
 // long ago without an orderly shutdown.
 func (e *Peers) accompanied() bool {
-	if !e.Net.Mesh.Roster().Alone() {
+	if !e.Net.Mesh.MemberList().Alone() {
 		return true
 	}
 	if e.Java == nil {
@@ -234,7 +234,7 @@ func (m *Region) StalledDisk() string {
 func (m *Region) spool(d *Disk) {
 	ctx, cancel := context.WithTimeout(m.Process.Disks.Life, max(d.c.ShutdownSpoolTimeLimit, time.Millisecond))
 	defer cancel()
-	d.Mend(ctx)
+	d.Repair(ctx)
 	before, all := d.Status(), false
 	if d.swap || m.Region.Doubted() || m.Leftover.Load() || d.lacks() {
 		if d.Flush(ctx) == nil {
@@ -308,10 +308,10 @@ func (m *Region) DiskStatus() (out []cache.DiskStatus) {
 }
 
 // AwaitDisks paces a writer, since the queue of a disk is bounded.
-func (m *Region) AwaitDisks(patience time.Duration) {
+func (m *Region) AwaitDisks(maxWait time.Duration) {
 	for _, d := range m.Disks {
 		if d.Crowded() {
-			ctx, cancel := context.WithTimeout(m.Process.Life, patience)
+			ctx, cancel := context.WithTimeout(m.Process.Life, maxWait)
 			d.Flush(ctx) // a disk that fails counts its losses
 			cancel()
 		}

@@ -53,34 +53,34 @@ func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string,
 	return keys, m.Region.Dataset().ExportElements(to, elements...)
 }
 
-type memoryImage struct {
+type memorySnapshot struct {
 	engine *Region
-	memory *store.Image
+	memory *store.Snapshot
 	spool  *images.Spool
-	disks  []*disk.Image
+	disks  []*disk.Snapshot
 
 	Check   func() error // is called at the moment of the image, which fails with its error; may be nil
 	failure error
 }
 
-func (m *Region) NewImage() *memoryImage {
+func (m *Region) NewSnapshot() *memorySnapshot {
 	to := images.NewSpool(m.Process.StateDir, m.Process.Limiter.Limit.Load(), m.Process.Limiter.Budget)
-	return &memoryImage{engine: m, memory: m.Region.NewImage(to), spool: to}
+	return &memorySnapshot{engine: m, memory: m.Region.NewSnapshot(to), spool: to}
 }
 
 // Take has the disks at the same moment as memory: an element that moved in between could be in neither.
-func (i *memoryImage) Take() {
+func (i *memorySnapshot) Take() {
 	if i.Check != nil {
 		i.failure = i.Check()
 	}
 	i.memory.Take(func() {
 		for _, d := range i.engine.Disks {
-			i.disks = append(i.disks, d.Image())
+			i.disks = append(i.disks, d.Snapshot())
 		}
 	})
 }
 
-func (i *memoryImage) Detach() (err error) {
+func (i *memorySnapshot) Detach() (err error) {
 	if i.failure != nil {
 		return i.failure
 	}
@@ -90,7 +90,7 @@ func (i *memoryImage) Detach() (err error) {
 	return errors.Join(err, i.memory.Copy())
 }
 
-func (i *memoryImage) Each(now int64, yield func(*cache.Element) bool) error {
+func (i *memorySnapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	earlier := map[string]bool{} // the keys of memory and of the disks before the current one
 	more := true
 	visit := func(hides bool) func(*cache.Element) bool {
@@ -116,7 +116,7 @@ func (i *memoryImage) Each(now int64, yield func(*cache.Element) bool) error {
 	return nil
 }
 
-func (i *memoryImage) Close() {
+func (i *memorySnapshot) Close() {
 	i.memory.Close()
 	i.spool.Close()
 	for _, d := range i.disks {

@@ -141,8 +141,8 @@ func (m *Region) CheckAcks(want cache.Acks) error {
 }
 
 // AwaitPeers gives up after a time: a peer that is so slow catches up as after any other writes.
-func (m *Region) AwaitPeers(ctx context.Context, patience time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (m *Region) AwaitPeers(ctx context.Context, maxWait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	for _, e := range m.Endpoints {
 		e.Net.Mesh.Barrier(ctx)
@@ -189,7 +189,7 @@ func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
 	if acks == cache.AllAcks || acks == cache.LinkedAcks {
 		s.Unanswered = func(writer cache.NodeID) (d time.Duration) {
 			for _, peers := range meshes {
-				d = max(d, peers.Roster().RoundTrip(writer))
+				d = max(d, peers.MemberList().RoundTrip(writer))
 			}
 			return d
 		}

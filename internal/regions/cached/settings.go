@@ -55,11 +55,11 @@ func (e *Peers) Settings() *mesh.Settings {
 // modeOf returns the mode that a region has or will have, or "" if it is shared over other
 // endpoints only.
 func (e *Peers) modeOf(r *ccf.Region) coherence.Mode {
-	var gates []region.Gates
+	var gates []region.Filters
 	for _, name := range r.Auxiliaries {
 		a, _ := e.Net.Process.CCF.Auxiliary(name)
 		if a.Lateral != nil {
-			gates = append(gates, GatesOf(a.Lateral, r)) // the other endpoints may not be open yet
+			gates = append(gates, FiltersOf(a.Lateral, r)) // the other endpoints may not be open yet
 		}
 	}
 	switch {
@@ -97,8 +97,8 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.Regi
 			s.Persist.Where = at.String()
 		}
 	}
-	if life := lifetimeText(&r.Attr); life != "" {
-		s.Lifetime = setting(life, "MaxLifeSeconds", "IdleTime")
+	if life := ttlText(&r.Attr); life != "" {
+		s.TTL = setting(life, "MaxLifeSeconds", "IdleTime")
 	}
 	s.Tiered = slices.ContainsFunc(r.Auxiliaries, func(name string) bool {
 		a, _ := c.Auxiliary(name)
@@ -115,8 +115,8 @@ func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
 	return at
 }
 
-// lifetimeText is "" for elements that never expire.
-func lifetimeText(a *cache.Attributes) string {
+// ttlText is "" for elements that never expire.
+func ttlText(a *cache.Attributes) string {
 	var parts []string
 	if !a.Eternal && a.MaxLife > 0 {
 		parts = append(parts, a.MaxLife.String())
@@ -134,10 +134,10 @@ func isFurtherDatabase(region string) bool {
 	return ok && number >= 16
 }
 
-// GatesOf returns the settings of a region and an endpoint that decide what passes between them.
-func GatesOf(e *ccf.Lateral, c *ccf.Region) region.Gates {
+// FiltersOf returns the settings of a region and an endpoint that decide what passes between them.
+func FiltersOf(e *ccf.Lateral, c *ccf.Region) region.Filters {
 	replicate := coherence.Mode(c.Mode).Replicated()
-	return region.Gates{
+	return region.Filters{
 		UseLateral:             c.UseLateral,
 		UseRemote:              c.UseRemote,
 		UseDisk:                c.UseDisk,

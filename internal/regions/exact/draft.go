@@ -8,11 +8,11 @@ import (
 	"lateral/cache"
 )
 
-// A draft is a state with uncommitted changes. Writing to a clone would copy a path of each tree
+// A writeBuffer is a state with uncommitted changes. Writing to a clone would copy a path of each tree
 // twice per batch, once here and once when the batch is applied. So changes of single keys are kept
 // in a map over the committed state, which does not change during a batch, and only a command that
 // walks over the keys makes a clone.
-type draft struct {
+type writeBuffer struct {
 	base    *state
 	shared  *sync.Mutex               // guards base if that is the committed state, else nil
 	changed map[string]*cache.Element // nil: removed
@@ -21,12 +21,12 @@ type draft struct {
 	last    uint64
 }
 
-// newDraft is called with shared held, if there is one.
-func newDraft(base *state, shared *sync.Mutex) draft {
-	return draft{base: base, shared: shared, count: base.byHash.Len(), bytes: base.bytes, last: base.last}
+// newWriteBuffer is called with shared held, if there is one.
+func newWriteBuffer(base *state, shared *sync.Mutex) writeBuffer {
+	return writeBuffer{base: base, shared: shared, count: base.byHash.Len(), bytes: base.bytes, last: base.last}
 }
 
-func (d *draft) get(key string) *cache.Element {
+func (d *writeBuffer) get(key string) *cache.Element {
 	if e, ok := d.changed[key]; ok {
 		return e
 	}
@@ -38,7 +38,7 @@ func (d *draft) get(key string) *cache.Element {
 }
 
 // replace puts e in place of old, which is what get returns for its key. One of them may be nil.
-func (d *draft) replace(old, e *cache.Element) {
+func (d *writeBuffer) replace(old, e *cache.Element) {
 	if d.changed == nil {
 		d.changed = map[string]*cache.Element{}
 	}
@@ -54,7 +54,7 @@ func (d *draft) replace(old, e *cache.Element) {
 }
 
 // whole returns a private state with all changes.
-func (d *draft) whole() *state {
+func (d *writeBuffer) whole() *state {
 	if d.shared != nil {
 		d.shared.Lock()
 		d.base = d.base.clone()
@@ -68,8 +68,8 @@ func (d *draft) whole() *state {
 }
 
 // removeMany is state.remove.
-func (d *draft) removeMany(op cache.Op, name string) int {
+func (d *writeBuffer) removeMany(op cache.Op, name string) int {
 	n := d.whole().remove(op, name)
-	*d = newDraft(d.base, nil)
+	*d = newWriteBuffer(d.base, nil)
 	return n
 }

@@ -8,9 +8,9 @@ import (
 	"lateral/cache"
 )
 
-// Image returns the elements that this member has applied so far, also those that have expired. It takes
+// Snapshot returns the elements that this member has applied so far, also those that have expired. It takes
 // constant time, and later writes do not change the result. The caller must not change the elements.
-func (r *Region) Image() iter.Seq[*cache.Element] {
+func (r *Region) Snapshot() iter.Seq[*cache.Element] {
 	s := r.clone()
 	return func(yield func(*cache.Element) bool) {
 		s.byHash.Scan(func(e entry) bool { return yield(e.Element) })

@@ -26,7 +26,7 @@ const expireBytes = 64 << 10
 func (m machine) Begin(now int64) consensus.Batch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	tx := &Tx{r: m.Region, state: newDraft(m.state, &m.mu), now: now, effects: m.scratch[:0]}
+	tx := &Tx{r: m.Region, state: newWriteBuffer(m.state, &m.mu), now: now, effects: m.scratch[:0]}
 	for e := range m.state.byEnd.Scan {
 		if int64(e.order) > now || len(tx.effects) >= expireBytes {
 			break

@@ -90,7 +90,7 @@ func (r *Region) clone() *state {
 func (r *Region) Local() *Tx {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return &Tx{r: r, state: newDraft(r.state, &r.mu), now: r.Group.Now(), local: true}
+	return &Tx{r: r, state: newWriteBuffer(r.state, &r.mu), now: r.Group.Now(), local: true}
 }
 
 // ReadsLocally reports whether reads are to use Local: the settings say so, and there is a copy.

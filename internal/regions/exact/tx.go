@@ -16,7 +16,7 @@ import (
 // become one log entry.
 type Tx struct {
 	r       *Region
-	state   draft
+	state   writeBuffer
 	now     int64
 	effects []byte
 	local   bool  // it is never committed
@@ -61,7 +61,7 @@ func (tx *Tx) Atomically(f func()) (err error) {
 			if err := before.apply(string(tx.effects[:tx.begun]), tx.r.c.Attr, nil); err != nil {
 				panic(err)
 			}
-			tx.state, tx.effects = newDraft(before, nil), tx.effects[:tx.begun]
+			tx.state, tx.effects = newWriteBuffer(before, nil), tx.effects[:tx.begun]
 		}
 	}()
 	f()
@@ -233,7 +233,7 @@ func (tx *Tx) AllowMoves(allow bool) { tx.moving = allow }
 
 func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	if held := membersOf(old); held != nil {
-		e.Value = held.KeepingLifetimes(e.Value)
+		e.Value = held.KeepingTTLs(e.Value)
 	}
 	var delta *collection.Delta
 	if e.Value.Form == cache.FormCollection {

@@ -41,7 +41,7 @@ type Fetcher struct {
 	mesh       *mesh.Mesh
 	supervisor *mesh.Supervisor
 	c          *mesh.Config
-	roster     *mesh.Roster
+	memberList *mesh.MemberList
 
 	timeout  time.Duration
 	unmerged func(*mesh.Member) bool
@@ -51,7 +51,7 @@ type Fetcher struct {
 
 // New registers gets and touches with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Fetcher {
-	f := &Fetcher{mesh: m, supervisor: m.Supervisor(), c: m.Config(), roster: m.Roster(),
+	f := &Fetcher{mesh: m, supervisor: m.Supervisor(), c: m.Config(), memberList: m.MemberList(),
 		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[answer](m)}
 	f.touches.poke = make(chan struct{}, 1)
 	m.Handle(
@@ -85,7 +85,7 @@ type Common interface {
 // or a tombstone. It waits for every answer, at most Config.Timeout; silent is the number of
 // missing answers.
 func (f *Fetcher) Newest(ctx context.Context, region, key string) (e cache.Element, known bool, silent int) {
-	return f.newest(ctx, f.roster.Linked(), region, key)
+	return f.newest(ctx, f.memberList.Linked(), region, key)
 }
 
 // NewestOfHealthy is Newest for a miss, which must not wait for a sick peer. With Acks=linked
@@ -101,7 +101,7 @@ func (f *Fetcher) NewestOfHealthy(ctx context.Context, region, key string) (e ca
 
 // keepingUp returns the linked peers that are not excluded.
 func (f *Fetcher) keepingUp() []*mesh.Member {
-	return slices.DeleteFunc(f.roster.Linked(), (*mesh.Member).Excluded)
+	return slices.DeleteFunc(f.memberList.Linked(), (*mesh.Member).Excluded)
 }
 
 func (f *Fetcher) newest(ctx context.Context, peers []*mesh.Member, region, key string) (e cache.Element, known bool, silent int) {

@@ -33,7 +33,7 @@ func TestAskedDuringSwap(t *testing.T) {
 		b.Start()
 		time.Sleep(5 * delay / 2) // b's hello is on its way
 		a.Knows(b)                // and the smaller id's link is the one that stays
-		meshtest.Until(t, 8*delay, "a link", func() bool { return len(a.Roster().Linked()) > 0 })
+		meshtest.Until(t, 8*delay, "a link", func() bool { return len(a.MemberList().Linked()) > 0 })
 		var all sync.WaitGroup
 		for range 8 * delay / time.Millisecond {
 			all.Go(func() {

@@ -90,7 +90,7 @@ func (f *Fetcher) publishTouches(ctx context.Context) error {
 
 func (f *Fetcher) sendTouches(region string, list []touched) {
 	var to []*mesh.Link
-	for _, l := range f.roster.Links() {
+	for _, l := range f.memberList.Links() {
 		if l.Receives() && l.Member().Mode(region).Replicated() && l.Copies(f.mesh.Held(region)) {
 			to = append(to, l)
 		}

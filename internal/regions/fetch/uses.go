@@ -26,7 +26,7 @@ type UseMerger interface {
 func (f *Fetcher) SendUses(region string, uses []byte) {
 	name := valuecodec.AppendText(nil, region)
 	frame := slices.Concat(mesh.AppendHeader(nil, frameUses, len(name)+len(uses)), name, uses)
-	for _, l := range f.roster.Links() {
+	for _, l := range f.memberList.Links() {
 		if l.Version() >= usesVersion && l.Receives() && l.Member().Mode(region).Replicated() && l.Copies(f.mesh.Held(region)) {
 			l.Out.Offer(frame, maxTouchWait)
 		}

@@ -105,16 +105,16 @@ func (s *Leases) grantedLocked() map[cache.NodeID]int64 {
 	return g
 }
 
-// patience is how long to wait, in addition to its lease, for a member that is known but was
+// maxWait is how long to wait, in addition to its lease, for a member that is known but was
 // never linked: the time it takes to detect a dead link.
-func (s *Leases) patience() time.Duration {
+func (s *Leases) maxWait() time.Duration {
 	return time.Duration(s.want) + s.c.LinkTimeout
 }
 
 func (s *Leases) settle(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *mesh.Member) bool) error {
 	s.ackers.Subscribe()
 	defer s.ackers.Unsubscribe()
-	giveUp := s.mesh.Age() + s.patience()
+	giveUp := s.mesh.Age() + s.maxWait()
 	for _, over := range granted {
 		giveUp = max(giveUp, time.Duration(over)+1)
 	}
@@ -144,13 +144,13 @@ func (s *Leases) settle(ctx context.Context, granted map[cache.NodeID]int64, don
 // returns when the wait may end by time alone.
 func (s *Leases) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeID, *mesh.Member) bool) (next time.Duration, reason string) {
 	peers := map[cache.NodeID]*mesh.Member{}
-	for _, p := range s.roster.All() {
+	for _, p := range s.memberList.All() {
 		peers[p.ID()] = p
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.mesh.Age()
-	next = now + s.patience()
+	next = now + s.maxWait()
 	if young := time.Duration(s.want); now < young {
 		next, reason = young, "this node has just started and may not have found all others"
 	}

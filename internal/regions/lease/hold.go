@@ -84,7 +84,7 @@ func (s *Leases) endHolds(ctx context.Context) {
 }
 
 func (s *Leases) sendHolds() {
-	for _, l := range s.roster.Links() {
+	for _, l := range s.memberList.Links() {
 		s.linkOf(l).holdDue.Store(true)
 		l.Out.Wake()
 	}

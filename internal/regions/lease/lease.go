@@ -83,12 +83,12 @@ const (
 // linked peer counts, linked or not (see converge.Frontier), and those that discovery reports,
 // by id or by a configured address.
 type Leases struct {
-	mesh     *mesh.Mesh
-	c        *mesh.Config
-	roster   *mesh.Roster
-	frontier *converge.Frontier
-	ackers   *mesh.Notifier
-	linkOf   func(*mesh.Link) *link
+	mesh       *mesh.Mesh
+	c          *mesh.Config
+	memberList *mesh.MemberList
+	frontier   *converge.Frontier
+	ackers     *mesh.Notifier
+	linkOf     func(*mesh.Link) *link
 
 	want  int64        // ns of the lease that this node asks for; 0 if no region is strict
 	until atomic.Int64 // ns since mesh.Config.Started until which this node holds a lease from every member
@@ -128,7 +128,7 @@ func (s *Leases) Until() time.Duration { return time.Duration(s.until.Load()) }
 // renew requests leases for as long as there are strict regions.
 func (s *Leases) renew(ctx context.Context) error {
 	for ctx.Err() == nil {
-		for _, l := range s.roster.Links() {
+		for _, l := range s.memberList.Links() {
 			s.linkOf(l).ask()
 		}
 		s.mu.Lock()

@@ -41,7 +41,7 @@ type link struct {
 // New registers leases and holds with a mesh that is not running yet. length is that of the leases
 // that this node requests; with 0 it has no strict region, and only answers.
 func New(m *mesh.Mesh, length time.Duration) *Leases {
-	s := &Leases{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), ackers: m.Acknowledgements(),
+	s := &Leases{mesh: m, c: m.Config(), memberList: m.MemberList(), frontier: m.Frontier(), ackers: m.Acknowledgements(),
 		want: int64(length), members: map[cache.NodeID]*member{}, holds: map[uint64]*keyLock{}}
 	of := mesh.PerLink(m, func(l *mesh.Link) *link {
 		return &link{Link: l, leases: s, sentHolds: map[uint64]bool{}, held: map[uint64]func(){}}

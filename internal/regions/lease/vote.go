@@ -24,15 +24,15 @@ const (
 
 // Voters are the members that decide which node takes an element.
 type Voters struct {
-	mesh     *mesh.Mesh
-	roster   *mesh.Roster
-	receives bool
-	requests *mesh.Requests[Vote]
+	mesh       *mesh.Mesh
+	memberList *mesh.MemberList
+	receives   bool
+	requests   *mesh.Requests[Vote]
 }
 
 // NewVoters registers the frames of votes with a mesh that is not running yet.
 func NewVoters(m *mesh.Mesh) *Voters {
-	v := &Voters{mesh: m, roster: m.Roster(), receives: m.Config().Receive, requests: mesh.NewRequests[Vote](m)}
+	v := &Voters{mesh: m, memberList: m.MemberList(), receives: m.Config().Receive, requests: mesh.NewRequests[Vote](m)}
 	m.Handle(
 		mesh.Frame{Type: frameTake, Name: "take", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
 		mesh.Frame{Type: frameVote, Name: "vote", Needs: role.Any, Receive: v.receiveVote},
@@ -102,7 +102,7 @@ func (t *Tally) add(v Vote) {
 // ballots all but one end there. Elect returns when b has a majority, when it can no longer
 // get one, or when ctx ends.
 func (v *Voters) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
-	links, of := v.roster.ReplicaLinks(b.Region)
+	links, of := v.memberList.ReplicaLinks(b.Region)
 	t.Of = of
 	if len(links)+1 < t.Need() {
 		return t
@@ -153,7 +153,7 @@ func (v *Voters) poll(ctx context.Context, b Ballot, links []*mesh.Link, t *Tall
 // GiveBack releases the votes for a ballot that has removed nothing; or, if its Version is now
 // that of its removal, reports that it has won.
 func (v *Voters) GiveBack(b Ballot) {
-	links, _ := v.roster.ReplicaLinks(b.Region)
+	links, _ := v.memberList.ReplicaLinks(b.Region)
 	frame := appendBallot(0, b)
 	for _, l := range links {
 		l.Out.Queue(frame)

@@ -18,7 +18,7 @@ const (
 	Ignore          Action = iota
 	StoreValue             // store the command's value
 	StoreCollection        // store Decision.Record
-	StoreLifetime          // store Decision.Record, of which only the lifetime is new
+	StoreTTL               // store Decision.Record, of which only the lifetime is new
 	StoreRemoval           // leave a tombstone, and pass the removal on to the tiers
 	StoreCovered           // leave a tombstone in place of a value that a range tombstone covers
 	RemoveHere             // leave a tombstone that each replica makes by itself
@@ -62,7 +62,7 @@ func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 		l.decideJoinedRemoval(c, w, d)
 		return
 	}
-	done := l.mergeLifetime(c, w, d)
+	done := l.mergeTTL(c, w, d)
 	if done {
 		d.Reply.Stamp = w.Prev.Stamp
 		return

@@ -66,7 +66,7 @@ func (l *Layer) decide(op cache.Op, s cache.Stamp, attr *cache.Attributes) Actio
 }
 
 // The key was removed at -20 s, and its tombstone is purged. A peer prolongs a value from -30 s.
-func TestLifetimeUndoesNoPurgedRemoval(t *testing.T) {
+func TestTTLUndoesNoPurgedRemoval(t *testing.T) {
 	for reported, want := range map[int64]Action{-25: Ignore, -15: StoreValue} {
 		l := newLayer()
 		l.peers.Stable = func() uint64 { return at(-15, 0).Time }
@@ -108,7 +108,7 @@ func TestDecisions(t *testing.T) {
 		"older value":               {value, cache.Put, older, nil, Ignore},
 		"duplicate":                 {value, cache.Put, held, nil, Ignore},
 		"clock far ahead":           {value, cache.Put, at(3600, 3), nil, Ignore},
-		"later lifetime":            {value, cache.Put, held, &cache.Attributes{MaxLife: time.Hour, LifeFrom: newer.Time}, StoreLifetime},
+		"later lifetime":            {value, cache.Put, held, &cache.Attributes{MaxLife: time.Hour, LifeFrom: newer.Time}, StoreTTL},
 		"expired over a value":      {value, cache.Put, newer, brief, RemoveHere},
 		"expired new key":           {nothing, cache.Put, newer, brief, DropFromDisks},
 		"before a removal":          {removed, cache.Put, older, nil, Ignore},

@@ -17,11 +17,11 @@ import (
 // earliest of all: else a counter that one node creates and another gives an end could stay
 // without one.
 
-// mergeLifetime merges the lifetime that a peer's put brings with that of the element held here.
+// mergeTTL merges the lifetime that a peer's put brings with that of the element held here.
 // If the put has the newer value, c gets the later lifetime. done is whether nothing else of the
 // put is to be applied.
-func (l *Layer) mergeLifetime(c *cache.Command, w *store.Write, d *Decision) (done bool) {
-	if !l.mergesLifetimes(c, w) {
+func (l *Layer) mergeTTL(c *cache.Command, w *store.Write, d *Decision) (done bool) {
+	if !l.mergesTTLs(c, w) {
 		return false
 	}
 	prev := &w.Prev
@@ -47,7 +47,7 @@ func (l *Layer) mergeLifetime(c *cache.Command, w *store.Write, d *Decision) (do
 	}
 	d.Record = *prev
 	d.Record.Attr = prev.Attr.WithLife(&incoming)
-	d.set(StoreLifetime, prev.Stamp)
+	d.set(StoreTTL, prev.Stamp)
 	return true
 }
 
@@ -63,9 +63,9 @@ func (l *Layer) mayOutliveRemoval(c *cache.Command, w *store.Write) bool {
 	return max(c.Stamp.Time, l.peers.Direct()) < min(l.forgot.Load(), l.Stable())
 }
 
-// mergesLifetimes reports whether a put and the element that it meets each have a replicated
+// mergesTTLs reports whether a put and the element that it meets each have a replicated
 // lifetime. Collections merge theirs in joinCollections.
-func (l *Layer) mergesLifetimes(c *cache.Command, w *store.Write) bool {
+func (l *Layer) mergesTTLs(c *cache.Command, w *store.Write) bool {
 	if c.Attr == nil {
 		return false
 	}

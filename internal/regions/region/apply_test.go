@@ -226,7 +226,7 @@ func TestBadCommands(t *testing.T) {
 }
 
 func TestNewRefuses(t *testing.T) {
-	lateral := []Binding{{Kind: cache.Lateral, Aux: &recorder{}, Gates: sendsValues}}
+	lateral := []Binding{{Kind: cache.Lateral, Aux: &recorder{}, Filters: sendsValues}}
 	for _, s := range []Settings{{}, {Name: strings.Repeat("n", cache.MaxRegion+1)}, {Name: "x", Attr: cache.DefaultAttributes, Auxiliaries: lateral}} {
 		if _, err := New(s, &cache.Clock{}, nil); err == nil {
 			t.Errorf("%+v was accepted without a digest", s)

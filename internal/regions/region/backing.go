@@ -30,7 +30,7 @@ func (fetchOnly) Note(cache.Change) {}
 func (r *Region) SetBacking(now int64, name string, tier Backing, evicts bool) {
 	var more []Binding
 	if tier != nil {
-		more = []Binding{{Name: name, Kind: cache.RemoteTier, Aux: fetchOnly{tier}, Backing: tier, Gates: Gates{UseRemote: true}}}
+		more = []Binding{{Name: name, Kind: cache.RemoteTier, Aux: fetchOnly{tier}, Backing: tier, Filters: Filters{UseRemote: true}}}
 	}
 	r.bind(more...)
 	r.mem.SetHasCopies(evicts || r.aux.hasCopies())

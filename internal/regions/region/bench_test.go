@@ -35,7 +35,7 @@ func benchRegion(t rapid.TB, m Mode, s Settings) *Region {
 	}
 	q := &quiet{}
 	if m == Replicate {
-		s.Auxiliaries = []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: q, Gates: sendsValues}}
+		s.Auxiliaries = []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: q, Filters: sendsValues}}
 	}
 	r, err := New(s, &cache.Clock{Node: 1}, q)
 	if err != nil {

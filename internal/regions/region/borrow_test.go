@@ -23,7 +23,7 @@ type keepingLog struct {
 func (l *keepingLog) Append(c *cache.Change) { l.kept = c.Element.Value.Bytes }
 
 func replicatedTo(t *testing.T, log cache.Auxiliary) *Region {
-	peers := Binding{Kind: cache.Lateral, Aux: log, Gates: sendsValues}
+	peers := Binding{Kind: cache.Lateral, Aux: log, Filters: sendsValues}
 	s := Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{peers}}
 	r, err := New(s, &cache.Clock{Node: 1}, new(sum))
 	if err != nil {

@@ -23,7 +23,7 @@ func bare(t *testing.T, m Mode, s Settings) *rig {
 	g := &rig{t: t, now: base}
 	s.Name, s.Attr = "test", cache.DefaultAttributes
 	if m == Replicate {
-		s.Auxiliaries = []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+		s.Auxiliaries = []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}
 	}
 	var err error
 	g.Region, err = New(s, &cache.Clock{Node: 1}, &g.digest)
@@ -43,7 +43,7 @@ func (g *rig) holds(prefix string) int {
 	return g.do(cache.Command{Op: cache.Keys, Pattern: prefix + ".*"}).Count
 }
 
-func TestBoundsSpareKeysWithoutLifetime(t *testing.T) {
+func TestBoundsSpareKeysWithoutTTL(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode Mode
 		Settings
@@ -79,13 +79,13 @@ func TestBoundsSpareKeysWithoutLifetime(t *testing.T) {
 			g.mustAudit()
 
 			g.do(cache.Command{Op: cache.RemoveAll})
-			g.mem.ReviewOverflow(false)
+			g.mem.ReconcileOverflow(false)
 			spared()
 		})
 	}
 }
 
-func TestNoRoomAmongKeysWithoutLifetime(t *testing.T) {
+func TestNoRoomAmongKeysWithoutTTL(t *testing.T) {
 	g := bare(t, Replicate, Settings{MaxObjects: 10})
 	g.putMany("job", 10, 1, nil)
 	if g.PutBytes(g.now, "page", "v", forAnHour, false) {

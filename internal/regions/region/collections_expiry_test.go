@@ -78,7 +78,7 @@ func TestProlongedCollectionOutlivesExpiry(t *testing.T) {
 }
 
 // A small hash replaces a large one, which was given a lifetime after its last write.
-func TestReplacementVoidsLifetime(t *testing.T) {
+func TestReplacementVoidsTTL(t *testing.T) {
 	a, b := replicas(t, Settings{})
 	replace := func(fields int) {
 		hash := collection.Replace(collection.Hash)

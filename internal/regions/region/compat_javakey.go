@@ -29,7 +29,7 @@ func isObject(key string) bool {
 
 // mayVary reports whether a key may have variants in this region. It is cheap enough for every command.
 func (r *Region) mayVary(key string) bool {
-	return key != "" && key[0] == 0 && r.settings.Mirror == nil && isObject(key)
+	return key != "" && key[0] == 0 && r.settings.RegionAdapter == nil && isObject(key)
 }
 
 // variants returns the other usual forms of a key that is an object.
@@ -143,7 +143,7 @@ func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others 
 		return // replicas hold the same variant as this node
 	}
 	for _, b := range r.aux.bindings() {
-		if b.Kind != cache.Lateral || Fanout(c.Origin, b.Kind, c.Op, r.attrs.Of(c.Attr), b.Gates) != TheRemoval {
+		if b.Kind != cache.Lateral || Fanout(c.Origin, b.Kind, c.Op, r.attrs.Of(c.Attr), b.Filters) != TheRemoval {
 			continue
 		}
 		for _, key := range others {

@@ -76,7 +76,7 @@ func TestVariantsOnDiskAreOverwritten(t *testing.T) {
 
 func TestVariantsStayApartInDatabases(t *testing.T) {
 	shared, canonical := equalObjects()
-	g := open(t, Local, Settings{MaxObjects: -1, Mirror: func(*store.Config) {}})
+	g := open(t, Local, Settings{MaxObjects: -1, RegionAdapter: func(*store.Config) {}})
 	g.put(canonical, "v")
 	if _, found := g.Get(base, shared); found {
 		t.Error("a key that was not written is found")

@@ -71,7 +71,7 @@
 //
 // A Mirror (mirror.go) shares its table with the engine of a database, and neither package imports the other. It
 // passes that engine's changes to the tiers, the tickets and the digest. It also carries out what that engine has no
-// notion of: the changes of peers that merge, and values that stay on this node. Settings.Mirror replaces the hooks of
+// notion of: the changes of peers that merge, and values that stay on this node. Settings.RegionAdapter replaces the hooks of
 // the table, so that the engine decides on expiry and eviction. A mirror builds its merge layer only when one of these, a tier,
 // or a comparison of versions needs it.
 //

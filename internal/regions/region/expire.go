@@ -10,7 +10,7 @@ import (
 // noteExpiry precedes the removal of something that is due at a time.
 func (r *Region) noteExpiry(at int64) {
 	r.mem.NoteExpiry(at)
-	if r.settings.Mirror != nil {
+	if r.settings.RegionAdapter != nil {
 		r.clock.Reached(at) // see beginCommand
 	}
 }

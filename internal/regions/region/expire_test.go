@@ -238,7 +238,7 @@ func TestRenewal(t *testing.T) {
 	g.mustAudit()
 }
 
-func TestRenewalKeepsTheLifetime(t *testing.T) {
+func TestRenewalKeepsTheTTL(t *testing.T) {
 	stable := uint64(0)
 	g := open(t, Replicate, Settings{MaxObjects: -1, Retention: 10 * time.Hour, Peers: merge.Peers{Renews: func(cache.NodeID) bool { return true }, Stable: func() uint64 { return stable }}})
 	g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: lasting(50 * time.Hour)})

@@ -7,9 +7,9 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// Gates are the settings of a region and one of its auxiliaries that decide
+// Filters are the settings of a region and one of its auxiliaries that decide
 // what may pass between them.
-type Gates struct {
+type Filters struct {
 	// Of the region (JCS: CompositeCacheAttributes). UseLateral and UseRemote
 	// hold back puts only: JCS sends removals and asks on a miss without
 	// testing them. UseDisk counts for the UPDATE pattern only.
@@ -43,7 +43,7 @@ const (
 //
 // With IsLateral=false a plain put is not sent, not even as a removal: a put is how a cache is
 // filled after a miss, and two nodes that load one key would invalidate each other forever.
-func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Gates) Sending {
+func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Filters) Sending {
 	var put bool
 	switch op {
 	case cache.Put, cache.PutIfAbsent, cache.Update:
@@ -86,13 +86,13 @@ func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Ga
 // Spools reports whether an auxiliary takes a live element that leaves memory
 // over capacity or unused (JCS: CompositeCache.spoolToDisk). With
 // DiskUsagePattern=UPDATE the disk has it already.
-func Spools(k cache.Kind, a *cache.Attributes, g Gates) bool {
+func Spools(k cache.Kind, a *cache.Attributes, g Filters) bool {
 	return k == cache.Disk && a.Spool && !g.DiskUpdate
 }
 
 // Asks reports whether a miss in the region may ask this auxiliary
 // (JCS: CompositeCache.get, LateralTCPService.get).
-func Asks(k cache.Kind, g Gates) bool {
+func Asks(k cache.Kind, g Filters) bool {
 	switch k {
 	case cache.Disk:
 		return true
@@ -105,7 +105,7 @@ func Asks(k cache.Kind, g Gates) bool {
 // ModeOf derives the mode from what the region's own attributes would send:
 // with any lateral removals travel, with a lateral that takes a put as it is
 // values do.
-func ModeOf(a *cache.Attributes, laterals []Gates) coherence.Mode {
+func ModeOf(a *cache.Attributes, laterals []Filters) coherence.Mode {
 	m := coherence.Local
 	for _, g := range laterals {
 		m = coherence.Invalidate

@@ -64,7 +64,7 @@ var (
 )
 
 // switches are every attribute and gate, each on or off by a bit of n.
-func switches(n int) (a cache.Attributes, g Gates, on map[string]bool) {
+func switches(n int) (a cache.Attributes, g Filters, on map[string]bool) {
 	on = map[string]bool{}
 	for i, s := range []struct {
 		name string
@@ -155,25 +155,25 @@ func TestSpoolsAndAsks(t *testing.T) {
 }
 
 func TestModeOf(t *testing.T) {
-	value := Gates{UseLateral: true, AllowPut: true}
-	removes := Gates{UseLateral: true, AllowPut: true, IssueRemoveOnPut: true}
+	value := Filters{UseLateral: true, AllowPut: true}
+	removes := Filters{UseLateral: true, AllowPut: true, IssueRemoveOnPut: true}
 	lateral := cache.DefaultAttributes
 	keep := lateral
 	keep.Lateral = false
 	for _, c := range []struct {
 		a        cache.Attributes
-		laterals []Gates
+		laterals []Filters
 		want     Mode
 	}{
 		{lateral, nil, Local},
-		{lateral, []Gates{value}, Replicate},
-		{lateral, []Gates{removes}, Invalidate},
-		{lateral, []Gates{{UseLateral: true}}, Invalidate}, // AllowPut=false
-		{lateral, []Gates{{AllowPut: true}}, Invalidate},   // UseLateral=false: removals travel all the same
-		{keep, []Gates{value}, Invalidate},                 // IsLateral=false
-		{lateral, []Gates{removes, value}, Replicate},      // one that takes values decides
-		{lateral, []Gates{value, {}}, Replicate},           // whatever its place
-		{keep, []Gates{removes, {UseLateral: true}}, Invalidate},
+		{lateral, []Filters{value}, Replicate},
+		{lateral, []Filters{removes}, Invalidate},
+		{lateral, []Filters{{UseLateral: true}}, Invalidate}, // AllowPut=false
+		{lateral, []Filters{{AllowPut: true}}, Invalidate},   // UseLateral=false: removals travel all the same
+		{keep, []Filters{value}, Invalidate},                 // IsLateral=false
+		{lateral, []Filters{removes, value}, Replicate},      // one that takes values decides
+		{lateral, []Filters{value, {}}, Replicate},           // whatever its place
+		{keep, []Filters{removes, {UseLateral: true}}, Invalidate},
 	} {
 		if got := ModeOf(&c.a, c.laterals); got != c.want {
 			t.Errorf("ModeOf(Lateral=%v, %+v) = %s, want %s", c.a.Lateral, c.laterals, got, c.want)

@@ -14,7 +14,7 @@ import (
 // Asks reports whether a miss may go to any auxiliary at all.
 func (r *Region) Asks() bool {
 	for _, b := range r.aux.bindings() {
-		if Asks(b.Kind, b.Gates) {
+		if Asks(b.Kind, b.Filters) {
 			return true
 		}
 	}
@@ -43,7 +43,7 @@ func (r *Region) fetch(ctx context.Context, key string, peers bool) (e cache.Ele
 	var ofPeers, ofTiers error
 	for _, b := range r.aux.bindings() {
 		isPeer := b.Kind == cache.Lateral
-		if !Asks(b.Kind, b.Gates) || (isPeer && !peers) {
+		if !Asks(b.Kind, b.Filters) || (isPeer && !peers) {
 			continue
 		}
 		e, ok, err := b.Aux.Fetch(ctx, r.settings.Name, key)

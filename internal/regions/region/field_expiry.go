@@ -57,9 +57,9 @@ func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	r.watchers.Send(&cache.Event{Kind: cache.Expired, Op: cache.Expire, Element: cache.Element{Key: prev.Key, Stamp: prev.Stamp}})
 }
 
-// keepFieldLifetimes turns the put of a flat hash over one with lifetimes into an edit that keeps them.
-func keepFieldLifetimes(c *cache.Command, w *store.Write) {
+// keepFieldTTLs turns the put of a flat hash over one with lifetimes into an edit that keeps them.
+func keepFieldTTLs(c *cache.Command, w *store.Write) {
 	if held := w.Prev.Collection(); held != nil && w.Live {
-		c.Value = held.KeepingLifetimes(c.Value)
+		c.Value = held.KeepingTTLs(c.Value)
 	}
 }

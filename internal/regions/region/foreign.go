@@ -96,8 +96,8 @@ func (r *Region) carryOut(c *cache.Command, w *store.Write, d *merge.Decision) {
 		r.storeForeign(c, w)
 	case merge.StoreCollection:
 		r.storeCollection(c, w, rec, rec.Collection(), nil)
-	case merge.StoreLifetime:
-		r.storeLifetime(c, w, rec)
+	case merge.StoreTTL:
+		r.storeTTL(c, w, rec)
 		if !rec.Live(w.LogTime) {
 			r.expireLocked(&store.Write{Now: w.LogTime, Hash: w.Hash, Prev: *rec, Found: true})
 		}

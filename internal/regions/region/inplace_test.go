@@ -38,7 +38,7 @@ func TestInPlaceAsPut(t *testing.T) {
 func playWrites(t *testing.T, seed uint64, taken *int) (trace []string) {
 	rnd, g := rand.New(rand.NewPCG(seed, 0)), &rig{t: t, now: base}
 	s := Settings{Name: "test", MaxObjects: 3, MaxBytes: 500, Attr: cache.DefaultAttributes}
-	s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+	s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}
 	if seed%8 == 0 {
 		s.MaxObjects, s.MaxBytes = -1, 0
 	}
@@ -135,7 +135,7 @@ func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
 // The writer of a collection does not record the removal of all keys that preceded it.
 func TestReplicaTakesDeltasAfterRemoveAll(t *testing.T) {
 	g := &rig{t: t, now: base}
-	g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
+	g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
 	g.do(cache.Command{Op: cache.RemoveAll})
 	set, last := collection.Empty(collection.Set), cache.Stamp{}
 	for i := range int64(3) {
@@ -155,7 +155,7 @@ func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
 	for name, floor := range map[string]cache.Stamp{"other": at(0, 1), "first": {}} {
 		g := &rig{t: t, now: base}
 		g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Join: fields.Merge,
-			Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
+			Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
 		older, newer := fields.FromVersions(at(0, 1), []fields.Version{{Name: "first"}}), fields.FromVersions(floor, []fields.Version{{Name: name}})
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "h", Value: older.Value(), Stamp: at(1, 1)})
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "h", Value: newer.Value(), Stamp: at(2, 1), Replaced: at(1, 1)})

@@ -28,7 +28,7 @@ func hashNodes(t rapid.TB, n int) []*hashNode {
 	for i := range n {
 		h := &hashNode{read: make([]int, n)}
 		r, err := New(Settings{Name: "s", MaxObjects: -1, Attr: cache.DefaultAttributes, Join: fields.Merge,
-			Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &h.ear, Gates: sendsValues}}},
+			Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &h.ear, Filters: sendsValues}}},
 			&cache.Clock{Node: cache.NodeID(i + 1)}, &h.digest)
 		if err != nil {
 			t.Fatal(err)

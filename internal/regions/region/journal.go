@@ -42,7 +42,7 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 		journal.AppendVersioned(j.to, rec.Element, journal.NoFlush)
 		return
 	}
-	kind := byte(journal.Refilled)
+	kind := byte(journal.FullSyncDone)
 	if w.Live {
 		kind = journal.Merged
 	}

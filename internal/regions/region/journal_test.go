@@ -56,7 +56,7 @@ func journalRig(t testing.TB, seed uint64, files journal.Sink, writer cache.Node
 	g := &rig{t: t, now: base}
 	s := Settings{Name: "test", MaxObjects: journalKeys - 1, Attr: cache.DefaultAttributes, Journal: files, Join: fields.Merge}
 	if seed%4 != 0 {
-		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: writer}, &g.digest)
 	if seed%3 == 0 {

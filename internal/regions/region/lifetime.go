@@ -58,7 +58,7 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 	if members := rec.Collection(); members != nil { // the other copies merge the change
 		rec.Value = members.Versioned().Value()
 	}
-	r.storeLifetime(&own, &w, &rec)
+	r.storeTTL(&own, &w, &rec)
 	return cache.Reply{Found: true, Stamp: rec.Stamp}
 }
 
@@ -74,9 +74,9 @@ func (r *Region) fetchedRecord(c *cache.Command) store.Record {
 	}
 }
 
-// storeLifetime stores and publishes an element with a new lifetime. Peers get it only if they
+// storeTTL stores and publishes an element with a new lifetime. Peers get it only if they
 // hold the element; a remote tier always does.
-func (r *Region) storeLifetime(c *cache.Command, w *store.Write, rec *store.Record) {
+func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	prev := &w.Prev
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
 	onServer := r.hasRemote && !r.mode.Replicated()

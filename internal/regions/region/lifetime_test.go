@@ -116,7 +116,7 @@ func (g *rig) lives(key string, want time.Duration) {
 
 // Of a lifetime and a write or a removal at the same time on another node the
 // value is what was written, or nothing; whatever the order of arrival.
-func TestLifetimeCarriesNoValue(t *testing.T) {
+func TestTTLCarriesNoValue(t *testing.T) {
 	for name, other := range map[string]struct {
 		do   func(g *rig)
 		want string
@@ -155,7 +155,7 @@ func TestLifetimeCarriesNoValue(t *testing.T) {
 
 // The later of two lifetimes counts on all nodes, also the shorter; a write that
 // keeps the lifetime takes over one that was set meanwhile, one that sets it does not.
-func TestLifetimesMerge(t *testing.T) {
+func TestTTLsMerge(t *testing.T) {
 	c := openCluster(t, 3, Settings{MaxObjects: -1})
 	a, b := c.nodes[0], c.nodes[1]
 	for _, key := range []string{"two", "keeps", "sets", "own"} {
@@ -219,7 +219,7 @@ func TestShortenedLifeStaysOver(t *testing.T) {
 
 // With a member that knows no lifetime apart from the value it is written as
 // that member knows it.
-func TestLifetimeForOldMembers(t *testing.T) {
+func TestTTLForOldMembers(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Plain: func() bool { return true }}})
 	before := g.put("k", "v").Stamp
 	g.pass(time.Second)
@@ -259,7 +259,7 @@ func TestProlongedOutlivesRetention(t *testing.T) {
 
 // Of two writes of the same millisecond the later version stays with the lifetime that it was given, not with
 // the longer of the two: a lock would not end.
-func TestLifetimesOfOneInstant(t *testing.T) {
+func TestTTLsOfOneInstant(t *testing.T) {
 	c := openCluster(t, 2, Settings{MaxObjects: -1})
 	lives := []time.Duration{time.Hour, time.Minute} // the second is of the later version, and the shorter
 	for i, g := range c.nodes {
@@ -276,7 +276,7 @@ func TestLifetimesOfOneInstant(t *testing.T) {
 // Whatever nodes write, keep, prolong, shorten and remove, and however late it
 // arrives or is lost: after syncs they hold the same with the same lifetimes; of
 // a key that value which was written last, and nothing if it was removed after that.
-func TestLifetimesConverge(t *testing.T) {
+func TestTTLsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := openCluster(t, 3, Settings{MaxObjects: -1})
 		type write struct {

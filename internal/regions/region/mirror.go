@@ -9,23 +9,23 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Mirror is a region whose table another engine writes too. The region then takes only what that engine has no
+// A RegionAdapter is a region whose table another engine writes too. The region then takes only what that engine has no
 // notion of, and learns of its changes through these methods: for the tiers, the tickets and the digest.
-type Mirror struct{ Region *Region }
+type RegionAdapter struct{ Region *Region }
 
 // Follows reports whether anything depends on the changes at present.
-func (r Mirror) Follows() bool {
+func (r RegionAdapter) Follows() bool {
 	return r.Region.tiered.Load() || r.Region.Built().Counting() || r.Region.invalid.used()
 }
 
 // Generation returns a number that grows with each change of a key.
-func (r Mirror) Generation(key string) uint64 { return r.Region.Generation(key) }
+func (r RegionAdapter) Generation(key string) uint64 { return r.Region.Generation(key) }
 
 // Cleared follows store.Table.Reset, under its locks.
-func (r Mirror) Cleared() { r.Region.Built().ResetDigest() }
+func (r RegionAdapter) Cleared() { r.Region.Built().ResetDigest() }
 
 // Removing precedes a removal of many keys.
-func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
+func (r RegionAdapter) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
 	r.Region.invalidateAll(now)
 	if r.Region.tiered.Load() && r.Region.Merge() != nil { // until a tier has the removal, its copies must not pass for current
 		r.Region.Merge().AddRange(op, name, stamp)
@@ -33,7 +33,7 @@ func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp)
 }
 
 // Changed follows a change, under the lock of its key if it has one. e is the entry that a put has written.
-func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
+func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
 	key, stamp := ch.Element.Key, ch.Element.Stamp
 	if kind == cache.Removed {
 		r.Region.invalid.remove(r.Region.mem.Hash(key), now)
@@ -80,7 +80,7 @@ func (r *Region) Settle(now int64) {
 }
 
 // Rewind forgets all removals, when the table of a mirror has been emptied for a refill.
-func (r Mirror) Rewind() {
+func (r RegionAdapter) Rewind() {
 	r.Region.flushed.Store(nil)
 	r.Region.mem.Forgot().Store(0)
 	r.Region.Built().Rewind(0)

@@ -16,8 +16,8 @@ type silentPeers struct{ cache.Auxiliary }
 func TestRestoredFlushIsKeptUntilItIsStable(t *testing.T) {
 	flush := cache.StampAt(1000, 1)
 	for stable, want := range map[uint64]int{flush.Time - 1: 1, flush.Time: 0} {
-		s := Settings{Name: "R", MaxObjects: -1, Attr: cache.DefaultAttributes, Mirror: func(*store.Config) {},
-			Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: silentPeers{}, Gates: Gates{UseLateral: true, AllowPut: true}}}}
+		s := Settings{Name: "R", MaxObjects: -1, Attr: cache.DefaultAttributes, RegionAdapter: func(*store.Config) {},
+			Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: silentPeers{}, Filters: Filters{UseLateral: true, AllowPut: true}}}}
 		s.Stable = func() uint64 { return stable }
 		r, err := New(s, &cache.Clock{Node: 1}, converge.New(1))
 		if err != nil {

@@ -42,10 +42,10 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 		s.Quiet = DefaultQuiet
 	}
 	r := &Region{settings: s, clock: clock}
-	var laterals []Gates
+	var laterals []Filters
 	for _, b := range s.Auxiliaries {
 		if b.Kind == cache.Lateral {
-			laterals = append(laterals, b.Gates)
+			laterals = append(laterals, b.Filters)
 			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
 		r.tierMerges = r.tierMerges || b.MergesMembers
@@ -87,8 +87,8 @@ func (r *Region) tableConfig() store.Config {
 			Spared: func() { r.Merge().NoteUnequalEviction() },
 		},
 	}
-	if s.Mirror != nil {
-		s.Mirror(&c)
+	if s.RegionAdapter != nil {
+		s.RegionAdapter(&c)
 	}
 	return c
 }
@@ -99,18 +99,18 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.mem = store.New(c)
 	r.attrs, r.watchers = r.mem.Attributes(), r.mem.Watchers()
 	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
-		Parts: s.Mirror != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
+		Parts: s.RegionAdapter != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
 	if r.mode.Replicated() {
 		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
 	}
-	if r.mode.Replicated() && s.Mirror == nil {
+	if r.mode.Replicated() && s.RegionAdapter == nil {
 		r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
 		r.buildLayer()
 	}
 	if s.Journal != nil {
 		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.Merge}
 	}
-	if r.mode.Replicated() && len(s.Auxiliaries) == 1 && s.Mirror == nil {
+	if r.mode.Replicated() && len(s.Auxiliaries) == 1 && s.RegionAdapter == nil {
 		r.log, _ = s.Auxiliaries[0].Aux.(changeLog)
 	}
 	ignoresAccessTime := c.Policy == store.ByStamp || (c.Policy == store.ByFrequency && !s.UseShrinker)
@@ -124,7 +124,7 @@ func (r *Region) newLayer(digest merge.Digest) *merge.Layer {
 	hasDisk := slices.ContainsFunc(s.Auxiliaries, func(b Binding) bool { return b.Kind == cache.Disk })
 	l := merge.New(merge.Config{
 		Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
-		Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.tierMerges, OnDemand: s.Mirror != nil,
+		Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.tierMerges, OnDemand: s.RegionAdapter != nil,
 	})
 	if stamp := r.flushed.Load(); stamp != nil {
 		l.AddRange(cache.RemoveAll, "", *stamp)

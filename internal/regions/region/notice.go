@@ -27,7 +27,7 @@ func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
 		return // a removal would take the element from that peer's disk, too
 	}
 	for _, b := range x.bindings() {
-		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Gates) == TheRemoval {
+		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Filters) == TheRemoval {
 			notice := x.removal(cache.Remove, key, store.Successor(stamp))
 			notice.Hash = changelog.NoticeHash(heat)
 			b.Aux.Note(notice)

@@ -18,7 +18,7 @@ import (
 func replica(t *testing.T, node cache.NodeID) *rig {
 	g := &rig{t: t, now: base}
 	s := Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes}
-	s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+	s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Filters: sendsValues}}
 	var err error
 	g.Region, err = New(s, &cache.Clock{Node: node}, &g.digest)
 	if err != nil {

@@ -52,7 +52,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	var w store.Write
 	r.beginCommand(&w, now, c, hash)
 	if r.tiered.Load() && !w.Found {
-		r.recall(c, &w)
+		r.reload(c, &w)
 	}
 	if r.tiered.Load() && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) { // a copy, so that c does not escape
 		return rep, false
@@ -77,7 +77,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 
 // putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
 func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, stored bool) {
-	keepFieldLifetimes(c, w)
+	keepFieldTTLs(c, w)
 	if store.IsCollection(&c.Value) {
 		r.dropOutdatedPlan(c, w)
 		stamp, done := r.editCollection(c, w)

@@ -114,5 +114,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 // NoteAuxHit counts an element that a miss found in an auxiliary.
 func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
 
-// NewImage returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
-func (r *Region) NewImage(to store.Sink) *store.Image { return r.mem.NewImage(to, r.tiered.Load()) }
+// NewSnapshot returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
+func (r *Region) NewSnapshot(to store.Sink) *store.Snapshot {
+	return r.mem.NewSnapshot(to, r.tiered.Load())
+}

@@ -14,10 +14,10 @@ type localTier interface {
 	Look(key string) (cache.Element, cache.KnownState)
 }
 
-// recall brings an element back from a disk before a put that depends on it. Otherwise a peer's
+// reload brings an element back from a disk before a put that depends on it. Otherwise a peer's
 // change would pass for the whole collection, and replace it on the disk. The shard stays locked,
 // since the element would be evicted again at once; the caller evicts afterwards.
-func (r *Region) recall(c *cache.Command, w *store.Write) {
+func (r *Region) reload(c *cache.Command, w *store.Write) {
 	if !r.dependsOnDiskCopy(c) {
 		return
 	}

@@ -44,9 +44,9 @@ type Settings struct {
 	// (notice.go). nil is never.
 	TakesNotices func() bool
 
-	// Mirror makes the region a Mirror. It is given the configuration of the table to complete. A replicated mirror
+	// RegionAdapter makes the region a Mirror. It is given the configuration of the table to complete. A replicated mirror
 	// looks for no collisions, holds no write back, and keeps its digest only on demand.
-	Mirror func(*store.Config)
+	RegionAdapter func(*store.Config)
 	// Admits is asked under the lock of a key before a put in a region with tiers. It may be nil.
 	Admits func(c *cache.Command, found bool) bool
 	Copies *journal.Copies // shared by the regions of a node; may be nil
@@ -91,7 +91,7 @@ type Binding struct {
 	Name string
 	Kind cache.Kind
 	Aux  cache.Auxiliary
-	Gates
+	Filters
 
 	// MergesMembers is set for a tier that merges collections, and so needs the tombstones of members.
 	MergesMembers bool

@@ -98,8 +98,8 @@ type rig struct {
 }
 
 var (
-	sendsValues   = Gates{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
-	sendsRemovals = Gates{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, IssueRemoveOnPut: true, Receive: true, FilterRemoveByHashCode: true}
+	sendsValues   = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
+	sendsRemovals = Filters{UseLateral: true, UseRemote: true, UseDisk: true, AllowPut: true, IssueRemoveOnPut: true, Receive: true, FilterRemoveByHashCode: true}
 )
 
 // open makes a rig: with a lateral of the mode, a disk that takes what
@@ -118,11 +118,11 @@ func open(t rapid.TB, m Mode, s Settings) *rig {
 		lateral = sendsRemovals
 	}
 	if m != Local {
-		s.Auxiliaries = append(s.Auxiliaries, Binding{Name: "LTCP", Kind: cache.Lateral, Aux: &g.peers, Gates: lateral})
+		s.Auxiliaries = append(s.Auxiliaries, Binding{Name: "LTCP", Kind: cache.Lateral, Aux: &g.peers, Filters: lateral})
 	}
 	s.Auxiliaries = append(s.Auxiliaries,
-		Binding{Name: "DC", Kind: cache.Disk, Aux: &g.disk, Gates: lateral},
-		Binding{Name: "RC", Kind: cache.RemoteTier, Aux: &g.remote, Gates: lateral})
+		Binding{Name: "DC", Kind: cache.Disk, Aux: &g.disk, Filters: lateral},
+		Binding{Name: "RC", Kind: cache.RemoteTier, Aux: &g.remote, Filters: lateral})
 	r, err := New(s, &cache.Clock{Node: 1}, &g.digest)
 	if err != nil {
 		t.Fatal(err)

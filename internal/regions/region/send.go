@@ -43,7 +43,7 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 			b.Backing.Observe(cache.Put, rec.Element, c.Origin)
 			continue
 		}
-		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Gates)
+		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Filters)
 		switch what {
 		case TheValue:
 			x.sendValue(b, c, rec, replaced, delta)
@@ -120,7 +120,7 @@ func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s c
 			continue
 		}
 		switch {
-		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Gates) == TheRemoval:
+		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Filters) == TheRemoval:
 			ch := x.removal(op, key, s)
 			if b.Kind == cache.Disk && x.staysLocal(c.Origin, x.defaults) {
 				ch.Element.State = cache.Forgotten
@@ -152,7 +152,7 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 		if b.Kind != cache.Disk {
 			continue
 		}
-		hasValue := !x.staysLocal(c.Origin, rec.Attr) && Fanout(c.Origin, b.Kind, c.Op, rec.Attr, b.Gates) == TheValue
+		hasValue := !x.staysLocal(c.Origin, rec.Attr) && Fanout(c.Origin, b.Kind, c.Op, rec.Attr, b.Filters) == TheValue
 		if !hasValue {
 			b.Aux.Note(x.outdates(rec))
 		}
@@ -184,7 +184,7 @@ func (x *auxiliaries) removeFromDisks(op cache.Op, key string, s cache.Stamp) {
 // spool hands the disks an element that memory has no room for.
 func (x *auxiliaries) spool(rec *store.Record) {
 	x.handToDisks(rec, func(b *Binding) bool {
-		if Spools(b.Kind, rec.Attr, b.Gates) {
+		if Spools(b.Kind, rec.Attr, b.Filters) {
 			return true
 		}
 		return b.Kind == cache.Disk && rec.Attr.Spool && x.doubted.Load() > 0 // even a disk that takes every put may lack it

@@ -323,7 +323,7 @@ func TestQuiet(t *testing.T) {
 			lateral := sendsRemovals
 			lateral.AllowGet = true
 			r, err := New(Settings{Name: "test", MaxObjects: 100, Policy: policy, Attr: cache.DefaultAttributes, Quiet: 3 * second,
-				Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &g.peers, Gates: lateral}}}, &cache.Clock{Node: 1}, nil)
+				Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: &g.peers, Filters: lateral}}}, &cache.Clock{Node: 1}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -27,7 +27,7 @@ func touchable(t *testing.T) (*Region, *feeler) {
 	f := &feeler{}
 	attr := cache.DefaultAttributes
 	attr.Eternal, attr.MaxIdle, attr.MaxLife = false, 8*time.Second, time.Minute
-	r, err := New(Settings{Name: "test", MaxObjects: -1, Attr: attr, Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: f, Gates: sendsValues}}},
+	r, err := New(Settings{Name: "test", MaxObjects: -1, Attr: attr, Auxiliaries: []Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: f, Filters: sendsValues}}},
 		&cache.Clock{Node: 1}, new(sum))
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func (r *Region) begin(w *store.Write, now int64, key string, hash uint64) {
 // beginCommand is begin for a put or a removal. In a mirror a foreign change finds the key
 // as its writer did, however late it arrives: expired if the change creates it anew, and otherwise live.
 func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash uint64) {
-	if r.settings.Mirror == nil || !foreign(c) {
+	if r.settings.RegionAdapter == nil || !foreign(c) {
 		r.begin(w, now, c.Key, hash)
 		return
 	}

@@ -15,9 +15,9 @@ func (rp *Repairer) dropBesideRelease(l *mesh.Link) {
 	if l.Version() >= coverageVersion {
 		return
 	}
-	end := cache.StampAt(rp.reunion.files().End.UnixMilli(), 0).Time
+	end := cache.StampAt(rp.restartWait.files().End.UnixMilli(), 0).Time
 	for region, forgotten := range l.Forgot() {
-		_, restored := rp.reunion.files().Coverages[region]
+		_, restored := rp.restartWait.files().Coverages[region]
 		r, ok := rp.mesh.Held(region).(PersistentRegion)
 		if !ok || !restored || mesh.Guarded(end) >= forgotten.Removed || rp.supervisor.IsFilled(region) || rp.supervisor.IsOrdered(region) {
 			continue

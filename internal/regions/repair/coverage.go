@@ -35,8 +35,8 @@ type PersistentRegion interface {
 	DropIf(gone func(cache.Stamp) bool) int
 	// DropChanges is DropIf, also of tombstones.
 	DropChanges(gone func(cache.Stamp) bool) int
-	// Refillable reports whether the peers of one endpoint can replace all of the region.
-	Refillable() bool
+	// CanFullSync reports whether the peers of one endpoint can replace all of the region.
+	CanFullSync() bool
 	// SetFilesAside keeps the node's files, which end at a time, apart from all later changes.
 	SetFilesAside(end time.Time)
 }
@@ -131,7 +131,7 @@ func (rp *Repairer) Coverages() map[string]converge.Coverage {
 }
 
 func (rp *Repairer) coveragesOf(regions ...mesh.Region) map[string]converge.Coverage {
-	for _, p := range rp.peers(rp.roster.All()) {
+	for _, p := range rp.peers(rp.memberList.All()) {
 		rp.Follow(p.Member)
 	}
 	own := rp.c.Log.Newest()
@@ -182,7 +182,7 @@ func (l *link) coverageFrames() (frames [][]byte) {
 	if !inUse && !l.process.Persists && l.process.Version < mesh.AgelessVersion {
 		return nil
 	}
-	all, lacking := rp.Coverages(), rp.reunion.encodeLacking()
+	all, lacking := rp.Coverages(), rp.restartWait.encodeLacking()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if r := rp.mesh.Held(name); !l.peer.Member.Merges(r) {
 			continue
@@ -255,8 +255,8 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	if !first || !related || rp.supervisor.IsReleased(name) {
 		return nil
 	}
-	refilled := rp.refillIfOutdated(l, name, theirs)
-	if !refilled {
+	fullSyncDone := rp.fullSyncIfOutdated(l, name, theirs)
+	if !fullSyncDone {
 		rp.dropUnreplicated(l, name, theirs)
 	}
 	return nil
@@ -351,7 +351,7 @@ func (s *syncer) repeatIfMerging(o *asking) {
 // bothHaveOwnWrites reports whether each side may have writes that no log brings to the other.
 func (rp *Repairer) bothHaveOwnWrites(region string, theirs *peerCoverage) bool {
 	serving := rp.supervisor.IsFilled(region)
-	whole := serving && !rp.reunion.lacksMembers()
+	whole := serving && !rp.restartWait.lacksMembers()
 	switch {
 	case whole && theirs.isWhole():
 		return theirs.afterLapse

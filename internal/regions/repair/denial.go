@@ -51,7 +51,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack {
 		return nil
 	}
-	d.known = max(d.completeUntil(theirs, latest), l.rp.reunion.lastTogether(l))
+	d.known = max(d.completeUntil(theirs, latest), l.rp.restartWait.lastTogether(l))
 	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
 	d.outruns = stale && persistent.Persists()
@@ -75,8 +75,8 @@ func (d *denier) narrow(theirs *peerCoverage) {
 	if !theirs.loading || !theirs.isWhole() {
 		return
 	}
-	stored := d.l.rp.reunion.files().Coverages[d.region.Name()]
-	if d.l.rp.refills.has(d.region.Name()) {
+	stored := d.l.rp.restartWait.files().Coverages[d.region.Name()]
+	if d.l.rp.fullSyncs.has(d.region.Name()) {
 		stored = converge.Coverage{}
 	}
 	for writer, time := range d.own.Writers {

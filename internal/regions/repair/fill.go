@@ -22,7 +22,7 @@ func (s *syncer) dropRound() {
 	}
 	s.round, s.ours = nil, nil
 	s.rp.bootstraps.lost(s.l)
-	s.rp.roster.WakeSyncs()
+	s.rp.memberList.WakeSyncs()
 	s.l.Link.RequestRound()
 }
 
@@ -205,7 +205,7 @@ func (s *syncer) bootstrap(r mesh.Region) (turn, error) {
 	g, t := s.rp.bootstraps.next(s.l, r.Name(), begin)
 	if t != asks {
 		if before && t == compares {
-			s.rp.roster.WakeSyncs() // it is complete: other links may be waiting for that
+			s.rp.memberList.WakeSyncs() // it is complete: other links may be waiting for that
 		}
 		return t, nil
 	}
@@ -223,7 +223,7 @@ func (rp *Repairer) hasBetterDonor(region string, than *peer) bool {
 	if !paused(than) || rp.supervisor.IsFilled(region) || !rp.bootstraps.fresh(region) {
 		return false
 	}
-	return slices.ContainsFunc(rp.peers(rp.roster.Linked()), func(p *peer) bool { return !paused(p) && p.Member.HasCopy(region) })
+	return slices.ContainsFunc(rp.peers(rp.memberList.Linked()), func(p *peer) bool { return !paused(p) && p.Member.HasCopy(region) })
 }
 
 // filled ends the request for a chunk.
@@ -235,7 +235,7 @@ func (s *syncer) filled(whole bool) {
 	}
 	s.round.bootstrap = nil
 	s.rp.bootstraps.gave(s.l, name, whole)
-	s.rp.roster.WakeSyncs()
+	s.rp.memberList.WakeSyncs()
 }
 
 // receiveShare records the size of a chunk.

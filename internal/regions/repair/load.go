@@ -14,9 +14,9 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// readyPatience is how long a region without a full copy waits for peers that are known but
+// readyTimeout is how long a region without a full copy waits for peers that are known but
 // not linked, or linked but not answering.
-const readyPatience = 30 * time.Second
+const readyTimeout = 30 * time.Second
 
 // loads has the searches of the regions for a full copy.
 type loads struct {
@@ -62,18 +62,18 @@ func (rp *Repairer) Lacks(region string, since, now time.Time) string {
 // copy, other peers get only SettleTime, so that a sick one does not hold it back. A member whose
 // port refuses connections has ended or does not listen yet, and has nothing to send.
 func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
-	if rp.supervisor.IsLeftToOrder(region) {
-		rp.reunion.release(region)
+	if rp.supervisor.IsLeftToReplicator(region) {
+		rp.restartWait.release(region)
 		return ""
 	}
 	if percent, donors, ok := rp.bootstraps.percent(region); ok {
 		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
 	}
 	donated := func(p *peer) bool { return p.Member.Donated(region) }
-	if d.copied.IsZero() && slices.ContainsFunc(rp.peers(rp.roster.All()), donated) {
+	if d.copied.IsZero() && slices.ContainsFunc(rp.peers(rp.memberList.All()), donated) {
 		d.copied = now
 	}
-	for _, p := range rp.peers(rp.roster.Linked()) {
+	for _, p := range rp.peers(rp.memberList.Linked()) {
 		if p.owes(region, d, since, now) {
 			return "comparing with " + textfmt.Host(p.Member.Name())
 		}
@@ -82,7 +82,7 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 		return why
 	}
 	age := now.Sub(rp.loads.since)
-	patient := age < readyPatience && (d.copied.IsZero() || now.Sub(rp.lastHope(region, d)) < mesh.SettleTime)
+	patient := age < readyTimeout && (d.copied.IsZero() || now.Sub(rp.lastHope(region, d)) < mesh.SettleTime)
 	if patient {
 		if name := rp.expected(region, age); name != "" {
 			return "no link yet with " + name
@@ -103,7 +103,7 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 // with another broke off: that peer may have newer changes, and its link is likely to be back.
 func (rp *Repairer) lastHope(region string, d *load) time.Time {
 	last := d.copied
-	for _, p := range rp.peers(rp.roster.All()) {
+	for _, p := range rp.peers(rp.memberList.All()) {
 		state := p.Member.State()
 		owes := !state.Left && p.Member.HasCopy(region) && state.Compared[region] == 0
 		if owes && state.LostAt.After(last) && state.LostAt.Sub(d.copied) < rp.c.LinkTimeout {
@@ -121,7 +121,7 @@ func (rp *Repairer) expected(region string, age time.Duration) string {
 	}
 	for _, p := range rp.c.Directory.Peers() {
 		switch {
-		case p.ID == rp.mesh.ID(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, rp.roster.HasLink(p.ID):
+		case p.ID == rp.mesh.ID(), p.Stale, p.ID != 0 && !p.Receive, p.ID == 0 && len(p.Addrs) == 0, rp.memberList.HasLink(p.ID):
 		case rp.knownWithout(p.ID, region):
 		case age >= mesh.SettleTime && rp.dialer.RefusesDials(p):
 		default:
@@ -135,12 +135,12 @@ func (rp *Repairer) expected(region string, age time.Duration) string {
 // A process that has ended gets the time for a restart, as it may have the region on disk.
 func (rp *Repairer) awaitDonor(region string, d *load, now time.Time) string {
 	d.donorLost = cmp.Or(d.donorLost, now)
-	patience := rp.c.LinkTimeout
+	maxWait := rp.c.LinkTimeout
 	if member, known := rp.c.Directory.Peer(d.donor.ID()); known && !rp.dialer.RefusesDials(member) {
-		patience = readyPatience
+		maxWait = readyTimeout
 	}
 	why := "the copy from " + textfmt.Host(d.donor.Name()) + " broke off, and no other peer has a full one"
-	if now.Sub(d.donorLost) < patience {
+	if now.Sub(d.donorLost) < maxWait {
 		return why
 	}
 	d.incomplete = why
@@ -159,7 +159,7 @@ func (p *peer) owes(region string, d *load, since, now time.Time) bool {
 	if !d.copied.IsZero() {
 		return now.Sub(time.Unix(0, max(progressed, d.copied.UnixNano()))) < mesh.SettleTime
 	}
-	return now.Sub(time.Unix(0, max(progressed, l.Since().UnixNano(), since.UnixNano()))) < readyPatience
+	return now.Sub(time.Unix(0, max(progressed, l.Since().UnixNano(), since.UnixNano()))) < readyTimeout
 }
 
 // NoteDonor records a peer with elements of a region, and reports whether they are still needed.
@@ -192,6 +192,6 @@ func (rp *Repairer) Incomplete(region string) string {
 // knownWithout reports whether a member did not have a region when its link ended. So a region
 // that is first used during a partition serves on both sides, as the others do.
 func (rp *Repairer) knownWithout(member cache.NodeID, region string) bool {
-	p := rp.roster.Find(member)
+	p := rp.memberList.Find(member)
 	return p != nil && p.IsWithout(region)
 }

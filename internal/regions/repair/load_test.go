@@ -64,8 +64,8 @@ func TestReadyWithoutPeers(t *testing.T) {
 		why   string
 	}{
 		"alone":          {nil, mesh.SettleTime, "looking for peers"},
-		"a silent one":   {[]mesh.Peer{{ID: 7, Host: "h7", Service: "s", Endpoint: "E", Addrs: []string{addr}, Receive: true}}, readyPatience, "no link yet with h7/s.E@" + addr},
-		"an address":     {[]mesh.Peer{{Addrs: []string{addr}, Receive: true}}, readyPatience, "no link yet with " + addr},
+		"a silent one":   {[]mesh.Peer{{ID: 7, Host: "h7", Service: "s", Endpoint: "E", Addrs: []string{addr}, Receive: true}}, readyTimeout, "no link yet with h7/s.E@" + addr},
+		"an address":     {[]mesh.Peer{{Addrs: []string{addr}, Receive: true}}, readyTimeout, "no link yet with " + addr},
 		"one long gone":  {[]mesh.Peer{{ID: 7, Stale: true, Receive: true}}, mesh.SettleTime, "looking for peers"},
 		"one that sends": {[]mesh.Peer{{ID: 7}}, mesh.SettleTime, "looking for peers"},
 	} {
@@ -93,7 +93,7 @@ func TestReadyWithoutPeers(t *testing.T) {
 // A node waits equally long for a linked peer that does not answer, and beside a peer
 // without the region only as long as if it were alone.
 func TestReadyBesideTheMute(t *testing.T) {
-	for mode, after := range map[coherence.Mode]time.Duration{"replicate": readyPatience, "invalidate": mesh.SettleTime} {
+	for mode, after := range map[coherence.Mode]time.Duration{"replicate": readyTimeout, "invalidate": mesh.SettleTime} {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
 			s := newStation(t, n, 1, 1, func(c *mesh.Config) { c.LinkTimeout = time.Hour })

@@ -14,35 +14,35 @@ import (
 // of its files. Their age alone does not decide: all nodes may have been off, or the files may have writes that no
 // other node has. Such files are merged like any others.
 
-// refills has the restored regions that have been emptied. Its lock is held while one is, so that no other link
+// fullSyncs has the restored regions that have been emptied. Its lock is held while one is, so that no other link
 // begins to fill it.
-type refills struct {
+type fullSyncs struct {
 	mu      sync.Mutex
 	regions sync.Map // the keys are their names
 }
 
-func (f *refills) has(region string) bool {
+func (f *fullSyncs) has(region string) bool {
 	_, found := f.regions.Load(region)
 	return found
 }
 
-// refillIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
-func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverage) bool {
+// fullSyncIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
+func (rp *Repairer) fullSyncIfOutdated(l *link, region string, theirs *peerCoverage) bool {
 	r, ok := rp.mesh.Held(region).(PersistentRegion)
-	if !ok || !mesh.IsLongAbsence(rp.reunion.files().End.UnixMilli(), rp.began.UnixMilli()) {
+	if !ok || !mesh.IsLongAbsence(rp.restartWait.files().End.UnixMilli(), rp.began.UnixMilli()) {
 		return false
 	}
-	rp.refills.mu.Lock()
-	defer rp.refills.mu.Unlock()
-	if rp.refills.has(region) {
+	rp.fullSyncs.mu.Lock()
+	defer rp.fullSyncs.mu.Unlock()
+	if rp.fullSyncs.has(region) {
 		return true
 	}
-	if !rp.supersedesFiles(l, region, theirs) || !r.Refillable() || !rp.awaitsFirstCopy(region) {
+	if !rp.supersedesFiles(l, region, theirs) || !r.CanFullSync() || !rp.awaitsFirstCopy(region) {
 		return false
 	}
-	rp.refills.regions.Store(region, true)
+	rp.fullSyncs.regions.Store(region, true)
 	rp.WithdrawCoverage(region)
-	r.SetFilesAside(rp.reunion.files().End)
+	r.SetFilesAside(rp.restartWait.files().End)
 	r.DropChanges(func(cache.Stamp) bool { return true })
 	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
 	rp.Compare()
@@ -51,7 +51,7 @@ func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverag
 
 // supersedesFiles reports whether a peer serves a later state of what this node has restored.
 func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage) bool {
-	s := rp.reunion.files()
+	s := rp.restartWait.files()
 	own := s.Coverages[region]
 	if !theirs.serving || l.process.Version < mesh.AgelessVersion || theirs.lacks(rp.storedName()) {
 		return false
@@ -65,6 +65,6 @@ func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage
 // awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.
 func (rp *Repairer) awaitsFirstCopy(region string) bool {
 	rejoined := rp.mesh.HasRejoined()
-	copied := slices.ContainsFunc(rp.peers(rp.roster.All()), func(p *peer) bool { return p.Member.Donated(region) })
+	copied := slices.ContainsFunc(rp.peers(rp.memberList.All()), func(p *peer) bool { return p.Member.Donated(region) })
 	return !rejoined && !copied && !rp.supervisor.IsFilled(region)
 }

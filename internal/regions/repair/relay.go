@@ -16,10 +16,10 @@ import (
 const relayEvery = time.Second
 
 type relay struct {
-	roster   *mesh.Roster
-	self     func() cache.NodeID
-	receives bool
-	poke     chan struct{} // a peer's row names a missing link
+	memberList *mesh.MemberList
+	self       func() cache.NodeID
+	receives   bool
+	poke       chan struct{} // a peer's row names a missing link
 }
 
 // run runs the comparisons for as long as rows name such a pair.
@@ -47,7 +47,7 @@ func (r *relay) wake() {
 
 // relayOnce reports whether two linked peers miss each other.
 func (r *relay) relayOnce() (apart bool) {
-	peers := r.roster.Linked()
+	peers := r.memberList.Linked()
 	byID := make(map[string]*mesh.Member, len(peers))
 	for _, p := range peers {
 		byID[p.ID().String()] = p

@@ -27,19 +27,19 @@ type Repairer struct {
 	c          *mesh.Config
 	mesh       *mesh.Mesh
 	supervisor *mesh.Supervisor
-	roster     *mesh.Roster
+	memberList *mesh.MemberList
 	dialer     *mesh.Dialer
 	frontier   *converge.Frontier
 	linkOf     func(*mesh.Link) *link
 	peerOf     func(*mesh.Member) *peer
 	began      time.Time // by mesh.Config.Now
 
-	loads      loads
-	bootstraps bootstraps
-	coverages  coverages
-	reunion    reunion
-	refills    refills
-	traffic    traffic
+	loads       loads
+	bootstraps  bootstraps
+	coverages   coverages
+	restartWait restartWait
+	fullSyncs   fullSyncs
+	traffic     traffic
 }
 
 // A peer is a mesh.Member with the coverages that it has sent.
@@ -67,7 +67,7 @@ type link struct {
 // New registers syncs, fills and coverages with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Repairer {
 	c.SyncEvery, c.Settle = cmp.Or(c.SyncEvery, time.Minute), cmp.Or(c.Settle, mesh.SettleTime)
-	rp := &Repairer{own: c, c: m.Config(), mesh: m, supervisor: m.Supervisor(), roster: m.Roster(), dialer: m.Dialer(),
+	rp := &Repairer{own: c, c: m.Config(), mesh: m, supervisor: m.Supervisor(), memberList: m.MemberList(), dialer: m.Dialer(),
 		frontier: m.Frontier(), began: m.Config().Now().Round(0)}
 	rp.bootstraps.active, rp.bootstraps.filled = map[string]*regionBootstrap{}, map[string]bool{}
 	rp.traffic.regions = map[string]*Traffic{}
@@ -77,12 +77,12 @@ func New(m *mesh.Mesh, c Config) *Repairer {
 	m.Handle(rp.frames()...)
 	m.On.FirstMeeting.Add(rp.dropBesideRelease)
 	m.On.LinkUp.Add(func(l *mesh.Link) { rp.linkOf(l).start() })
-	m.On.LinkEnding.Add(func(l *mesh.Link) { rp.reunion.unlinked(rp.linkOf(l)) })
+	m.On.LinkEnding.Add(func(l *mesh.Link) { rp.restartWait.unlinked(rp.linkOf(l)) })
 	m.On.Rejoining.Add(rp.restart)
 	m.On.Status.Add(rp.traffic.export)
 	m.SetRepairs(rp)
 
-	r := &relay{roster: m.Roster(), self: m.ID, receives: rp.c.Receive, poke: make(chan struct{}, 1)}
+	r := &relay{memberList: m.MemberList(), self: m.ID, receives: rp.c.Receive, poke: make(chan struct{}, 1)}
 	m.On.LinkUp.Add(func(*mesh.Link) { r.wake() })
 	m.On.LinkMissed.Add(r.wake)
 	m.AddTask(r.run)
@@ -94,7 +94,7 @@ func (rp *Repairer) newLink(l *mesh.Link) *link {
 }
 
 func (l *link) start() {
-	l.rp.reunion.linked(l)
+	l.rp.restartWait.linked(l)
 	l.queueCoverage()
 	l.Link.AddLoop(l.serveSync)
 }

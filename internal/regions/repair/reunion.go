@@ -43,12 +43,12 @@ type Stored struct {
 const (
 	// memberMemory is how long a member without a link is remembered.
 	memberMemory = 30 * 24 * time.Hour
-	// missingPatience is how long after the start tombstones are kept for members that have not come back.
-	missingPatience = 24 * time.Hour
+	// missingTimeout is how long after the start tombstones are kept for members that have not come back.
+	missingTimeout = 24 * time.Hour
 )
 
-// A reunion is the state of the members that keep files. Its lock is taken last.
-type reunion struct {
+// A restartWait is the state of the members that keep files. Its lock is taken last.
+type restartWait struct {
 	stored atomic.Pointer[Stored] // nil before Restore
 
 	mu       sync.Mutex // guards what follows
@@ -61,7 +61,7 @@ type reunion struct {
 }
 
 // files returns what Restore was given, or nothing.
-func (u *reunion) files() *Stored { return cmp.Or(u.stored.Load(), &noFiles) }
+func (u *restartWait) files() *Stored { return cmp.Or(u.stored.Load(), &noFiles) }
 
 var noFiles Stored
 
@@ -96,7 +96,7 @@ func (rp *Repairer) storedName() string { return rp.c.Host + "/" + rp.c.Service 
 
 // Restore is called once by a node that has read its files. Only one whose regions are all ordered may have links by then.
 func (rp *Repairer) Restore(s Stored) {
-	rp.reunion.restore(&s, rp.storedName())
+	rp.restartWait.restore(&s, rp.storedName())
 	rp.coverages.mu.Lock()
 	defer rp.coverages.mu.Unlock()
 	for region, c := range s.Coverages {
@@ -106,7 +106,7 @@ func (rp *Repairer) Restore(s Stored) {
 	}
 }
 
-func (u *reunion) restore(s *Stored, self string) {
+func (u *restartWait) restore(s *Stored, self string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.stored.Store(s)
@@ -128,7 +128,7 @@ func (u *reunion) restore(s *Stored, self string) {
 	}
 }
 
-func (u *reunion) add(member StoredMember) {
+func (u *restartWait) add(member StoredMember) {
 	if u.members == nil {
 		u.members, u.together, u.awaited = map[string]*StoredMember{}, map[string]int64{}, map[string]bool{}
 		u.met = map[string]string{}
@@ -139,7 +139,7 @@ func (u *reunion) add(member StoredMember) {
 }
 
 // linked records a peer that keeps files.
-func (u *reunion) linked(l *link) {
+func (u *restartWait) linked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	h := &l.process
@@ -160,7 +160,7 @@ func (u *reunion) linked(l *link) {
 	}
 }
 
-func (u *reunion) unlinked(l *link) {
+func (u *restartWait) unlinked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	member := u.members[l.memberName()]
@@ -170,7 +170,7 @@ func (u *reunion) unlinked(l *link) {
 }
 
 // merged is called when a round of this node is complete.
-func (u *reunion) merged(l *link) {
+func (u *restartWait) merged(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	name := l.memberName()
@@ -187,7 +187,7 @@ func (u *reunion) merged(l *link) {
 }
 
 // lastTogether returns until when (ms) this node was linked with an earlier process of a peer, or 0.
-func (u *reunion) lastTogether(l *link) int64 {
+func (u *restartWait) lastTogether(l *link) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.together[l.memberName()]
@@ -195,7 +195,7 @@ func (u *reunion) lastTogether(l *link) int64 {
 
 // Members returns the other nodes that keep files, by name.
 func (rp *Repairer) Members() (list []StoredMember) {
-	u, oldest := &rp.reunion, rp.c.Now().Add(-memberMemory).UnixMilli()
+	u, oldest := &rp.restartWait, rp.c.Now().Add(-memberMemory).UnixMilli()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(u.members)) {
@@ -213,7 +213,7 @@ func (rp *Repairer) Members() (list []StoredMember) {
 
 // ForgetStored ends the wait for members without a link that have a name or are on a host, and returns them.
 func (rp *Repairer) ForgetStored(nameOrHost string) (names []string) {
-	u := &rp.reunion
+	u := &rp.restartWait
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(u.members)) {
@@ -224,12 +224,12 @@ func (rp *Repairer) ForgetStored(nameOrHost string) (names []string) {
 			names = append(names, name)
 		}
 	}
-	rp.supervisor.Review()
+	rp.supervisor.Reconcile()
 	return names
 }
 
 // lacksMembers reports whether a member may have newer files than this node has met.
-func (u *reunion) lacksMembers() bool {
+func (u *restartWait) lacksMembers() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, member := range u.members {
@@ -242,13 +242,13 @@ func (u *reunion) lacksMembers() bool {
 
 // ExpectsFiles reports whether tombstones are kept for a member that may come back with its files.
 func (rp *Repairer) ExpectsFiles() bool {
-	return rp.c.Now().Sub(rp.began) < missingPatience && rp.reunion.lacksMembers()
+	return rp.c.Now().Sub(rp.began) < missingTimeout && rp.restartWait.lacksMembers()
 }
 
 // stoppedAt is peerCoverage.stopped.
 func (rp *Repairer) stoppedAt(region string) uint64 {
-	stored, restored := rp.reunion.files().Coverages[region]
-	if !restored || (rp.supervisor.IsFilled(region) && !rp.reunion.lacksMembers()) {
+	stored, restored := rp.restartWait.files().Coverages[region]
+	if !restored || (rp.supervisor.IsFilled(region) && !rp.restartWait.lacksMembers()) {
 		return 0
 	}
 	return max(stored.Newest(), 1)
@@ -257,7 +257,7 @@ func (rp *Repairer) stoppedAt(region string) uint64 {
 // continuesFiles reports whether a peer's region goes back to the same writes as this node's files. One that
 // has begun empty, as after the loss of a disk, says nothing about what the other members have.
 func (rp *Repairer) continuesFiles(region string, theirs *converge.Coverage) bool {
-	stored := rp.reunion.files().Coverages[region]
+	stored := rp.restartWait.files().Coverages[region]
 	return len(stored.Writers) == 0 || stored.Common(theirs) != 0
 }
 
@@ -270,12 +270,12 @@ func (p *peer) isRunning(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if state := p.Member.State(); state.Version < coverageVersion {
-		return state.Began < p.rp.reunion.files().End.UnixMilli()
+		return state.Began < p.rp.restartWait.files().End.UnixMilli()
 	}
 	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy {
 		return false
 	}
-	_, restored := p.rp.reunion.files().Coverages[region]
+	_, restored := p.rp.restartWait.files().Coverages[region]
 	return p.coverages.related[region] || !restored
 }
 
@@ -298,7 +298,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	if rp.supervisor.IsOrdered(region) { // the founding of the first view waits for them, and without a limit
 		return ""
 	}
-	u, peers := &rp.reunion, rp.peers(rp.roster.Linked())
+	u, peers := &rp.restartWait, rp.peers(rp.memberList.Linked())
 	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
 	_, restored := u.files().Coverages[region]
 	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
@@ -333,7 +333,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 }
 
 // release ends a region's wait for the files of other members.
-func (u *reunion) release(region string) {
+func (u *restartWait) release(region string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if _, restored := u.files().Coverages[region]; restored {
@@ -347,7 +347,7 @@ func (u *reunion) release(region string) {
 // goOnWithoutLocked marks members as missing. It is called with reunion.mu.
 func (rp *Repairer) goOnWithoutLocked(names []string) {
 	for _, name := range names {
-		if member := rp.reunion.members[name]; member != nil && !member.Missing {
+		if member := rp.restartWait.members[name]; member != nil && !member.Missing {
 			member.Missing = true
 			rp.c.Logger.Warn("going on without a host that has not started", "node", name, "effect", member.Effect())
 		}
@@ -366,7 +366,7 @@ func (member *StoredMember) Effect() string {
 // isCompared reports whether a region that is being loaded needs no further round with the peer. A restored one
 // needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
 func (p *peer) isCompared(region string) bool {
-	_, restored := p.rp.reunion.files().Coverages[region]
+	_, restored := p.rp.restartWait.files().Coverages[region]
 	state := p.Member.State()
 	needsTheirs := restored && state.Version >= coverageVersion
 	return state.Compared[region] > 0 && (state.Through > 0 || !needsTheirs)

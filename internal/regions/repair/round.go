@@ -14,7 +14,7 @@ import (
 
 // Compare requests a sync with every peer, now or as soon as it is linked again.
 func (rp *Repairer) Compare() {
-	for _, p := range rp.peers(rp.roster.All()) {
+	for _, p := range rp.peers(rp.memberList.All()) {
 		p.Member.Compare()
 	}
 }
@@ -23,7 +23,7 @@ func (rp *Repairer) Compare() {
 // sends what the first has brought here to the peers that were synced earlier.
 func (rp *Repairer) Repair(ctx context.Context, region string) error {
 	for range 2 {
-		links, _ := rp.roster.ReplicaLinks(region)
+		links, _ := rp.memberList.ReplicaLinks(region)
 		for _, l := range links {
 			if !l.Member().Replicates(region) {
 				continue
@@ -59,7 +59,7 @@ type theirRound struct {
 	progressed time.Time
 	coverages  map[string]*peerCoverage // the peer's when it began
 	regions    []string                 // that it has compared
-	late       bool                     // no progress for SyncPatience: our round need not wait for it
+	late       bool                     // no progress for SyncTimeout: our round need not wait for it
 }
 
 // beginRound starts a round if one is due and nothing prevents it.
@@ -138,7 +138,7 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 			s.rp.bootstraps.compared(o.all)
 			s.rp.frontier.Synced(s.l.peer.Member.ID(), o.front)
 			s.rp.inheritCoverage(namesOf(o.all), o.coverages)
-			s.rp.reunion.merged(s.l)
+			s.rp.restartWait.merged(s.l)
 			s.l.peer.Member.CompleteRound(n, o.lost, o.all)
 			s.l.Link.Compared()
 		}

@@ -135,7 +135,7 @@ func TestRoundIsTriedAgain(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if len(asked) != 2 || asked[1].Sub(began) > mesh.SyncPatience+time.Second || !syncedSince(p, 1) || syncedSince(p, 2) {
+		if len(asked) != 2 || asked[1].Sub(began) > mesh.SyncTimeout+time.Second || !syncedSince(p, 1) || syncedSince(p, 2) {
 			t.Errorf("asked at %v, %+v", asked, p.State())
 		}
 		c.Close()
@@ -291,7 +291,7 @@ func TestGap(t *testing.T) {
 		b.Put(b.State, "theirs", "2")
 		time.Sleep(20 * time.Second)
 		n.HealAll()
-		meshtest.Until(t, 5*time.Second, "linked", func() bool { return len(a.Roster().Linked()) == 1 })
+		meshtest.Until(t, 5*time.Second, "linked", func() bool { return len(a.MemberList().Linked()) == 1 })
 		if err := a.Barrier(t.Context()); err != nil { // waits for the sync
 			t.Error(err)
 		}

@@ -18,10 +18,10 @@ func (l *link) serveSync(ctx context.Context) {
 	every := l.rp.own.SyncEvery
 	next := time.NewTimer(every/2 + rand.N(every))
 	defer next.Stop()
-	patience := time.NewTimer(mesh.SyncPatience)
-	defer patience.Stop()
+	maxWait := time.NewTimer(mesh.SyncTimeout)
+	defer maxWait.Stop()
 	l.Link.ResumeRounds()
-	defer l.rp.roster.WakeSyncs()
+	defer l.rp.memberList.WakeSyncs()
 	defer l.rp.bootstraps.lost(l)
 	s := &syncer{rp: l.rp, l: l, ctx: ctx}
 	for {
@@ -29,8 +29,8 @@ func (l *link) serveSync(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-l.Link.SyncWakeups():
-		case <-patience.C:
-			s.outOfPatience()
+		case <-maxWait.C:
+			s.hasTimedOut()
 		case <-next.C:
 			if l.Link.HasSmallerID() {
 				l.Link.RequestRound()
@@ -50,10 +50,10 @@ func (l *link) serveSync(ctx context.Context) {
 			l.Link.End(err)
 			return
 		}
-		if d, ok := s.patience(); ok {
-			patience.Reset(d)
+		if d, ok := s.maxWait(); ok {
+			maxWait.Reset(d)
 		} else {
-			patience.Stop()
+			maxWait.Stop()
 		}
 	}
 }
@@ -122,33 +122,33 @@ func (s *syncer) progress() error {
 	return nil
 }
 
-// patience returns how much time the peer has left before outOfPatience acts; ok is false
+// maxWait returns how much time the peer has left before hasTimedOut acts; ok is false
 // while nothing is expected from it.
-func (s *syncer) patience() (d time.Duration, ok bool) {
+func (s *syncer) maxWait() (d time.Duration, ok bool) {
 	switch {
 	case s.round != nil && (s.ours != nil || s.round.ended):
 		// a single want may be answered with gigabytes of elements
 		progressed := max(s.round.progressed.UnixNano(), s.l.elementsArrived.Load())
-		return mesh.SyncPatience - time.Since(time.Unix(0, progressed)), true
+		return mesh.SyncTimeout - time.Since(time.Unix(0, progressed)), true
 	case s.their != nil && !s.their.late:
-		return mesh.SyncPatience - time.Since(s.their.progressed), true
+		return mesh.SyncTimeout - time.Since(s.their.progressed), true
 	case s.deferred:
-		return mesh.SyncPatience, true
+		return mesh.SyncTimeout, true
 	}
 	return 0, false
 }
 
-// outOfPatience abandons a round that the peer does not answer and schedules another, or stops
+// hasTimedOut abandons a round that the peer does not answer and schedules another, or stops
 // waiting for a round of the peer.
-func (s *syncer) outOfPatience() {
-	switch d, ok := s.patience(); {
+func (s *syncer) hasTimedOut() {
+	switch d, ok := s.maxWait(); {
 	case s.deferred && s.round == nil && s.their == nil:
 		s.deferred = false
 	case !ok || d > 0:
 	case s.round == nil, s.ours == nil && !s.round.ended:
 		s.their.late = true
 	default:
-		s.rp.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Link.Name(), "silent", mesh.SyncPatience)
+		s.rp.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Link.Name(), "silent", mesh.SyncTimeout)
 		s.dropRound()
 	}
 }

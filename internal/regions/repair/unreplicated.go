@@ -14,7 +14,7 @@ import (
 // last changes in the files that it lacks are dropped: its clients have seen the data without them. A small
 // peer counts too. It knows which writes it has had, and would else pass these changes on before a full copy is linked.
 func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
-	s := rp.reunion.files()
+	s := rp.restartWait.files()
 	own, restored := s.Coverages[region]
 	r, ok := rp.mesh.Held(region).(PersistentRegion)
 	if !ok || !restored || s.Clean || (!theirs.serving && !theirs.lossy) {

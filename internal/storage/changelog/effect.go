@@ -18,7 +18,7 @@ import (
 const (
 	FormOperations cache.Form = 128 + iota // those of a plain collection
 	FormPatch                              // the new length of a string; then pairs of an offset and a text
-	FormLifetime                           // none: only the attributes are new
+	FormTTL                                // none: only the attributes are new
 	FormCopy                               // the region and the key (texts) and the stamp of the value to copy
 	FormPart                               // see Split
 )

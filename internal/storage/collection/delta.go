@@ -219,7 +219,7 @@ func readHeader(r *valuecodec.Reader) header {
 type encodedMember struct {
 	flags       byte
 	stamp       cache.Stamp
-	lifetime    lifetime // only with flagTimed
+	ttl         ttl // only with flagTimed
 	name, value string
 }
 
@@ -233,7 +233,7 @@ func (m *encodedMember) read(r *valuecodec.Reader) {
 		m.stamp = r.Stamp()
 	}
 	if m.flags&flagTimed != 0 {
-		m.lifetime = readLifetime(r, m.stamp)
+		m.ttl = readTTL(r, m.stamp)
 	}
 	m.name, m.value = r.Text(), ""
 	if m.flags&flagRemoved == 0 {
@@ -265,7 +265,7 @@ func Decode(s string) (*Delta, error) {
 			r.Fail("too many members")
 		}
 		if m.flags&flagTimed != 0 {
-			d.add(Member{m.name, m.value, m.stamp, m.lifetime}, removed)
+			d.add(Member{m.name, m.value, m.stamp, m.ttl}, removed)
 		} else {
 			d.add(newMember(m.name, m.value, m.stamp), removed)
 		}

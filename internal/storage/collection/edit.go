@@ -259,8 +259,8 @@ func (e *Edit) uncount(name string) (found bool) {
 
 func (e *Edit) uncountFound(name, value string) {
 	e.len, e.bytes = e.len-1, e.bytes-e.Kind().size(&Member{Name: name, Value: value})
-	if e.lifetime(name) != (lifetime{}) {
-		e.bytes -= lifetimeOverhead
+	if e.ttl(name) != (ttl{}) {
+		e.bytes -= ttlOverhead
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // NextDeadline returns when the first field expires, or 0 if none does.
 func (c *Collection) NextDeadline() int64 {
-	if !c.HasLifetimes() {
+	if !c.HasTTLs() {
 		return 0
 	}
 	return int64(c.index.keyAt(0)) % never
@@ -21,7 +21,7 @@ func (c *Collection) NextDeadline() int64 {
 
 // Due reports whether a field has expired at a time, in ms since 1970.
 func (c *Collection) Due(now int64) bool {
-	return c.HasLifetimes() && int64(c.index.keyAt(0)) <= now
+	return c.HasTTLs() && int64(c.index.keyAt(0)) <= now
 }
 
 // Over reports whether the collection is a hash that has nothing but expired fields.
@@ -96,7 +96,7 @@ func deadlinesIn(encoded string) (first, last int64) {
 		case m.flags&flagTimed == 0:
 			last = never
 		default:
-			first, last = min(first, m.lifetime.deadline), max(last, m.lifetime.deadline)
+			first, last = min(first, m.ttl.deadline), max(last, m.ttl.deadline)
 		}
 	}
 	return first, last
@@ -113,10 +113,10 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	return d.Collect()
 }
 
-// KeepingLifetimes returns what to put in place of a value that overwrites the collection. A flat hash has
+// KeepingTTLs returns what to put in place of a value that overwrites the collection. A flat hash has
 // no lifetimes, but one that was read, changed and put back has the same versions of the other fields.
 // These keep their deadlines, so the result may be an Edit.
-func (c *Collection) KeepingLifetimes(v cache.Value) cache.Value {
+func (c *Collection) KeepingTTLs(v cache.Value) cache.Value {
 	if v.Form != cache.FormHash || c.NextDeadline() == 0 {
 		return v
 	}

@@ -32,7 +32,7 @@ func (k Kind) extensionFlags(m Member) byte {
 
 // Extended reports whether a member is an extension. Tombstones do not count.
 func (c *Collection) Extended() bool {
-	return c.HasLifetimes() || c.HasGroups()
+	return c.HasTTLs() || c.HasGroups()
 }
 
 // HasExtensions reports whether the encoding of a collection or a delta has any, also among its tombstones.

@@ -19,8 +19,8 @@ import (
 // of the field, and comes directly after it in this order: it keeps out that version and older ones,
 // and gives way to a lifetime that another replica has prolonged in time.
 
-// A lifetime says when a field expires.
-type lifetime struct {
+// A ttl says when a field expires.
+type ttl struct {
 	deadline int64  // ms since 1970, the first at which the field is gone; or never
 	set      uint64 // the time (cache.Stamp.Time) of the change; not before the member's stamp
 }
@@ -32,8 +32,8 @@ const never = 1<<47 - 1
 // validDeadline returns the nearest deadline that is one.
 func validDeadline(deadline int64) int64 { return min(max(deadline, 1), never-1) }
 
-// lifetimeOverhead is the most that the encoding adds for a lifetime.
-const lifetimeOverhead = 9 + 9
+// ttlOverhead is the most that the encoding adds for a lifetime.
+const ttlOverhead = 9 + 9
 
 func (m *Member) timed() bool { return m.life.deadline != 0 }
 
@@ -67,13 +67,13 @@ func (m *Member) supersedes(old *Member, ends bool) bool {
 }
 
 // append appends the encoding; s is the stamp of the member.
-func (l *lifetime) append(b []byte, s cache.Stamp) []byte {
+func (l *ttl) append(b []byte, s cache.Stamp) []byte {
 	b = binary.AppendUvarint(b, l.set-s.Time)
 	return binary.AppendUvarint(b, uint64(l.deadline%never))
 }
 
-func readLifetime(r *valuecodec.Reader, s cache.Stamp) lifetime {
-	l := lifetime{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), never)}
+func readTTL(r *valuecodec.Reader, s cache.Stamp) ttl {
+	l := ttl{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), never)}
 	if max(s.Time, l.set) > math.MaxInt64 || l.deadline > never {
 		r.Fail("a lifetime with a time out of range")
 	}
@@ -88,29 +88,29 @@ func (c *Collection) Deadline(name string) (deadline int64, found bool) {
 	return 0, false
 }
 
-// HasLifetimes reports whether a field has a lifetime, or one that was taken back.
-func (c *Collection) HasLifetimes() bool { return c.kind == Hash && c.index.root != nil }
+// HasTTLs reports whether a field has a lifetime, or one that was taken back.
+func (c *Collection) HasTTLs() bool { return c.kind == Hash && c.index.root != nil }
 
-// Lifetimes counts those fields.
-func (c *Collection) Lifetimes() int {
+// TTLs counts those fields.
+func (c *Collection) TTLs() int {
 	if c.kind != Hash {
 		return 0
 	}
 	return c.index.len()
 }
 
-// HasLifetimes reports whether the edit has set a lifetime, or taken one back.
-func (e *Edit) HasLifetimes() bool { return e.timed }
+// HasTTLs reports whether the edit has set a lifetime, or taken one back.
+func (e *Edit) HasTTLs() bool { return e.timed }
 
 // Deadline returns that of a field, with the changes so far; 0 if it has none or does not exist.
 func (e *Edit) Deadline(name string) int64 {
-	return e.lifetime(name).deadline % never
+	return e.ttl(name).deadline % never
 }
 
-// lifetime returns that of a member, with the changes so far; zero if it has none.
-func (e *Edit) lifetime(name string) lifetime {
-	if !e.timed && !e.base.HasLifetimes() {
-		return lifetime{}
+// ttl returns that of a member, with the changes so far; zero if it has none.
+func (e *Edit) ttl(name string) ttl {
+	if !e.timed && !e.base.HasTTLs() {
+		return ttl{}
 	}
 	if i := e.pending(name); i >= 0 {
 		return e.changes[i].life

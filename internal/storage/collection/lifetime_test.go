@@ -41,8 +41,8 @@ func checkDeadlines(t testing.TB, c *Collection) {
 			next = m.Deadline()
 		}
 	}
-	if timed != c.Lifetimes() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.index) {
-		t.Fatalf("%d lifetimes, the next at %d, %d bytes; want %d, %d, %d", c.Lifetimes(), c.NextDeadline(), c.bytes, timed, next, bytes)
+	if timed != c.TTLs() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.index) {
+		t.Fatalf("%d lifetimes, the next at %d, %d bytes; want %d, %d, %d", c.TTLs(), c.NextDeadline(), c.bytes, timed, next, bytes)
 	}
 }
 
@@ -77,7 +77,7 @@ func randomFieldChange(random *rand.Rand, e *Edit, now int64) {
 
 // Replicas with skewed clocks change and expire fields, and get each other's deltas in any order, twice,
 // or as a whole. They end with what one gets that merges all deltas and expires nothing before the end.
-func TestFieldLifetimesConverge(t *testing.T) {
+func TestFieldTTLsConverge(t *testing.T) {
 	const steps = 60
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -178,21 +178,21 @@ func TestEarlierProgramsGetNoExpiringField(t *testing.T) {
 	}
 }
 
-func TestFlatHashThatIsPutBackKeepsLifetimes(t *testing.T) {
+func TestFlatHashThatIsPutBackKeepsTTLs(t *testing.T) {
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.SetUntil("kept", "1", 100); e.SetUntil("changed", "2", 100) })
 	h, err := fields.Decode(Export(c.Value()).Bytes, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.Set("changed", "3")
-	got := c.KeepingLifetimes(h.Value()).Held.(*Edit).Commit(c, at(2), 0).Collect()
+	got := c.KeepingTTLs(h.Value()).Held.(*Edit).Commit(c, at(2), 0).Collect()
 	if want := map[string]string{"kept": "1@100", "changed": "3@0"}; !maps.Equal(lives(got), want) {
 		t.Errorf("got %v, want %v", lives(got), want)
 	}
 }
 
-// FuzzLifetimes checks that what reads an encoding without decoding it agrees with Decode.
-func FuzzLifetimes(f *testing.F) {
+// FuzzTTLs checks that what reads an encoding without decoding it agrees with Decode.
+func FuzzTTLs(f *testing.F) {
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.SetUntil("a", "1", 10); e.SetUntil("b", "2", 20) })
 	f.Add(c.Encode(), int64(20))
 	c, _ = apply(c, at(2), func(e *Edit) { e.Set("c", "3"); e.SetDeadline("b", 0) })

@@ -35,7 +35,7 @@ func (k Kind) String() string {
 type Member struct {
 	Name, Value string
 	stamp       cache.Stamp // the version of the value
-	life        lifetime    // zero if it has none
+	life        ttl         // zero if it has none
 }
 
 func newMember(name, value string, s cache.Stamp) Member {
@@ -71,7 +71,7 @@ func (k Kind) size(m *Member) int {
 		size += scoreSize - len(m.Value)
 	}
 	if m.timed() {
-		size += lifetimeOverhead
+		size += ttlOverhead
 	}
 	return size
 }

@@ -96,7 +96,7 @@ func (c *Collection) putScored(m *Member) {
 	if indexed {
 		named.put(&c.index, &Member{Name: m.Name, Value: m.Value})
 	}
-	c.reviewIndex()
+	c.reconcileIndex()
 }
 
 // seek moves a new cursor to a member, if there is one with the name.
@@ -116,7 +116,7 @@ func (c *Collection) remove(name string) {
 	if at.found {
 		c.unindex(at.member(&c.members, name))
 		at.cut(&c.members, 1)
-		c.reviewIndex()
+		c.reconcileIndex()
 	}
 }
 
@@ -133,7 +133,7 @@ func (c *Collection) removeRanks(from, to int) {
 		at.cut(&c.members, count)
 		to -= count
 	}
-	c.reviewIndex()
+	c.reconcileIndex()
 }
 
 func (c *Collection) count(m Member, sign int) {
@@ -164,8 +164,8 @@ func (c *Collection) indexEntry(m Member) (entry Member, indexed bool) {
 	return Member{Name: m.Name, Value: m.Value}, indexed
 }
 
-// reviewIndex gives a sorted set an index once it has several leaves, and takes that of a small one away.
-func (c *Collection) reviewIndex() {
+// reconcileIndex gives a sorted set an index once it has several leaves, and takes that of a small one away.
+func (c *Collection) reconcileIndex() {
 	if c.kind != SortedSet || c.Len() == 0 {
 		return
 	}

@@ -58,7 +58,7 @@ func (c *Collection) ForkPlain() *Collection {
 	plain := Empty(c.kind).Fork()
 	plain.makePlain()
 	for m := range c.members.all {
-		plain.put(Member{Name: m.Name, Value: m.Value, life: lifetime{deadline: m.Deadline()}})
+		plain.put(Member{Name: m.Name, Value: m.Value, life: ttl{deadline: m.Deadline()}})
 	}
 	return plain
 }
@@ -221,7 +221,7 @@ func (c *Collection) Perform(e *Edit) {
 			c.remove(ch.Name)
 			continue
 		}
-		c.putOwned(Member{Name: ch.Name, Value: ch.Value, life: lifetime{deadline: ch.Deadline()}})
+		c.putOwned(Member{Name: ch.Name, Value: ch.Value, life: ttl{deadline: ch.Deadline()}})
 		c.stateWritten = c.stateWritten || ch.Name == ""
 	}
 }

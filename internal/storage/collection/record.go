@@ -17,12 +17,12 @@ import (
 //	uvarint  length of what follows
 //	uvarint  twice the length of the name, plus 1 if there are flags
 //	byte     flags
-//	16 bytes with hasStamp; 16 more with hasLifetime
+//	16 bytes with hasStamp; 16 more with hasTTL
 //	varint   if names are numbered: their first eight bytes less node.base; and a uvarint: the next eight
 //	bytes    the rest of the name, and the value; in place of a long one, two bytes: its index in node.long
 const (
 	hasStamp = 1 << iota
-	hasLifetime
+	hasTTL
 	hasLongName
 	hasLongValue
 	sharesFields // the value is an entry of a stream without its field names, which are node.fields
@@ -78,7 +78,7 @@ func (n *node) parse(o order, at int, r *record) (next int) {
 	r.nameLen, r.flags = int(head>>1), 0
 	if head&1 != 0 {
 		r.flags = data[at]
-		r.version = data[at+1:][:16*bits.OnesCount8(r.flags&(hasStamp|hasLifetime))]
+		r.version = data[at+1:][:16*bits.OnesCount8(r.flags&(hasStamp|hasTTL))]
 		at += 1 + len(r.version)
 	}
 	stored := r.nameLen
@@ -102,10 +102,10 @@ func (n *node) parse(o order, at int, r *record) (next int) {
 
 func slotOf(s string) int { return int(s[0])<<8 | int(s[1]) }
 
-func (r *record) lifetime() (l lifetime) {
-	if r.flags&hasLifetime != 0 {
+func (r *record) ttl() (l ttl) {
+	if r.flags&hasTTL != 0 {
 		both := r.version[len(r.version)-16:]
-		l = lifetime{int64(prefix(both)), prefix(both[8:])}
+		l = ttl{int64(prefix(both)), prefix(both[8:])}
 	}
 	return l
 }
@@ -119,7 +119,7 @@ func (r *record) key(o order) uint64 {
 	case o == byScore:
 		return prefix(r.value)
 	}
-	return o.key(&Member{Name: r.name, Value: r.value, life: r.lifetime()})
+	return o.key(&Member{Name: r.name, Value: r.value, life: r.ttl()})
 }
 
 // compare orders the record against a key and a name.
@@ -156,7 +156,7 @@ func compareTexts(a, b string) int {
 
 // member returns that of a record. Texts that the leaf does not hold in one piece are made in room.
 func (n *node) member(o order, r *record, room *arena) Member {
-	m := Member{Name: r.name, Value: n.valueOf(r, room), life: r.lifetime()}
+	m := Member{Name: r.name, Value: n.valueOf(r, room), life: r.ttl()}
 	if r.flags&hasStamp != 0 {
 		m.stamp = cache.Stamp{Time: prefix(r.version), Node: cache.NodeID(prefix(r.version[8:]))}
 	}
@@ -222,7 +222,7 @@ func (n *node) flagsOf(o order, m *Member) (flags byte) {
 		flags |= hasStamp
 	}
 	if m.timed() {
-		flags |= hasLifetime
+		flags |= hasTTL
 	}
 	if len(m.Name) > maxShortName && !o.numbered() {
 		flags |= hasLongName
@@ -277,7 +277,7 @@ func appendHead(b []byte, flags byte, nameLen int, m *Member) []byte {
 	if flags&hasStamp != 0 {
 		b = valuecodec.AppendStamp(b, m.stamp)
 	}
-	if flags&hasLifetime != 0 {
+	if flags&hasTTL != 0 {
 		b = appendInts(b, m.life.deadline, int64(m.life.set))
 	}
 	return b

@@ -189,7 +189,7 @@ func TestDeletedFileKeepsProtectedElements(t *testing.T) {
 	}
 	d.Note(putOf("after", "v", 2))
 	flush(t, d)
-	d.Mend(t.Context())
+	d.Repair(t.Context())
 	stop()
 	d, _ = start(t, c)
 	holds(t, d, "before", "v")

@@ -55,7 +55,7 @@ func TestElementsAfterAFailedSyncOutlastAReboot(t *testing.T) {
 				d, stop = start(t, settings)
 			} else {
 				volume.FreePool()
-				d.Mend(t.Context())
+				d.Repair(t.Context())
 				flush(t, d)
 				holds(t, d, "during", value)
 			}

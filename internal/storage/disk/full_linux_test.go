@@ -121,7 +121,7 @@ func TestFullDiskKeepsProtectedElements(t *testing.T) {
 	if err := syscall.Mount("", c.Dir, "", syscall.MS_REMOUNT, "size=16m"); err != nil {
 		t.Fatal(err)
 	}
-	d.Mend(t.Context())
+	d.Repair(t.Context())
 	flush(t, d)
 	stop()
 	d, _ = start(t, c)

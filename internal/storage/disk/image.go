@@ -15,10 +15,10 @@ import (
 	"lateral/cache"
 )
 
-// An Image is what a disk held at one moment. It begins as a transaction of the store and a copy of the
+// An Snapshot is what a disk held at one moment. It begins as a transaction of the store and a copy of the
 // queue. An open transaction keeps the store from growing, so Detach copies its records to a file at once,
 // and a slow reader of the image holds up no writer.
-type Image struct {
+type Snapshot struct {
 	state  *Disk           // has only what decides between the queue and the store
 	tx     *bbolt.Tx       // until Detach; nil if the disk had no store
 	file   *os.File        // from Detach on: the length of a key and of its record (4 bytes each), then both
@@ -26,13 +26,13 @@ type Image struct {
 	err    error
 }
 
-// Image returns what the disk holds now. Detach must follow soon, and Close at the end.
-func (d *Disk) Image() *Image {
+// Snapshot returns what the disk holds now. Detach must follow soon, and Close at the end.
+func (d *Disk) Snapshot() *Snapshot {
 	d.files.RLock()
 	defer d.files.RUnlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	m := &Image{stored: map[string]bool{}}
+	m := &Snapshot{stored: map[string]bool{}}
 	m.state = &Disk{c: d.c, floors: maps.Clone(d.floors), queue: d.queue.clone(), writing: d.writing.clone(), wiping: d.wiping}
 	if d.store != nil && !d.wiping {
 		m.err = guard(func() (err error) {
@@ -51,7 +51,7 @@ func (b *batch) clone() *batch {
 }
 
 // Detach ends the image's use of the store. It needs as much space beside that as the live records have.
-func (m *Image) Detach() error {
+func (m *Snapshot) Detach() error {
 	if m.tx == nil {
 		return m.err
 	}
@@ -65,7 +65,7 @@ func (m *Image) Detach() error {
 	return m.err
 }
 
-func (m *Image) copyRecords() error {
+func (m *Snapshot) copyRecords() error {
 	out := bufio.NewWriter(m.file)
 	err := m.tx.Bucket(bucketElements).ForEach(func(key, record []byte) error {
 		e, _, err := decode(string(key), record, nil)
@@ -87,7 +87,7 @@ func (m *Image) copyRecords() error {
 }
 
 // prevails reports whether Look would have returned a stored element as live, lifetimes aside.
-func (m *Image) prevails(e *cache.Element) bool {
+func (m *Snapshot) prevails(e *cache.Element) bool {
 	if n, _ := m.state.queuedLocked(e.Key); n != nil {
 		deleted := n.kind == remove && !m.state.c.ByStamp
 		if deleted || !n.older(e.Stamp) {
@@ -99,7 +99,7 @@ func (m *Image) prevails(e *cache.Element) bool {
 }
 
 // Each yields the elements that are live at a time, each once, until yield returns false.
-func (m *Image) Each(now int64, yield func(*cache.Element) bool) error {
+func (m *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	for key := range m.queuedKeys() {
 		n, _ := m.state.queuedLocked(key)
 		if n == nil || n.kind != put || m.stored[key] || m.state.over(&n.e, now) {
@@ -115,7 +115,7 @@ func (m *Image) Each(now int64, yield func(*cache.Element) bool) error {
 	}
 	in := bufio.NewReader(io.NewSectionReader(m.file, 0, math.MaxInt64))
 	for {
-		e, err := readImageRecord(in)
+		e, err := readSnapshotRecord(in)
 		if err == io.EOF {
 			return nil
 		}
@@ -128,7 +128,7 @@ func (m *Image) Each(now int64, yield func(*cache.Element) bool) error {
 	}
 }
 
-func (m *Image) queuedKeys() map[string]*note {
+func (m *Snapshot) queuedKeys() map[string]*note {
 	all := maps.Clone(m.state.queue.notes)
 	if m.state.writing != nil {
 		maps.Copy(all, m.state.writing.notes)
@@ -136,7 +136,7 @@ func (m *Image) queuedKeys() map[string]*note {
 	return all
 }
 
-func readImageRecord(in io.Reader) (e cache.Element, err error) {
+func readSnapshotRecord(in io.Reader) (e cache.Element, err error) {
 	var head [8]byte
 	_, err = io.ReadFull(in, head[:])
 	if err != nil {
@@ -152,7 +152,7 @@ func readImageRecord(in io.Reader) (e cache.Element, err error) {
 	return e, err
 }
 
-func (m *Image) endTransaction() {
+func (m *Snapshot) endTransaction() {
 	if m.tx != nil {
 		guard(m.tx.Rollback)
 		m.tx = nil
@@ -160,7 +160,7 @@ func (m *Image) endTransaction() {
 }
 
 // Close releases the image.
-func (m *Image) Close() {
+func (m *Snapshot) Close() {
 	m.endTransaction()
 	if m.file != nil {
 		m.file.Close()

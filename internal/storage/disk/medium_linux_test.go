@@ -17,10 +17,10 @@ import (
 
 // attach mounts an image of a file system at a new directory, one that writes nothing unless
 // it is synced: by default ext4 syncs a file that replaces another.
-func attach(t *testing.T, image string) (dir string) {
+func attach(t *testing.T, snapshot string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
-	if out, err := exec.Command("mount", "-o", "loop,noauto_da_alloc", image, dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("mount", "-o", "loop,noauto_da_alloc", snapshot, dir).CombinedOutput(); err != nil {
 		t.Skipf("needs loop devices: %v: %s", err, out)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
@@ -37,18 +37,18 @@ func TestPowerLoss(t *testing.T) {
 	for name, options := range map[string]string{"with a journal": "has_journal", "without": "^has_journal"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			image := filepath.Join(t.TempDir(), "medium")
-			err := os.WriteFile(image, nil, 0o600)
+			snapshot := filepath.Join(t.TempDir(), "medium")
+			err := os.WriteFile(snapshot, nil, 0o600)
 			if err == nil {
-				err = os.Truncate(image, 16<<20)
+				err = os.Truncate(snapshot, 16<<20)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			if out, err := exec.Command("mkfs.ext4", "-q", "-F", "-O", options, image).CombinedOutput(); err != nil {
+			if out, err := exec.Command("mkfs.ext4", "-q", "-F", "-O", options, snapshot).CombinedOutput(); err != nil {
 				lab.Missing(t, fmt.Sprintf("needs mkfs.ext4: %v: %s", err, out))
 			}
-			dir := attach(t, image)
+			dir := attach(t, snapshot)
 			c := config(t)
 			c.Dir, c.ByStamp, c.PackAtRemovals = filepath.Join(dir, "r"), true, 9
 			d, _ := start(t, c)
@@ -66,14 +66,14 @@ func TestPowerLoss(t *testing.T) {
 				packed := uint64(round)
 				eventually(t, func() bool { return d.Status().Packed >= packed })
 				if round == rounds-1 {
-					afterLoss(t, image, c, round, "") // nothing was written since the compaction
+					afterLoss(t, snapshot, c, round, "") // nothing was written since the compaction
 				}
 				d.Note(putOf("last", fmt.Sprint("v", round), round))
 				flush(t, d)
 				if err := os.WriteFile(filepath.Join(dir, fmt.Sprint("unsynced", round)), []byte("v"), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				shows = afterLoss(t, image, c, round, fmt.Sprint("v", round)) || shows
+				shows = afterLoss(t, snapshot, c, round, fmt.Sprint("v", round)) || shows
 			}
 			if !shows {
 				t.Error("what was not synced is there, too: the test shows nothing")
@@ -83,8 +83,8 @@ func TestPowerLoss(t *testing.T) {
 }
 
 // afterLoss checks a copy of the medium. It reports whether unsynced data is missing.
-func afterLoss(t *testing.T, image string, c Config, round int, last string) (gone bool) {
-	b, err := os.ReadFile(image)
+func afterLoss(t *testing.T, snapshot string, c Config, round int, last string) (gone bool) {
+	b, err := os.ReadFile(snapshot)
 	copied := filepath.Join(t.TempDir(), "copy")
 	if err == nil {
 		err = os.WriteFile(copied, b, 0o600)

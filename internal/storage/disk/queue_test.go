@@ -95,9 +95,9 @@ func TestTooManyRemovals(t *testing.T) {
 	}
 }
 
-// TestLifetimes: expired elements are not served, and are deleted; tombstones are kept for the
+// TestTTLs: expired elements are not served, and are deleted; tombstones are kept for the
 // retention, and no longer.
-func TestLifetimes(t *testing.T) {
+func TestTTLs(t *testing.T) {
 	t.Parallel()
 	c := config(t)
 	var mu sync.Mutex

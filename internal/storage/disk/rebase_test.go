@@ -106,7 +106,7 @@ func TestFileDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 		before, _ := d.Anew()
-		d.Mend(context.Background())
+		d.Repair(context.Background())
 		if st := d.Status(); !st.Works || st.Cause != "deleted" || st.Failures != 1 || (st.Unproven == 1) != replaced {
 			t.Errorf("replaced %t: %+v", replaced, st)
 		}

@@ -167,9 +167,9 @@ func (d *Disk) wipe(s *store, forgot uint64) *store {
 	return nil
 }
 
-// Mend checks at once whether the file is in place, and tries again if the disk does not work.
+// Repair checks at once whether the file is in place, and tries again if the disk does not work.
 // Otherwise that happens every few seconds, and before each write.
-func (d *Disk) Mend(ctx context.Context) {
+func (d *Disk) Repair(ctx context.Context) {
 	done := make(chan struct{})
 	select {
 	case d.recheck <- done:

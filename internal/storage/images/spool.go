@@ -43,8 +43,8 @@ const (
 	stringFactor = 4
 	// orderedHash stands in place of the region's number in the record of a hash that keeps the order of its fields.
 	orderedHash = 1
-	// spoolPatience is how long one write may take. Writers of a full node may be waiting for it.
-	spoolPatience = 2 * time.Second
+	// spoolTimeout is how long one write may take. Writers of a full node may be waiting for it.
+	spoolTimeout = 2 * time.Second
 )
 
 func NewSpool(dir string, limit int64, budget *store.Budget) *Spool {
@@ -116,8 +116,8 @@ func (s *Spool) write(records []byte) (err error) {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(spoolPatience):
-		return fmt.Errorf("the disk has taken nothing for %v", spoolPatience)
+	case <-time.After(spoolTimeout):
+		return fmt.Errorf("the disk has taken nothing for %v", spoolTimeout)
 	}
 }
 
@@ -178,8 +178,8 @@ func (s *Spool) Close() {
 	*s = Spool{budget: s.budget}
 }
 
-// An Image is what a region held at one moment, in memory and on disks. It is a backup.Image.
-type Image interface {
+// An Snapshot is what a region held at one moment, in memory and on disks. It is a backup.DatabaseSnapshot.
+type Snapshot interface {
 	Take()
 	Detach() error
 	Each(now int64, yield func(*cache.Element) bool) error

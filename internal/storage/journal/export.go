@@ -127,7 +127,7 @@ func appendVersionedParts(to Sink, e cache.Element, flush func() error) error {
 	for part := range collection.PartsOf(e.Value, partSize) {
 		e.Value = part.Encoded()
 		to.Append(kind, ChangeOf(e))
-		kind = Refilled
+		kind = FullSyncDone
 		if err := flush(); err != nil {
 			return err
 		}

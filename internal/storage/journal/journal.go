@@ -27,13 +27,13 @@ type Sink interface {
 
 // The kinds of records. They are stored: only append to this list.
 const (
-	Stored   = iota + 1 // the key holds this value or tombstone
-	Merged              // a delta of the live collection that the key holds
-	Refilled            // a delta of an emptied collection, which may have been purged
-	Range               // a removal of many keys
-	Dropped             // the key holds nothing; with a stamp, no version up to that
-	Touched             // an access, at the time of the stamp; without a key, a note of package backing
-	Effect              // see changelog.IsEffect
+	Stored       = iota + 1 // the key holds this value or tombstone
+	Merged                  // a delta of the live collection that the key holds
+	FullSyncDone            // a delta of an emptied collection, which may have been purged
+	Range                   // a removal of many keys
+	Dropped                 // the key holds nothing; with a stamp, no version up to that
+	Touched                 // an access, at the time of the stamp; without a key, a note of package backing
+	Effect                  // see changelog.IsEffect
 )
 
 // ChangesContent reports whether a kind of record is more than an access.

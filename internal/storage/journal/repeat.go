@@ -62,8 +62,8 @@ func (d *Dataset) DropParts() {
 	d.joiner = changelog.Joiner{}
 }
 
-// Recall brings an element that the table lacks back from a disk tier, and reports whether there was one.
-func (d *Dataset) Recall(at *store.Cursor, key string, now int64) (found bool) {
+// Reload brings an element that the table lacks back from a disk tier, and reports whether there was one.
+func (d *Dataset) Reload(at *store.Cursor, key string, now int64) (found bool) {
 	rec := store.Record{Shared: d.Shared}
 	rec.Element, found = d.History.OnDisk(key)
 	if !found {
@@ -125,7 +125,7 @@ func (d *Dataset) repeatInPlace(at *store.Cursor, p *Put) (done bool, err error)
 	switch {
 	case v.Form == cache.FormBytes && isString:
 		at.SetBytes(v.Bytes, p.whole, v.Held)
-	case v.Form == changelog.FormLifetime && builds:
+	case v.Form == changelog.FormTTL && builds:
 	case v.Form == changelog.FormPatch && builds && isString:
 		length, err := changelog.PatchedLength(v.Bytes, len(at.Entry.Bytes()), changelog.MaxString)
 		if err != nil {
@@ -146,7 +146,7 @@ func (d *Dataset) repeatInPlace(at *store.Cursor, p *Put) (done bool, err error)
 }
 
 func (d *Dataset) replayPaced(members *collection.Collection, operations string) error {
-	return members.ReplayPaced(operations, d.Table.Budget().Brake)
+	return members.ReplayPaced(operations, d.Table.Budget().Throttle)
 }
 
 // Onto returns what an effect makes of an element outside a table. It fails unless it builds on that version.
@@ -168,7 +168,7 @@ func (p *Put) result(base *cache.Element, whole *string) (cache.Value, error) {
 		return p.replayed(base, (*collection.Collection).Replay)
 	case v.Form == changelog.FormPatch && base.Value.Form == cache.FormBytes:
 		return p.patched(base.Value.Bytes, whole)
-	case v.Form == changelog.FormLifetime && base.Attr != nil:
+	case v.Form == changelog.FormTTL && base.Attr != nil:
 		return base.Value, nil
 	case v.Form == changelog.FormCopy && p.Source == nil:
 		return cache.Value{}, ErrNoBase

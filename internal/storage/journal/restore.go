@@ -17,8 +17,8 @@ type Origin uint8
 
 // The origins.
 const (
-	Refill Origin = iota // an export of the primary, whose records replace what the log has made so far
-	Files                // a snapshot, and then the journal
+	FullSync Origin = iota // an export of the primary, whose records replace what the log has made so far
+	Files                  // a snapshot, and then the journal
 	// Damaged is Files after records have been lost. The change of a collection is kept although earlier members are
 	// missing, because the other keys of that transaction are kept too.
 	Damaged
@@ -28,7 +28,7 @@ const (
 // the first part of a collection has been evicted meanwhile.
 func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) error {
 	e := &c.Element
-	if from != Refill {
+	if from != FullSync {
 		d.Table.SetRestoring(true)
 	}
 	d.Table.Budget().Allocated(Garbage(&e.Value))
@@ -49,7 +49,7 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	p := Put{Change: *c}
 	if isEffect {
 		complete, err := d.Prepare(&p)
-		if !complete && from != Refill {
+		if !complete && from != FullSync {
 			return nil // if the journal has begun amid the parts, the snapshot has the value
 		}
 		if !complete {
@@ -81,7 +81,7 @@ func (d *Dataset) EndRestore() {
 }
 
 func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, now int64, from Origin) error {
-	if from != Refill && at.Live() && !e.Stamp.IsZero() && e.Stamp.Before(at.Entry.Stamp()) {
+	if from != FullSync && at.Live() && !e.Stamp.IsZero() && e.Stamp.Before(at.Entry.Stamp()) {
 		return nil // the journal may be unable to make that version again: see Copies
 	}
 	rec := store.Record{Element: *e, Shared: d.Shared}
@@ -91,7 +91,7 @@ func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, n
 			return err
 		}
 		rec.Value = members.Value()
-		if (kind == Refilled || (kind == Merged && from == Damaged)) && members.Len() == 0 {
+		if (kind == FullSyncDone || (kind == Merged && from == Damaged)) && members.Len() == 0 {
 			rec.State = cache.Tombstone
 		}
 	}
@@ -123,7 +123,7 @@ func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Eleme
 	case onto != nil && onto.Kind() == delta.Kind():
 	case kind == Merged && from != Damaged:
 		return nil, nil // the snapshot is later than the end of that collection
-	case kind == Refilled && from == Refill && onto == nil:
+	case kind == FullSyncDone && from == FullSync && onto == nil:
 		return nil, ErrNoBase
 	default:
 		onto = collection.Empty(delta.Kind())
@@ -134,13 +134,13 @@ func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Eleme
 func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin) (err error) {
 	e, base := &p.Element, p.Base()
 	if at.Absent() && !base.IsZero() {
-		d.Recall(at, e.Key, now)
+		d.Reload(at, e.Key, now)
 	}
 	var held cache.Stamp
 	if !at.Absent() {
 		held = at.Entry.Stamp()
 	}
-	if from != Refill && e.Stamp.Before(held) {
+	if from != FullSync && e.Stamp.Before(held) {
 		return nil
 	}
 	lacks := !base.IsZero() && (held != base || !at.Live())
@@ -152,13 +152,13 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 	switch {
 	case err == nil, err != ErrNoBase && from != Damaged:
 		return err
-	case from != Refill && held == e.Stamp: // the snapshot has its result
+	case from != FullSync && held == e.Stamp: // the snapshot has its result
 		return nil
 	case from == Files && lacks && !held.IsZero() && held.Before(base): // records are missing
 		return err
 	}
 	at.Drop() // in files the key is gone later
-	if from == Refill {
+	if from == FullSync {
 		return err
 	}
 	return nil

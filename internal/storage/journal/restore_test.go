@@ -53,7 +53,7 @@ func TestRestoreOfEffects(t *testing.T) {
 		"a record is missing":                   {Files, "ac", "a", ErrNoBase},
 		"that record is known to be lost":       {Damaged, "acd", "acd", nil},
 		"the first record is known to be lost":  {Damaged, "bc", "bc", nil},
-		"a refill whose first part was evicted": {Refill, "b", "", ErrNoBase},
+		"a refill whose first part was evicted": {FullSync, "b", "", ErrNoBase},
 	} {
 		d := newDataset()
 		var err error
@@ -82,7 +82,7 @@ func TestRestoreOfParts(t *testing.T) {
 	long := cache.Element{Key: "k", Stamp: cache.StampAt(now, 1), Value: cache.Value{Bytes: strings.Repeat("v", 2*changelog.PartSize+1)}}
 	var parts changes
 	AppendElement(&parts, long, true, NoFlush)
-	for _, from := range []Origin{Files, Refill} {
+	for _, from := range []Origin{Files, FullSync} {
 		for first := range parts {
 			d := newDataset()
 			var err error
@@ -91,7 +91,7 @@ func TestRestoreOfParts(t *testing.T) {
 			}
 			rec, _ := d.Table.Lookup("k")
 			complete, refused := rec.Value.Bytes == long.Value.Bytes, errors.Is(err, changelog.ErrPart)
-			if len(parts) != 3 || complete != (first == 0) || refused != (first > 0 && from == Refill) {
+			if len(parts) != 3 || complete != (first == 0) || refused != (first > 0 && from == FullSync) {
 				t.Errorf("origin %d, from part %d of %d: %d bytes, error %v", from, first, len(parts), len(rec.Value.Bytes), err)
 			}
 		}

@@ -42,11 +42,11 @@ func (l *Limiter) LacksRoom() bool {
 
 // CheckOrdered is check for a write to an ordered region.
 func (l *Limiter) CheckOrdered(role store.Role) error {
-	if role == store.Follower && l.LacksRoom() {
+	if role == store.Replica && l.LacksRoom() {
 		l.Refusals.Add(1)
 		return cache.ErrMemory
 	}
-	if role == store.Follower && (!l.Budget.OverCeiling(true) || l.Budget.CanStore(0)) {
+	if role == store.Replica && (!l.Budget.OverCeiling(true) || l.Budget.CanStore(0)) {
 		return nil // the primary checks it, and its evictions take this copy below that ceiling
 	}
 	if err := l.Check(false); err != nil {

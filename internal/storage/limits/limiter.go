@@ -39,15 +39,15 @@ type Limiter struct {
 	Light  bool          // the host is a light one
 	Poke   chan struct{} // has room for one: a report has changed
 
-	Limit     atomic.Int64                 // 0 is none
-	FullPeer  atomic.Pointer[string]       // the peer for which writes are refused, or nil
-	Smallest  atomic.Pointer[SmallestCopy] // never nil
-	Peers     atomic.Uint32                // the highest store.Pressure of a peer
-	Shortfall atomic.Pointer[Shortfall]    // nil unless the limit is too low for this follower's copy
-	Overhead  atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
-	Refusals  atomic.Uint64
-	Reviewed  atomic.Uint64 // refusals, at the last exchange of reports
-	RefusedAt atomic.Int64  // when (ms) this node or a peer last had nothing to evict
+	Limit      atomic.Int64                 // 0 is none
+	FullPeer   atomic.Pointer[string]       // the peer for which writes are refused, or nil
+	Smallest   atomic.Pointer[SmallestCopy] // never nil
+	Peers      atomic.Uint32                // the highest store.Pressure of a peer
+	Shortfall  atomic.Pointer[Shortfall]    // nil unless the limit is too low for this follower's copy
+	Overhead   atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
+	Refusals   atomic.Uint64
+	Reconciled atomic.Uint64 // refusals, at the last exchange of reports
+	RefusedAt  atomic.Int64  // when (ms) this node or a peer last had nothing to evict
 
 	AllBacked atomic.Bool // each host evicts from all ordered regions by itself
 

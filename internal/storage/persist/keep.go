@@ -83,8 +83,8 @@ func (w *writer) chain() (Chain, error) {
 	return c, nil
 }
 
-// Refilling reports whether the records of ordered regions do not count at present.
-func (s *Store) Refilling() bool { return s.queue.stage() != notRefilling }
+// InFullSync reports whether the records of ordered regions do not count at present.
+func (s *Store) InFullSync() bool { return s.queue.stage() != noFullSync }
 
 // IsDataFile reports whether a name is that of a snapshot, a log or a tail.
 func IsDataFile(name string) bool { return dataFile.MatchString(name) }

@@ -22,7 +22,7 @@ func (s *Store) Mark(mark []byte) {
 		q.latest.mark = string(mark)
 	}
 	q.latest.after = false
-	if q.refill.mutes() {
+	if q.fullSync.mutes() {
 		return
 	}
 	q.end.marking = q.latest

@@ -99,7 +99,7 @@ func TestStalledDiskDelaysWriteOutOnce(t *testing.T) {
 		synctest.Wait()
 		g.tailDelay.Store(int64(time.Second))
 		g.write(0)
-		g.expectWriteOut(tailPatience)
+		g.expectWriteOut(tailTimeout)
 		for i := range 200 {
 			if i == 50 {
 				g.tailDelay.Store(0)
@@ -124,14 +124,14 @@ func TestStalledDiskKeepsOnlyTheFirstCaller(t *testing.T) {
 		began := time.Now()
 		var first sync.WaitGroup
 		first.Go(g.WriteOutHere)
-		time.Sleep(tailPatience / 2)
+		time.Sleep(tailTimeout / 2)
 		for range 2 {
 			g.write(0)
 			g.WriteOutHere()
 		}
 		others := time.Since(began)
 		first.Wait()
-		if others != tailPatience || time.Since(began) < time.Second {
+		if others != tailTimeout || time.Since(began) < time.Second {
 			t.Errorf("the first caller returned after %v, and the others after %v", time.Since(began), others)
 		}
 		g.tailDelay.Store(0)
@@ -176,9 +176,9 @@ func TestMarkOutlastsSnapshotsAndRestarts(t *testing.T) {
 	})
 }
 
-// refill replaces the data by that of a later history.
-func (g *rig) refill() {
-	g.BeginRefill()
+// fullSync replaces the data by that of a later history.
+func (g *rig) fullSync() {
+	g.BeginFullSync()
 	g.mu.Lock()
 	clear(g.data)
 	g.last += 100
@@ -188,20 +188,20 @@ func (g *rig) refill() {
 	}
 }
 
-func TestRefillReplacesTheFilesAtOnce(t *testing.T) {
+func TestFullSyncReplacesTheFilesAtOnce(t *testing.T) {
 	for wait := time.Duration(0); wait < 400*time.Millisecond; wait += 25 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			g := open(t, memfs.New())
 			defer func() { g.abandon() }()
 			g.write(0)
 			g.Compact()
-			g.refill()
-			g.refill()
+			g.fullSync()
+			g.fullSync()
 			want := 1
 			if wait > 0 {
 				ctx, cancel := context.WithTimeout(t.Context(), wait)
 				defer cancel()
-				err := g.EndRefill(ctx)
+				err := g.EndFullSync(ctx)
 				if err == nil || wait > 300*time.Millisecond {
 					want = g.last + 1
 				}
@@ -220,11 +220,11 @@ func TestRefillReplacesTheFilesAtOnce(t *testing.T) {
 	}
 }
 
-func TestCloseDuringRefillKeepsTheOldCopy(t *testing.T) {
+func TestCloseDuringFullSyncKeepsTheOldCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())
 		g.write(0)
-		g.refill()
+		g.fullSync()
 		g.Compact()
 		g.close()
 		g = open(t, g.disk)
@@ -287,7 +287,7 @@ func TestLargeTransactionsAreWrittenOut(t *testing.T) {
 		if _, dropped := g.queue.oldest(); dropped {
 			t.Error("the queue has overflowed")
 		}
-		if waited := time.Since(began); waited == tailPatience {
+		if waited := time.Since(began); waited == tailTimeout {
 			t.Error("WriteOut has given up on a disk that works")
 		}
 		g.abandon()

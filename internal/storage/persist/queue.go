@@ -24,8 +24,8 @@ const (
 	recordRoom = 160
 	// earlyWrite is the size from which a block is written before its time.
 	earlyWrite = 4 << 20
-	// transactionPatience is how long a block waits for the end of a transaction.
-	transactionPatience = 50 * time.Millisecond
+	// transactionTimeout is how long a block waits for the end of a transaction.
+	transactionTimeout = 50 * time.Millisecond
 )
 
 // A batch is records in chunks.
@@ -64,10 +64,10 @@ type queue struct {
 	progress  chan struct{} // closed by anchor; nil unless Sync waits
 	atEnd     batch         // what was queued at the boundary that take waits for
 
-	latest  marking // of the regions; that of end stays behind during a refill
-	refill  refillStage
-	saved   chan struct{} // closed when the refill is on disk; nil without one
-	barrier uint64        // events that must be synced before the next log begins
+	latest   marking // of the regions; that of end stays behind during a refill
+	fullSync fullSyncStage
+	saved    chan struct{} // closed when the refill is on disk; nil without one
+	barrier  uint64        // events that must be synced before the next log begins
 }
 
 func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
@@ -77,11 +77,11 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 	defer q.mu.Unlock()
 	if j.changes != nil && q.end.stream != 0 {
 		q.latest.after = q.latest.after || j.changes(kind)
-		if q.refill.mutes() {
+		if q.fullSync.mutes() {
 			return
 		}
 		q.end.after = q.latest.after
-		if q.refill == saving {
+		if q.fullSync == saving {
 			kind |= provisionalKind
 		}
 	}
@@ -263,12 +263,12 @@ func (q *queue) take() (b batch, all bool) {
 	ended := make(chan struct{})
 	q.ended = ended
 	q.mu.Unlock()
-	patience := time.NewTimer(transactionPatience)
+	maxWait := time.NewTimer(transactionTimeout)
 	select {
 	case <-ended:
-	case <-patience.C:
+	case <-maxWait.C:
 	}
-	patience.Stop()
+	maxWait.Stop()
 	q.mu.Lock()
 	if q.ended == nil {
 		b, q.atEnd = q.atEnd, batch{}

@@ -11,41 +11,41 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A refillStage says where the records of ordered regions go. Those of other regions always go to the log.
-type refillStage uint8
+// A fullSyncStage says where the records of ordered regions go. Those of other regions always go to the log.
+type fullSyncStage uint8
 
 const (
-	notRefilling refillStage = iota // to the log
-	refilling                       // nowhere, and no snapshot can be taken
-	refilled                        // nowhere, until the writer has begun the next log
-	saving                          // to that log as provisional ones, while its snapshot is written
+	noFullSync   fullSyncStage = iota // to the log
+	inFullSync                        // nowhere, and no snapshot can be taken
+	fullSyncDone                      // nowhere, until the writer has begun the next log
+	saving                            // to that log as provisional ones, while its snapshot is written
 )
 
-func (r refillStage) mutes() bool { return r == refilling || r == refilled }
+func (r fullSyncStage) mutes() bool { return r == inFullSync || r == fullSyncDone }
 
 // provisionalKind is set in the kind of a record that counts only if its log has a snapshot of the same number.
 const provisionalKind = 0x80
 
-// refillPatience is how long EndRefill waits for a disk that finishes nothing.
-const refillPatience = 2 * MaxBehind
+// fullSyncTimeout is how long EndFullSync waits for a disk that finishes nothing.
+const fullSyncTimeout = 2 * MaxBehind
 
-// BeginRefill precedes the clearing of the ordered regions. The files keep their present content and mark until
-// EndRefill has replaced both. It may be repeated, is not called within their transactions, and does not wait.
-func (s *Store) BeginRefill() {
+// BeginFullSync precedes the clearing of the ordered regions. The files keep their present content and mark until
+// EndFullSync has replaced both. It may be repeated, is not called within their transactions, and does not wait.
+func (s *Store) BeginFullSync() {
 	q := &s.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.refill == notRefilling {
+	if q.fullSync == noFullSync {
 		q.saved = make(chan struct{})
 	}
-	q.refill, q.latest, q.barrier = refilling, marking{}, q.end.events
+	q.fullSync, q.latest, q.barrier = inFullSync, marking{}, q.end.events
 	q.effects.Store(true) // the next log has to take them
 }
 
-// EndRefill returns when the files have what the ordered regions hold now; these may change meanwhile. After an
+// EndFullSync returns when the files have what the ordered regions hold now; these may change meanwhile. After an
 // error, which a failing or stalled disk causes early, the Store keeps trying. It does nothing if ctx has ended before.
-func (s *Store) EndRefill(ctx context.Context) error {
-	saved := s.queue.endRefill(ctx)
+func (s *Store) EndFullSync(ctx context.Context) error {
+	saved := s.queue.endFullSync(ctx)
 	if saved == nil {
 		return ctx.Err()
 	}
@@ -53,7 +53,7 @@ func (s *Store) EndRefill(ctx context.Context) error {
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	progress, progressAt := s.progress.Load(), time.Now()
-	for time.Since(progressAt) < refillPatience {
+	for time.Since(progressAt) < fullSyncTimeout {
 		if err := s.lastFailure(); err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (s *Store) EndRefill(ctx context.Context) error {
 			progress, progressAt = now, time.Now()
 		}
 	}
-	return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, refillPatience)
+	return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, fullSyncTimeout)
 }
 
 func (s *Store) lastFailure() error {
@@ -79,39 +79,39 @@ func (s *Store) lastFailure() error {
 	return cmp.Or(s.failure, s.bloated)
 }
 
-func (q *queue) endRefill(ctx context.Context) (saved <-chan struct{}) {
+func (q *queue) endFullSync(ctx context.Context) (saved <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if ctx.Err() != nil { // the next refill may have begun
 		return nil
 	}
-	if q.refill == refilling {
-		q.refill = refilled
+	if q.fullSync == inFullSync {
+		q.fullSync = fullSyncDone
 	}
 	return q.saved
 }
 
-func (q *queue) stage() refillStage {
+func (q *queue) stage() fullSyncStage {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.refill
+	return q.fullSync
 }
 
 // maySnapshot reports whether the regions are whole, and the log has all records that must stay out of the next one.
-func (q *queue) maySnapshot() (stage refillStage, ok bool) {
+func (q *queue) maySnapshot() (stage fullSyncStage, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.refill, q.refill != refilling && (q.synced.events >= q.barrier || !q.accepting)
+	return q.fullSync, q.fullSync != inFullSync && (q.synced.events >= q.barrier || !q.accepting)
 }
 
 // beginSaving follows the creation of the log for a refill's snapshot.
 func (q *queue) beginSaving() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.refill != refilled {
+	if q.fullSync != fullSyncDone {
 		return
 	}
-	q.refill, q.end.marking, q.end.provisional = saving, q.latest, true
+	q.fullSync, q.end.marking, q.end.provisional = saving, q.latest, true
 	q.end.events++
 }
 
@@ -119,17 +119,17 @@ func (q *queue) beginSaving() {
 func (q *queue) endSaving() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.refill != saving {
+	if q.fullSync != saving {
 		return
 	}
 	q.end.events++
-	q.refill, q.end.provisional, q.barrier = notRefilling, false, q.end.events
+	q.fullSync, q.end.provisional, q.barrier = noFullSync, false, q.end.events
 	close(q.saved)
 	q.saved = nil
 }
 
-// noticeRefill gives up a snapshot that may have read regions while they were refilled.
-func (w *writer) noticeRefill() {
+// noticeFullSync gives up a snapshot that may have read regions while they were refilled.
+func (w *writer) noticeFullSync() {
 	if w.queue.stage().mutes() {
 		w.abortSnapshot()
 	}

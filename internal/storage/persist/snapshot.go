@@ -113,7 +113,7 @@ type compaction struct {
 }
 
 func (w *writer) needsSnapshot() bool {
-	return w.orphaned || w.requested || w.compact.Load() || w.queue.stage() > refilling
+	return w.orphaned || w.requested || w.compact.Load() || w.queue.stage() > inFullSync
 }
 
 func (w *writer) isSnapshotDue() bool {
@@ -136,13 +136,13 @@ func (w *writer) isSnapshotDue() bool {
 
 func (w *writer) beginSnapshot() {
 	stage, ok := w.queue.maySnapshot()
-	if w.log == nil && stage == refilled {
+	if w.log == nil && stage == fullSyncDone {
 		w.queue.drop() // it may have records of the old copy, and there is no log for them
 	} else if !ok || w.pending != nil {
 		return
 	}
 	fresh := w.log == nil
-	if fresh || !w.rotated || stage == refilled {
+	if fresh || !w.rotated || stage == fullSyncDone {
 		if err := w.rotate(); err != nil {
 			w.snapshotFailed(err)
 			return
@@ -152,7 +152,7 @@ func (w *writer) beginSnapshot() {
 	if fresh {
 		w.queue.accept()
 	}
-	if stage == refilled {
+	if stage == fullSyncDone {
 		w.queue.beginSaving()
 	}
 	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), firstVersion, 0)

@@ -141,13 +141,13 @@ func (s *Store) Start() {
 	go s.writer.run()
 }
 
-// closePatience is how long Close waits for a disk that finishes nothing.
-const closePatience = 30 * time.Second
+// closeTimeout is how long Close waits for a disk that finishes nothing.
+const closeTimeout = 30 * time.Second
 
 // Close writes what is left. After an error the files have an earlier state.
 func (s *Store) Close() error {
 	close(s.stop)
-	tick := time.NewTicker(closePatience)
+	tick := time.NewTicker(closeTimeout)
 	defer tick.Stop()
 	for {
 		before := s.progress.Load()
@@ -157,7 +157,7 @@ func (s *Store) Close() error {
 		case <-tick.C:
 		}
 		if s.progress.Load() == before { // nothing interrupts a system call
-			return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, closePatience)
+			return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, closeTimeout)
 		}
 	}
 }

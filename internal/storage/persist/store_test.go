@@ -98,7 +98,7 @@ func numberOf(value string) int {
 func (g *rig) notes() map[string]string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.queue.stage() != notRefilling {
+	if g.queue.stage() != noFullSync {
 		return nil
 	}
 	return map[string]string{"last": strconv.Itoa(g.last)}
@@ -254,9 +254,9 @@ func (g *rig) play(random *rand.Rand) (promised int) {
 		case 10, 11, 12, 13, 14, 15, 16, 17:
 			g.WriteOut()
 		case 18, 19:
-			g.refill()
+			g.fullSync()
 			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(1+random.IntN(500))*time.Millisecond)
-			err := g.EndRefill(ctx)
+			err := g.EndFullSync(ctx)
 			cancel()
 			if err == nil {
 				promised = g.last
@@ -266,7 +266,7 @@ func (g *rig) play(random *rand.Rand) (promised int) {
 			g.disk.SetDelay(0)
 		}
 	}
-	healthy := g.Status().Problem == "" && g.queue.stage() == notRefilling
+	healthy := g.Status().Problem == "" && g.queue.stage() == noFullSync
 	for n, at := range answered {
 		if healthy && time.Since(at) > MaxBehind {
 			promised = max(promised, n)

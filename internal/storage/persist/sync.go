@@ -37,7 +37,7 @@ func (s *Store) Sync(ctx context.Context) error {
 func (q *queue) awaitSynced(events uint64) (progress <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.anchored && q.refill == notRefilling && q.synced.events >= max(events, q.barrier) {
+	if q.anchored && q.fullSync == noFullSync && q.synced.events >= max(events, q.barrier) {
 		return nil
 	}
 	if q.progress == nil {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// tailPatience is how long WriteOut waits for one write, or for each megabyte of a long one.
-	tailPatience = 250 * time.Millisecond
+	// tailTimeout is how long WriteOut waits for one write, or for each megabyte of a long one.
+	tailTimeout = 250 * time.Millisecond
 	// tailProbation is how long WriteOut does not wait for a disk that has stalled twice within that time.
 	tailProbation = 10 * time.Second
 	// tailSwitch is the size from which the other file is used, as soon as the log has all that it holds.
@@ -118,7 +118,7 @@ func (t *tail) setAlarm() {
 		return
 	}
 	t.alarmed = true
-	wait := tailPatience
+	wait := tailTimeout
 	if t.inRound() {
 		wait = time.Until(t.deadline)
 	}
@@ -134,13 +134,13 @@ func (t *tail) noteStride() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.isOverdue() {
-		t.deadline = time.Now().Add(tailPatience)
+		t.deadline = time.Now().Add(tailTimeout)
 	}
 }
 
 // round is called under mu, and releases that while it uses the files.
 func (t *tail) round(use func() (events uint64)) {
-	t.deadline = time.Now().Add(tailPatience)
+	t.deadline = time.Now().Add(tailTimeout)
 	before := t.written.events
 	t.mu.Unlock()
 	events := use()

@@ -70,7 +70,7 @@ func (w *writer) run() {
 func (w *writer) step() {
 	w.noticeOverflow()
 	all := w.writeAndKeep(false)
-	w.noticeRefill()
+	w.noticeFullSync()
 	if all && w.complete != nil {
 		w.commit()
 	}
@@ -240,7 +240,7 @@ func (w *writer) report() {
 // finish writes what is left when the regions have stopped changing.
 func (w *writer) finish() error {
 	w.noticeOverflow()
-	w.noticeRefill()
+	w.noticeFullSync()
 	if !w.needsSnapshot() {
 		w.abortSnapshot()
 	}
@@ -252,7 +252,7 @@ func (w *writer) finish() error {
 		w.endSnapshot(<-w.finished)
 	}
 	all := w.writeAndKeep(true)
-	w.noticeRefill()
+	w.noticeFullSync()
 	if all && w.complete != nil {
 		w.commit()
 	}
@@ -260,7 +260,7 @@ func (w *writer) finish() error {
 	if w.log != nil {
 		w.log.Close()
 	}
-	if all && !w.orphaned && w.queue.stage() <= refilling {
+	if all && !w.orphaned && w.queue.stage() <= inFullSync {
 		return nil
 	}
 	w.mu.Lock()

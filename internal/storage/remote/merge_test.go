@@ -104,7 +104,7 @@ func TestResolve(t *testing.T) {
 }
 
 // EXPIRE is written with the stamp of a version that has been joined meanwhile.
-func TestJoinTakesLaterLifetime(t *testing.T) {
+func TestJoinTakesLaterTTL(t *testing.T) {
 	own := edited(cache.Element{}, 3, 2, "b")
 	joined := stored(edited(cache.Element{}, 1, 1, "a"), own)
 	attr := cache.DefaultAttributes
@@ -116,7 +116,7 @@ func TestJoinTakesLaterLifetime(t *testing.T) {
 }
 
 // Within a millisecond a node creates a set, reads its join with the removal before it, and gives that a lifetime.
-func TestOwnLifetimeWinsWithinAMillisecond(t *testing.T) {
+func TestOwnTTLWinsWithinAMillisecond(t *testing.T) {
 	end, created := deleted(1, 1), edited(cache.Element{}, 1, 2, "a")
 	own := stored(end, created)
 	attr := cache.DefaultAttributes

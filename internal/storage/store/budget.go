@@ -19,19 +19,19 @@ import (
 //	ceilings           peers' writes are refused (OverCeiling)
 type Budget struct {
 	// Every write reads these, and few change them.
-	limit      atomic.Int64          // 0 is none
-	grain      atomic.Int64          // by how much a shard's weight may change before it is added to used
-	sendsReads atomic.Bool           // see SendReads
-	over       atomic.Bool           // used exceeds the limit; only a hint
-	stuck      atomic.Bool           // the last attempt to evict found no victim
-	copyStuck  atomic.Bool           // nor did that for copyRoom
-	lowered    atomic.Int64          // what remained above a limit when that was set; the ceilings count from it
-	copyRoom   atomic.Int64          // see SetCopyRoom
-	backlog    atomic.Pointer[Image] // see relieveImage
-	pins       atomic.Int32          // see Pin
-	paced      atomic.Bool           // like sendsReads, but also while the files are read
-	heap       Heap                  // may be nil
-	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
+	limit      atomic.Int64             // 0 is none
+	grain      atomic.Int64             // by how much a shard's weight may change before it is added to used
+	sendsReads atomic.Bool              // see SendReads
+	over       atomic.Bool              // used exceeds the limit; only a hint
+	stuck      atomic.Bool              // the last attempt to evict found no victim
+	copyStuck  atomic.Bool              // nor did that for copyRoom
+	lowered    atomic.Int64             // what remained above a limit when that was set; the ceilings count from it
+	copyRoom   atomic.Int64             // see SetCopyRoom
+	backlog    atomic.Pointer[Snapshot] // see throttleForSnapshot
+	pins       atomic.Int32             // see Pin
+	paced      atomic.Bool              // like sendsReads, but also while the files are read
+	heap       Heap                     // may be nil
+	tolerance  atomic.Int64             // what is allowed above the limit; see reconcileTolerance
 	_          [64]byte
 	used       atomic.Int64
 	stored     atomic.Int64 // see Stored
@@ -88,7 +88,7 @@ func (b *Budget) SetLimit(limit int64) {
 	if limit <= 0 {
 		b.limit.Store(0)
 		b.setGrain(0)
-		b.Review()
+		b.Reconcile()
 		return
 	}
 	b.setGrain(limit)
@@ -102,7 +102,7 @@ func (b *Budget) SetLimit(limit int64) {
 	}
 	b.lowered.Store(b.used.Load())
 	b.limit.Store(limit)
-	b.Review()
+	b.Reconcile()
 }
 
 // Add counts memory, or with a negative number releases it.
@@ -176,15 +176,15 @@ func (b *Budget) afterWrite() {
 	}
 }
 
-// Review corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
-func (b *Budget) Review() {
+// Reconcile corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
+func (b *Budget) Reconcile() {
 	if b.limit.Load() > 0 || b.copyRoom.Load() > 0 {
 		b.reweigh()
 	}
 	for _, t := range *b.tables.Load() {
 		t.Admit() // its rule may have changed
 	}
-	b.reviewTolerance()
+	b.reconcileTolerance()
 	b.spares.drop()
 	fits := b.evictAll()
 	if fits {
@@ -230,8 +230,8 @@ func (b *Budget) evict() (fits bool) {
 	b.over.Store(false) // first, so that no concurrent Add is missed
 	fits = true
 	if b.exceeded(0) {
-		b.reviewTolerance()
-		b.expireFollowers(b.now())
+		b.reconcileTolerance()
+		b.expireReplicas(b.now())
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForCopy()

@@ -17,7 +17,7 @@ func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) >
 // sparse together, and memory is full then. It needs the write lock, and does nothing during an image, or a pass
 // that has paused, which would miss entries.
 func (s *shard) compact() {
-	if s.passes.Load() > 0 || len(s.images) > 0 {
+	if s.passes.Load() > 0 || len(s.snapshots) > 0 {
 		return
 	}
 	slices.Sort(s.free)

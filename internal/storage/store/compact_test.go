@@ -28,7 +28,7 @@ func TestLargeElementsTakeThePlaceOfSlots(t *testing.T) {
 	for round := range 4 {
 		g.pass(time.Second)
 		g.putMany(fmt.Sprint("large", round, ":"), 300, 8000, forAnHour)
-		b.Review()
+		b.Reconcile()
 	}
 	g.Check()
 	if jobs, slots := g.holds("job"), g.slots(); jobs != 100 || slots > g.Len()+MaxShards*minSparse {

@@ -16,7 +16,7 @@ func (t *Table) Evict() {
 		t.evictToBounds()
 	}
 	t.budget.afterWrite()
-	t.budget.relieveImage()
+	t.budget.throttleForSnapshot()
 	t.budget.paceWrite()
 }
 

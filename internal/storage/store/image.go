@@ -9,13 +9,13 @@ import (
 	"lateral/cache"
 )
 
-// An Image copies what a table held at one moment to a Sink, while the table is written. A write of an
+// An Snapshot copies what a table held at one moment to a Sink, while the table is written. A write of an
 // entry that has not been copied yet first queues its old version. So an image takes one bit for each
 // key, and keeps no value alive for long.
-type Image struct {
+type Snapshot struct {
 	table      *Table
 	tombstones bool
-	parts      []*imagePart // by shard
+	parts      []*snapshotPart // by shard
 
 	copying sync.Mutex // guards sink and err; taken before a shard's lock
 	sink    Sink       // nil after the end
@@ -34,49 +34,49 @@ type Sink interface {
 	Flush() error
 }
 
-// An imagePart is the slots of a shard at the moment of an image. The shard's lock guards it.
-type imagePart struct {
-	image  *Image
-	chunks []*chunk // they outlast shard.clear
-	copied []uint64 // a bit for each slot
+// An snapshotPart is the slots of a shard at the moment of an image. The shard's lock guards it.
+type snapshotPart struct {
+	snapshot *Snapshot
+	chunks   []*chunk // they outlast shard.clear
+	copied   []uint64 // a bit for each slot
 }
 
 const (
-	// imageStep is for how many slots at a time an image locks a shard. It divides chunkSize.
-	imageStep = chunkSize / 5
+	// snapshotStep is for how many slots at a time an image locks a shard. It divides chunkSize.
+	snapshotStep = chunkSize / 5
 	// backlogPart is the part of the limit beyond which writers empty the queue of an image themselves.
 	backlogPart = 128
 	// queuedWeight is that of an element in the queue, without key and value.
 	queuedWeight = 256
 )
 
-// NewImage returns an image, which may include the tombstones. Close must follow.
-func (t *Table) NewImage(to Sink, tombstones bool) *Image {
-	return &Image{table: t, sink: to, tombstones: tombstones}
+// NewSnapshot returns an image, which may include the tombstones. Close must follow.
+func (t *Table) NewSnapshot(to Sink, tombstones bool) *Snapshot {
+	return &Snapshot{table: t, sink: to, tombstones: tombstones}
 }
 
 // Take chooses the moment, and calls also, while no writer changes the table.
-func (m *Image) Take(also func()) {
+func (m *Snapshot) Take(also func()) {
 	t := m.table
 	t.lockAll()
 	defer t.unlockAll()
 	for i := range t.shards {
 		s := &t.shards[i]
-		p := &imagePart{image: m, chunks: slices.Clone(s.chunks), copied: make([]uint64, len(s.chunks)*chunkSize/64+1)}
-		m.parts, s.images = append(m.parts, p), append(s.images, p)
+		p := &snapshotPart{snapshot: m, chunks: slices.Clone(s.chunks), copied: make([]uint64, len(s.chunks)*chunkSize/64+1)}
+		m.parts, s.snapshots = append(m.parts, p), append(s.snapshots, p)
 	}
 	also()
 }
 
 // claim returns the entry of a slot if the image still needs it, and marks it as copied.
-func (p *imagePart) claim(slot uint32) *Entry {
+func (p *snapshotPart) claim(slot uint32) *Entry {
 	bit := uint64(1) << (slot % 64)
 	if int(slot/chunkSize) >= len(p.chunks) || p.copied[slot/64]&bit != 0 {
 		return nil
 	}
 	p.copied[slot/64] |= bit
 	e := &p.chunks[slot/chunkSize].entries[slot%chunkSize]
-	if !e.hasVersion() || (!e.HasValue() && !p.image.tombstones) {
+	if !e.hasVersion() || (!e.HasValue() && !p.snapshot.tombstones) {
 		return nil
 	}
 	return e
@@ -84,23 +84,23 @@ func (p *imagePart) claim(slot uint32) *Entry {
 
 // beforeChange precedes every change of what a slot holds.
 func (s *shard) beforeChange(slot uint32) {
-	for _, p := range s.images {
+	for _, p := range s.snapshots {
 		p.preserve(slot)
 	}
 }
 
-func (p *imagePart) preserve(slot uint32) {
+func (p *snapshotPart) preserve(slot uint32) {
 	e := p.claim(slot)
 	if e == nil {
 		return
 	}
-	queued, b := p.image.enqueue(e), p.image.table.budget
+	queued, b := p.snapshot.enqueue(e), p.snapshot.table.budget
 	if b.Limited() && queued > b.limit.Load()/backlogPart+b.Unused()/8 {
-		b.backlog.Store(p.image)
+		b.backlog.Store(p.snapshot)
 	}
 }
 
-func (m *Image) enqueue(e *Entry) (queued int64) {
+func (m *Snapshot) enqueue(e *Entry) (queued int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.queue = append(m.queue, e.Record().Element)
@@ -108,8 +108,8 @@ func (m *Image) enqueue(e *Entry) (queued int64) {
 	return m.queued
 }
 
-// relieveImage keeps writers that are faster than an image from filling the memory with old versions.
-func (b *Budget) relieveImage() {
+// throttleForSnapshot keeps writers that are faster than an image from filling the memory with old versions.
+func (b *Budget) throttleForSnapshot() {
 	if m := b.backlog.Load(); m != nil {
 		b.backlog.Store(nil)
 		m.copying.Lock()
@@ -119,7 +119,7 @@ func (b *Budget) relieveImage() {
 }
 
 // flushQueue needs copying.
-func (m *Image) flushQueue() {
+func (m *Snapshot) flushQueue() {
 	m.mu.Lock()
 	queue := m.queue
 	m.queue, m.queued = nil, 0
@@ -136,10 +136,10 @@ func (m *Image) flushQueue() {
 }
 
 // Copy gives the sink all that it lacks, and closes the image.
-func (m *Image) Copy() error {
+func (m *Snapshot) Copy() error {
 	defer m.Close()
 	for i, p := range m.parts {
-		for from := uint32(0); int(from/chunkSize) < len(p.chunks); from += imageStep {
+		for from := uint32(0); int(from/chunkSize) < len(p.chunks); from += snapshotStep {
 			if err := m.copyStep(&m.table.shards[i], p, from); err != nil {
 				return err
 			}
@@ -148,13 +148,13 @@ func (m *Image) Copy() error {
 	return nil
 }
 
-func (m *Image) copyStep(s *shard, p *imagePart, from uint32) error {
+func (m *Snapshot) copyStep(s *shard, p *snapshotPart, from uint32) error {
 	m.copying.Lock()
 	defer m.copying.Unlock()
 	var lent cache.Element
 	var attr cache.Attributes
 	s.rlock()
-	for slot := from; slot < from+imageStep; slot++ {
+	for slot := from; slot < from+snapshotStep; slot++ {
 		s.prefetchAhead(slot)
 		switch e := p.claim(slot); {
 		case e == nil:
@@ -166,7 +166,7 @@ func (m *Image) copyStep(s *shard, p *imagePart, from uint32) error {
 			m.sink.Add(&lent)
 		}
 	}
-	if (from+imageStep)%chunkSize == 0 {
+	if (from+snapshotStep)%chunkSize == 0 {
 		p.chunks[from/chunkSize] = nil // the table may have been cleared
 	}
 	s.mu.RUnlock()
@@ -175,11 +175,11 @@ func (m *Image) copyStep(s *shard, p *imagePart, from uint32) error {
 }
 
 // Close ends the calls of the sink. It must not run during Copy.
-func (m *Image) Close() {
+func (m *Snapshot) Close() {
 	for i, p := range m.parts {
 		s := &m.table.shards[i]
 		s.lock()
-		s.images = slices.DeleteFunc(s.images, func(other *imagePart) bool { return other == p })
+		s.snapshots = slices.DeleteFunc(s.snapshots, func(other *snapshotPart) bool { return other == p })
 		s.unlock()
 	}
 	m.copying.Lock()

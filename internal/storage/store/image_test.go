@@ -27,7 +27,7 @@ func (s *mapSink) Flush() error {
 	return nil
 }
 
-func TestImageIsOfOneMoment(t *testing.T) {
+func TestSnapshotIsOfOneMoment(t *testing.T) {
 	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		g := open(t, Config{Policy: Policy(seed % 3), MaxObjects: -1, Shards: 2})
@@ -60,23 +60,23 @@ func TestImageIsOfOneMoment(t *testing.T) {
 				change()
 			}
 		}}
-		image, taken := g.NewImage(sink, false), maps.Clone(want)
-		image.Take(func() {})
-		if err := image.Copy(); err != nil || !maps.Equal(sink.values, taken) {
+		snapshot, taken := g.NewSnapshot(sink, false), maps.Clone(want)
+		snapshot.Take(func() {})
+		if err := snapshot.Copy(); err != nil || !maps.Equal(sink.values, taken) {
 			t.Fatalf("seed %d: the image of %d keys differs, with %d: %v", seed, len(taken), len(sink.values), err)
 		}
 	}
 }
 
-func TestWritersDoNotOutrunAnImage(t *testing.T) {
+func TestWritersDoNotOutrunASnapshot(t *testing.T) {
 	b := NewBudget(func() int64 { return base })
 	b.SetLimit(1 << 20)
 	g := open(t, Config{Policy: ByStamp, MaxObjects: -1, Budget: b})
 	g.putMany("k", 950, 1000, nil)
 	sink := &mapSink{map[string]string{}, func() {}}
-	image := g.NewImage(sink, false)
-	defer image.Close()
-	image.Take(func() {})
+	snapshot := g.NewSnapshot(sink, false)
+	defer snapshot.Close()
+	snapshot.Take(func() {})
 	g.putMany("k", 950, 999, nil)
 	if len(sink.values) < 930 || sink.values["k0"] != "="+strings.Repeat("v", 1000) {
 		t.Errorf("the sink has %d of 950 overwritten values", len(sink.values))

@@ -13,8 +13,8 @@ const (
 // A Heap keeps the process within its memory. Its methods may be called concurrently. Their waits are bounded, so they
 // may be called under the lock of a shard.
 type Heap interface {
-	// Brake waits while garbage is made faster than it is collected. The caller is about to allocate size bytes.
-	Brake(size int64, by Step)
+	// Throttle waits while garbage is made faster than it is collected. The caller is about to allocate size bytes.
+	Throttle(size int64, by Step)
 	// Fits reports whether the process may grow by size bytes. Before it says no, it frees what it can.
 	Fits(size int64) bool
 }
@@ -35,7 +35,7 @@ func (b *Budget) SetHeap(h Heap) { b.heap = h }
 // Prepare precedes a large allocation that cannot be refused, such as for a write that the primary has made.
 func (b *Budget) Prepare(size int) {
 	if size >= LeastWork && b.heap != nil {
-		b.heap.Brake(int64(size), LockedStep)
+		b.heap.Throttle(int64(size), LockedStep)
 	}
 }
 
@@ -49,8 +49,8 @@ func (b *Budget) Unpin() { b.pins.Add(-1) }
 // Pace follows a step of a pass, and calls the brake now and then. The caller has locked no shard.
 func (b *Budget) Pace() { b.pace(FreeStep, writeWeight) }
 
-// Brake follows a step of one long write, under the lock of its shard. It only waits for the collector.
-func (b *Budget) Brake() { b.pace(LockedStep, writeWeight) }
+// Throttle follows a step of one long write, under the lock of its shard. It only waits for the collector.
+func (b *Budget) Throttle() { b.pace(LockedStep, writeWeight) }
 
 // paceWrite is Pace for a write.
 func (b *Budget) paceWrite() {
@@ -69,7 +69,7 @@ func (b *Budget) pace(step Step, weight int64) {
 	unpaced := b.unpaced.Add(weight)
 	if unpaced >= paceEvery {
 		b.unpaced.Store(0)
-		b.heap.Brake(0, step)
+		b.heap.Throttle(0, step)
 	}
 }
 

@@ -10,10 +10,10 @@ type testHeap struct {
 	braked [PinnedStep + 1]int
 }
 
-func (h *testHeap) Brake(_ int64, by Step) { h.braked[by]++ }
-func (h *testHeap) Fits(size int64) bool   { return size <= h.room }
+func (h *testHeap) Throttle(_ int64, by Step) { h.braked[by]++ }
+func (h *testHeap) Fits(size int64) bool      { return size <= h.room }
 
-func TestBrakeIsCalledFromHalfOfTheLimit(t *testing.T) {
+func TestThrottleIsCalledFromHalfOfTheLimit(t *testing.T) {
 	b, heap := NewBudget(func() int64 { return base }), new(testHeap)
 	b.SetHeap(heap)
 	calls := heap.braked[:]
@@ -36,7 +36,7 @@ func TestBrakeIsCalledFromHalfOfTheLimit(t *testing.T) {
 	expect("the pass itself", b.Pace, 1, 0)
 	b.Unpin()
 	expect("after it", write, 1, 0)
-	expect("under the lock of a shard", b.Brake, 0, 0)
+	expect("under the lock of a shard", b.Throttle, 0, 0)
 	if braked := calls[LockedStep]; braked != 1 {
 		t.Errorf("the brake is called %d times", braked)
 	}

@@ -12,7 +12,7 @@ type Role uint8
 const (
 	Independent Role = iota // each copy for itself
 	Primary                 // this copy, for all
-	Follower                // another copy
+	Replica                 // another copy
 )
 
 // An Order is the one log that a table may be a copy of. Its methods may run under the lock of a shard.
@@ -42,7 +42,7 @@ func (t *Table) SetHasCopies(has bool) {
 // Decide calls remove, unless this copy may not remove elements for room or idleness now.
 func (t *Table) Decide(remove func()) (allowed bool) {
 	switch t.Role() {
-	case Follower:
+	case Replica:
 		return false
 	case Primary:
 		entered := t.order.Enter()
@@ -114,21 +114,21 @@ func (b *Budget) Room() int64 {
 // Tolerance returns by how much a Follower exceeds its limit while the Primary makes room.
 func Tolerance(limit int64) int64 { return limit / 8 }
 
-// reviewTolerance keeps a Follower of a full cache from emptying its other tables, and from refusing their writes.
-func (b *Budget) reviewTolerance() {
+// reconcileTolerance keeps a Follower of a full cache from emptying its other tables, and from refusing their writes.
+func (b *Budget) reconcileTolerance() {
 	var evictable int64
 	for _, t := range *b.tables.Load() {
-		if t.Role() == Follower {
+		if t.Role() == Replica {
 			evictable += t.evictableBytes()
 		}
 	}
 	b.tolerance.Store(min(evictable, Tolerance(b.limit.Load())))
 }
 
-// expireFollowers makes room by what the log has ended. The primary may have freed that long ago, and logs no expiry.
-func (b *Budget) expireFollowers(now int64) {
+// expireReplicas makes room by what the log has ended. The primary may have freed that long ago, and logs no expiry.
+func (b *Budget) expireReplicas(now int64) {
 	for _, t := range *b.tables.Load() {
-		for freed := t.Role() == Follower; freed && b.exceeded(0); {
+		for freed := t.Role() == Replica; freed && b.exceeded(0); {
 			before := t.Len()
 			for _, x := range t.candidates(nil, now, sampleSize) {
 				if x.order == 0 {

@@ -76,7 +76,7 @@ func (t *Table) evictByRule() {
 
 // evictSampled tries the coldest element of a sample, and reports whether there was one.
 func (t *Table) evictSampled() (found bool) {
-	if t.Role() == Follower {
+	if t.Role() == Replica {
 		return false
 	}
 	now := t.budget.now()

@@ -27,7 +27,7 @@ const chunkSize = 255
 // two heaps of them in the order of eviction. mu guards the entries and all fields that are not
 // atomic.
 type shard struct {
-	gate         sync.Mutex // see spin.go; taken before mu
+	entryLock    sync.Mutex // see spin.go; taken before mu
 	mu           sync.RWMutex
 	hits, misses atomic.Uint64 // in the cache line that the lock has made exclusive
 	tick         atomic.Uint64 // last access time handed out
@@ -55,8 +55,8 @@ type shard struct {
 
 	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
 
-	images []*imagePart // of the images that are being copied
-	newest uint64       // no entry has a stamp of a later time
+	snapshots []*snapshotPart // of the images that are being copied
+	newest    uint64          // no entry has a stamp of a later time
 
 	passes          atomic.Int32 // over the slots, that let go of the lock on their way
 	reports         useReports
@@ -267,7 +267,7 @@ func (s *shard) displacement(at, run uint32) uint32 {
 // clear empties the shard and gives its memory back.
 func (s *shard) clear() {
 	s.index, s.slotMask = nil, 0
-	s.chunks, s.images = nil, nil
+	s.chunks, s.snapshots = nil, nil
 	s.newest = 0
 	s.free, s.used = nil, 0
 	s.removals++

@@ -19,13 +19,13 @@ func (s *shard) rlock() {
 	if locked {
 		return
 	}
-	s.gate.Lock()
+	s.entryLock.Lock()
 	s.mu.RLock()
-	s.gate.Unlock()
+	s.entryLock.Unlock()
 }
 
 func (s *shard) lock() {
-	s.gate.Lock()
+	s.entryLock.Lock()
 	locked := s.mu.TryLock() || spin(s.mu.TryLock)
 	if !locked {
 		s.mu.Lock()
@@ -34,7 +34,7 @@ func (s *shard) lock() {
 
 func (s *shard) unlock() {
 	s.mu.Unlock()
-	s.gate.Unlock()
+	s.entryLock.Unlock()
 }
 
 // spin calls try until that has the lock, and reports whether it has.

@@ -66,9 +66,9 @@ func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verd
 // yield hands the write lock of a pass to waiting goroutines.
 func (s *shard) yield() {
 	s.mu.Unlock()
-	s.gate.Lock() // they hold it until they have had their turn
+	s.entryLock.Lock() // they hold it until they have had their turn
 	s.mu.Lock()
-	s.gate.Unlock()
+	s.entryLock.Unlock()
 }
 
 func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {

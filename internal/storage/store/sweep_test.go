@@ -32,7 +32,7 @@ func TestPassesLetWritersIn(t *testing.T) {
 				if visited > 1 {
 					return
 				}
-				s.gate.Lock() // for the writer, which is then the next in line
+				s.entryLock.Lock() // for the writer, which is then the next in line
 				writer.Go(func() {
 					s.mu.Lock()
 					writtenAfter = visited

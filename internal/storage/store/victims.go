@@ -352,7 +352,7 @@ func (t *Table) evictCandidate(now int64, x candidate) (gone, evicted bool) {
 		t.hooks.Expire(now, e.Key(), t.Hash(e.Key()), math.MaxInt)
 		return true, false
 	}
-	if t.Role() == Follower {
+	if t.Role() == Replica {
 		return false, false
 	}
 	if t.hooks.Chosen != nil && e.shared && e.Hidden() == nil {

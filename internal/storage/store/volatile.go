@@ -140,9 +140,9 @@ func (t *Table) displaces(size int, attr *cache.Attributes) bool {
 // Overflowed reports whether the region evicts elements without a lifetime that are held nowhere else.
 func (t *Table) Overflowed() bool { return t.overflowed.Load() }
 
-// ReviewOverflow ends an overflow if the region is half empty. Otherwise it joins that of a peer, so
+// ReconcileOverflow ends an overflow if the region is half empty. Otherwise it joins that of a peer, so
 // that the replicas evict in the same order.
-func (t *Table) ReviewOverflow(atPeer bool) {
+func (t *Table) ReconcileOverflow(atPeer bool) {
 	if !atPeer && !t.overflowed.Load() {
 		return
 	}

@@ -18,7 +18,7 @@ const LeastWork = 1 << 20
 type workRoom struct {
 	headroom atomic.Int64             // see SetHeadroom
 	peers    atomic.Pointer[PeerRoom] // nil if no other copy has a limit
-	claimed  atomic.Int64             // the sum of the claims that have not been released
+	reserved atomic.Int64             // the sum of the claims that have not been released
 }
 
 // PeerRoom is the memory of the other copies of the tables with an Order. A large write takes memory on each of them.
@@ -97,8 +97,8 @@ func (b *Budget) CanReceive(bytes int64) bool {
 	if b.heap == nil {
 		return bytes <= b.OwnWorkRoom()
 	}
-	b.heap.Brake(bytes, LockedStep)
-	return b.heap.Fits(bytes + b.work.claimed.Load())
+	b.heap.Throttle(bytes, LockedStep)
+	return b.heap.Fits(bytes + b.work.reserved.Load())
 }
 
 // Outgrown reports whether the data has grown so far beyond the limit that this host must not take any more of it.
@@ -106,10 +106,10 @@ func (b *Budget) Outgrown() bool {
 	return b.exceeded(0) && (b.OverCeiling(false) || !b.CanReceive(LeastWork))
 }
 
-// Claim reports whether the heap has room for bytes that a command is about to allocate, beside the claims of other
+// Reserve reports whether the heap has room for bytes that a command is about to allocate, beside the claims of other
 // commands. It may wait for the collector. Release must follow if it reports true.
-func (b *Budget) Claim(bytes int64) (granted bool) {
-	all := b.work.claimed.Add(bytes)
+func (b *Budget) Reserve(bytes int64) (granted bool) {
+	all := b.work.reserved.Add(bytes)
 	granted = b.heap == nil || b.heap.Fits(all)
 	if !granted {
 		b.Release(bytes)
@@ -118,7 +118,7 @@ func (b *Budget) Claim(bytes int64) (granted bool) {
 }
 
 // Release ends a Claim. Whatever the command has allocated and kept shows in the heap itself from then on.
-func (b *Budget) Release(bytes int64) { b.work.claimed.Add(-bytes) }
+func (b *Budget) Release(bytes int64) { b.work.reserved.Add(-bytes) }
 
 // Measured reports whether Claim goes by the size of the heap.
 func (b *Budget) Measured() bool { return b.heap != nil && b.Limited() }

@@ -37,7 +37,7 @@ func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
 	if !b.Admit() || before-b.Used() > 2*limitStep {
 		t.Errorf("one write has evicted %d bytes", before-b.Used())
 	}
-	b.Review()
+	b.Reconcile()
 	if b.Used() > limit {
 		t.Errorf("%d bytes are left above the limit", b.Used()-limit)
 	}
@@ -46,11 +46,11 @@ func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
 func TestClaimsAddUp(t *testing.T) {
 	b := NewBudget(func() int64 { return base })
 	b.SetHeap(&testHeap{room: 100})
-	if !b.Claim(60) || b.Claim(50) || !b.Claim(40) {
+	if !b.Reserve(60) || b.Reserve(50) || !b.Reserve(40) {
 		t.Error("the claims that fit together must be granted, and the other not")
 	}
 	b.Release(60)
-	if !b.Claim(50) {
+	if !b.Reserve(50) {
 		t.Error("a claim that was released still counts")
 	}
 }

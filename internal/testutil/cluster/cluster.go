@@ -185,8 +185,8 @@ func (c *Cluster) AwaitPrimary() int {
 	return 0
 }
 
-// Followers waits as AwaitPrimary does, and returns the other hosts.
-func (c *Cluster) Followers() []int {
+// Replicas waits as AwaitPrimary does, and returns the other hosts.
+func (c *Cluster) Replicas() []int {
 	c.T.Helper()
 	primary := c.AwaitPrimary()
 	return slices.DeleteFunc(c.Running(), func(host int) bool { return host == primary })

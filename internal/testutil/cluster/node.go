@@ -231,6 +231,6 @@ func (d Dedicated) Attach(b *store.Budget) {
 // freeMemory is the store.Heap of Dedicated.Free.
 type freeMemory func() int64
 
-func (freeMemory) Brake(int64, store.Step) {}
+func (freeMemory) Throttle(int64, store.Step) {}
 
 func (free freeMemory) Fits(size int64) bool { return size <= free() }

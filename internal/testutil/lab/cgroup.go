@@ -38,7 +38,7 @@ func Cgroup(t testing.TB) *os.File {
 	t.Cleanup(func() {
 		f.Close()
 		_ = os.WriteFile(dir+"/cgroup.kill", []byte("1"), 0)
-		Eventually(t, Patience, func() error { return unplant(dir) })
+		Eventually(t, MaxWait, func() error { return unplant(dir) })
 	})
 	return f
 }

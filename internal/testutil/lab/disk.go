@@ -113,7 +113,7 @@ func (d *Disk) checkMounted() error {
 // shutdown. No file of the disk may be open.
 func (d *Disk) Reboot() {
 	d.host.lab.t.Helper()
-	Eventually(d.host.lab.t, Patience, func() error { // a process that has ended may still be closing its files
+	Eventually(d.host.lab.t, MaxWait, func() error { // a process that has ended may still be closing its files
 		return d.host.space.doErr(func() error { return unix.Unmount(d.dir, 0) })
 	})
 	d.mount()

@@ -66,7 +66,7 @@ const normalMTU = 1500
 func (h *Host) settle() error {
 	var state string
 	var err error
-	for start := time.Now(); time.Since(start) < Patience; time.Sleep(time.Millisecond + time.Since(start)/10) {
+	for start := time.Now(); time.Since(start) < MaxWait; time.Sleep(time.Millisecond + time.Since(start)/10) {
 		var here, there bool
 		errThere := h.lab.bridge.doErr(func() (err error) {
 			there, state, err = linkState(h.port())
@@ -83,7 +83,7 @@ func (h *Host) settle() error {
 			return err
 		}
 	}
-	return fmt.Errorf("after %v %s", Patience, state)
+	return fmt.Errorf("after %v %s", MaxWait, state)
 }
 
 // linkState says whether an interface is set up, and what keeps it from

@@ -193,9 +193,9 @@ func (l *Lab) tool(name, pkg string) string {
 	return path
 }
 
-// Patience is the timeout for something that must happen. Only a failing test
+// MaxWait is the timeout for something that must happen. Only a failing test
 // waits that long, so it is far beyond any stall of a busy machine.
-const Patience = time.Minute
+const MaxWait = time.Minute
 
 // Polls often start processes, so the pause between them grows with the wait.
 const (

@@ -108,7 +108,7 @@ func (e ear) healed(t *testing.T, from ear) {
 
 // Long enough for a packet that comes, short enough to wait for one that must not.
 const (
-	soon  = Patience
+	soon  = MaxWait
 	never = 50 * time.Millisecond
 )
 

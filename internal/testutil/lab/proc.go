@@ -208,7 +208,7 @@ func (p *Proc) end() {
 	default:
 		_ = p.cmd.Process.Kill() // it may just have ended
 		p.gone()
-		if err := p.Wait(Patience); errors.Is(err, ErrRunning) {
+		if err := p.Wait(MaxWait); errors.Is(err, ErrRunning) {
 			t.Errorf("%s: %s left a child that holds its output", p.host.Name, p.what)
 		}
 	}

@@ -75,8 +75,8 @@ func (l *Listener) closeLocked() {
 	l.h.n.wakeDialsLocked() // dials that wait for the backlog are refused now
 }
 
-// Seat is what no two open listeners have in common (mesh.Seated).
-func (l *Listener) Seat() string { return "memnet " + l.addr.String() }
+// ListenerID is what no two open listeners have in common (mesh.IdentifiedListener).
+func (l *Listener) ListenerID() string { return "memnet " + l.addr.String() }
 
 // Addr returns a *net.TCPAddr.
 func (l *Listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }

@@ -122,7 +122,7 @@ func (s *Station) Knows(other Endpoint) {
 }
 
 // Member returns the record of a member, or nil.
-func (s *Station) Member(id cache.NodeID) *mesh.Member { return s.Roster().Find(id) }
+func (s *Station) Member(id cache.NodeID) *mesh.Member { return s.MemberList().Find(id) }
 
 // Counters returns those of the status.
 func (s *Station) Counters() map[string]int64 { return s.Status().Counters }
@@ -170,7 +170,7 @@ func Linked[E Endpoint](t *testing.T, most time.Duration, all ...E) {
 	t.Helper()
 	lacksLink := func(a E) bool {
 		return slices.ContainsFunc(all, func(b E) bool {
-			return a.station() != b.station() && !a.station().Roster().HasLink(b.station().ID())
+			return a.station() != b.station() && !a.station().MemberList().HasLink(b.station().ID())
 		})
 	}
 	Until(t, most, "linked", func() bool { return !slices.ContainsFunc(all, lacksLink) })

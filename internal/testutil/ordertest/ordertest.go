@@ -12,7 +12,7 @@ import (
 )
 
 // New returns a lone member that is not running yet. It becomes the primary after Order.SetLoaded.
-func New() *order.Order {
+func New() *order.Replicator {
 	o := order.New(order.Config{Node: 1, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute, Now: time.Now,
 		ViewsBegin: func() {}, Logger: slog.New(slog.DiscardHandler)})
 	o.Open(Host())

@@ -13,9 +13,9 @@ const (
 	// Collections are sets, sorted sets, lists and streams, and the form in which a hash of more
 	// than 64 fields is stored.
 	Collections Feature = 1 << iota
-	// Lifetimes have a version of their own, apart from the value's. It is in the record of an
+	// TTLs have a version of their own, apart from the value's. It is in the record of an
 	// element whose lifetime was changed, or kept by a write such as INCR or HSET.
-	Lifetimes
+	TTLs
 	// Exact is regions with Mode=exact, and the state directory that records their members.
 	Exact
 	// Databases are the Redis databases that no line maps, each with a region that no file declares.
@@ -43,14 +43,14 @@ type Release struct {
 
 // All are the releases, oldest first.
 var All = []Release{
-	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                                        // mesh protocol 5
-	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | Lifetimes | Exact | Databases}, // mesh protocol 7
+	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                                   // mesh protocol 5
+	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | TTLs | Exact | Databases}, // mesh protocol 7
 	{Name: "c582e3b", Commit: "c582e3be86d2d70d7cc80759736019956625565d", // mesh protocol 8; snapshot, log and Raft files of version 1
-		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations},
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations},
 	{Name: "7ef80dee", Commit: "7ef80deed717f9a786a4a457dcb7a966725e140d", // mesh protocol 9; snapshot and log of version 2
-		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views},
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views},
 	{Name: "173fc03f", Commit: "173fc03f3b08338de5a6dca6b1ef156d279c58f0", // mesh protocol 9; log frame 7, tier notes, handed-over clients, rotated secrets
-		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier},
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier},
 }
 
 // Latest returns the newest release. The ordered regions of the working tree link with no other.

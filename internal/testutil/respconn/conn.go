@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// patience bounds the wait for a reply. Only a failing test waits that long.
-const patience = time.Minute
+// maxWait bounds the wait for a reply. Only a failing test waits that long.
+const maxWait = time.Minute
 
 // A Conn ends its test if the connection fails, except in the methods whose names begin with Try.
 type Conn struct {
@@ -48,7 +48,7 @@ func Dial(t testing.TB, addr string) *Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(maxWait))
 	c := New(t, conn)
 	c.renews.Store(true)
 	return c
@@ -57,7 +57,7 @@ func Dial(t testing.TB, addr string) *Conn {
 // Write is that of net.Conn.
 func (c *Conn) Write(p []byte) (int, error) {
 	if c.renews.Load() {
-		c.Conn.SetDeadline(time.Now().Add(patience)) // a failure shows in the write
+		c.Conn.SetDeadline(time.Now().Add(maxWait)) // a failure shows in the write
 	}
 	return c.Conn.Write(p)
 }
@@ -158,7 +158,7 @@ func (c *Conn) Until(want string, args ...string) {
 	c.T.Helper()
 	began := time.Now()
 	for got := c.Do(args...); got != want; got = c.Do(args...) {
-		if time.Since(began) > patience {
+		if time.Since(began) > maxWait {
 			c.T.Fatalf("%q: still %s, want %s", args, got, want)
 		}
 		time.Sleep(100 * time.Microsecond)

@@ -140,7 +140,7 @@ func (l *life) story() string {
 func newCluster(p *Plan, log *slog.Logger) *cluster {
 	c := &cluster{p: p, net: memnet.New(), began: time.Now(), source: source{},
 		linked: map[memnet.Link]time.Duration{}, met: map[[2]int]time.Duration{}}
-	c.log = slog.New(divergenceJudge{log.Handler(), c})
+	c.log = slog.New(divergenceChecker{log.Handler(), c})
 	c.net.Seed(p.Seed + 1)
 	for i := 1; i <= MaxNodes; i++ {
 		c.hosts[i].addr = netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
@@ -274,7 +274,7 @@ func (c *cluster) start(n int) error {
 	c.lives = append(c.lives, l)
 	h.now = l
 	c.mu.Unlock()
-	c.judgeRestored(l, kept)
+	c.checkRestored(l, kept)
 	return nil
 }
 
@@ -328,7 +328,7 @@ func (c *cluster) end(n int, how string) {
 		c.mu.Unlock()
 		close(l.gone)
 		if l.handed && c.p.has("Ses") {
-			c.judgeHanded(l)
+			c.checkHanded(l)
 		}
 	})
 }

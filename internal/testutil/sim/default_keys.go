@@ -47,7 +47,7 @@ func (c *cluster) lasting(after *call, t tally, key string, count int) fact {
 func absent(after *call, key string) fact { return fact{after, []string{"EXISTS " + key}, "0"} }
 
 // establish checks a fact on all hosts that serve, before a refill could repair one.
-// judgeOrdered checks it again at the end.
+// checkOrdered checks it again at the end.
 func (a *application) establish(f fact) {
 	c := a.c
 	c.mu.Lock()

@@ -231,9 +231,9 @@ func (c *cluster) byDisk(removal *Op) bool {
 	})
 }
 
-// judgeRestored wants a node that was the last of its cluster to have again what it held,
+// checkRestored wants a node that was the last of its cluster to have again what it held,
 // as soon as it is back, unless others have removed something meanwhile.
-func (c *cluster) judgeRestored(l *life, was []kept) {
+func (c *cluster) checkRestored(l *life, was []kept) {
 	for _, k := range was {
 		l.restored = k.life
 		if c.othersSince(k.life, l) {

@@ -85,11 +85,11 @@ func (c *cluster) act(s Step) *Op {
 	o.ret = c.now()
 	o.done = l.ended == 0
 	c.mu.Unlock()
-	c.judgeAcked(o)
+	c.checkAcked(o)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.trace.add(o.String())
-	c.judgeOp(o)
+	c.checkOp(o)
 	return o
 }
 

@@ -158,7 +158,7 @@
 //   - A call of such a host stays in doubt (poorService), since outcomes are kept only in memory: "If the outcome of a write
 //     cannot be learned after a failure, the connection is closed". So does a call of a light host (outlastsRestart) "if the
 //     other hosts restart meanwhile".
-//   - A replica that was slow is in sync again only later (closeEpisode, judgeRecovery), since a flapping host would
+//   - A replica that was slow is in sync again only later (closeEpisode, checkRecovery), since a flapping host would
 //     otherwise stall writes again and again: "It counts again once it has been prompt for 2 s, or after
 //     relapses for up to 5 minutes."
 //   - Nil is answered during a fault (mayGiveUp), since the client's timeout runs on and a new primary has not seen the
@@ -179,7 +179,7 @@
 //     a clone: "A host that cannot know that it has the newest data".
 //   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are refused while it is
 //     unreachable (tierExcuses), since it has the only copy of most keys: "A write also waits for Valkey".
-//     No answer is judged after a reported loss (judgeTierLoss): "If it loses keys, `lateral status` says so."
+//     No answer is judged after a reported loss (checkTierLoss): "If it loses keys, `lateral status` says so."
 //
 // # What a seed repeats
 //

@@ -51,7 +51,7 @@ func (l *life) sightOf(region, key string) *sight {
 // node was seen to hold, or to have removed, before the look began.
 func (c *cluster) noteLive(l *life, region, key string, at cache.Stamp, before sight, began time.Duration) {
 	if isHash(key) || isCollection(key) {
-		return // what is held is joined of several writes: see judgeFields
+		return // what is held is joined of several writes: see checkFields
 	}
 	s := l.sightOf(region, key)
 	switch {
@@ -110,19 +110,19 @@ func (c *cluster) look() {
 	}
 }
 
-// judgeOp judges what an application was answered; c.mu is held.
-func (c *cluster) judgeOp(o *Op) {
+// checkOp judges what an application was answered; c.mu is held.
+func (c *cluster) checkOp(o *Op) {
 	if o.err != nil || !o.done {
 		return
 	}
 	if isLock(o.key()) {
-		c.judgeLock(o)
+		c.checkLock(o)
 	}
 	switch {
 	case o.region() == "Str":
 	case o.region() == "Inv":
 		if o.found {
-			c.judgeServed(o)
+			c.checkServed(o)
 		}
 	case o.Verb == "take" && o.found:
 		if s := o.life.sightOf(o.region(), o.key()); s.gone.Before(o.stamp) {
@@ -140,9 +140,9 @@ func (c *cluster) judgeOp(o *Op) {
 	}
 }
 
-// judgeAcked wants as many peers to hold a write as have acknowledged it, or
+// checkAcked wants as many peers to hold a write as have acknowledged it, or
 // something newer, as soon as it returns. Who has ended since may have been one.
-func (c *cluster) judgeAcked(o *Op) {
+func (c *cluster) checkAcked(o *Op) {
 	want := c.acked(o)
 	if want == 0 || o.region() == "Top" || o.many() {
 		return // pushed out, perhaps
@@ -152,9 +152,9 @@ func (c *cluster) judgeAcked(o *Op) {
 	}
 }
 
-// judgeHanded wants the sessions of a node that has shut down to be held by as
+// checkHanded wants the sessions of a node that has shut down to be held by as
 // many others as Acks says, as far as there are any.
-func (c *cluster) judgeHanded(l *life) {
+func (c *cluster) checkHanded(l *life) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, key := range c.keys("Ses") {
@@ -210,40 +210,40 @@ func (c *cluster) excusedNow(o *Op) bool {
 	return c.excused(o.region(), o.key(), o)
 }
 
-// judge judges what is held in the end.
-func (c *cluster) judge() {
+// checkAll judges what is held in the end.
+func (c *cluster) checkAll() {
 	if c.p.isOrdered() {
-		c.judgeOrdered()
+		c.checkOrdered()
 		return
 	}
 	c.look()
 	for _, region := range c.p.Set.Regions {
 		if replicated(region) {
 			for _, l := range c.alive() {
-				c.judgeHeld(l, region)
+				c.checkHeld(l, region)
 			}
 		}
 	}
 	if c.p.has("Inv") {
-		c.judgeKept()
+		c.checkKept()
 	}
 	if c.p.has("Ses") {
-		c.judgeSessions()
+		c.checkSessions()
 	}
 	if c.p.Available {
-		c.judgeAvailable()
+		c.checkAvailable()
 	}
 	if c.p.Fresh {
-		c.judgeFresh()
+		c.checkFresh()
 	}
 	if c.p.has("Str") {
-		c.judgeStrict()
+		c.checkStrict()
 	}
 }
 
-// judgeHeld compares what a node holds of a replicated region with what was
+// checkHeld compares what a node holds of a replicated region with what was
 // written.
-func (c *cluster) judgeHeld(l *life, region string) {
+func (c *cluster) checkHeld(l *life, region string) {
 	held := map[string]cache.Element{}
 	memory, beside := c.tiers(l, region)
 	for _, e := range memory {
@@ -259,19 +259,19 @@ func (c *cluster) judgeHeld(l *life, region string) {
 		e, ok := held[key]
 		delete(held, key)
 		if isHash(key) {
-			c.judgeFields(l, region, key, e)
+			c.checkFields(l, region, key, e)
 		} else if isCollection(key) {
-			c.judgeMembers(l, region, key, e)
+			c.checkMembers(l, region, key, e)
 		} else if ok {
-			c.judgeValue(l, region, key, e, must)
-			c.judgeLife(l, region, key, &e)
+			c.checkValue(l, region, key, e, must)
+			c.checkLife(l, region, key, &e)
 		} else if must != nil && must.puts() && !c.excused(region, key, must) && !c.doubted(region, must.stamp) {
 			c.breaksLocked("no loss: %s holds nothing as %s of %s; written was %s", l, key, region, must)
 		}
 	}
 	for _, e := range beside {
 		key := cache.KeyText(e.Key)
-		c.judgeValue(l, region, key, e, c.newest(region, key, c.sure))
+		c.checkValue(l, region, key, e, c.newest(region, key, c.sure))
 	}
 	for key := range held {
 		c.breaksLocked("invented: %s holds %s of %s, which nobody wrote", l, key, region)
@@ -307,7 +307,7 @@ func (c *cluster) forgotten(region, key string, value cache.Stamp, before sight)
 	})
 }
 
-func (c *cluster) judgeValue(l *life, region, key string, e cache.Element, must *Op) {
+func (c *cluster) checkValue(l *life, region, key string, e cache.Element, must *Op) {
 	if must != nil && e.Stamp.Before(must.stamp) && !c.strangers(region, key, e.Stamp, must) && !c.cameIn(region, key, e.Stamp, must) && !c.outlives(region, key, e.Stamp, must) {
 		promise := "no loss"
 		if !must.puts() {
@@ -436,7 +436,7 @@ func (c *cluster) acked(o *Op) int {
 	}
 	want, _ = o.acks(want)
 	switch {
-	case !o.done || o.err != nil || !o.writes() || want == cache.NoAcks || want == cache.LinkedAcks: // see judgeFresh
+	case !o.done || o.err != nil || !o.writes() || want == cache.NoAcks || want == cache.LinkedAcks: // see checkFresh
 		return 0
 	case want == cache.AllAcks:
 		return 1

@@ -13,22 +13,22 @@ import (
 	"lateral/internal/storage/journal"
 )
 
-// A divergenceJudge reads the nodes' log for a follower that could not repeat a change. That one is refilled, so
+// A divergenceChecker reads the nodes' log for a follower that could not repeat a change. That one is refilled, so
 // no other judge would notice.
-type divergenceJudge struct {
+type divergenceChecker struct {
 	slog.Handler
 	c *cluster
 }
 
-func (j divergenceJudge) Enabled(ctx context.Context, level slog.Level) bool {
+func (j divergenceChecker) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelError || j.Handler.Enabled(ctx, level)
 }
 
-func (j divergenceJudge) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return divergenceJudge{j.Handler.WithAttrs(attrs), j.c}
+func (j divergenceChecker) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return divergenceChecker{j.Handler.WithAttrs(attrs), j.c}
 }
 
-func (j divergenceJudge) Handle(ctx context.Context, r slog.Record) error {
+func (j divergenceChecker) Handle(ctx context.Context, r slog.Record) error {
 	for attr := range r.Attrs {
 		err, _ := attr.Value.Any().(error)
 		if errors.Is(err, journal.ErrNoBase) || errors.Is(err, collection.ErrEncoding) {

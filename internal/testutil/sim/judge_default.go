@@ -11,29 +11,29 @@ import (
 	"strings"
 )
 
-// judgeDefault judges the objects of default_clients.go, by the history and by what each host answers in the end.
-func (c *cluster) judgeDefault() {
+// checkDefault judges the objects of default_clients.go, by the history and by what each host answers in the end.
+func (c *cluster) checkDefault() {
 	for _, l := range c.copies() {
 		a := &application{c: c, life: l}
 		a.finalRead("bank", bankReads...)
 		if !c.p.does("clock") {
 			a.verify(absent(&call{request: "the last TTL"}, "limiter"))
 		}
-		c.judgeJobs(l, "jobs", a.listStages())
-		c.judgeJobs(l, "events", a.streamStages())
+		c.checkJobs(l, "jobs", a.listStages())
+		c.checkJobs(l, "events", a.streamStages())
 		a.hangUp()
 	}
 	if c.p.Set.FullMemory {
 		c.readPages()
 	}
-	c.judgeStreamOrder(push)
-	c.judgeStreamOrder(claim)
+	c.checkStreamOrder(push)
+	c.checkStreamOrder(claim)
 }
 
 var streamID = regexp.MustCompile(`^(?:events )?(\d+)-(\d+)`)
 
-// judgeStreamOrder wants the entries of the stream to be added, or delivered, in the order of the calls.
-func (c *cluster) judgeStreamOrder(k kind) {
+// checkStreamOrder wants the entries of the stream to be added, or delivered, in the order of the calls.
+func (c *cluster) checkStreamOrder(k kind) {
 	ids := map[*call][]int{}
 	var calls []*call
 	for _, o := range c.ordered.calls {
@@ -150,9 +150,9 @@ func (a *application) streamStages() map[string][]stage {
 	return stages
 }
 
-// judgeJobs wants each job in one place: the one to which the calls have brought it. A call without an answer
+// checkJobs wants each job in one place: the one to which the calls have brought it. A call without an answer
 // may have moved one job by one stage.
-func (c *cluster) judgeJobs(l *life, object string, stages map[string][]stage) {
+func (c *cluster) checkJobs(l *life, object string, stages map[string][]stage) {
 	calls := slices.DeleteFunc(slices.Clone(c.ordered.calls), func(o *call) bool { return o.object != object || o.refused() })
 	pushes, claims, finishes := map[string]*call{}, map[string]*call{}, map[string]*call{}
 	openClaims := 0

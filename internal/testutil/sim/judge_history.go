@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// judgeHistory judges an ordered region with Persist, whose views all belong to one history. c.mu is held.
-func (c *cluster) judgeHistory() {
+// checkHistory judges an ordered region with Persist, whose views all belong to one history. c.mu is held.
+func (c *cluster) checkHistory() {
 	losses := c.losses()
 	for _, it := range c.power.items {
-		c.judgeItemOrder(it, losses)
+		c.checkItemOrder(it, losses)
 	}
 	for host, changes := range c.power.counters {
 		for number, ch := range changes {
@@ -84,7 +84,7 @@ func (c *cluster) hasWrittenSince(at time.Duration, v *dataView) bool {
 	})
 }
 
-func (c *cluster) judgeItemOrder(it *item, losses []period) {
+func (c *cluster) checkItemOrder(it *item, losses []period) {
 	shown, missed := never, never // the ends of the first views with it, and without it for good
 	for _, v := range c.power.views {
 		found := v.partsOf(it)

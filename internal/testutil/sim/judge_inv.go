@@ -58,9 +58,9 @@ func (p *Plan) queueing() time.Duration {
 	return time.Duration(bytes) * time.Second / time.Duration(least)
 }
 
-// judgeServed judges a value that an invalidated region answered with; c.mu is
+// checkServed judges a value that an invalidated region answered with; c.mu is
 // held.
-func (c *cluster) judgeServed(o *Op) {
+func (c *cluster) checkServed(o *Op) {
 	for _, u := range c.ops {
 		if !u.changes() || u.region() != o.region() || u.key() != o.key() || u.err != nil || !u.done || u.ret == 0 || u.version <= o.version {
 			continue
@@ -74,9 +74,9 @@ func (c *cluster) judgeServed(o *Op) {
 	}
 }
 
-// judgeKept waits until no link is missed any more, and then wants nothing
+// checkKept waits until no link is missed any more, and then wants nothing
 // that is stale to be kept by any node.
-func (c *cluster) judgeKept() {
+func (c *cluster) checkKept() {
 	wait := c.p.bound()
 	for _, l := range c.lives {
 		if l.ended != 0 {
@@ -85,7 +85,7 @@ func (c *cluster) judgeKept() {
 	}
 	time.Sleep(wait)
 	for _, l := range c.alive() {
-		c.judgeOnce(l)
+		c.checkOnce(l)
 		for _, e := range c.contents(l, "Inv") {
 			v, _ := strconv.ParseUint(e.Value.Bytes, 10, 64)
 			for _, u := range c.ops {
@@ -98,9 +98,9 @@ func (c *cluster) judgeKept() {
 	}
 }
 
-// judgeOnce wants each change of a peer to be applied once at most. A node that has joined
+// checkOnce wants each change of a peer to be applied once at most. A node that has joined
 // again as a new member is sent the log again, and its peers are sent its own.
-func (c *cluster) judgeOnce(l *life) {
+func (c *cluster) checkOnce(l *life) {
 	if slices.ContainsFunc(c.alive(), func(l *life) bool { return l.id() != l.member }) {
 		return
 	}

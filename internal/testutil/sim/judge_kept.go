@@ -30,16 +30,16 @@ type copyState struct {
 	epoch  view.EpochID    // the last that it was seen to lead
 
 	// Until it is current again:
-	lacking  bool          // its disk has not kept up with its last process
-	old      bool          // its disk is a backup
-	unaware  bool          // its files may lack writes, and it had no chance to note that
-	patience time.Duration // for which an unaware host waits for the other current copies
+	lacking bool          // its disk has not kept up with its last process
+	old     bool          // its disk is a backup
+	unaware bool          // its files may lack writes, and it had no chance to note that
+	maxWait time.Duration // for which an unaware host waits for the other current copies
 }
 
 // An excuse lets the writes be lost that were answered in a period, without its beginning.
 type excuse struct {
 	period
-	forks bool // two hosts may serve apart; the period ends when the cluster is whole again
+	splitBrains bool // two hosts may serve apart; the period ends when the cluster is whole again
 }
 
 // watch observes the hosts until the run is over.
@@ -59,7 +59,7 @@ func (s *survivalRun) observe() {
 		if v := h.life.order().View(); h.life.order().Acts() && v.Epoch() != h.epoch {
 			h.epoch = v.Epoch()
 			s.excuseNewPrimary(h, v)
-			if !s.mayFork() { // the views of a history that a backup has replaced may have larger numbers
+			if !s.mayCauseSplitBrain() { // the views of a history that a backup has replaced may have larger numbers
 				s.newest = v
 			}
 		}
@@ -71,7 +71,7 @@ func (s *survivalRun) observe() {
 			primaries = append(primaries, h)
 		}
 	}
-	if len(primaries) > 1 && !s.mayFork() && !s.hasBroken() {
+	if len(primaries) > 1 && !s.mayCauseSplitBrain() && !s.hasBroken() {
 		s.breaks("one primary: %v serve at %v", primaries, s.now())
 	}
 	s.observeVotes()
@@ -92,12 +92,12 @@ func (s *survivalRun) observeHost(h *site) {
 	}
 }
 
-func (s *survivalRun) mayFork() bool {
-	return slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.forks && e.to == never })
+func (s *survivalRun) mayCauseSplitBrain() bool {
+	return slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.splitBrains && e.to == never })
 }
 
-// endForks is called when the cluster is whole.
-func (s *survivalRun) endForks() {
+// endSplitBrains is called when the cluster is whole.
+func (s *survivalRun) endSplitBrains() {
 	for i := range s.excuses {
 		s.excuses[i].to = min(s.excuses[i].to, s.now())
 	}
@@ -121,7 +121,7 @@ func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
 		s.excuse(excuse{period{best, never}, true}, "a backup is taken for the cluster's state")
 	case v.IsPair() && v.Epoch().Forced && len(primary.seen) > 0 && age >= s.p.takeoverAfter():
 		s.excuse(excuse{period{best, never}, true}, "one of two hosts takes over")
-	case primary.unaware && age >= primary.patience:
+	case primary.unaware && age >= primary.maxWait:
 		s.excuse(excuse{period: period{best, s.now()}}, "the primary cannot know what its files lack")
 	}
 }
@@ -172,11 +172,11 @@ func (s *survivalRun) noteEnd(h *site, how string) {
 	case behind:
 		synced = h.behind.from - persist.MaxBehind
 		noted := h.trouble == fullDisk && s.now() > h.behind.from+noticeTime
-		h.lacking, h.unaware, h.patience = true, !noted, 0
+		h.lacking, h.unaware, h.maxWait = true, !noted, 0
 	case len(h.seen) > 0:
-		h.unaware, h.patience = true, 0
+		h.unaware, h.maxWait = true, 0
 		if h.life.order().Replicas() > 0 {
-			h.patience = shortPersistWait
+			h.maxWait = shortPersistWait
 		}
 	}
 	if len(h.seen) > 0 {
@@ -207,8 +207,8 @@ func (s *survivalRun) kept(before time.Duration) []*call {
 	})
 }
 
-// judgeLog wants a read to have all writes that must be kept, once and in their order, and none that was refused.
-func (s *survivalRun) judgeLog(read *call) {
+// checkLog wants a read to have all writes that must be kept, once and in their order, and none that was refused.
+func (s *survivalRun) checkLog(read *call) {
 	entries := strings.Fields(read.reply)
 	for _, o := range s.writes {
 		at := slices.Index(entries, o.arg)
@@ -219,8 +219,8 @@ func (s *survivalRun) judgeLog(read *call) {
 	kept := s.kept(read.began)
 	for _, o := range slices.Concat(s.promised, kept) {
 		if o.ended < read.began && !slices.Contains(entries, o.arg) {
-			judge := map[bool]string{false: "history", true: "survival"}[slices.Contains(s.promised, o)]
-			s.breaks("%s: [%s] has lost [%s]", judge, read, o)
+			check := map[bool]string{false: "history", true: "survival"}[slices.Contains(s.promised, o)]
+			s.breaks("%s: [%s] has lost [%s]", check, read, o)
 			return
 		}
 	}

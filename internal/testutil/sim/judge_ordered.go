@@ -18,9 +18,9 @@ import (
 	"lateral/cache"
 )
 
-// judgeOrdered is called when the cluster has settled, and no application runs.
-func (c *cluster) judgeOrdered() {
-	lost := c.p.hasTier() && c.judgeTierLoss()
+// checkOrdered is called when the cluster has settled, and no application runs.
+func (c *cluster) checkOrdered() {
+	lost := c.p.hasTier() && c.checkTierLoss()
 	if lost {
 		return
 	}
@@ -32,7 +32,7 @@ func (c *cluster) judgeOrdered() {
 		c.readAll(l)
 	}
 	if c.p.isDefault() {
-		c.judgeDefault()
+		c.checkDefault()
 	}
 	for _, o := range c.ordered.calls {
 		if why := o.wrongReply(); why != "" {
@@ -41,8 +41,8 @@ func (c *cluster) judgeOrdered() {
 	}
 	log := final["c:log"]
 	entries, _ := membersOf(&log)
-	c.judgeLedger(entries)
-	c.judgeLinearizable(final)
+	c.checkLedger(entries)
+	c.checkLinearizable(final)
 	for _, o := range c.ordered.calls {
 		if why := c.poorService(o); why != "" {
 			c.breaks("availability: %s: %s", why, o)
@@ -146,8 +146,8 @@ func (c *cluster) poorService(o *call) string {
 // the call began. Neither of the two hosts has seen the part of the log in which the call may have run.
 func (c *cluster) outlastsRestart(o *call) bool { return o.unwitnessed && c.p.isLight(o.life.host) }
 
-// judgeLedger wants each entry once, at the place that its client was given.
-func (c *cluster) judgeLedger(log []string) {
+// checkLedger wants each entry once, at the place that its client was given.
+func (c *cluster) checkLedger(log []string) {
 	places := map[string][]int{}
 	for i, id := range log {
 		places[id] = append(places[id], i+1)
@@ -157,7 +157,7 @@ func (c *cluster) judgeLedger(log []string) {
 			continue
 		}
 		if o.abandoned {
-			c.judgeAbandoned(o, len(places[o.arg]) > 0)
+			c.checkAbandoned(o, len(places[o.arg]) > 0)
 		}
 		if o.err != nil { // an open call would double the search for an order
 			o.place = append(places[o.arg], notRun)[0]
@@ -172,8 +172,8 @@ func (c *cluster) judgeLedger(log []string) {
 	}
 }
 
-// judgeAbandoned wants no effect of a write that was given up while there was no primary.
-func (c *cluster) judgeAbandoned(o *call, ran bool) {
+// checkAbandoned wants no effect of a write that was given up while there was no primary.
+func (c *cluster) checkAbandoned(o *call, ran bool) {
 	if !o.unreachable {
 		return
 	}
@@ -194,8 +194,8 @@ func (c *cluster) mayGiveUp(o *call) bool {
 	return slices.ContainsFunc(c.ordered.episodes, overlaps) || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
 }
 
-// judgeLinearizable wants all calls of each object to have one order. Each session is an object.
-func (c *cluster) judgeLinearizable(final map[string]cache.Element) {
+// checkLinearizable wants all calls of each object to have one order. Each session is an object.
+func (c *cluster) checkLinearizable(final map[string]cache.Element) {
 	histories := map[string][]porcupine.Operation{}
 	for _, o := range c.ordered.calls {
 		if !o.isModelled() {

@@ -53,8 +53,8 @@ func (c *cluster) noteWarnings(l *life) {
 	}
 }
 
-// judgePower is called when all hosts run, and agree.
-func (c *cluster) judgePower() {
+// checkPower is called when all hosts run, and agree.
+func (c *cluster) checkPower() {
 	time.Sleep(mergeTime)
 	for _, l := range c.copies() {
 		u := &user{c: c, life: l}
@@ -69,22 +69,22 @@ func (c *cluster) judgePower() {
 		}
 		c.power.views[seen].ready = true
 	}
-	c.judgeFiles()
+	c.checkFiles()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.lives {
-		c.judgeStop(l)
+		c.checkStop(l)
 	}
 	if c.p.has("KeptOrd") {
-		c.judgeHistory()
+		c.checkHistory()
 		return
 	}
 	views := slices.DeleteFunc(slices.Clone(c.power.views), func(v *dataView) bool { return !c.isComplete(v) })
 	for _, it := range c.power.items {
-		c.judgeItem(it, views)
+		c.checkItem(it, views)
 	}
 	for host, changes := range c.power.counters {
-		c.judgeCounter(host, changes, views)
+		c.checkCounter(host, changes, views)
 	}
 }
 
@@ -158,7 +158,7 @@ func isDue(since time.Duration, v *dataView) bool { return since < v.began-sprea
 
 func (ch *change) mayPrecede(v *dataView) bool { return ch != nil && ch.began <= v.ended }
 
-func (c *cluster) judgeItem(it *item, views []*dataView) {
+func (c *cluster) checkItem(it *item, views []*dataView) {
 	for _, v := range c.power.views {
 		if _, known := it.written.held[v.life]; !known && v.words[it.name] {
 			it.written.held[v.life] = v.ended
@@ -220,12 +220,12 @@ func (v *dataView) counts(host, from, to int) bool {
 
 // isOver reports whether the lifetime of an item may have ended, and whether it must have.
 func (it *item) isOver(v *dataView, prolonged bool) (may, must bool) {
-	lifetime := it.lifetime
-	if lifetime == 0 {
-		lifetime = longLife
+	ttl := it.ttl
+	if ttl == 0 {
+		ttl = longLife
 	}
-	may = v.ended >= it.written.began+lifetime-time.Millisecond && !prolonged
-	must = it.lifetime != 0 && it.written.ended < v.began-lifetime-2*time.Millisecond && !it.prolonged.mayPrecede(v)
+	may = v.ended >= it.written.began+ttl-time.Millisecond && !prolonged
+	must = it.ttl != 0 && it.written.ended < v.began-ttl-2*time.Millisecond && !it.prolonged.mayPrecede(v)
 	return may, must
 }
 
@@ -249,8 +249,8 @@ func (c *cluster) isOverruled(ch *change, v *dataView) bool {
 	return c.servedThrough(back, time.Second)
 }
 
-// judgeCounter wants no view to show an older value than one that has been kept.
-func (c *cluster) judgeCounter(host int, changes []*change, views []*dataView) {
+// checkCounter wants no view to show an older value than one that has been kept.
+func (c *cluster) checkCounter(host int, changes []*change, views []*dataView) {
 	for number, ch := range changes {
 		since := c.keptSince(ch)
 		for _, v := range views {
@@ -262,16 +262,16 @@ func (c *cluster) judgeCounter(host int, changes []*change, views []*dataView) {
 	}
 }
 
-// judgeStop wants a node with a good disk to stop with all its data in the files.
-func (c *cluster) judgeStop(l *life) {
+// checkStop wants a node with a good disk to stop with all its data in the files.
+func (c *cluster) checkStop(l *life) {
 	sickened := slices.ContainsFunc(c.p.Steps, func(s Step) bool { return s.Verb == "sicken" && s.node(0) == l.host && s.At < l.left })
 	if l.how == "stop" && !sickened && errors.Is(l.closed, cache.ErrNotPersisted) {
 		c.breaksLocked("persistence: %s", l.story())
 	}
 }
 
-// judgeFiles wants them to be current, and within bounds.
-func (c *cluster) judgeFiles() {
+// checkFiles wants them to be current, and within bounds.
+func (c *cluster) checkFiles() {
 	for _, l := range c.copies() {
 		why := c.filesProblem(l)
 		if why != "" {

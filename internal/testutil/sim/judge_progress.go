@@ -63,7 +63,7 @@ func (s *survivalRun) mustServe() []*site {
 			known = v
 		}
 	}
-	if known == nil || s.mayFork() || !s.canGoOn(s.newest) || !s.canGoOn(known) {
+	if known == nil || s.mayCauseSplitBrain() || !s.canGoOn(s.newest) || !s.canGoOn(known) {
 		return nil
 	}
 	return able
@@ -86,7 +86,7 @@ func (s *survivalRun) awaitStops() {
 	s.observe()
 }
 
-func (s *survivalRun) judgeProgress() {
+func (s *survivalRun) checkProgress() {
 	s.awaitStops()
 	hosts := s.mustServe()
 	s.note(fmt.Sprint(hosts, " must serve"))
@@ -100,11 +100,11 @@ func (s *survivalRun) judgeProgress() {
 	}
 }
 
-// judgeRecovery ends all faults and starts all hosts. An operator helps only if no majority has a current copy.
-func (s *survivalRun) judgeRecovery() {
+// checkRecovery ends all faults and starts all hosts. An operator helps only if no majority has a current copy.
+func (s *survivalRun) checkRecovery() {
 	s.note("all is healed")
 	s.heal()
-	s.mend()
+	s.repair()
 	for _, h := range s.shuffle(s.off()) {
 		s.up(h, "own", "same")
 	}
@@ -125,7 +125,7 @@ func (s *survivalRun) judgeRecovery() {
 		s.breaks("progress: all hosts run, and at %v %s\n%s", s.now(), why, s.describe())
 		return
 	}
-	s.change(s.endForks)
+	s.change(s.endSplitBrains)
 	s.demandService("recovery", s.running(), recovered)
 }
 

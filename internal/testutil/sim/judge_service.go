@@ -22,9 +22,9 @@ func (o *Op) succeeded() bool { return o.done && o.err == nil }
 
 func (p *Plan) sick(l *life) bool { return slices.Contains(p.Sick, l.host) }
 
-// judgeAvailable wants no error on a healthy host that has been ready. Of two hosts neither can
+// checkAvailable wants no error on a healthy host that has been ready. Of two hosts neither can
 // tell which is the sick one, so either may hold its clients back, but not both.
-func (c *cluster) judgeAvailable() {
+func (c *cluster) checkAvailable() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	undecided := c.p.Nodes == 2 && len(c.p.Sick) > 0
@@ -33,7 +33,7 @@ func (c *cluster) judgeAvailable() {
 		switch {
 		case !o.done, o.err == nil, own, !o.ready && o.unserved():
 		case undecided && o.unserved():
-			c.judgeOtherServes(o)
+			c.checkOtherServes(o)
 		case !c.p.sick(o.life):
 			c.breaksLocked("availability: an error on a healthy host: %s", o)
 		}
@@ -45,7 +45,7 @@ func (c *cluster) judgeAvailable() {
 	}
 }
 
-func (c *cluster) judgeOtherServes(o *Op) {
+func (c *cluster) checkOtherServes(o *Op) {
 	for _, other := range c.ops {
 		if other.life.host != o.life.host && other.done && other.ready && other.unserved() && (other.call-o.call).Abs() < time.Second {
 			c.breaksLocked("availability: both hosts hold their clients back: %s, and %s", o, other)
@@ -53,9 +53,9 @@ func (c *cluster) judgeOtherServes(o *Op) {
 	}
 }
 
-// judgeFresh wants every read to see the writes that its node has to know. So no read is wrongly
+// checkFresh wants every read to see the writes that its node has to know. So no read is wrongly
 // empty, no counter falls, and no session outlives its log-out.
-func (c *cluster) judgeFresh() {
+func (c *cluster) checkFresh() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, read := range c.ops {

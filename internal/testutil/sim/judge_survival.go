@@ -29,7 +29,7 @@ func (s *survivalRun) ask() (promises []promise) {
 	s.repairLinks()
 	s.awaitNotice()
 	forked := false
-	s.change(func() { forked = s.mayFork() })
+	s.change(func() { forked = s.mayCauseSplitBrain() })
 	if forked {
 		return nil
 	}
@@ -46,7 +46,7 @@ func (s *survivalRun) ask() (promises []promise) {
 				heard = append(heard, reports[o])
 			}
 		}
-		p := promise{health.Judge(statuses[h], heard...).Survives, h, max(statuses[h].Order.TakeoverAfter, 0)}
+		p := promise{health.Evaluate(statuses[h], heard...).Survives, h, max(statuses[h].Order.TakeoverAfter, 0)}
 		s.note(fmt.Sprintf("%s says %+v", h.life, p.Survival))
 		promises = append(promises, p)
 	}
@@ -121,11 +121,11 @@ func (s *survivalRun) tryLoss(first *site, how string) {
 		s.down(h, how)
 	}
 	rest := s.where(func(h *site) bool { return h.runs() && h.side == p.by.side && h.client != nil && s.isListed(h) })
-	judge := fmt.Sprintf("survival: %s has said %q, and %v have failed", p.by, p.Text, victims)
+	check := fmt.Sprintf("survival: %s has said %q, and %v have failed", p.by, p.Text, victims)
 	if len(rest) == 0 {
-		s.breaks("%s: no copy is left", judge)
+		s.breaks("%s: no copy is left", check)
 	}
-	s.demandService(judge, rest, p.waits+pauseForSilence+recovered)
+	s.demandService(check, rest, p.waits+pauseForSilence+recovered)
 }
 
 // trySplit parts the hosts in two, and has clients write on both sides. A host has said that no write is lost by that.
@@ -154,11 +154,11 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 	time.Sleep(usualWrite)
 	s.observe()
 	s.change(func() {
-		if s.mayFork() {
+		if s.mayCauseSplitBrain() {
 			s.breaks("survival: a host has said that at most one side of a split goes on, and at %v two may", s.now())
 		}
 	})
-	s.judgeProgress()
+	s.checkProgress()
 }
 
 // tryRestart ends all hosts and starts them in any order, while clients write wherever they can. A host has said
@@ -180,7 +180,7 @@ func (s *survivalRun) tryRestart(how string, apart time.Duration, address string
 	}
 	s.awaitStops()
 	s.heal()
-	s.mend()
+	s.repair()
 	for _, h := range s.shuffle(s.off()) {
 		s.up(h, "own", address)
 		s.probe(s.running(), true)

@@ -38,7 +38,7 @@ func TestReadsDoNotGoBackwards(t *testing.T) {
 			{object: "count", kind: read, reply: "1", began: 1, ended: 2},
 			{object: "count", kind: read, reply: second, began: 3, ended: 4},
 		}}}
-		c.judgeLinearizable(nil)
+		c.checkLinearizable(nil)
 		if (len(c.broken) == 0) != right {
 			t.Errorf("1 and then %s: the verdict is %q", second, c.broken)
 		}
@@ -109,7 +109,7 @@ func TestJobsAreJudged(t *testing.T) {
 		"active again":       {[]*call{pushed, claimed, finished}, []stage{active}, false},
 	} {
 		c := &cluster{ordered: orderedRun{calls: x.calls}}
-		c.judgeJobs(&life{}, "", map[string][]stage{"j": x.at})
+		c.checkJobs(&life{}, "", map[string][]stage{"j": x.at})
 		if (len(c.broken) == 0) != x.right {
 			t.Errorf("%s: the verdict is %q", name, c.broken)
 		}

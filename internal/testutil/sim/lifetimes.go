@@ -20,9 +20,9 @@ import (
 
 const sessionLife = time.Hour
 
-// lifetimes draws such clients, elements that end during the run, and hashes
+// ttls draws such clients, elements that end during the run, and hashes
 // that are written field by field.
-func (m *maker) lifetimes() {
+func (m *maker) ttls() {
 	region := []string{"Rep", "Ses"}[m.IntN(2)]
 	m.p.Set.Regions = []string{region}
 	for i := range 1 + m.IntN(3) {
@@ -224,9 +224,9 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 // anew is how long two nodes may take to have a link again, and what they have missed.
 const anew = 5 * time.Second
 
-// judgeLife judges when an element ends: not before a client that prolonged it
+// checkLife judges when an element ends: not before a client that prolonged it
 // was told, and not after all that any has asked for.
-func (c *cluster) judgeLife(l *life, region, key string, e *cache.Element) {
+func (c *cluster) checkLife(l *life, region, key string, e *cache.Element) {
 	var reason *Op // why it may still live
 	sets := false
 	for _, o := range c.ops {
@@ -246,9 +246,9 @@ func (c *cluster) judgeLife(l *life, region, key string, e *cache.Element) {
 	}
 }
 
-// judgeFields compares the fields of a hash with what was written. A removal
+// checkFields compares the fields of a hash with what was written. A removal
 // also takes what is written without knowing of it.
-func (c *cluster) judgeFields(l *life, region, key string, e cache.Element) {
+func (c *cluster) checkFields(l *life, region, key string, e cache.Element) {
 	h := fields.Hash{}
 	if e.Attr != nil {
 		var err error

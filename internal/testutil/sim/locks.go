@@ -122,17 +122,17 @@ func (c *cluster) unlock(o *Op) {
 	o.err = errContended
 }
 
-// judgeLock judges the answer to a lock, a release or a get; c.mu is held.
-func (c *cluster) judgeLock(o *Op) {
+// checkLock judges the answer to a lock, a release or a get; c.mu is held.
+func (c *cluster) checkLock(o *Op) {
 	switch {
 	case o.Verb == "unlock" && !o.stamp.IsZero() && !o.met.Stamp.IsZero() && o.met.Value.Bytes != o.Args[3]:
 		c.breaksLocked("locks: a release took away the lock of %s, which its node knew: %s", o.met.Value.Bytes, o)
 	case o.Verb == "lock" && o.found:
-		c.judgeHolder(o, o.met.Stamp)
+		c.checkHolder(o, o.met.Stamp)
 	case o.Verb == "get" && o.found:
-		c.judgeHolder(o, o.stamp)
+		c.checkHolder(o, o.stamp)
 	case o.Verb == "lock" && !o.stamp.IsZero():
-		c.judgeExclusion(o)
+		c.checkExclusion(o)
 	}
 }
 
@@ -140,8 +140,8 @@ func (c *cluster) judgeLock(o *Op) {
 // version of the lock, which may be ahead of the clock by the time that messages take.
 const lockSlack = 100 * time.Millisecond
 
-// judgeHolder wants no lock to be found after its lifetime.
-func (c *cluster) judgeHolder(o *Op, found cache.Stamp) {
+// checkHolder wants no lock to be found after its lifetime.
+func (c *cluster) checkHolder(o *Op, found cache.Stamp) {
 	for _, l := range c.ops {
 		if l.Verb != "lock" || l.stamp != found || l.region() != o.region() || l.key() != o.key() || l.ret == 0 {
 			continue
@@ -152,10 +152,10 @@ func (c *cluster) judgeHolder(o *Op, found cache.Stamp) {
 	}
 }
 
-// judgeExclusion wants a node to give a lock to one client at a time. Between two locks
+// checkExclusion wants a node to give a lock to one client at a time. Between two locks
 // of one node there is a write by some node, whose version lies between theirs, or the
 // first was over.
-func (c *cluster) judgeExclusion(o *Op) {
+func (c *cluster) checkExclusion(o *Op) {
 	before := c.newest(o.region(), o.key(), func(w *Op) bool { return w.stamp.Before(o.stamp) })
 	if before == nil || before.Verb != "lock" || before.life != o.life {
 		return

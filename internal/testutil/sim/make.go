@@ -43,7 +43,7 @@ var flavours = []struct {
 	{"strict", 10, (*maker).strict},
 	{"gaps", 8, (*maker).gaps},
 	{"removals", 12, (*maker).removals},
-	{"lifetimes", 16, (*maker).lifetimes},
+	{"lifetimes", 16, (*maker).ttls},
 	{"locks", 8, (*maker).locks},
 	{"disks", 2, (*maker).disks},
 	{"members", 16, (*maker).members},

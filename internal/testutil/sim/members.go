@@ -158,9 +158,9 @@ func visible(e *cache.Element) string {
 	return e.Value.Bytes
 }
 
-// judgeMembers wants each member to be as the newest change that had to survive left it, or as
+// checkMembers wants each member to be as the newest change that had to survive left it, or as
 // a newer one did.
-func (c *cluster) judgeMembers(l *life, region, key string, e cache.Element) {
+func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
 	_, held := membersOf(&e)
 	for _, add := range c.ops {
 		if key == "c:any" || add.Verb != "add" || add.key() != key || add.stamp.IsZero() {

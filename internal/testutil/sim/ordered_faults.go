@@ -277,10 +277,10 @@ func (c *cluster) freeze(l *life, others []*life, s Step) {
 	}
 	l.addPauses(1)
 	time.Sleep(time.Microsecond) // its goroutines reach their next wait
-	reviewed := l.order().Changed()
+	reconciled := l.order().Changed()
 	time.Sleep(s.time(2))
 	select {
-	case <-reviewed:
+	case <-reconciled:
 		if seeded && !l.leaving.Load() {
 			c.breaks("simulator: %s has run while it stood still", l)
 		}

@@ -27,7 +27,7 @@ import (
 
 const respPort = 6379
 
-func (l *life) order() *order.Order { return node.OfNode(l.node).Order() }
+func (l *life) order() *order.Replicator { return node.OfNode(l.node).Replicator() }
 
 // primary returns the process that the node takes for the primary, and whether it is that itself.
 func (l *life) primary() (process cache.NodeID, leads bool) {
@@ -75,7 +75,7 @@ func (c *cluster) serveRESP(l *life) error {
 	if c.p.Set.Always {
 		options["appendfsync"] = cache.Setting{Value: "always"}
 	}
-	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
+	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Replicator: l.order(), Open: open, Memory: memory,
 		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
 	if err != nil {
 		return err

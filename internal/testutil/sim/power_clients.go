@@ -14,10 +14,10 @@ import (
 
 // An item is a key, a member, a field or an entry with a name of its own. It is written once, and removed once at most.
 type item struct {
-	name     string
-	parts    []string      // the words by which a view shows it; several if a transaction has written it
-	undo     string        // the request that removes it; "" if it stays
-	lifetime time.Duration // 0 if it has none
+	name  string
+	parts []string      // the words by which a view shows it; several if a transaction has written it
+	undo  string        // the request that removes it; "" if it stays
+	ttl   time.Duration // 0 if it has none
 
 	written, removed, prolonged *change // the last two are nil until a client tries
 }
@@ -176,8 +176,8 @@ func (u *user) write() {
 	it.undo = strings.ReplaceAll(form[1], "@", name)
 	switch {
 	case strings.HasSuffix(request, "PX "):
-		it.lifetime = time.Duration(3+u.IntN(40)) * time.Second
-		request += fmt.Sprint(it.lifetime.Milliseconds())
+		it.ttl = time.Duration(3+u.IntN(40)) * time.Second
+		request += fmt.Sprint(it.ttl.Milliseconds())
 	case strings.HasPrefix(request, "XADD"): // two hosts would give out the same id in one millisecond
 		time.Sleep(time.Duration((int64(MaxNodes+u.life.host)-time.Now().UnixMilli()%MaxNodes)%MaxNodes) * time.Millisecond)
 	case it.undo == "":
@@ -223,7 +223,7 @@ func (u *user) remove() {
 
 func (u *user) prolong() {
 	it, ch := u.choose(func(it *item) **change {
-		if u.c.now()+2*spreadTime > it.written.began+it.lifetime {
+		if u.c.now()+2*spreadTime > it.written.began+it.ttl {
 			return nil
 		}
 		return &it.prolonged

@@ -100,9 +100,9 @@ func (c *cluster) play() (settled time.Duration) {
 	c.working.Wait()
 	settled = c.settle()
 	if p.persists() {
-		c.judgePower()
+		c.checkPower()
 	} else {
-		c.judge()
+		c.checkAll()
 	}
 	return settled
 }

@@ -14,13 +14,13 @@ import (
 	"lateral/cache"
 )
 
-// judgeSessions wants what the client of each session was answered to be
+// checkSessions wants what the client of each session was answered to be
 // linearizable. It holds for one client per key, who goes from node to node
 // while the network is whole; so keys of sessions begin with "s".
-func (c *cluster) judgeSessions() {
+func (c *cluster) checkSessions() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.judgeTakes()
+	c.checkTakes()
 	if !c.p.whole() || c.ended() > c.p.survives() {
 		return
 	}
@@ -114,8 +114,8 @@ func (p *Plan) survives() int {
 	return 1
 }
 
-// judgeTakes wants a value to be taken once at most, and then to be gone.
-func (c *cluster) judgeTakes() {
+// checkTakes wants a value to be taken once at most, and then to be gone.
+func (c *cluster) checkTakes() {
 	by := map[cache.Stamp]*Op{}
 	for _, o := range c.ops {
 		if o.Verb != "take" || !o.found || o.err != nil {

@@ -78,7 +78,7 @@ func tell(t *testing.T, text string) string {
 	s.c.calm()
 	s.c.acting.Wait()
 	s.c.settle()
-	s.c.judge()
+	s.c.checkAll()
 	for _, b := range s.c.broken {
 		t.Error(b)
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// judgeStrict wants what a strict region answered, together with the updates of
+// checkStrict wants what a strict region answered, together with the updates of
 // the source, to be linearizable: each key is a register of versions. Where
 // somebody changed the source by hand and removed the key then, some may see
 // the change before others do; but nobody is served what is older after the
 // removal has returned.
-func (c *cluster) judgeStrict() {
+func (c *cluster) checkStrict() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	histories := map[string][]porcupine.Operation{}

@@ -67,7 +67,7 @@ func (s *survivalRun) probeOnce(p *prober, writes bool) {
 	}
 	s.observe()
 	s.change(func() {
-		s.judgeLog(o)
+		s.checkLog(o)
 		if written {
 			p.served = began
 		}
@@ -148,7 +148,7 @@ func (s *survivalRun) fillMemory(a *application) {
 }
 
 // demandService wants each of some hosts to answer a new write and a read within a time.
-func (s *survivalRun) demandService(judge string, hosts []*site, limit time.Duration) {
+func (s *survivalRun) demandService(check string, hosts []*site, limit time.Duration) {
 	began := s.now()
 	why := s.await(limit, func() string {
 		waiting := s.where(func(h *site) bool {
@@ -161,7 +161,7 @@ func (s *survivalRun) demandService(judge string, hosts []*site, limit time.Dura
 		return fmt.Sprint(waiting)
 	})
 	if why != "" {
-		s.breaks("%s: from %v to %v %s did not serve\n%s", judge, began, s.now(), why, s.describe())
+		s.breaks("%s: from %v to %v %s did not serve\n%s", check, began, s.now(), why, s.describe())
 	}
 }
 

@@ -235,7 +235,7 @@ func (s *survivalRun) spoil(h *site, trouble string) {
 	}
 }
 
-func (s *survivalRun) mend() {
+func (s *survivalRun) repair() {
 	for _, h := range s.where(func(h *site) bool { return h.trouble != "" }) {
 		s.cure(h)
 	}

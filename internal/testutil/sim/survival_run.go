@@ -50,7 +50,7 @@ func (s *survivalRun) play() {
 		}
 	}
 	if !s.hasBroken() {
-		s.judgeRecovery()
+		s.checkRecovery()
 	}
 	s.ordered.over.Store(true)
 	for _, h := range s.running() {
@@ -86,7 +86,7 @@ func (s *survivalRun) do(step Step) {
 			s.up(h, step.Args[1], step.Args[2])
 		}
 	case "mend":
-		s.mend()
+		s.repair()
 	case "heal":
 		s.heal()
 	case "join":
@@ -94,7 +94,7 @@ func (s *survivalRun) do(step Step) {
 	case "expel":
 		s.expel(step.number(0))
 	case "progress":
-		s.judgeProgress()
+		s.checkProgress()
 	case "restart":
 		s.tryRestart(step.Args[0], step.time(1), step.Args[2])
 	default:

@@ -349,9 +349,9 @@ func onlyShrinks(o *call) bool {
 	return (single && shrinks) || strings.HasPrefix(o.request, finishScript) || strings.HasPrefix(o.request, releaseScript)
 }
 
-// judgeTierLoss reports whether the hosts say that the tier has lost keys. It then judges the calls up to that loss.
+// checkTierLoss reports whether the hosts say that the tier has lost keys. It then judges the calls up to that loss.
 // Without such a report the usual judges apply, so a loss that goes unreported shows as a wrong answer.
-func (c *cluster) judgeTierLoss() (reported bool) {
+func (c *cluster) checkTierLoss() (reported bool) {
 	lostAt := c.tier.lostAt
 	status := c.copies()[0].node.Status().Order
 	if status == nil || status.TierLoss == "" {
@@ -371,7 +371,7 @@ func (c *cluster) judgeTierLoss() (reported bool) {
 			o.err = cache.ErrInDoubt
 		}
 	}
-	c.judgeLinearizable(nil)
+	c.checkLinearizable(nil)
 	return true
 }
 
@@ -421,7 +421,7 @@ func (l *life) evict(region string, chosen func() bool) {
 	if err != nil {
 		return
 	}
-	gate := l.order().Gate()
+	gate := l.order().CommandLock()
 	gate.RLock() // the stage stays
 	defer gate.RUnlock()
 	table, now := node.OfStore(opened).DirectMemory().Table(), opened.Now()
@@ -437,9 +437,9 @@ func (l *life) evict(region string, chosen func() bool) {
 
 // endTier follows the last trouble.
 func (c *cluster) endTier() {
-	const patience = time.Minute
+	const maxWait = time.Minute
 	var report backing.Report
-	for end := c.now() + patience; report.Stage != backing.Off; time.Sleep(100 * time.Millisecond) {
+	for end := c.now() + maxWait; report.Stage != backing.Off; time.Sleep(100 * time.Millisecond) {
 		if c.now() > end {
 			c.breaks("tier: it cannot be turned off: %+v", report)
 			return

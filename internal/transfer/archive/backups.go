@@ -26,7 +26,7 @@ const (
 	// A failed backup is repeated after a pause, which doubles up to the longest.
 	firstPause, longestPause = 10 * time.Second, 30 * time.Minute
 	// A backup is overdue when it has taken its interval, within these bounds.
-	leastPatience, mostPatience = 10 * time.Minute, time.Hour
+	minWait, maxWait = 10 * time.Minute, time.Hour
 )
 
 // A Record says that a backup was made.
@@ -90,7 +90,7 @@ func (a *Archive) Status() *cache.BackupStatus {
 	case s.failure != nil:
 		st.Error = s.failure.Error()
 	case !s.began.IsZero():
-		st.Overdue = time.Since(s.began) > min(max(s.Every, leastPatience), mostPatience)
+		st.Overdue = time.Since(s.began) > min(max(s.Every, minWait), maxWait)
 	}
 	return st
 }

@@ -50,8 +50,8 @@ type Listing struct {
 const (
 	// readSize holds up the other traffic of a link only briefly.
 	readSize = 256 << 10
-	// flushPatience is how long a List waits for the disk to have the last flush.
-	flushPatience = 3 * time.Second
+	// flushTimeout is how long a List waits for the disk to have the last flush.
+	flushTimeout = 3 * time.Second
 )
 
 // Answer carries out a request on this host.
@@ -88,7 +88,7 @@ func (a *Archive) listing(ctx context.Context) Listing {
 	case a.c.KeepFlushed().For == 0:
 		l.Note = "keeps nothing after a flush, because " + retention.FlushedName + " is off"
 	default:
-		ctx, cancel := context.WithTimeout(ctx, flushPatience)
+		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
 		a.c.Flushes.Await(ctx)
 		l.Note = a.c.Flushes.Loss()

@@ -24,8 +24,8 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// An Image is what a region holds at one moment. Its methods are called in this order.
-type Image interface {
+// An DatabaseSnapshot is what a region holds at one moment. Its methods are called in this order.
+type DatabaseSnapshot interface {
 	// Take chooses the moment. Clients wait meanwhile.
 	Take()
 	// Detach does the rest of the work that must not wait for a slow reader.
@@ -36,11 +36,11 @@ type Image interface {
 	Close()
 }
 
-// A laggingImage reads keys from outside memory before its moment, and has to catch up with the writers just before it.
-type laggingImage interface{ Approach() error }
+// A laggingSnapshot reads keys from outside memory before its moment, and has to catch up with the writers just before it.
+type laggingSnapshot interface{ Approach() error }
 
 // A Source prepares the Image of a region. A caveat says what that may lack, as a sentence without its subject.
-type Source func(ctx context.Context, region string) (_ Image, caveat string, err error)
+type Source func(ctx context.Context, region string) (_ DatabaseSnapshot, caveat string, err error)
 
 // Options say how a Snapshot is written.
 type Options struct {
@@ -69,7 +69,7 @@ type Snapshot struct {
 
 type part struct {
 	region    *keyspace.Region
-	image     Image
+	snapshot  DatabaseSnapshot
 	clock     command.Clock
 	databases []int // of which the region is the base
 }
@@ -99,12 +99,12 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 			s.space.OpenUsed()
 			complete = len(s.parts) == len(s.space.Regions())
 			if complete {
-				s.takeImages()
+				s.takeSnapshots()
 			}
 		})
 	}
 	for _, p := range s.parts {
-		if err := p.image.Detach(); err != nil {
+		if err := p.snapshot.Detach(); err != nil {
 			return fmt.Errorf("%s: %w", textfmt.Region(p.region.Name()), err)
 		}
 	}
@@ -114,14 +114,14 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 // prepare adds the regions that have no part yet.
 func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 	for _, r := range s.space.Regions()[len(s.parts):] {
-		image, caveat, err := source(ctx, r.Name())
+		snapshot, caveat, err := source(ctx, r.Name())
 		if err != nil {
 			return fmt.Errorf("%s: %w", textfmt.Region(r.Name()), err)
 		}
 		if caveat != "" {
 			s.caveats = append(s.caveats, textfmt.Region(r.Name())+" "+caveat)
 		}
-		s.parts = append(s.parts, &part{region: r, image: image})
+		s.parts = append(s.parts, &part{region: r, snapshot: snapshot})
 	}
 	return nil
 }
@@ -129,22 +129,22 @@ func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 // approach takes two rounds, since the first images fall behind again while the others catch up.
 func (s *Snapshot) approach() error {
 	for _, p := range slices.Concat(s.parts, s.parts) {
-		image, lags := p.image.(laggingImage)
+		snapshot, lags := p.snapshot.(laggingSnapshot)
 		if !lags {
 			continue
 		}
-		if err := image.Approach(); err != nil {
+		if err := snapshot.Approach(); err != nil {
 			return fmt.Errorf("%s: %w", textfmt.Region(p.region.Name()), err)
 		}
 	}
 	return nil
 }
 
-func (s *Snapshot) takeImages() {
+func (s *Snapshot) takeSnapshots() {
 	databases := s.space.Databases()
 	for _, p := range s.parts {
 		p.clock = command.ClockOf(p.region)
-		p.image.Take()
+		p.snapshot.Take()
 		s.taken = p.clock.Now - p.clock.Ahead
 		for _, index := range slices.Sorted(maps.Keys(databases)) {
 			if databases[index].Base == p.region {
@@ -157,7 +157,7 @@ func (s *Snapshot) takeImages() {
 // Close releases the snapshot.
 func (s *Snapshot) Close() {
 	for _, p := range s.parts {
-		p.image.Close()
+		p.snapshot.Close()
 	}
 }
 
@@ -171,7 +171,7 @@ type tally struct {
 // each calls f with the keys of the file.
 func (s *Snapshot) each(ctx context.Context, o *Options, t *tally, f func(*rdb.Entry) error) (err error) {
 	for _, p := range s.parts {
-		failure := p.image.Each(p.clock.Now, func(e *cache.Element) bool {
+		failure := p.snapshot.Each(p.clock.Now, func(e *cache.Element) bool {
 			err = ctx.Err()
 			if err == nil {
 				err = s.export(p, e, o, t, f)
@@ -204,7 +204,7 @@ func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f fun
 	}
 	t.count(e, &value)
 	if o.DropFieldLifetimes {
-		value.DropFieldLifetimes()
+		value.DropFieldTTLs()
 	}
 	entry := &t.entry
 	*entry = rdb.Entry{Key: key, Value: value}
@@ -245,7 +245,7 @@ func (t *tally) count(e *cache.Element, v *rdb.Value) {
 		t.java++
 	case v.Kind == rdb.Stream:
 		t.streams++
-	case v.Kind == rdb.Hash && v.HasFieldLifetimes():
+	case v.Kind == rdb.Hash && v.HasFieldTTLs():
 		t.timed++
 	}
 }
@@ -256,8 +256,8 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	var t tally
 	err := s.each(ctx, &o, &t, func(e *rdb.Entry) error {
 		needed := e.LowestVersion()
-		if o.Version != 0 && needed.HoldsFieldLifetimes() && !o.Version.HoldsFieldLifetimes() {
-			return fmt.Errorf("key %.100q of database %d: %w", e.Key, e.Database, rdb.ErrFieldLifetimes)
+		if o.Version != 0 && needed.HoldsFieldTTLs() && !o.Version.HoldsFieldTTLs() {
+			return fmt.Errorf("key %.100q of database %d: %w", e.Key, e.Database, rdb.ErrFieldTTLs)
 		}
 		plan.Keys++
 		plan.Version = max(plan.Version, needed)

@@ -25,13 +25,13 @@ type Prefix struct {
 
 // A Region is a part of the status of one.
 type Region struct {
-	Mode       string `json:"mode"`
-	Keys       int    `json:"keys"`     // in memory and on disks; one that is in both counts twice
-	MaxKeys    int    `json:"max_keys"` // < 0: no limit, or a tier takes the rest
-	Lost       uint64 `json:"lost"`     // keys that were evicted, and are in no tier
-	HasDisk    bool   `json:"has_disk"`
-	Queued     int    `json:"queued"`      // for its disks
-	LifetimeMs int64  `json:"lifetime_ms"` // of a key that has none of its own; 0: for ever
+	Mode      string `json:"mode"`
+	Keys      int    `json:"keys"`     // in memory and on disks; one that is in both counts twice
+	MaxKeys   int    `json:"max_keys"` // < 0: no limit, or a tier takes the rest
+	Lost      uint64 `json:"lost"`     // keys that were evicted, and are in no tier
+	HasDisk   bool   `json:"has_disk"`
+	Queued    int    `json:"queued"`      // for its disks
+	TTLMillis int64  `json:"lifetime_ms"` // of a key that has none of its own; 0: for ever
 }
 
 // LayoutOf describes a keyspace.
@@ -62,9 +62,9 @@ func regionOf(status cache.RegionStatus, defaults *cache.Attributes) Region {
 		r.Lost += d.Lost + d.Evicted
 	}
 	if !defaults.Eternal {
-		r.LifetimeMs = defaults.MaxLife.Milliseconds()
-		if idle := defaults.MaxIdle.Milliseconds(); idle > 0 && (r.LifetimeMs <= 0 || idle < r.LifetimeMs) {
-			r.LifetimeMs = idle
+		r.TTLMillis = defaults.MaxLife.Milliseconds()
+		if idle := defaults.MaxIdle.Milliseconds(); idle > 0 && (r.TTLMillis <= 0 || idle < r.TTLMillis) {
+			r.TTLMillis = idle
 		}
 	}
 	return r

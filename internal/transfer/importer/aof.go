@@ -140,7 +140,7 @@ func (r *replay) snapshot(ctx context.Context, f *os.File) (int64, error) {
 		for i := range e.Members {
 			e.Members[i].Expires = postpone(e.Members[i].Expires, 1)
 		}
-		r.fieldsExpire = r.fieldsExpire || e.HasFieldLifetimes()
+		r.fieldsExpire = r.fieldsExpire || e.HasFieldTTLs()
 		if err := out.Write(&e); err != nil {
 			return 0, err
 		}

@@ -152,8 +152,8 @@ func (w *write) independent() bool {
 	case "DEL", "UNLINK", "HDEL", "SETEX", "PSETEX", "MSET":
 		return true
 	case "SET":
-		_, onlyLifetime := deadlineOption(w.words[min(3, len(w.words)):], 0)
-		return len(w.words) == 3 || (len(w.words) == 5 && onlyLifetime)
+		_, onlyTTL := deadlineOption(w.words[min(3, len(w.words)):], 0)
+		return len(w.words) == 3 || (len(w.words) == 5 && onlyTTL)
 	}
 	return false
 }

@@ -181,8 +181,8 @@ func (c *census) checkFits(e *rdb.Entry, region string) error {
 	if e.Kind == rdb.Stream && len(e.Stream.Groups) > 0 && (mode == coherence.Replicate || mode.Invalidated()) {
 		return advise("give the region Mode=ordered", "%v has consumer groups, which region %s cannot hold with Mode=%s", p, region, mode)
 	}
-	if e.Expires == 0 && r.LifetimeMs > 0 {
-		c.job.note("keys without a TTL get that of %s, %v", textfmt.Region(region), time.Duration(r.LifetimeMs)*time.Millisecond)
+	if e.Expires == 0 && r.TTLMillis > 0 {
+		c.job.note("keys without a TTL get that of %s, %v", textfmt.Region(region), time.Duration(r.TTLMillis)*time.Millisecond)
 	}
 	return nil
 }

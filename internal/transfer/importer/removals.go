@@ -100,8 +100,8 @@ func (f *follower) mayHaveEvicted(ctx context.Context, offset int64) bool {
 }
 
 func (f *follower) sampleEvictions(ctx context.Context) {
-	const patience = 2 * time.Second
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	const maxWait = 2 * time.Second
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxWait)
 	defer cancel()
 	s := &f.source
 	received := f.stream.received.Load()

@@ -118,12 +118,12 @@ func dumpKeys(ctx context.Context, c *control, database int, keys []string, f fu
 }
 
 // entryOf reads the replies of DUMP and PTTL at a time. It returns nil for a key that does not exist.
-func entryOf(p place, payload, lifetime respclient.Reply, now int64) (*rdb.Entry, error) {
+func entryOf(p place, payload, ttl respclient.Reply, now int64) (*rdb.Entry, error) {
 	const gone = -2
-	if err := errors.Join(payload.Err(), lifetime.Err()); err != nil {
+	if err := errors.Join(payload.Err(), ttl.Err()); err != nil {
 		return nil, fmt.Errorf("the source does not dump %v: %w", p, err)
 	}
-	if payload.Null() || lifetime.Int() == gone {
+	if payload.Null() || ttl.Int() == gone {
 		return nil, nil
 	}
 	value, err := rdb.OpenPayload(borrow.Bytes(payload.Text), rdb.MaxPiece)
@@ -131,8 +131,8 @@ func entryOf(p place, payload, lifetime respclient.Reply, now int64) (*rdb.Entry
 		return nil, fmt.Errorf("%v: %w", p, err)
 	}
 	e := &rdb.Entry{Database: p.database, Key: p.key, Value: value}
-	if lifetime.Int() >= 0 {
-		e.Expires = now + lifetime.Int()
+	if ttl.Int() >= 0 {
+		e.Expires = now + ttl.Int()
 	}
 	return e, nil
 }

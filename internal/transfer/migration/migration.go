@@ -82,14 +82,14 @@ func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		lifetime, payload := read[2].Int(), read[3]
+		ttl, payload := read[2].Int(), read[3]
 		if payload.Null() && sent { // the copy must not bring back a key that a client has removed
 			return true, m.ask("DEL", key)
 		}
 		if payload.Null() {
 			return false, nil
 		}
-		err = m.send(ctx, key, lifetime, payload.Text, m.Replace || sent)
+		err = m.send(ctx, key, ttl, payload.Text, m.Replace || sent)
 		if err != nil || m.Copy {
 			return true, err
 		}
@@ -104,7 +104,7 @@ func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
 	return true, errors.New("the key is being written all the time; the target has an older copy of it")
 }
 
-func (m *mover) send(ctx context.Context, key string, lifetime int64, payload string, replace bool) error {
+func (m *mover) send(ctx context.Context, key string, ttl int64, payload string, replace bool) error {
 	if m.remote == nil {
 		if err := m.connect(ctx); err != nil {
 			return err
@@ -114,12 +114,12 @@ func (m *mover) send(ctx context.Context, key string, lifetime int64, payload st
 	if err != nil {
 		return err
 	}
-	if lifetime < 0 {
-		lifetime = 0
+	if ttl < 0 {
+		ttl = 0
 	} else {
-		lifetime = max(lifetime, 1)
+		ttl = max(ttl, 1)
 	}
-	request := []string{"RESTORE", key, strconv.FormatInt(lifetime, 10), payload}
+	request := []string{"RESTORE", key, strconv.FormatInt(ttl, 10), payload}
 	if replace {
 		request = append(request, "REPLACE")
 	}

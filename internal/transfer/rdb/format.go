@@ -36,8 +36,8 @@ func (v Version) known() bool {
 	return v >= 1 && v <= newestRedis
 }
 
-// HoldsFieldLifetimes reports whether the version has an encoding for them.
-func (v Version) HoldsFieldLifetimes() bool { return v >= Redis74 }
+// HoldsFieldTTLs reports whether the version has an encoding for them.
+func (v Version) HoldsFieldTTLs() bool { return v >= Redis74 }
 
 // Servers names those that load a version that is written.
 func (v Version) Servers() string {
@@ -60,7 +60,7 @@ func (v *Value) LowestVersion() Version {
 	switch {
 	case v.Kind == Stream:
 		return Redis7
-	case v.HasFieldLifetimes():
+	case v.HasFieldTTLs():
 		return Redis74
 	}
 	return Redis6
@@ -140,8 +140,8 @@ var (
 	ErrTooLarge    = errors.New("the value is too large")
 )
 
-// ErrFieldLifetimes refuses to write a value in a version that would lose a part of it.
-var ErrFieldLifetimes = errors.New("hash fields have lifetimes, which this version of the format cannot hold")
+// ErrFieldTTLs refuses to write a value in a version that would lose a part of it.
+var ErrFieldTTLs = errors.New("hash fields have lifetimes, which this version of the format cannot hold")
 
 // jones is the reflected polynomial of Redis's CRC-64.
 var jones = crc64.MakeTable(0x95ac9329ac4bc9b5)

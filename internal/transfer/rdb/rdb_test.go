@@ -121,7 +121,7 @@ func TestFilesOfRealServers(t *testing.T) {
 			if r.Version() == Redis6 {
 				want["0 stream 0"], notes = fmt.Sprintf(stream, "{0 0} 3"), nil
 			}
-			if r.Version().HoldsFieldLifetimes() {
+			if r.Version().HoldsFieldTTLs() {
 				want["0 hash 0"] = "a=1@0 b=two@4000000000123"
 			}
 			for _, e := range entries {
@@ -250,7 +250,7 @@ func TestWrittenFileIsReadAsItWas(t *testing.T) {
 			t.Errorf("version %d differs: %v", version, err)
 		}
 	}
-	if err := NewWriter(io.Discard, Valkey8, 0).Write(&entries[1]); !errors.Is(err, ErrFieldLifetimes) {
+	if err := NewWriter(io.Discard, Valkey8, 0).Write(&entries[1]); !errors.Is(err, ErrFieldTTLs) {
 		t.Errorf("field lifetimes in version 11: %v", err)
 	}
 }

@@ -66,8 +66,8 @@ func (v *Value) Len() (n int) {
 	return n
 }
 
-// DropFieldLifetimes makes all fields of a hash permanent.
-func (v *Value) DropFieldLifetimes() {
+// DropFieldTTLs makes all fields of a hash permanent.
+func (v *Value) DropFieldTTLs() {
 	for i := range v.Members {
 		v.Members[i].Expires = 0
 	}
@@ -77,7 +77,7 @@ func (v *Value) DropFieldLifetimes() {
 	}
 	v.Parts = func(yield func(*Value) bool) {
 		for part := range parts {
-			part.DropFieldLifetimes()
+			part.DropFieldTTLs()
 			if !yield(part) {
 				return
 			}
@@ -93,8 +93,8 @@ type Member struct {
 	Expires int64   // of a field, in ms since 1970; 0: never
 }
 
-// HasFieldLifetimes reports whether the value is a hash with a field that expires.
-func (v *Value) HasFieldLifetimes() bool {
+// HasFieldTTLs reports whether the value is a hash with a field that expires.
+func (v *Value) HasFieldTTLs() bool {
 	if v.Kind != Hash {
 		return false
 	}
@@ -102,7 +102,7 @@ func (v *Value) HasFieldLifetimes() bool {
 		return slices.ContainsFunc(v.Members, func(m Member) bool { return m.Expires != 0 })
 	}
 	for part := range v.Parts {
-		if part.HasFieldLifetimes() {
+		if part.HasFieldTTLs() {
 			return true
 		}
 	}

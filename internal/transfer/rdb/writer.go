@@ -78,10 +78,10 @@ func typeOf(v *Value, version Version) (byte, error) {
 		return typeStreamActive, nil
 	case v.Kind == Stream && version >= Redis7:
 		return typeStreamCounted, nil
-	case v.Kind != Hash || !v.HasFieldLifetimes():
+	case v.Kind != Hash || !v.HasFieldTTLs():
 		return plainTypes[v.Kind], nil
-	case !version.HoldsFieldLifetimes():
-		return 0, ErrFieldLifetimes
+	case !version.HoldsFieldTTLs():
+		return 0, ErrFieldTTLs
 	case version.ofValkey():
 		return typeValkeyHashTimes, nil
 	}
@@ -154,7 +154,7 @@ func (o *output) fields(fields []Member, encoding byte, earliest int64) {
 	}
 }
 
-// Payload returns a value as DUMP does. The error is ErrFieldLifetimes.
+// Payload returns a value as DUMP does. The error is ErrFieldTTLs.
 func Payload(v *Value, version Version) ([]byte, error) {
 	return AppendPayload(make([]byte, 0, 64+len(v.Text)), v, version)
 }
@@ -205,7 +205,7 @@ func (w *Writer) Aux(name, value string) {
 	w.out.text(value)
 }
 
-// Write adds a key. After ErrFieldLifetimes nothing of it has been written.
+// Write adds a key. After ErrFieldTTLs nothing of it has been written.
 func (w *Writer) Write(e *Entry) error {
 	o := &w.out
 	encoding, err := typeOf(&e.Value, o.version)

@@ -26,9 +26,9 @@ import (
 
 // Config is the service as a Job uses it.
 type Config struct {
-	Space *keyspace.Keyspace
-	Node  bulk.Node
-	Image backup.Source
+	Space    *keyspace.Keyspace
+	Node     bulk.Node
+	Snapshot backup.Source
 	// Forward carries out commands in a forwarded region.
 	Forward func(ctx context.Context, r *keyspace.Region, commands [][][]byte) error
 	Dir     string           // for PreviousFile
@@ -264,7 +264,7 @@ func (j *Job) save(ctx context.Context) error {
 		return nil
 	}
 	j.enter(Saving)
-	snapshot, err := backup.Take(ctx, j.config.Space, j.image)
+	snapshot, err := backup.Take(ctx, j.config.Space, j.snapshot)
 	if err != nil {
 		return err
 	}

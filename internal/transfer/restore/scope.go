@@ -46,21 +46,21 @@ func (j *Job) affects(r *keyspace.Region) bool {
 	return named && (len(j.chosen) == 0 || slices.Contains(j.chosen, r))
 }
 
-// image is the backup.Source of the saved file. A restore saves only what it changes, since clients wait meanwhile.
-func (j *Job) image(ctx context.Context, region string) (backup.Image, string, error) {
+// snapshot is the backup.Source of the saved file. A restore saves only what it changes, since clients wait meanwhile.
+func (j *Job) snapshot(ctx context.Context, region string) (backup.DatabaseSnapshot, string, error) {
 	savesAll := j.options.Scope == nil && !j.had(isMarked)
 	if savesAll || slices.Contains(j.intact(), region) {
-		return j.config.Image(ctx, region)
+		return j.config.Snapshot(ctx, region)
 	}
-	return emptyImage{}, "", nil
+	return emptySnapshot{}, "", nil
 }
 
-type emptyImage struct{}
+type emptySnapshot struct{}
 
-func (emptyImage) Take()                                       {}
-func (emptyImage) Detach() error                               { return nil }
-func (emptyImage) Each(int64, func(*cache.Element) bool) error { return nil }
-func (emptyImage) Close()                                      {}
+func (emptySnapshot) Take()                                       {}
+func (emptySnapshot) Detach() error                               { return nil }
+func (emptySnapshot) Each(int64, func(*cache.Element) bool) error { return nil }
+func (emptySnapshot) Close()                                      {}
 
 // checkUndo refuses a restore whose saved file would be deleted for lack of room as soon as it has ended.
 func (j *Job) checkUndo() error {

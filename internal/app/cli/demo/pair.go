@@ -33,7 +33,7 @@ func (d *demo) preparePair(firstPort int) (scenario, error) {
 	p := &pair{demo: d, ports: ports}
 	d.say("Two hosts on loopback, %s and %s, that are one Redis, encrypted and kept on disk:\n\n", p.name(0), p.name(1))
 	steps := []func(context.Context) step{
-		timed("the hosts link", p.mend),
+		timed("the hosts link", p.repair),
 		timed("a key is read on the other host", p.share),
 	}
 	if !d.once {
@@ -95,8 +95,8 @@ func (p *pair) restore() error {
 	return nil
 }
 
-// mend also waits until both hosts are ready.
-func (p *pair) mend(ctx context.Context) (string, error) {
+// repair also waits until both hosts are ready.
+func (p *pair) repair(ctx context.Context) (string, error) {
 	err := p.restore()
 	if err != nil {
 		return "", err
@@ -170,7 +170,7 @@ func (p *pair) cut(ctx context.Context) (string, error) {
 // catchUp mends the cluster, and wants both hosts to have the value that was written during the fault.
 func (p *pair) catchUp(value string) action {
 	return func(ctx context.Context) (string, error) {
-		if _, err := p.mend(ctx); err != nil {
+		if _, err := p.repair(ctx); err != nil {
 			return "", err
 		}
 		err := errors.Join(p.expect(ctx, 0, value, "GET", "meanwhile"), p.expect(ctx, 1, value, "GET", "meanwhile"))

@@ -124,12 +124,12 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 	return resp.Config{
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return inner.Tier().Backed() || n.HasRegion(name) },
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
-		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
+		Mesh: n.Channels(), Bus: inner.Bus(), Replicator: inner.Replicator(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: n.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
 		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.Tier().Ask,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
-		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },
+		MeanTTL:      func(name string) time.Duration { return region(name).MeanTTL() },
 		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
 		Backing: func(name string) keyspace.Backing {
 			if view, ordered := region(name).BackingView(); ordered {
@@ -137,8 +137,8 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 			}
 			return nil
 		},
-		Image: func(ctx context.Context, name string) (backup.Image, string, error) {
-			return region(name).NewImage(ctx)
+		Snapshot: func(ctx context.Context, name string) (backup.DatabaseSnapshot, string, error) {
+			return region(name).NewSnapshot(ctx)
 		},
 	}
 }

@@ -70,7 +70,7 @@ func Unbundle(bundle *os.File) (files []*os.File, err error) {
 		return nil, err
 	}
 	defer conn.Close()
-	conn.SetReadDeadline(time.Now().Add(patience))
+	conn.SetReadDeadline(time.Now().Add(maxWait))
 	for err == nil {
 		var part []*os.File
 		part, err = receive(conn)

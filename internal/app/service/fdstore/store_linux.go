@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience is how long systemd may take to handle a message.
-const patience = 5 * time.Second
+// maxWait is how long systemd may take to handle a message.
+const maxWait = 5 * time.Second
 
 // Available reports whether the unit has a store. systemd sets the variable from version 254 on, and the
 // packaged units set it for earlier ones.
@@ -53,7 +53,7 @@ func Sync() error {
 	if err != nil {
 		return err
 	}
-	r.SetReadDeadline(time.Now().Add(patience))
+	r.SetReadDeadline(time.Now().Add(maxWait))
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return fmt.Errorf("systemd has not answered: %w", err)
 	}
@@ -89,7 +89,7 @@ func send(conn *net.UnixConn, text string, attached []syscall.Conn) error {
 	if err != nil {
 		return err
 	}
-	conn.SetWriteDeadline(time.Now().Add(patience))
+	conn.SetWriteDeadline(time.Now().Add(maxWait))
 	var failure error
 	err = raw.Write(func(fd uintptr) (done bool) {
 		failure = unix.Sendmsg(int(fd), []byte(text), rights, nil, unix.MSG_NOSIGNAL)

@@ -79,8 +79,8 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 		p.queue = nil // a burst leaves no large array
 	}
 	p.encoder.sent -= int(n)
-	p.reviews = 0
-	p.reviewSubscription()
+	p.reconciles = 0
+	p.reconcileSubscription()
 	l.bus.wake()
 	return nil
 }

@@ -46,7 +46,7 @@ func (b *Bus) noteDebut(t Topic, text string) {
 func (b *Bus) meet(p *peer, l *link) {
 	if l.Link.PeerIsOlder() && l.Link.Permits(frameBus) {
 		p.published, p.queue = b.debut.published, slices.Clone(b.debut.kept)
-		p.unheard = b.debut.subscribed && !p.spoke
+		p.unheard = b.debut.subscribed && !p.lightPeer
 	}
 }
 

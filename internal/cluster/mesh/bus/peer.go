@@ -23,16 +23,16 @@ const (
 
 // A peer is another process. Two nodes with several endpoints have several links.
 type peer struct {
-	node  cache.NodeID
-	host  string
-	light bool
-	spoke bool
-	bit   uint64  // in a Receipt; sharing it only makes a wait longer
-	links []*link // this node sends on the first
+	node      cache.NodeID
+	host      string
+	light     bool
+	lightPeer bool
+	bit       uint64  // in a Receipt; sharing it only makes a wait longer
+	links     []*link // this node sends on the first
 
 	stream       string   // names the numbering of its messages
 	queue        []record // not acknowledged
-	reviews      int      // since its last acknowledgement; see silence.go
+	reconciles   int      // since its last acknowledgement; see silence.go
 	encoder      encoder
 	lastMessage  uint64   // its serial
 	subscription uint64   // the serial of the report of a new subscriber, until that is acknowledged; or 0
@@ -118,7 +118,7 @@ func (b *Bus) linkUp(l *link) {
 		b.forgetAbsent()
 		b.last++
 		b.met++
-		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.Link.IsLight(), spoke: l.Link.IsSpoke()}
+		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.Link.IsLight(), lightPeer: l.Link.IsLightPeer()}
 		b.meet(p, l)
 		b.peers = append(b.peers, p)
 	}
@@ -155,7 +155,7 @@ func (b *Bus) open(p *peer) {
 	if serves {
 		head = append(head, record{kind: servingRecord})
 	}
-	p.queue, p.encoder, p.reviews = append(head, p.queue...), encoder{}, 0
+	p.queue, p.encoder, p.reconciles = append(head, p.queue...), encoder{}, 0
 	b.askToFlush(p)
 	p.links[0].Link.Out.Wake()
 }
@@ -192,7 +192,7 @@ func (b *Bus) linkEnding(l *link) {
 	if len(p.queue) > 0 {
 		b.owe(p)
 	}
-	p.reviewSubscription()
+	p.reconcileSubscription()
 	a := &absence{link: l, silent: l.isSilent()}
 	p.absence = a
 	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
@@ -204,7 +204,7 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if p.absence != nil && p.absence.link.Link.Member() == u.Member {
-			p.left, p.absence.reported = u.Left && !p.spoke, true // the mesh takes any end of a spoke's link for one
+			p.left, p.absence.reported = u.Left && !p.lightPeer, true // the mesh takes any end of a spoke's link for one
 			b.wake()
 		}
 	}

@@ -10,20 +10,20 @@ import (
 // A client waits for the acknowledgements of all peers that have a subscriber. The link of a silent one would last for
 // LinkTimeout, so it is ended after the AnswerTimeout for which a write would wait.
 
-// reviewsPerTimeout is the number of reviews in that time. They are counted, so that a pause of this process is one.
-const reviewsPerTimeout = 8
+// reconcilesPerTimeout is the number of reviews in that time. They are counted, so that a pause of this process is one.
+const reconcilesPerTimeout = 8
 
 // watchSilence begins the reviews, which go on while a peer lacks a record.
 func (b *Bus) watchSilence() {
 	if !b.watching && b.Attached() {
 		b.watching = true
-		time.AfterFunc(b.answerTimeout()/reviewsPerTimeout, b.reviewSilence)
+		time.AfterFunc(b.answerTimeout()/reconcilesPerTimeout, b.reconcileSilence)
 	}
 }
 
 func (b *Bus) answerTimeout() time.Duration { return b.meshes[0].Config().AnswerTimeout() }
 
-func (b *Bus) reviewSilence() {
+func (b *Bus) reconcileSilence() {
 	why := fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", b.answerTimeout())
 	for _, l := range b.silentLinks() {
 		l.Link.Abandon(why)
@@ -36,12 +36,12 @@ func (b *Bus) silentLinks() (silent []*link) {
 	b.watching = false
 	for _, p := range b.peers {
 		if !p.linked() || len(p.queue) == 0 {
-			p.reviews = 0
+			p.reconciles = 0
 			continue
 		}
 		b.watchSilence()
-		p.reviews++
-		if p.reviews > reviewsPerTimeout && p.links[0].isSilent() {
+		p.reconciles++
+		if p.reconciles > reconcilesPerTimeout && p.links[0].isSilent() {
 			silent = append(silent, p.links[0])
 		}
 	}

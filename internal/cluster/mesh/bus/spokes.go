@@ -19,12 +19,12 @@ import (
 // text with what has failed, and for each spoke that has replied its uint64 node, and texts with its host and its reply.
 const verbOnward = "onward"
 
-// IsSpoke reports whether this node is one.
-func (b *Bus) IsSpoke() bool { return b.Attached() && b.meshes[0].Config().Spoke }
+// IsLightPeer reports whether this node is one.
+func (b *Bus) IsLightPeer() bool { return b.Attached() && b.meshes[0].Config().LightPeer }
 
 // Hub returns the peer through which a spoke reaches the others, or 0.
 func (b *Bus) Hub() cache.NodeID {
-	if !b.IsSpoke() {
+	if !b.IsLightPeer() {
 		return 0
 	}
 	return b.config.Hub()
@@ -32,10 +32,10 @@ func (b *Bus) Hub() cache.NodeID {
 
 // isBeyondHub reports whether a peer gets the requests of this node through the hub. Two spokes have a link only if
 // one was given the address of the other.
-func (b *Bus) isBeyondHub(p *peer) bool { return p.spoke && b.IsSpoke() }
+func (b *Bus) isBeyondHub(p *peer) bool { return p.lightPeer && b.IsLightPeer() }
 
 // mayPublish reports whether messages may come from the peer.
-func (p *peer) mayPublish() bool { return p.serves && !p.spoke }
+func (p *peer) mayPublish() bool { return p.serves && !p.lightPeer }
 
 // askOnward sends a request to the other spokes. It returns nil if there is no link with the hub.
 func (b *Bus) askOnward(hub *peer, verb, text string) *question {
@@ -64,17 +64,17 @@ func (b *Bus) requestOnward(hub *peer, verb, text string) Receipt {
 func (b *Bus) passOnward(from *peer, r *record) {
 	in := valuecodec.Reader{Rest: strings.Clone(r.body)}
 	verb, id := in.Text(), r.number
-	q := b.ask(verb, in.Rest, func(p *peer) bool { return p.spoke && p != from && verb != verbOnward })
+	q := b.ask(verb, in.Rest, func(p *peer) bool { return p.lightPeer && p != from && verb != verbOnward })
 	b.whenAnswered(q, func() { b.send(from, record{kind: replyRecord, number: id, body: encodeReplies(q)}) })
 }
 
 // passLossOn follows a loss of which a spoke could tell only the peers that it is linked with.
 func (b *Bus) passLossOn(from *peer) {
-	if !from.spoke || b.IsSpoke() {
+	if !from.lightPeer || b.IsLightPeer() {
 		return
 	}
 	for _, p := range b.peers {
-		if p.spoke && p != from {
+		if p.lightPeer && p != from {
 			b.sendMessage(p, lossTopic, "")
 		}
 	}

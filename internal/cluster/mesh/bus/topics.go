@@ -108,15 +108,15 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 		b.debut.subscribed = true
 		for _, p := range b.peers {
 			p.subscription = b.last
-			p.reviewSubscription()
+			p.reconcileSubscription()
 		}
 	}
 	return receipt
 }
 
-// reviewSubscription follows a new subscriber, an acknowledgement, and the end of a link. A peer that has lost its
+// reconcileSubscription follows a new subscriber, an acknowledgement, and the end of a link. A peer that has lost its
 // link before it knew of a subscriber may not have noticed that yet, so no gap in its numbers would show a loss.
-func (p *peer) reviewSubscription() {
+func (p *peer) reconcileSubscription() {
 	if p.subscription == 0 || p.lacks(Receipt{p.subscription, p.bit}) {
 		return
 	}

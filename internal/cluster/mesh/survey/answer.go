@@ -21,7 +21,7 @@ import (
 // answer handles an inspection request.
 func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*response, error) {
 	if q.Kind == kindSettle {
-		ctx, cancel := context.WithTimeout(ctx, settlePatience)
+		ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 		defer cancel()
 		return &response{}, in.delivered(ctx)
 	}
@@ -95,7 +95,7 @@ func (in *Inspector) delivered(ctx context.Context) error {
 		return err
 	}
 	last := in.mesh.Logged()
-	for _, p := range in.roster.Linked() {
+	for _, p := range in.memberList.Linked() {
 		if err := p.WaitHolds(ctx, last); err != nil {
 			return err
 		}
@@ -166,7 +166,7 @@ func refuse(l *mesh.Link, number uint64) {
 // surveyed answers a survey, from this endpoint or from a linked member.
 func (in *Inspector) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
 	if of != 0 && of != in.mesh.ID() {
-		p := in.roster.Find(of)
+		p := in.memberList.Find(of)
 		if p == nil {
 			return nil, errGone
 		}
@@ -186,7 +186,7 @@ func (in *Inspector) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surv
 	for _, name := range in.c.Exact {
 		s.Regions[name] = coherence.Exact.String()
 	}
-	for _, p := range in.roster.Linked() {
+	for _, p := range in.memberList.Linked() {
 		s.Linked = append(s.Linked, p.ID().String())
 		s.Skew[p.ID().String()] = p.Skew()
 	}

@@ -46,7 +46,7 @@ func (in *Inspector) Explain(ctx context.Context, region, key string) []cache.Ho
 	}
 	out := []cache.Holding{own}
 	var links []*mesh.Link
-	for _, p := range in.roster.Linked() {
+	for _, p := range in.memberList.Linked() {
 		if l := p.Link(); l != nil && p.Mode(region) != "" && !l.Forbids(in.mesh.Held(region)) {
 			links = append(links, l)
 			out = append(out, cache.Holding{Member: p.Name(), Known: cache.Known{State: cache.KnownAbsent}})
@@ -65,7 +65,7 @@ func (in *Inspector) Explain(ctx context.Context, region, key string) []cache.Ho
 	}
 	all.Wait()
 	for i := range out {
-		out[i].Writer = in.roster.WriterName(out[i].Stamp.Node)
+		out[i].Writer = in.memberList.WriterName(out[i].Stamp.Node)
 	}
 	return out
 }

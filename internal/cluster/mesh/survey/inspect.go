@@ -48,11 +48,11 @@ type Host struct {
 
 // An Inspector asks the members of a mesh what they hold and reach, and answers them.
 type Inspector struct {
-	mesh     *mesh.Mesh
-	c        *mesh.Config
-	roster   *mesh.Roster
-	frontier *converge.Frontier
-	dialer   *mesh.Dialer
+	mesh       *mesh.Mesh
+	c          *mesh.Config
+	memberList *mesh.MemberList
+	frontier   *converge.Frontier
+	dialer     *mesh.Dialer
 
 	own      Config
 	requests *mesh.Requests[*response]
@@ -61,7 +61,7 @@ type Inspector struct {
 
 // New registers inspection with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Inspector {
-	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), dialer: m.Dialer(), own: c}
+	in := &Inspector{mesh: m, c: m.Config(), memberList: m.MemberList(), frontier: m.Frontier(), dialer: m.Dialer(), own: c}
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(
@@ -83,8 +83,8 @@ const (
 	maxRequestKeys = 512
 	// maxRequestBytes bounds the keys of one frame in either direction; base64 adds a third.
 	maxRequestBytes = 2 << 20
-	// settlePatience bounds how long a settle waits.
-	settlePatience = 5 * time.Second
+	// settleTimeout bounds how long a settle waits.
+	settleTimeout = 5 * time.Second
 	// maxRequestLevel is the level of the largest sketch that a request may ask for: 384 KiB.
 	maxRequestLevel = 14
 )
@@ -144,7 +144,7 @@ func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*res
 	if !l.Permits(frameLook) || l.Forbids(in.mesh.Held(q.Region)) { // a request may name keys
 		return nil, fmt.Errorf("it is %v", l.Role())
 	}
-	ctx, cancel := context.WithTimeout(ctx, settlePatience+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout+time.Second)
 	defer cancel()
 	answers := make(chan mesh.Response[*response], 1)
 	g := in.requests

@@ -28,7 +28,7 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 	var ask []func() (*cache.Surveyed, error)
 	ask = append(ask, func() (*cache.Surveyed, error) { return in.surveyed(ctx, 0) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true, 0: true}
-	for _, l := range in.roster.Links() {
+	for _, l := range in.memberList.Links() {
 		p := l.Member()
 		known[p.ID()] = true
 		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
@@ -75,7 +75,7 @@ func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
 	if of == 0 {
 		return nil
 	}
-	for _, p := range in.roster.Linked() {
+	for _, p := range in.memberList.Linked() {
 		if l := p.Link(); l != nil && p.Reaches(of) {
 			return l
 		}

@@ -84,7 +84,7 @@ func (v *verifying) table(ctx context.Context, keys []string) []known {
 // settled waits until everything that any member wrote before is replicated, and returns the
 // reasons why that could not be confirmed.
 func (v *verifying) settled(ctx context.Context) (why []string) {
-	ctx, cancel := context.WithTimeout(ctx, settlePatience+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout+time.Second)
 	defer cancel()
 	errs := make([]error, 1+len(v.links))
 	var all sync.WaitGroup
@@ -161,7 +161,7 @@ func (v *verifying) difference(key string, t []known, without []int) cache.Diffe
 	d := cache.Difference{KeyName: cache.NameKey(key), Raw: key}
 	for i, k := range t {
 		h := cache.Holding{Member: v.Members[i].Name, Own: i == 0, Known: k.of[key]}
-		h.Writer = v.in.roster.WriterName(h.Stamp.Node)
+		h.Writer = v.in.memberList.WriterName(h.Stamp.Node)
 		d.Held = append(d.Held, h)
 	}
 	for _, i := range without {

@@ -44,7 +44,7 @@ const (
 )
 
 // Verify checks whether a replicated region is equal on all its members. It waits for peers as
-// long as ctx allows, at most settlePatience per step.
+// long as ctx allows, at most settleTimeout per step.
 func (in *Inspector) Verify(ctx context.Context, region string) cache.RegionVerdict {
 	for n := 1; ; n++ {
 		v := &verifying{in: in, suspects: map[string]bool{}}
@@ -116,7 +116,7 @@ func (v *verifying) run(ctx context.Context) {
 func (v *verifying) gather() {
 	in := v.in
 	var missing []cache.VerifyMember
-	v.links, _ = in.roster.ReplicaLinks(v.Region)
+	v.links, _ = in.memberList.ReplicaLinks(v.Region)
 	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) || !l.Copies(v.r) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true}
 	for _, l := range v.links {
@@ -153,7 +153,7 @@ func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMembe
 		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.in.elsewhere(s.ID, v.Region) {
 			continue
 		}
-		x := cache.VerifyMember{Name: v.in.roster.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
+		x := cache.VerifyMember{Name: v.in.memberList.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
 		v.because("%s is unreachable, and not known to have ended", textfmt.Host(x.Name))
 		out = append(out, x)
 	}
@@ -162,7 +162,7 @@ func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMembe
 
 // elsewhere reports whether a member is known not to replicate a region.
 func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
-	p := in.roster.Find(member)
+	p := in.memberList.Find(member)
 	if p == nil {
 		return false
 	}
@@ -177,7 +177,7 @@ func (v *verifying) isWitness(process cache.NodeID) bool {
 // gatherMissing adds the listed copies that have no link. No other process can return with elements.
 func (v *verifying) gatherMissing() {
 	for _, h := range v.hosts {
-		linked := slices.ContainsFunc(v.in.roster.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
+		linked := slices.ContainsFunc(v.in.memberList.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
 		if !linked && !h.Witness && h.Process != v.in.c.Node {
 			v.because("%s is not linked: what it holds is unknown", textfmt.Host(h.Name))
 			v.Members = append(v.Members, cache.VerifyMember{Name: h.Name, ID: h.Process.String(), Why: "it is not linked"})

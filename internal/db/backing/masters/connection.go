@@ -98,20 +98,20 @@ var errNoProgress = errors.New("timed out")
 
 // watchProgress returns a context for one request. The context ends with errNoProgress once the connection has made no
 // progress for the given time, so a slow transfer may take as long as it needs.
-func (conn *connection) watchProgress(ctx context.Context, patience time.Duration) (_ context.Context, stop func()) {
+func (conn *connection) watchProgress(ctx context.Context, maxWait time.Duration) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	began := time.Now()
 	var timer atomic.Pointer[time.Timer]
 	var check func()
 	check = func() {
-		left := patience - conn.sinceProgress(began)
+		left := maxWait - conn.sinceProgress(began)
 		if left <= 0 {
 			cancel(errNoProgress)
 		} else if ctx.Err() == nil {
 			timer.Store(time.AfterFunc(left, check))
 		}
 	}
-	timer.Store(time.AfterFunc(patience, check))
+	timer.Store(time.AfterFunc(maxWait, check))
 	return ctx, func() {
 		cancel(nil)
 		timer.Load().Stop()

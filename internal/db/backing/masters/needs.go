@@ -57,7 +57,7 @@ func (c *Client) Denied(ctx context.Context, addr string, info Info) (rules []st
 	for _, trial := range trials {
 		commands = append(commands, strings.Fields(fill.Replace(trial)))
 	}
-	for i, reply := range c.exchange(ctx, endpoint{addr, forBatches}, c.patience(), commands...) {
+	for i, reply := range c.exchange(ctx, endpoint{addr, forBatches}, c.maxWait(), commands...) {
 		switch {
 		case Is(reply.Err, "NOPERM") && strings.Contains(reply.Err.Error(), "to access"):
 			rules = append(rules, "~"+c.Prefix+":*")

@@ -56,6 +56,6 @@ func (c *Client) RequestAcks(ctx context.Context, addr string) {
 	}
 	c.tasks.Go(func() {
 		defer conn.probing.Store(false)
-		c.exchange(ctx, to, c.patience(), Command{"WAIT", strconv.Itoa(maxNodes), "1"})
+		c.exchange(ctx, to, c.maxWait(), Command{"WAIT", strconv.Itoa(maxNodes), "1"})
 	})
 }

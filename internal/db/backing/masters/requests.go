@@ -65,25 +65,25 @@ func IsPassing(err error) bool {
 	return errors.Is(err, remote.ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
 }
 
-// patience is how long a connection may make no progress before it counts as dead.
-func (c *Client) patience() time.Duration { return max(c.Timeout, c.Silent) }
+// maxWait is how long a connection may make no progress before it counts as dead.
+func (c *Client) maxWait() time.Duration { return max(c.Timeout, c.Silent) }
 
 // pipeline sends small commands on the shared connection, and follows no redirection.
 func (c *Client) pipeline(ctx context.Context, addr string, commands ...Command) []Reply {
-	return c.exchange(ctx, endpoint{addr, forReads}, c.patience(), commands...)
+	return c.exchange(ctx, endpoint{addr, forReads}, c.maxWait(), commands...)
 }
 
 // exchange sends commands on one connection, and follows no redirection. It fails when the connection has made no
 // progress for the time patience.
-func (c *Client) exchange(ctx context.Context, to endpoint, patience time.Duration, commands ...Command) []Reply {
+func (c *Client) exchange(ctx context.Context, to endpoint, maxWait time.Duration, commands ...Command) []Reply {
 	conn := c.connectionTo(to)
 	if conn == nil {
 		return unanswered(len(commands), net.ErrClosed)
 	}
 	if to.purpose == forUploads {
-		patience += drainTime(sizeOf(commands))
+		maxWait += drainTime(sizeOf(commands))
 	}
-	ctx, stop := conn.watchProgress(ctx, patience)
+	ctx, stop := conn.watchProgress(ctx, maxWait)
 	defer stop()
 	select {
 	case <-conn.dialled:
@@ -98,7 +98,7 @@ func (c *Client) exchange(ctx context.Context, to endpoint, patience time.Durati
 	// Close a dead connection, so that the next request opens a new one. Also close the connection of an abandoned
 	// upload, which would otherwise keep using bandwidth.
 	keepOpen := context.AfterFunc(ctx, func() {
-		dead := context.Cause(ctx) == errNoProgress && patience >= c.patience()
+		dead := context.Cause(ctx) == errNoProgress && maxWait >= c.maxWait()
 		if dead || to.purpose == forUploads {
 			conn.closeSocket()
 		}
@@ -137,17 +137,17 @@ func unanswered(commands int, why error) []Reply {
 
 // Send gives a master a pipeline of small commands, on a connection that reads do not use. Valkey runs them in order.
 func (c *Client) Send(ctx context.Context, addr string, commands ...Command) []Reply {
-	return c.send(ctx, endpoint{addr, forBatches}, c.patience(), commands)
+	return c.send(ctx, endpoint{addr, forBatches}, c.maxWait(), commands)
 }
 
 // Upload gives a master a pipeline with large values, on a connection of its own. Ending ctx aborts the transfer.
 func (c *Client) Upload(ctx context.Context, addr string, commands ...Command) []Reply {
-	return c.send(ctx, endpoint{addr, forUploads}, c.patience(), commands)
+	return c.send(ctx, endpoint{addr, forUploads}, c.maxWait(), commands)
 }
 
 // send follows ASK once, for the keys of a slot that is moving, and no other redirection.
-func (c *Client) send(ctx context.Context, first endpoint, patience time.Duration, commands []Command) []Reply {
-	replies, addr := c.exchange(ctx, first, patience, commands...), first.addr
+func (c *Client) send(ctx context.Context, first endpoint, maxWait time.Duration, commands []Command) []Reply {
+	replies, addr := c.exchange(ctx, first, maxWait, commands...), first.addr
 	asked := map[string][]int{}
 	for i := range replies {
 		switch err := replies[i].Err; {
@@ -167,7 +167,7 @@ func (c *Client) send(ctx context.Context, first endpoint, patience time.Duratio
 		for _, i := range indexes {
 			again = append(again, Command{"ASKING"}, commands[i])
 		}
-		answers := c.exchange(ctx, endpoint{to, first.purpose}, patience, again...)
+		answers := c.exchange(ctx, endpoint{to, first.purpose}, maxWait, again...)
 		for n, i := range indexes {
 			replies[i] = Reply{answers[2*n+1].ValkeyMessage, FirstError(answers[2*n : 2*n+2])}
 		}
@@ -215,9 +215,9 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 				open[addr] = append(open[addr], i)
 			}
 		}
-		again, patience := false, left()
+		again, maxWait := false, left()
 		for addr, indexes := range open {
-			answers, final := c.attempt(ctx, addr, patience, commands, indexes)
+			answers, final := c.attempt(ctx, addr, maxWait, commands, indexes)
 			for n, i := range indexes {
 				replies[i] = answers[n]
 				again = again || (!final && IsPassing(answers[n].Err))
@@ -230,7 +230,7 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 	}
 }
 
-func (c *Client) attempt(ctx context.Context, addr string, patience time.Duration, commands []Command, indexes []int) (_ []Reply, final bool) {
+func (c *Client) attempt(ctx context.Context, addr string, maxWait time.Duration, commands []Command, indexes []int) (_ []Reply, final bool) {
 	if f := c.failureOf(addr); addr == "" || f.Exceeds(c.Timeout) {
 		return unanswered(len(indexes), f.Err), f.Exceeds(c.Timeout)
 	}
@@ -242,7 +242,7 @@ func (c *Client) attempt(ctx context.Context, addr string, patience time.Duratio
 	if isUpload(own) {
 		to.purpose = forUploads
 	}
-	return c.send(ctx, to, patience, own), c.connectionTo(to) == nil
+	return c.send(ctx, to, maxWait, own), c.connectionTo(to) == nil
 }
 
 // isUpload reports whether commands store large values. Many reads may be as large, but must not wait behind an upload.

@@ -84,7 +84,7 @@ func (c *Client) awaitMasters(ctx context.Context) (masters []string, err error)
 
 func (c *Client) scanMaster(ctx context.Context, addr, prefix string, at uint64, n int) (keys []string, next uint64, err error) {
 	scan := Command{"SCAN", strconv.FormatUint(at, 10), "MATCH", format.Glob(prefix) + "*", "COUNT", strconv.Itoa(n)}
-	replies, _ := c.attempt(ctx, addr, c.patience(), []Command{scan}, []int{0})
+	replies, _ := c.attempt(ctx, addr, c.maxWait(), []Command{scan}, []int{0})
 	page, err := replies[0].AsScanEntry()
 	for i, key := range page.Elements {
 		page.Elements[i] = strings.TrimPrefix(key, prefix)

@@ -42,16 +42,16 @@ type Receipt struct {
 type BatchWriter func(Batch) (_ Receipt, pace func())
 
 // Start has the primary write a batch. done is called when that is committed, and must not block.
-func (b Batch) Start(o *order.Order, write BatchWriter, done func(Receipt)) {
+func (b Batch) Start(o *order.Replicator, write BatchWriter, done func(Receipt)) {
 	term := o.Executor.Enter()
 	if term == nil {
 		o.Calls.Submit(order.Batches, b.encode(), func(reply []byte, err error) { done(decodeReceipt(reply, err)) })
 	} else {
-		o.Gate().Lock()
+		o.CommandLock().Lock()
 		o.Executor.Begin()
 		receipt, _ := write(b) // the caller paces itself by its own tiers
 		o.Executor.End()
-		o.Gate().Unlock()
+		o.CommandLock().Unlock()
 		o.Executor.Leave()
 		term.Commit(func(doubt error) { done(Receipt{receipt.Time, errors.Join(receipt.Err, doubt)}) })
 	}

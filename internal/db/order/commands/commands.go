@@ -44,7 +44,7 @@ type Region interface {
 var ErrUnfetched = errors.New("the key has yet to be read from the tier")
 
 // Write has the primary carry out a command, and returns when it is committed.
-func Write(ctx context.Context, o *order.Order, r Region, c *cache.Command) (rep cache.Reply, err error) {
+func Write(ctx context.Context, o *order.Replicator, r Region, c *cache.Command) (rep cache.Reply, err error) {
 	if o.LacksReplicas() {
 		return rep, order.ErrNoReplicas
 	}
@@ -52,7 +52,7 @@ func Write(ctx context.Context, o *order.Order, r Region, c *cache.Command) (rep
 	if term == nil {
 		return Forward(ctx, o, r.Name(), c)
 	}
-	rep, err = runUnderGate(ctx, o, r, *c)
+	rep, err = runUnderCommandLock(ctx, o, r, *c)
 	o.Executor.Leave()
 	if err != nil {
 		return rep, err
@@ -63,16 +63,16 @@ func Write(ctx context.Context, o *order.Order, r Region, c *cache.Command) (rep
 	return rep, o.ConfirmReplicas()
 }
 
-func runUnderGate(ctx context.Context, o *order.Order, r Region, c cache.Command) (cache.Reply, error) {
-	gate := o.Gate()
+func runUnderCommandLock(ctx context.Context, o *order.Replicator, r Region, c cache.Command) (cache.Reply, error) {
+	commandLock := o.CommandLock()
 	single := c.Op != cache.Take && c.Value.Form != cache.FormCollection // a large collection is several changes
 	if single {
-		gate.RLock()
-		defer gate.RUnlock()
+		commandLock.RLock()
+		defer commandLock.RUnlock()
 		return run(ctx, r, c)
 	}
-	gate.Lock()
-	defer gate.Unlock()
+	commandLock.Lock()
+	defer commandLock.Unlock()
 	o.Executor.Begin()
 	defer o.Executor.End()
 	return run(ctx, r, c)
@@ -132,7 +132,7 @@ func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, e
 }
 
 // Forward sends a command to the primary, which may be a read.
-func Forward(ctx context.Context, o *order.Order, region string, c *cache.Command) (cache.Reply, error) {
+func Forward(ctx context.Context, o *order.Replicator, region string, c *cache.Command) (cache.Reply, error) {
 	if collection.IsOversized(&c.Value) {
 		return cache.Reply{}, collection.ErrOversized
 	}
@@ -155,7 +155,7 @@ var keptErrors = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrTo
 	cache.ErrNotReplicated, cache.ErrLoading, cache.ErrNoMajority}
 
 // Serve handles a request on the primary. find returns this member's copy of a region, or nil.
-func Serve(ctx context.Context, o *order.Order, request *order.Request, find func(name string) Region) {
+func Serve(ctx context.Context, o *order.Replicator, request *order.Request, find func(name string) Region) {
 	in := valuecodec.Reader{Rest: string(request.Payload)}
 	name := in.Text()
 	c, err := commandcodec.DecodeCommand(in.Rest)
@@ -178,7 +178,7 @@ func Serve(ctx context.Context, o *order.Order, request *order.Request, find fun
 }
 
 // serveRead leaves a read to the next primary if it has failed on one that has ended meanwhile.
-func serveRead(ctx context.Context, o *order.Order, r Region, c cache.Command) (reply []byte, final bool) {
+func serveRead(ctx context.Context, o *order.Replicator, r Region, c cache.Command) (reply []byte, final bool) {
 	rep, err := r.Read(ctx, c)
 	ended := ctx.Err() != nil || !o.Acts()
 	return outcome(rep, err), err == nil || !ended

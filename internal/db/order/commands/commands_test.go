@@ -48,7 +48,7 @@ func (r *mapRegion) DoHere(_ context.Context, c cache.Command) (cache.Reply, err
 }
 
 // withOrder runs a test on a lone member that becomes the primary after a second. Until then it forwards.
-func withOrder(t *testing.T, f func(t *testing.T, o *order.Order, r *mapRegion)) {
+func withOrder(t *testing.T, f func(t *testing.T, o *order.Replicator, r *mapRegion)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &mapRegion{values: map[string]cache.Value{"k": {Bytes: "old"}}}
 		o := ordertest.New()
@@ -65,7 +65,7 @@ func withOrder(t *testing.T, f func(t *testing.T, o *order.Order, r *mapRegion))
 func take() *cache.Command { return &cache.Command{Op: cache.Take, Key: "k"} }
 
 func TestTakeIsForwardedUnlessThisMemberIsThePrimary(t *testing.T) {
-	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+	withOrder(t, func(t *testing.T, o *order.Replicator, r *mapRegion) {
 		for _, want := range []string{"old", ""} {
 			rep, err := Write(t.Context(), o, r, take())
 			if err != nil || rep.Element.Value.Bytes != want || r.served != 1 {
@@ -76,7 +76,7 @@ func TestTakeIsForwardedUnlessThisMemberIsThePrimary(t *testing.T) {
 }
 
 func TestRequestWaitsForTheLoadAndKeepsItsError(t *testing.T) {
-	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+	withOrder(t, func(t *testing.T, o *order.Replicator, r *mapRegion) {
 		r.loadedAt, r.failure = time.Now().Add(2*time.Second), fmt.Errorf("no room: %w", cache.ErrMemory)
 		_, err := Write(t.Context(), o, r, take())
 		if !errors.Is(err, cache.ErrMemory) || !r.LoadedNow() {
@@ -86,7 +86,7 @@ func TestRequestWaitsForTheLoadAndKeepsItsError(t *testing.T) {
 }
 
 func TestWithdrawnAndMalformedRequestsHaveNoEffect(t *testing.T) {
-	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+	withOrder(t, func(t *testing.T, o *order.Replicator, r *mapRegion) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		_, withdrawn := Write(ctx, o, r, take())
@@ -98,7 +98,7 @@ func TestWithdrawnAndMalformedRequestsHaveNoEffect(t *testing.T) {
 }
 
 func TestReadThatFailsOnAnEndingPrimaryIsSentAgain(t *testing.T) {
-	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+	withOrder(t, func(t *testing.T, o *order.Replicator, r *mapRegion) {
 		ended, end := context.WithCancel(t.Context())
 		end()
 		o.Executor.Handle(order.Commands, func(request *order.Request) {
@@ -118,7 +118,7 @@ func TestReadThatFailsOnAnEndingPrimaryIsSentAgain(t *testing.T) {
 }
 
 func TestReadThatFailsOnAServingPrimaryKeepsItsError(t *testing.T) {
-	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+	withOrder(t, func(t *testing.T, o *order.Replicator, r *mapRegion) {
 		r.failure = cache.ErrMemory
 		_, err := Forward(t.Context(), o, r.Name(), &cache.Command{Op: cache.Get, Key: "k"})
 		if !errors.Is(err, cache.ErrMemory) || r.served != 1 {

@@ -139,7 +139,7 @@ func (rs *Records) Acknowledge() (ended []cache.Partition, err error) {
 
 // A message goes the way of requests for history, with one record. A node that does not know it ignores it.
 type message struct {
-	Fork Record `json:"fork"`
+	SplitBrain Record `json:"fork"`
 }
 
 // IsMessage reports whether a request is one for Receive.
@@ -151,7 +151,7 @@ func (rs *Records) Receive(request []byte) error {
 	if err := json.Unmarshal(request, &m); err != nil {
 		return err
 	}
-	return rs.Add(m.Fork)
+	return rs.Add(m.SplitBrain)
 }
 
 // A Peer sends a request to another node.

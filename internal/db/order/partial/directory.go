@@ -19,20 +19,20 @@ type Directory struct {
 	active  atomic.Bool   // there is a session that may have a lease, or that tracks
 	blocked atomic.Uint64 // one more than Barrier; 0 without one
 
-	mu       sync.Mutex // guards what follows; Send and Wait.Done are called under it
-	clock    func() Time
-	terms    Terms
-	tracking []*session // see Holder.Track
-	sessions map[cache.NodeID]*session
-	seated   map[seat]*session
-	table    table
-	recalls  map[fingerprint]*recall
-	barriers []*barrier // by their index
-	buffer   []byte
+	mu            sync.Mutex // guards what follows; Send and Wait.Done are called under it
+	clock         func() Time
+	terms         Terms
+	tracking      []*session // see Holder.Track
+	sessions      map[cache.NodeID]*session
+	bySlot        map[slot]*session
+	table         table
+	invalidations map[fingerprint]*invalidation
+	barriers      []*barrier // by their index
+	buffer        []byte
 }
 
-// A recall is under way until no session has its key.
-type recall struct {
+// A invalidation is under way until no session has its key.
+type invalidation struct {
 	barrier *barrier // nil until the key is changed
 	waits   []*Wait
 }
@@ -77,7 +77,7 @@ func (d *Directory) Wants(to cache.NodeID, region, key string) bool {
 const maxQueued = 2 * MaxValue
 
 func (d *Directory) wants(s *session, f fingerprint) bool {
-	if s == nil || s.seat == noSeat || s.revoked || d.recalls[f] != nil || d.table.has(f, s.seat) {
+	if s == nil || s.slot == noSlot || s.revoked || d.invalidations[f] != nil || d.table.has(f, s.slot) {
 		return false
 	}
 	return s.backlog() < maxQueued
@@ -100,10 +100,10 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 		return false
 	}
 	d.makeRoom()
-	if d.table.entries >= d.terms.Entries || d.recalls[f] != nil {
+	if d.table.entries >= d.terms.Entries || d.invalidations[f] != nil {
 		return false
 	}
-	d.table.add(f, s.seat)
+	d.table.add(f, s.slot)
 	s.queued += len(key) + len(value)
 
 	message := appendHead(d.buffer[:0], grantMessage, s.id)
@@ -126,33 +126,33 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 // makeRoom recalls a key shortly before the directory is full, so that its release arrives in time.
 func (d *Directory) makeRoom() {
 	limit := d.terms.Entries
-	if d.table.entries-len(d.recalls) < limit-limit/16 {
+	if d.table.entries-len(d.invalidations) < limit-limit/16 {
 		return
 	}
-	f, found := d.table.victim(func(f fingerprint) bool { return d.recalls[f] == nil })
+	f, found := d.table.victim(func(f fingerprint) bool { return d.invalidations[f] == nil })
 	if found {
-		d.recall(f)
+		d.invalidate(f)
 	}
 }
 
-// recall returns nil if no session has the key.
-func (d *Directory) recall(f fingerprint) *recall {
+// invalidate returns nil if no session has the key.
+func (d *Directory) invalidate(f fingerprint) *invalidation {
 	if !d.table.isHeld(f) {
 		return nil
 	}
-	if r := d.recalls[f]; r != nil {
+	if r := d.invalidations[f]; r != nil {
 		return r
 	}
-	for at := range d.table.seatsOf(f) {
-		s := d.seated[at]
-		if s.recalledAt == 0 {
-			s.timed, s.recalledAt = f, d.clock()
+	for at := range d.table.slotsOf(f) {
+		s := d.bySlot[at]
+		if s.invalidatedAt == 0 {
+			s.timed, s.invalidatedAt = f, d.clock()
 		}
-		d.buffer = appendKeyMessage(d.buffer[:0], recallMessage, s.id, f)
+		d.buffer = appendKeyMessage(d.buffer[:0], invalidationMessage, s.id, f)
 		s.link.Send(d.buffer)
 	}
-	d.recalls[f] = new(recall)
-	return d.recalls[f]
+	d.invalidations[f] = new(invalidation)
+	return d.invalidations[f]
 }
 
 // IsHeld reports whether a light host may hold a key.
@@ -162,11 +162,11 @@ func (d *Directory) IsHeld(region, key string) bool {
 	return d.table.isHeld(fingerprintOf(region, key))
 }
 
-// Recall takes a key back before it is written, and adds that to a wait.
-func (d *Directory) Recall(region, key string, w *Wait) {
+// Invalidate takes a key back before it is written, and adds that to a wait.
+func (d *Directory) Invalidate(region, key string, w *Wait) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if r := d.recall(fingerprintOf(region, key)); r != nil {
+	if r := d.invalidate(fingerprintOf(region, key)); r != nil {
 		w.pending.Add(1)
 		r.waits = append(r.waits, w)
 	}
@@ -176,7 +176,7 @@ func (d *Directory) Recall(region, key string, w *Wait) {
 func (d *Directory) Changing(region, key string, end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if r := d.recall(fingerprintOf(region, key)); r != nil && r.barrier == nil {
+	if r := d.invalidate(fingerprintOf(region, key)); r != nil && r.barrier == nil {
 		r.barrier = d.raise(end)
 	}
 }
@@ -185,7 +185,7 @@ func (d *Directory) Changing(region, key string, end uint64) {
 func (d *Directory) ChangingMany(end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, s := range d.seated {
+	for _, s := range d.bySlot {
 		if s.barrier == nil {
 			s.barrier = d.raise(end)
 			d.revoke(s)
@@ -205,7 +205,7 @@ func (d *Directory) Announce(region, key, note string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.tracking {
-		d.recall(fingerprintOf(region, key))
+		d.invalidate(fingerprintOf(region, key))
 		switch {
 		case s.revoked:
 		case len(key) > partSize || s.backlog() > 2*maxQueued:
@@ -251,11 +251,11 @@ func (d *Directory) publishBarrier() {
 
 // settle ends the recall of a key that no session has any more.
 func (d *Directory) settle(f fingerprint) {
-	r := d.recalls[f]
+	r := d.invalidations[f]
 	if r == nil || d.table.isHeld(f) {
 		return
 	}
-	delete(d.recalls, f)
+	delete(d.invalidations, f)
 	d.lift(r.barrier)
 	for _, w := range r.waits {
 		left := w.pending.Add(-1)

@@ -275,7 +275,7 @@ func (h *Holder) Receive(now Time, message string) error {
 		h.takeLease(s, now, &in)
 	case kind == revokeMessage:
 		h.restart(s, now)
-	case kind == recallMessage:
+	case kind == invalidationMessage:
 		h.giveBack(s, fingerprint(in.Uint64()))
 	case kind == changedMessage && h.changed != nil:
 		region, key := in.Text(), in.Text()

@@ -22,7 +22,7 @@ const (
 	releaseMessage
 	leaseMessage
 	revokeMessage
-	recallMessage
+	invalidationMessage
 	partMessage
 	grantMessage
 	changedMessage

@@ -53,7 +53,7 @@ func TestDeafHolderGetsNoFurtherLease(t *testing.T) {
 		w.now += lease / 10
 		w.holder.Renew(w.now)
 		w.deliverAll()
-		w.review()
+		w.reconcile()
 	}
 	if w.directory.Barrier() < 1 {
 		t.Error("the write still waits")
@@ -83,7 +83,7 @@ func TestAbsentKeysAreBounded(t *testing.T) {
 	}
 }
 
-func TestRecallGoesOnlyToHolders(t *testing.T) {
+func TestInvalidationGoesOnlyToHolders(t *testing.T) {
 	const hosts = 200
 	var d Directory
 	var listed []cache.NodeID
@@ -91,27 +91,27 @@ func TestRecallGoesOnlyToHolders(t *testing.T) {
 	for host := range cache.NodeID(hosts) {
 		listed, pipes[host] = append(listed, host), new(pipe)
 	}
-	review := func(now Time) {
-		d.Review(now, Terms{lease, now + lease, listed, 1000}, func(cache.NodeID) bool { return true }, func(cache.NodeID) bool { return false })
+	reconcile := func(now Time) {
+		d.Reconcile(now, Terms{lease, now + lease, listed, 1000}, func(cache.NodeID) bool { return true }, func(cache.NodeID) bool { return false })
 	}
 	d.Begin(func() Time { return 1 }, lease, nil)
-	review(1)
+	reconcile(1)
 	for host, p := range pipes {
 		must(d.Receive(1, 0, host, p, string([]byte{renewMessage, 1, 1, 0})))
 		d.Grant(host, "R", fmt.Sprint(int(host%3)), 0, nil)
 		p.queue = nil
 	}
 	done := 0
-	d.Recall("R", "0", &Wait{Done: func() { done++ }})
+	d.Invalidate("R", "0", &Wait{Done: func() { done++ }})
 	for host, p := range pipes {
-		if recalled := len(p.queue) == 1; recalled != (host%3 == 0) || done > 0 {
+		if invalidated := len(p.queue) == 1; invalidated != (host%3 == 0) || done > 0 {
 			t.Fatalf("host %d is sent %q; the wait has ended %d times", host, p.queue, done)
 		}
 	}
 	for host, p := range pipes {
 		must(d.Receive(1, 0, host, p, string(appendKeyMessage(nil, releaseMessage, 1, fingerprintOf("R", "0")))))
 	}
-	review(2 * lease)
+	reconcile(2 * lease)
 	if done != 1 || d.Entries() != 0 || d.Active() {
 		t.Errorf("the wait has ended %d times, and %d entries outlast the leases", done, d.Entries())
 	}

@@ -71,15 +71,15 @@ func newWorld(entries int) *world {
 	w := &world{now: time.Second, store: mapStore{}, entries: entries, log: []map[string]value{{"a": {text: "0"}}}}
 	w.holder = NewHolder(w.store)
 	w.directory.Begin(w.clock, lease, nil)
-	w.review()
+	w.reconcile()
 	w.link()
 	w.deliverAll()
 	return w
 }
 
-func (w *world) review() (leased []cache.NodeID) {
+func (w *world) reconcile() (leased []cache.NodeID) {
 	terms := Terms{Lease: lease, Until: w.now + lease, Listed: []cache.NodeID{process}, Entries: w.entries}
-	return w.directory.Review(w.now, terms, func(cache.NodeID) bool { return true }, func(cache.NodeID) bool { return false })
+	return w.directory.Reconcile(w.now, terms, func(cache.NodeID) bool { return true }, func(cache.NodeID) bool { return false })
 }
 
 func (w *world) link() {
@@ -150,7 +150,7 @@ var steps = []struct {
 	{"grant b", func(w *world) { w.grant("b") }},
 	{"write a", func(w *world) { w.write("a", 0) }},
 	{"write b with a TTL", func(w *world) { w.write("b", w.now.Milliseconds()+1000) }},
-	{"recall a", func(w *world) { w.directory.Recall("R", "a", &Wait{Done: func() {}}) }},
+	{"recall a", func(w *world) { w.directory.Invalidate("R", "a", &Wait{Done: func() {}}) }},
 	{"flush", func(w *world) {
 		w.directory.ChangingMany(uint64(len(w.log) - 1))
 		w.log = append(w.log, map[string]value{})
@@ -159,15 +159,15 @@ var steps = []struct {
 	{"up", (*world).deliverUp},
 	{"down", (*world).deliverDown},
 	{"renew", func(w *world) { w.holder.Renew(w.now) }},
-	{"wait", func(w *world) { w.now += lease * 3 / 5; w.review() }},
+	{"wait", func(w *world) { w.now += lease * 3 / 5; w.reconcile() }},
 	{"cut", (*world).cut},
 	{"link", (*world).link},
 	{"next primary", func(w *world) {
-		leased := w.review()
+		leased := w.reconcile()
 		w.cut()
 		w.directory.End()
 		w.directory.Begin(w.clock, lease, leased)
-		w.review()
+		w.reconcile()
 	}},
 }
 
@@ -193,7 +193,7 @@ func (w *world) state() string {
 	}
 	for _, key := range []string{"a", "b"} {
 		f := fingerprintOf("R", key)
-		r := d.recalls[f]
+		r := d.invalidations[f]
 		fmt.Fprint(&b, d.table.isHeld(f), r != nil, r != nil && r.barrier != nil, own.find(f) != nil)
 	}
 	return b.String()
@@ -241,8 +241,8 @@ func replay(t *testing.T, entries int, path []int) *world {
 // checkProgress verifies that no write waits for longer than a lease once the holder is silent.
 func checkProgress(t *testing.T, w *world, path []int) {
 	w.now += padded(lease)
-	w.review()
-	if w.directory.Barrier() < uint64(len(w.log)) || len(w.directory.recalls) > 0 {
+	w.reconcile()
+	if w.directory.Barrier() < uint64(len(w.log)) || len(w.directory.invalidations) > 0 {
 		t.Fatalf("after %s and a silent lease, writes still wait", describe(path))
 	}
 }

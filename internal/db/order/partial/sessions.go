@@ -31,7 +31,7 @@ type Link interface {
 type session struct {
 	id      uint64 // 0 for one with an earlier primary
 	link    Link
-	seat    seat
+	slot    slot
 	until   Time // the end of its lease; 0 without one
 	asked   Time // the holder's time in the request for that
 	revoked bool // it gets neither a lease nor a key any more
@@ -39,19 +39,19 @@ type session struct {
 	queued  int // bytes of grants and changed keys since the link was last idle
 
 	// One recall at a time is timed.
-	timed      fingerprint
-	recalledAt Time          // 0 if none is under way
-	waited     time.Duration // how long the last timed recall has taken; 0 once that is reported
+	timed         fingerprint
+	invalidatedAt Time          // 0 if none is under way
+	waited        time.Duration // how long the last timed recall has taken; 0 once that is reported
 }
 
 // Begin starts the time of a primary. inherited has the processes that may have a lease of an earlier one.
 func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sessions, d.seated, d.recalls = map[cache.NodeID]*session{}, map[seat]*session{}, map[fingerprint]*recall{}
+	d.sessions, d.bySlot, d.invalidations = map[cache.NodeID]*session{}, map[slot]*session{}, map[fingerprint]*invalidation{}
 	d.clock = clock
 	for _, process := range inherited {
-		d.sessions[process] = &session{seat: noSeat, until: clock() + padded(lease), revoked: true, barrier: d.raise(0)}
+		d.sessions[process] = &session{slot: noSlot, until: clock() + padded(lease), revoked: true, barrier: d.raise(0)}
 	}
 }
 
@@ -60,14 +60,14 @@ func (d *Directory) End() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.terms, d.table, d.barriers = Terms{}, table{}, nil
-	d.sessions, d.seated, d.recalls, d.tracking = nil, nil, nil, nil
+	d.sessions, d.bySlot, d.invalidations, d.tracking = nil, nil, nil, nil
 	d.active.Store(false)
 	d.publishBarrier()
 }
 
-// Review ends the sessions whose lease has run out or whose process has ended, and forgets those of hosts without a link.
+// Reconcile ends the sessions whose lease has run out or whose process has ended, and forgets those of hosts without a link.
 // It returns the processes that may still have a lease, in order.
-func (d *Directory) Review(now Time, t Terms, linked, ended func(cache.NodeID) bool) (leased []cache.NodeID) {
+func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID) bool) (leased []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.terms = t
@@ -102,14 +102,14 @@ func (d *Directory) close(s *session) {
 	s.until, s.revoked = 0, true
 	d.lift(s.barrier)
 	d.tracking = slices.DeleteFunc(d.tracking, func(other *session) bool { return other == s })
-	delete(d.seated, s.seat)
-	d.active.Store(len(d.seated)+len(d.tracking) > 0)
-	if s.seat == noSeat {
+	delete(d.bySlot, s.slot)
+	d.active.Store(len(d.bySlot)+len(d.tracking) > 0)
+	if s.slot == noSlot {
 		return
 	}
-	d.table.vacate(s.seat)
-	s.seat = noSeat
-	for f := range d.recalls {
+	d.table.vacate(s.slot)
+	s.slot = noSlot
+	for f := range d.invalidations {
 		d.settle(f)
 	}
 }
@@ -134,11 +134,11 @@ func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link,
 		}
 	case releaseMessage:
 		f := fingerprint(in.Uint64())
-		if s := d.sessions[from]; in.Bad == "" && s != nil && s.id == id && s.seat != noSeat {
-			if s.timed == f && s.recalledAt != 0 {
-				s.waited, s.recalledAt = now-s.recalledAt, 0
+		if s := d.sessions[from]; in.Bad == "" && s != nil && s.id == id && s.slot != noSlot {
+			if s.timed == f && s.invalidatedAt != 0 {
+				s.waited, s.invalidatedAt = now-s.invalidatedAt, 0
 			}
-			d.table.remove(f, s.seat)
+			d.table.remove(f, s.slot)
 			d.settle(f)
 		}
 	default:
@@ -160,7 +160,7 @@ func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks
 	case id == 0:
 		return nil
 	case s == nil || id > s.id:
-		d.sessions[process] = &session{id: id, link: link, seat: noSeat}
+		d.sessions[process] = &session{id: id, link: link, slot: noSlot}
 		if tracks {
 			d.tracking = append(d.tracking, d.sessions[process])
 			d.active.Store(true)
@@ -182,9 +182,9 @@ func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *sessio
 	case echo != s.asked, lease <= 0, !slices.Contains(d.terms.Listed, process):
 		return
 	}
-	if s.seat == noSeat {
-		s.seat = d.table.takeSeat()
-		d.seated[s.seat] = s
+	if s.slot == noSlot {
+		s.slot = d.table.takeSlot()
+		d.bySlot[s.slot] = s
 		d.active.Store(true)
 	}
 	s.asked, s.until = asked, max(s.until, now+padded(lease))

@@ -7,17 +7,17 @@ import (
 	"math/bits"
 )
 
-// A seat is the number of a session in the table.
-type seat int
+// A slot is the number of a session in the table.
+type slot int
 
-const noSeat seat = -1
+const noSlot slot = -1
 
 const (
-	groupSeats = 64
+	groupSlots = 64
 	shards     = 256
 )
 
-func (s seat) bit() uint64 { return 1 << (s % groupSeats) }
+func (s slot) bit() uint64 { return 1 << (s % groupSlots) }
 
 // A table says which seats hold a fingerprint. An entry takes 16 bytes for up to 64 seats, and has no pointer.
 //
@@ -37,31 +37,31 @@ type group struct {
 	swept    int // the shards that the sweep has passed
 }
 
-func (t *table) takeSeat() seat {
+func (t *table) takeSlot() slot {
 	for i, g := range t.groups {
 		free := ^(g.taken | g.vacated | g.sweeping)
 		if free != 0 {
-			s := seat(i*groupSeats + bits.TrailingZeros64(free))
+			s := slot(i*groupSlots + bits.TrailingZeros64(free))
 			g.taken |= s.bit()
 			return s
 		}
 	}
 	t.groups = append(t.groups, new(group))
-	return t.takeSeat()
+	return t.takeSlot()
 }
 
-func (t *table) vacate(s seat) {
-	g := t.groups[s/groupSeats]
+func (t *table) vacate(s slot) {
+	g := t.groups[s/groupSlots]
 	g.taken &^= s.bit()
 	g.vacated |= s.bit()
 }
 
-func (t *table) has(f fingerprint, s seat) bool {
-	return t.groups[s/groupSeats].holders[f%shards][f]&s.bit() != 0
+func (t *table) has(f fingerprint, s slot) bool {
+	return t.groups[s/groupSlots].holders[f%shards][f]&s.bit() != 0
 }
 
-func (t *table) add(f fingerprint, s seat) {
-	shard := &t.groups[s/groupSeats].holders[f%shards]
+func (t *table) add(f fingerprint, s slot) {
+	shard := &t.groups[s/groupSlots].holders[f%shards]
 	if *shard == nil {
 		*shard = map[fingerprint]uint64{}
 	}
@@ -70,18 +70,18 @@ func (t *table) add(f fingerprint, s seat) {
 	t.entries += len(*shard)
 }
 
-func (t *table) remove(f fingerprint, s seat) {
-	t.clear(t.groups[s/groupSeats].holders[f%shards], f, s.bit())
+func (t *table) remove(f fingerprint, s slot) {
+	t.clear(t.groups[s/groupSlots].holders[f%shards], f, s.bit())
 }
 
-func (t *table) clear(shard map[fingerprint]uint64, f fingerprint, seats uint64) {
+func (t *table) clear(shard map[fingerprint]uint64, f fingerprint, slots uint64) {
 	switch was := shard[f]; {
-	case was&seats == 0:
-	case was&^seats == 0:
+	case was&slots == 0:
+	case was&^slots == 0:
 		delete(shard, f)
 		t.entries--
 	default:
-		shard[f] = was &^ seats
+		shard[f] = was &^ slots
 	}
 }
 
@@ -94,11 +94,11 @@ func (t *table) isHeld(f fingerprint) bool {
 	return false
 }
 
-func (t *table) seatsOf(f fingerprint) iter.Seq[seat] {
-	return func(yield func(seat) bool) {
+func (t *table) slotsOf(f fingerprint) iter.Seq[slot] {
+	return func(yield func(slot) bool) {
 		for i, g := range t.groups {
 			for rest := g.holders[f%shards][f] & g.taken; rest != 0; rest &= rest - 1 {
-				more := yield(seat(i*groupSeats + bits.TrailingZeros64(rest)))
+				more := yield(slot(i*groupSlots + bits.TrailingZeros64(rest)))
 				if !more {
 					return
 				}
@@ -140,8 +140,8 @@ func (t *table) victim(suits func(fingerprint) bool) (f fingerprint, found bool)
 	for range shards * len(t.groups) {
 		t.turn++
 		g, tries := t.groups[t.turn/shards%len(t.groups)], 0
-		for f, seats := range g.holders[t.turn%shards] {
-			if seats&g.taken != 0 && suits(f) {
+		for f, slots := range g.holders[t.turn%shards] {
+			if slots&g.taken != 0 && suits(f) {
 				return f, true
 			}
 			tries++

@@ -17,31 +17,31 @@ import (
 // A value that a host has sent to the primary is not sent back to it. Its record names the place in the request, which
 // the origin keeps until it has applied the log.
 
-// An Echo says that the value of the record with an index is in a request of the feed's follower.
-type Echo struct {
+// An ValueRef says that the value of the record with an index is in a request of the feed's follower.
+type ValueRef struct {
 	Index, Request uint64
 	Offset, Length int
 }
 
-// ErrEcho says that the request of an echo has ended. The copy is intact, and a new subscription brings the value.
-var ErrEcho = errors.New("the log refers to a request that has ended")
+// ErrValueRef says that the request of an echo has ended. The copy is intact, and a new subscription brings the value.
+var ErrValueRef = errors.New("the log refers to a request that has ended")
 
-// echoes has those of a feed that are not sent yet, by their indexes.
-type echoes struct {
+// valueRefs has those of a feed that are not sent yet, by their indexes.
+type valueRefs struct {
 	mu      sync.Mutex
-	pending []Echo
-	taken   []Echo // belongs to the goroutine of the feed
+	pending []ValueRef
+	taken   []ValueRef // belongs to the goroutine of the feed
 }
 
-// Echo may be called by any goroutine. It has no effect if the record has been sent.
-func (f *Feed) Echo(e Echo) {
-	f.echoes.mu.Lock()
-	defer f.echoes.mu.Unlock()
-	f.echoes.pending = append(f.echoes.pending, e)
+// ValueRef may be called by any goroutine. It has no effect if the record has been sent.
+func (f *Feed) ValueRef(e ValueRef) {
+	f.valueRefs.mu.Lock()
+	defer f.valueRefs.mu.Unlock()
+	f.valueRefs.pending = append(f.valueRefs.pending, e)
 }
 
 // take removes the echoes up to the index last, and returns those from first on.
-func (q *echoes) take(first, last uint64) []Echo {
+func (q *valueRefs) take(first, last uint64) []ValueRef {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.taken = q.taken[:0]
@@ -55,10 +55,10 @@ func (q *echoes) take(first, last uint64) []Echo {
 	return q.taken
 }
 
-// emitEchoes is emitChanges for records that begin with the index first, and have echoes.
-func (f *Feed) emitEchoes(committed, first uint64, records []byte, due []Echo, emit Emit) {
+// emitValueRefs is emitChanges for records that begin with the index first, and have echoes.
+func (f *Feed) emitValueRefs(committed, first uint64, records []byte, due []ValueRef, emit Emit) {
 	f.committed = committed
-	frame := binary.AppendUvarint(f.begin(echoesFrame), committed)
+	frame := binary.AppendUvarint(f.begin(valueRefsFrame), committed)
 	index, from, at := first, 0, 0
 	for record := range changelog.Records(records) {
 		if len(due) > 0 && due[0].Index == index {
@@ -73,19 +73,19 @@ func (f *Feed) emitEchoes(committed, first uint64, records []byte, due []Echo, e
 	emit(f.head, records[from:])
 }
 
-func (s *Subscription) receiveEchoes(in *valuecodec.Reader) error {
+func (s *Subscription) receiveValueRefs(in *valuecodec.Reader) error {
 	for {
 		err := s.receiveChanges(in.Text())
 		if err != nil || in.Rest == "" {
 			return err
 		}
-		if err := s.receiveEcho(in); err != nil {
+		if err := s.receiveValueRef(in); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *Subscription) receiveEcho(in *valuecodec.Reader) error {
+func (s *Subscription) receiveValueRef(in *valuecodec.Reader) error {
 	head, id, offset := in.Text(), in.Uvarint64(), in.Uvarint64()
 	c, region, length, err := changelog.DecodeHead(head, s.owner, s.attr)
 	if err != nil || in.Bad != "" || c.Op != cache.Put {
@@ -93,7 +93,7 @@ func (s *Subscription) receiveEcho(in *valuecodec.Reader) error {
 	}
 	request := s.target.Request(id)
 	if request == "" {
-		return ErrEcho
+		return ErrValueRef
 	}
 	if offset > uint64(len(request)) || length > len(request)-int(offset) {
 		return ErrFrame

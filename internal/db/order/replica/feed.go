@@ -24,14 +24,14 @@ const (
 	keysFrame
 	filledFrame
 	awaitedFrame
-	echoesFrame
+	valueRefsFrame
 )
 
 // A start is the first frame of a feed.
 type start struct {
 	Position view.Position `json:"position"`
 	Owner    cache.NodeID  `json:"owner"`
-	Refill   bool          `json:"refill,omitempty"`
+	FullSync bool          `json:"refill,omitempty"`
 }
 
 // An Emit takes a frame in two parts, and keeps neither.
@@ -48,7 +48,7 @@ type Feed struct {
 	names     int
 	awaited   []cache.NodeID // as the follower knows them
 	head      []byte
-	echoes    echoes
+	valueRefs valueRefs
 }
 
 // Resume returns a feed of the records after a position. It fails if the log no longer has them.
@@ -88,9 +88,9 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 		f.names++
 	}
 	first := f.Sent() + 1
-	due := f.echoes.take(first, f.sent.Add(count))
+	due := f.valueRefs.take(first, f.sent.Add(count))
 	if len(due) > 0 {
-		f.emitEchoes(committed, first, records, due, emit)
+		f.emitValueRefs(committed, first, records, due, emit)
 	} else {
 		f.emitChanges(committed, records, emit)
 	}
@@ -125,51 +125,51 @@ func (f *Feed) emitChanges(committed uint64, records []byte, emit Emit) {
 	emit(f.head, records)
 }
 
-// A Refill is a feed while it sends the keys. Its caller reads them in steps: Begin, any number of Append, End,
+// A FullSync is a feed while it sends the keys. Its caller reads them in steps: Begin, any number of Append, End,
 // and then Append and Flush for values that cannot change.
-type Refill struct {
+type FullSync struct {
 	*Feed
-	gate  sync.Locker
-	emit  Emit
-	flush func() error
+	commandLock sync.Locker
+	emit        Emit
+	flush       func() error
 
 	at      uint64 // the end of the log at the last step
 	region  string
 	records []byte
 }
 
-// Refill begins one. gate keeps all writers out. flush may wait until emitted frames have been sent.
-func (l *Log) Refill(subscription uint64, gate sync.Locker, emit Emit, flush func() error) (*Refill, error) {
-	gate.Lock()
-	defer gate.Unlock()
+// FullSync begins one. gate keeps all writers out. flush may wait until emitted frames have been sent.
+func (l *Log) FullSync(subscription uint64, commandLock sync.Locker, emit Emit, flush func() error) (*FullSync, error) {
+	commandLock.Lock()
+	defer commandLock.Unlock()
 	from, _ := l.Position()
 	f, err := l.Resume(subscription, from)
 	if err != nil {
 		return nil, err
 	}
-	f.start.Refill = true
-	return &Refill{Feed: f, gate: gate, emit: emit, flush: flush}, nil
+	f.start.FullSync = true
+	return &FullSync{Feed: f, commandLock: commandLock, emit: emit, flush: flush}, nil
 }
 
 // Begin keeps writers out until End. The records of the last step have been flushed.
-func (r *Refill) Begin(region string) {
-	r.gate.Lock()
+func (r *FullSync) Begin(region string) {
+	r.commandLock.Lock()
 	r.region, r.at = region, r.log.Index()
 }
 
 // SetRegion names that of the next records of a step. The others have been flushed.
-func (r *Refill) SetRegion(region string) { r.region = region }
+func (r *FullSync) SetRegion(region string) { r.region = region }
 
 // End lets the writers go on.
-func (r *Refill) End() { r.gate.Unlock() }
+func (r *FullSync) End() { r.commandLock.Unlock() }
 
 // Append copies a record of a snapshot.
-func (r *Refill) Append(kind byte, c cache.Change) {
+func (r *FullSync) Append(kind byte, c cache.Change) {
 	r.records = changelog.Append(append(r.records, kind), &c, 0, r.log.records.Owner())
 }
 
 // Flush sends the log up to the last step, and then the records.
-func (r *Refill) Flush() (err error) {
+func (r *FullSync) Flush() (err error) {
 	for more := true; more && err == nil; {
 		more, err = r.Next(r.at, 0, r.emit)
 		err = cmp.Or(err, r.flush())
@@ -195,7 +195,7 @@ func leadingRecords(records []byte) (size int) {
 }
 
 // Finish follows the last step.
-func (r *Refill) Finish() error {
+func (r *FullSync) Finish() error {
 	if err := r.Flush(); err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (s *joiningStore) expectLongValues(t *testing.T) {
 	}
 }
 
-func TestFollowerHoldsALongValueOnce(t *testing.T) {
+func TestReplicaHoldsALongValueOnce(t *testing.T) {
 	for _, before := range []int{0, maxStaged - 1} {
 		a, b := newStore(7, 0), newJoiningStore()
 		a.mark(BeginMark)

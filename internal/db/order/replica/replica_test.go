@@ -89,7 +89,7 @@ func (*store) EffectCost(c cache.Change) int {
 	return int(min(length, changelog.MaxString))
 }
 
-func (*store) BeginRefill() {}
+func (*store) BeginFullSync() {}
 
 func (*store) Compare(string) {}
 
@@ -154,7 +154,7 @@ func TestAnyCopyContinuesTheLog(t *testing.T) {
 }
 
 // Far more is written during the refill than the log holds.
-func TestRefillBesideWrites(t *testing.T) {
+func TestFullSyncBesideWrites(t *testing.T) {
 	const keys = 200
 	a, b, r := newStore(7, 32<<10), newStore(8, 0), rand.New(rand.NewPCG(1, 2))
 	a.log.Continue(epoch)
@@ -166,20 +166,20 @@ func TestRefillBesideWrites(t *testing.T) {
 	write()
 	b.log.Reset(view.Position{}, true)
 	emit := b.subscribe(t)
-	refill, err := a.log.Refill(1, new(sync.Mutex), emit, func() error { return nil })
+	fullSync, err := a.log.FullSync(1, new(sync.Mutex), emit, func() error { return nil })
 	for i := 0; i < keys && err == nil; i++ {
-		refill.Begin("r")
-		refill.Append(1, put(fmt.Sprint(i), a.values[fmt.Sprint(i)]))
-		refill.End()
+		fullSync.Begin("r")
+		fullSync.Append(1, put(fmt.Sprint(i), a.values[fmt.Sprint(i)]))
+		fullSync.End()
 		write()
-		err = refill.Flush()
+		err = fullSync.Flush()
 	}
 	if _, valid := b.log.IndexOf(b.log.Uncommitted("1")); valid {
 		t.Error("a read during a refill may be shown")
 	}
-	err = cmp.Or(err, refill.Finish())
+	err = cmp.Or(err, fullSync.Finish())
 	for more := true; more && err == nil; {
-		more, err = refill.Next(a.log.Index(), 0, emit)
+		more, err = fullSync.Next(a.log.Index(), 0, emit)
 	}
 	if err != nil || !maps.Equal(a.values, b.values) || a.position() != b.position() {
 		t.Errorf("the copies differ: %v", err)
@@ -265,9 +265,9 @@ func echoed(t testing.TB, request string) (primary *store, frames []string) {
 	half := len(request) / 2
 	primary.write("a", "sent")
 	primary.write("b", request[3:half])
-	feed.Echo(Echo{Index: 2, Request: 5, Offset: 3, Length: half - 3})
+	feed.ValueRef(ValueRef{Index: 2, Request: 5, Offset: 3, Length: half - 3})
 	primary.write("c", request[half:])
-	feed.Echo(Echo{Index: 3, Request: 5, Offset: half, Length: len(request) - half})
+	feed.ValueRef(ValueRef{Index: 3, Request: 5, Offset: half, Length: len(request) - half})
 	primary.write("b", "sent too")
 	feed.Next(4, 0, func(head, body []byte) { frames = append(frames, string(head)+string(body)) })
 	return primary, frames
@@ -291,7 +291,7 @@ func TestValueOfTheOriginIsNotSentBack(t *testing.T) {
 	}
 }
 
-func TestEchoOfAnEndedRequestLeavesTheCopyIntact(t *testing.T) {
+func TestValueRefOfAnEndedRequestLeavesTheCopyIntact(t *testing.T) {
 	a, frames := echoed(t, strings.Repeat("v", 1000))
 	b := newStore(8, 0)
 	subscription := b.log.Subscribe(1, epoch, b)
@@ -300,12 +300,12 @@ func TestEchoOfAnEndedRequestLeavesTheCopyIntact(t *testing.T) {
 		err = cmp.Or(err, subscription.Receive(frame))
 	}
 	b.follow(t, a, 4)
-	if err != ErrEcho || !maps.Equal(a.values, b.values) {
+	if err != ErrValueRef || !maps.Equal(a.values, b.values) {
 		t.Errorf("%v, and then %.40q", err, b.values)
 	}
 }
 
-func FuzzEchoes(f *testing.F) {
+func FuzzValueRefs(f *testing.F) {
 	request := strings.Repeat("v", 100)
 	_, frames := echoed(f, request)
 	last := len(frames) - 1
@@ -318,7 +318,7 @@ func FuzzEchoes(f *testing.F) {
 			subscription.Receive(first)
 		}
 		err := subscription.Receive(frame)
-		if err != nil && err != ErrEcho && !errors.Is(err, ErrFrame) {
+		if err != nil && err != ErrValueRef && !errors.Is(err, ErrFrame) {
 			t.Errorf("the copy is given up: %v", err)
 		}
 	})

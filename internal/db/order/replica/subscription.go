@@ -38,8 +38,8 @@ type Target interface {
 	Admit(size int) error
 	// EffectCost returns the size of the string that applying a patch or a copy would allocate at present.
 	EffectCost(c cache.Change) int
-	// BeginRefill precedes the records of a refill. The changes up to here come only as its keys.
-	BeginRefill()
+	// BeginFullSync precedes the records of a refill. The changes up to here come only as its keys.
+	BeginFullSync()
 	// Restore stores a record of a refill in place of what its key holds.
 	Restore(kind byte, c *cache.Change) error
 	// Compare is given a CompareMark when all changes before it have been applied.
@@ -86,7 +86,7 @@ func (s *Subscription) Whole() bool { return s.started && !s.filling }
 // Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
 func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 
-// ErrFrame is wrapped by the errors of Receive that the sender has caused. After ErrEcho and a Refusal the copy is
+// ErrFrame is wrapped by the errors of Receive that the sender has caused. After ErrValueRef and a Refusal the copy is
 // intact. After any other error it is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
 
@@ -137,9 +137,9 @@ func (s *Subscription) receive(frame string) (err error) {
 	case kind == changesFrame:
 		s.log.Commit(in.Uvarint64())
 		err = s.receiveChanges(in.Rest)
-	case kind == echoesFrame:
+	case kind == valueRefsFrame:
 		s.log.Commit(in.Uvarint64())
-		err = s.receiveEchoes(&in)
+		err = s.receiveValueRefs(&in)
 	case kind == keysFrame && s.filling:
 		region := in.TextUpTo(cache.MaxRegion)
 		err = s.receiveKeys(strings.Clone(region), strings.Clone(in.Rest))
@@ -171,17 +171,17 @@ func (s *Subscription) start(text string) error {
 	var first start
 	own, cleared := s.log.Position()
 	err := json.Unmarshal([]byte(text), &first)
-	if err != nil || first.Refill != cleared || first.Position.Index > indexMask/2 {
+	if err != nil || first.FullSync != cleared || first.Position.Index > indexMask/2 {
 		return ErrFrame
 	}
-	if first.Refill {
+	if first.FullSync {
 		s.log.Reset(first.Position, true)
-		s.target.BeginRefill()
+		s.target.BeginFullSync()
 	} else if first.Position.Index != own.Index {
 		return ErrFrame
 	}
 	s.log.Continue(s.epoch)
-	s.started, s.filling, s.owner = true, first.Refill, first.Owner
+	s.started, s.filling, s.owner = true, first.FullSync, first.Owner
 	return nil
 }
 

@@ -94,7 +94,7 @@ func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
 }
 
 func (t *layer) apply(l *link, frame string) error {
-	if err := t.order.Following.ReceiveLog(l, frame); err != nil {
+	if err := t.replicator.Following.ReceiveLog(l, frame); err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
 	return nil
@@ -122,7 +122,7 @@ func (t *layer) applyFrames(ctx context.Context, l *link, resume func()) (reliev
 			sleep.Wake(a.applied)
 			returnFrame(buffer)
 		}
-		relieved = t.order.WorkInLoop(true, resume)
+		relieved = t.replicator.WorkInLoop(true, resume)
 		if relieved {
 			return true
 		}

@@ -25,12 +25,12 @@ func TestHelloNamesCapabilities(t *testing.T) {
 func TestOldWitnessKeepsLinkAndRole(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
 		old := e.dial(2, 9, `{"views":true}`)
-		old.send(frameOrder, []byte{0xff})
-		old.send(frameOrder, []byte("\x01"+`{"views":true,"rules":{"id":2,"process":2,"witness":true,"sent":1}}`))
-		if got := old.received(); !e.mesh.Roster().HasLink(2) || strings.Contains(got, `"rules"`) {
+		old.send(frameReplication, []byte{0xff})
+		old.send(frameReplication, []byte("\x01"+`{"views":true,"rules":{"id":2,"process":2,"witness":true,"sent":1}}`))
+		if got := old.received(); !e.mesh.MemberList().HasLink(2) || strings.Contains(got, `"rules"`) {
 			e.t.Fatalf("a witness of 7ef80dee loses its link, or gets %q", got)
 		}
-		if got := e.mesh.Roster().Find(2).Role(); got != role.Witness {
+		if got := e.mesh.MemberList().Find(2).Role(); got != role.Witness {
 			e.t.Errorf("its role is %v", got)
 		}
 	})

@@ -19,9 +19,9 @@ func newLink(l *mesh.Link) *link {
 	return &link{Link: l, sender: partSender{wake: make(chan struct{}, 1)}, applier: newApplier()}
 }
 
-func (l *link) Send(message []byte, now bool) { l.Out.SendExpress(frameOrder, message, now) }
+func (l *link) Send(message []byte, now bool) { l.Out.SendExpress(frameReplication, message, now) }
 
-func (l *link) Hold(message []byte) { l.Out.HoldExpress(frameOrder, message) }
+func (l *link) Hold(message []byte) { l.Out.HoldExpress(frameReplication, message) }
 
 func (l *link) Flush() { l.Out.Flush() }
 

@@ -23,7 +23,7 @@ func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 		return buf
 	}
 	f := frames{buf}
-	t.order.Lead.SendLog(l.Process().Node, t.linkOf(l), f.emit)
+	t.replicator.Lead.SendLog(l.Process().Node, t.linkOf(l), f.emit)
 	return f.buf
 }
 

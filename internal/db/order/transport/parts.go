@@ -169,7 +169,7 @@ func (t *layer) receivePart(l *mesh.Link, p *mesh.Payload) error {
 	}
 	p.Rest = borrow.String(a.kept)
 	if a.refusal == nil {
-		return t.deliver(l, p, t.order.Receive)
+		return t.deliver(l, p, t.replicator.Receive)
 	}
-	return t.deliver(l, p, func(from cache.NodeID, head string) error { return t.order.ReceiveRefused(from, head, a.refusal) })
+	return t.deliver(l, p, func(from cache.NodeID, head string) error { return t.replicator.ReceiveRefused(from, head, a.refusal) })
 }

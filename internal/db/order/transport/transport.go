@@ -18,8 +18,8 @@ import (
 
 // The frames. These are wire numbers.
 const (
-	frameOrder mesh.FrameType = 48 // a message of package order
-	frameLog   mesh.FrameType = 52 // a frame of package replica
+	frameReplication mesh.FrameType = 48 // a message of package order
+	frameLog         mesh.FrameType = 52 // a frame of package replica
 )
 
 // maxPayload has room for the largest record, and a megabyte beside it.
@@ -32,46 +32,46 @@ type Config struct {
 
 // A layer is a mesh.Layer.
 type layer struct {
-	mesh    *mesh.Mesh
-	order   *order.Order
-	partsOf func(*mesh.Link) *parts
-	linkOf  func(*mesh.Link) *link
+	mesh       *mesh.Mesh
+	replicator *order.Replicator
+	partsOf    func(*mesh.Link) *parts
+	linkOf     func(*mesh.Link) *link
 }
 
 // Attach returns the Order of a mesh that is not running yet. It runs with that mesh. It is called before other
 // protocols subscribe to new links, since it sets their roles.
-func Attach(m *mesh.Mesh, c Config) *order.Order {
+func Attach(m *mesh.Mesh, c Config) *order.Replicator {
 	t, mc := &layer{mesh: m}, m.Config()
-	t.order = order.New(order.Config{
+	t.replicator = order.New(order.Config{
 		Node:        mc.Node,
 		Name:        m.Name(),
 		Silence:     mc.AnswerTimeout(),
 		LinkTimeout: mc.LinkTimeout,
 		Now:         mc.Now,
 		ViewsBegin:  m.ReleaseOrdered,
-		Refusal:     m.Roster().Refusal,
+		Refusal:     m.MemberList().Refusal,
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
-	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return &parts{admit: t.order.AdmitMessage} })
+	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return &parts{admit: t.replicator.AdmitMessage} })
 	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t)
 	m.Handle(
 		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog, Borrowed: true},
-		mesh.Frame{Type: frameOrder, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
+		mesh.Frame{Type: frameReplication, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
 		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
 		mesh.Frame{Type: frameStable, Name: "stable", Needs: role.Any, Receive: dropFrame},
 		mesh.Frame{Type: frameRelay, Name: "relay", Needs: role.Any, Limit: maxPayload, Receive: dropFrame},
 	)
 	m.On.LinkUp.Add(t.linkUp)
-	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), t.linkOf(l)) })
-	m.On.ProcessEnded.Add(t.order.Views.Ended)
-	m.AddTask(t.order.Run)
-	return t.order
+	m.On.LinkDown.Add(func(l *mesh.Link) { t.replicator.Unlinked(l.Member().ID(), t.linkOf(l)) })
+	m.On.ProcessEnded.Add(t.replicator.Views.Ended)
+	m.AddTask(t.replicator.Run)
+	return t.replicator
 }
 
 func (t *layer) Hello() json.RawMessage {
-	text, _ := json.Marshal(t.order.Roster.Hello()) // numbers cannot fail
+	text, _ := json.Marshal(t.replicator.MemberList.Hello()) // numbers cannot fail
 	return text
 }
 
@@ -90,19 +90,19 @@ func decodeHello(text json.RawMessage) (state *order.State, err error) {
 
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
-	if l.IsTooOldForOrder() {
+	if l.IsTooOldForDatabases() {
 		state = nil
 	}
 	own := t.linkOf(l)
 	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
 	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
-	t.order.Linked(l.Member(), own, state)
+	t.replicator.Linked(l.Member(), own, state)
 	if state != nil && state.InView { // before a sync merges anything
 		t.mesh.ReleaseOrdered()
 	}
 }
 
-func (t *layer) Reviewed(loaded bool) { t.order.Views.SetLoaded(loaded) }
+func (t *layer) Reconciled(loaded bool) { t.replicator.Views.SetLoaded(loaded) }
 
 func (t *layer) BeforeRead(l *mesh.Link, more bool, resume func()) (relieved bool) {
 	own := t.linkOf(l)
@@ -110,16 +110,16 @@ func (t *layer) BeforeRead(l *mesh.Link, more bool, resume func()) (relieved boo
 		return false
 	}
 	own.received = false
-	return t.order.WorkInLoop(more, resume)
+	return t.replicator.WorkInLoop(more, resume)
 }
 
 func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
-	return t.deliver(l, p, t.order.ReceiveLent)
+	return t.deliver(l, p, t.replicator.ReceiveLent)
 }
 
 func (t *layer) deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.NodeID, message string) error) error {
-	if l.IsTooOldForOrder() {
-		t.order.ReceiveFromOld(l.Member().ID(), p.Rest)
+	if l.IsTooOldForDatabases() {
+		t.replicator.ReceiveFromOld(l.Member().ID(), p.Rest)
 		return nil
 	}
 	t.linkOf(l).received = true

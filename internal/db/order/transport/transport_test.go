@@ -37,7 +37,7 @@ type endpoint struct {
 	t     *testing.T
 	host  *memnet.Host
 	mesh  *mesh.Mesh
-	order *order.Order
+	order *order.Replicator
 }
 
 func withEndpoint(t *testing.T, f func(e *endpoint)) {
@@ -96,14 +96,14 @@ func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 			e.t.Errorf("a peer with an order gets %q", got)
 		}
 		without := e.dial(3, mesh.Version, "null")
-		if got := without.received(); !e.mesh.Roster().HasLink(3) || strings.Contains(got, message) {
+		if got := without.received(); !e.mesh.MemberList().HasLink(3) || strings.Contains(got, message) {
 			e.t.Errorf("a peer without an order gets %q", got)
 		}
 		old := e.dial(4, 8, `{"fitness":3,"epoch":1,"claim":1,"served":true,"acting":true}`)
-		for _, frame := range []mesh.FrameType{frameOrder, frameStable, frameRelay} {
+		for _, frame := range []mesh.FrameType{frameReplication, frameStable, frameRelay} {
 			old.send(frame, []byte{0xff})
 		}
-		if got := old.received(); !e.mesh.Roster().HasLink(4) || strings.Contains(got, message) || e.order.Status().Primary != "" {
+		if got := old.received(); !e.mesh.MemberList().HasLink(4) || strings.Contains(got, message) || e.order.Status().Primary != "" {
 			e.t.Errorf("a primary of c582e3b loses its link, is followed, or gets %q", got)
 		}
 	})
@@ -112,13 +112,13 @@ func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 func TestMalformedInputEndsTheLink(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
 		e.dial(2, mesh.Version, `{"claim":"one"}`)
-		if e.mesh.Roster().HasLink(2) {
+		if e.mesh.MemberList().HasLink(2) {
 			e.t.Error("a hello with a malformed state is accepted")
 		}
 		r := e.dial(3, mesh.Version, `{"views":true,"host":2}`)
-		linked := e.mesh.Roster().HasLink(3)
-		r.send(frameOrder, []byte{0xff})
-		if !linked || e.mesh.Roster().HasLink(3) {
+		linked := e.mesh.MemberList().HasLink(3)
+		r.send(frameReplication, []byte{0xff})
+		if !linked || e.mesh.MemberList().HasLink(3) {
 			e.t.Error("a malformed message has ended no link")
 		}
 	})

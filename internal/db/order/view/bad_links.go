@@ -11,7 +11,7 @@ import (
 // from it. If that host has bad links, the full sync may never finish, and a healthy majority would wait for ever.
 //
 // Such a host is therefore treated like one that stays down. It does not campaign, and the others elect one of their own
-// after Config.Patience. If its links recover before that, it leads as usual.
+// after Config.MaxRestartWait. If its links recover before that, it leads as usual.
 
 // steadyLeases is for how many leases a link must have had no late heartbeat to count as good here.
 const steadyLeases = 2
@@ -41,7 +41,7 @@ func (m *Machine) passesOver(id HostID) bool {
 	occupant := m.occupant(id)
 	waitedFor := func(p peer) bool {
 		isLatest := p.ID == id && (occupant == nil || occupant.Process == p.Process)
-		return isLatest && !m.View.IsCurrent(p.Process) && p.badLinksSince != 0 && m.now-p.badLinksSince >= m.config.Patience
+		return isLatest && !m.View.IsCurrent(p.Process) && p.badLinksSince != 0 && m.now-p.badLinksSince >= m.config.MaxRestartWait
 	}
 	return !m.Behind && slices.ContainsFunc(m.peers, waitedFor)
 }
@@ -54,7 +54,7 @@ func (m *Machine) defersToSteadyCopy() bool {
 		return h.Current && h.Votes && m.agrees(&p) && !p.BadLinks && !p.Behind && !p.CannotVote && !p.Stopping
 	}
 	suspect := m.restartedWithBadLinks() || m.cannotTellBadEnd()
-	return suspect && m.now-m.quorumSince < 2*m.config.Patience && slices.ContainsFunc(m.peers, canLead)
+	return suspect && m.now-m.quorumSince < 2*m.config.MaxRestartWait && slices.ContainsFunc(m.peers, canLead)
 }
 
 // cannotTellBadEnd reports whether this host has restarted and has one bad link, while another link is too new to show

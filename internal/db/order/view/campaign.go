@@ -11,11 +11,11 @@ import (
 // voter's log position and claim, and only the voter with the best claim campaigns. The others start in turn after one
 // lease, because its links may lose the messages of the ballot.
 
-// A claim is the reason of a voter to campaign, if it can win.
-type claim int
+// A candidacy is the reason of a voter to campaign, if it can win.
+type candidacy int
 
 const (
-	noClaim claim = iota
+	noCandidacy candidacy = iota
 	// toComplete is that of a voter that only has its part of the ballot. A win decides the value in its log, or else
 	// gives a candidate that log.
 	toComplete
@@ -23,12 +23,12 @@ const (
 	toPropose
 )
 
-// reviewClaim is given whether a majority with this host is free to elect.
-func (m *Machine) reviewClaim(quorum bool) {
+// reconcileCandidacy is given whether a majority with this host is free to elect.
+func (m *Machine) reconcileCandidacy(quorum bool) {
 	votesFor := func(h Host) bool {
 		return m.isFree(h) && (h.ID == m.Host || m.occupant(h.ID).Ballot.CompareLogs(m.in.Ballot) <= 0)
 	}
-	next := noClaim
+	next := noCandidacy
 	switch {
 	case !quorum || !m.View.hasMajority(votesFor):
 	case m.isCandidate():
@@ -36,8 +36,8 @@ func (m *Machine) reviewClaim(quorum bool) {
 	case m.Voted && m.hasLogToShare():
 		next = toComplete
 	}
-	if next != m.claim {
-		m.claim, m.claimSince = next, m.now
+	if next != m.candidacy {
+		m.candidacy, m.candidacySince = next, m.now
 	}
 }
 
@@ -49,16 +49,16 @@ func (m *Machine) hasLogToShare() bool {
 	return m.in.Ballot.HasValue || slices.ContainsFunc(m.View.Hosts, lags)
 }
 
-// hasBestClaim reports whether this host is to campaign. It waits briefly for claims that are yet to be announced.
-func (m *Machine) hasBestClaim() bool {
-	waited := m.now - m.claimSince
+// hasBestCandidacy reports whether this host is to campaign. It waits briefly for claims that are yet to be announced.
+func (m *Machine) hasBestCandidacy() bool {
+	waited := m.now - m.candidacySince
 	patient := waited < m.config.Lease/8
 	precedes := func(h Host) bool {
 		p := m.occupant(h.ID)
 		switch {
 		case p == nil || !h.Votes:
 			return false
-		case m.claim == toComplete:
+		case m.candidacy == toComplete:
 			senior := m.View.seniority(h.ID) > m.View.seniority(m.Host)
 			return patient || p.Able || (p.Completes && senior)
 		case patient && !m.sealed && p.Sealed && m.agrees(p):
@@ -70,7 +70,7 @@ func (m *Machine) hasBestClaim() bool {
 	}
 	before := m.View.countHosts(precedes)
 	turn := m.config.Lease + m.config.Lease/8*time.Duration(before-1)
-	return m.claim != noClaim && (before == 0 || waited >= turn)
+	return m.candidacy != noCandidacy && (before == 0 || waited >= turn)
 }
 
 // Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.

@@ -50,7 +50,7 @@
 // # Restarts and copies of disks
 //
 // A view names processes. A restarted host keeps its vote, but its files may lack the last writes. It
-// becomes the primary only if no current copy has more, or after Config.Patience without the others. If its files
+// becomes the primary only if no current copy has more, or after Config.MaxRestartWait without the others. If its files
 // are known to be behind, by its own note or by views that it has led and not stored, it waits for the others
 // without a limit, and for an ephemeral copy until that counts as lost. A copy that turns up later with more writes still
 // becomes the primary, unless a write has been made without them (restart.go). A restarted copy with bad links counts as

@@ -65,16 +65,16 @@ func (m *Machine) elect(out *Output) {
 		out.AwaitsTakeover = p != nil && !m.View.MayLead(p.Identity)
 	}
 	m.awaitDisks()
-	m.reviewClaim(quorum)
+	m.reconcileCandidacy(quorum)
 	switch {
 	case m.takesOver():
 		*out = Output{}
 		m.install(m.ownView(true))
 		if m.leads() {
-			m.Fork = nil
+			m.SplitBrain = nil
 		}
-	case len(m.View.Voters()) > 1 && m.hasBestClaim():
-		if m.claim == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
+	case len(m.View.Voters()) > 1 && m.hasBestCandidacy():
+		if m.candidacy == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
 			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // earlier attempts were for another value
 		}
 		m.sealed = true
@@ -90,7 +90,7 @@ func (m *Machine) isFree(h Host) bool {
 
 // hasData reports whether the view lists this host as current, perhaps with an earlier process.
 func (m *Machine) hasData() bool {
-	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.Fork == nil
+	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.SplitBrain == nil
 }
 
 // isCandidate reports whether this host could propose a primary. One that has resigned with bad links first lets
@@ -148,7 +148,7 @@ func (m *Machine) isEligible() bool {
 		case h.Ephemeral:
 			return m.isAsking()
 		}
-		return m.silence(h.ID) < m.config.Patience
+		return m.silence(h.ID) < m.config.MaxRestartWait
 	})
 }
 

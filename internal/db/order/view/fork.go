@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// A Fork describes a branch that has given way to another.
-type Fork struct {
+// A SplitBrain describes a branch that has given way to another.
+type SplitBrain struct {
 	With   string `json:"with"`             // the primary of the other
 	Time   uint64 `json:"time,omitempty"`   // of the last version that they share; 0 if they are unrelated
 	Revoke bool   `json:"revoke,omitempty"` // its deletions were made by the cluster's own clients
@@ -45,7 +45,7 @@ func (m *Machine) meet(p *peer) (rival bool) {
 	}
 	ahead, contested := p.View.descendsFrom(m.View)
 	primary := m.peer(m.View.Epoch().Process)
-	hasMore := m.leads() || m.Fork != nil || (m.hasData() && !p.View.Contains(m.position()))
+	hasMore := m.leads() || m.SplitBrain != nil || (m.hasData() && !p.View.Contains(m.position()))
 	switch {
 	case p.View.HasRemoved(m.Host), ahead && !contested:
 		m.install(p.View)
@@ -109,13 +109,13 @@ func (m *Machine) losesTo(p *peer) bool {
 
 func (m *Machine) giveWay(p *peer) {
 	if m.position().Writes > 0 || m.leads() {
-		m.Fork = forkOf(m.View, p.View)
+		m.SplitBrain = splitBrainOf(m.View, p.View)
 	}
 	m.install(p.View)
 }
 
-func forkOf(loser, winner *View) *Fork {
-	f := &Fork{With: winner.Host(winner.Primary).Name}
+func splitBrainOf(loser, winner *View) *SplitBrain {
+	f := &SplitBrain{With: winner.Host(winner.Primary).Name}
 	for i, common := range slices.Backward(winner.Epochs) {
 		own := loser.find(common.EpochID)
 		if own < 0 {
@@ -133,11 +133,11 @@ func forkOf(loser, winner *View) *Fork {
 }
 
 // Loss returns a Fork if a copy may have answered writes with which a later primary did not begin, and else nil.
-func (v *View) Loss(p Position) *Fork {
+func (v *View) Loss(p Position) *SplitBrain {
 	for _, e := range v.Epochs {
 		later := p.Epoch != EpochID{} && e.First > p.Epoch.First
 		if later && e.Lossy && v.comparePositions(p, e.Start) > 0 && p.Index != e.Start.Index {
-			return &Fork{With: v.Host(v.Primary).Name, Time: e.Start.Time}
+			return &SplitBrain{With: v.Host(v.Primary).Name, Time: e.Start.Time}
 		}
 	}
 	return nil

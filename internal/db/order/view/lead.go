@@ -203,7 +203,7 @@ func (m *Machine) nextView() *View {
 		case m.hasLeft(h):
 			continue
 		default:
-			h = m.follower(h)
+			h = m.hostWithoutLease(h)
 		}
 		next.Hosts = append(next.Hosts, h)
 	}
@@ -249,8 +249,8 @@ func (m *Machine) hasLeft(h Host) bool {
 	return m.hasEnded(h) || m.silence(h.ID) >= ephemeralLeases*m.config.Lease
 }
 
-// follower returns the entry of a host that has no lease.
-func (m *Machine) follower(h Host) Host {
+// hostWithoutLease returns the entry of a host that has no lease.
+func (m *Machine) hostWithoutLease(h Host) Host {
 	p := m.occupant(h.ID)
 	if p == nil || p.View.Epoch() != m.View.Epoch() {
 		h.Current = false
@@ -268,7 +268,7 @@ func (m *Machine) admit(next *View) {
 		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p {
 			continue
 		}
-		h := m.follower(Host{Identity: p.Identity})
+		h := m.hostWithoutLease(Host{Identity: p.Identity})
 		if h.Current || (h.Witness && m.stays(h)) {
 			next.Hosts = slices.DeleteFunc(next.Hosts, func(old Host) bool { return m.replaces(h, old) })
 			next.Hosts = append(next.Hosts, h)

@@ -18,11 +18,11 @@ const Never Time = math.MaxInt64 / 8
 
 // Config has the settings of a host.
 type Config struct {
-	Lease         time.Duration
-	TakeoverAfter time.Duration // at least two leases; may be Never
-	Patience      time.Duration // for the hosts that are missing after a restart
-	Discovery     time.Duration // in which the others find a host that starts
-	Prompt        time.Duration // within which a good link delivers the next heartbeat, and its answer
+	Lease          time.Duration
+	TakeoverAfter  time.Duration // at least two leases; may be Never
+	MaxRestartWait time.Duration // for the hosts that are missing after a restart
+	Discovery      time.Duration // in which the others find a host that starts
+	Prompt         time.Duration // within which a good link delivers the next heartbeat, and its answer
 
 	// TakeoverAtStart applies TakeoverAfter also to a host that has started and has not reached the other.
 	TakeoverAtStart bool
@@ -30,10 +30,10 @@ type Config struct {
 
 // A Record is what a host keeps on disk. It is stored before an Output or a Heartbeat takes effect.
 type Record struct {
-	Host  HostID `json:"host"`
-	View  *View  `json:"view,omitempty"`
-	Voted bool   `json:"voted,omitempty"` // in the ballot for the next view
-	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
+	Host       HostID      `json:"host"`
+	View       *View       `json:"view,omitempty"`
+	Voted      bool        `json:"voted,omitempty"` // in the ballot for the next view
+	SplitBrain *SplitBrain `json:"fork,omitempty"`  // its copy is that of a branch that has given way
 	// Behind says that its files lack writes for which the view counts on it.
 	Behind bool `json:"behind,omitempty"`
 	compatRecord
@@ -139,19 +139,19 @@ type epochState struct {
 
 // viewState is dropped with each new view.
 type viewState struct {
-	installed   Time
-	fitAt       Time          // when the primary was last free to decide the next view
-	heldUp      time.Duration // the time since fitAt, as of its last step as the primary
-	quorumSince Time          // from when on a majority has been free to elect
-	promised    Time          // until when this host elects no other primary
-	sealed      bool          // it has voted for another, and takes no further log
-	free        bool          // as of the last step: it may do so
-	claim       claim         // as of the last step
-	claimSince  Time
-	proposal    *View // of this process; it may be decided at any later time
-	pending     *View // decided by this process as the only voter, and in force once it is on disk; see shareVotes
-	attempts    int
-	retryAt     Time
+	installed      Time
+	fitAt          Time          // when the primary was last free to decide the next view
+	heldUp         time.Duration // the time since fitAt, as of its last step as the primary
+	quorumSince    Time          // from when on a majority has been free to elect
+	promised       Time          // until when this host elects no other primary
+	sealed         bool          // it has voted for another, and takes no further log
+	free           bool          // as of the last step: it may do so
+	candidacy      candidacy     // as of the last step
+	candidacySince Time
+	proposal       *View // of this process; it may be decided at any later time
+	pending        *View // decided by this process as the only voter, and in force once it is on disk; see shareVotes
+	attempts       int
+	retryAt        Time
 }
 
 // New returns the Machine of a process that starts. self.ID counts only if the record has none.
@@ -253,7 +253,7 @@ func (m *Machine) grants() bool { return m.View != nil && !m.leads() && !m.over 
 
 // position is zero for a copy that must not become the cluster's.
 func (m *Machine) position() Position {
-	if m.Fork != nil || m.self.Witness {
+	if m.SplitBrain != nil || m.self.Witness {
 		return Position{}
 	}
 	return m.in.Position

@@ -214,9 +214,9 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 func (m *Machine) OwnStatus() Status {
 	return Status{
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
-		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
+		Able: m.candidacy == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
 		Storing: m.Abstains(), CannotVote: m.cannotVote(),
-		Behind: m.Behind, Apart: m.standsApart(), Completes: m.claim == toComplete,
+		Behind: m.Behind, Apart: m.standsApart(), Completes: m.candidacy == toComplete,
 		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(),
 	}
 }
@@ -295,7 +295,7 @@ func (m *Machine) counts(who Identity, moved bool) bool {
 	// The original may run behind a cut. It has no majority there if all other voters are here.
 	absent := slices.ContainsFunc(m.View.Hosts, func(h Host) bool { return h.Votes && !m.isPresent(h) })
 	original := m.peer(h.Process)
-	mayDecideAlone := original != nil && len(m.View.Voters()) == 2 && m.now-original.heard < m.config.Patience
+	mayDecideAlone := original != nil && len(m.View.Voters()) == 2 && m.now-original.heard < m.config.MaxRestartWait
 	return !absent && !mayDecideAlone
 }
 

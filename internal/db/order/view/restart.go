@@ -52,7 +52,7 @@ func (m *Machine) awaitsFullerCopy() bool {
 		case h.Ephemeral:
 			return h.Current && m.lacksWrites() && !m.isLost(h)
 		}
-		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.Patience && !m.passesOver(h.ID))
+		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.MaxRestartWait && !m.passesOver(h.ID))
 	}
 	if slices.ContainsFunc(m.View.Hosts, expected) {
 		return true

@@ -167,7 +167,7 @@ func TestVotersCompleteABallotWithAValue(t *testing.T) {
 	for i := range 3 {
 		w.start(i)
 	}
-	w.run(settings.Patience - lease)
+	w.run(settings.MaxRestartWait - lease)
 	if w.failure != "" || w.hosts[0].record.View.ID() != next.ID() {
 		t.Error(w.failure, w)
 	}
@@ -198,7 +198,7 @@ func TestLoss(t *testing.T) {
 }
 
 // The primary still reaches one follower, while the other three elect its successor.
-func TestFollowerLeaseEndsWithThePrimarys(t *testing.T) {
+func TestReplicaLeaseEndsWithThePrimarys(t *testing.T) {
 	w := newWorld("ddddd")
 	for other := 2; other < 5; other++ {
 		w.cut(0, other)

@@ -132,7 +132,7 @@ func TestVotersWithoutAValueDoNotCampaign(t *testing.T) {
 	w.play("start 0")
 	w.play("start 1")
 	w.play("start 2")
-	w.run(settings.Patience - lease)
+	w.run(settings.MaxRestartWait - lease)
 	for i, h := range w.hosts[:3] {
 		if !h.machine.free || h.progress.Term > 1 {
 			t.Errorf("host %d: free %v, term %d", i, h.machine.free, h.progress.Term)

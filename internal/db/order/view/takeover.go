@@ -69,7 +69,7 @@ func (m *Machine) isLost(h Host) bool {
 	switch {
 	case !h.Ephemeral:
 		return false
-	case m.hasEnded(h), expendable && restarted && !met && m.absence(h.ID) >= m.config.Patience:
+	case m.hasEnded(h), expendable && restarted && !met && m.absence(h.ID) >= m.config.MaxRestartWait:
 		return true
 	}
 	return m.absence(h.ID) >= m.takeoverAfter() && (slices.Contains(m.in.Vacated, h.ID) || m.hasReplacements())

@@ -18,7 +18,7 @@ const (
 	beat  = lease / 4
 )
 
-var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, Patience: 3 * lease, Prompt: beat * 3 / 2}
+var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, MaxRestartWait: 3 * lease, Prompt: beat * 3 / 2}
 
 // A world is hosts with real machines and ballots, a model of their logs, and the messages between them.
 // A log is a string with a letter for each write.
@@ -401,7 +401,7 @@ func (w *world) cannotKnowGap(i int) bool {
 			return false
 		}
 	}
-	return h.unaware && w.now-h.machine.awake >= settings.Patience
+	return h.unaware && w.now-h.machine.awake >= settings.MaxRestartWait
 }
 
 func (w *world) beginEpoch(i int) {
@@ -509,7 +509,7 @@ func (w *world) receiveLog(h *host, m *message) {
 	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
 		w.fail("a log resumes that has diverged")
 	case v.Contains(h.position()) || m.offers:
-		h.log, h.epoch, h.machine.Fork, h.unaware = m.log, v.Epoch(), nil, false
+		h.log, h.epoch, h.machine.SplitBrain, h.unaware = m.log, v.Epoch(), nil, false
 	}
 }
 

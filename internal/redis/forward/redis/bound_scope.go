@@ -17,31 +17,31 @@ import (
 // A boundRun is a BoundRequest as the primary sees it.
 type boundRun struct {
 	annex
-	guest *keyspace.Guest
-	err   error // why there is no guest
+	originKeyspace *keyspace.OriginKeyspace
+	err            error // why there is no guest
 
 	parts []part                // of the commands that have begun
 	read  map[keyspace.Key]bool // by the last of them
 }
 
-// maxGuests bounds the maps that are kept. The origin of one that was dropped sends it again.
-const maxGuests = 64
+// maxOriginKeyspaces bounds the maps that are kept. The origin of one that was dropped sends it again.
+const maxOriginKeyspaces = 64
 
 func (s *scope) configureBound(encoded string) {
 	b := new(boundRun)
 	s.bound = b
 	b.annex, b.err = decodeAnnex(encoded)
 	if b.err == nil {
-		b.guest, b.err = s.config.Keyspace.Guest(b.export)
+		b.originKeyspace, b.err = s.config.Keyspace.OriginKeyspace(b.export)
 	}
 	if b.err != nil {
 		return
 	}
-	if len(s.guests) == maxGuests {
-		clear(s.guests)
+	if len(s.originKeyspaces) == maxOriginKeyspaces {
+		clear(s.originKeyspaces)
 	}
-	s.guests[b.guest.MapSum()] = b.guest.Keyspace
-	b.guest.Visit(s.session)
+	s.originKeyspaces[b.originKeyspace.MapSum()] = b.originKeyspace.Keyspace
+	b.originKeyspace.Visit(s.session)
 }
 
 // runBound writes a result in place of a reply of RESP.
@@ -60,14 +60,14 @@ func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
 	switch {
 	case err == errUnloaded, err == keyspace.ErrMissed:
 		return err
-	case b.guest.Incomplete():
-		r.missing = string(b.guest.Missing())
+	case b.originKeyspace.Incomplete():
+		r.missing = string(b.originKeyspace.Missing())
 	case err != nil && u.Multi:
 		r.reply = errorReply(command.Aborted(err))
 	case err != nil:
 		r.reply = errorReply(err)
 	default:
-		r = result{reply: borrow.String(s.Out.B), writes: borrow.String(b.guest.Writes()), parts: b.parts}
+		r = result{reply: borrow.String(s.Out.B), writes: borrow.String(b.originKeyspace.Writes()), parts: b.parts}
 	}
 	if u.Multi && strings.HasPrefix(r.reply, "-") {
 		r.parts = nil
@@ -76,8 +76,8 @@ func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
 	return nil
 }
 
-// runInDraft runs one command as a transaction, which can be dropped if it lacks a key of its origin.
-func (s *scope) runInDraft(q command.Request) {
+// runInWriteBuffer runs one command as a transaction, which can be dropped if it lacks a key of its origin.
+func (s *scope) runInWriteBuffer(q command.Request) {
 	err := s.session.Transaction().Run(true, func() {
 		s.Out.Truncate(0)
 		s.bound.restart()
@@ -127,7 +127,7 @@ func (b *boundRun) noteReads(ks *keyspace.Session, cmd *command.Command, args []
 func (b *boundRun) watchedChanged(ks *keyspace.Session) (changed bool, err error) {
 	var keys []keyspace.Key
 	for in := (valuecodec.Reader{Rest: b.watched}); in.Rest != ""; {
-		key, differs := b.guest.ReadVersion(&in)
+		key, differs := b.originKeyspace.ReadVersion(&in)
 		switch {
 		case in.Bad != "":
 			return false, forward.ErrBadUnit
@@ -148,7 +148,7 @@ const barrierTime = time.Second
 
 // withBarrier adds that wait, so that the origin reads its own writes. A slow peer fails no write of such a region.
 func (b *boundRun) withBarrier(await func() error, barrier func(context.Context) error) func() error {
-	if b.guest == nil || !b.guest.Unordered {
+	if b.originKeyspace == nil || !b.originKeyspace.Unordered {
 		return await
 	}
 	return func() error {

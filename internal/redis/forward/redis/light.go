@@ -23,31 +23,31 @@ func ReadsHeld(cmd *command.Command, args [][]byte) bool {
 // maxHeldWords bounds the work of a command that is answered under the grants of its keys.
 const maxHeldWords = 4096
 
-// errRecalling stands for a unit that waits for light hosts to release its keys.
-var errRecalling = errors.New("light hosts hold keys that the request writes")
+// errInvalidating stands for a unit that waits for light hosts to release its keys.
+var errInvalidating = errors.New("light hosts hold keys that the request writes")
 
-// recall begins that wait for the next units. A request that has waited goes on in any case, so readers cannot starve it.
-func (s *scope) recall(units []forward.Unit) {
+// invalidateNextUnits begins that wait for the next units. A request that has waited goes on in any case, so readers cannot starve it.
+func (s *scope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true
-	if waited || !s.session.Turn.HasGrants() || !s.session.TrySelect(s.database) {
+	if waited || !s.session.WritePermit.HasGrants() || !s.session.TrySelect(s.database) {
 		return
 	}
 	for i := range units {
 		for _, args := range units[i].Commands {
-			s.recallKeys(s.lookup(args), args)
+			s.invalidateKeys(s.lookup(args), args)
 		}
 	}
-	s.recalling = s.request.AwaitsRecalls()
+	s.invalidating = s.request.AwaitsInvalidations()
 }
 
-func (s *scope) recallKeys(cmd *command.Command, args [][]byte) {
+func (s *scope) invalidateKeys(cmd *command.Command, args [][]byte) {
 	if cmd == nil || !cmd.Has(command.Write) {
 		return
 	}
 	for arg := range cmd.Keys.In(args) {
 		if k := s.session.Key(arg); k.Region.Ordered {
-			s.request.Recall(k.Region.Name(), k.Name)
+			s.request.Invalidate(k.Region.Name(), k.Name)
 		}
 	}
 }

@@ -34,13 +34,13 @@ func (s *scope) Prepare(units []forward.Unit) {
 	s.clocked = nil
 	s.request.Blocks = s.isBlocking(units)
 	if s.bound == nil {
-		s.recall(units)
+		s.invalidateNextUnits(units)
 	}
 	if s.bound != nil {
 		return
 	}
 	s.session.TrySelect(s.database)
-	s.lacking = !s.recalling && s.readAhead(units)
+	s.lacking = !s.invalidating && s.readAhead(units)
 	if len(units) == 1 {
 		return
 	}
@@ -69,7 +69,7 @@ func (s *scope) readClock(requests []command.Request) {
 // RunSeries runs the units that repeat a command on one collection. It leaves every refusal to Run.
 func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
 	cmd, n := s.series(units)
-	if n < 2 || s.bound != nil || s.recalling || s.lacking {
+	if n < 2 || s.bound != nil || s.invalidating || s.lacking {
 		return 0
 	}
 	ks, first := s.session, units[0].Commands[0]

@@ -92,8 +92,8 @@ func PlaceOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	return f.place()
 }
 
-// ordersOnly reports whether a request uses ordered regions alone.
-func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
+// usesOnlyDatabases reports whether a request uses ordered regions alone.
+func usesOnlyDatabases(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
 	var f footprint
 	f.add(ks, cmd, args)
 	return !f.bound
@@ -101,7 +101,7 @@ func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool 
 
 // Relayable reports whether the primary can answer a request from its words alone.
 func Relayable(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
-	return !cmd.Has(command.Watches) && ordersOnly(ks, cmd, args)
+	return !cmd.Has(command.Watches) && usesOnlyDatabases(ks, cmd, args)
 }
 
 // RelayableTransaction is Relayable for a transaction.
@@ -123,21 +123,21 @@ func JoinsPending(ks *keyspace.Session, cmd *command.Command, args [][]byte) boo
 	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Blocking|command.Script) || cmd.IsSlow(args) {
 		return false
 	}
-	return cmd.Keys.Any() && ordersOnly(ks, cmd, args)
+	return cmd.Keys.Any() && usesOnlyDatabases(ks, cmd, args)
 }
 
 // CheckReplicas refuses a write to an ordered region while there are fewer replicas than min-replicas-to-write.
 // As in Redis, a script fails only when it calls one.
 func CheckReplicas(ks *keyspace.Session, cmd *command.Command, args [][]byte) error {
-	if !ks.Turn.NeedsReplicas() || cmd.Has(command.Script) || PlaceOf(ks, cmd, args) == Anywhere {
+	if !ks.WritePermit.NeedsReplicas() || cmd.Has(command.Script) || PlaceOf(ks, cmd, args) == Anywhere {
 		return nil
 	}
-	return ks.Turn.CheckReplicas()
+	return ks.WritePermit.CheckReplicas()
 }
 
 // CheckReplicasOfAll is CheckReplicas for the commands of a transaction.
 func CheckReplicasOfAll(ks *keyspace.Session, queued []command.Request) error {
-	if !ks.Turn.NeedsReplicas() {
+	if !ks.WritePermit.NeedsReplicas() {
 		return nil
 	}
 	return command.Preview(ks, queued, func(q command.Request) error { return CheckReplicas(ks, q.Command, q.Args) })

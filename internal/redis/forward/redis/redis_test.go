@@ -62,7 +62,7 @@ func (s *mapStore) Do(_ context.Context, c cache.Command) (cache.Reply, error) {
 type origin struct {
 	forward.Client
 	t        *testing.T
-	order    *order.Order
+	order    *order.Replicator
 	store    *mapStore // the ordered one
 	runner   command.Runner
 	out      wire.Writer
@@ -101,7 +101,7 @@ func (o *origin) newKeyspace(mapping string) *keyspace.Keyspace {
 		}
 		return keyspace.Backend{Store: &mapStore{mode: name}}, nil
 	}
-	space, err := keyspace.New(keyspace.Config{Map: m, Open: open, Order: o.order})
+	space, err := keyspace.New(keyspace.Config{Map: m, Open: open, Replicator: o.order})
 	if err != nil {
 		o.t.Fatal(err)
 	}

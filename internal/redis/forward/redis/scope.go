@@ -40,7 +40,7 @@ const maxReply = 3 << 29
 // NewHandler returns the handler of order.RESP. It runs the commands of other members in a session of
 // this member's Keyspace.
 func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
-	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
+	s := &scope{config: c, originKeyspaces: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
 	s.session.Repeated = true
 	s.Out.Admit = c.admitter(s.session)
@@ -65,9 +65,9 @@ func NewDecoder(table *command.Table) order.Decoder {
 // A scope is the forward.Scope of a group. It takes nothing back, so it checks a unit before that runs.
 type scope struct {
 	forward.Caller
-	config  Config
-	session *keyspace.Session
-	guests  map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
+	config          Config
+	session         *keyspace.Session
+	originKeyspaces map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
 
 	pipeline
 
@@ -80,9 +80,9 @@ type scope struct {
 	await    func() error // what its last unit waits for after the commit, or nil
 
 	// For light hosts (light.go).
-	prepared  bool // it has had its first units
-	recalling bool // the next units wait for their keys
-	offers    []offer
+	prepared     bool // it has had its first units
+	invalidating bool // the next units wait for their keys
+	offers       []offer
 
 	// For a backing tier (tier.go).
 	lacking bool            // the next units wait for their keys
@@ -91,14 +91,14 @@ type scope struct {
 }
 
 func (s *scope) release() {
-	if s.bound != nil && s.bound.guest != nil {
-		s.bound.guest.EndRequest()
+	if s.bound != nil && s.bound.originKeyspace != nil {
+		s.bound.originKeyspace.EndRequest()
 	}
 	s.request, s.bound, s.await = nil, nil, nil
 	keyspace.EndBatch(s.session)
 	s.lacking, s.listing = false, command.Request{}
 	clear(s.offers)
-	s.prepared, s.recalling, s.offers = false, false, s.offers[:0]
+	s.prepared, s.invalidating, s.offers = false, false, s.offers[:0]
 }
 
 // Why a unit has not been carried out.
@@ -112,8 +112,8 @@ var (
 
 // finish ends a request with the results of the executor.
 func (s *scope) finish(reply []byte, err error) {
-	s.request.NeedsReplicas = s.session.Turn.TakeQuorate()
-	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errRecalling && err != keyspace.ErrMissed
+	s.request.NeedsReplicas = s.session.WritePermit.TakeQuorate()
+	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errInvalidating && err != keyspace.ErrMissed
 	s.grantOffers()
 	switch {
 	case err == errParked: // an origin sends a command that may block alone
@@ -121,7 +121,7 @@ func (s *scope) finish(reply []byte, err error) {
 		s.answer(forward.AppendReturned(reply))
 	case len(reply) > 0: // after an error the origin sends the rest again
 		s.answer(reply)
-	case err == errRecalling:
+	case err == errInvalidating:
 		s.request.Postpone()
 	case err == keyspace.ErrMissed:
 		s.answerMissed()
@@ -187,7 +187,7 @@ func (s *scope) Configure(settings string) error {
 		s.configureBound(r.Rest)
 		return nil
 	case sum != space.MapSum():
-		space = s.guests[sum]
+		space = s.originKeyspaces[sum]
 	}
 	if space == nil {
 		return errOtherMap
@@ -197,8 +197,8 @@ func (s *scope) Configure(settings string) error {
 }
 
 func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
-	if s.recalling {
-		return errRecalling
+	if s.invalidating {
+		return errInvalidating
 	}
 	if s.lacking {
 		return keyspace.ErrMissed
@@ -240,7 +240,7 @@ func (s *scope) EndUnit() (written int) {
 // park leaves a blocked read to the session that writes one of its keys.
 func (s *scope) park(w *keyspace.Waiter) {
 	r := s.request
-	r.Park(w.Delegate(s.session.Turn.Term(), func(reply []byte, err error) {
+	r.Park(w.Delegate(s.session.WritePermit.Term(), func(reply []byte, err error) {
 		if w.Missed() {
 			r.Repeat()
 			return
@@ -315,7 +315,7 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 		refusal = ks.CheckMemory()
 	}
 	if refusal == nil && len(requests) == 1 && len(s.request.Payload) > wire.MaxKeptBuffer {
-		refusal = ks.ClaimToStore(requests[0].Command.Work(requests[0].Args))
+		refusal = ks.ReserveToStore(requests[0].Command.Work(requests[0].Args))
 	}
 	switch {
 	case refusal != nil && u.Multi:
@@ -327,7 +327,7 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 	case u.Multi:
 		s.runTransaction(requests)
 	case len(requests) == 1 && s.bound != nil:
-		s.runInDraft(requests[0])
+		s.runInWriteBuffer(requests[0])
 	case len(requests) == 1:
 		s.runCommand(requests[0])
 	default:
@@ -385,7 +385,7 @@ func (s *scope) cancellation() error {
 // checkReach fails for a request that uses a region which this member cannot use for its origin.
 func (s *scope) checkReach(cmd *command.Command, args [][]byte) (err error) {
 	switch {
-	case ordersOnly(s.session, cmd, args):
+	case usesOnlyDatabases(s.session, cmd, args):
 		return nil
 	case s.bound == nil:
 		return errBound
@@ -456,7 +456,7 @@ func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 		return err
 	}
 	s.bound.noteReads(ks, cmd, args)
-	if !cmd.TouchesData() || ordersOnly(ks, cmd, args) {
+	if !cmd.TouchesData() || usesOnlyDatabases(ks, cmd, args) {
 		return nil
 	}
 	if forward.ReachOf(ks, cmd, args).Forwarded() {

@@ -20,10 +20,10 @@ import (
 )
 
 // NewTarget returns the target of all ordered regions.
-func NewTarget(o *order.Order) forward.Target { return primary{o} }
+func NewTarget(o *order.Replicator) forward.Target { return primary{o} }
 
 // primary is the forward.Target that leads to whichever member has that role.
-type primary struct{ order *order.Order }
+type primary struct{ replicator *order.Replicator }
 
 func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
 	type result struct {
@@ -31,8 +31,8 @@ func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, erro
 		err   error
 	}
 	results := make(chan result, 1)
-	p.order.Calls.Try(order.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
-	p.order.Calls.Flush()
+	p.replicator.Calls.Try(order.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
+	p.replicator.Calls.Flush()
 	select {
 	case r := <-results:
 		return p.Result(r.reply, r.err)
@@ -45,17 +45,17 @@ func (p primary) Repeat(ctx, wanted context.Context, request []byte, _ bool) ([]
 	if wanted.Err() != nil {
 		return nil, forward.ErrNotRun
 	}
-	return p.Result(p.order.Calls.Block(ctx, wanted, order.RESP, request))
+	return p.Result(p.replicator.Calls.Block(ctx, wanted, order.RESP, request))
 }
 
 func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
-	p.order.Calls.Try(order.RESP, request, true, done)
+	p.replicator.Calls.Try(order.RESP, request, true, done)
 }
 
-func (p primary) Flush() { p.order.Calls.Flush() }
+func (p primary) Flush() { p.replicator.Calls.Flush() }
 
 // FlushInLoop implements eventloop.LoopFlusher.
-func (p primary) FlushInLoop(resume func()) (relieved bool) { return p.order.FlushInLoop(resume) }
+func (p primary) FlushInLoop(resume func()) (relieved bool) { return p.replicator.FlushInLoop(resume) }
 
 func (primary) Result(reply []byte, err error) ([]byte, error) {
 	if errors.Is(err, order.ErrWithdrawn) {
@@ -79,7 +79,7 @@ func (p primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
 	b = binary.BigEndian.AppendUint64(b, ks.Caller())
 	b = binary.AppendUvarint(b, uint64(ks.Database().Index))
-	b = append(b, commandcodec.Flag(p.order.LacksReplicas()), commandcodec.Flag(p.order.LacksRoom()))
+	b = append(b, commandcodec.Flag(p.replicator.LacksReplicas()), commandcodec.Flag(p.replicator.LacksRoom()))
 	return binary.AppendUvarint(b, uint64(hostAhead(ks)))
 }
 
@@ -113,9 +113,9 @@ func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]by
 // Block waits at the primary, among the blocked pops of all members.
 func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
-		reply, err := p.order.Calls.Block(ctx, wait, order.RESP, request)
+		reply, err := p.replicator.Calls.Block(ctx, wait, order.RESP, request)
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
-			reply, err = p.order.Calls.Block(ctx, wait, order.RESP, request)
+			reply, err = p.replicator.Calls.Block(ctx, wait, order.RESP, request)
 		}
 		return p.Result(reply, err)
 	})

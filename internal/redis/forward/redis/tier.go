@@ -46,7 +46,7 @@ func (s *scope) answerMissed() {
 		s.answerListing(s.listing)
 		return
 	}
-	fetch, term := keyspace.SwapFetch(s.session, nil), s.session.Turn.Term()
+	fetch, term := keyspace.SwapFetch(s.session, nil), s.session.WritePermit.Term()
 	if fetch == nil { // the term has ended
 		s.request.Defer()
 		return
@@ -71,7 +71,7 @@ func (s *scope) noteMiss(u *forward.Unit, requests []command.Request) {
 
 // answerListing has a session of its own run a command such as DBSIZE, as for a client of the primary itself.
 func (s *scope) answerListing(q command.Request) {
-	ctx := s.session.Turn.Term().Context()
+	ctx := s.session.WritePermit.Term().Context()
 	ks := s.session.Keyspace().NewSession(ctx, sessionID, s)
 	ks.Restore(s.session.Selection())
 	runner := command.Runner{Session: ks, Host: s}
@@ -80,8 +80,8 @@ func (s *scope) answerListing(q command.Request) {
 		ks.Share()
 		runner.Run(q.Command, &out, q.Args)
 		ks.Release()
-		ks.Turn.NoteReadOfAll()
-		err := ks.Turn.Finish().Await(ctx)
+		ks.WritePermit.NoteReadOfAll()
+		err := ks.WritePermit.Finish().Await(ctx)
 		if err != nil || ctx.Err() != nil {
 			return nil // the origin sends it to the next primary
 		}

@@ -181,7 +181,7 @@ func (g *Group) publish() {
 		g.log.Warn("exact region has left its group", "group", old.Group)
 	case st.Problem == "" && (old.Problem != "" || old.Leader != st.Leader):
 		g.log.Info("exact region has a leader", "leader", st.Leader, "term", st.Term, "group", st.Group)
-	case !st.Joining && (waited == patienceTicks || waited > patienceTicks && st.Problem != old.Problem):
+	case !st.Joining && (waited == timeoutTicks || waited > timeoutTicks && st.Problem != old.Problem):
 		g.log.Warn("exact region refuses commands", "reason", st.Problem)
 	}
 }

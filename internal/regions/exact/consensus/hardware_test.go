@@ -96,7 +96,7 @@ func (w *world) powerFail(slot int) {
 	}
 }
 
-func (w *world) mendDisks() {
+func (w *world) repairDisks() {
 	for _, disk := range w.disks[:len(w.procs)] {
 		disk.SetCapacity(0)
 	}
@@ -119,7 +119,7 @@ func (w *world) stopAll(slots []int, gap time.Duration) {
 		}
 		w.until(gap, func() bool { return !running() })
 	}
-	w.until(patience, func() bool { return !running() })
+	w.until(maxWait, func() bool { return !running() })
 }
 
 // corrupt changes a byte near the beginning of the first file with a suffix.

@@ -60,7 +60,7 @@ func (m *member) beginDeparture() {
 	if d == nil || m.leaving {
 		return
 	}
-	if !m.serves() && len(m.requests.unsent) > 0 && m.ticks-m.served > patienceTicks {
+	if !m.serves() && len(m.requests.unsent) > 0 && m.ticks-m.served > timeoutTicks {
 		m.refuse(len(m.requests.unsent))
 	}
 	if len(m.requests.sent)+len(m.requests.unsent) > 0 {

@@ -109,7 +109,7 @@ func (m *member) apply(e *pb.Entry) error {
 		change := &pb.ConfChange{}
 		must(proto.Unmarshal(e.GetData(), change))
 		m.conf = m.raft.ApplyConfChange(change)
-		m.reviewDue = true
+		m.reconcileDue = true
 	}
 	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()
 	m.log.open += len(e.GetData()) + entryOverhead

@@ -109,17 +109,17 @@ const tickInterval = 50 * time.Millisecond
 
 // Timeouts count ticks, so a process that was paused does not take all others for dead.
 const (
-	leaderTicks   = 6   // of silence, after which a follower would vote for another member
-	quorumTicks   = 10  // in which a leader must hear from a majority
-	beaconTicks   = 8   // between beacons
-	reachTicks    = 20  // of silence, after which a peer is unreachable
-	settleTicks   = 20  // for which founders must have seen the same peers
-	patienceTicks = 30  // without a leader, after which requests are refused at once
-	replaceTicks  = 40  // of silence, after which a voter is replaced
-	snapshotTicks = 200 // after which a whole snapshot that was written and is not confirmed is sent again
-	abandonTicks  = 60  // without a leader, after which a group without data is given up
-	requestTicks  = 100 // after which a request fails
-	dropTicks     = 300 // of silence, after which a learner is removed
+	leaderTicks       = 6   // of silence, after which a follower would vote for another member
+	quorumTicks       = 10  // in which a leader must hear from a majority
+	announcementTicks = 8   // between beacons
+	reachTicks        = 20  // of silence, after which a peer is unreachable
+	settleTicks       = 20  // for which founders must have seen the same peers
+	timeoutTicks      = 30  // without a leader, after which requests are refused at once
+	replaceTicks      = 40  // of silence, after which a voter is replaced
+	snapshotTicks     = 200 // after which a whole snapshot that was written and is not confirmed is sent again
+	abandonTicks      = 60  // without a leader, after which a group without data is given up
+	requestTicks      = 100 // after which a request fails
+	dropTicks         = 300 // of silence, after which a learner is removed
 )
 
 // A member is one process's part in the group. It is not safe for concurrent use.
@@ -137,7 +137,7 @@ type member struct {
 	peers     []*peer // ordered by address
 	linked    []Addr
 	unlinked  string
-	announced beacon
+	announced announcement
 	detours   []detour
 	requests  requests
 
@@ -174,9 +174,9 @@ type replica struct {
 	transfers []*transfer // of the leader
 	lag
 	onDisk
-	seats   map[uint64]seat // of the other members
-	resumed bool            // from the files of a predecessor
-	claim   *claim          // nil once it holds its seat
+	memberRecords map[uint64]memberRecord // of the other members
+	resumed       bool                    // from the files of a predecessor
+	claim         *claim                  // nil once it holds its seat
 
 	leader, term         uint64
 	applied, appliedTerm uint64
@@ -186,13 +186,13 @@ type replica struct {
 	loaded               uint64 // the last index that is from a predecessor's files
 	clockDue             bool   // no batch has counted the time for which the group was stopped
 
-	leaderHeard int // tick
-	leadsSince  int // tick
-	served      int // last tick at which requests could be sent
-	campaignAt  int
-	lastAck     ack
-	reviewDue   bool // the leader has to look at the membership
-	transferAt  int  // earliest tick of the next transfer of leadership
+	leaderHeard  int // tick
+	leadsSince   int // tick
+	served       int // last tick at which requests could be sent
+	campaignAt   int
+	lastAck      ack
+	reconcileDue bool // the leader has to look at the membership
+	transferAt   int  // earliest tick of the next transfer of leadership
 }
 
 // groupClock is the group's time minus the monotonic time; 0 before the first entry.
@@ -269,7 +269,7 @@ func (m *member) tick() {
 	m.route()
 	m.tendStore()
 	if m.raft != nil {
-		m.guardSeat()
+		m.guardRaftID()
 	}
 	m.mergeForgotten()
 	m.dropStaleArrival()
@@ -284,7 +284,7 @@ func (m *member) tick() {
 		m.tendTransfers()
 		m.handOver()
 		m.escapeDisk()
-		m.reviewDue = true
+		m.reconcileDue = true
 	case m.abandons(), m.outlived():
 		m.reset()
 	case m.survivesPartner():
@@ -332,8 +332,8 @@ func (m *member) postponeElection() {
 
 func (m *member) receive(msg *message) {
 	switch {
-	case msg.kind == kindBeacon:
-		m.hear(msg.from, msg.group, msg.beacon)
+	case msg.kind == kindAnnouncement:
+		m.hear(msg.from, msg.group, msg.announcement)
 		p := m.peerAt(addrOf(msg.from))
 		p.direct, p.heardDirectly = true, m.ticks
 		return
@@ -386,7 +386,7 @@ func (m *member) receiveRaft(in *pb.Message) {
 		}
 	}
 	if m.lacksAcknowledged(in) {
-		m.giveUpSeat(slog.LevelWarn, "its files lack entries that it had acknowledged")
+		m.giveUpRaftID(slog.LevelWarn, "its files lack entries that it had acknowledged")
 		return
 	}
 	m.raft.Step(in) // fails only for answers of members that were removed

@@ -17,27 +17,27 @@ import (
 
 // Wire numbers: only append.
 const (
-	kindBeacon    = iota + 1 // JSON
-	kindRaft                 // length and protobuf; the state of a snapshot follows
-	kindRequests             // items
-	kindReplies              // items
-	kindBusy                 // no items; see Group.keepAlive
-	kindPart                 // a part of a snapshot
-	kindReceipt              // the answer to one
-	kindRelay                // another message; see relay.go
-	kindCommitted            // items; see reportCommitted
+	kindAnnouncement = iota + 1 // JSON
+	kindRaft                    // length and protobuf; the state of a snapshot follows
+	kindRequests                // items
+	kindReplies                 // items
+	kindBusy                    // no items; see Group.keepAlive
+	kindPart                    // a part of a snapshot
+	kindReceipt                 // the answer to one
+	kindRelay                   // another message; see relay.go
+	kindCommitted               // items; see reportCommitted
 )
 
 // A message begins with kind, from, to and group. All numbers are uvarints.
 type message struct {
 	kind, from, to, group uint64
 
-	beacon *beacon
-	raft   *pb.Message
-	state  func([]byte) []byte // appends the data of raft's snapshot
-	items  []item
-	part   *part
-	inner  *message
+	announcement *announcement
+	raft         *pb.Message
+	state        func([]byte) []byte // appends the data of raft's snapshot
+	items        []item
+	part         *part
+	inner        *message
 
 	// Not encoded.
 	addr     Addr          // of the receiver; only keepAlive needs it
@@ -101,8 +101,8 @@ func appendItems(b []byte, items []item) []byte {
 func (m *message) append(b []byte) []byte {
 	b = appendNumbers(b, m.kind, m.from, m.to, m.group)
 	switch m.kind {
-	case kindBeacon:
-		text, err := json.Marshal(m.beacon)
+	case kindAnnouncement:
+		text, err := json.Marshal(m.announcement)
 		must(err)
 		return append(b, text...)
 	case kindRaft:
@@ -143,9 +143,9 @@ func decodeNested(b []byte, relayed bool) (*message, error) {
 	m := &message{kind: r.Uvarint64(), from: r.Uvarint64(), to: r.Uvarint64(), group: r.Uvarint64()}
 	var err error
 	switch m.kind {
-	case kindBeacon:
-		m.beacon = &beacon{}
-		err = json.Unmarshal(r.Rest, m.beacon)
+	case kindAnnouncement:
+		m.announcement = &announcement{}
+		err = json.Unmarshal(r.Rest, m.announcement)
 	case kindRaft:
 		m.raft, err = decodeRaft(r.bytes())
 		if m.raft.Snapshot != nil {

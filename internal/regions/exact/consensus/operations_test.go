@@ -21,8 +21,8 @@ type operator struct {
 	waits   [9]*process // by slot: the process whose answer its client awaits
 }
 
-// patience bounds every wait of an operator. A copy takes up to 8 s.
-const patience = time.Minute
+// maxWait bounds every wait of an operator. A copy takes up to 8 s.
+const maxWait = time.Minute
 
 func operate(seed uint64) *world {
 	n := []int{2, 3, 3, 2, 4, 5, 3, 5}[seed%8]
@@ -86,7 +86,7 @@ func (o *operator) settle() {
 	whole := func() bool {
 		return !slices.ContainsFunc(o.procs, func(p *process) bool { return p != nil && (!p.serves() || p.pending() != "") })
 	}
-	if !o.until(patience, whole) {
+	if !o.until(maxWait, whole) {
 		o.fault("the group does not become whole by itself")
 	}
 }
@@ -112,7 +112,7 @@ func (o *operator) stop(slot int) {
 
 func (o *operator) awaitReady(slot int) {
 	p := o.procs[slot]
-	if !o.until(patience, func() bool { return p.unready() == "" }) {
+	if !o.until(maxWait, func() bool { return p.unready() == "" }) {
 		o.fault("slot %d is not ready: %s", slot, p.unready())
 	}
 	if !p.serves() || len(o.procs) <= minVoters && !p.votes(p.id) {
@@ -145,7 +145,7 @@ func (o *operator) abortDeployment() {
 	for range 4 {
 		o.start(slot)
 		p := o.procs[slot]
-		o.until(patience, func() bool { return p.applied > 0 })
+		o.until(maxWait, func() bool { return p.applied > 0 })
 		o.run(o.upTo(3 * tickInterval))
 		o.stop(slot)
 	}

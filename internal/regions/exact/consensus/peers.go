@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A beacon is what a member tells all linked peers, regularly and when its standing changes.
-type beacon struct {
+// A announcement is what a member tells all linked peers, regularly and when its standing changes.
+type announcement struct {
 	standing
 	Version     int               `json:"version,omitempty"` // see version.go
 	Needs       int               `json:"needs,omitempty"`
@@ -30,7 +30,7 @@ type beacon struct {
 	LastIndex   uint64            `json:"last_index"`
 	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // from the leader
 	Received    uint64            `json:"received,omitempty"` // parts of snapshots
-	Seat        uint64            `json:"seat,omitempty"`     // its id, if that is a predecessor's; see seats.go
+	RaftID      uint64            `json:"seat,omitempty"`     // its id, if that is a predecessor's; see seats.go
 	Revision    uint64            `json:"revision,omitempty"` // of its files
 	Ended       uint64            `json:"ended,omitempty"`    // a predecessor's id that nothing resumes
 	memberLists
@@ -74,7 +74,7 @@ type standing struct {
 
 // A peer is a process as its last beacon describes it. A member is among its own peers.
 type peer struct {
-	*beacon
+	*announcement
 	process   uint64 // the id from which its messages come
 	id, group uint64 // id is its seat, or none of Raft's while it is not accepted
 	direct    bool   // a beacon has come without a relay
@@ -117,17 +117,17 @@ func (m *member) announce() {
 		lists.Spare, lists.Released = m.spareLearners(), m.releasedPeers()
 	}
 	unchanged := now == m.announced.standing && lists.equal(&m.announced.memberLists)
-	if unchanged && m.ticks-m.announced.Tick < beaconTicks && m.peer(m.id) != nil {
+	if unchanged && m.ticks-m.announced.Tick < announcementTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &beacon{standing: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
+	b := &announcement{standing: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
 		Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
 		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first(), Received: m.received, Ended: m.Ended}
 	if m.store != nil {
 		b.Revision = m.store.durable
 	}
 	if m.id != m.process() {
-		b.Seat = m.id
+		b.RaftID = m.id
 	}
 	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
 		b.Lags = m.lags()
@@ -137,7 +137,7 @@ func (m *member) announce() {
 	}
 	m.announced = *b
 	m.hear(m.process(), m.group, b)
-	msg := &message{kind: kindBeacon, from: m.process(), group: m.group, beacon: b}
+	msg := &message{kind: kindAnnouncement, from: m.process(), group: m.group, announcement: b}
 	for _, to := range m.linked {
 		m.send(to, msg)
 	}
@@ -160,10 +160,10 @@ func (m *member) lags() (lags map[uint64]uint64) {
 	return lags
 }
 
-func (m *member) hear(process, group uint64, b *beacon) {
+func (m *member) hear(process, group uint64, b *announcement) {
 	i, known := m.search(addrOf(process))
 	if !known {
-		m.peers = slices.Insert(m.peers, i, &peer{beacon: &beacon{Tick: math.MinInt}, process: process, met: m.ticks, behindSince: m.ticks})
+		m.peers = slices.Insert(m.peers, i, &peer{announcement: &announcement{Tick: math.MinInt}, process: process, met: m.ticks, behindSince: m.ticks})
 	}
 	if p := m.peers[i]; p.Tick < b.Tick {
 		if b.Leaving && !p.Leaving {
@@ -172,8 +172,8 @@ func (m *member) hear(process, group uint64, b *beacon) {
 		if p.Current && !b.Current {
 			p.behindSince = m.ticks
 		}
-		p.beacon, p.process, p.group, p.heard = b, process, group, m.ticks
-		m.assignSeat(p)
+		p.announcement, p.process, p.group, p.heard = b, process, group, m.ticks
+		m.assignRaftID(p)
 	}
 	switch {
 	case m.raft == nil:

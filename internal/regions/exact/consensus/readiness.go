@@ -38,7 +38,7 @@ func (m *member) measureLag() {
 	case m.leads():
 		m.current = true
 	case leader == nil || leader.group != m.group:
-		m.current = m.current && m.ticks-m.leaderHeard <= patienceTicks
+		m.current = m.current && m.ticks-m.leaderHeard <= timeoutTicks
 		m.target, m.targetAt = 0, m.ticks
 	case m.applied == 0 || m.arrival.loader != nil:
 		m.current = false
@@ -98,9 +98,9 @@ func (m *member) joining() bool {
 	case m.applied > 1 || m.rival() != nil:
 		return false
 	case m.raft != nil:
-		return m.ticks-m.leaderHeard <= patienceTicks
+		return m.ticks-m.leaderHeard <= timeoutTicks
 	}
-	return m.view != 0 && m.ticks-m.viewSince <= settleTicks+patienceTicks || m.ticks <= settleTicks
+	return m.view != 0 && m.ticks-m.viewSince <= settleTicks+timeoutTicks || m.ticks <= settleTicks
 }
 
 // unready says why this member should not be given work, "" if it may. The lack of a majority is

@@ -87,7 +87,7 @@ func (m *member) recoverable() (risk string, err error) {
 	if m.executor() != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
 		return "", errors.New("the group has a leader; there is nothing to recover")
 	}
-	if m.ticks-m.served <= patienceTicks {
+	if m.ticks-m.served <= timeoutTicks {
 		return "", errors.New("an election may be under way; try again in two seconds")
 	}
 	term, index := m.last()

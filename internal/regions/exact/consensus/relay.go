@@ -89,8 +89,8 @@ func (m *member) receiveRelayed(msg *message) {
 	switch {
 	case to != m.Addr:
 		m.sendThrough(to, to, msg.inner)
-	case msg.inner.kind == kindBeacon:
-		m.hear(msg.inner.from, msg.inner.group, msg.inner.beacon)
+	case msg.inner.kind == kindAnnouncement:
+		m.hear(msg.inner.from, msg.inner.group, msg.inner.announcement)
 	default:
 		m.receive(msg.inner)
 	}

@@ -101,7 +101,7 @@ func (m *member) connected() bool {
 func (m *member) forward() {
 	r := &m.requests
 	if !m.connected() {
-		if len(r.unsent) > 0 && m.ticks-m.served > patienceTicks && !m.joining() {
+		if len(r.unsent) > 0 && m.ticks-m.served > timeoutTicks && !m.joining() {
 			m.refuse(len(r.unsent))
 		}
 		return
@@ -159,7 +159,7 @@ func (m *member) expireRequests() {
 	if n, _ := slices.BinarySearchFunc(r.unsent, m.ticks, func(c *call, t int) int { return c.deadline - t }); n > 0 {
 		m.refuse(n)
 	}
-	if len(r.sent) > 0 && m.ticks-m.served > patienceTicks {
+	if len(r.sent) > 0 && m.ticks-m.served > timeoutTicks {
 		m.failSent(m.problem())
 	}
 	for _, c := range r.sent {
@@ -272,8 +272,8 @@ func (m *member) lead() bool {
 		return false
 	}
 	due := m.clockDue && !m.Witness
-	if m.reviewDue && !due {
-		if m.reviewDue = false; m.review() {
+	if m.reconcileDue && !due {
+		if m.reconcileDue = false; m.reconcile() {
 			return true
 		}
 		due = !m.Witness && m.Machine.Due(m.now())

@@ -47,15 +47,15 @@ func (m *member) stored() Stored {
 
 // A note is what the files have beside Raft's state and that of the Machine.
 type note struct {
-	ID       uint64          `json:"id"`
-	Group    uint64          `json:"group"`
-	Replaces []uint64        `json:"replaces,omitempty"`
-	Witness  bool            `json:"witness,omitempty"`
-	HasData  bool            `json:"has_data,omitempty"`
-	Written  bool            `json:"written,omitempty"`
-	Released bool            `json:"released,omitempty"` // the group went on without this member
-	Places   []string        `json:"places,omitempty"`
-	Seats    map[uint64]seat `json:"seats,omitempty"`
+	ID       uint64                  `json:"id"`
+	Group    uint64                  `json:"group"`
+	Replaces []uint64                `json:"replaces,omitempty"`
+	Witness  bool                    `json:"witness,omitempty"`
+	HasData  bool                    `json:"has_data,omitempty"`
+	Written  bool                    `json:"written,omitempty"`
+	Released bool                    `json:"released,omitempty"` // the group went on without this member
+	Places   []string                `json:"places,omitempty"`
+	RaftIDs  map[uint64]memberRecord `json:"seats,omitempty"`
 }
 
 func (m *member) encodeNote() []byte {
@@ -63,7 +63,7 @@ func (m *member) encodeNote() []byte {
 		m.places = now
 	}
 	text, err := json.Marshal(note{ID: m.id, Group: m.group, Replaces: m.replaces, Witness: m.Witness, HasData: m.hasData,
-		Written: m.written, Released: m.left() && m.released(), Places: m.places, Seats: m.seats})
+		Written: m.written, Released: m.left() && m.released(), Places: m.places, RaftIDs: m.memberRecords})
 	must(err)
 	return text
 }
@@ -117,7 +117,7 @@ func (m *member) open() error {
 func (m *member) resume(n *note, state *raftlog.State) {
 	m.id, m.group, m.replaces = n.ID, n.Group, n.Replaces
 	m.hasData, m.written = n.HasData, n.Written
-	m.seats, m.places = n.Seats, n.Places
+	m.memberRecords, m.places = n.RaftIDs, n.Places
 	m.claim = &claim{released: n.Released}
 	m.resumed, m.based = true, true
 	m.store.note, m.store.baseSize = state.Note, m.stored().Size()

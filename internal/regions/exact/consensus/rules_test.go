@@ -175,7 +175,7 @@ func TestNewcomerLearnsBeforeItVotes(t *testing.T) {
 	w.procs = append(w.procs, nil)
 	w.start(1)
 	w.procs[1].send = func(to Addr, m *message) {
-		if m.kind == kindBeacon {
+		if m.kind == kindAnnouncement {
 			w.send(w.procs[1], to, m)
 		}
 	}

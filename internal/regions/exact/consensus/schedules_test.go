@@ -93,7 +93,7 @@ func powerSchedule(seed uint64) *world {
 	}
 	stopped, w.lossy = true, 0
 	w.isolate()
-	w.mendDisks()
+	w.repairDisks()
 	w.startAll()
 	w.until(30*time.Second, w.allServe)
 	for try := 0; ; try++ {
@@ -315,7 +315,7 @@ func TestSeedRepeats(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add((&message{kind: kindRequests, items: []item{{1, 2, 3, []byte("x")}}}).append(nil))
-	f.Add((&message{kind: kindBeacon, beacon: &beacon{Host: "h"}}).append(nil))
+	f.Add((&message{kind: kindAnnouncement, announcement: &announcement{Host: "h"}}).append(nil))
 	f.Add((&message{kind: kindRelay, inner: &message{kind: kindPart, part: &part{number: 7, data: []byte("x")}}}).append(nil))
 	f.Add([]byte{kindRaft, 1, 2, 3, 2, 8, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {

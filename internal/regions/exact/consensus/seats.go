@@ -29,8 +29,8 @@ import (
 
 const generationShift = 40
 
-// seat is what a member knows of another one.
-type seat struct {
+// memberRecord is what a member knows of another one.
+type memberRecord struct {
 	Name     string `json:"name"`
 	Revision uint64 `json:"revision,omitempty"`
 }
@@ -59,7 +59,7 @@ func (m *member) addrFor(id uint64) Addr {
 }
 
 // wants returns the seat that a peer holds or claims.
-func (p *peer) wants() uint64 { return cmp.Or(p.Seat, p.process) }
+func (p *peer) wants() uint64 { return cmp.Or(p.RaftID, p.process) }
 
 func (p *peer) seated() bool { return p.id == p.wants() }
 
@@ -67,11 +67,11 @@ func (p *peer) seated() bool { return p.id == p.wants() }
 func (p *peer) unseat() { p.id = uint64(p.addr()) << incarnationBits }
 
 func (m *member) hasOldFiles(p *peer) bool {
-	return p.Revision < m.seats[p.wants()].Revision
+	return p.Revision < m.memberRecords[p.wants()].Revision
 }
 
-// assignSeat follows each beacon.
-func (m *member) assignSeat(p *peer) {
+// assignRaftID follows each beacon.
+func (m *member) assignRaftID(p *peer) {
 	id := p.wants()
 	if p.addr() == m.Addr {
 		p.id = id
@@ -91,10 +91,10 @@ func (m *member) assignSeat(p *peer) {
 	}
 	p.id = id
 	if m.inGroup(id) {
-		if m.seats == nil {
-			m.seats = map[uint64]seat{}
+		if m.memberRecords == nil {
+			m.memberRecords = map[uint64]memberRecord{}
 		}
-		m.seats[id] = seat{p.name(), p.Revision}
+		m.memberRecords[id] = memberRecord{p.name(), p.Revision}
 	}
 }
 
@@ -123,21 +123,21 @@ func (m *member) verdicts() (accepts, refuses []Addr) {
 	return accepts, refuses
 }
 
-// guardSeat is called at each tick of a member of a group, and may make it a new one.
-func (m *member) guardSeat() {
-	maps.DeleteFunc(m.seats, func(id uint64, _ seat) bool { return !m.inGroup(id) })
+// guardRaftID is called at each tick of a member of a group, and may make it a new one.
+func (m *member) guardRaftID() {
+	maps.DeleteFunc(m.memberRecords, func(id uint64, _ memberRecord) bool { return !m.inGroup(id) })
 	if m.store == nil {
 		return
 	}
 	refuses := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Refuses, m.Addr) }
-	leadsWithoutSeats := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.speaks(p, versionSeats) }
+	leadsWithoutRaftIDs := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.speaks(p, versionRaftIDs) }
 	if twin := m.find(m.yieldsTo); twin != nil {
 		m.store.setAside = m.claim == nil
-		m.giveUpSeat(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which runs too")
+		m.giveUpRaftID(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which runs too")
 	} else if p := m.find(refuses); p != nil && m.leader == 0 {
-		m.giveUpSeat(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: a copy, a backup, or cut short")
-	} else if m.resumed && m.find(leadsWithoutSeats) != nil {
-		m.giveUpSeat(slog.LevelInfo, "the leader is of an earlier release")
+		m.giveUpRaftID(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: a copy, a backup, or cut short")
+	} else if m.resumed && m.find(leadsWithoutRaftIDs) != nil {
+		m.giveUpRaftID(slog.LevelInfo, "the leader is of an earlier release")
 	}
 }
 
@@ -158,8 +158,8 @@ func (m *member) yieldsTo(p *peer) bool {
 	return cmp.Or(order, cmp.Compare(m.Addr, p.addr())) > 0
 }
 
-// giveUpSeat makes this a new member. Its files stay until it has a copy from the group.
-func (m *member) giveUpSeat(level slog.Level, why string) {
+// giveUpRaftID makes this a new member. Its files stay until it has a copy from the group.
+func (m *member) giveUpRaftID(level slog.Level, why string) {
 	if m.store.setAside {
 		why += "; its files in " + m.Disk.Dir + " will be set aside"
 	}
@@ -193,15 +193,15 @@ func (m *member) pressClaim() {
 		}
 	case c.released && successor != nil:
 		s.setAside = true
-		m.giveUpSeat(slog.LevelWarn, "it had left its group, and "+successor.name()+" serves another")
+		m.giveUpRaftID(slog.LevelWarn, "it had left its group, and "+successor.name()+" serves another")
 	case c.led > 0 && m.oldPeer() != nil:
-		m.giveUpSeat(slog.LevelInfo, "a member is of an earlier release")
+		m.giveUpRaftID(slog.LevelInfo, "a member is of an earlier release")
 	case m.claimObstacle() == "":
 		c.revision = (s.revision>>generationShift + 1) << generationShift
 		s.revision, s.note = c.revision, m.encodeNote()
 		m.queueUpdate(raftlog.Update{Note: s.note})
 	case c.led > 2*replaceTicks:
-		m.giveUpSeat(slog.LevelInfo, "the group works without it: "+m.claimObstacle())
+		m.giveUpRaftID(slog.LevelInfo, "the group works without it: "+m.claimObstacle())
 	}
 }
 
@@ -220,7 +220,7 @@ func (m *member) diagnoseClaim() (why, advice string) {
 		}
 	}
 	alone := slices.Equal(voters, []uint64{m.id})
-	undecided := m.find(func(p *peer) bool { return p.group == m.group && m.speaks(p, versionSeats) && !accepts(p) })
+	undecided := m.find(func(p *peer) bool { return p.group == m.group && m.speaks(p, versionRaftIDs) && !accepts(p) })
 	switch {
 	case undecided != nil:
 		return "this member has restarted, and waits for " + undecided.name() + " to accept it", cache.AdviceOther
@@ -242,20 +242,20 @@ func (m *member) diagnoseClaim() (why, advice string) {
 
 // oldPeer returns a process that takes a seat for an address, and so cannot reach a resumed member.
 func (m *member) oldPeer() *peer {
-	return m.find(func(p *peer) bool { return !m.speaks(p, versionSeats) && !p.Leaving })
+	return m.find(func(p *peer) bool { return !m.speaks(p, versionRaftIDs) && !p.Leaving })
 }
 
-// shedSeats is the leader's step towards a group that an old peer can join. It removes the other
+// shedRaftIDs is the leader's step towards a group that an old peer can join. It removes the other
 // voters, after which a recovery loses nothing and gives all members new ids. due is false if there is no need.
-func (m *member) shedSeats() (due, stepped bool) {
-	resumed := func(p *peer) bool { return p.Seat != 0 && !p.Claiming && m.inGroup(p.id) && m.reachable(p) }
+func (m *member) shedRaftIDs() (due, stepped bool) {
+	resumed := func(p *peer) bool { return p.RaftID != 0 && !p.Claiming && m.inGroup(p.id) && m.reachable(p) }
 	if m.oldPeer() == nil || !slices.ContainsFunc(m.peers, resumed) {
 		return false, false
 	}
 	if m.Witness || m.leaving || m.extended() { // with extended data the old peer stays outside anyway
 		return false, false
 	}
-	follows := func(p *peer) bool { return m.reachable(p) && m.speaks(p, versionSeats) }
+	follows := func(p *peer) bool { return m.reachable(p) && m.speaks(p, versionRaftIDs) }
 	for _, id := range m.conf.GetVoters() {
 		if id != m.id && m.keepsMajorityWithout(id, follows) {
 			return true, m.change(pb.ConfChangeRemoveNode, id)

@@ -120,7 +120,7 @@ func TestLeaderNoticesAShortenedLog(t *testing.T) {
 	w.kill(p.slot)
 	w.disks[p.slot] = backup
 	for _, other := range []*process{l, w.follower(2)} {
-		other.seats[p.id] = seat{}
+		other.memberRecords[p.id] = memberRecord{}
 	}
 	w.start(p.slot)
 	w.distinct(t, 2)
@@ -149,7 +149,7 @@ func TestEarlierReleaseJoinsResumedMembers(t *testing.T) {
 	}
 }
 
-func TestChangeToWitnessDropsTheSeat(t *testing.T) {
+func TestChangeToWitnessDropsTheRaftID(t *testing.T) {
 	w := newWorld(1, 3, 0).withDisks()
 	w.witnesses = 1
 	counted(t, w).run(time.Second)

@@ -95,7 +95,7 @@ func (m *member) knownName(id uint64) (string, bool) {
 	if p := cmp.Or(m.peer(id), m.peerAt(addrOf(id))); p != nil {
 		return p.name(), true
 	}
-	s, ok := m.seats[id]
+	s, ok := m.memberRecords[id]
 	return s.Name, ok
 }
 

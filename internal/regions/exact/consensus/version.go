@@ -16,7 +16,7 @@ const (
 	versionCommitted = 1 // kindCommitted
 	versionStanding  = 1 // Current, Ready, Written, Electing, Spare, Released, Received, Forgotten
 	versionExtended  = 1 // the effects of an Extensible that is extended
-	versionSeats     = 1 // Seat, Revision, Claiming, Accepts, Refuses, Ended, Durable, Disk, DiskFails
+	versionRaftIDs   = 1 // Seat, Revision, Claiming, Accepts, Refuses, Ended, Durable, Disk, DiskFails
 )
 
 // An Extensible is a Machine with optional data that members before versionExtended cannot apply. It creates

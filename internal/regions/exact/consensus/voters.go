@@ -15,15 +15,15 @@ const (
 	answerTicks = 3  // within which a voter that keeps up has answered a heartbeat
 )
 
-// review takes one step towards the wanted membership, and reports whether there was one. The
+// reconcile takes one step towards the wanted membership, and reports whether there was one. The
 // leader calls it when its whole log is applied, so changes never overlap. Dead voters go first
 // and live ones last, as no step may lower the number of failures that the group survives by more
 // than it must.
-func (m *member) review() bool {
-	if due, stepped := m.shedSeats(); due {
+func (m *member) reconcile() bool {
+	if due, stepped := m.shedRaftIDs(); due {
 		return stepped
 	}
-	if m.reviewLearners() {
+	if m.reconcileLearners() {
 		return true
 	}
 	wanted := m.wantedVoters()
@@ -48,7 +48,7 @@ func (m *member) review() bool {
 	return len(wanted) > 0 && m.passLeadership(wanted[0])
 }
 
-func (m *member) reviewLearners() bool {
+func (m *member) reconcileLearners() bool {
 	m.dropExtendedLog()
 	for _, p := range m.peers {
 		if !p.seated() || p.Claiming {

@@ -272,7 +272,7 @@ func (w *world) allServe() bool {
 // leave stops a process cleanly.
 func (w *world) leave(p *process) *departure {
 	p.leave()
-	w.until(patience, p.left)
+	w.until(maxWait, p.left)
 	must(p.closeStore())
 	w.kill(p.slot)
 	return p.departure

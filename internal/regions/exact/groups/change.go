@@ -28,16 +28,16 @@ import (
 //
 // The same rules make a single node with a wrong mode refuse its own clients, and no others.
 type modeChange struct {
-	inForce atomic.Bool // the group's contents are the region's; it never becomes false again
-	Carrier atomic.Pointer[Carrier]
-	failure atomic.Pointer[string] // why the last import failed
-	leaving atomic.Bool            // the contents were exported
+	inForce     atomic.Bool // the group's contents are the region's; it never becomes false again
+	TempReplica atomic.Pointer[TempReplica]
+	failure     atomic.Pointer[string] // why the last import failed
+	leaving     atomic.Bool            // the contents were exported
 
 	mu sync.Mutex // held to create or drop the carrier
 }
 
-// A Carrier is the ordinary replica that holds the contents during a change.
-type Carrier struct {
+// A TempReplica is the ordinary replica that holds the contents during a change.
+type TempReplica struct {
 	Replica     mesh.Region
 	Region      *region.Region
 	ShrinkIfDue func(now time.Time)
@@ -70,7 +70,7 @@ func (x *Region) ModeRefusal() string {
 			"; give all nodes the same mode"
 	case failure != nil:
 		return "its contents cannot be moved into the exact region: " + *failure
-	case h.Carrying || c.Carrier.Load() != nil || x.state.Importing():
+	case h.Carrying || c.TempReplica.Load() != nil || x.state.Importing():
 		return "its contents are being moved into the exact region"
 	}
 	return ""
@@ -95,10 +95,10 @@ func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
 
 // Carry returns the carrier, which it creates if necessary. It returns nil if the contents of
 // another mode do not count.
-func (x *Region) Carry() *Carrier {
+func (x *Region) Carry() *TempReplica {
 	c := &x.Change
-	if carrier := c.Carrier.Load(); carrier != nil || c.inForce.Load() {
-		return carrier
+	if tempReplica := c.TempReplica.Load(); tempReplica != nil || c.inForce.Load() {
+		return tempReplica
 	}
 	if x.witness {
 		return nil
@@ -108,27 +108,27 @@ func (x *Region) Carry() *Carrier {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.Carrier.Load() == nil && !c.inForce.Load() {
-		c.Carrier.Store(x.newCarrier())
+	if c.TempReplica.Load() == nil && !c.inForce.Load() {
+		c.TempReplica.Store(x.newTempReplica())
 		x.Endpoint.Mesh.RegionsChanged()
 	}
-	return c.Carrier.Load()
+	return c.TempReplica.Load()
 }
 
-// newCarrier has no limits: it must not evict what a node with a larger limit serves. If the
+// newTempReplica has no limits: it must not evict what a node with a larger limit serves. If the
 // contents do not fit the exact region, the import says so.
-func (x *Region) newCarrier() *Carrier {
+func (x *Region) newTempReplica() *TempReplica {
 	c, _ := x.n.CCF.Region(x.name)
 	c.Mode = ccf.ModeReplicate
 	c.MaxObjects, c.MaxBytes = -1, 0
 	c.Acks = int(cache.LinkedAcks)
 	c.UseShrinker, c.Persist = false, false
-	carrier, err := x.set.OpenCarrier(&c)
+	tempReplica, err := x.set.OpenTempReplica(&c)
 	if err != nil { // the name is checked, and there is no disk or server
 		x.n.Log.Error("the contents of a region cannot be kept while its mode is changed", "region", x.name, "error", err)
 		return nil
 	}
-	return carrier
+	return tempReplica
 }
 
 // bringIntoForce returns when the group is in force, which without other modes is when it first
@@ -148,19 +148,19 @@ func (x *Region) bringIntoForce(ctx context.Context) {
 			x.Carry()
 		}
 		x.checkMode()
-		st, carrier := x.Group.Status(), x.Change.Carrier.Load()
+		st, tempReplica := x.Group.Status(), x.Change.TempReplica.Load()
 		if st.Problem == "" && x.ModeRefusal() == "" {
 			x.putInForce()
 			return
 		}
-		if carrier == nil {
+		if tempReplica == nil {
 			continue
 		}
 		leads := st.Problem == "" && st.Leader == x.n.Host+"/"+x.n.Service
-		if !quiet.over(carrier, leads && x.carriesAll(h, carrier)) {
+		if !quiet.over(tempReplica, leads && x.carriesAll(h, tempReplica)) {
 			continue
 		}
-		err := x.importFrom(ctx, carrier)
+		err := x.importFrom(ctx, tempReplica)
 		if err != nil && ctx.Err() == nil {
 			x.Change.failure.Store(new(err.Error()))
 			x.n.Log.Error("the contents of a region cannot be moved into its exact group; they are kept, and clients are refused",
@@ -171,11 +171,11 @@ func (x *Region) bringIntoForce(ctx context.Context) {
 }
 
 // carriesAll reports whether a carrier has the final contents of the other mode.
-func (x *Region) carriesAll(h mesh.Holders, carrier *Carrier) bool {
+func (x *Region) carriesAll(h mesh.Holders, tempReplica *TempReplica) bool {
 	if len(h.Inexact) > 0 || x.n.Stopping.Load() {
 		return false
 	}
-	return x.Endpoint.Mesh.Supervisor().Unready(carrier.Replica) == "" && x.Endpoint.Mesh.Dialer().Unlinked(false) == ""
+	return x.Endpoint.Mesh.Supervisor().Unready(tempReplica.Replica) == "" && x.Endpoint.Mesh.Dialer().Unlinked(false) == ""
 }
 
 // A quietTime measures for how long a carrier has been ready for its import, and unchanged.
@@ -184,8 +184,8 @@ type quietTime struct {
 	sum   string
 }
 
-func (q *quietTime) over(carrier *Carrier, ready bool) bool {
-	sum := carrier.Replica.Digest().Root().String()
+func (q *quietTime) over(tempReplica *TempReplica, ready bool) bool {
+	sum := tempReplica.Replica.Digest().Root().String()
 	if !ready || sum != q.sum {
 		q.since, q.sum = time.Now(), sum
 	}
@@ -201,20 +201,20 @@ func (x *Region) putInForce() {
 		return
 	}
 	c.inForce.Store(true)
-	carrier := c.Carrier.Swap(nil)
-	if carrier != nil {
-		carrier.Region.DropAll(x.n.Now()) // links keep a pointer to it
+	tempReplica := c.TempReplica.Swap(nil)
+	if tempReplica != nil {
+		tempReplica.Region.DropAll(x.n.Now()) // links keep a pointer to it
 		x.n.Log.Info("region is served with Mode=exact", "region", x.name, "elements", x.Len())
 	}
 	x.Endpoint.Mesh.RegionsChanged()
 }
 
-// carrierUnready says why a carrier lacks elements. The node must not be ready before it has them,
+// tempReplicaUnready says why a carrier lacks elements. The node must not be ready before it has them,
 // or a rolling restart would go on to the next host.
-func (x *Region) carrierUnready() string {
-	carrier := x.Change.Carrier.Load()
-	if carrier == nil || x.Change.leaving.Load() {
+func (x *Region) tempReplicaUnready() string {
+	tempReplica := x.Change.TempReplica.Load()
+	if tempReplica == nil || x.Change.leaving.Load() {
 		return ""
 	}
-	return x.Endpoint.Mesh.Supervisor().Unready(carrier.Replica)
+	return x.Endpoint.Mesh.Supervisor().Unready(tempReplica.Replica)
 }

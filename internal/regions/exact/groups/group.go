@@ -26,14 +26,14 @@ import (
 
 // A Set is the exact regions of a node.
 type Set struct {
-	Process *local.Process
-	List    []*Region // by name; complete when the node is open, as exact regions are declared
-	roster  *roster   // nil without a state directory or exact regions
+	Process    *local.Process
+	List       []*Region   // by name; complete when the node is open, as exact regions are declared
+	memberList *memberList // nil without a state directory or exact regions
 
-	AwaitLoaded  func(context.Context, *Region) error // waits until a region may answer clients
-	WhySeparated func() string                        // why a new node may be cut off from its cluster, or ""
-	CommonAhead  func() int64                         // by how many ms the node's clock is ahead of the time that all hosts use
-	OpenCarrier  func(*ccf.Region) (*Carrier, error)
+	AwaitLoaded     func(context.Context, *Region) error // waits until a region may answer clients
+	WhySeparated    func() string                        // why a new node may be cut off from its cluster, or ""
+	CommonAhead     func() int64                         // by how many ms the node's clock is ahead of the time that all hosts use
+	OpenTempReplica func(*ccf.Region) (*TempReplica, error)
 }
 
 // Names lists the endpoint's exact regions for its hello, which is made before they exist.
@@ -47,7 +47,7 @@ func Names(e *endpoints.Endpoint) (names []string) {
 }
 
 func (x *Region) peers() (linked []consensus.Addr, unlinked string) {
-	links := x.Endpoint.Mesh.Roster().ExactLinks(x.name)
+	links := x.Endpoint.Mesh.MemberList().ExactLinks(x.name)
 	x.links.Store(&links)
 	for _, l := range links {
 		linked = append(linked, consensus.AddrOf(l.Node))
@@ -88,8 +88,8 @@ func (x *Region) Stream(ctx context.Context, to consensus.Addr, message []byte) 
 func (s *Set) Run(ctx context.Context) {
 	s.setUnusedExactAside()
 	var all sync.WaitGroup
-	if s.roster != nil {
-		all.Go(func() { s.roster.run(ctx) })
+	if s.memberList != nil {
+		all.Go(func() { s.memberList.run(ctx) })
 	}
 	for _, x := range s.List {
 		all.Go(func() { x.Group.Run(ctx) })
@@ -108,8 +108,8 @@ func (s *Set) Close() {
 			s.setExactAside(x.dir())
 		}
 	}
-	if s.roster != nil {
-		s.roster.ids.close()
+	if s.memberList != nil {
+		s.memberList.ids.close()
 	}
 }
 
@@ -138,7 +138,7 @@ func (x *Region) leave(log *slog.Logger) error {
 	if x.persists {
 		return nil
 	}
-	if !last || keys == 0 || x.Change.Carrier.Load() != nil { // a carrier is handed over next
+	if !last || keys == 0 || x.Change.TempReplica.Load() != nil { // a carrier is handed over next
 		return nil
 	}
 	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })

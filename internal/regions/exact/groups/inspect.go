@@ -43,7 +43,7 @@ func (x *Region) BytesOf(key string) int64 {
 	return store.FootprintOf(&e).Bytes
 }
 
-type exactImage struct {
+type exactSnapshot struct {
 	engine   *Region
 	elements iter.Seq[*cache.Element]
 }
@@ -51,9 +51,9 @@ type exactImage struct {
 // catchUpTime is how long an image of an exact region waits for the leader.
 const catchUpTime = 3 * time.Second
 
-// NewImage first reads through the leader, which brings this member's copy up to date. Without a majority it
+// NewSnapshot first reads through the leader, which brings this member's copy up to date. Without a majority it
 // takes the copy as it is, since that is when a backup is needed most.
-func (x *Region) NewImage(ctx context.Context) (_ images.Image, caveat string, err error) {
+func (x *Region) NewSnapshot(ctx context.Context) (_ images.Snapshot, caveat string, err error) {
 	if x.witness {
 		return nil, "", errors.New("this node is a witness, and holds no keys; use another")
 	}
@@ -66,14 +66,14 @@ func (x *Region) NewImage(ctx context.Context) (_ images.Image, caveat string, e
 	if err != nil {
 		caveat = fmt.Sprintf("may lack the latest writes: %v", err)
 	}
-	return &exactImage{engine: x}, caveat, nil
+	return &exactSnapshot{engine: x}, caveat, nil
 }
 
-func (i *exactImage) Take()         { i.elements = i.engine.state.Image() }
-func (i *exactImage) Detach() error { return nil }
-func (i *exactImage) Close()        {}
+func (i *exactSnapshot) Take()         { i.elements = i.engine.state.Snapshot() }
+func (i *exactSnapshot) Detach() error { return nil }
+func (i *exactSnapshot) Close()        {}
 
-func (i *exactImage) Each(now int64, yield func(*cache.Element) bool) error {
+func (i *exactSnapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	i.elements(func(e *cache.Element) bool { return !images.LivesAt(e, now) || yield(e) })
 	return nil
 }

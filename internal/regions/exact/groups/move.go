@@ -17,9 +17,9 @@ import (
 var errModeReturned = errors.New("a node with another mode has joined")
 
 // importFrom makes the elements of a carrier the contents of the group.
-func (x *Region) importFrom(ctx context.Context, carrier *Carrier) error {
+func (x *Region) importFrom(ctx context.Context, tempReplica *TempReplica) error {
 	var keys []string
-	carrier.Replica.Each(func(e cache.Element) bool {
+	tempReplica.Replica.Each(func(e cache.Element) bool {
 		if e.State == cache.Live {
 			keys = append(keys, e.Key)
 		}
@@ -30,7 +30,7 @@ func (x *Region) importFrom(ctx context.Context, carrier *Carrier) error {
 	err := x.state.Import(ctx, func(yield func(cache.Element) bool) {
 		for _, key := range keys {
 			now := x.n.Now()
-			e, ok := carrier.Region.Peek(now, key)
+			e, ok := tempReplica.Region.Peek(now, key)
 			if ok && !yield(renewed(e, now, x.state.Local().Now())) {
 				return
 			}
@@ -68,8 +68,8 @@ func (x *Region) export() error {
 	// A read through the log follows the commands that are under way. Without a majority it fails,
 	// and then so do they.
 	x.state.Do(x.n.Life, &cache.Command{Op: cache.Touch, Key: "export"})
-	carrier := x.newCarrier()
-	if carrier == nil {
+	tempReplica := x.newTempReplica()
+	if tempReplica == nil {
 		return fmt.Errorf("%w: exact region %s", cache.ErrNotReplicated, x.name)
 	}
 	var failed error
@@ -77,12 +77,12 @@ func (x *Region) export() error {
 	keys, _ := tx.Scan(0, tx.Len())
 	for _, key := range keys {
 		if e, ok := tx.Get(key); ok {
-			failed = cmp.Or(failed, carrier.putAnew(x.n.Now(), renewed(e, tx.Now(), x.n.Now())))
+			failed = cmp.Or(failed, tempReplica.putAnew(x.n.Now(), renewed(e, tx.Now(), x.n.Now())))
 		}
 	}
-	x.Change.Carrier.Store(carrier)
+	x.Change.TempReplica.Store(tempReplica)
 	x.Endpoint.Mesh.RegionsChanged()
-	x.n.Log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", carrier.Region.Len())
+	x.n.Log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", tempReplica.Region.Len())
 	if failed != nil {
 		return fmt.Errorf("%w: exact region %s: %w", cache.ErrNotReplicated, x.name, failed)
 	}
@@ -90,7 +90,7 @@ func (x *Region) export() error {
 }
 
 // putAnew stores an element of another region as a write of this node.
-func (m *Carrier) putAnew(now int64, e cache.Element) error {
+func (m *TempReplica) putAnew(now int64, e cache.Element) error {
 	if e.Value.Form == cache.FormCollection {
 		whole, err := collection.Of(e.Value, e.Stamp)
 		if err != nil {
@@ -108,7 +108,7 @@ func (m *Carrier) putAnew(now int64, e cache.Element) error {
 // renewed returns an element for a put into a region with another clock: with the lifetime that is
 // left at now, and without the versions of its fields. there is the time on that clock, 0 if it has none yet.
 func renewed(e cache.Element, now, there int64) cache.Element {
-	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasLifetimes() && there != 0 {
+	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasTTLs() && there != 0 {
 		e.Value = c.Postponed(there - now).Value()
 	}
 	attr := *e.Attr

@@ -113,18 +113,18 @@ func (x *Region) groupConfig(founders int) (consensus.Config, error) {
 		Peers:      x.peers,
 		Expect:     rawsock.ExpectAnswer,
 	}
-	if n.StateDir != "" && x.set.roster == nil {
+	if n.StateDir != "" && x.set.memberList == nil {
 		var err error
-		x.set.roster, err = openRoster(n.FS, n.StateDir, n.Service, n.Log)
+		x.set.memberList, err = openMemberList(n.FS, n.StateDir, n.Service, n.Log)
 		if err != nil && x.automatic { // with Founders the record only serves to warn of a loss
 			return c, err
 		}
 	}
-	if x.set.roster != nil {
-		c.Former, c.Existed = x.set.roster.members[x.name]
-		c.Remember = func(names []string) { x.set.roster.set(x.name, names) }
-		c.Ended = x.set.roster.ids.byRegion[x.name]
-		c.Enter = func(id uint64) { x.set.roster.setID(x.name, id) }
+	if x.set.memberList != nil {
+		c.Former, c.Existed = x.set.memberList.members[x.name]
+		c.Remember = func(names []string) { x.set.memberList.set(x.name, names) }
+		c.Ended = x.set.memberList.ids.byRegion[x.name]
+		c.Enter = func(id uint64) { x.set.memberList.setID(x.name, id) }
 	}
 	return c, nil
 }
@@ -291,7 +291,7 @@ func (x *Region) WhyLoading() string {
 	return why
 }
 
-func (x *Region) Unready() string { return cmp.Or(x.carrierUnready(), x.Group.Unready()) }
+func (x *Region) Unready() string { return cmp.Or(x.tempReplicaUnready(), x.Group.Unready()) }
 
 func (x *Region) Unwritable() string {
 	st := x.Group.Status()
@@ -306,15 +306,15 @@ func (x *Region) Status() cache.RegionStatus { return x.Counters() }
 func (x *Region) Counters() cache.RegionStatus {
 	st := cache.RegionStatus{Region: x.name, Auxiliaries: []string{x.Endpoint.Name}}
 	x.state.Describe(&st)
-	if warning := x.rosterWarning(len(st.Exact.Members)); warning != "" {
+	if warning := x.memberListWarning(len(st.Exact.Members)); warning != "" {
 		st.Exact.Warnings = append(slices.Clip(st.Exact.Warnings), warning)
 	}
 	return st
 }
 
-// rosterWarning says why the roster may fail to prevent a second group, or returns "".
-func (x *Region) rosterWarning(members int) string {
-	r := x.set.roster
+// memberListWarning says why the roster may fail to prevent a second group, or returns "".
+func (x *Region) memberListWarning(members int) string {
+	r := x.set.memberList
 	if r == nil || !x.automatic {
 		return ""
 	}
@@ -376,8 +376,8 @@ func (x *Region) unsupported(what string) error {
 
 func (x *Region) Housekeep(now time.Time) {
 	x.checkMode()
-	if carrier := x.Change.Carrier.Load(); carrier != nil {
-		carrier.Region.Merge().Settle()
-		carrier.ShrinkIfDue(now)
+	if tempReplica := x.Change.TempReplica.Load(); tempReplica != nil {
+		tempReplica.Region.Merge().Settle()
+		tempReplica.ShrinkIfDue(now)
 	}
 }

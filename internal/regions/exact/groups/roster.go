@@ -22,10 +22,10 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A roster is the file with the other members of this service's exact regions. It keeps the
+// A memberList is the file with the other members of this service's exact regions. It keeps the
 // service from founding a second group after a restart behind a partition, and tells a
 // founding after a loss from the first.
-type roster struct {
+type memberList struct {
 	fs       vfs.FS
 	ids      *idFile
 	path     string
@@ -38,8 +38,8 @@ type roster struct {
 	failed  error // of the last write
 }
 
-func openRoster(fsys vfs.FS, dir, service string, log *slog.Logger) (*roster, error) {
-	r := &roster{fs: fsys, path: filepath.Join(dir, url.QueryEscape(service)+".members"), log: log, changed: make(chan struct{}, 1)}
+func openMemberList(fsys vfs.FS, dir, service string, log *slog.Logger) (*memberList, error) {
+	r := &memberList{fs: fsys, path: filepath.Join(dir, url.QueryEscape(service)+".members"), log: log, changed: make(chan struct{}, 1)}
 	text, err := vfs.ReadFile(fsys, r.path)
 	if err == nil {
 		err = json.Unmarshal(text, &r.members)
@@ -61,7 +61,7 @@ func openRoster(fsys vfs.FS, dir, service string, log *slog.Logger) (*roster, er
 }
 
 // set does not wait for the disk, which could delay a heartbeat.
-func (r *roster) set(region string, names []string) {
+func (r *memberList) set(region string, names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.members[region] = names
@@ -69,7 +69,7 @@ func (r *roster) set(region string, names []string) {
 }
 
 // setID does not wait for the disk either.
-func (r *roster) setID(region string, id uint64) {
+func (r *memberList) setID(region string, id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ids.byRegion[region] = id
@@ -77,7 +77,7 @@ func (r *roster) setID(region string, id uint64) {
 }
 
 // run writes each change, and repeats a write that has failed, until ctx ends.
-func (r *roster) run(ctx context.Context) {
+func (r *memberList) run(ctx context.Context) {
 	var retry <-chan time.Time
 	for ctx.Err() == nil || len(r.changed) > 0 {
 		select {
@@ -104,7 +104,7 @@ func (r *roster) run(ctx context.Context) {
 	}
 }
 
-func (r *roster) problem() error {
+func (r *memberList) problem() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.failed

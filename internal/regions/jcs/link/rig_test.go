@@ -47,10 +47,10 @@ func newRig(t *testing.T, change func(c *Config)) *rig {
 		}}
 	c.Fresh = time.Hour // otherwise the speed of the machine decides whether a connection is a probe
 	c.Log = changelog.New(7, 64<<10)
-	gates := region.Gates{UseLateral: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
+	gates := region.Filters{UseLateral: true, AllowPut: true, Receive: true, FilterRemoveByHashCode: true}
 	var err error
 	r.alpha, err = region.New(region.Settings{Name: "alpha", MaxObjects: -1, Attr: cache.DefaultAttributes,
-		Auxiliaries: []region.Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: noter{r}, Gates: gates}}}, r.clock, converge.New(1))
+		Auxiliaries: []region.Binding{{Name: "LTCP", Kind: cache.Lateral, Aux: noter{r}, Filters: gates}}}, r.clock, converge.New(1))
 	if err != nil {
 		t.Fatal(err)
 	}

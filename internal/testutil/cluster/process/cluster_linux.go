@@ -129,10 +129,10 @@ func (c *Cluster) AwaitPrimary() *Host {
 // AwaitPrimaryOf waits until some hosts name the same one of them as the primary, and returns it.
 func (c *Cluster) AwaitPrimaryOf(hosts ...*Host) (primary *Host) {
 	c.T.Helper()
-	lab.Eventually(c.T, lab.Patience, func() error {
+	lab.Eventually(c.T, lab.MaxWait, func() error {
 		var names []string
 		for _, h := range hosts {
-			name, _, _ := strings.Cut(h.Order().Primary, "/")
+			name, _, _ := strings.Cut(h.Replication().Primary, "/")
 			names = append(names, name)
 		}
 		i := slices.IndexFunc(hosts, func(h *Host) bool { return h.Name == names[0] })

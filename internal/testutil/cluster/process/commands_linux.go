@@ -73,7 +73,7 @@ func (h *Host) Invite() string {
 // AwaitOutput repeats a command until it has an exit status and prints a text, however that is wrapped.
 func (h *Host) AwaitOutput(command string, status int, text string) {
 	h.T.Helper()
-	lab.Eventually(h.T, lab.Patience, func() error {
+	lab.Eventually(h.T, lab.MaxWait, func() error {
 		output, got := h.Try(strings.Fields(command)...)
 		if got != status || !strings.Contains(strings.Join(strings.Fields(output), " "), text) {
 			return fmt.Errorf("%s: lateral %s: exit status %d, want %d and %q\n%s", h.Name, command, got, status, text, output)
@@ -85,7 +85,7 @@ func (h *Host) AwaitOutput(command string, status int, text string) {
 // AwaitReady waits until the service says that it is ready.
 func (h *Host) AwaitReady() {
 	h.T.Helper()
-	lab.Eventually(h.T, transferPatience, func() error {
+	lab.Eventually(h.T, transferTimeout, func() error {
 		r, err := h.HTTP.Ready(h.T.Context())
 		if err == nil && !r.Ready {
 			return fmt.Errorf("%s is not ready: %v", h.Name, r.Reasons)
@@ -94,8 +94,8 @@ func (h *Host) AwaitReady() {
 	})
 }
 
-// Order returns the service's view of the primary, as lateral stats prints it.
-func (h *Host) Order() cache.OrderStatus {
+// Replication returns the service's view of the primary, as lateral stats prints it.
+func (h *Host) Replication() cache.OrderStatus {
 	h.T.Helper()
 	var all []cache.Status
 	h.check(json.Unmarshal([]byte(h.Lateral("stats", "--json")), &all))
@@ -127,7 +127,7 @@ func (h *Host) AwaitHealthy() {
 // awaitStatus polls the route of lateral status, because starting processes would delay the hosts.
 func (h *Host) awaitStatus(what string, wanted func(web.ClusterStatus) bool) {
 	h.T.Helper()
-	lab.Eventually(h.T, lab.Patience, func() error {
+	lab.Eventually(h.T, lab.MaxWait, func() error {
 		st, err := h.HTTP.Cluster(h.T.Context())
 		if err == nil && !wanted(st) {
 			return fmt.Errorf("%s: want %s: %+v", h.Name, what, st.Problems)

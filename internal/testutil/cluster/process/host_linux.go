@@ -21,8 +21,8 @@ import (
 	"lateral/web"
 )
 
-// transferPatience bounds a start or a stop, in which all data may cross a slow link.
-const transferPatience = 2 * lab.Patience
+// transferTimeout bounds a start or a stop, in which all data may cross a slow link.
+const transferTimeout = 2 * lab.MaxWait
 
 // A Host is a machine with one service. Its files outlast the service's processes.
 type Host struct {
@@ -87,7 +87,7 @@ func (h *Host) Launch() {
 // AwaitStarted waits until the service has read its files and opened its sockets.
 func (h *Host) AwaitStarted() {
 	h.T.Helper()
-	h.Proc.WaitLine("msg=started", lab.Patience)
+	h.Proc.WaitLine("msg=started", lab.MaxWait)
 }
 
 // Boot starts the service, and waits until it is ready.
@@ -110,7 +110,7 @@ func (h *Host) Stop() {
 // AwaitExit returns the exit status of the service, which is -1 after a kill.
 func (h *Host) AwaitExit() int {
 	h.T.Helper()
-	return h.exitStatus(h.Proc.Wait(transferPatience))
+	return h.exitStatus(h.Proc.Wait(transferTimeout))
 }
 
 // Restart stops the service cleanly, and returns when it is ready again.

@@ -85,7 +85,7 @@ func (m *Machine) PowerOn() {
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}
 	m.Proc, err = m.StartCmd(cmd)
 	m.check(err)
-	lab.Eventually(m.T, lab.Patience, func() error {
+	lab.Eventually(m.T, lab.MaxWait, func() error {
 		m.systemd = firstPID(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.Proc.PID))
 		_, err := os.Stat(m.File("/run/booted"))
 		return err
@@ -116,7 +116,7 @@ func (m *Machine) EraseDisk() {
 // FillDisk shrinks the disk to what it holds, until FreeDisk.
 func (m *Machine) FillDisk() {
 	m.T.Helper()
-	lab.Eventually(m.T, lab.Patience, func() (err error) { // tmpfs refuses if a file has grown meanwhile
+	lab.Eventually(m.T, lab.MaxWait, func() (err error) { // tmpfs refuses if a file has grown meanwhile
 		m.Do(func() {
 			var disk unix.Statfs_t
 			err = unix.Statfs(m.Path("layer"), &disk)

@@ -131,9 +131,9 @@ func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) 
 // newRegion returns one that merges if the flushed one did, since its records may then build on tombstones.
 // A value is copied only between regions of one mode.
 func (r *replay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
-	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, Mirror: func(*store.Config) {}}
+	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, RegionAdapter: func(*store.Config) {}}
 	if r.flush.Replicated {
-		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: noPeers{}, Gates: region.Gates{UseLateral: true, AllowPut: true}}}
+		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: noPeers{}, Filters: region.Filters{UseLateral: true, AllowPut: true}}}
 	}
 	made, err := region.New(s, new(cache.Clock), converge.New(0))
 	if err != nil {

@@ -25,10 +25,10 @@ import (
 
 // A Writer is the node as an import uses it. All regions that it is given exist.
 type Writer struct {
-	Process *local.Process
-	Order   *order.Order // nil without ordered regions
-	Held    *bulk.Holds
-	Region  func(name string) Region
+	Process    *local.Process
+	Replicator *order.Replicator // nil without ordered regions
+	Held       *bulk.Holds
+	Region     func(name string) Region
 
 	// Prepare opens a region for a batch that has reached the primary. ok is false if the region is not replicated
 	// there. paces says that writes have to wait for its peers or tiers.
@@ -80,7 +80,7 @@ func (w *Writer) CheckWritable(name string) error {
 	if why := r.Unwritable(); why != "" {
 		return fmt.Errorf("%s takes no writes: %s", textfmt.Region(name), why)
 	}
-	if w.isOrdered(name) && w.Order.LacksReplicas() {
+	if w.isOrdered(name) && w.Replicator.LacksReplicas() {
 		return fmt.Errorf("%s takes no writes: %w", textfmt.Region(name), order.ErrNoReplicas)
 	}
 	if settings, _ := w.Process.CCF.Region(name); settings.Witness {
@@ -136,7 +136,7 @@ func (w *Writer) start(ctx context.Context, b commands.Batch) <-chan error {
 		outcome <- w.writeHere(ctx, b)
 		return outcome
 	}
-	b.Start(w.Order, w.WriteAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
+	b.Start(w.Replicator, w.WriteAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
 	return outcome
 }
 
@@ -209,7 +209,7 @@ func (w *Writer) Begin(ctx context.Context, cleared, marked []string) error {
 }
 
 func (w *Writer) Unmark(ctx context.Context, names []string) error {
-	behind := w.Order != nil && w.Order.Follows() && !w.Order.Reads.Current() // its copy may lack the markers
+	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.Current() // its copy may lack the markers
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
 	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
 }
