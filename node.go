@@ -8,7 +8,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/node"
-	"lateral/internal/db/tiers"
+	"lateral/internal/db/tieradmin"
 )
 
 // A Node is one service's member of the cluster. Its methods may be called by
@@ -221,7 +221,7 @@ func Incomplete(st cache.MeshStatus, nodes int) error { return node.Incomplete(s
 // ProbeRemote connects with a remote tier as a node would and returns the masters
 // whose invalidations arrive, or why not. It waits until ctx ends, and leaves nothing open.
 func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
-	return tiers.ProbeRemote(ctx, c)
+	return tieradmin.ProbeRemote(ctx, c)
 }
 
 // HasRegion reports whether a region exists on this node, without creating it.

@@ -72,7 +72,7 @@ step_race() {
   local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
   gotest -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
-    ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{order,order/replica,shared} \
+    ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{replication,replication/replica,shared} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
   gotest -cpu 1 -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
   named internal/db/backing Test{HandoverLosesNoReply,LossIsReportedUntilAcknowledged,KeysOfOtherClustersNeedAChoice} -cpu 1 || status=1

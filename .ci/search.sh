@@ -136,7 +136,7 @@ step_soaks() {
 step_walks() {
   local clean=0 batch=200
   until is_cut; do
-    named internal/db/order/view TestRandomWalks -first-walk "$SRANDOM" -walks $batch
+    named internal/db/replication/view TestRandomWalks -first-walk "$SRANDOM" -walks $batch
     is_cut || clean=$((clean + batch))
   done
   echo "$clean clean walks for each kind of cluster"

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // suffix of a service's socket.
@@ -53,7 +53,7 @@ func Listen(dir, service string) (net.Listener, error) {
 		return nil, fmt.Errorf("runtime directory %s: %w", dir, err)
 	}
 	defer unlock()
-	switch pid, err := host.Knock(path); {
+	switch pid, err := sysinfo.Knock(path); {
 	case err == nil:
 		return nil, failureOf(fmt.Errorf("%w: %s, pid %d, answers at %s", ErrRunning, service, pid, path))
 	case !isDead(err):
@@ -130,7 +130,7 @@ func Discover(dir string) ([]*Client, error) {
 		if !serviceName.MatchString(name) {
 			continue
 		}
-		switch _, err := host.Knock(p); {
+		switch _, err := sysinfo.Knock(p); {
 		case err == nil:
 			cs = append(cs, NewClient(name, p))
 		case isDead(err):
@@ -149,7 +149,7 @@ func removeStaleSocket(dir, path string) {
 		return
 	}
 	defer unlock()
-	if _, err := host.Knock(path); isDead(err) {
+	if _, err := sysinfo.Knock(path); isDead(err) {
 		os.Remove(path)
 	}
 }

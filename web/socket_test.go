@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 func listen(t *testing.T, dir, service string) net.Listener {
@@ -153,7 +153,7 @@ func TestLockedDirectory(t *testing.T) {
 			t.Fatalf("a second service: %v", err)
 		}
 		<-buried
-		if _, err := host.Knock(path); err != nil {
+		if _, err := sysinfo.Knock(path); err != nil {
 			t.Fatalf("a live socket was removed: %v", err)
 		}
 		ln.Close()

@@ -25,7 +25,7 @@ var people = regexp.MustCompile(`(?i)\b(users?|people|operators?|readers?|develo
 var personal = map[string]int{
 	"httpsession":           1,
 	"internal/ops/doctor":   2,
-	"internal/ops/host":     4,
+	"internal/ops/sysinfo":  4,
 	"internal/cluster/mesh": 2,
 	"internal/redis/resp":   1,
 	"internal/testutil/sim": 23,

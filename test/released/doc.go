@@ -73,7 +73,7 @@
 //
 // # Beside 7ef80dee
 //
-// It takes no part in ordered regions, but is told a later list of hosts, so that it does not take over (order/compat.go).
+// It takes no part in ordered regions, but is told a later list of hosts, so that it does not take over (replication/compat.go).
 //
 // # Beside c582e3b and earlier builds
 //

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
@@ -103,7 +103,7 @@ func (c *backupCmd) archive(ctx context.Context, conn *respclient.Conn, s *conso
 	if c.For != "" || c.DropFieldLifetimes || c.PrefixDB != 0 {
 		return &console.Problem{Saw: "--for, --drop-field-lifetimes and --prefix-db need a file", Do: "name one"}
 	}
-	answer, err := recall.Ask(conn, archive.Request{Action: archive.BackUp})
+	answer, err := archiveclient.Ask(conn, archive.Request{Action: archive.BackUp})
 	if err != nil && ctx.Err() != nil {
 		return errors.New("interrupted; the service completes the backup")
 	}
@@ -133,7 +133,7 @@ func (c *backupCmd) announce(ctx context.Context, r backupResult) {
 	if r.File != "-" {
 		made.File, _ = filepath.Abs(r.File)
 	}
-	recall.Ask(conn, archive.Request{Action: archive.Note, Record: made})
+	archiveclient.Ask(conn, archive.Request{Action: archive.Note, Record: made})
 }
 
 func (c *backupCmd) receive(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {

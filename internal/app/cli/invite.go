@@ -15,7 +15,7 @@ import (
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 type inviteCmd struct {
@@ -214,7 +214,7 @@ func (c *inviteCmd) addresses(port int, configured string) ([]string, error) {
 	if c.Print { // the cluster may run anywhere
 		return nil, nil
 	}
-	interfaces, err := host.Interfaces()
+	interfaces, err := sysinfo.Interfaces()
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // invite, join and start share one procedure. A command writes the files of its goal, and apply does the rest:
@@ -210,11 +210,11 @@ func listensOn(st *cache.Status, port int) bool {
 // isTaken reports whether another program than the server listens at a port. systemd may hold it for the server.
 func (m *member) isTaken(address string, port int) bool {
 	ip, _ := netip.ParseAddr(address) // the zero value stands for any address
-	owners, err := host.OwnersOf("tcp", ip, uint16(port))
-	isOwn := func(p host.Process) bool {
+	owners, err := sysinfo.OwnersOf("tcp", ip, uint16(port))
+	isOwn := func(p sysinfo.Process) bool {
 		return p.PID == m.status.PID || (m.underSystemd() && (p.PID == 1 || isOfPackagedUnit(p.PID)))
 	}
-	hidden := errors.Is(err, host.ErrHidden) && !m.underSystemd() // even root may be denied a look at the unit's process
+	hidden := errors.Is(err, sysinfo.ErrHidden) && !m.underSystemd() // even root may be denied a look at the unit's process
 	return (len(owners) > 0 || hidden) && !slices.ContainsFunc(owners, isOwn)
 }
 

@@ -22,7 +22,7 @@ import (
 	"lateral/internal/app/service"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/restore"
@@ -95,7 +95,7 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Name == "" {
 		return c.list(s, entries, notes)
 	}
-	matches := recall.Match(entries, c.Name)
+	matches := archiveclient.Match(entries, c.Name)
 	info, err := os.Stat(c.Name)
 	isFile := err == nil && info.Mode().IsRegular() && c.loads()
 	switch {
@@ -145,8 +145,8 @@ func (c *restoreCmd) checkFlags() error {
 	return nil
 }
 
-func (c *restoreCmd) newClient(conn net.Conn, view *importView) *recall.Client {
-	return &recall.Client{Conn: respclient.New(conn, 0), TempDir: c.TempDir, Note: view.note,
+func (c *restoreCmd) newClient(conn net.Conn, view *importView) *archiveclient.Client {
+	return &archiveclient.Client{Conn: respclient.New(conn, 0), TempDir: c.TempDir, Note: view.note,
 		Progress: func(text string) {
 			if view.due() {
 				view.Say(console.Escape(text))
@@ -158,14 +158,14 @@ func (c *restoreCmd) newClient(conn net.Conn, view *importView) *recall.Client {
 	}
 }
 
-func (c *restoreCmd) delete(s *console.Streams, client *recall.Client, e *recall.Entry) error {
+func (c *restoreCmd) delete(s *console.Streams, client *archiveclient.Client, e *archiveclient.Entry) error {
 	if err := client.Delete(e); err != nil {
 		return err
 	}
 	return c.report(s, e, "deleted "+e.Name+" on "+strings.Join(e.Hosts, ", "))
 }
 
-func (c *restoreCmd) report(s *console.Streams, e *recall.Entry, text string) error {
+func (c *restoreCmd) report(s *console.Streams, e *archiveclient.Entry, text string) error {
 	if c.JSON {
 		return s.Out.JSON(e)
 	}
@@ -173,7 +173,7 @@ func (c *restoreCmd) report(s *console.Streams, e *recall.Entry, text string) er
 	return nil
 }
 
-func (c *restoreCmd) checkPoint(e *recall.Entry) error {
+func (c *restoreCmd) checkPoint(e *archiveclient.Entry) error {
 	if c.Replace && e.Kind == archive.Partition {
 		return &console.Problem{Saw: e.Name + " has only the keys that were changed during the partition", Do: "leave out --replace"}
 	}
@@ -185,7 +185,7 @@ func (c *restoreCmd) checkPoint(e *recall.Entry) error {
 	return nil
 }
 
-func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view *importView, client *recall.Client, e *recall.Entry) error {
+func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view *importView, client *archiveclient.Client, e *archiveclient.Entry) error {
 	if err := c.checkPoint(e); err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 }
 
 // loadAdvice is for a file with a part of the data, because the restore of a file replaces all databases.
-func loadAdvice(e *recall.Entry) string {
+func loadAdvice(e *archiveclient.Entry) string {
 	var flags string
 	for _, index := range e.Databases {
 		flags += fmt.Sprint(" --db ", index)

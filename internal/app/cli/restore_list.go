@@ -10,18 +10,18 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
-	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/archive/archiveclient"
 )
 
 // A restoreList is what lateral restore --json prints.
 type restoreList struct {
-	Points []recall.Entry `json:"points"`
-	Notes  []string       `json:"notes,omitempty"`
+	Points []archiveclient.Entry `json:"points"`
+	Notes  []string              `json:"notes,omitempty"`
 }
 
-func (c *restoreCmd) list(s *console.Streams, entries []recall.Entry, notes []string) error {
+func (c *restoreCmd) list(s *console.Streams, entries []archiveclient.Entry, notes []string) error {
 	if c.JSON {
-		return s.Out.JSON(restoreList{append([]recall.Entry{}, entries...), notes})
+		return s.Out.JSON(restoreList{append([]archiveclient.Entry{}, entries...), notes})
 	}
 	for _, text := range notes {
 		s.Err.Printf("note: %s\n", console.Escape(text))
@@ -35,7 +35,7 @@ func (c *restoreCmd) list(s *console.Streams, entries []recall.Entry, notes []st
 	return nil
 }
 
-func printPoints(out *console.Screen, entries []recall.Entry) {
+func printPoints(out *console.Screen, entries []archiveclient.Entry) {
 	t := console.Table{Head: []string{"NAME", "AGE", "KEYS", "DATABASES", "SIZE", "EXPIRES", "HOSTS"}, Right: map[int]bool{1: true, 2: true, 4: true}}
 	for _, e := range entries {
 		age, keys, expires := "-", "-", "-"

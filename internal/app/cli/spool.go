@@ -12,8 +12,8 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
-	"lateral/internal/ops/host"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/transfer/importer"
 )
 
@@ -22,7 +22,7 @@ import (
 // spoolDir returns the directory of --temp-dir if that is given, and "" for the system's. In most containers the
 // system's is small and counts as their memory, so there the state directory of a running service takes its place.
 func spoolDir(ctx context.Context, given string, services *inspect.Selector) (dir string) {
-	if given != "" || !host.InMemory(os.TempDir()) {
+	if given != "" || !sysinfo.InMemory(os.TempDir()) {
 		return given
 	}
 	running, _ := services.Services(services.Service) // the connection that follows reports an error

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
-	"lateral/internal/ops/host"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/ops/sysinfo"
 )
 
 type stopCmd struct {
@@ -80,7 +80,7 @@ func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error 
 func processOf(answer inspect.Answer) (int, error) {
 	pid := answer.Status.PID
 	if runtime.GOOS == "linux" { // only there the kernel tells
-		pid, _ = host.Knock(answer.Client.Socket)
+		pid, _ = sysinfo.Knock(answer.Client.Socket)
 	}
 	if pid <= 0 {
 		return 0, cmp.Or[error](answer.Err,

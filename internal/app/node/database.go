@@ -15,9 +15,9 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
-	"lateral/internal/db/hosted"
-	"lateral/internal/db/order"
-	"lateral/internal/db/order/replica"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/replica"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
@@ -42,7 +42,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 		return
 	}
 	if !c.HasCopies {
-		c.Order = hosted.EvictionOrder{Set: &m.n.dbs}
+		c.Order = localdb.EvictionOrder{Set: &m.n.dbs}
 	}
 	ofRegionAdapter := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.replicator.Ticks.LogTime, nil
@@ -210,7 +210,7 @@ func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 
 // follows reports whether only the primary's log may change the keys.
 func (m *memoryEngine) follows() bool {
-	return m.replicator != nil && hosted.EvictionOrder{Set: &m.n.dbs}.Role() == store.Replica
+	return m.replicator != nil && localdb.EvictionOrder{Set: &m.n.dbs}.Role() == store.Replica
 }
 
 // shrink removes what has expired.
@@ -240,7 +240,7 @@ func (m *memoryEngine) isolate(key string, read func()) {
 
 // A databaseLog is the db.Log of an ordered region.
 type databaseLog struct {
-	Replicator *order.Replicator
+	Replicator *replication.Replicator
 	mesh       *mesh.Mesh
 	m          *memoryEngine
 }

@@ -19,9 +19,9 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/cluster/rotation"
-	"lateral/internal/db/hosts"
-	"lateral/internal/db/order"
-	"lateral/internal/db/order/transport"
+	"lateral/internal/db/membership"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/transport"
 	"lateral/internal/db/shared"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/fetch"
@@ -36,14 +36,14 @@ import (
 // group, the log of changes in the regions bound to it, and its links.
 type endpoint struct {
 	cached.Peers
-	hosts hosts.List
+	hosts membership.List
 	n     *Node
 	name  string
 	c     *ccf.Lateral
 
 	mesh           *mesh.Mesh
-	replicator     *order.Replicator // nil unless isOrdered
-	gossip         *shared.Gossip    // likewise
+	replicator     *replication.Replicator // nil unless isOrdered
+	gossip         *shared.Gossip          // likewise
 	log            *changelog.Log
 	replicationLog *changelog.Log // nil without an order
 	prober         link.Prober
@@ -57,7 +57,7 @@ type endpoint struct {
 func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.local.Network.Dial}}
 	e.Net = endpoints.Endpoint{Owner: e, Process: &n.local, Name: e.name, Config: e.c}
-	e.hosts = hosts.List{Net: &e.Net, Registry: &n.registry, Owner: e, Persists: e.orderedFiles() != nil}
+	e.hosts = membership.List{Net: &e.Net, Registry: &n.registry, Owner: e, Persists: e.orderedFiles() != nil}
 	e.prober.ExpectsJava = e.expectsJava
 	var err error
 	e.Net.Auth, err = e.Net.OpenAuthenticator()
@@ -109,7 +109,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.mesh.On.LinkReleased.Add(e.hosts.ForgetRemoved)
 		e.mesh.On.SharesChanged.Add(n.chooseEngines)
 		e.serveRequests()
-		e.replicator.Executor.Handle(order.Revocations, e.n.dbs.ServeRevocation)
+		e.replicator.Executor.Handle(replication.Revocations, e.n.dbs.ServeRevocation)
 	}
 	e.mesh.On.LinkUp.Add(e.Net.Auth.ForgetLinked)
 	if e.Java != nil {

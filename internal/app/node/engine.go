@@ -11,7 +11,7 @@ import (
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/merge"
-	"lateral/internal/storage/images"
+	"lateral/internal/storage/snapshots"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk/ingest"
 )
@@ -159,7 +159,7 @@ type inspector interface {
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
 	// NewSnapshot prepares an Image. A caveat says what it may lack.
-	NewSnapshot(ctx context.Context) (_ images.Snapshot, caveat string, err error)
+	NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error)
 	// Watch opens a queue of at most room events.
 	Watch(room int) *store.Watcher
 	// Fronted notes that a listener serves the region, which logs evictions by itself.

@@ -4,7 +4,7 @@ package node
 
 import (
 	"lateral/cache"
-	"lateral/internal/db/order/fork"
+	"lateral/internal/db/replication/splitbrain"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/persist"
 	"lateral/internal/transfer/archive"
@@ -41,7 +41,7 @@ func (n *Node) keepFlushed() retention.Flushed {
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.DatabaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
 		Keys: keys, Bytes: bytes, Tiered: m.hosted.HasTiers()}
-	return f, m.n.flushes != nil && m.persists && f.Database != fork.NoDatabase
+	return f, m.n.flushes != nil && m.persists && f.Database != splitbrain.NoDatabase
 }
 
 // A flush has emptied a replicated region.

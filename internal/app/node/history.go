@@ -16,7 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/order/fork"
+	"lateral/internal/db/replication/splitbrain"
 	"lateral/internal/ops/history"
 )
 
@@ -177,8 +177,8 @@ func (n *Node) spreadSplitBrains(ctx context.Context) {
 	}
 }
 
-func (e *endpoint) linkedPeers() map[string]fork.Peer {
-	peers := map[string]fork.Peer{}
+func (e *endpoint) linkedPeers() map[string]splitbrain.Peer {
+	peers := map[string]splitbrain.Peer{}
 	for _, l := range e.mesh.Vitals().Links {
 		if l.Down == "" && l.Link != nil {
 			peers[fmt.Sprint(l.Node)] = e.historyLink(l).Ask
@@ -189,7 +189,7 @@ func (e *endpoint) linkedPeers() map[string]fork.Peer {
 
 // answerPeer answers a peer's request for history, or takes its record of a partition.
 func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
-	if fork.IsMessage(request) {
+	if splitbrain.IsMessage(request) {
 		return nil, n.dbs.SplitBrains.Records.Receive(request)
 	}
 	return n.recording.answer(ctx, asker, request)

@@ -7,11 +7,11 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/db/backing"
-	"lateral/internal/storage/images"
+	"lateral/internal/storage/snapshots"
 )
 
 // NewSnapshot waits until the region is loaded.
-func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ images.Snapshot, caveat string, err error) {
+func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
 	if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 		return nil, "", err
 	}
@@ -36,8 +36,8 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ images.Snapshot, cave
 	return snapshot, caveat, nil
 }
 
-func (m *memoryEngine) newTierSpool() *images.Spool {
-	s := images.NewSpool(m.n.local.StateDir, m.n.local.Limiter.Limit.Load(), m.n.local.Limiter.Budget)
+func (m *memoryEngine) newTierSpool() *snapshots.Spool {
+	s := snapshots.NewSpool(m.n.local.StateDir, m.n.local.Limiter.Limit.Load(), m.n.local.Limiter.Budget)
 	s.Longest = 2 * cache.MaxValue // memory shares no value with it, and has no room for them all
 	return s
 }

@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/order/commands"
+	"lateral/internal/db/replication/commands"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 	"lateral/internal/transfer/bulk/ingest"

@@ -40,5 +40,5 @@ func (n *Node) hub() cache.NodeID {
 	return e.replicator.View().Epoch().Process
 }
 
-// mayGrant is order.Host.MayGrant. Peers that merge write beside the log, and so without a recall.
+// mayGrant is replication.Host.MayGrant. Peers that merge write beside the log, and so without a recall.
 func (e *endpoint) mayGrant() bool { return !e.n.anyMerges() }

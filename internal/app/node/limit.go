@@ -14,7 +14,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/hosted"
+	"lateral/internal/db/localdb"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/limits"
@@ -234,7 +234,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 // policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
 func (n *Node) policy() string {
 	if n.isLight() {
-		return hosted.LightRule(eviction.Rule{}).Policy.String()
+		return localdb.LightRule(eviction.Rule{}).Policy.String()
 	}
 	if chosen := n.Eviction()[eviction.PolicyName].Value; chosen != "" {
 		return chosen
@@ -258,7 +258,7 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 	for _, m := range regions {
 		switch databases, used := n.local.DatabasesOf(m.Region.Name()); {
 		case m.isLight():
-			m.Region.Table().SetRule(hosted.LightRule(settings.Rule(databases...)))
+			m.Region.Table().SetRule(localdb.LightRule(settings.Rule(databases...)))
 		case used:
 			m.Region.Table().SetRule(settings.Rule(databases...))
 		}

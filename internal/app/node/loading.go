@@ -15,7 +15,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 )
 
 // LoadTimeout bounds how long a command waits for its region to be loaded.
@@ -29,14 +29,14 @@ const vacancyTimeout = 35 * time.Second
 const loadPoll = 10 * time.Millisecond
 
 // awaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
-func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Replicator) error {
+func (n *Node) awaitLoaded(ctx context.Context, e engine, o *replication.Replicator) error {
 	if e.LoadedNow() {
 		return nil
 	}
 	if n.isWitnessed(e) {
 		return cache.ErrWitness
 	}
-	if o != nil && o.IsLight() && !order.MayRelay(ctx) {
+	if o != nil && o.IsLight() && !replication.MayRelay(ctx) {
 		return cache.ErrLight
 	}
 	timeout := time.NewTimer(loadTimeout(o))
@@ -45,7 +45,7 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine, o *order.Replicator) e
 	defer tick.Stop()
 	for {
 		signal := e.LoadSignal() // before the check, so that no signal is missed
-		if loadedFor(ctx, e) || (order.MayRelay(ctx) && relays(o)) {
+		if loadedFor(ctx, e) || (replication.MayRelay(ctx) && relays(o)) {
 			return nil
 		}
 		select {
@@ -66,14 +66,14 @@ func (n *Node) isWitnessed(e engine) bool {
 	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
 }
 
-func loadTimeout(o *order.Replicator) time.Duration {
+func loadTimeout(o *replication.Replicator) time.Duration {
 	if o != nil && (o.Reads.Interrupted() || o.Loading()) {
 		return vacancyTimeout
 	}
 	return LoadTimeout
 }
 
-func relays(o *order.Replicator) bool {
+func relays(o *replication.Replicator) bool {
 	return o != nil && o.Reads.Relays()
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/repair"
 )
@@ -140,7 +140,7 @@ func (e *endpoint) ForgetEverywhere(name string)                 { e.n.forgetMem
 func (e *endpoint) Knock(ctx context.Context, addr string) error { return e.prober.Probe(ctx, addr) }
 
 // Hosts returns the list of hosts, for the requests of an operator. It is nil, and refuses them, without ordered regions.
-func (n *Node) Hosts() *hosts.List {
+func (n *Node) Hosts() *membership.List {
 	if e := n.orderedEndpoint(); e != nil {
 		return &e.hosts
 	}

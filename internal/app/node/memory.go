@@ -16,8 +16,8 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
-	"lateral/internal/db/hosted"
-	"lateral/internal/db/order"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/replication"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/region"
@@ -33,7 +33,7 @@ type memoryEngine struct {
 	cacheView
 
 	cached cached.Region
-	hosted hosted.Database
+	hosted localdb.Database
 	Region *region.Region
 
 	// These fields do not change after openMemory.
@@ -41,10 +41,10 @@ type memoryEngine struct {
 	endpoints    []*endpoint         // not empty unless the region is local
 	servingFlags []*mesh.ServingFlag // in a replicated region, gates[i] belongs to endpoints[i]; else empty
 	shrinkEvery  time.Duration
-	persists     bool              // it has a journal
-	replicator   *order.Replicator // nil unless the region is ordered; see orderedEngine
-	db           *db.DB            // nil for a cache region; see database.go
-	tx           *db.Tx            // nil unless transactions write to db in place
+	persists     bool                    // it has a journal
+	replicator   *replication.Replicator // nil unless the region is ordered; see orderedEngine
+	db           *db.DB                  // nil for a cache region; see database.go
+	tx           *db.Tx                  // nil unless transactions write to db in place
 
 	merger   atomic.Pointer[string] // see merges; the name of such a peer, or nil
 	choosing sync.Mutex             // held to set merger

@@ -14,12 +14,12 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/hosted"
-	"lateral/internal/db/order/replica"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/replication/replica"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/disk"
-	"lateral/internal/storage/images"
+	"lateral/internal/storage/snapshots"
 )
 
 func (e *endpoint) orderedRegions() []*memoryEngine {
@@ -92,8 +92,8 @@ func (m *memoryEngine) DropKeys() {
 	m.diskLoss.Store(noLoss)
 }
 
-func (m *memoryEngine) IsOnlyAck() bool              { return !m.cached.Session && !m.cached.Through() }
-func (m *memoryEngine) OwnSnapshot() images.Snapshot { return m.cached.NewSnapshot() }
+func (m *memoryEngine) IsOnlyAck() bool                 { return !m.cached.Session && !m.cached.Through() }
+func (m *memoryEngine) OwnSnapshot() snapshots.Snapshot { return m.cached.NewSnapshot() }
 
 func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts bool) {
 	var bound region.Backing // stays a nil interface without a tier
@@ -103,19 +103,19 @@ func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts b
 	m.Region.SetBacking(m.n.local.Now(), name, bound, evicts)
 }
 
-func (e *endpoint) Databases() (list []*hosted.Database) {
+func (e *endpoint) Databases() (list []*localdb.Database) {
 	for _, m := range e.orderedRegions() {
 		list = append(list, &m.hosted)
 	}
 	return list
 }
 
-func (e *endpoint) Existing(name string) *hosted.Database { return databaseIn(e.n.memoryNamed(name)) }
-func (e *endpoint) Database(name string) *hosted.Database { return databaseIn(e.orderedRegion(name)) }
-func (e *endpoint) Redact(key string) string              { return merge.Redacted(key) }
-func (e *endpoint) Cleared()                              { e.n.rewind() }
+func (e *endpoint) Existing(name string) *localdb.Database { return databaseIn(e.n.memoryNamed(name)) }
+func (e *endpoint) Database(name string) *localdb.Database { return databaseIn(e.orderedRegion(name)) }
+func (e *endpoint) Redact(key string) string               { return merge.Redacted(key) }
+func (e *endpoint) Cleared()                               { e.n.rewind() }
 
-func databaseIn(m *memoryEngine) *hosted.Database {
+func databaseIn(m *memoryEngine) *localdb.Database {
 	if m == nil || m.replicator == nil {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/db/order/commands"
+	"lateral/internal/db/replication/commands"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/region"
 )

@@ -20,11 +20,11 @@ import (
 	"lateral/ccf"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db"
-	"lateral/internal/db/flags"
-	"lateral/internal/db/hosted"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/evictionflags"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/membership"
 	"lateral/internal/db/shared"
-	"lateral/internal/db/tiers"
+	"lateral/internal/db/tieradmin"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact/groups"
 	"lateral/internal/storage/vfs"
@@ -71,16 +71,16 @@ type Node struct {
 	shared           *shared.Store
 	overriddenLogins atomic.Pointer[[]cache.Override] // see ReportSettings
 	endpoints        []*endpoint
-	tier             tiers.Cluster
+	tier             tieradmin.Cluster
 	recording        recording
 	tx               db.Tx // of the ordered regions
 
-	dbs         hosted.Set
+	dbs         localdb.Set
 	exact       groups.Set
-	registry    hosts.Registry
+	registry    membership.Registry
 	rules       sync.Mutex // held while the rules of eviction are derived and set
 	rewinding   sync.Mutex // held by rewind
-	eviction    flags.Eviction
+	eviction    evictionflags.Eviction
 	persistence persistence
 	flushes     *flushed.Keeper // nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
@@ -185,7 +185,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 // connectParts follows the endpoints, and precedes the regions.
 func (n *Node) connectParts() {
 	n.local.Limiter.Light = n.isLight()
-	n.tier = tiers.Cluster{Process: &n.local, Databases: &n.dbs, Shared: n.shared, Changed: n.applyRules}
+	n.tier = tieradmin.Cluster{Process: &n.local, Databases: &n.dbs, Shared: n.shared, Changed: n.applyRules}
 	if n.persistence.store != nil {
 		n.tier.Compact = n.persistence.store.Compact
 	}

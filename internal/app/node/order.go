@@ -16,9 +16,9 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/hosted"
-	"lateral/internal/db/hosts"
-	"lateral/internal/db/order"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/membership"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 )
@@ -45,7 +45,7 @@ func (n *Node) openReplicator() error {
 	if e == nil {
 		return nil
 	}
-	h := order.Host{
+	h := replication.Host{
 		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.replicationLog,
 		Spare: n.local.Limiter.Spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
@@ -57,7 +57,7 @@ func (n *Node) openReplicator() error {
 		e.replicator.NoteOwnValue()
 	}
 	if e.c.Light {
-		h.Light = hosted.LightCopy{Set: &n.dbs}
+		h.Light = localdb.LightCopy{Set: &n.dbs}
 	}
 	if simulated, ok := n.local.Network.(interface{ Stall() time.Duration }); ok {
 		h.Stall = simulated.Stall
@@ -69,7 +69,7 @@ func (n *Node) openReplicator() error {
 		h.MaxRestartWait, h.AckTimeout = max(h.MaxRestartWait, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
 	}
 	if store := e.orderedFiles(); store != nil {
-		path := filepath.Join(n.local.DataDir(), hosts.ViewFile)
+		path := filepath.Join(n.local.DataDir(), membership.ViewFile)
 		record, err := vfs.ReadFile(n.local.FS, path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
@@ -77,13 +77,13 @@ func (n *Node) openReplicator() error {
 		e.hadRecord = record != nil
 		if e.hadRecord {
 			// A failing disk does not stop the start. The files report it, and the record is then saved anew.
-			if err := hosts.SecureRecord(n.local.FS, path); err != nil {
+			if err := membership.SecureRecord(n.local.FS, path); err != nil {
 				n.local.Log.Warn("the list of hosts cannot be synced", "error", err)
 			}
 		}
 		h.Record, h.Save = record, func(text []byte) error {
 			store.WriteOut() // the record may make this copy the only one that counts
-			return hosts.WriteRecord(n.local.FS, path, text)
+			return membership.WriteRecord(n.local.FS, path, text)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.FilesLag = func() bool { return store.Status().Lagging }
@@ -99,9 +99,9 @@ func (n *Node) startReplicator() {
 	if e == nil {
 		return
 	}
-	var r order.Restored
+	var r replication.Restored
 	if e.orderedFiles() != nil {
-		r = order.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
+		r = replication.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
 			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
 		n.dbs.SplitBrains.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
 	}
@@ -129,7 +129,7 @@ func (e *endpoint) orderedStable(merges bool) uint64 {
 	return e.replicator.Ticks.Settled()
 }
 
-// awaitedByFounder is order.Host.Awaits. Files without a view do not say which host has written last, so all
+// awaitedByFounder is replication.Host.Awaits. Files without a view do not say which host has written last, so all
 // that they record have to be compared.
 func (e *endpoint) awaitedByFounder() string {
 	if refusal := e.mesh.MemberList().Refusal(); refusal != "" {

@@ -13,9 +13,9 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/db/order"
-	"lateral/internal/db/order/commands"
-	"lateral/internal/db/tiers"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/commands"
+	"lateral/internal/db/tieradmin"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/fetch"
 	"lateral/internal/storage/changelog"
@@ -23,11 +23,11 @@ import (
 )
 
 // An orderedEngine is the engine of a region with Mode=ordered: a database (database.go) that runs its writes
-// on the primary (package order). Reads are those of its memoryEngine.
+// on the primary (package replication). Reads are those of its memoryEngine.
 type orderedEngine struct{ *memoryEngine }
 
 // Replicator returns the order of the node's ordered regions, or nil if it can have none.
-func (n *Node) Replicator() *order.Replicator {
+func (n *Node) Replicator() *replication.Replicator {
 	if e := n.orderedEndpoint(); e != nil {
 		return e.replicator
 	}
@@ -60,7 +60,7 @@ func (l orderedLog) Note(c cache.Change) { l.log.Append(&c, "") }
 
 func (x orderedEngine) Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
 	m := x.memoryEngine
-	if order.Entered(ctx) {
+	if replication.Entered(ctx) {
 		return m.Execute(ctx, c, await)
 	}
 	if !store.Writes(c.Op) || c.Origin != cache.Application {
@@ -82,7 +82,7 @@ func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 	if x.n.local.Closed.Load() {
 		return cache.ErrClosed
 	}
-	if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.replicator); err != nil {
+	if err := x.n.awaitLoaded(replication.WithRelay(ctx), x, x.replicator); err != nil {
 		return err
 	}
 	if err := x.Validate(*c); err != nil {
@@ -156,7 +156,7 @@ func (n *Node) replicationStatus() *cache.OrderStatus {
 	e := n.orderedEndpoint()
 	st := e.replicator.Status()
 	st.Endpoint, st.Partitions = e.name, n.dbs.SplitBrains.Records.List(n.local.Host+"/"+n.local.Service)
-	st.TierLoss, _ = n.shared.Get(tiers.LossSetting)
+	st.TierLoss, _ = n.shared.Get(tieradmin.LossSetting)
 	st.Resetting, st.Brought = n.registry.Recorder.Resetting.Load(), n.broughtSettings()
 	if obstacle, problem := e.hosts.WhyUnadmitted(); obstacle != "" {
 		st.Obstacle, st.Problem = obstacle, problem
@@ -165,7 +165,7 @@ func (n *Node) replicationStatus() *cache.OrderStatus {
 }
 
 // Tier returns the backing tier of the cluster.
-func (n *Node) Tier() *tiers.Cluster { return &n.tier }
+func (n *Node) Tier() *tieradmin.Cluster { return &n.tier }
 
 // The reads of Go programs and of the HTTP API in an ordered region. They use this node's copy while it is current,
 // and wait for the commit of a write that they have seen. Otherwise they go to the primary.
@@ -179,7 +179,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 	}
 	for range maxRereads {
 		if await && !x.LoadedNow() && !x.n.local.Closed.Load() {
-			if err := x.n.awaitLoaded(order.WithRelay(ctx), x, x.replicator); err != nil {
+			if err := x.n.awaitLoaded(replication.WithRelay(ctx), x, x.replicator); err != nil {
 				return cache.Reply{}, err
 			}
 			if !x.LoadedNow() {

@@ -15,7 +15,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
-	"lateral/internal/db/gate"
+	"lateral/internal/db/cmdlock"
 	"lateral/internal/ops/health"
 	"lateral/internal/storage/persist"
 )
@@ -25,7 +25,7 @@ type persistence struct {
 	store         *persist.Store // nil unless a region has Persist
 	found         bool           // there were files at the start
 	warnings      []diskWarning  // of the start
-	mark          string         // see order.Host
+	mark          string         // see replication.Host
 	afterMark     bool
 	newestOrdered uint64 // the version time of the last change of an ordered region in the files
 	unused        bool   // the files have regions that were not restored
@@ -98,7 +98,7 @@ func (n *Node) persistBytes() (sum int64) {
 // A snapshotOutput keeps transactions out during each step, since they write in place.
 type snapshotOutput struct {
 	*persist.Snapshot
-	commandLock *gate.Lock // nil without ordered regions
+	commandLock *cmdlock.Lock // nil without ordered regions
 }
 
 func (s snapshotOutput) Begin(string) {

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/ops/health"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/regions/repair"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
@@ -160,7 +160,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
 			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).while(aside))
 	}
-	if _, real := n.local.FS.(vfs.OS); real && host.InMemory(n.local.DataDir()) {
+	if _, real := n.local.FS.(vfs.OS); real && sysinfo.InMemory(n.local.DataDir()) {
 		text := n.local.DataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
 		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.local.DataDir()}})
 	}

@@ -13,8 +13,8 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db"
-	"lateral/internal/db/hosted"
-	"lateral/internal/db/order"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/replication"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/exact/groups"
 	"lateral/internal/regions/jcs/link"
@@ -165,7 +165,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 	if err := r.Validate(removal); err != nil { // after fn it would be too late
 		return err
 	}
-	if err := r.AwaitLoaded(order.WithRelay(ctx)); err != nil {
+	if err := r.AwaitLoaded(replication.WithRelay(ctx)); err != nil {
 		return err
 	}
 	release, err := r.HoldKey(ctx, key)
@@ -214,8 +214,8 @@ func (n *Node) Handle() OwnHandle { return OwnHandle{n} }
 func OfNode(n interface{ node() *Node }) *Node { return n.node() }
 
 // BackingView returns false unless the region is ordered.
-func (r *Region) BackingView() (hosted.BackingView, bool) {
-	return hosted.BackingView{Of: databaseIn(r.hits)}, r.ordering() != nil
+func (r *Region) BackingView() (localdb.BackingView, bool) {
+	return localdb.BackingView{Of: databaseIn(r.hits)}, r.ordering() != nil
 }
 
 // DirectMemory returns memory that the caller may read while the region is loaded, and write while it is also
@@ -236,7 +236,7 @@ func (r *Region) Database() *db.DB {
 }
 
 // ordering returns the order of an ordered region, and else nil.
-func (r *Region) ordering() *order.Replicator {
+func (r *Region) ordering() *replication.Replicator {
 	if r.hits == nil {
 		return nil
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/order"
-	"lateral/internal/db/order/commands"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/commands"
 	"lateral/internal/storage/store"
 )
 
@@ -20,10 +20,10 @@ func (e *endpoint) serveRequests() {
 		}
 		return nil
 	}
-	e.replicator.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.local.Life, e.replicator, r, find) })
-	e.replicator.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, e.n.importer.WriteAsPrimary) })
-	e.replicator.Executor.Handle(order.Tiers, e.n.tier.Serve)
-	e.replicator.Executor.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
+	e.replicator.Executor.Handle(replication.Commands, func(r *replication.Request) { commands.Serve(e.n.local.Life, e.replicator, r, find) })
+	e.replicator.Executor.Handle(replication.Batches, func(r *replication.Request) { commands.ServeBatch(r, e.n.importer.WriteAsPrimary) })
+	e.replicator.Executor.Handle(replication.Tiers, e.n.tier.Serve)
+	e.replicator.Executor.Handle(replication.Settings, func(r *replication.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 
 // copyForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of
@@ -49,7 +49,7 @@ func (r requestCopy) Name() string                 { return r.m.Region.Name() }
 func (r requestCopy) LoadedNow() bool              { return r.m.LoadedNow() }
 func (r requestCopy) Generation(key string) uint64 { return r.m.Region.Generation(key) }
 
-func (r requestCopy) Prepare(request *order.Request, c *cache.Command) (postponed bool, err error) {
+func (r requestCopy) Prepare(request *replication.Request, c *cache.Command) (postponed bool, err error) {
 	return r.m.hosted.Prepare(request, c)
 }
 

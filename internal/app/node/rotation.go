@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/rotation"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/vfs"
 	"lateral/secret"
 )
@@ -58,7 +58,7 @@ func (e *endpoint) rotationStatus() *cache.Rotation {
 // Rotate begins to replace the secret of the hosts, unless that is under way. Status shows how far it has come.
 func (n *Node) Rotate(ctx context.Context) error {
 	e := n.orderedEndpoint()
-	isListed := func(h order.HostState) bool { return h.Self && h.Listed }
+	isListed := func(h replication.HostState) bool { return h.Self && h.Listed }
 	switch {
 	case e == nil:
 		return errors.New("this host has no list of hosts, so nothing says when all have the new secret; use lateral keygen")

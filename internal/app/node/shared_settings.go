@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/flags"
-	"lateral/internal/db/hosts"
-	"lateral/internal/db/order"
+	"lateral/internal/db/evictionflags"
+	"lateral/internal/db/membership"
+	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
@@ -27,16 +27,16 @@ func (n *Node) Shared() *shared.Store { return n.shared }
 func (n *Node) openShared() error {
 	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
 	if n.local.DataLock != nil {
-		path := filepath.Join(n.local.DataDir(), hosts.SharedFile)
+		path := filepath.Join(n.local.DataDir(), membership.SharedFile)
 		var err error
-		c.Entries, err = hosts.ReadShared(n.local.FS, n.local.DataDir())
+		c.Entries, err = membership.ReadShared(n.local.FS, n.local.DataDir())
 		if err != nil {
 			return fmt.Errorf("%s: %w; without this file the host takes the settings of the others, or else those of its flags", path, err)
 		}
 		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.local.FS, path, file) }
 	}
 	n.shared = shared.New(c)
-	n.eviction = flags.Eviction{Process: &n.local, Shared: n.shared, Changed: n.applyRules}
+	n.eviction = evictionflags.Eviction{Process: &n.local, Shared: n.shared, Changed: n.applyRules}
 	n.shared.Watch(func(shared.Change) { n.applyRules() })
 	return nil
 }
@@ -60,7 +60,7 @@ func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	if o == nil || !o.HasViews() {
 		return nil, nil
 	}
-	return o.Calls.Do(ctx, order.Settings, request)
+	return o.Calls.Do(ctx, replication.Settings, request)
 }
 
 func (n *Node) confirmShared(ctx context.Context) error {

@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"lateral/ccf"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 )
 
 func TestWhoNeedsMulticast(t *testing.T) {
-	peers, ordered := []string{"peer:1"}, new(order.Replicator)
+	peers, ordered := []string{"peer:1"}, new(replication.Replicator)
 	mixed := []*memoryEngine{{replicator: ordered}, {}}
 	for name, c := range map[string]struct {
 		lateral ccf.Lateral

@@ -42,7 +42,7 @@ func (n *Node) receiveClock(ms int64) {
 	}
 }
 
-// followClock is order.Host.PrimaryClock.
+// followClock is replication.Host.PrimaryClock.
 func (e *endpoint) followClock(ms int64, unread time.Duration) {
 	trip := e.mesh.MemberList().LastTrip(e.replicator.View().Epoch().Process)
 	e.n.local.Time.Follow(time.UnixMilli(ms), trip+unread)

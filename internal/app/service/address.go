@@ -17,7 +17,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 const loopback = "127.0.0.1"
@@ -197,10 +197,10 @@ func listenProblem(a address, err error, why, other string) error {
 	p.Saw = a.String() + ": address already in use"
 	p.Do = "stop the other process, or " + p.Do
 	ip, _ := netip.AddrFromSlice(at.IP)
-	owner, hidden := host.OwnerOf("tcp", ip.Unmap(), uint16(at.Port))
+	owner, hidden := sysinfo.OwnerOf("tcp", ip.Unmap(), uint16(at.Port))
 	if hidden == nil {
 		p.Saw += fmt.Sprintf("; it is held by pid %d (%s)", owner.PID, owner.Name)
-	} else if errors.Is(hidden, host.ErrHidden) {
+	} else if errors.Is(hidden, sysinfo.ErrHidden) {
 		p.Saw += fmt.Sprintf("; it is held by a process of another user, which sudo ss -ltnp sport = :%d names", at.Port)
 	}
 	return p

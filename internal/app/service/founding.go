@@ -6,26 +6,26 @@ import (
 	"os"
 
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 )
 
 // originOf returns what has written a configuration, and with node.Granted the file of the grant.
-func originOf(files []string) (origin hosts.Origin, grant string) {
+func originOf(files []string) (origin membership.Origin, grant string) {
 	for _, name := range files {
 		data, _ := os.ReadFile(name) // the plan has just read it
 		if invitation.HasComment(data, invitation.LeftComment) {
-			return hosts.Left, ""
+			return membership.Left, ""
 		}
 		if !invitation.HasComment(data, invitation.EnteredComment) {
 			continue
 		}
 		grant = invitation.GrantFile(name)
 		if info, err := os.Stat(grant); err == nil && info.Size() > 0 {
-			return hosts.Granted, grant
+			return membership.Granted, grant
 		}
-		return hosts.Entered, ""
+		return membership.Entered, ""
 	}
-	return hosts.Unmanaged, ""
+	return membership.Unmanaged, ""
 }
 
 // spendGrant is called once the node has the right to found in its data directory.

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/cluster/local"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
@@ -94,7 +94,7 @@ func (o *Options) readStored() []shared.Entry {
 	if err != nil {
 		return nil
 	}
-	entries, _ := hosts.ReadShared(vfs.OS{}, local.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+	entries, _ := membership.ReadShared(vfs.OS{}, local.DataDir(dir, cmp.Or(o.Service, DefaultName)))
 	return entries
 }
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/store"
 )
 
@@ -50,7 +50,7 @@ const lastingTicks = 10
 
 func newHeapKeeper(bounds memoryBounds) *heapKeeper {
 	k := &heapKeeper{bounds: bounds, collected: make(chan heapState, 1), urgent: make(chan chan struct{}), stopped: make(chan struct{})}
-	k.share.note(bounds.leftByOthers(host.MemoryBound.UsedByOthers))
+	k.share.note(bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers))
 	k.plan.Store(new(bounds.plan(0, 0, 0)))
 	return k
 }
@@ -75,7 +75,7 @@ func (k *heapKeeper) setLimit(limit int64) {
 
 func (k *heapKeeper) replanLocked() {
 	machine := int64(math.MaxInt64)
-	if available, known := host.AvailableRAM(); known {
+	if available, known := sysinfo.AvailableRAM(); known {
 		machine = available + readHeap().resident
 	}
 	k.plan.Store(new(k.bounds.plan(k.limit, machine, k.share.least())))
@@ -158,7 +158,7 @@ func (k *heapKeeper) run() {
 
 // reconcile follows each second. It reports whether the heap is larger than usual, or takes room from the data.
 func (k *heapKeeper) reconcile() (swollen bool) {
-	left := k.bounds.leftByOthers(host.MemoryBound.UsedByOthers) // the kernel may take milliseconds for a large group
+	left := k.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers) // the kernel may take milliseconds for a large group
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.share.note(left)

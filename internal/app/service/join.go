@@ -10,7 +10,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/cluster/local"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 )
 
 // StoredKeys counts the keys of the Redis databases in a data directory. Unreadable files count as empty.
@@ -23,7 +23,7 @@ func StoredKeys(ctx context.Context, dir string) int {
 }
 
 // HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
-func HasStayedAlone(dir, cluster string) bool { return hosts.HasStayedAlone(dir, cluster) }
+func HasStayedAlone(dir, cluster string) bool { return membership.HasStayedAlone(dir, cluster) }
 
 // CheckJoin refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
 // answering are the addresses that have answered, and force names the flag that overrides the refusal.
@@ -52,7 +52,7 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string,
 func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	o := v.options
 	dir := local.DataDir(stateDir, o.Service)
-	if o.Join == "" || o.JoinForce || !hosts.JoinsAnew(v.config, dir) {
+	if o.Join == "" || o.JoinForce || !membership.JoinsAnew(v.config, dir) {
 		return nil
 	}
 	invited, err := invitation.Read(o.Join)

@@ -13,7 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/console"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/limits"
 )
 
@@ -37,14 +37,14 @@ const (
 )
 
 // memoryBounds are those that the system sets for this process.
-type memoryBounds []host.MemoryBound
+type memoryBounds []sysinfo.MemoryBound
 
 // usable returns the largest limit that fits into a bound. A limit leaves a tenth unused anyway, which
 // holds that much of the empty mappings.
-func usable(b host.MemoryBound) int64 { return b.Bytes - max(b.Reserved-b.Bytes/10, 0) }
+func usable(b sysinfo.MemoryBound) int64 { return b.Bytes - max(b.Reserved-b.Bytes/10, 0) }
 
 // tightest returns the bound that is reached first; the zero value if there is none.
-func (all memoryBounds) tightest() (least host.MemoryBound) {
+func (all memoryBounds) tightest() (least sysinfo.MemoryBound) {
 	for _, b := range all {
 		if least.Bytes == 0 || usable(b) < usable(least) {
 			least = b
@@ -63,7 +63,7 @@ func (all memoryBounds) derive() (limit int64, from string) {
 	limit, from = usable(tightest), tightest.Source
 	var ram, own int64 = 0, math.MaxInt64
 	for _, b := range all {
-		if b.Source == host.SourceRAM {
+		if b.Source == sysinfo.SourceRAM {
 			ram = b.Bytes
 		} else if !b.Shared {
 			own = min(own, usable(b))
@@ -195,7 +195,7 @@ func (v *service) adoptLimit(limit int64, from string) {
 		v.log.Warn("maxmemory is more than the system allows, so the keys get less room",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(max(usable(b), 0)), "bound", b.Source)
 	}
-	if left := v.bounds.leftByOthers(host.MemoryBound.UsedByOthers); left < v.bounds.within(limit) {
+	if left := v.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers); left < v.bounds.within(limit) {
 		v.log.Warn("other processes in the cgroup leave less memory than maxmemory; lower maxmemory, or raise the cgroup's limit",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(left))
 	}

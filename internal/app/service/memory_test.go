@@ -13,18 +13,20 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 const mib = 1 << 20
 
-var ram = host.MemoryBound{Source: host.SourceRAM, Bytes: 8000 * mib, Shared: true}
+var ram = sysinfo.MemoryBound{Source: sysinfo.SourceRAM, Bytes: 8000 * mib, Shared: true}
 
 func TestDefaultMemoryLimit(t *testing.T) {
-	own := func(n int64) host.MemoryBound { return host.MemoryBound{Source: "own", Bytes: n * mib} }
-	slice := func(n int64) host.MemoryBound { return host.MemoryBound{Source: "slice", Bytes: n * mib, Shared: true} }
-	rlimit := func(n, reserved int64) host.MemoryBound {
-		return host.MemoryBound{Source: "rlimit", Bytes: n * mib, Reserved: reserved * mib}
+	own := func(n int64) sysinfo.MemoryBound { return sysinfo.MemoryBound{Source: "own", Bytes: n * mib} }
+	slice := func(n int64) sysinfo.MemoryBound {
+		return sysinfo.MemoryBound{Source: "slice", Bytes: n * mib, Shared: true}
+	}
+	rlimit := func(n, reserved int64) sysinfo.MemoryBound {
+		return sysinfo.MemoryBound{Source: "rlimit", Bytes: n * mib, Reserved: reserved * mib}
 	}
 	for _, c := range []struct {
 		bounds memoryBounds
@@ -86,7 +88,7 @@ func FuzzMemorySizes(f *testing.F) {
 
 func TestHeapPlan(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
-	machine := memoryBounds{{Source: host.SourceRAM, Bytes: 8192 * mib, Shared: true}}
+	machine := memoryBounds{{Source: sysinfo.SourceRAM, Bytes: 8192 * mib, Shared: true}}
 	container := append(memoryBounds{{Bytes: 512 * mib}}, machine...)
 	ulimit := append(memoryBounds{{Bytes: 1000 * mib, Reserved: 100 * mib}}, machine...)
 	for name, c := range map[string]struct {

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 const (
@@ -91,7 +91,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if o.Persist {
 		p.Config.PersistByDefault()
 	}
-	p.MaxMemory, p.MemorySource, err = memoryBounds(host.MemoryBounds()).choose(o.MaxMemory, p.Config)
+	p.MaxMemory, p.MemorySource, err = memoryBounds(sysinfo.MemoryBounds()).choose(o.MaxMemory, p.Config)
 	p.Config.Directives = o.directives(p)
 	if err != nil || (len(o.Resp) == 0 && !p.Server) {
 		return p, err

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"lateral/internal/cluster/rawsock"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // Defaults that follow from the CPU quota and the limit of open files.
@@ -33,7 +33,7 @@ func busyPollTime(flag *time.Duration, quota float64) (time.Duration, error) {
 }
 
 func (v *service) enableBusyPoll() error {
-	quota := host.CPUQuota()
+	quota := sysinfo.CPUQuota()
 	d, err := busyPollTime(v.options.BusyPoll, quota)
 	if err != nil {
 		return err
@@ -47,9 +47,9 @@ func (v *service) enableBusyPoll() error {
 
 // clientCeiling returns for how many RESP clients the process has descriptors; 0 if that is not known.
 func clientCeiling() int {
-	files, _, err := host.FileLimit()
+	files, _, err := sysinfo.FileLimit()
 	if err != nil {
 		return 0
 	}
-	return host.ClientsFor(files)
+	return sysinfo.ClientsFor(files)
 }

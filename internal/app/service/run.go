@@ -20,8 +20,8 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
-	"lateral/internal/db/hosts"
-	"lateral/internal/ops/host"
+	"lateral/internal/db/membership"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/limits"
 	"lateral/metrics"
 	"lateral/web"
@@ -125,7 +125,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 
 // open reads the files and opens all listeners and the node.
 func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
-	v = &service{options: o, logQueue: queue, bounds: host.MemoryBounds()}
+	v = &service{options: o, logQueue: queue, bounds: sysinfo.MemoryBounds()}
 	v.heap = newHeapKeeper(v.bounds)
 	if err = v.setLevel(); err != nil {
 		return nil, lns, err
@@ -222,7 +222,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	filesRead := func() { close(v.filesRead) }
 	origin, grant := originOf(v.plan.Files)
 	// Background: after SIGTERM the node still hands over its changes.
-	ctx := hosts.WithOrigin(limits.WithHeap(context.Background(), v.heap), origin)
+	ctx := membership.WithOrigin(limits.WithHeap(context.Background(), v.heap), origin)
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	go func() {
@@ -237,7 +237,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if errors.Is(err, local.ErrStateDir) {
 		return nil, stateDirProblem(err)
 	}
-	if err == nil && origin == hosts.Granted {
+	if err == nil && origin == membership.Granted {
 		v.spendGrant(grant)
 	}
 	return n, err

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A cgroup's limit bounds all its processes together. If an application shares the container, this process can have
@@ -14,11 +14,11 @@ import (
 
 // ignoredUse is what other processes may take of a cgroup without changing the plan. The reserve below the limit covers
 // that much, such as a shell, a readiness probe, or the inaccuracy of the kernel's counters on a large machine.
-func ignoredUse(b host.MemoryBound) int64 { return 8<<20 + b.Bytes/256 }
+func ignoredUse(b sysinfo.MemoryBound) int64 { return 8<<20 + b.Bytes/256 }
 
 // leftByOthers returns the most that this process can have in the cgroups that it shares with other processes, or
 // math.MaxInt64 if it shares none. usedByOthers is host.MemoryBound.UsedByOthers.
-func (all memoryBounds) leftByOthers(usedByOthers func(host.MemoryBound) int64) int64 {
+func (all memoryBounds) leftByOthers(usedByOthers func(sysinfo.MemoryBound) int64) int64 {
 	left := int64(math.MaxInt64)
 	for _, b := range all {
 		if used := usedByOthers(b); used > ignoredUse(b) {

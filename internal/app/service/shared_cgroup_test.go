@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 func TestPlanInSharedCgroup(t *testing.T) {
@@ -25,7 +25,7 @@ func TestPlanInSharedCgroup(t *testing.T) {
 		"the others have taken it all":   {128, 600, 600, 26, 71},
 	} {
 		used := map[string]int64{"/unit/memory.max": c.inUnit * mib, "/memory.max": c.inSlice * mib}
-		p := bounds.plan(c.limit*mib, ram.Bytes, bounds.leftByOthers(func(b host.MemoryBound) int64 { return used[b.Source] }))
+		p := bounds.plan(c.limit*mib, ram.Bytes, bounds.leftByOthers(func(b sysinfo.MemoryBound) int64 { return used[b.Source] }))
 		if _, overhead := p.headroom(0); p.most/mib != c.most || overhead/mib != c.takenFromKeys {
 			t.Errorf("%s: at most %d MiB, with %d MiB taken from the keys; want %d and %d", name, p.most/mib, overhead/mib, c.most, c.takenFromKeys)
 		}

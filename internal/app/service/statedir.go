@@ -17,7 +17,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/local"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/web"
 )
 
@@ -117,7 +117,7 @@ func prepare(dir string) error {
 func (o *Options) namedStateDir() string {
 	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
 	dir := cmp.Or(o.StateDir, ofSystemd)
-	if dir == "" && o.OwnRuntimeDir && !host.InMemory(o.RuntimeDir) {
+	if dir == "" && o.OwnRuntimeDir && !sysinfo.InMemory(o.RuntimeDir) {
 		return o.RuntimeDir
 	}
 	return dir

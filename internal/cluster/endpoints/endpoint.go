@@ -21,7 +21,7 @@ import (
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // An Endpoint is the network side of one lateral auxiliary. It knows no region and no database.
@@ -109,7 +109,7 @@ func portError(l *ccf.Lateral, err error) error {
 		addr = a
 	}
 	owner := ""
-	if p, oerr := host.OwnerOf("tcp", addr, uint16(l.TcpListenerPort)); oerr == nil {
+	if p, oerr := sysinfo.OwnerOf("tcp", addr, uint16(l.TcpListenerPort)); oerr == nil {
 		owner = fmt.Sprintf("; it is held by pid %d (%s)", p.PID, p.Name)
 	}
 	return fmt.Errorf("%s: TcpListenerPort %d cannot be opened: %w%s: peers could not reach this host; stop the other process or give one of the two another port",

@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/netconn"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 const (
@@ -169,12 +169,12 @@ func (e *Endpoint) measure(ctx context.Context, conn net.Conn, d *cache.Surveyed
 	if !ok {
 		return // no real network
 	}
-	full, err := host.PacketOf(c)
+	full, err := sysinfo.PacketOf(c)
 	if err != nil {
 		return
 	}
-	least := slices.Min(host.PacketSizes) // first, so that the other end knows what this is
-	switch n, err := host.Delivered(ctx, c, local.ProbeOpening, []int{least, full}, fullTime); {
+	least := slices.Min(sysinfo.PacketSizes) // first, so that the other end knows what this is
+	switch n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, []int{least, full}, fullTime); {
 	case n == full:
 		d.Fits = full
 		return
@@ -192,13 +192,13 @@ func (e *Endpoint) measure(ctx context.Context, conn net.Conn, d *cache.Surveyed
 		return
 	}
 	sizes := []int{full}
-	for _, n := range host.PacketSizes {
+	for _, n := range sysinfo.PacketSizes {
 		if n < full {
 			sizes = append(sizes, n)
 		}
 	}
 	slices.Reverse(sizes) // the smallest first, and at last the full one once more
-	n, err := host.Delivered(ctx, c, local.ProbeOpening, sizes, stepTime)
+	n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, sizes, stepTime)
 	c.SetLinger(0)
 	if err != nil || n == 0 {
 		return

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"lateral/internal/cluster/netconn"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/secret"
 )
 
@@ -28,7 +28,7 @@ const maxOwn = 4
 var hostOnly = regexp.MustCompile(`^(docker|br-|veth|virbr|cni|podman|lx[cd]br|flannel|cali|kube-)`)
 
 // OwnAddresses returns those at which other hosts are likely to reach a port: IPv4 before IPv6, and private before public.
-func OwnAddresses(interfaces []host.Interface, port int) []string {
+func OwnAddresses(interfaces []sysinfo.Interface, port int) []string {
 	var list []netip.Addr
 	for _, i := range interfaces {
 		for _, p := range i.Addrs {

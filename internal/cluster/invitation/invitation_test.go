@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 
 	"lateral/ccf"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 func TestParseAsPasted(t *testing.T) {
@@ -59,14 +59,14 @@ func TestNewClustersDiffer(t *testing.T) {
 }
 
 func TestOwnAddresses(t *testing.T) {
-	up := func(name string, prefixes ...string) host.Interface {
-		i := host.Interface{Name: name, Up: name != "down", Loopback: name == "lo"}
+	up := func(name string, prefixes ...string) sysinfo.Interface {
+		i := sysinfo.Interface{Name: name, Up: name != "down", Loopback: name == "lo"}
 		for _, p := range prefixes {
 			i.Addrs = append(i.Addrs, netip.MustParsePrefix(p))
 		}
 		return i
 	}
-	for want, interfaces := range map[string][]host.Interface{
+	for want, interfaces := range map[string][]sysinfo.Interface{
 		"10.1.0.2:7 203.0.113.5:7": {up("lo", "127.0.0.1/8"), up("eth0", "203.0.113.5/24", "2001:db8::5/64"), up("docker0", "172.17.0.1/16"),
 			up("down", "10.9.0.1/24"), up("eth1", "10.1.0.2/16", "169.254.1.1/16")},
 		"[2001:db8::5]:7": {up("eth0", "fe80::1/64", "2001:db8::5/64")},

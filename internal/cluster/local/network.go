@@ -18,7 +18,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/beacon"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A Network is where a node's sockets come from. The machine's own is the
@@ -60,7 +60,7 @@ func (Machine) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func (Machine) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) error, error) {
 	c.RouteTo = func(group netip.Addr) (string, error) {
-		r, err := host.RouteTo(group)
+		r, err := sysinfo.RouteTo(group)
 		return r.Interface, err
 	}
 	b, err := beacon.Open(c)
@@ -148,7 +148,7 @@ func SuspensionOf(network Network) func() time.Duration {
 	if simulated, ok := network.(interface{ Suspended() time.Duration }); ok {
 		return simulated.Suspended
 	}
-	return host.Suspended
+	return sysinfo.Suspended
 }
 
 // maxProbe bounds what is thrown away of such a connection, in bytes. How long it may last its reader says (OpenTimeOut).

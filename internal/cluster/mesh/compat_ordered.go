@@ -63,7 +63,7 @@ func (r *MemberList) Refusal() string {
 // reconcileRefusalLocked logs a refusal once for each process, and completes the report for the peer. Beside a view the
 // copy of a refused peer is outdated, so it gets an exclusion that it cannot overrule, and holds its clients back.
 // Before the first view the peer has the data that is in use, and goes on serving. An exclusion would stop only the
-// cache regions of 7ef80dee, so package order holds the databases of that build back.
+// cache regions of 7ef80dee, so package replication holds the databases of that build back.
 func (p *Member) reconcileRefusalLocked(r *report) {
 	if !p.isRefusedLocked() {
 		return

@@ -4,7 +4,7 @@
 // heartbeats and link states (rows), and the members at their ends.
 //
 // Other protocols run on these links. Each registers its frames and subscribes to events (protocol.go), keeps its
-// own state, and describes its frames itself: the packages repair, lease, survey and fetch, and order/transport.
+// own state, and describes its frames itself: the packages repair, lease, survey and fetch, and replication/transport.
 // Within this package the Roster has the members, the Dialer decides when to dial them, and the Supervisor
 // when regions answer clients. Locks are taken in this order: Supervisor, Mesh, Dialer, Roster, Member, Link, Outbox.
 //
@@ -73,7 +73,7 @@
 //	48 order     a message of package order; only to peers with order in their hello
 //	49 stable    uint64 number of the last change that all members have which answer reads; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
-//	52 log       a frame of package order/replica
+//	52 log       a frame of package replication/replica
 //	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (lifeline.go)
 //	70 settings  byte 1 if the receiver may have missed them; entries of package shared; only to peers with order in their hello
 //	71 confirm   uvarint number of a request to store the settings
@@ -163,7 +163,7 @@
 //
 // # Ordered regions
 //
-// Frames of version 8, which package order/transport registers. It is the Layer of the mesh, and gets the
+// Frames of version 8, which package replication/transport registers. It is the Layer of the mesh, and gets the
 // log of each member as a Stream. A removal without a version is a mark, not a change. Changes of ordered
 // regions never travel in priority frames. All that ends with a node's first view, when these regions get a log
 // of their own (release.go). ended.go has the proofs that the process of such a node has ended.

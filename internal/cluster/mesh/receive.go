@@ -16,8 +16,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
-	"lateral/internal/base/relief"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/base/watchdog"
 	"lateral/internal/cluster/rawsock"
 )
 
@@ -122,7 +122,7 @@ func (l *Link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
 	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
 	var why error
-	relief.Run(func(resume func()) (relieved bool) {
+	watchdog.Run(func(resume func()) (relieved bool) {
 		err := l.readFrames(resume)
 		if err != nil {
 			why = err

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Ordered regions follow the log of package order. The mesh merges such a region only with peers that have it in
+// Ordered regions follow the log of package replication. The mesh merges such a region only with peers that have it in
 // another mode, as while the mode is changed host by host. Until the node has a view the mesh also looks for such
 // peers before the region counts as loaded. With the view it releases the region, which then waits for none.
 

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
 	"lateral/internal/db/backing/masters"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/remote/format"
@@ -25,7 +25,7 @@ import (
 // A Database is one database together with its tier. Its methods may be called concurrently.
 type Database struct {
 	tier       *Tier
-	replicator *order.Replicator
+	replicator *replication.Replicator
 	db         *db.DB
 	table      *store.Table
 	files      journal.Sink            // may be nil
@@ -225,7 +225,7 @@ func (d *Database) generations(keys []string) map[string]uint64 {
 }
 
 // write calls f while no client runs, and returns when its changes are committed.
-func (d *Database) write(ctx context.Context, term *order.Term, f func(by *db.Writer) error) error {
+func (d *Database) write(ctx context.Context, term *replication.Term, f func(by *db.Writer) error) error {
 	err := d.tier.inGroup(term, func() error { return f(&db.Writer{Now: d.tier.c.Now(), More: true}) })
 	if err != nil {
 		return err

@@ -55,12 +55,12 @@
 // primary has logged every key, and all hosts of the view are current. So no host can hold a part of the keys and take
 // it for the whole. A new primary begins the work of its stage again.
 //
-// A host applies the setting some time after it has got it. It announces the result (order.Tier), and does not
+// A host applies the setting some time after it has got it. It announces the result (replication.Tier), and does not
 // subscribe to the log before that suits the primary.
 //
 // # Formats
 //
-// The setting, and the requests and replies of the service order.Tiers, are JSON: Setting, Request and Report.
+// The setting, and the requests and replies of the service replication.Tiers, are JSON: Setting, Request and Report.
 //
 // A position is the byte 4 and the JSON of type note. In the log it is a mark. In the files and in a refill it is the
 // value of a record of the kind journal.Touched without a key. Builds that know no positions skip both, and all builds

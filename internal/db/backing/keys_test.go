@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
-	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -111,9 +111,9 @@ func TestUndoIsWholeOrNotOffered(t *testing.T) {
 
 		raw, err := r.Dial(context.Background(), 2, cluster.TrustedPort)
 		r.check(err)
-		points := &recall.Client{Conn: respclient.New(raw, 0), Progress: func(string) {}, Note: func(string) {}}
+		points := &archiveclient.Client{Conn: respclient.New(raw, 0), Progress: func(string) {}, Note: func(string) {}}
 		all, _, err := points.List()
-		if err != nil || len(all) != 1 || len(recall.Match(all, undo)) != 1 {
+		if err != nil || len(all) != 1 || len(archiveclient.Match(all, undo)) != 1 {
 			t.Fatalf("%+v, %v; want only %s", all, err, undo)
 		}
 		file, err := points.Open(context.Background(), &all[0])

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
 	"lateral/internal/db/backing/masters"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/store"
 )
@@ -81,7 +81,7 @@ func (d *Database) RuleChanged() { sleep.Wake(d.limit.due) }
 
 // A basis is what a count holds for.
 type basis struct {
-	term *order.Term
+	term *replication.Term
 	rule eviction.Rule
 }
 
@@ -212,7 +212,7 @@ func (c *census) threshold(bytes int64) int64 {
 var errEnough = errors.New("enough keys have been evicted")
 
 // evict removes the first victims, until they have had so many bytes.
-func (d *Database) evict(ctx context.Context, term *order.Term, c *census, bytes int64) (freed int64, _ error) {
+func (d *Database) evict(ctx context.Context, term *replication.Term, c *census, bytes int64) (freed int64, _ error) {
 	threshold := c.threshold(bytes)
 	err := d.Walk(ctx, func(keys []string) error {
 		generations := d.generations(keys)

@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/db"
 	"lateral/internal/db/backing/masters"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/store"
 )
 
@@ -21,7 +21,7 @@ var ErrNoRoom = errors.New("the keys do not fit into the memory of every host")
 // A reload gives every copy all keys, by way of the log.
 type reload struct {
 	Database  *Database
-	term      *order.Term
+	term      *replication.Term
 	checkRoom func() error
 	progress  func(keys int)
 	evicted   uint64 // keys of the table, at the start
@@ -31,7 +31,7 @@ type reload struct {
 // nothing that it reads from the tier. checkRoom fails if a copy is full, and progress is given the keys of each step.
 //
 // With forced the copies must be equal already, and Recall adds only what Valkey still gives and memory has room for.
-func (d *Database) Reload(ctx context.Context, term *order.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
+func (d *Database) Reload(ctx context.Context, term *replication.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
 	r := reload{d, term, checkRoom, progress, d.evictions()}
 	if forced {
 		return r.logRemains(ctx)

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 )
 
 // An Action is what a Request asks of the primary.
@@ -24,7 +24,7 @@ const (
 	Recompare Action = "recompare" // a follower has written keys that Valkey had lost
 )
 
-// A Request is that of the service order.Tiers.
+// A Request is that of the service replication.Tiers.
 type Request struct {
 	Action Action `json:"action"`
 
@@ -79,10 +79,10 @@ type Progress struct {
 var errUnsuited = errors.New("this host has no copy of the data")
 
 // Ask has the primary answer a request.
-func Ask(ctx context.Context, o *order.Replicator, r Request) (report Report, err error) {
+func Ask(ctx context.Context, o *replication.Replicator, r Request) (report Report, err error) {
 	request, _ := json.Marshal(r) // it has only texts and numbers
-	reply, err := o.Calls.Do(ctx, order.Tiers, request)
-	if errors.Is(err, order.ErrUnsuited) {
+	reply, err := o.Calls.Do(ctx, replication.Tiers, request)
+	if errors.Is(err, replication.ErrUnsuited) {
 		return report, errUnsuited
 	}
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing/masters"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/remote"
 )
 
 // Config is what a Tier is made from. All fields are required.
 type Config struct {
-	Replicator *order.Replicator
+	Replicator *replication.Replicator
 	Now        func() int64
 	Clock      *cache.Clock
 	// Observe makes all later versions follow a time.
@@ -129,7 +129,7 @@ func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 }
 
 // CurrentTerm returns the one in which this host is the primary, or nil.
-func CurrentTerm(o *order.Replicator) *order.Term {
+func CurrentTerm(o *replication.Replicator) *replication.Term {
 	term := o.Executor.Enter()
 	if term != nil {
 		o.Executor.Leave()
@@ -140,7 +140,7 @@ func CurrentTerm(o *order.Replicator) *order.Term {
 var errDeposed = errors.New("this host is no longer the primary")
 
 // inGroup calls f while no client runs.
-func (t *Tier) inGroup(term *order.Term, f func() error) error {
+func (t *Tier) inGroup(term *replication.Term, f func() error) error {
 	o := t.c.Replicator
 	o.CommandLock().Lock()
 	defer o.CommandLock().Unlock()

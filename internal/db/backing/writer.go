@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing/masters"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/remote/format"
 )
 
@@ -21,7 +21,7 @@ import (
 type writer struct {
 	*link
 	tier  *Tier
-	term  *order.Term
+	term  *replication.Term
 	began time.Time
 	tasks sync.WaitGroup
 	ended <-chan struct{}
@@ -106,7 +106,7 @@ type round struct {
 }
 
 // write runs a writer until its term, its setting or ctx ends.
-func (t *Tier) write(ctx context.Context, term *order.Term) {
+func (t *Tier) write(ctx context.Context, term *replication.Term) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w := &writer{link: t.link.Load(), tier: t, term: term, began: time.Now(), ended: ctx.Done(), changes: map[string]*change{},

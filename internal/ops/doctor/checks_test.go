@@ -12,24 +12,24 @@ import (
 	"sync"
 	"testing"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // gateway is a groupware node as the page has it, with Docker on it: the /8 on
 // eth0, and everything works.
 func gateway() machine {
-	table := []host.Route{
+	table := []sysinfo.Route{
 		{Prefix: netip.MustParsePrefix("0.0.0.0/0"), Interface: "eth0", Gateway: netip.MustParseAddr("10.0.2.1")},
 		{Prefix: netip.MustParsePrefix("224.0.0.0/8"), Interface: "eth0"},
 	}
 	m := machine{
-		ifs: []host.Interface{
+		ifs: []sysinfo.Interface{
 			{Name: "lo", Index: 1, Up: true, Running: true, Loopback: true, Addrs: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/8")}},
 			{Name: "docker0", Index: 2, Up: true, Running: true, Multicast: true, Addrs: []netip.Prefix{netip.MustParsePrefix("172.17.0.1/16")}},
 			{Name: "eth0", Index: 3, Up: true, Running: true, Multicast: true, MTU: 1500, Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.2.11/24")}},
 			{Name: "eth1", Index: 4, Up: true, Running: true, Multicast: true, Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.9.11/24")}},
 		},
-		owners: func(string, netip.Addr, uint16) ([]host.Process, error) { return nil, host.ErrFree },
+		owners: func(string, netip.Addr, uint16) ([]sysinfo.Process, error) { return nil, sysinfo.ErrFree },
 		loop:   func(context.Context, netip.AddrPort, string) error { return nil },
 		share:  func(netip.AddrPort) error { return nil },
 		files:  func() (uint64, uint64, error) { return 1024, 65536, nil },
@@ -38,37 +38,37 @@ func gateway() machine {
 			return []netip.Addr{netip.MustParseAddr("10.0.2.12")}, nil
 		},
 		disk: func(string) (disk, error) { return disk{free: 1 << 40, mount: "/"}, nil },
-		identity: func(context.Context) (host.Identity, error) {
-			return host.Identity{Hostname: "oxgw01", Addrs: []netip.Addr{netip.MustParseAddr("10.0.2.11")}}, nil
+		identity: func(context.Context) (sysinfo.Identity, error) {
+			return sysinfo.Identity{Hostname: "oxgw01", Addrs: []netip.Addr{netip.MustParseAddr("10.0.2.11")}}, nil
 		},
 	}
 	return m.withRoutes(table...)
 }
 
 // withRoutes gives the machine another table; the longest prefix wins.
-func (m machine) withRoutes(table ...host.Route) machine {
+func (m machine) withRoutes(table ...sysinfo.Route) machine {
 	m.table = table
-	m.route = func(g netip.Addr) (host.Route, error) {
-		best := host.Route{Reject: true}
+	m.route = func(g netip.Addr) (sysinfo.Route, error) {
+		best := sysinfo.Route{Reject: true}
 		for _, r := range table {
 			if r.Prefix.Contains(g) && (best.Prefix == netip.Prefix{} || r.Prefix.Bits() > best.Prefix.Bits()) {
 				best = r
 			}
 		}
 		if best.Reject {
-			return host.Route{}, fmt.Errorf("host: route to %s: %w", g, host.ErrNoRoute)
+			return sysinfo.Route{}, fmt.Errorf("host: route to %s: %w", g, sysinfo.ErrNoRoute)
 		}
 		best.Source = netip.MustParseAddr("10.0.2.11")
 		return best, nil
 	}
-	m.routeVia = func(g netip.Addr, dev string) (host.Route, error) {
-		return host.Route{Interface: dev, Source: netip.MustParseAddr("10.0.2.11")}, nil
+	m.routeVia = func(g netip.Addr, dev string) (sysinfo.Route, error) {
+		return sysinfo.Route{Interface: dev, Source: netip.MustParseAddr("10.0.2.11")}, nil
 	}
 	return m
 }
 
-func route(prefix, dev string) host.Route {
-	return host.Route{Prefix: netip.MustParsePrefix(prefix), Interface: dev}
+func route(prefix, dev string) sysinfo.Route {
+	return sysinfo.Route{Prefix: netip.MustParsePrefix(prefix), Interface: dev}
 }
 
 func group(addr string) Group {
@@ -133,7 +133,7 @@ func TestRouteRemedies(t *testing.T) {
 	expect(t, r, "multicast-route", Ok, "224.0.0.1")
 	expect(t, r, "multicast-route", Failure, "228.5.6.7", "\"224.0.0.0/8 dev eth0\" does not cover it", "ip route add 224.0.0.0/4 dev eth0")
 
-	reject := host.Route{Prefix: netip.MustParsePrefix("224.0.0.0/4"), Reject: true}
+	reject := sysinfo.Route{Prefix: netip.MustParsePrefix("224.0.0.0/4"), Reject: true}
 	r = examine(t, page, m.withRoutes(reject))
 	expect(t, r, "multicast-route", Failure, "forbids", "ip route add 224.0.0.0/8 dev eth0")
 
@@ -142,8 +142,8 @@ func TestRouteRemedies(t *testing.T) {
 
 	// What matches stays, whatever it is for: the default route, a VPN's half of all
 	// addresses, another program's multicast.
-	up := func(name, addr string) host.Interface {
-		return host.Interface{Name: name, Up: true, Running: true, Multicast: true, MTU: 1420, Addrs: []netip.Prefix{netip.MustParsePrefix(addr)}}
+	up := func(name, addr string) sysinfo.Interface {
+		return sysinfo.Interface{Name: name, Up: true, Running: true, Multicast: true, MTU: 1420, Addrs: []netip.Prefix{netip.MustParsePrefix(addr)}}
 	}
 	for had, want := range map[string]string{"0.0.0.0/0": "224.0.0.0/8", "128.0.0.0/1": "224.0.0.0/8", "224.0.0.0/4": "224.0.0.0/8", "224.0.0.0/8": "224.0.0.1/32", "224.0.0.0/24": "224.0.0.1/32"} {
 		vpn := m.withRoutes(route(had, "wg0"))
@@ -175,7 +175,7 @@ func TestNamedInterface(t *testing.T) {
 	expect(t, examine(t, o, gateway()), "interfaces", Failure, "no interface eth7", "lo, docker0, eth0, eth1")
 
 	m := gateway()
-	m.routeVia = func(netip.Addr, string) (host.Route, error) { return host.Route{}, host.ErrNoRoute }
+	m.routeVia = func(netip.Addr, string) (sysinfo.Route, error) { return sysinfo.Route{}, sysinfo.ErrNoRoute }
 	expect(t, examine(t, o, m), "interfaces", Failure)
 	o.Groups[0].Interfaces = []string{"eth1"}
 	expect(t, examine(t, o, m), "multicast-route", Failure, "nothing to 224.0.0.1 through eth1")
@@ -242,13 +242,13 @@ func TestLoopLost(t *testing.T) {
 
 func TestInterfaceTrouble(t *testing.T) {
 	for _, c := range []struct {
-		change func(*host.Interface)
+		change func(*sysinfo.Interface)
 		texts  []string
 	}{
-		{func(i *host.Interface) { i.Up = false }, []string{"eth0 is down", "ip link set dev eth0 up"}},
-		{func(i *host.Interface) { i.Running = false }, []string{"no carrier", "cable"}},
-		{func(i *host.Interface) { i.Multicast = false }, []string{"multicast flag", "ip link set dev eth0 multicast on"}},
-		{func(i *host.Interface) { i.Addrs = nil }, []string{"no address", "ip addr add"}},
+		{func(i *sysinfo.Interface) { i.Up = false }, []string{"eth0 is down", "ip link set dev eth0 up"}},
+		{func(i *sysinfo.Interface) { i.Running = false }, []string{"no carrier", "cable"}},
+		{func(i *sysinfo.Interface) { i.Multicast = false }, []string{"multicast flag", "ip link set dev eth0 multicast on"}},
+		{func(i *sysinfo.Interface) { i.Addrs = nil }, []string{"no address", "ip addr add"}},
 	} {
 		m := gateway()
 		m.loop = func(context.Context, netip.AddrPort, string) error { return errLost }
@@ -278,10 +278,10 @@ func TestLikely(t *testing.T) {
 }
 
 func TestPorts(t *testing.T) {
-	java := host.Process{PID: 3706, Name: "java"}
+	java := sysinfo.Process{PID: 3706, Name: "java"}
 	m := gateway()
-	answer := func(err error, owners ...host.Process) machine {
-		m.owners = func(string, netip.Addr, uint16) ([]host.Process, error) { return owners, err }
+	answer := func(err error, owners ...sysinfo.Process) machine {
+		m.owners = func(string, netip.Addr, uint16) ([]sysinfo.Process, error) { return owners, err }
 		return m
 	}
 	r := examine(t, page, answer(nil, java))
@@ -293,13 +293,13 @@ func TestPorts(t *testing.T) {
 	o := page
 	o.OwnPIDs = []int{3706}
 	expect(t, examine(t, o, answer(nil, java)), "listener-ports", Ok, "our own 3706/java")
-	expect(t, examine(t, o, answer(nil, java, host.Process{PID: 9, Name: "x"})), "listener-ports", Failure, "taken by 9/x")
-	expect(t, examine(t, page, answer(host.ErrHidden)), "listener-ports", Failure, "another user", "as root")
+	expect(t, examine(t, o, answer(nil, java, sysinfo.Process{PID: 9, Name: "x"})), "listener-ports", Failure, "taken by 9/x")
+	expect(t, examine(t, page, answer(sysinfo.ErrHidden)), "listener-ports", Failure, "another user", "as root")
 	expect(t, examine(t, page, answer(errors.New("no /proc"))), "listener-ports", Warning, "no /proc")
 	o.Ports = []Port{{Addr: netip.MustParseAddr("10.0.7.7"), Port: 1, At: "f:1"}}
 	expect(t, examine(t, o, m), "listener-ports", Failure, "10.0.7.7 is not an address of this machine", "f:1")
 	m.share = func(netip.AddrPort) error { return errors.New("address already in use") }
-	expect(t, examine(t, page, answer(host.ErrHidden)), "udp-port", Failure, "6780 can't be bound", "another user", "as root", "SO_REUSEADDR")
+	expect(t, examine(t, page, answer(sysinfo.ErrHidden)), "udp-port", Failure, "6780 can't be bound", "another user", "as root", "SO_REUSEADDR")
 }
 
 func TestHostname(t *testing.T) {
@@ -317,8 +317,8 @@ func TestHostname(t *testing.T) {
 		{"127.0.1.1 10.0.2.11", Ok, []string{"127.0.1.1, 10.0.2.11"}},
 	} {
 		m := gateway()
-		m.identity = func(ctx context.Context) (host.Identity, error) {
-			return host.IdentityOf(ctx, "oxgw01", strings.NewReader(hosts), func(context.Context, string) (all []netip.Addr, err error) {
+		m.identity = func(ctx context.Context) (sysinfo.Identity, error) {
+			return sysinfo.IdentityOf(ctx, "oxgw01", strings.NewReader(hosts), func(context.Context, string) (all []netip.Addr, err error) {
 				for _, a := range strings.Fields(c.addrs) {
 					all = append(all, netip.MustParseAddr(a))
 				}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // hostname checks where this machine's own name leads.
@@ -45,8 +45,8 @@ func (s *scene) hostname(ctx context.Context) []Finding {
 }
 
 // foreign reports whether none of the name's addresses is on an interface.
-func (s *scene) foreign(id host.Identity) bool {
-	return s.ifsErr == nil && !slices.ContainsFunc(s.ifs, func(i host.Interface) bool {
+func (s *scene) foreign(id sysinfo.Identity) bool {
+	return s.ifsErr == nil && !slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool {
 		return !i.Loopback && slices.ContainsFunc(id.Addrs, i.Has)
 	})
 }
@@ -54,7 +54,7 @@ func (s *scene) foreign(id host.Identity) bool {
 // hostsRemedy names the line of /etc/hosts to write, and the one to replace.
 // Its commands write into the file: in containers it is a mount, in whose place
 // no other file can be put.
-func (s *scene) hostsRemedy(f *Finding, id host.Identity) {
+func (s *scene) hostsRemedy(f *Finding, id sysinfo.Identity) {
 	addr := "ADDRESS"
 	if i, ok := s.find(s.main()); ok && len(i.Addrs) > 0 {
 		if addr = i.Addrs[0].Addr().String(); i.Addr4().IsValid() {
@@ -73,9 +73,9 @@ func (s *scene) hostsRemedy(f *Finding, id host.Identity) {
 		}
 		return
 	}
-	f.Do = fmt.Sprintf("add to %s:\n    %s %s", host.HostsFile, addr, id.Hostname)
+	f.Do = fmt.Sprintf("add to %s:\n    %s %s", sysinfo.HostsFile, addr, id.Hostname)
 	if safe {
-		f.Run = []string{fmt.Sprintf("echo '%s %s' >>%s", addr, id.Hostname, host.HostsFile)}
+		f.Run = []string{fmt.Sprintf("echo '%s %s' >>%s", addr, id.Hostname, sysinfo.HostsFile)}
 	}
 }
 
@@ -87,7 +87,7 @@ func plainName(name string) bool {
 }
 
 // lines prints which lines of /etc/hosts name the host.
-func lines(id host.Identity) string {
+func lines(id sysinfo.Identity) string {
 	var all []string
 	for _, l := range id.Hosts {
 		all = append(all, fmt.Sprintf("%s:%d", l.File, l.Line))

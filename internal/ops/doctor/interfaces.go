@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // interfaces checks those that would be used.
@@ -158,7 +158,7 @@ func (s *scene) needsSix(dev string) bool {
 func (s *scene) routesBack(dev string) []string {
 	var all []string
 	for _, g := range s.groups() {
-		if _, err := s.route(g); !g.Is4() || !errors.Is(err, host.ErrNoRoute) || len(s.named(g)) > 0 || s.likely(g) != dev {
+		if _, err := s.route(g); !g.Is4() || !errors.Is(err, sysinfo.ErrNoRoute) || len(s.named(g)) > 0 || s.likely(g) != dev {
 			continue
 		}
 		if c := addRoute(s.net(g), dev); !slices.Contains(all, c) {
@@ -181,7 +181,7 @@ func (s *scene) bringUp(name string) string {
 
 // addressed reports whether the interface has addresses of the families of the
 // groups that use it.
-func (s *scene) addressed(i host.Interface) bool {
+func (s *scene) addressed(i sysinfo.Interface) bool {
 	for _, g := range s.groups() {
 		if !slices.Contains(s.used(g), i.Name) {
 			continue
@@ -194,7 +194,7 @@ func (s *scene) addressed(i host.Interface) bool {
 }
 
 // describe prints an interface on one line.
-func describe(i host.Interface) string {
+func describe(i sysinfo.Interface) string {
 	words := []string{i.Name}
 	for _, p := range i.Addrs {
 		words = append(words, p.String())

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/base/textfmt"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A JavaNode is a Java node of JCS, as its discovery datagrams and the
@@ -45,7 +45,7 @@ type JCS struct {
 	Heard func(ctx context.Context) ([]JavaNode, error)
 	// Owners and Has ask this machine which process holds a port, and whether it has an
 	// address; nil asks the real one.
-	Owners func(proto string, addr netip.Addr, port uint16) ([]host.Process, error)
+	Owners func(proto string, addr netip.Addr, port uint16) ([]sysinfo.Process, error)
 	Has    func(a netip.Addr) bool
 }
 
@@ -58,12 +58,12 @@ type JCS struct {
 //	jcs-regions  they have the same regions
 func (j JCS) Checks() []Check {
 	if j.Owners == nil {
-		j.Owners = host.OwnersOf
+		j.Owners = sysinfo.OwnersOf
 	}
 	if j.Has == nil {
-		ifs, _ := host.Interfaces()
+		ifs, _ := sysinfo.Interfaces()
 		j.Has = func(a netip.Addr) bool {
-			return slices.ContainsFunc(ifs, func(i host.Interface) bool { return i.Has(a) })
+			return slices.ContainsFunc(ifs, func(i sysinfo.Interface) bool { return i.Has(a) })
 		}
 	}
 	var once sync.Once

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/base/textfmt"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A Java node whose listener's port is taken goes on without a listener, and announces the
@@ -94,11 +94,11 @@ func (j JCS) listener(n JavaNode) Finding {
 	}
 	owners, err := j.Owners("tcp", n.Dialled.Addr(), n.Dialled.Port())
 	switch {
-	case errors.Is(err, host.ErrFree):
+	case errors.Is(err, sysinfo.ErrFree):
 		return Finding{Severity: Failure, About: n.about(), Saw: fmt.Sprintf("%s announces port %d of this host, where nothing listens", n.name(), n.Dialled.Port()),
 			Why: "JCS keeps running when it cannot open its port, but receives no changes",
 			Do:  "look in its log for the error of LateralTCPListener, and restart the Java process"}
-	case err != nil && !errors.Is(err, host.ErrHidden) || len(owners) == 0:
+	case err != nil && !errors.Is(err, sysinfo.ErrHidden) || len(owners) == 0:
 		return Finding{}
 	}
 	group, gerr := netip.ParseAddrPort(n.Group)
@@ -106,8 +106,8 @@ func (j JCS) listener(n JavaNode) Finding {
 		return Finding{}
 	}
 	speakers, err := j.Owners("udp", netip.Addr{}, group.Port())
-	if err != nil || slices.ContainsFunc(owners, func(o host.Process) bool {
-		return slices.ContainsFunc(speakers, func(s host.Process) bool { return s.PID == o.PID })
+	if err != nil || slices.ContainsFunc(owners, func(o sysinfo.Process) bool {
+		return slices.ContainsFunc(speakers, func(s sysinfo.Process) bool { return s.PID == o.PID })
 	}) {
 		return Finding{Saw: "it listens"} // or only root sees more
 	}

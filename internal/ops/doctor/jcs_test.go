@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // javaAt is a Java node of JCS 1.3 as it should be, heard for half a minute.
@@ -25,13 +25,13 @@ func javaAt(addr, id string) JavaNode {
 // look runs the checks on a machine at 10.0.2.11, where port 1110 is a Java process's that
 // takes part in discovery, 1111 is a web server's, and no other is any process's.
 func lookAt(nodes ...JavaNode) Report {
-	java, nginx := host.Process{PID: 7, Name: "java"}, host.Process{PID: 8, Name: "nginx"}
-	held := map[string][]host.Process{"tcp 1110": {java}, "tcp 1111": {nginx}, "udp 6780": {java}}
+	java, nginx := sysinfo.Process{PID: 7, Name: "java"}, sysinfo.Process{PID: 8, Name: "nginx"}
+	held := map[string][]sysinfo.Process{"tcp 1110": {java}, "tcp 1111": {nginx}, "udp 6780": {java}}
 	j := JCS{Heard: func(context.Context) ([]JavaNode, error) { return nodes, nil }, Has: func(a netip.Addr) bool { return a == netip.MustParseAddr("10.0.2.11") },
-		Owners: func(proto string, _ netip.Addr, port uint16) ([]host.Process, error) {
+		Owners: func(proto string, _ netip.Addr, port uint16) ([]sysinfo.Process, error) {
 			all := held[fmt.Sprintf("%s %d", proto, port)]
 			if all == nil {
-				return nil, host.ErrFree
+				return nil, sysinfo.ErrFree
 			}
 			return all, nil
 		}}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // withFiles gives the machine these files of the system.
@@ -56,14 +56,14 @@ func TestMemberships(t *testing.T) {
 	o.Groups[0].Running = true
 	m.filesOf = func(int) (uint64, error) { return 65536, nil }
 	expect(t, examine(t, o, m), "memberships", Failure, "no socket has joined 239.1.2.3 on eth0")
-	m.joined = []host.Membership{{Interface: "eth1", Group: netip.MustParseAddr("239.1.2.3"), Users: 1}}
+	m.joined = []sysinfo.Membership{{Interface: "eth1", Group: netip.MustParseAddr("239.1.2.3"), Users: 1}}
 	expect(t, examine(t, o, m), "memberships", Failure, "no socket has joined")
 	m.joined[0].Interface = "eth0"
 	m = m.withFiles(map[string]string{"/proc/net/igmp": "Idx\tDevice    : Count Querier\tGroup    Users Timer\tReporter\n1\tlo        :     1      V3\n3\teth0      :     1      V2\n"})
 	expect(t, examine(t, o, m), "memberships", Ok, "239.1.2.3 is joined on eth0", "uses IGMP version 2")
 	m = m.withFiles(map[string]string{"/proc/sys/net/ipv4/conf/all/force_igmp_version": "1"})
 	expect(t, examine(t, o, m), "memberships", Warning, "IGMP version 1", "sysctl -w net.ipv4.conf.all.force_igmp_version=0")
-	m.joinErr = host.ErrHidden
+	m.joinErr = sysinfo.ErrHidden
 	expect(t, examine(t, o, m), "memberships", Warning, "not known which groups")
 }
 
@@ -95,7 +95,7 @@ func TestKeep(t *testing.T) {
 
 // A unit is stopped as one, or systemd would start its process again.
 func TestStop(t *testing.T) {
-	java := []host.Process{{PID: 3706, Name: "java"}}
+	java := []sysinfo.Process{{PID: 3706, Name: "java"}}
 	for cgroup, want := range map[string]string{
 		"0::/system.slice/open-xchange.service":      "systemctl stop open-xchange.service",
 		"0::/user.slice/user-1000.slice/app.service": "kill 3706",
@@ -104,7 +104,7 @@ func TestStop(t *testing.T) {
 		"12:pids:/system.slice/lateral@groupware.service\n0::/": "systemctl stop lateral@groupware.service",
 	} {
 		m := gateway().withFiles(map[string]string{"/proc/3706/cgroup": cgroup})
-		m.owners = func(string, netip.Addr, uint16) ([]host.Process, error) { return java, nil }
+		m.owners = func(string, netip.Addr, uint16) ([]sysinfo.Process, error) { return java, nil }
 		expect(t, examine(t, page, m), "listener-ports", Failure, "taken by 3706/java", want)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // enoughFiles is what a mesh of 300 links needs with clients beside it.
@@ -55,7 +55,7 @@ func (s *scene) filesOfOne(pid int) []Finding {
 			Why: fmt.Sprintf(whyFiles, enoughFiles), Run: []string{fmt.Sprintf("prlimit --pid %d --nofile=65536:65536", pid)},
 			Do: "to make it permanent, in the systemd unit of the service:\n    [Service]\n    LimitNOFILE=65536"}}
 	}
-	return []Finding{{Saw: fmt.Sprintf("the service of process %d may open %d files, enough for %d clients", pid, hard, host.ClientsFor(hard))}}
+	return []Finding{{Saw: fmt.Sprintf("the service of process %d may open %d files, enough for %d clients", pid, hard, sysinfo.ClientsFor(hard))}}
 }
 
 // A Place is a directory that services write to.

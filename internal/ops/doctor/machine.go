@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // maxSmall bounds what is read of a file of the system: one number, or a
@@ -92,6 +92,6 @@ func dialTCP(ctx context.Context, addr string) (packet int, err error) {
 		return 0, err
 	}
 	defer c.Close()
-	packet, _ = host.PacketOf(c.(*net.TCPConn))
+	packet, _ = sysinfo.PacketOf(c.(*net.TCPConn))
 	return packet, nil
 }

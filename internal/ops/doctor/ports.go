@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // ports checks that every listener's port is free or already ours.
@@ -32,7 +32,7 @@ func (s *scene) port(p Port) Finding {
 		what += " of " + p.Service
 	}
 	if a := p.Addr; a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() && s.ifsErr == nil &&
-		!slices.ContainsFunc(s.ifs, func(i host.Interface) bool { return i.Has(a) }) {
+		!slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool { return i.Has(a) }) {
 		f.Severity = Failure
 		f.Saw = fmt.Sprintf("%s: %s is not an address of this machine%s", what, a, at(p.At))
 		f.Why = "a service can't listen on it and refuses to start"
@@ -43,15 +43,15 @@ func (s *scene) port(p Port) Finding {
 		return f
 	}
 	owners, err := s.owners("tcp", p.Addr, p.Port)
-	ours := func(o host.Process) bool {
+	ours := func(o sysinfo.Process) bool {
 		activates := p.ForClients && o.PID == 1 && o.Name == "systemd"
 		return activates || slices.Contains(s.OwnPIDs, o.PID)
 	}
 	others := slices.DeleteFunc(slices.Clone(owners), ours)
 	switch {
-	case errors.Is(err, host.ErrFree):
+	case errors.Is(err, sysinfo.ErrFree):
 		f.Saw = what + " is free"
-	case err != nil && !errors.Is(err, host.ErrHidden):
+	case err != nil && !errors.Is(err, sysinfo.ErrHidden):
 		f.Severity, f.Saw = Warning, fmt.Sprintf("%s: %v", what, err)
 		f.Why = "so it is not known whether it is free"
 		f.Do = "check with: ss -ltnp"
@@ -74,9 +74,9 @@ func (s *scene) port(p Port) Finding {
 
 // stop returns the commands that end processes: by their systemd unit where
 // they have one, or it would start them again.
-func (s *scene) stop(all []host.Process) []string { return stop(all, s.says) }
+func (s *scene) stop(all []sysinfo.Process) []string { return stop(all, s.says) }
 
-func stop(all []host.Process, says func(path string) string) (commands []string) {
+func stop(all []sysinfo.Process, says func(path string) string) (commands []string) {
 	for _, p := range all {
 		c := fmt.Sprintf("kill %d", p.PID)
 		for line := range strings.Lines(says(fmt.Sprintf("/proc/%d/cgroup", p.PID))) {
@@ -124,7 +124,7 @@ func (s *scene) shareOne(g Group) Finding {
 	who := "not in use yet"
 	if len(owners) > 0 {
 		who = "used by " + inRow(owners)
-	} else if errors.Is(ownErr, host.ErrHidden) {
+	} else if errors.Is(ownErr, sysinfo.ErrHidden) {
 		who = "used by a process of another user"
 	}
 	err := s.share(g.Addr)
@@ -136,8 +136,8 @@ func (s *scene) shareOne(g Group) Finding {
 	f.Saw = fmt.Sprintf("UDP port %d can't be bound beside the others (%s): %v%s", port, who, err, at(g.At))
 	f.Why = "all services of this host use this port for discovery, but its holder does not share it (SO_REUSEADDR)"
 	f.Do = "choose another UdpDiscoveryPort on all hosts; or, if what holds it is not needed, stop it" +
-		ended(s.stop(slices.DeleteFunc(slices.Clone(owners), func(o host.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) })))
-	if errors.Is(ownErr, host.ErrHidden) {
+		ended(s.stop(slices.DeleteFunc(slices.Clone(owners), func(o sysinfo.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) })))
+	if errors.Is(ownErr, sysinfo.ErrHidden) {
 		f.Do += "\nas root, lateral doctor tells which process it is"
 	}
 	return f

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A Peer is a member that the configuration names.
@@ -54,13 +54,13 @@ func (s *scene) peerName(ctx context.Context, p Peer) Finding {
 	loops := !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() })
 	switch {
 	case err != nil:
-		f.Saw = fmt.Sprintf("the name %s does not resolve: %v%s", p.Host, host.LookupError(err), at(p.At))
+		f.Saw = fmt.Sprintf("the name %s does not resolve: %v%s", p.Host, sysinfo.LookupError(err), at(p.At))
 		f.Why = "that peer cannot be dialled; the name is resolved again at each attempt"
-		f.Do = fmt.Sprintf("correct the name, or its DNS record, or add to %s, with its address:\n    ADDRESS %s", host.HostsFile, p.Host)
+		f.Do = fmt.Sprintf("correct the name, or its DNS record, or add to %s, with its address:\n    ADDRESS %s", sysinfo.HostsFile, p.Host)
 	case loops && p.Host != "localhost":
 		f.Saw = fmt.Sprintf("the name %s resolves to %s%s", p.Host, inRow(addrs), at(p.At))
 		f.Why = "this host would dial itself in place of the peer"
-		f.Do = fmt.Sprintf("in %s, give the name the peer's network address:\n    ADDRESS %s", host.HostsFile, p.Host)
+		f.Do = fmt.Sprintf("in %s, give the name the peer's network address:\n    ADDRESS %s", sysinfo.HostsFile, p.Host)
 	default:
 		return Finding{About: f.About, Saw: fmt.Sprintf("%s resolves to %s", p.Host, inRow(addrs))}
 	}

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // routeHeader is the head line of route -n.
@@ -51,7 +51,7 @@ func (s *scene) routeOf(g netip.Addr) Finding {
 	rt, err := s.route(g)
 	f := Finding{About: []string{g.String()}}
 	switch {
-	case errors.Is(err, host.ErrNoRoute):
+	case errors.Is(err, sysinfo.ErrNoRoute):
 		return s.missing(g)
 	case err != nil:
 		f.Severity, f.Saw = Warning, err.Error()
@@ -131,7 +131,7 @@ func (s *scene) routeNamed(g netip.Addr, dev string) Finding {
 	f.Details = s.rows(g)
 	rt, err := s.route(g)
 	switch {
-	case errors.Is(err, host.ErrNoRoute):
+	case errors.Is(err, sysinfo.ErrNoRoute):
 		f.Details = append(f.Details, fmt.Sprintf("there is no route for %s; none is needed here, but a Java (JCS) node on this host needs: %s", g, addRoute(s.net(g), dev)))
 	case err == nil && rt.Interface != dev:
 		f.Details = append(f.Details, fmt.Sprintf("the kernel's own choice is %s; a Java (JCS) node on this host sends there", rt))
@@ -201,7 +201,7 @@ func (s *scene) lead(g netip.Addr, dev string) (run []string, keep string) {
 // are: the usual one, or the group alone. None if the table has that already.
 func (s *scene) narrower(g netip.Addr) netip.Prefix {
 	for _, p := range []netip.Prefix{s.net(g), netip.PrefixFrom(g.WithZone(""), g.BitLen())} {
-		if !slices.ContainsFunc(s.table, func(r host.Route) bool { return r.Prefix.Bits() >= p.Bits() && r.Prefix.Contains(g.WithZone("")) }) {
+		if !slices.ContainsFunc(s.table, func(r sysinfo.Route) bool { return r.Prefix.Bits() >= p.Bits() && r.Prefix.Contains(g.WithZone("")) }) {
 			return p
 		}
 	}

@@ -8,29 +8,29 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // A machine is what the checks ask of this host; tests have their own.
 type machine struct {
-	ifs      []host.Interface
+	ifs      []sysinfo.Interface
 	ifsErr   error
-	table    []host.Route // that can match a group
+	table    []sysinfo.Route // that can match a group
 	tableErr error
-	joined   []host.Membership // before any check joined
+	joined   []sysinfo.Membership // before any check joined
 	joinErr  error
-	route    func(group netip.Addr) (host.Route, error)
-	routeVia func(group netip.Addr, dev string) (host.Route, error)
-	owners   func(proto string, addr netip.Addr, port uint16) ([]host.Process, error)
+	route    func(group netip.Addr) (sysinfo.Route, error)
+	routeVia func(group netip.Addr, dev string) (sysinfo.Route, error)
+	owners   func(proto string, addr netip.Addr, port uint16) ([]sysinfo.Process, error)
 	loop     func(ctx context.Context, group netip.AddrPort, dev string) error
 	share    func(group netip.AddrPort) error
 	files    func() (soft, hard uint64, err error)
-	identity func(ctx context.Context) (host.Identity, error)
+	identity func(ctx context.Context) (sysinfo.Identity, error)
 	tools    tools
 	// text returns what a small file of the system says, without the line's end;
 	// false: there is none, or it may not be read.
 	text   func(path string) (string, bool)
-	lookup host.Lookup
+	lookup sysinfo.Lookup
 	dial   func(ctx context.Context, addr string) (packet int, err error) // bytes that a packet there may have
 	// echoes returns which sizes of packets are answered; nil where none can be sent.
 	echoes  func(ctx context.Context, to netip.Addr, sizes []int) ([]int, error)
@@ -41,13 +41,13 @@ type machine struct {
 // look takes in the real machine.
 func look(ctx context.Context) machine {
 	m := machine{
-		route: host.RouteTo, routeVia: host.RouteVia, owners: host.OwnersOf,
-		loop: loopback, share: bindShared, files: host.FileLimit, identity: host.Identify,
-		tools: findTools(ctx, "/"), text: smallFile, lookup: host.SystemLookup, dial: dialTCP, echoes: echoes, filesOf: host.FileLimitOf, disk: diskAt,
+		route: sysinfo.RouteTo, routeVia: sysinfo.RouteVia, owners: sysinfo.OwnersOf,
+		loop: loopback, share: bindShared, files: sysinfo.FileLimit, identity: sysinfo.Identify,
+		tools: findTools(ctx, "/"), text: smallFile, lookup: sysinfo.SystemLookup, dial: dialTCP, echoes: echoes, filesOf: sysinfo.FileLimitOf, disk: diskAt,
 	}
-	m.ifs, m.ifsErr = host.Interfaces()
-	m.table, m.tableErr = host.Routes()
-	m.joined, m.joinErr = host.Memberships()
+	m.ifs, m.ifsErr = sysinfo.Interfaces()
+	m.table, m.tableErr = sysinfo.Routes()
+	m.joined, m.joinErr = sysinfo.Memberships()
 	return m
 }
 
@@ -179,7 +179,7 @@ func (s *scene) used(group netip.Addr) []string {
 // source returns the address that packets to a group carry on a route's
 // interface: one of its own, as beacon binds it. The kernel's choice may be
 // another's: on loopback it prefers a network address.
-func (s *scene) source(g netip.Addr, rt host.Route) netip.Addr {
+func (s *scene) source(g netip.Addr, rt sysinfo.Route) netip.Addr {
 	i, ok := s.find(rt.Interface)
 	if !ok || i.Has(rt.Source) {
 		return rt.Source
@@ -193,10 +193,10 @@ func (s *scene) source(g netip.Addr, rt host.Route) netip.Addr {
 }
 
 // find returns the interface of that name.
-func (s *scene) find(name string) (host.Interface, bool) {
-	i := slices.IndexFunc(s.ifs, func(i host.Interface) bool { return i.Name == name })
+func (s *scene) find(name string) (sysinfo.Interface, bool) {
+	i := slices.IndexFunc(s.ifs, func(i sysinfo.Interface) bool { return i.Name == name })
 	if i < 0 {
-		return host.Interface{}, false
+		return sysinfo.Interface{}, false
 	}
 	return s.ifs[i], true
 }
@@ -232,9 +232,9 @@ func (s *scene) main() string {
 var virtual = []string{"docker", "br-", "veth", "virbr", "vnet", "tun", "tap", "wg", "cni", "flannel", "cali", "lxc", "ifb", "dummy", "tailscale", "podman"}
 
 // points says how likely an interface is the one meant.
-func (s *scene) points(i host.Interface) int {
+func (s *scene) points(i sysinfo.Interface) int {
 	p := 0
-	if slices.ContainsFunc(s.table, func(r host.Route) bool { return r.Prefix.Bits() == 0 && r.Interface == i.Name }) {
+	if slices.ContainsFunc(s.table, func(r sysinfo.Route) bool { return r.Prefix.Bits() == 0 && r.Interface == i.Name }) {
 		p += 8
 	}
 	if a := i.Addr4(); a.IsValid() && !a.IsLinkLocalUnicast() {

@@ -8,7 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // whyLost is what comes of it, whichever check finds it.
@@ -23,7 +23,7 @@ func (s *scene) onTheWay(ctx context.Context, d door, to netip.Addr, dev string,
 		return nil
 	}
 	ask := []int{mtu}
-	for _, n := range host.PacketSizes {
+	for _, n := range sysinfo.PacketSizes {
 		if n < mtu {
 			ask = append(ask, n)
 		}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/testutil/lab"
 )
 
@@ -54,8 +54,8 @@ func TestLostOnTheWay(t *testing.T) {
 // TestFitsTheWay: a member's own MTU is told first; the way is asked where both agree.
 func TestFitsTheWay(t *testing.T) {
 	s := &scene{machine: gateway()}
-	s.ifs = []host.Interface{{Name: "eth0", Index: 2, Up: true, Running: true, MTU: 1500}}
-	s.route = func(netip.Addr) (host.Route, error) { return host.Route{Interface: "eth0"}, nil }
+	s.ifs = []sysinfo.Interface{{Name: "eth0", Index: 2, Up: true, Running: true, MTU: 1500}}
+	s.route = func(netip.Addr) (sysinfo.Route, error) { return sysinfo.Route{Interface: "eth0"}, nil }
 	s.echoes = func(_ context.Context, _ netip.Addr, sizes []int) ([]int, error) {
 		return slices.DeleteFunc(slices.Clone(sizes), func(n int) bool { return n > 1450 }), nil
 	}

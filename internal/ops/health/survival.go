@@ -107,7 +107,7 @@ func primaryOf(o *cache.OrderStatus) string {
 	return textfmt.Host(o.Hosts[i].Name)
 }
 
-// databaseSurvival follows the rules of package order/view.
+// databaseSurvival follows the rules of package replication/view.
 func databaseSurvival(o *cache.OrderStatus) Survival {
 	votes := votesOf(o)
 	copies, heirs, primary := 0, 0, primaryOf(o)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
 )
@@ -55,9 +55,9 @@ func (r *Read) Due(e *cache.Element, found bool) bool {
 type Waiter struct {
 	Read
 	// Term is that in which a pop of an ordered region has blocked, and in which alone it is served; else nil.
-	Term *order.Term
+	Term *replication.Term
 	// Span has the changes of such a pop, once it has been served.
-	Span order.Span
+	Span replication.Span
 
 	keys    []Key   // Read.Keys, resolved
 	regions Regions // that it reads or writes
@@ -240,7 +240,7 @@ func (w *Waiter) finish() {
 
 // Delegate takes the place of Wait for a read that another member has forwarded. deliver is called under the
 // exclusive gate and in the present term, unless withdraw has been called under the gate before.
-func (w *Waiter) Delegate(term *order.Term, deliver func(reply []byte, err error)) (withdraw func()) {
+func (w *Waiter) Delegate(term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
 	w.Term, w.deliver = term, deliver
 	w.reply.Room = nil          // no client can repeat the read here
 	w.session.writes.ever = nil // the slice is that of a session which goes on

@@ -4,7 +4,7 @@ package keyspace
 
 import (
 	"lateral/internal/db"
-	"lateral/internal/db/gate"
+	"lateral/internal/db/cmdlock"
 )
 
 // A Bypass lets a read run while another session holds the gate exclusively, as the primary and its followers do for
@@ -26,7 +26,7 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	if d == nil {
 		return b, false
 	}
-	shared := s.space.commandLock.Try(gate.Shared) // an Export does not concern this database
+	shared := s.space.commandLock.Try(cmdlock.Shared) // an Export does not concern this database
 	s.shared = shared
 	s.ReadClock()
 	if shared || s.space.commandLock.Hold() != nil {

@@ -37,13 +37,13 @@
 // Every command that touches data holds the gate: shared, or exclusively if it is atomic over several
 // keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script, for
 // its lease at most, that second read of a tier, and a Scan by type that reads a disk. A transaction waits for a backing
-// tier only if it lists the keys or cannot start again, and then with a gate.Hold. A session keeps
+// tier only if it lists the keys or cannot start again, and then with a cmdlock.Hold. A session keeps
 // the shared gate from one request to the next, until it calls Release or MayWait.
 //
 // A session reads the clock when it takes the gate (clock.go), and nothing expires or is evicted while
 // it holds that exclusively.
 //
-// With ordered regions the gate is that of package order. What is written under one exclusive hold is
+// With ordered regions the gate is that of package replication. What is written under one exclusive hold is
 // then a group, which other members apply at once under their own gates. A quick read of other keys does not wait for
 // that (bypass.go).
 //

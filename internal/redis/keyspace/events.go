@@ -13,7 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/db"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/storage/collection"
 )
 
@@ -62,8 +62,8 @@ func classOf(kind collection.Kind) byte { return writeEvents[kind].Class }
 // eventNames numbers the events that commands have caused, from 1, so that a command's event is
 // named in the command alone.
 type eventNames struct {
-	enabled atomic.Bool       // while no client can subscribe to events, writers pay one load
-	order   *order.Replicator // other members may want the names too; may be nil
+	enabled atomic.Bool             // while no client can subscribe to events, writers pay one load
+	order   *replication.Replicator // other members may want the names too; may be nil
 
 	mu    sync.RWMutex // guards known; no other lock is taken under it
 	known []Event      // only grows

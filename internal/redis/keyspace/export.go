@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db/gate"
+	"lateral/internal/db/cmdlock"
 	"lateral/internal/redis/wire"
 )
 
@@ -70,12 +70,12 @@ func (x *Export) End() {
 }
 
 // yieldToExport releases the gate and waits, if the session might use a region that an Export has reserved.
-func yieldToExport(s *Session, access gate.Access) (yielded bool) {
+func yieldToExport(s *Session, access cmdlock.Access) (yielded bool) {
 	x := s.space.export.Load()
 	switch {
 	case x == nil, x.session == s:
 		return false
-	case access == gate.Exclusive:
+	case access == cmdlock.Exclusive:
 		s.space.commandLock.Unlock()
 	case s.selected.db.Regions.Ordered(): // SELECT releases the gate
 		return false

@@ -5,7 +5,7 @@ package keyspace
 import (
 	"time"
 
-	"lateral/internal/db/gate"
+	"lateral/internal/db/cmdlock"
 )
 
 // A Flusher sends what it has held back.
@@ -42,7 +42,7 @@ func (s *Session) MayWait() {
 // Share takes the gate, shared, unless the session holds it.
 func (s *Session) Share() {
 	if !s.shared && !s.grouped {
-		s.acquire(gate.Shared, false)
+		s.acquire(cmdlock.Shared, false)
 	}
 }
 
@@ -51,11 +51,11 @@ func (s *Session) ShareUnlessBusy() error {
 	if s.shared || s.grouped {
 		return nil
 	}
-	return s.acquire(gate.Shared, true)
+	return s.acquire(cmdlock.Shared, true)
 }
 
 // acquire can fail only with unlessBusy.
-func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
+func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
 	if s.grouped {
 		s.freeze()
 		return nil
@@ -75,7 +75,7 @@ func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
 	switch {
 	case !acquired:
 		return ErrScriptBusy
-	case access == gate.Shared:
+	case access == cmdlock.Shared:
 		s.shared = true
 		s.ReadClock()
 	default:
@@ -86,7 +86,7 @@ func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
 	return nil
 }
 
-func awaitCommandLock(s *Session, access gate.Access, unlessBusy bool) (acquired bool) {
+func awaitCommandLock(s *Session, access cmdlock.Access, unlessBusy bool) (acquired bool) {
 	began := time.Now()
 	defer func() { s.Waited += time.Since(began) }()
 	if s.loop != nil {
@@ -120,10 +120,10 @@ func (s *Session) Release() {
 }
 
 // Lock takes the gate exclusively. Nothing expires or is evicted until Unlock.
-func (s *Session) Lock() { s.acquire(gate.Exclusive, false) }
+func (s *Session) Lock() { s.acquire(cmdlock.Exclusive, false) }
 
 // LockUnlessBusy is Lock for the beginning of a command. It fails with ErrScriptBusy.
-func (s *Session) LockUnlessBusy() error { return s.acquire(gate.Exclusive, true) }
+func (s *Session) LockUnlessBusy() error { return s.acquire(cmdlock.Exclusive, true) }
 
 // Unlock ends Lock.
 func (s *Session) Unlock() {
@@ -137,7 +137,7 @@ func (s *Session) Unlock() {
 
 // Probe returns unless commands hang on the gate. Behind a long script they do not: they are refused.
 func (k *Keyspace) Probe() {
-	hold := k.commandLock.Acquire(gate.Shared)
+	hold := k.commandLock.Acquire(cmdlock.Shared)
 	if hold == nil {
 		k.commandLock.RUnlock()
 	}
@@ -145,7 +145,7 @@ func (k *Keyspace) Probe() {
 
 // Contended reports whether the gate is held exclusively, or a session waits for that. It is for tests.
 func (k *Keyspace) Contended() bool {
-	acquired := k.commandLock.Try(gate.Shared)
+	acquired := k.commandLock.Try(cmdlock.Shared)
 	if acquired {
 		k.commandLock.RUnlock()
 	}

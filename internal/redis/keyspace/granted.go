@@ -2,13 +2,13 @@
 
 package keyspace
 
-import "lateral/internal/db/order"
+import "lateral/internal/db/replication"
 
 // HasGrants reports whether this member is the primary, and a light host may hold a key.
 func (t *WritePermit) HasGrants() bool { return t.replicator.Grants.HasGrants() }
 
 // Grant gives the light host from which a request has come a key of up to so many bytes, if it may have that.
-func (s *Session) Grant(r *order.Request, k Key, most int) {
+func (s *Session) Grant(r *replication.Request, k Key, most int) {
 	d, region := k.Region.database(), k.Region.Name()
 	if d == nil || !k.Region.Ordered || !r.WantsKey(region, k.Name) {
 		return

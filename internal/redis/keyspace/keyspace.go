@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/db/gate"
-	"lateral/internal/db/order"
+	"lateral/internal/db/cmdlock"
+	"lateral/internal/db/replication"
 )
 
 // Config configures a Keyspace. Map and Open are required.
@@ -31,10 +31,10 @@ type Config struct {
 	Exists   func(region string) bool
 
 	// Replicator is required if a region is ordered. Its gate is then that of the Keyspace.
-	Replicator *order.Replicator
+	Replicator *replication.Replicator
 	// CreateOrdered makes a region that another member has as ordered, unless the node has it. It may be nil.
 	CreateOrdered func(region string)
-	// Atomic is order.Config.Atomic for a node without an Order. It may be nil.
+	// Atomic is replication.Config.Atomic for a node without an Order. It may be nil.
 	Atomic func(open bool)
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
@@ -66,7 +66,7 @@ type common struct {
 	nonce  uint64                 // in the Caller of each write, to distinguish it from those of other APIs
 	export atomic.Pointer[Export] // the one that has reserved the regions outside the order, or nil
 
-	commandLock *gate.Lock    // see the package comment
+	commandLock *cmdlock.Lock // see the package comment
 	script      runningScript // the one that holds the gate
 
 	writeBuffer writeBuffer // of the transaction that holds the gate
@@ -168,7 +168,7 @@ func newKeyspace(c Config) *Keyspace {
 	}
 	k := &Keyspace{config: c}
 	k.common = &common{home: k, nonce: (rand.Uint64() & callerMask) >> nonceShift}
-	k.commandLock = new(gate.Lock)
+	k.commandLock = new(cmdlock.Lock)
 	k.writeBuffer.reset()
 	if c.Replicator != nil {
 		k.commandLock, k.events.order = c.Replicator.CommandLock(), c.Replicator

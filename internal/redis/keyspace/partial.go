@@ -123,7 +123,7 @@ func (s *Session) mayMiss() bool {
 	return s.Repeated && !s.changed && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
 }
 
-// mayHold reports whether the transaction can wait for the tier with a gate.Hold. That sends the group so far, which
+// mayHold reports whether the transaction can wait for the tier with a cmdlock.Hold. That sends the group so far, which
 // must not have the writes of a forwarded request without its answer.
 func (s *Session) mayHold() bool { return s.writeBuffer != nil && (!s.grouped || s.Preempt == 0) }
 

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"context"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/wire"
 )
 
@@ -49,7 +49,7 @@ func (t *WritePermit) Uncommitted() bool {
 }
 
 // UncommittedTerm returns the term of the session's writes that may still be undone, or nil.
-func (t *WritePermit) UncommittedTerm() *order.Term {
+func (t *WritePermit) UncommittedTerm() *replication.Term {
 	term := cmp.Or(t.uncommitted, t.held)
 	if term == nil || term.Alone() {
 		return nil
@@ -60,12 +60,12 @@ func (t *WritePermit) UncommittedTerm() *order.Term {
 // BeginSpan precedes a command that may write.
 func (t *WritePermit) BeginSpan() {
 	if t.replicator != nil {
-		t.span = order.Span{From: t.replicator.Index()}
+		t.span = replication.Span{From: t.replicator.Index()}
 	}
 }
 
 // EndSpan follows it. The span has no term if the session does not have the turn.
-func (t *WritePermit) EndSpan() order.Span {
+func (t *WritePermit) EndSpan() replication.Span {
 	if t.held != nil {
 		t.span.Term, t.span.To = t.held, t.replicator.Index()
 	}
@@ -74,8 +74,8 @@ func (t *WritePermit) EndSpan() order.Span {
 
 // A Commit is what the replies of a session wait for. After an error they must not be sent.
 type Commit struct {
-	replicator *order.Replicator
-	term       *order.Term // nil if it has not written
+	replicator *replication.Replicator
+	term       *replication.Term // nil if it has not written
 	ticket     uint64
 	quorate    bool
 }
@@ -105,7 +105,7 @@ func (t *WritePermit) TakeQuorate() bool {
 // Pending reports whether there is anything to wait for.
 func (c Commit) Pending() bool { return c.term != nil || c.ticket != 0 }
 
-// Notify calls done as order.Term.CommitWithoutTimeout does.
+// Notify calls done as replication.Term.CommitWithoutTimeout does.
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:

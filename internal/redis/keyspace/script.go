@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/gate"
+	"lateral/internal/db/cmdlock"
 	"lateral/internal/redis/wire"
 )
 
@@ -22,7 +22,7 @@ type Script struct {
 	began       Selection // the session's; the regions of its database were loaded then
 	readTime    bool      // it has called TIME
 
-	hold *gate.Hold // nil until it is slow
+	hold *cmdlock.Hold // nil until it is slow
 }
 
 // A runningScript is all that other goroutines know of the script of a Keyspace. They keep no reference to a run, so

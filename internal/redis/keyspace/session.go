@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/base/borrow"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/wire"
 )
 
@@ -84,7 +84,7 @@ type Session struct {
 // OriginHost is what forwarded commands need to know of the host of their client.
 type OriginHost struct {
 	Ahead         int64 // see Region.Ahead
-	LacksRoom     bool  // see order.Replicator.LacksRoom
+	LacksRoom     bool  // see replication.Replicator.LacksRoom
 	LacksReplicas bool  // by its own minimum, which it cannot apply to a script
 }
 
@@ -93,7 +93,7 @@ type OriginHost struct {
 func (k *Keyspace) NewSession(ctx context.Context, id uint64, client fmt.Stringer) *Session {
 	s := &Session{space: k, ctx: ctx, client: client, caller: k.nonce<<nonceShift | id}
 	if k.config.Replicator != nil {
-		s.ctx, s.WritePermit.replicator = order.WithEntered(ctx), k.config.Replicator
+		s.ctx, s.WritePermit.replicator = replication.WithEntered(ctx), k.config.Replicator
 	}
 	s.Reset()
 	return s

@@ -5,20 +5,20 @@ package keyspace
 import (
 	"errors"
 
-	"lateral/internal/db/gate"
-	"lateral/internal/db/order"
+	"lateral/internal/db/cmdlock"
+	"lateral/internal/db/replication"
 )
 
 // A WritePermit is a session's right to write to ordered regions, which only the primary has. The session
 // takes it before such a command, keeps it through a pipeline, and leaves it before it waits for its
 // client or for other members. The replies of what it has written meanwhile are sent after one commit.
 type WritePermit struct {
-	replicator  *order.Replicator // nil: no region is ordered
-	held        *order.Term
-	uncommitted *order.Term // the first in which the session has run a command since its last commit
-	ticket      uint64      // the largest of what it has read without the turn, and may not show yet; see NoteRead
-	quorate     bool        // it has written under a minimum of replicas
-	span        order.Span  // of the current command; see BeginSpan
+	replicator  *replication.Replicator // nil: no region is ordered
+	held        *replication.Term
+	uncommitted *replication.Term // the first in which the session has run a command since its last commit
+	ticket      uint64            // the largest of what it has read without the turn, and may not show yet; see NoteRead
+	quorate     bool              // it has written under a minimum of replicas
+	span        replication.Span  // of the current command; see BeginSpan
 }
 
 // errNoWritePermit refuses a write that no caller has expected to reach an ordered region.
@@ -41,7 +41,7 @@ func (t *WritePermit) Take() (taken bool) {
 func (t *WritePermit) Held() bool { return t.held != nil }
 
 // Term returns that of the turn, or nil.
-func (t *WritePermit) Term() *order.Term { return t.held }
+func (t *WritePermit) Term() *replication.Term { return t.held }
 
 // Leave gives the turn up, if the session has it.
 func (t *WritePermit) Leave() {
@@ -80,9 +80,9 @@ func (k *Keyspace) unlock() {
 	k.commandLock.Unlock()
 }
 
-// prolong makes the exclusive lock a gate.Hold. The holder adds nothing to the log until shorten, so the group so far
+// prolong makes the exclusive lock a cmdlock.Hold. The holder adds nothing to the log until shorten, so the group so far
 // goes to other members and to the disk.
-func (k *Keyspace) prolong(kill func() bool) *gate.Hold {
+func (k *Keyspace) prolong(kill func() bool) *cmdlock.Hold {
 	if k.config.Replicator != nil {
 		k.config.Replicator.Executor.Suspend()
 	} else if k.config.Atomic != nil {
@@ -108,7 +108,7 @@ func (k *Keyspace) holdChanged() {
 	}
 }
 
-// InGroup calls f, for a session that runs forwarded commands. The caller is an order.Handler, so the
+// InGroup calls f, for a session that runs forwarded commands. The caller is an replication.Handler, so the
 // gate is held exclusively, and this member is the primary.
 func (s *Session) InGroup(f func()) {
 	s.grouped = true

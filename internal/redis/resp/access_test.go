@@ -17,7 +17,7 @@ import (
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/archive/archiveclient"
 )
 
 // keylessCommands name no key, so the key patterns of a user do not limit them. Each either gives and changes no key,
@@ -132,7 +132,7 @@ func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 					time.Sleep(5 * time.Second)
 				}
 				pointsOn(c, host, "flush", 0)
-				recall.Ask(recallOn(c, host).Conn, archive.Request{Action: archive.Delete, Name: point.Name})
+				archiveclient.Ask(recallOn(c, host).Conn, archive.Request{Action: archive.Delete, Name: point.Name})
 				c.Client(host).Run("CLIENT PAUSE 600000", "CLIENT KILL TYPE normal")
 				client.Expect(privateValue, "GET", privateKey)
 				c.Client(host).Run("CLIENT UNPAUSE")

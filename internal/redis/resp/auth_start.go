@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
@@ -26,7 +26,7 @@ func (s *Server) awaitUsers(ctx context.Context) {
 	if s.config.Replicator == nil || s.config.Shared.IsKept() || !(s.isLight() || resumes) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(order.WithRelay(ctx), usersTimeout)
+	ctx, cancel := context.WithTimeout(replication.WithRelay(ctx), usersTimeout)
 	defer cancel()
 	s.space.Regions().AwaitLoaded(ctx) // after an error each login waits for itself
 }

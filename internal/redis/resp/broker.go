@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh/bus"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
@@ -32,8 +32,8 @@ type broker struct {
 
 // heldMessages wait for one commit.
 type heldMessages struct {
-	term     *order.Term // nil if they only wait for earlier ones
-	losses   uint64      // broker.losses at its beginning
+	term     *replication.Term // nil if they only wait for earlier ones
+	losses   uint64            // broker.losses at its beginning
 	list     []message
 	released chan struct{}
 	receipt  bus.Receipt // valid after that
@@ -79,7 +79,7 @@ func (b *broker) publishForwarded(ks *keyspace.Session, args [][]byte, shard boo
 	return b.publish(ks, args, shard, func(bus.Receipt, *heldMessages) { sent() })
 }
 
-func (b *broker) add(m message, term *order.Term) (bus.Receipt, *heldMessages) {
+func (b *broker) add(m message, term *replication.Term) (bus.Receipt, *heldMessages) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if term == nil && b.last == nil {

@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh/bus"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/regions/exact"
@@ -44,7 +44,7 @@ type Config struct {
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
 	// Replicator is that of the node's ordered regions; nil if it can have none.
-	Replicator *order.Replicator
+	Replicator *replication.Replicator
 	// CreateOrdered is that of keyspace.Config, and Barrier that of redis.Config. A primary needs them for a region
 	// that only another node has as ordered.
 	CreateOrdered func(region string)

@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/role"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
@@ -181,7 +181,7 @@ func (c *client) waitForRegions(regions keyspace.Regions, n need) (err error) {
 	defer cancel(nil)
 	defer c.watchConnection(cancel)()
 	if n == anyCopy {
-		ctx = order.WithRelay(ctx)
+		ctx = replication.WithRelay(ctx)
 	}
 	c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
 	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil { // an import that follows its source outwaits another

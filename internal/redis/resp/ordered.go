@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/forward/redis"
@@ -26,9 +26,9 @@ func (s *Server) servePrimary() {
 	}
 	executor := s.executorConfig()
 	executor.AnswerLimit = func() int { return s.limits.Load().unchecked }
-	s.config.Replicator.Calls.SetReadOnly(order.RESP, func(request string) bool { return forward.OnlyReads(executor.Table, request) })
-	s.config.Replicator.Executor.Decode(order.RESP, redis.NewDecoder(executor.Table))
-	s.config.Replicator.Executor.Handle(order.RESP, redis.NewHandler(executor, config))
+	s.config.Replicator.Calls.SetReadOnly(replication.RESP, func(request string) bool { return forward.OnlyReads(executor.Table, request) })
+	s.config.Replicator.Executor.Decode(replication.RESP, redis.NewDecoder(executor.Table))
+	s.config.Replicator.Executor.Handle(replication.RESP, redis.NewHandler(executor, config))
 }
 
 func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"lateral/cache"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 )
@@ -23,7 +23,7 @@ type heldReply struct {
 	requests int32 // that it answers
 	kind     heldKind
 	database *keyspace.Database // nil if the request may have used others too
-	span     order.Span
+	span     replication.Span
 }
 
 type heldKind byte
@@ -89,7 +89,7 @@ func (c commitWait) release() {
 
 // revise follows a commit that has failed. It replaces the replies that are wrong, unless one is in doubt.
 func (c commitWait) revise(failure error) (revised bool) {
-	deposed := errors.Is(failure, order.ErrDeposed)
+	deposed := errors.Is(failure, replication.ErrDeposed)
 	onlyReads := errors.Is(failure, cache.ErrLoading)
 	if !deposed && !onlyReads {
 		return false

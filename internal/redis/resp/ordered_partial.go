@@ -5,7 +5,7 @@ package resp
 import (
 	"slices"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
@@ -15,9 +15,9 @@ import (
 // answers a read if it holds all its keys. Otherwise all of the read goes to the primary, so that it sees one instant.
 type partialPath struct {
 	client    *client
-	grants    []*order.Grant // of the current read
-	announced uint64         // announcements.count when the current bound request was sent
-	missed    bool           // the current request has found that it needs the primary
+	grants    []*replication.Grant // of the current read
+	announced uint64               // announcements.count when the current bound request was sent
+	missed    bool                 // the current request has found that it needs the primary
 }
 
 func (s *Server) isLight() bool { return s.config.Replicator != nil && s.config.Replicator.IsLight() }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/db/gate"
+	"lateral/internal/db/cmdlock"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
@@ -50,7 +50,7 @@ func allowNaps(_ int, c *resp.Config) {
 
 type napHandler struct {
 	slog.Handler
-	commandLock *gate.Lock
+	commandLock *cmdlock.Lock
 }
 
 func (h napHandler) Handle(ctx context.Context, r slog.Record) error {

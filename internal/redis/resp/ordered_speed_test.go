@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 )
@@ -126,7 +126,7 @@ func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 }
 
 func TestReadPassesTheCommandLock(t *testing.T) {
-	orders := map[int]*order.Replicator{}
+	orders := map[int]*replication.Replicator{}
 	note := func(host int, c *resp.Config) { orders[host] = c.Replicator }
 	cluster.Run(t, cluster.Options{ConfigureServer: note}, func(c *cluster.Cluster) {
 		c.Client(c.Replicas()[0]).Run("SET k v", "HSET h f v")
@@ -191,7 +191,7 @@ func TestScriptTravelsAsItsHash(t *testing.T) {
 
 func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
 	var skipped atomic.Int64
-	var primary *order.Replicator
+	var primary *replication.Replicator
 	o := cluster.Options{Hosts: 1, Skipped: func(int) time.Duration { return time.Duration(skipped.Load()) }}
 	o.ConfigureServer = func(_ int, c *resp.Config) { primary = c.Replicator }
 	cluster.Run(t, o, func(c *cluster.Cluster) {

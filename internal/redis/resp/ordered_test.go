@@ -18,7 +18,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/app/node"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
@@ -31,7 +31,7 @@ func expectPrimary(c *cluster.Cluster, want int) {
 	}
 }
 
-func orderOf(n *cluster.Node) *order.Replicator { return node.OfNode(n.Node).Replicator() }
+func orderOf(n *cluster.Node) *replication.Replicator { return node.OfNode(n.Node).Replicator() }
 
 // leaveOrder takes the first step of a stop: the node gives up its role and its copy, but keeps its clients.
 func leaveOrder(t testing.TB, n *cluster.Node) { orderOf(n).Views.Stop(t.Context()) }

@@ -17,26 +17,26 @@ import (
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/restore"
 )
 
 // recallOn is lateral restore on a host. It reads a flush in as many passes as it may.
-func recallOn(c *cluster.Cluster, host int) *recall.Client {
+func recallOn(c *cluster.Cluster, host int) *archiveclient.Client {
 	conn, err := c.Dial(context.Background(), host, cluster.TrustedPort)
 	if err != nil {
 		c.T.Fatal(err)
 	}
 	ignore := func(string) {}
-	return &recall.Client{Conn: respclient.New(conn, 0), PassBytes: 1, Progress: ignore, Note: ignore}
+	return &archiveclient.Client{Conn: respclient.New(conn, 0), PassBytes: 1, Progress: ignore, Note: ignore}
 }
 
-func pointsOn(c *cluster.Cluster, host int, name string, want int) []recall.Entry {
+func pointsOn(c *cluster.Cluster, host int, name string, want int) []archiveclient.Entry {
 	c.T.Helper()
 	all, notes, err := recallOn(c, host).List()
-	matches := recall.Match(all, name)
+	matches := archiveclient.Match(all, name)
 	if err != nil || len(matches) != want {
 		c.T.Fatalf("h%d lists %+v, want %d of %s: %v %v", host, all, want, name, notes, err)
 	}
@@ -224,7 +224,7 @@ func TestRestoreAvoidsADamagedCopy(t *testing.T) {
 		}
 		dialogue(c.Client(2), "KEYS * -> [present]", "LATERAL.ARCHIVE {} -> -ERR only lateral restore")
 		outside := archive.Request{Action: archive.Read, Name: pointsOn(c, 2, "flush", 1)[0].Name, File: "../cluster.json"}
-		if text, err := recall.Ask(recallOn(c, 2).Conn, outside); err == nil {
+		if text, err := archiveclient.Ask(recallOn(c, 2).Conn, outside); err == nil {
 			t.Errorf("a file of no restore point was served: %s", text)
 		}
 		c.Stop(1)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp/outputlimit"
 	"lateral/internal/redis/setting"
@@ -55,7 +55,7 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 	}
 }
 
-func (s *Server) configureReplicator(o *order.Replicator, row *setting.Setting, v setting.Value) {
+func (s *Server) configureReplicator(o *replication.Replicator, row *setting.Setting, v setting.Value) {
 	switch row {
 	case setting.AppendFsync: // "no" is taken for "everysec", which costs a client nothing
 		o.Syncs.SyncAlways(v.Text == "always")

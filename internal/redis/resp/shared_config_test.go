@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
@@ -105,7 +105,7 @@ func TestFlagsWithoutEffectAreInTheStatus(t *testing.T) {
 }
 
 func TestConfigKnowsEachRow(t *testing.T) {
-	if setting.LastCopyDelay.Default != fmt.Sprint(order.MaxLastCopyDelay.Milliseconds()) {
+	if setting.LastCopyDelay.Default != fmt.Sprint(replication.MaxLastCopyDelay.Milliseconds()) {
 		t.Error("the default of last-copy-max-delay is not that of the order")
 	}
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {

@@ -8,8 +8,8 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/storage/disk"
-	"lateral/internal/storage/images"
 	"lateral/internal/storage/journal"
+	"lateral/internal/storage/snapshots"
 	"lateral/internal/storage/store"
 )
 
@@ -56,7 +56,7 @@ func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string,
 type memorySnapshot struct {
 	engine *Region
 	memory *store.Snapshot
-	spool  *images.Spool
+	spool  *snapshots.Spool
 	disks  []*disk.Snapshot
 
 	Check   func() error // is called at the moment of the image, which fails with its error; may be nil
@@ -64,7 +64,7 @@ type memorySnapshot struct {
 }
 
 func (m *Region) NewSnapshot() *memorySnapshot {
-	to := images.NewSpool(m.Process.StateDir, m.Process.Limiter.Limit.Load(), m.Process.Limiter.Budget)
+	to := snapshots.NewSpool(m.Process.StateDir, m.Process.Limiter.Limit.Load(), m.Process.Limiter.Budget)
 	return &memorySnapshot{engine: m, memory: m.Region.NewSnapshot(to), spool: to}
 }
 
@@ -101,7 +101,7 @@ func (i *memorySnapshot) Each(now int64, yield func(*cache.Element) bool) error 
 			if hides {
 				earlier[strings.Clone(e.Key)] = true
 			}
-			more = !images.LivesAt(e, now) || yield(e)
+			more = !snapshots.LivesAt(e, now) || yield(e)
 			return more
 		}
 	}

@@ -369,7 +369,7 @@ func (d *decoder) millis() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// IsMark reports whether a change is a mark of package order: a removal without a version, which
+// IsMark reports whether a change is a mark of package replication: a removal without a version, which
 // changes no region.
 func IsMark(c *cache.Change) bool { return c.Op == cache.Remove && c.Element.Stamp.IsZero() }
 

@@ -27,7 +27,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
@@ -127,14 +127,14 @@ func (c *Cluster) Start(host int) {
 }
 
 // originOf lets only the first start of a host found a cluster, as lateral invite and lateral join do.
-func (c *Cluster) originOf(host int) hosts.Origin {
+func (c *Cluster) originOf(host int) membership.Origin {
 	switch {
 	case c.Uninvited:
-		return hosts.Unmanaged
+		return membership.Unmanaged
 	case c.started[host]:
-		return hosts.Entered
+		return membership.Entered
 	}
-	return hosts.Granted
+	return membership.Granted
 }
 
 // Boot starts hosts at once, and waits until they are ready.

@@ -19,7 +19,7 @@ import (
 	"lateral/beacon"
 	"lateral/internal/app/node"
 	"lateral/internal/app/service/databases"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/storage/limits"
@@ -40,7 +40,7 @@ type Machine struct {
 	// Suspended is how much of the steps of its clock is time that has passed; nil is none.
 	Suspended func() time.Duration
 	// Origin is what lateral run would find out about the files of the node.
-	Origin hosts.Origin
+	Origin membership.Origin
 	// SimulatesTier puts the servers of the cluster's tier on the network in memory, in place of the real one.
 	SimulatesTier bool
 	// Heap is nil for a node within an application.
@@ -75,7 +75,7 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	}
 	config.Network, config.Logger = env, n.logger
 	var err error
-	n.Node, err = lateral.Open(node.WithLinkFirst(hosts.WithOrigin(limits.WithHeap(ctx, m.Heap), m.Origin), func() {}), config)
+	n.Node, err = lateral.Open(node.WithLinkFirst(membership.WithOrigin(limits.WithHeap(ctx, m.Heap), m.Origin), func() {}), config)
 	if err != nil {
 		cancel()
 		return nil, err

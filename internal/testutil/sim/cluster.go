@@ -20,7 +20,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/app/node"
-	"lateral/internal/db/hosts"
+	"lateral/internal/db/membership"
 	"lateral/internal/storage/limits"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/memnet"
@@ -252,7 +252,7 @@ func (c *cluster) start(n int) error {
 		ctx = node.WithLinkFirst(limits.WithHeap(ctx, serviceHeap{}), func() {})
 	}
 	defer enterProcess(enterProcess(l.process()))
-	l.node, err = lateral.Open(hosts.WithOrigin(ctx, c.originOf(n)), config)
+	l.node, err = lateral.Open(membership.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
 		stop()
 		return err
@@ -279,16 +279,16 @@ func (c *cluster) start(n int) error {
 }
 
 // originOf lets only the first start of an invited host found a cluster, as lateral invite and lateral join do.
-func (c *cluster) originOf(host int) hosts.Origin {
+func (c *cluster) originOf(host int) membership.Origin {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case !c.p.isInvited():
-		return hosts.Unmanaged
+		return membership.Unmanaged
 	case slices.ContainsFunc(c.lives, func(l *life) bool { return l.host == host }):
-		return hosts.Entered
+		return membership.Entered
 	}
-	return hosts.Granted
+	return membership.Granted
 }
 
 // end has the node of a host leave the way that how says. It does not wait: a

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 )
 
 // What the applications of a default cluster use beside the objects of ordered_clients.go:
@@ -161,7 +161,7 @@ func (c *cluster) endedPrimary() (ended cache.NodeID) {
 	c.mu.Unlock()
 	for _, l := range running {
 		process, _ := l.primary()
-		leads := slices.ContainsFunc(l.order().Views.Hosts(), func(h order.HostState) bool { return h.Self && h.Primary && !h.Restarted })
+		leads := slices.ContainsFunc(l.order().Views.Hosts(), func(h replication.HostState) bool { return h.Self && h.Primary && !h.Restarted })
 		if leads || (ended != 0 && process != ended) {
 			return 0
 		}

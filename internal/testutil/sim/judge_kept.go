@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/db/order/view"
+	"lateral/internal/db/replication/view"
 	"lateral/internal/storage/persist"
 )
 

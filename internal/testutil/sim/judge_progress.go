@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/internal/db/order/view"
+	"lateral/internal/db/replication/view"
 )
 
 // A connected majority of the listed hosts that has a current copy comes to serve without an operator. Of a view

@@ -18,8 +18,8 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/app/node"
-	"lateral/internal/db/order"
-	"lateral/internal/db/order/view"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/view"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"
@@ -27,7 +27,7 @@ import (
 
 const respPort = 6379
 
-func (l *life) order() *order.Replicator { return node.OfNode(l.node).Replicator() }
+func (l *life) order() *replication.Replicator { return node.OfNode(l.node).Replicator() }
 
 // primary returns the process that the node takes for the primary, and whether it is that itself.
 func (l *life) primary() (process cache.NodeID, leads bool) {

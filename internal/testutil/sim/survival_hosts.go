@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/db/order/view"
+	"lateral/internal/db/replication/view"
 	"lateral/internal/testutil/memfs"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/db/order/view"
+	"lateral/internal/db/replication/view"
 )
 
 // A survivalRun carries out a plan of flavour survival.

@@ -14,7 +14,7 @@
 // The directories are the only catalogue, so a file may be removed by hand. NAME.json, beside NAME.rdb, has its details.
 //
 // A service only lists, reads and deletes these files, for its own command line and for the other hosts
-// (requests.go). Package recall makes an RDB file of them in the process of lateral restore, which takes none of the
+// (requests.go). Package archiveclient makes an RDB file of them in the process of lateral restore, which takes none of the
 // service's memory, and that file is loaded as an import is.
 //
 // # Retention

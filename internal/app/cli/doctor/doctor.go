@@ -27,8 +27,8 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
-	"lateral/internal/ops/host"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/ops/sysinfo"
 	"lateral/web"
 )
 
@@ -114,8 +114,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir), list))
 	}
 	if len(running) > 0 {
-		o.Checks = append(o.Checks, memory(running, host.RAM()))
-		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
+		o.Checks = append(o.Checks, memory(running, sysinfo.RAM()))
+		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, sysinfo.SystemLookup))
 		o.Last = append(o.Last, links(running), exactRegions(running), c.health(running))
 	}
 	if len(o.Groups) > 0 {

@@ -21,7 +21,7 @@ import (
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/doctor"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // javaNodes finds Java nodes: in the status of running services, or by
@@ -101,7 +101,7 @@ func ours(listens string, to netip.Addr) netip.AddrPort {
 	if err != nil || !a.Addr().IsUnspecified() {
 		return a
 	}
-	r, err := host.RouteTo(to)
+	r, err := sysinfo.RouteTo(to)
 	if err != nil || !r.Source.IsValid() {
 		return netip.AddrPort{}
 	}

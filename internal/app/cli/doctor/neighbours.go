@@ -23,7 +23,7 @@ import (
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/ops/doctor"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/secret"
 )
 
@@ -227,7 +227,7 @@ func discover(ctx context.Context, g *errgroup.Group, l *ccf.Lateral, c discover
 	source, _ := netip.ParseAddr(l.TcpListenerHost) // invalid for the address of the interface
 	conn, err := beacon.Open(beacon.Config{Group: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)), Interfaces: l.Interface,
 		Source: source, TTL: l.UdpTTL, Log: quiet, RouteTo: func(group netip.Addr) (string, error) {
-			r, err := host.RouteTo(group)
+			r, err := sysinfo.RouteTo(group)
 			return r.Interface, err
 		}})
 	if err != nil {

@@ -14,13 +14,13 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/ops/doctor"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 )
 
 // advertisedAddresses checks the addresses that peers are to dial.
 func advertisedAddresses(services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "advertised", Run: func(ctx context.Context) (out []doctor.Finding) {
-		ifs, err := host.Interfaces()
+		ifs, err := sysinfo.Interfaces()
 		if err != nil {
 			return nil // the check of interfaces reports it
 		}
@@ -33,10 +33,10 @@ func advertisedAddresses(services []ccf.Service) doctor.Check {
 	}}
 }
 
-func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []host.Interface) doctor.Finding {
+func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []sysinfo.Interface) doctor.Finding {
 	name := a.Lateral.AdvertiseHost
 	place := ccffiles.Position(a, "AdvertiseHost")
-	addrs, err := host.SystemLookup(ctx, name)
+	addrs, err := sysinfo.SystemLookup(ctx, name)
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{name}, Saw: fmt.Sprintf("%s: peers are told to dial %s", place, name),
 		Why: "they would dial a wrong address or themselves, so no link comes up",
 		Do:  "correct it, or leave the line out: then peers dial the address that packets come from"}
@@ -47,7 +47,7 @@ func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []host.Interface)
 	own := false
 	for _, addr := range addrs {
 		texts = append(texts, addr.Unmap().String())
-		own = own || slices.ContainsFunc(ifs, func(i host.Interface) bool { return !i.Loopback && i.Has(addr.Unmap()) })
+		own = own || slices.ContainsFunc(ifs, func(i sysinfo.Interface) bool { return !i.Loopback && i.Has(addr.Unmap()) })
 	}
 	listens, _ := netip.ParseAddr(a.Lateral.TcpListenerHost)
 	switch {
@@ -66,7 +66,7 @@ func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []host.Interface)
 // peersMoved checks the names of peers in the files. A service looks a name up
 // when it dials. If the name gets another address later, an existing link stays
 // with the old one.
-func peersMoved(running []cache.Status, services []ccf.Service, lookup host.Lookup) doctor.Check {
+func peersMoved(running []cache.Status, services []ccf.Service, lookup sysinfo.Lookup) doctor.Check {
 	return doctor.Check{Name: "peer-address-changed", Run: func(ctx context.Context) (out []doctor.Finding) {
 		fine := 0
 		for _, st := range running {
@@ -98,7 +98,7 @@ func peersMoved(running []cache.Status, services []ccf.Service, lookup host.Look
 
 // peerMoved compares the address of a peer's name with that of the link. It
 // returns nil if there is no link, or if the file has an address and no name.
-func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer string, lookup host.Lookup) *doctor.Finding {
+func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer string, lookup sysinfo.Lookup) *doctor.Finding {
 	name, _, err := net.SplitHostPort(peer)
 	if _, number := netip.ParseAddr(name); err != nil || number == nil {
 		return nil
@@ -122,7 +122,7 @@ func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer strin
 	f.Severity = doctor.Warning
 	f.Saw = fmt.Sprintf("the name %s resolves to %s, and the link of %s with the peer of that name is with %s (%s)", name, strings.Join(now, ", "), st.Service, in, ccffiles.Position(a, "TcpServers"))
 	f.Why = "names are resolved only when dialling: the new address is not dialled while this link is up"
-	f.Do = fmt.Sprintf("if the peer has moved, stop its old process at %s, or restart %s; otherwise correct the name, in DNS or in %s", in, st.Service, host.HostsFile)
+	f.Do = fmt.Sprintf("if the peer has moved, stop its old process at %s, or restart %s; otherwise correct the name, in DNS or in %s", in, st.Service, sysinfo.HostsFile)
 	return f
 }
 

@@ -13,7 +13,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/service"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/web"
 )
 
@@ -58,7 +58,7 @@ func accountOf(proc string) *Account {
 
 // startBehind is startOf for the process at a socket. One in another container has other files at the same paths.
 func startBehind(c *web.Client) (start, bool) {
-	pid, _ := host.Knock(c.Socket)
+	pid, _ := sysinfo.Knock(c.Socket)
 	s, ok := startOf(pid)
 	return s, ok && sameFile(fmt.Sprintf("/proc/%d/root", pid), "/")
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package redis runs Redis commands in the order: it is the service order.RESP.
+// Package redis runs Redis commands in the order: it is the service replication.RESP.
 //
 // A Place says on which member a request runs. NewTarget sends it to the primary, and there NewHandler runs
 // it within a group. Both plug into package forward, which has the batches, the executor and the format.

@@ -5,7 +5,7 @@ package redis
 import (
 	"errors"
 
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
@@ -67,7 +67,7 @@ const (
 
 // noteOffers follows a unit.
 func (s *scope) noteOffers(requests []command.Request) {
-	most := min(max(alwaysGranted, grantedPerByte*len(s.Out.B)), order.MaxGranted)
+	most := min(max(alwaysGranted, grantedPerByte*len(s.Out.B)), replication.MaxGranted)
 	if s.Out.Ceiling > 0 { // the origin holds a grant as often as a reply, before it stores the value
 		most = min(most, s.Out.Ceiling)
 	}

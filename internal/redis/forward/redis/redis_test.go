@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
-	"lateral/internal/testutil/ordertest"
+	"lateral/internal/testutil/replicationtest"
 )
 
 // A mapStore is a region of strings, whose name is its mode.
@@ -62,7 +62,7 @@ func (s *mapStore) Do(_ context.Context, c cache.Command) (cache.Reply, error) {
 type origin struct {
 	forward.Client
 	t        *testing.T
-	order    *order.Replicator
+	order    *replication.Replicator
 	store    *mapStore // the ordered one
 	runner   command.Runner
 	out      wire.Writer
@@ -112,14 +112,14 @@ func withOrigin(t *testing.T, f func(o *origin)) {
 	synctest.Test(t, func(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
 		o := &origin{t: t, store: &mapStore{mode: "ordered", elements: map[string]cache.Element{}}}
-		o.order = ordertest.New()
+		o.order = replicationtest.New()
 		space := o.newKeyspace("0=ordered,1=local,local:*=local")
 		o.runner = command.Runner{Session: space.NewSession(t.Context(), 1, o), Table: command.NewTable(nil), Host: quietHost{}}
 		o.sender, o.target = forward.NewRouter(space, nil).NewSender(o, &o.runner, &o.out), NewTarget(o.order)
 		executor := forward.ExecutorConfig{Catalog: func() *acl.Catalog { return acl.NewCatalog(command.NewTable(nil)) },
 			Table: o.runner.Table, AnswerLimit: func() int { return 1 << 20 }, Logger: log}
 		handle := NewHandler(executor, Config{Keyspace: space})
-		o.order.Executor.Handle(order.RESP, func(r *order.Request) {
+		o.order.Executor.Handle(replication.RESP, func(r *replication.Request) {
 			o.requests++
 			handle(r)
 		})

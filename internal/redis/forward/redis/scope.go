@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
@@ -37,15 +37,15 @@ const sessionID = math.MaxUint32
 // maxReply fits a message of the order.
 const maxReply = 3 << 29
 
-// NewHandler returns the handler of order.RESP. It runs the commands of other members in a session of
+// NewHandler returns the handler of replication.RESP. It runs the commands of other members in a session of
 // this member's Keyspace.
-func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
+func NewHandler(e forward.ExecutorConfig, c Config) replication.Handler {
 	s := &scope{config: c, originKeyspaces: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
 	s.session.Repeated = true
 	s.Out.Admit = c.admitter(s.session)
 	x := forward.NewExecutor(e, s, s.session)
-	return func(r *order.Request) {
+	return func(r *replication.Request) {
 		s.request, s.relayed = r, r.Relayed()
 		defer s.release()
 		decoded, found := r.Decoded.(*forward.Decoded)
@@ -58,7 +58,7 @@ func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 }
 
 // NewDecoder returns the decoder that goes with such a handler.
-func NewDecoder(table *command.Table) order.Decoder {
+func NewDecoder(table *command.Table) replication.Decoder {
 	return func(payload string) any { return forward.Decode(table, payload) }
 }
 
@@ -72,7 +72,7 @@ type scope struct {
 	pipeline
 
 	// Of the current request.
-	request  *order.Request
+	request  *replication.Request
 	database int64
 	relayed  bool
 	origin   keyspace.OriginHost
@@ -135,7 +135,7 @@ func (s *scope) answer(reply []byte) {
 }
 
 // answerAfter answers a request when delay and await have returned. Either may be nil.
-func answerAfter(r *order.Request, reply []byte, delay func(), await func() error, bound bool) {
+func answerAfter(r *replication.Request, reply []byte, delay func(), await func() error, bound bool) {
 	if await == nil {
 		r.AnswerDelayed(reply, delay)
 		return

@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db/order"
+	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
@@ -20,10 +20,10 @@ import (
 )
 
 // NewTarget returns the target of all ordered regions.
-func NewTarget(o *order.Replicator) forward.Target { return primary{o} }
+func NewTarget(o *replication.Replicator) forward.Target { return primary{o} }
 
 // primary is the forward.Target that leads to whichever member has that role.
-type primary struct{ replicator *order.Replicator }
+type primary struct{ replicator *replication.Replicator }
 
 func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
 	type result struct {
@@ -31,7 +31,7 @@ func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, erro
 		err   error
 	}
 	results := make(chan result, 1)
-	p.replicator.Calls.Try(order.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
+	p.replicator.Calls.Try(replication.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
 	p.replicator.Calls.Flush()
 	select {
 	case r := <-results:
@@ -45,11 +45,11 @@ func (p primary) Repeat(ctx, wanted context.Context, request []byte, _ bool) ([]
 	if wanted.Err() != nil {
 		return nil, forward.ErrNotRun
 	}
-	return p.Result(p.replicator.Calls.Block(ctx, wanted, order.RESP, request))
+	return p.Result(p.replicator.Calls.Block(ctx, wanted, replication.RESP, request))
 }
 
 func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
-	p.replicator.Calls.Try(order.RESP, request, true, done)
+	p.replicator.Calls.Try(replication.RESP, request, true, done)
 }
 
 func (p primary) Flush() { p.replicator.Calls.Flush() }
@@ -58,10 +58,10 @@ func (p primary) Flush() { p.replicator.Calls.Flush() }
 func (p primary) FlushInLoop(resume func()) (relieved bool) { return p.replicator.FlushInLoop(resume) }
 
 func (primary) Result(reply []byte, err error) ([]byte, error) {
-	if errors.Is(err, order.ErrWithdrawn) {
+	if errors.Is(err, replication.ErrWithdrawn) {
 		return nil, forward.ErrNotRun
 	}
-	if lack, ok := err.(order.NoMemoryError); ok {
+	if lack, ok := err.(replication.NoMemoryError); ok {
 		return nil, wire.NoRoomToWork(lack.Bytes)
 	}
 	return reply, err
@@ -113,9 +113,9 @@ func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]by
 // Block waits at the primary, among the blocked pops of all members.
 func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
-		reply, err := p.replicator.Calls.Block(ctx, wait, order.RESP, request)
+		reply, err := p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
-			reply, err = p.replicator.Calls.Block(ctx, wait, order.RESP, request)
+			reply, err = p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
 		}
 		return p.Result(reply, err)
 	})
@@ -124,7 +124,7 @@ func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, t
 // Fail closes the connection if the outcome is unknown. Client libraries take that for what it is after a
 // failover of Redis: the command may have run.
 func (p primary) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
-	if err == order.ErrBusy {
+	if err == replication.ErrBusy {
 		err = keyspace.ErrScriptBusy
 	}
 	_, noMemory := err.(wire.LimitError)

@@ -27,7 +27,7 @@ const (
 type Flusher = interface{ Flush() }
 
 // A LoopFlusher is a Flusher with a faster way, which may keep the goroutine. Another goroutine then calls resume to
-// continue the loop, and the result is true; see package relief.
+// continue the loop, and the result is true; see package watchdog.
 type LoopFlusher interface {
 	FlushInLoop(resume func()) (relieved bool)
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/storage/images"
+	"lateral/internal/storage/snapshots"
 	"lateral/internal/storage/store"
 )
 
@@ -53,7 +53,7 @@ const catchUpTime = 3 * time.Second
 
 // NewSnapshot first reads through the leader, which brings this member's copy up to date. Without a majority it
 // takes the copy as it is, since that is when a backup is needed most.
-func (x *Region) NewSnapshot(ctx context.Context) (_ images.Snapshot, caveat string, err error) {
+func (x *Region) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
 	if x.witness {
 		return nil, "", errors.New("this node is a witness, and holds no keys; use another")
 	}
@@ -74,6 +74,6 @@ func (i *exactSnapshot) Detach() error { return nil }
 func (i *exactSnapshot) Close()        {}
 
 func (i *exactSnapshot) Each(now int64, yield func(*cache.Element) bool) error {
-	i.elements(func(e *cache.Element) bool { return !images.LivesAt(e, now) || yield(e) })
+	i.elements(func(e *cache.Element) bool { return !snapshots.LivesAt(e, now) || yield(e) })
 	return nil
 }

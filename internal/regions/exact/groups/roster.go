@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/ops/host"
+	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/vfs"
 )
 
@@ -55,7 +55,7 @@ func openMemberList(fsys vfs.FS, dir, service string, log *slog.Logger) (*member
 	if r.members == nil {
 		r.members = map[string][]string{}
 	}
-	r.volatile = host.InMemory(dir)
+	r.volatile = sysinfo.InMemory(dir)
 	r.ids = openIDFile(fsys, filepath.Join(dir, url.QueryEscape(service)+".ids"))
 	return r, nil
 }

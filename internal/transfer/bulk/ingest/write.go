@@ -15,8 +15,8 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/local"
 	"lateral/internal/db"
-	"lateral/internal/db/order"
-	"lateral/internal/db/order/commands"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/replication/commands"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
@@ -26,7 +26,7 @@ import (
 // A Writer is the node as an import uses it. All regions that it is given exist.
 type Writer struct {
 	Process    *local.Process
-	Replicator *order.Replicator // nil without ordered regions
+	Replicator *replication.Replicator // nil without ordered regions
 	Held       *bulk.Holds
 	Region     func(name string) Region
 
@@ -81,7 +81,7 @@ func (w *Writer) CheckWritable(name string) error {
 		return fmt.Errorf("%s takes no writes: %s", textfmt.Region(name), why)
 	}
 	if w.isOrdered(name) && w.Replicator.LacksReplicas() {
-		return fmt.Errorf("%s takes no writes: %w", textfmt.Region(name), order.ErrNoReplicas)
+		return fmt.Errorf("%s takes no writes: %w", textfmt.Region(name), replication.ErrNoReplicas)
 	}
 	if settings, _ := w.Process.CCF.Region(name); settings.Witness {
 		return fmt.Errorf("this host is a witness of %s; import on another", textfmt.Region(name))
@@ -161,7 +161,7 @@ func (w *Writer) WriteAsPrimary(b commands.Batch) (_ commands.Receipt, pace func
 }
 
 func (w *Writer) writeHere(ctx context.Context, b commands.Batch) error {
-	ctx = order.WithEntered(ctx)
+	ctx = replication.WithEntered(ctx)
 	for i := range b {
 		r := w.Region(b[i].Region)
 		c := w.commandOf(r, &b[i])

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package localdb
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/db/replication"
+	"lateral/internal/transfer/rdb/export"
+)
+
+func (c *Set) Regions() (names []string) {
+	for _, m := range c.Owner.Databases() {
+		names = append(names, m.Keys.Name)
+	}
+	return names
+}
+
+func (c *Set) Snapshot(region string, now int64, also func()) (sum func() replication.Sum) {
+	m := c.Owner.Database(region)
+	if m == nil || !m.RegionAdapter.HoldsOnlyTheLog() {
+		return nil
+	}
+	sink := &sumSink{now: now, sum: replication.Sum{Known: true}}
+	snapshot := m.Keys.Table.NewSnapshot(sink, false)
+	snapshot.Take(also)
+	return func() replication.Sum {
+		snapshot.Copy() // its sink does not fail
+		return sink.sum
+	}
+}
+
+// A sumSink is the store.Sink of a comparison.
+type sumSink struct {
+	now int64
+	sum replication.Sum
+}
+
+func (s *sumSink) Add(e *cache.Element) {
+	if !e.Attr.Lateral { // it may hide the version of the log
+		s.sum.Known = false
+	}
+	idles := !e.Attr.Eternal && e.Attr.MaxIdle > 0 // the hosts learn of each other's reads late
+	if idles || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, s.now) {
+		return
+	}
+	hash, exists := export.Checksum(*e, s.now)
+	if exists {
+		s.sum.Keys++
+		s.sum.Hash += hash
+	}
+}
+
+func (*sumSink) Flush() error { return nil }
+
+// CompareContent compares the content of an ordered region after its versions were found equal, and updates the verdict.
+func (c *Set) CompareContent(ctx context.Context, v *cache.RegionVerdict) {
+	result, err := c.Replicator.Comparisons.Compare(ctx, v.Region)
+	switch {
+	case err != nil:
+		v.Verdict, v.Why = cache.Unknown, append(v.Why, "the content could not be compared: "+err.Error())
+	case len(result.Differing) > 0:
+		v.Verdict = cache.Different
+		v.Why = append(v.Why, fmt.Sprintf("the content on %s differs from that on %s, and is being replaced; verify again when all hosts are current",
+			strings.Join(result.Differing, ", "), strings.Join(result.Equal, ", ")))
+	case max(len(result.Equal), 1) < c.dataHosts():
+		v.Why = append(v.Why, fmt.Sprintf("the content was compared on %d of %d hosts, and only versions on the others", len(result.Equal), c.dataHosts()))
+	}
+}
+
+// dataHosts counts the listed hosts that are not witnesses.
+func (c *Set) dataHosts() (n int) {
+	for _, h := range c.Replicator.View().Hosts {
+		if !h.Witness {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package localdb
+
+import (
+	"errors"
+
+	"lateral/cache"
+	"lateral/internal/storage/eviction"
+	"lateral/internal/storage/store"
+)
+
+// LightRule returns what a light host evicts by, since that loses no key. It has room for few keys, so it goes by how
+// often they are read.
+func LightRule(cluster eviction.Rule) eviction.Rule {
+	r := cluster
+	r.Policy, r.Limit, r.Chosen = eviction.Policy{AllKeys: true, Order: eviction.LFU}, 0, true
+	return r
+}
+
+// CompleteLightTable has the table of a light host give back each key that leaves it.
+func (m *Database) CompleteLightTable(name string, c *store.Config) {
+	c.HasCopies, c.Marker = true, ""
+	c.Hooks.Chosen = nil
+	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
+		m.Replicator.Light.Losing(name, key)
+		m.DB.ExpireGranted(key, hash)
+	}
+	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
+		m.Replicator.Light.Losing(name, rec.Key)
+		m.Keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
+		return false
+	}
+}
+
+// A LightCopy is the partial.Store of an endpoint.
+type LightCopy struct{ Set *Set }
+
+var errNotOrdered = errors.New("the region is not ordered on this host")
+
+func (c LightCopy) Put(region, key, value string) error {
+	m := c.Set.Owner.Database(region)
+	if m == nil {
+		return errNotOrdered
+	}
+	if len(value) >= store.LeastWork {
+		if err := c.Set.Admit(len(value)); err != nil {
+			return err
+		}
+	}
+	return m.DB.TakeGranted(c.Set.Process.Now(), key, value)
+}
+
+func (c LightCopy) Drop(region, key string) {
+	if m := c.Set.Owner.Database(region); m != nil {
+		m.DB.DropGranted(key)
+	}
+}
+
+func (c LightCopy) Clear() {
+	for _, m := range c.Set.Owner.Databases() {
+		m.DB.ClearGranted()
+	}
+}
+
+func (c LightCopy) Charge(bytes int64) { c.Set.Process.Limiter.Budget.Add(bytes) }
+
+// MaxAbsent leaves such keys about a thirty-second of the memory.
+func (c LightCopy) MaxAbsent() int {
+	const bytesPerKey, share, withoutLimit = 128, 32, 1 << 20
+	if c.Set.Process.Limiter.Limit.Load() == 0 {
+		return withoutLimit
+	}
+	return int(c.Set.Process.Limiter.Limit.Load()/share/bytesPerKey) + 1
+}

@@ -1,0 +1,313 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package membership decides which cluster a host belongs to. It records that in the data directory (membership.go), says
+// when a host may found a new one (founding.go), looks for missing hosts (seek.go), and carries out the operator's changes
+// of the list of hosts (list.go). Package view has the rules by which the hosts agree on that list.
+package membership
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/role"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/endpoints"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/replication"
+)
+
+// A List is what one endpoint knows of the hosts of its cluster.
+type List struct {
+	Owner         Owner
+	Net           *endpoints.Endpoint
+	Registry      *Registry
+	Replicator    *replication.Replicator             // nil without ordered regions
+	Persists      bool                                // an ordered region is kept in files, and so is the view
+	LostView      bool                                // the files are those of one of several hosts, but their list cannot be read
+	recordedPeers atomic.Pointer[map[string][]string] // membership.Peers; nil before it is renewed
+}
+
+// An Owner knows the members that share cache regions. The list of hosts does not cover those.
+type Owner interface {
+	// ListsAllMembers reports whether the endpoint keeps no such region in files.
+	ListsAllMembers() bool
+	// StoredNames returns the members that keep files of those regions, and ForgetStored drops one.
+	StoredNames() []string
+	ForgetStored(name string)
+	// ForgetHost ends the mesh's wait for a host, unless that may still serve such regions. ForgetEverywhere ends it in any case.
+	ForgetHost(name string)
+	ForgetEverywhere(name string)
+	// MemberAddresses returns the addresses that discovery knows, by member.
+	MemberAddresses() map[string][]string
+	// Knock returns nil if a Lateral node answers at an address.
+	Knock(ctx context.Context, addr string) error
+}
+
+func (hl *List) All() []replication.HostState {
+	if hl.Replicator == nil {
+		return nil
+	}
+	return hl.Replicator.Views.Hosts()
+}
+
+func (hl *List) IsRemoved() bool {
+	return slices.ContainsFunc(hl.All(), func(h replication.HostState) bool { return h.Self && hl.Replicator.View().HasRemoved(h.ID) })
+}
+
+func (hl *List) IsUnadmitted() bool {
+	return !hl.Replicator.HasViews() && !hl.mayFound()
+}
+
+// departureMemory is how long the link of a host may last after it has left the list.
+const departureMemory = time.Minute
+
+// ForgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends. Its last pass
+// keeps the files from naming a host that has just left.
+func (hl *List) ForgetDeparted(ctx context.Context) {
+	if hl.Replicator == nil || hl.Net.Config.Standalone {
+		return
+	}
+	lastListed := map[string]time.Time{}
+	for ctx.Err() == nil {
+		for _, name := range hl.departed(lastListed) {
+			hl.Owner.ForgetStored(name)
+			hl.forgetUnlisted(name)
+		}
+		// The mesh notices a restart by itself only at the same address, which a container does not keep.
+		for _, id := range hl.Replicator.Views.Succeeded() {
+			hl.forgetUnlisted(id.String())
+		}
+		for _, id := range hl.Replicator.Grants.VanishedLights(lightTimeout) {
+			hl.forgetUnlisted(id.String())
+		}
+		sleep.For(ctx, membershipInterval)
+	}
+	for _, name := range hl.departed(lastListed) {
+		hl.Owner.ForgetStored(name)
+	}
+}
+
+// departed returns the hosts that have lately been listed and are not now. It updates when each was.
+func (hl *List) departed(lastListed map[string]time.Time) []string {
+	now, hosts := time.Now(), hl.All()
+	for _, h := range hosts {
+		lastListed[h.Name] = now
+	}
+	maps.DeleteFunc(lastListed, func(_ string, at time.Time) bool { return now.Sub(at) > departureMemory })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(lastListed)), func(name string) bool {
+		return slices.ContainsFunc(hosts, func(h replication.HostState) bool { return h.Name == name })
+	})
+}
+
+func (hl *List) forgetUnlisted(name string) {
+	if hl.Replicator.Acts() {
+		hl.Owner.ForgetHost(name)
+	}
+}
+
+// ForgetRemoved follows the end of a link. No host misses a removed one, however long ago that was removed.
+func (hl *List) ForgetRemoved(l *mesh.Link) {
+	if l.Role() == role.Removed {
+		hl.Owner.ForgetHost(l.Member().ID().String())
+	}
+}
+
+func unchanged(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", cache.ErrHostsUnchanged, fmt.Errorf(format, args...))
+}
+
+var errNoReplicator = unchanged("this host has no databases or ordered regions, and so no list of hosts")
+
+// IsCalled reports whether a word is the id of a host, its name with or without service and endpoint, or an address.
+func (hl *List) IsCalled(h replication.HostState, word string) bool {
+	host, _, _ := strings.Cut(h.Name, "/")
+	names := []string{h.Status().ID, host, h.Name, h.Name + "." + hl.Net.Name}
+	for _, address := range h.Addrs {
+		ip, _, _ := net.SplitHostPort(address)
+		names = append(names, address, ip)
+	}
+	return word != "" && slices.Contains(names, word)
+}
+
+// findHost returns the one listed host that a word stands for.
+func (hl *List) findHost(name string) (none replication.HostState, err error) {
+	if !hl.Replicator.HasViews() {
+		return none, errNoList
+	}
+	if hl.Net.Config.Light {
+		return none, errLightDecides
+	}
+	hl.Net.Process.AwaitFiles() // a request about a host is a part of the rules
+	found := slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return !h.Listed || !hl.IsCalled(h, name) })
+	switch {
+	case len(found) == 0:
+		return none, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
+	case len(found) > 1:
+		return none, unchanged("%d hosts are called %s; name one by its id", len(found), name)
+	}
+	return found[0], nil
+}
+
+// Failover has the primary hand over. See package lateral.
+func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatus, err error) {
+	if hl == nil {
+		return none, errNoReplicator
+	}
+	if hl.Net.Config.Light {
+		return none, errLightDecides
+	}
+	hl.Net.Process.AwaitFiles() // the request is a part of the rules
+	var named replication.HostState
+	if name != "" {
+		named, err = hl.findHost(name)
+	}
+	if err != nil {
+		return none, err
+	}
+	id, err := hl.Replicator.Failover(ctx, named.ID)
+	if err != nil {
+		return none, err
+	}
+	primary := replication.HostState{Host: hl.Replicator.View().Host(id), Primary: true, Listed: true, Linked: true, Self: id == hl.Replicator.Self()}
+	hl.Net.Process.Log.Info("failover by operator", "primary", primary.Name)
+	return primary.Status(), nil
+}
+
+// RemoveHost takes a host off the list. See package lateral.
+func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
+	if hl == nil {
+		return cache.HostStatus{}, errNoReplicator
+	}
+	h, err := hl.findHost(name)
+	if err != nil {
+		return cache.HostStatus{}, err
+	}
+	if err := hl.RemoveListed(ctx, h); err != nil {
+		return cache.HostStatus{}, err
+	}
+	hasTwin := slices.ContainsFunc(hl.All(), func(other replication.HostState) bool { return other.Name == h.Name })
+	if !hasTwin {
+		hl.Owner.ForgetEverywhere(h.Name)
+	}
+	return h.Status(), nil
+}
+
+var errLightDecides = unchanged("a light host has no say in the list of hosts; run this on a host with all keys")
+
+var errNoList = unchanged("this host has no list of hosts yet; lateral status says what it waits for")
+
+func (hl *List) RemoveListed(ctx context.Context, h replication.HostState) error {
+	err := hl.Replicator.Views.Remove(ctx, h.ID)
+	switch {
+	case err == nil:
+		hl.Net.Process.Log.Warn("host removed by operator", "host", h.Name)
+		return nil
+	case !hl.Replicator.Reads.Current() && !hl.Replicator.Reads.Relays() && !hl.Net.Config.Witness && !h.Self:
+		return unchanged("%w; use a host that is ready, or if there is none, lateral takeover", err)
+	}
+	return unchanged("%w", err)
+}
+
+// Leave takes this host off the list. See package lateral.
+func (hl *List) Leave(ctx context.Context) error {
+	if hl == nil {
+		return errNoReplicator
+	}
+	hl.Net.Process.AwaitFiles() // the request is a part of the rules
+	hosts := hl.All()
+	self := slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self && h.Listed })
+	switch {
+	case self >= 0:
+		hl.Replicator.Views.AwaitSuccessor(ctx, hl.Net.Config.DrainTimeout)
+		return hl.RemoveListed(ctx, hosts[self])
+	case len(hosts) == 0 && !hl.IsUnadmitted():
+		return errNoList
+	}
+	return nil
+}
+
+// Takeover makes this host the primary. See package lateral.
+func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
+	if hl == nil {
+		return "", errNoReplicator
+	}
+	risk, err = hl.takeoverRisk()
+	if err != nil || !confirm {
+		return risk, err
+	}
+	if err := hl.Replicator.Views.Takeover(ctx); err != nil {
+		return "", unchanged("%w", err)
+	}
+	hl.Net.Process.Log.Warn("takeover by operator", "risk", risk)
+	return risk, nil
+}
+
+func (hl *List) takeoverRisk() (string, error) {
+	st, hosts := hl.Replicator.Status(), hl.All()
+	switch {
+	case hl.Net.Config.Witness:
+		return "", unchanged("a witness has no data; run this on a host with a copy")
+	case hl.Net.Config.Light:
+		return "", unchanged("%w", cache.ErrLight)
+	case st.Obstacle == cache.ObstacleRemoved:
+		return "", unchanged("this host was removed; lateral join --again brings it back")
+	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
+		return "", unchanged("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
+	case hl.Replicator.Loading():
+		return "", unchanged("this host is still reading its files")
+	case len(hosts) == 0:
+		return "it has never had the cluster's data, and serves without all of that", nil
+	}
+	self := hosts[slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self })]
+	var missing []string
+	for _, h := range hosts {
+		switch {
+		case h.Witness:
+		case h.Loading && !h.Linked:
+			return "", unchanged("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
+		case !h.Linked:
+			missing = append(missing, textfmt.Host(h.Name))
+		case h.Position.Writes > self.Position.Writes:
+			return "", unchanged("%s has later writes; run this there", textfmt.Host(h.Name))
+		}
+	}
+	if len(missing) == 0 {
+		return "no write is lost, as no other host has more", nil
+	}
+	others := strings.Join(missing, ", ")
+	loss := "what " + others + " may have written without this host is lost"
+	if !self.Current {
+		loss = "this host is outdated, so all that " + others + " wrote without it is lost"
+	}
+	if self.Position.Time != 0 {
+		loss += "; the copy here is of " + time.UnixMilli(cache.Stamp{Time: self.Position.Time}.UnixMilli()).UTC().Format(time.DateTime+" MST")
+	}
+	return loss + ". If a missing host returns with more writes than were made here, those made here are set aside", nil
+}
+
+// MissingHosts returns the listed hosts without a link.
+func (hl *List) MissingHosts() []replication.HostState {
+	return slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return h.Linked || h.Loading })
+}
+
+// WithHost marks a host among silent members, or adds it.
+func (hl *List) WithHost(list []cache.SilentMember, h replication.HostState) []cache.SilentMember {
+	name := h.Name + "." + hl.Net.Name
+	i := slices.IndexFunc(list, func(s cache.SilentMember) bool { return s.Name == name && !s.Listed })
+	if i < 0 {
+		return append(list, cache.SilentMember{Endpoint: hl.Net.Name, Name: name, ID: h.Status().ID, Listed: true})
+	}
+	list[i].Listed = true
+	return list
+}
+
+// lightTimeout is after how long without a link the mesh stops missing a light host that is no spoke. It outlasts a new dial.
+const lightTimeout = 3 * time.Second

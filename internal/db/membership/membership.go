@@ -1,0 +1,365 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"lateral/ccf"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/endpoints"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db/shared"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/archive/flushed"
+)
+
+// A membership says which cluster the data directory belongs to, by the node's first endpoint. It keeps the data
+// of one installation out of another, and lets an invited node find its peers when the host that invited it is gone.
+type membership struct {
+	Cluster string              `json:"cluster"`         // "" is that of a standalone node
+	Peers   map[string][]string `json:"peers,omitempty"` // host/service → addresses, of those that keep files too
+	Met     bool                `json:"met,omitempty"`   // there has been a link
+	Views   bool                `json:"views,omitempty"` // the directory entered the cluster under a build that has views
+
+	Removed bool `json:"removed,omitempty"` // the host is off the list of hosts
+	Reset   bool `json:"reset,omitempty"`   // the next start sets the directory aside
+	Rejoins bool `json:"rejoins,omitempty"` // the host has been in the cluster under another identity
+
+	Founder   bool   `json:"founder,omitempty"`    // the directory has the right to found; see founding.go
+	DialledBy string `json:"dialled_by,omitempty"` // the address of a node with another secret that has ended that right
+}
+
+// A Registry is the record of the cluster to which the data directory belongs, and of the right to found one.
+type Registry struct {
+	Process    *local.Process
+	membership membership // as it was at the start
+	Recorder   membershipRecorder
+	Founding   founding
+}
+
+// A membershipRecorder writes the file.
+type membershipRecorder struct {
+	Resetting atomic.Bool
+
+	mu     sync.Mutex // guards what follows, and is held during a write
+	latest membership
+	failed bool // the last write
+}
+
+const membershipFile = "cluster.json"
+
+func readMembership(fsys vfs.FS, path string) (m membership, err error) {
+	text, err := vfs.ReadFile(fsys, path)
+	if err != nil {
+		return m, err
+	}
+	if !utf8.Valid(text) { // which the decoder lets pass, as another key or another cluster's name
+		return m, errors.New("the file is damaged")
+	}
+	err = json.Unmarshal(text, &m)
+	return m, err
+}
+
+func isInvited(c *ccf.Lateral) bool {
+	return len(c.InvitedBy) > 0 && !endpoints.All(c.InvitedBy, isOwnAddress(c))
+}
+
+// JoinsAnew reports whether a node with a configuration would set a data directory aside only because it is invited.
+func JoinsAnew(config *ccf.Config, dataDir string) bool {
+	c := firstEndpointOf(config)
+	if c == nil || !isInvited(c) || !local.Persists(config) {
+		return false
+	}
+	was, err := readMembership(vfs.OS{}, filepath.Join(dataDir, membershipFile))
+	return err == nil && !was.Reset && !was.Removed && was.Cluster != endpoints.ClusterOf(c)
+}
+
+// HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
+func HasStayedAlone(dataDir, cluster string) bool {
+	m, err := readMembership(vfs.OS{}, filepath.Join(dataDir, membershipFile))
+	return err == nil && m.Cluster == cluster && m.Views && m.Founder && len(m.Peers) == 0
+}
+
+func (reg *Registry) firstEndpoint() *ccf.Lateral { return firstEndpointOf(reg.Process.CCF) }
+
+func firstEndpointOf(config *ccf.Config) *ccf.Lateral {
+	for _, a := range config.Auxiliaries {
+		if a.Lateral != nil {
+			return a.Lateral
+		}
+	}
+	return nil
+}
+
+func (reg *Registry) recordsMembership() bool {
+	return reg.Process.DataLock != nil && reg.firstEndpoint() != nil
+}
+
+// ClaimDataDir makes the locked data directory that of this node's cluster.
+func (reg *Registry) ClaimDataDir() error {
+	if !reg.recordsMembership() {
+		return nil
+	}
+	c := reg.firstEndpoint()
+	reg.membership.Cluster = endpoints.ClusterOf(c)
+	if c.Standalone {
+		reg.membership.Cluster = ""
+	}
+	path := filepath.Join(reg.Process.DataDir(), membershipFile)
+	was, err := readMembership(reg.Process.FS, path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if err := reg.takeProposals(); err != nil {
+			return err
+		}
+	case err != nil:
+		reg.Process.Log.Warn("it is unknown which cluster the data belongs to; it is used", "file", path, "error", err)
+	case was.Reset, was.Removed && was.Cluster != reg.membership.Cluster:
+		if was.Rejoins && was.Cluster == reg.membership.Cluster {
+			reg.membership.Peers, reg.membership.Rejoins = was.Peers, true
+		}
+		if err := reg.setDataDirAside(); err != nil {
+			return err
+		}
+	case was.Cluster == reg.membership.Cluster:
+		reg.membership, reg.Recorder.latest = was, was
+		reg.recordClaim()
+		return nil
+	case c.Standalone && len(was.Peers) > 0:
+		return fmt.Errorf("the data in %s belongs to cluster %s, but this host is standalone and would serve it apart from %s: "+
+			"name the cluster's cache.ccf or invitation, with which lateral leave takes it out; or choose another state directory",
+			reg.Process.DataDir(), was.Cluster, strings.Join(textfmt.Redis.Names(slices.Sorted(maps.Keys(was.Peers))), ", "))
+	case isInvited(c):
+		if err := reg.setDataDirAside(); err != nil {
+			return err
+		}
+	case reg.Founding.origin == Granted && len(was.Peers) == 0:
+		if err := reg.dropOwnView(); err != nil {
+			return err
+		}
+	default:
+		reg.membership.Founder = !was.Views // the files have the data, but no view
+	}
+	reg.membership.Views = true
+	reg.recordClaim()
+	return nil
+}
+
+func (reg *Registry) recordClaim() {
+	reg.Founding.acceptGrant(&reg.membership)
+	reg.updateMembership(func(m *membership) { *m = reg.membership })
+}
+
+// setDataDirAside leaves a new directory locked. Merged with the cluster's, old data could replace its keys, or
+// flush them.
+func (reg *Registry) setDataDirAside() error {
+	if err := reg.stageProposals(); err != nil {
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+	}
+	reg.Process.UnlockDataDir()
+	reg.Process.DataLock = nil
+	aside := reg.Process.DataDir() + archive.JoinSuffix + reg.Process.Wall().UTC().Format(archive.JoinTimeLayout)
+	if err := reg.Process.FS.Rename(reg.Process.DataDir(), aside); err != nil {
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+	}
+	reg.DropFlushes(aside)
+	reg.Process.Log.Warn("this host starts as a new host; what it has held before is set aside, and lateral restore brings back any keys", "kept_in", aside)
+	if err := reg.Process.LockDataDir(); err != nil {
+		return err
+	}
+	return reg.takeProposals()
+}
+
+// updateMembership changes the record, and writes it if it differs from the file. A failure is logged, since a
+// node goes on from memory when its disk is full.
+func (reg *Registry) updateMembership(change func(*membership)) error {
+	r := &reg.Recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	was := r.latest
+	change(&r.latest)
+	if !reg.recordsMembership() || (reflect.DeepEqual(was, r.latest) && !r.failed) {
+		return nil
+	}
+	text, _ := json.Marshal(r.latest)
+	err := vfs.ReplaceFile(reg.Process.FS, filepath.Join(reg.Process.DataDir(), membershipFile), append(text, '\n'))
+	if err != nil && !r.failed {
+		reg.Process.Log.Warn("the cluster and its addresses cannot be recorded; it is tried again", "dir", reg.Process.DataDir(), "error", err)
+	}
+	r.failed = err != nil
+	return err
+}
+
+// Reset has the host begin as a new one at its next start. See package lateral.
+func (reg *Registry) Reset(hl *List, rejoin bool) error {
+	// The hosts of an unrelated history are in no list of this one, and may not dial it again.
+	peers := map[string][]string{}
+	if hl != nil && rejoin {
+		peers = hl.Owner.MemberAddresses()
+	}
+	err := reg.updateMembership(func(m *membership) {
+		maps.Copy(peers, m.Peers)
+		m.Reset, m.Rejoins, m.Peers = true, rejoin, peers
+	})
+	if err != nil {
+		reg.updateMembership(func(m *membership) { m.Reset, m.Rejoins = false, reg.membership.Rejoins })
+	}
+	reg.Recorder.Resetting.Store(err == nil)
+	return err
+}
+
+// isOwnAddress returns a test for the addresses of the endpoint itself: the first node may be given its own invitation.
+func isOwnAddress(c *ccf.Lateral) func(string) bool {
+	own, _ := net.InterfaceAddrs()
+	return func(address string) bool {
+		a, err := netip.ParseAddrPort(address)
+		return err == nil && int(a.Port()) == c.TcpListenerPort && slices.ContainsFunc(own, func(o net.Addr) bool {
+			p, err := netip.ParsePrefix(o.String())
+			return err == nil && p.Addr() == a.Addr()
+		})
+	}
+}
+
+// invitedBy returns the addresses of the invitation. Its names are in DnsPeers.
+func (hl *List) invitedBy() []string {
+	return slices.DeleteFunc(slices.Clone(hl.Net.Config.InvitedBy), func(a string) bool { return slices.Contains(hl.Net.Config.DnsPeers, a) })
+}
+
+// Required returns the address that counts as a missing peer until there has been a link. So a node that
+// cannot reach its cluster does not pass for a whole one.
+func (hl *List) Required() []string {
+	invited := hl.invitedBy()
+	if hl.StartMembership().Met || hl.Net.Linkings.Load() > 0 {
+		return nil
+	}
+	return invited[:min(len(invited), 1)]
+}
+
+func (hl *List) isFirst() bool { return hl.Net.Config == hl.Registry.firstEndpoint() }
+
+// StartMembership returns the record with which the endpoint starts.
+func (hl *List) StartMembership() membership {
+	if hl.isFirst() {
+		return hl.Registry.membership
+	}
+	return membership{}
+}
+
+// membershipInterval is how often the record is renewed.
+const membershipInterval = time.Second
+
+// KeepMembership records the peers until ctx ends.
+func (hl *List) KeepMembership(ctx context.Context) {
+	if hl.Net.Config.Standalone || !hl.isFirst() || !hl.Registry.recordsMembership() {
+		return
+	}
+	for ctx.Err() == nil {
+		hl.Registry.updateMembership(hl.renew)
+		sleep.For(ctx, membershipInterval)
+	}
+	hl.Registry.updateMembership(hl.renew)
+}
+
+// renew gives the record today's addresses, and drops the peers that have been forgotten.
+func (hl *List) renew(m *membership) {
+	if m.Reset {
+		return
+	}
+	m.Met = m.Met || hl.Net.Linkings.Load() > 0
+	m.Founder = m.Founder && len(hl.All()) < 2
+	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Replicator.HasViews()) { // it has no other source of addresses yet
+		return
+	}
+	m.Removed = hl.IsRemoved()
+	known := map[string][]string{}
+	maps.Copy(known, m.Peers)
+	maps.Copy(known, hl.Owner.MemberAddresses())
+	m.Peers = map[string][]string{}
+	for _, name := range hl.Owner.StoredNames() {
+		m.Peers[name] = known[name]
+	}
+	for _, h := range hl.All() {
+		if h.Listed && !h.Self && !h.Ephemeral {
+			m.Peers[h.Name] = h.Addrs
+		}
+	}
+	if len(m.Peers) == 0 {
+		m.Peers = nil
+	}
+	peers := m.Peers
+	hl.recordedPeers.Store(&peers)
+}
+
+// proposalsFile holds the host's settings while its data directory is replaced. It stands beside that directory,
+// so a start that fails or crashes in between loses no password.
+func (reg *Registry) proposalsFile() string { return reg.Process.DataDir() + ".proposals" }
+
+// stageProposals writes proposalsFile, unless the host has no settings.
+func (reg *Registry) stageProposals() error {
+	entries, err := ReadShared(reg.Process.FS, reg.Process.DataDir())
+	if err != nil {
+		reg.Process.Log.Warn("the settings and users that this host has had cannot be read, so only the cluster's count", "dir", reg.Process.DataDir(), "error", err)
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+	return vfs.ReplaceFile(reg.Process.FS, reg.proposalsFile(), shared.ProposalFile(entries))
+}
+
+// takeProposals makes proposalsFile, if it exists, the settings of a new data directory.
+func (reg *Registry) takeProposals() error {
+	file, err := vfs.ReadFile(reg.Process.FS, reg.proposalsFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && len(file) > 0 {
+		err = vfs.ReplaceFile(reg.Process.FS, filepath.Join(reg.Process.DataDir(), SharedFile), file)
+	}
+	if err == nil {
+		err = reg.Process.FS.Remove(reg.proposalsFile())
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+	}
+	return nil
+}
+
+// SharedFile has the shared settings, in the directory of DataDir.
+const SharedFile = "settings"
+
+// ReadShared returns the settings that a node has stored in its DataDir; none if there is no such file.
+func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
+	file, err := vfs.ReadFile(files, filepath.Join(dataDir, SharedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return shared.DecodeFile(file)
+}
+
+// DropFlushes deletes the kept states of a data directory in which they would never expire.
+func (reg *Registry) DropFlushes(dataDir string) {
+	if err := vfs.RemoveAll(reg.Process.FS, filepath.Join(dataDir, flushed.DirName)); err != nil {
+		reg.Process.Log.Warn("flushed data cannot be deleted", "error", err)
+	}
+}

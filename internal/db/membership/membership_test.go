@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"lateral/ccf"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db/shared"
+	"lateral/internal/storage/vfs"
+)
+
+// A failingDisk allows a number of renames, with which every step of a start takes effect.
+type failingDisk struct {
+	vfs.OS
+	renames int
+}
+
+func (d *failingDisk) Rename(from, to string) error {
+	d.renames--
+	if d.renames < 0 {
+		return errors.New("the disk has failed")
+	}
+	return d.OS.Rename(from, to)
+}
+
+// claim begins a start of a host with some lines in its cache.ccf, and returns its data directory.
+func claim(t *testing.T, fsys vfs.FS, stateDir, lines string) (string, error) {
+	t.Helper()
+	config, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte("Mode=ordered\nPersist=true\n" + lines)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &local.Process{Service: "lateral", CCF: config, StateDir: stateDir, FS: fsys, Wall: time.Now, Log: slog.New(slog.DiscardHandler)}
+	if err := p.LockDataDir(); err != nil {
+		t.Fatal(err)
+	}
+	defer p.UnlockDataDir()
+	return p.DataDir(), (&Registry{Process: p}).ClaimDataDir()
+}
+
+func TestPasswordOutlastsAFailedStartAfterJoin(t *testing.T) {
+	const joined = "ClusterName=shop\nInvitedBy=127.0.0.9:1\n"
+	want := []shared.Entry{{Name: shared.Password, Value: "resetpass #1"}}
+	for renames := range 3 {
+		stateDir := t.TempDir()
+		dir, err := claim(t, vfs.OS{}, stateDir, "Standalone=true\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, SharedFile), shared.ProposalFile(want), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := claim(t, &failingDisk{renames: renames}, stateDir, joined); err == nil {
+			t.Errorf("the start has succeeded with %d renames", renames)
+		}
+		if _, err := claim(t, vfs.OS{}, stateDir, joined); err != nil {
+			t.Fatal(err)
+		}
+		got, err := ReadShared(vfs.OS{}, dir)
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("after a failure behind %d renames, the settings are %v: %v", renames, got, err)
+		}
+	}
+}

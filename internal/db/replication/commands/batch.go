@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package commands
+
+import (
+	"encoding/binary"
+	"errors"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/commandcodec"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/replication"
+	"lateral/internal/storage/collection"
+	"lateral/internal/transfer/bulk"
+)
+
+// A Batch is writes of an import, which the primary makes in one group: the service replication.Batches. Unlike a
+// command, it does not wait for the hold or the marker of that import.
+//
+// A request is, for each write, a text with its region, its deadline as a varint, a text with its command, and a
+// part: a text with its payload, and unless that is empty its three numbers as varints and its two flags. The
+// reply is an outcome that has the time of a Receipt, as a uvarint.
+type Batch []BatchWrite
+
+// A BatchWrite is a put or a removal.
+type BatchWrite struct {
+	cache.Command
+	Expires int64      // ms since 1970; 0: by Attr
+	Part    *bulk.Part // in place of Value, or nil
+}
+
+// A Receipt is the outcome of a Batch.
+type Receipt struct {
+	Time uint64 // a version time after its writes, and before later ones
+	Err  error
+}
+
+// A BatchWriter makes the writes of a batch on the primary, within a group. pace, unless it is nil, waits
+// until its tiers and peers can take more.
+type BatchWriter func(Batch) (_ Receipt, pace func())
+
+// Start has the primary write a batch. done is called when that is committed, and must not block.
+func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(Receipt)) {
+	term := o.Executor.Enter()
+	if term == nil {
+		o.Calls.Submit(replication.Batches, b.encode(), func(reply []byte, err error) { done(decodeReceipt(reply, err)) })
+	} else {
+		o.CommandLock().Lock()
+		o.Executor.Begin()
+		receipt, _ := write(b) // the caller paces itself by its own tiers
+		o.Executor.End()
+		o.CommandLock().Unlock()
+		o.Executor.Leave()
+		term.Commit(func(doubt error) { done(Receipt{receipt.Time, errors.Join(receipt.Err, doubt)}) })
+	}
+	o.Calls.Flush()
+}
+
+// ServeBatch handles a request on the primary.
+func ServeBatch(request *replication.Request, write BatchWriter) {
+	b, err := decodeBatch(string(request.Payload))
+	if err != nil {
+		request.Decline()
+		return
+	}
+	receipt, pace := write(b)
+	reply := keptErrors.Join(binary.AppendUvarint(nil, receipt.Time), receipt.Err)
+	request.AnswerDelayed(reply, pace)
+}
+
+func (b Batch) encode() (request []byte) {
+	var command []byte
+	for _, w := range b {
+		w.Value = collection.Portable(w.Value)
+		command = commandcodec.AppendCommand(command[:0], &w.Command)
+		request = binary.AppendVarint(valuecodec.AppendText(request, w.Region), w.Expires)
+		request = appendPart(valuecodec.AppendText(request, borrow.String(command)), w.Part)
+	}
+	return request
+}
+
+func decodeBatch(request string) (b Batch, err error) {
+	in := valuecodec.Reader{Rest: request}
+	for in.Rest != "" {
+		region, expires := in.Text(), in.Varint()
+		c, err := commandcodec.DecodeCommand(strings.Clone(in.Text())) // else one key would keep the whole request
+		if err != nil {
+			return nil, err
+		}
+		c.Region = region
+		b = append(b, BatchWrite{c, expires, readPart(&in)})
+	}
+	return b, commandcodec.ReadError(&in)
+}
+
+func appendPart(b []byte, p *bulk.Part) []byte {
+	if p == nil {
+		return valuecodec.AppendText(b, "")
+	}
+	b = valuecodec.AppendText(b, p.Payload)
+	for _, n := range []int64{int64(p.Offset), int64(p.Length), p.Ahead} {
+		b = binary.AppendVarint(b, n)
+	}
+	return append(b, commandcodec.Flag(p.Later), commandcodec.Flag(p.Creates))
+}
+
+func readPart(in *valuecodec.Reader) *bulk.Part {
+	payload := in.Text()
+	if payload == "" {
+		return nil
+	}
+	return &bulk.Part{Payload: payload, Offset: int(in.Varint()), Length: int(in.Varint()), Ahead: in.Varint(), Later: in.Byte() != 0, Creates: in.Byte() != 0}
+}
+
+func decodeReceipt(reply []byte, err error) Receipt {
+	if err == nil {
+		reply, err = keptErrors.Split(reply)
+	}
+	time, _ := binary.Uvarint(reply)
+	return Receipt{time, err}
+}

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"errors"
+
+	"lateral/internal/db/replication/replica"
+)
+
+// receiveWithinMemory passes a frame of the log to a subscription, unless the data has outgrown this host. The primary
+// evicts and refuses writes for its in-sync replicas only, so any other host has to watch the growth itself.
+func (f *Following) receiveWithinMemory(s *replica.Subscription, frame string) error {
+	if !f.core.View().IsCurrent(f.core.config.Node) {
+		if err := f.core.host.Copy.CheckGrowth(); err != nil {
+			return replica.Refusal{Cause: err}
+		}
+	}
+	return s.Receive(frame)
+}
+
+// keepsCopyAfter reports whether an error of the subscription is a refusal that leaves a whole copy. Half of a full
+// sync is of no use, and is dropped.
+func (f *Following) keepsCopyAfter(err error) bool {
+	_, refused := errors.AsType[replica.Refusal](err)
+	_, partial := f.core.log.Position()
+	return refused && !partial
+}
+
+// refuseWrite ends the subscription because this host has no memory for the next write.
+//
+// The host keeps its copy, and acknowledges nothing further. If it is an in-sync replica, the primary therefore removes
+// it from the view before the write is acknowledged, as it does with any replica that stalls.
+//
+// The memory may be in use only for a moment, so after a pause the host resumes at the same position. If it has to
+// refuse there again, it asks for a full sync, which skips the write. The primary first announces the size of the data,
+// and sends nothing while that is too much for this host (receiveOffer).
+func (f *Following) refuseWrite(why error) {
+	position, _ := f.core.log.Position()
+	f.wantsFullSync, f.refusedAt = position == f.refusedAt, position
+	f.unsubscribe()
+	f.refuse(why, refusedPause)
+	f.core.wake()
+}

@@ -1,0 +1,351 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/db/replication/view"
+)
+
+// A HostState is a host as this member sees it.
+type HostState struct {
+	view.Host
+	Self       bool
+	Primary    bool
+	Listed     bool          // else it is joining, or is this host after its removal
+	Linked     bool          // true of Self
+	Loading    bool          // it reads its files, and does not count as Linked yet
+	Silent     bool          // see view.Machine.Misses; the link of a follower takes longer to time out
+	Restarted  bool          // the view lists an earlier process of it
+	CannotVote bool          // see view.Output
+	Slow       bool          // it says so, or the primary leaves it out for its delays
+	Refused    string        // why it takes no copy
+	Position   view.Position // as it has last announced it
+}
+
+// Hosts returns those of the view, and then the newcomers.
+func (v *Views) Hosts() (list []HostState) {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	inForce := v.core.View()
+	if inForce == nil {
+		return nil
+	}
+	for _, h := range inForce.Hosts {
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.core.runsRules() && v.machine.Misses(h.ID)})
+	}
+	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
+		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
+		if i < 0 {
+			i, list = len(list), append(list, HostState{Host: view.Host{Identity: who, Addrs: addrs}})
+		}
+		list[i].Linked, list[i].Refused, list[i].Position = true, refused, p
+		list[i].Slow = v.memberList.isSlow(who.Process)
+		list[i].Restarted = list[i].Process != who.Process
+		if list[i].Restarted && len(addrs) > 0 {
+			list[i].Addrs = addrs
+		}
+		return &list[i]
+	}
+	for _, id := range slices.Sorted(maps.Keys(v.memberList.members)) {
+		m := v.memberList.members[id]
+		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
+		case m.link == nil, m.received.ID == 0, m.state.Light, v.memberList.isOutsider(m):
+		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2: // its link takes longer to time out
+		case !m.isLoading() || v.core.IsLight(): // no heartbeat for a light host has a time
+			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
+		case i >= 0: // the rules do not hear it yet, so only its link shows that it runs
+			list[i].Loading = m.link.Silence() < v.core.config.Silence
+		}
+	}
+	if v.core.IsLight() {
+		return list
+	}
+	position, _ := v.core.log.Position()
+	own := linked(v.identity(v.core.self), nil, v.core.state.Refused, position)
+	own.Self, own.CannotVote = true, v.out.CannotVote
+	return list
+}
+
+// Why a request of the operator is refused.
+var (
+	ErrLastCopy   = errors.New("no other host has the latest writes")
+	ErrNoPrimary  = errors.New("this host reaches no primary that has the votes")
+	ErrHasPrimary = errors.New("this host has a primary")
+	ErrNoCopy     = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
+)
+
+// Remove takes a listed host off the list for good.
+func (v *Views) Remove(ctx context.Context, id view.HostID) error {
+	if v.core.View().Host(id).Current && !v.core.View().HasHeir(id) {
+		return ErrLastCopy
+	}
+	v.core.update(func() { v.removals = append(slices.Clip(v.removals), id) })
+	defer v.core.update(func() {
+		v.removals = slices.DeleteFunc(slices.Clone(v.removals), func(r view.HostID) bool { return r == id })
+	})
+	err := v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return v.core.View().Host(id).ID == 0 })
+	if err != nil && ctx.Err() == nil {
+		return ErrNoPrimary
+	}
+	return err
+}
+
+// Takeover makes this host the primary, with the data that it has and without a vote.
+func (v *Views) Takeover(ctx context.Context) error {
+	_, partial := v.core.log.Position()
+	switch {
+	case (v.reads.Current() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
+		return ErrHasPrimary
+	case v.core.host.Witness || v.core.IsLight() || (partial && !v.core.host.Ephemeral):
+		return ErrNoCopy
+	}
+	v.core.update(func() { v.takeover = true })
+	defer v.core.update(func() { v.takeover = false })
+	return v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return !v.takeover && v.reads.Current() })
+}
+
+// AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
+// without progress, and then returns the name of that host.
+func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lacking string) {
+	settled := func() bool {
+		m := v.memberList.find(func(m *member) bool {
+			mayLead := !m.received.Witness && !m.received.CannotVote && v.core.View().MayLead(m.received.Identity)
+			return m.stays() && mayLead && m.state.Refused == "" && !v.memberList.isOutsider(m)
+		})
+		if m == nil || !v.core.leading.Load() || v.core.View().HasHeir(v.core.self) {
+			return true
+		}
+		lacking = m.peer.Name()
+		return false
+	}
+	for range maxSuccessorRounds {
+		before := v.core.Transferred()
+		err := v.core.awaitView(ctx, maxWait, settled)
+		if err == nil {
+			return ""
+		}
+		if ctx.Err() != nil || v.core.Transferred() == before {
+			break
+		}
+	}
+	return lacking
+}
+
+// maxSuccessorRounds ends the wait for a refill that starts over again and again.
+const maxSuccessorRounds = 60
+
+func (m *member) stays() bool { return m.votes() && !m.received.Stopping && !m.state.Light }
+
+// Stop has the others go on without this member, and waits briefly until they do.
+func (v *Views) Stop(ctx context.Context) {
+	v.core.update(func() { v.stopping = true })
+	v.core.awaitView(ctx, v.core.config.Silence*5/4, func() bool {
+		inForce := v.core.View()
+		heir := v.memberList.find(func(m *member) bool {
+			return m.stays() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
+		})
+		return heir == nil || inForce.Host(v.core.self).ID == 0 || v.out.Spared
+	})
+}
+
+// Succeeded returns the members of the mesh without a link whose host is listed and linked with another process.
+func (v *Views) Succeeded() (list []cache.NodeID) {
+	hosts := slices.DeleteFunc(v.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	for id, m := range v.memberList.members {
+		succeeds := func(h HostState) bool { return h.ID == m.received.ID && h.Process != m.received.Process }
+		if m.link == nil && slices.ContainsFunc(hosts, succeeds) {
+			list = append(list, id)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Status returns the host as operators see it.
+func (h *HostState) Status() cache.HostStatus {
+	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
+		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote, Slow: h.Slow && !h.Silent}
+	switch {
+	case h.Loading && !h.Linked:
+	case !h.Linked, h.Silent:
+		st.State = cache.HostMissing
+	case h.Refused != "" && !h.Listed: // the cluster does not count on it
+		st.State = cache.HostRefused
+	case h.Restarted:
+	case h.Current, h.Witness && h.Listed:
+		st.State = cache.HostCurrent
+	}
+	return st
+}
+
+// Status returns this member's view of the order, without partitions.
+func (o *Replicator) Status() cache.OrderStatus {
+	st := o.primaryStatus()
+	st.Light, st.GrantedKeys = o.Light.lightStatus(), o.Grants.directory.Entries()
+	hosts := o.Views.Hosts()
+	if hosts == nil {
+		return st
+	}
+	v := o.View()
+	st.View, st.MinReplicas = v.Number, o.MinReplicas()
+	st.Unsaved = *cmp.Or(o.Views.recorder.problem.Load(), new(string))
+	if o.Reads.Current() && o.LacksReplicas() {
+		st.UnmetMinReplicas = st.MinReplicas
+	}
+	if v.IsPair() && v.TakeoverAfter != view.Never {
+		st.TakeoverAfter = v.TakeoverAfter
+	}
+	st.LightHosts = o.Grants.lightHosts()
+	var self HostState
+	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
+		self = hosts[i]
+	}
+	out := o.Views.output()
+	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
+	switch {
+	case v.HasRemoved(self.ID):
+		st.Obstacle, st.Problem = cache.ObstacleRemoved, o.Unready()
+		return st
+	case !o.runsRules():
+	case out.Apart:
+		st.Obstacle = cache.ObstacleUnrelated
+	case self.Refused != "":
+		st.Obstacle, st.Problem = cache.ObstacleRefused, self.Refused
+	case isDeadlocked(hosts):
+		st.Obstacle = cache.ObstacleNoMajority
+	case o.Reads.Current(), st.Primary != "" && !st.IsPrimary:
+	case out.AwaitsTakeover:
+		st.Obstacle, st.Problem = cache.ObstacleLacksWrites, awaitsTakeoverText
+	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
+		st.Obstacle = cache.ObstacleLacksWrites
+	case !votersMissing:
+	case self.Current, self.Witness:
+		st.Obstacle = cache.ObstacleNoMajority
+	default:
+		st.Obstacle = cache.ObstacleOutdated
+	}
+	for _, h := range hosts {
+		st.Hosts = append(st.Hosts, h.Status())
+	}
+	slices.SortStableFunc(st.Hosts, func(a, b cache.HostStatus) int { return cmp.Compare(a.Name, b.Name) })
+	return st
+}
+
+func (v *Views) output() view.Output {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	return v.out
+}
+
+// isDeadlocked reports whether writes wait for a missing copy, which too few hosts can store a vote to leave out.
+// The primary may have its lease meanwhile, since promises need no disk.
+func isDeadlocked(hosts []HostState) bool {
+	voters, able := 0, 0
+	for _, h := range hosts {
+		voters += int(bit(h.Votes))
+		able += int(bit(h.Votes && h.Linked && !h.CannotVote))
+	}
+	awaited := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Current && !h.Linked })
+	return awaited && able <= voters/2 && slices.ContainsFunc(hosts, func(h HostState) bool { return h.CannotVote })
+}
+
+func (o *Replicator) primaryStatus() cache.OrderStatus {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	st := cache.OrderStatus{Primary: o.MemberList.primaryName(), IsPrimary: o.state.Acting, Relays: o.Reads.Relays() && !o.IsLight()}
+	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.MemberList.vacant.IsZero() && time.Since(o.MemberList.vacant) > o.config.Silence {
+		st.Problem = "no host has been the primary for " + time.Since(o.MemberList.vacant).Round(time.Second).String() + ", so writes wait"
+	}
+	st.Problem = cmp.Or(o.Views.awaited(), st.Problem)
+	if name := o.Scripts.busyMember(); name != "" {
+		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
+	}
+	return st
+}
+
+// Unready says why this member has no lease, or returns "". A witness only has to be listed, and a light host to reach the primary.
+func (o *Replicator) Unready() string {
+	if o.Reads.Current() || (o.IsLight() && o.Reads.Relays()) {
+		return ""
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	v := o.View()
+	own, refusal := v.Host(o.self), o.MemberList.refusal()
+	switch {
+	case refusal != "" && !v.HasRemoved(o.self):
+		return refusal
+	case v == nil:
+		return cmp.Or(o.Views.awaited(), "this host has not reached its cluster yet")
+	case o.IsLight():
+		return "this light host reaches no primary"
+	case v.HasRemoved(o.self):
+		return "this host has been removed from its cluster; lateral join --again brings it back"
+	case o.Loading():
+		return "reading the data on its disk"
+	case o.Views.out.Apart:
+		return apartText
+	case o.Views.out.AwaitsTakeover:
+		return awaitsTakeoverText
+	case o.state.Refused != "":
+		return "this host cannot take a copy: " + o.state.Refused
+	case o.MemberList.primaryActs() && o.host.Witness && own.Process == o.config.Node:
+		return ""
+	case o.MemberList.primaryActs() && !o.MemberList.primary.state.Tier.admits(o.state.Tier):
+		return "this host has another tier than " + textfmt.Host(o.MemberList.primary.received.Name) +
+			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
+	case o.MemberList.primaryActs() && o.followed.unfinished:
+		return "copying the data from " + textfmt.Host(o.MemberList.primary.received.Name)
+	case o.MemberList.primaryActs() && o.MemberList.isSlow(o.config.Node):
+		return "this host is slow, and passes its commands to " + textfmt.Host(o.MemberList.primary.received.Name)
+	case o.MemberList.primaryActs():
+		return "catching up with " + textfmt.Host(o.MemberList.primary.received.Name)
+	case !own.Current && !own.Witness:
+		return "this host lacks the latest writes, and waits for " + o.Views.nameOf(v.Host(v.Primary))
+	}
+	var missing []string
+	for _, h := range v.Hosts {
+		m := o.MemberList.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
+		if m != nil && m.isLoading() {
+			return "waiting for " + o.Views.nameOf(h) + ", which reads the data on its disk"
+		}
+		if h.ID != own.ID && m == nil {
+			missing = append(missing, o.Views.nameOf(h))
+		}
+	}
+	waiting := "waiting for " + strings.Join(missing, ", ")
+	switch {
+	case len(missing) == 0:
+		return "the hosts are choosing the primary"
+	case o.Views.out.Refused:
+		return waiting + ", whose address answers but refuses this host, as with another secret"
+	case o.Views.out.LacksWrites:
+		return waiting + ", which may have the writes that the files of this host lack"
+	}
+	return waiting + ", which may have gone on without this host"
+}
+
+const awaitsTakeoverText = "only an ephemeral host has the latest writes; lateral takeover goes on with its data"
+
+const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
+
+// nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
+func (v *Views) nameOf(h view.Host) string {
+	if h.Name != v.core.host.Name || len(h.Addrs) == 0 {
+		return textfmt.Host(h.Name)
+	}
+	return textfmt.Host(h.Name) + " at " + h.Addrs[0]
+}

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"slices"
+	"testing"
+
+	"lateral/internal/db/replication/replica"
+)
+
+func TestFirstProgressOfASubscriptionPassesTheFiles(t *testing.T) {
+	tr := new(trace)
+	o := newReplica(t, tr)
+	o.host.Files = tr
+	const start = "\x01\x01{}"
+	err := o.Following.ReceiveLog(tr, start)
+	if err != nil || o.followed.whole {
+		t.Fatalf("before a write to the files the copy counts as whole: %t, %v", o.followed.whole, err)
+	}
+	o.WorkInLoop(false, nil)
+	if !o.followed.whole || !slices.Contains(tr.steps, "write") {
+		t.Errorf("after the steps %q the copy counts as whole: %t", tr.steps, o.followed.whole)
+	}
+}
+
+func TestLateReplyIsFollowedByProbes(t *testing.T) {
+	tr := new(trace)
+	o := primaryWithRequest(tr, nil)
+	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
+	o.Receive(2, string([]byte{probeMessage, 7}))
+	o.mark(string(rune(endMark)))
+	o.FlushInLoop(nil)
+	tr.expect(t, "write set send")
+}
+
+func TestEventLoopLeavesAStalledDiskToTheExecutor(t *testing.T) {
+	tr := new(trace)
+	o := primaryWithRequest(tr, nil)
+	resumed := make(chan struct{})
+	o.watchdog.Begin(func() { close(resumed) })
+	o.watchdog.ReplaceAll()
+	<-resumed
+	<-o.queue.poke
+	o.FlushInLoop(nil)
+	tr.expect(t, "")
+	if len(o.queue.poke) == 0 {
+		t.Error("nothing will write the files")
+	}
+}

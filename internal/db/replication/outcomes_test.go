@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/replication/view"
+)
+
+func ask(l *ledger, id uint64, notBefore logPlace) outcome {
+	c := &Call{attempt: attempt{id: id, epochNumber: notBefore.epochNumber, notBefore: notBefore.index}}
+	in := valuecodec.Reader{Rest: string(l.answer(7, string(inquiryAbout([]*Call{c}))))}
+	return outcome{id: id, fate: fate(in.Byte()), reply: in.Text()}
+}
+
+// A wrong fateNotRun would run a request twice.
+func TestLedgerDeniesOnlyWhatItWouldHaveSeen(t *testing.T) {
+	var l ledger
+	expect := func(id uint64, notBefore logPlace, want fate) {
+		t.Helper()
+		if got := ask(&l, id, notBefore).fate; got != want {
+			t.Errorf("request %d after %v has the fate %d, want %d", id, notBefore, got, want)
+		}
+	}
+	start := logPlace{3, 10}
+	expect(1, start, fateUnknown)
+	l.begin(start)
+	l.begin(logPlace{4, 20})
+	expect(1, start, fateNotRun)
+	expect(1, logPlace{4, 0}, fateNotRun)
+	expect(1, logPlace{3, 9}, fateUnknown)
+	expect(1, logPlace{2, 99}, fateUnknown)
+
+	l.note(7, outcome{2, fateAnswered, "job"})
+	expect(2, logPlace{2, 99}, fateAnswered)
+	for id := range uint64(2) {
+		l.note(7, outcome{3 + id, fateAnswered, strings.Repeat("x", maxRecordedOfWrite)})
+	}
+	expect(2, start, fateUnknown)
+	expect(4, start, fateAnswered)
+	l.forget(7)
+	expect(4, start, fateUnknown)
+	expect(5, start, fateNotRun)
+	l.reset()
+	expect(5, start, fateUnknown)
+}
+
+func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
+	link := new(fakeLink)
+	origin := newReplica(t, link)
+	for range 4 {
+		origin.Calls.Submit(RESP, nil, func([]byte, error) {})
+	}
+	origin.Calls.Flush()
+	for _, id := range []byte{1, 3} {
+		origin.Receive(2, string([]byte{replyMessage, id, byte(statusDone), 0}))
+	}
+	origin.Calls.sendConfirmations()
+
+	keeper := newReplica(t, new(fakeLink))
+	keeper.ledger.note(2, outcome{1, fateAnswered, "confirmed"})
+	keeper.ledger.note(2, outcome{2, fateAnswered, "open"})
+	if err := keeper.Receive(2, link.sent[len(link.sent)-1]); err != nil {
+		t.Fatal(err)
+	}
+	keeper.ledger.note(2, outcome{3, fateAnswered, "confirmed before its mark"})
+	keeper.ledger.note(2, outcome{5, fateAnswered, "later"})
+	if kept := keeper.ledger.accounts[2].outcomes; len(kept) != 2 || kept[0].id != 2 || kept[1].id != 5 {
+		t.Errorf("the ledger keeps %v", kept)
+	}
+}
+
+// If the reply to a barrier has no outcomes, the marks in the log decide.
+func TestPrimaryWithoutALedger(t *testing.T) {
+	for _, fullSyncDone := range []bool{false, true} {
+		link := new(fakeLink)
+		o := newReplica(t, link)
+		o.followed.whole = true
+		var reply string
+		var failure error
+		o.Calls.Submit(RESP, nil, func(b []byte, err error) { reply, failure = string(b), err })
+		o.Calls.Flush()
+		o.Receive(2, string([]byte{replyMessage, 1, byte(statusInDoubt), 0}))
+		o.Calls.recordOutcomes("\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x03job")
+		o.followed.gaps += uint64(bit(fullSyncDone))
+		o.reconcile()
+		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
+		if errors.Is(failure, cache.ErrInDoubt) != fullSyncDone || (reply == "job") == fullSyncDone {
+			t.Errorf("refilled %v: %q, %v", fullSyncDone, reply, failure)
+		}
+	}
+}
+
+func TestFateOfASpan(t *testing.T) {
+	before, own, next := view.EpochID{First: 1, Process: 2}, view.EpochID{First: 2, Process: 1}, view.EpochID{First: 3, Process: 2}
+	at := func(e view.EpochID) view.Position { return view.Position{Epoch: e, Index: 10} }
+	for _, c := range []struct {
+		successor    view.Epoch
+		from, to     uint64
+		kept, undone bool
+	}{
+		{view.Epoch{Start: at(own)}, 9, 10, true, false},
+		{view.Epoch{Start: at(own)}, 10, 11, false, true},
+		{view.Epoch{Start: at(own)}, 9, 11, false, false},
+		{view.Epoch{Start: at(before)}, 10, 11, false, true},
+		{view.Epoch{Start: at(own), Lossy: true}, 9, 10, true, false},
+		{view.Epoch{Start: at(own), Lossy: true}, 10, 11, false, false},
+		{view.Epoch{Start: view.Position{Epoch: own, Index: 10, Inexact: true}}, 10, 11, false, false},
+	} {
+		o := New(Config{})
+		c.successor.EpochID = next
+		epochs := []view.Epoch{{EpochID: before}, {EpochID: own, Start: at(before)}, c.successor}
+		o.Lead.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, doubts: 1})
+		kept, undone := Span{&Term{lead: &o.Lead, epoch: own}, c.from, c.to}.Fate()
+		if kept != c.kept || undone != c.undone {
+			t.Errorf("%+v: kept %v, undone %v", c, kept, undone)
+		}
+	}
+}

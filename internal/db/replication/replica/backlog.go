@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"encoding/binary"
+	"io"
+	"math"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/replication/view"
+	"lateral/internal/storage/changelog"
+)
+
+// A backlog is the records of a log between a stop and the next start:
+//
+//	position at their end; owner; number of regions, and their names; records; XXH3 of all before (8 bytes)
+
+// identity leaves out the epoch, since a position can be named by several. Its time is that of a version.
+func identity(p view.Position) (b []byte) {
+	for _, n := range []uint64{p.Index, p.Writes, p.Time} {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	return b
+}
+
+// WriteBacklog writes the latest records, up to the limit of the log.
+func (l *Log) WriteBacklog(to io.Writer) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open || l.partial {
+		return nil
+	}
+	l.records.Pin(math.MaxUint64)
+	l.records.Retain(math.MaxUint64, 0)
+	cursor, err := l.records.Cursor(l.records.Status().First)
+	names := l.records.Names(0)
+	b := binary.AppendUvarint(binary.BigEndian.AppendUint64(identity(l.end), uint64(l.records.Owner())), uint64(len(names)))
+	for _, name := range names {
+		b = valuecodec.AppendText(b, name)
+	}
+	sum := xxh3.New()
+	for len(b) > 0 && err == nil {
+		sum.Write(b)
+		if _, err := to.Write(b); err != nil {
+			return err
+		}
+		b, _, _, err = cursor.Read()
+	}
+	if err != nil {
+		return err
+	}
+	_, err = to.Write(binary.BigEndian.AppendUint64(nil, sum.Sum64()))
+	return err
+}
+
+// ReadBacklog follows Reset. It ignores a backlog that is damaged or ends at another position, which costs a refill.
+func (l *Log) ReadBacklog(backlog string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	end := len(backlog) - 8
+	if end < 0 || xxh3.HashString(backlog[:end]) != binary.BigEndian.Uint64([]byte(backlog[end:])) {
+		return
+	}
+	rest, fits := strings.CutPrefix(backlog[:end], string(identity(l.end)))
+	if !fits || l.end.Inexact {
+		return
+	}
+	in := valuecodec.Reader{Rest: rest}
+	owner := cache.NodeID(in.Uint64())
+	var names []string
+	for n := in.Uvarint(); n > 0 && in.Bad == ""; n-- {
+		names = append(names, strings.Clone(in.TextUpTo(cache.MaxRegion)))
+	}
+	for records := in.Rest; records != ""; {
+		c, region, rest, err := changelog.Decode(records, owner, nil)
+		if err != nil || region >= uint64(len(names)) {
+			l.records.Drop()
+			break
+		}
+		c.Region, records = names[region], rest
+		l.records.Append(&c)
+	}
+	l.offset.Store(l.records.Next() - 1 - l.end.Index)
+}

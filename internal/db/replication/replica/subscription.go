@@ -1,0 +1,347 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/replication/view"
+	"lateral/internal/storage/changelog"
+)
+
+// A Change is one of the log, with the caller that the watchers of its region see.
+type Change struct {
+	cache.Change
+	Caller uint64
+	Head   string // of its record, if that is portable; an older primary leaves its own name out
+
+	lasts bool // its value is not in a frame
+}
+
+// A Target is the copy that a subscription changes. Its methods keep no slice, and only Restore keeps strings. The parts
+// of a long value are an exception: see changelog.SharesValue.
+type Target interface {
+	// Apply applies changes: all at once if they have an end mark, and otherwise one by one. more returns the next
+	// changes of a long group, and nil after the last.
+	Apply(changes []Change, more func() []Change, endMark string) error
+	// Request returns the payload of one that this host has sent to the primary, or "" if that has ended.
+	Request(id uint64) string
+	// Prepare precedes an allocation that is too small to be refused. It may wait for the collector.
+	Prepare(size int)
+	// Admit returns why this host has no memory for size more bytes. It may wait for the collector.
+	Admit(size int) error
+	// EffectCost returns the size of the string that applying a patch or a copy would allocate at present.
+	EffectCost(c cache.Change) int
+	// BeginFullSync precedes the records of a refill. The changes up to here come only as its keys.
+	BeginFullSync()
+	// Restore stores a record of a refill in place of what its key holds.
+	Restore(kind byte, c *cache.Change) error
+	// Compare is given a CompareMark when all changes before it have been applied.
+	Compare(mark string)
+	// ReadNote decodes a mark that names the caller of a key's next change.
+	ReadNote(mark string) (key string, caller uint64, isNote bool)
+}
+
+// A Subscription is the follower's side of a feed. One goroutine at a time uses it.
+type Subscription struct {
+	log    *Log
+	target Target
+	id     uint64
+	epoch  view.EpochID
+
+	started   bool
+	filling   bool
+	owner     cache.NodeID
+	names     []string
+	awaited   []cache.NodeID
+	attr      *cache.Attributes // of the last put, which most records repeat
+	open      bool              // a group has begun
+	staged    []Change          // with the marks
+	lasting   int               // how many of those refer to no lent frame
+	copies    []byte            // has the strings of those, as far as they fit
+	undecoded undecoded         // what follows them in a long group
+	more      func() []Change   // stageUndecoded, bound once
+	callers   map[string]uint64 // from notes, by the key of a change that has not arrived yet
+	forecast  forecast          // of the memory that applying the staged and undecoded records takes
+
+	joiners map[uint64]*changelog.Joiner // by region, since the parts of two may alternate
+}
+
+// Subscribe returns a subscription to the log of an epoch.
+func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
+	s := &Subscription{log: l, target: t, id: id, epoch: epoch, joiners: map[uint64]*changelog.Joiner{}}
+	s.more = s.stageUndecoded
+	return s
+}
+
+// Whole reports whether the copy is the epoch's log up to its index.
+func (s *Subscription) Whole() bool { return s.started && !s.filling }
+
+// Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
+func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
+
+// ErrFrame is wrapped by the errors of Receive that the sender has caused. After ErrValueRef and a Refusal the copy is
+// intact. After any other error it is unusable.
+var ErrFrame = errors.New("a malformed frame of the log")
+
+// Receive applies a frame, and does not keep it. It ignores those of other subscriptions.
+func (s *Subscription) Receive(frame string) error {
+	err := s.receive(frame)
+	s.copyStaged()
+	s.lasting = len(s.staged)
+	return err
+}
+
+// copyStaged lets the changes of a group outlast their frame, if its end is still to come.
+func (s *Subscription) copyStaged() {
+	for i := s.lasting; i < len(s.staged); i++ {
+		c := &s.staged[i]
+		e := &c.Element
+		c.Head, e.Key = s.copyOf(c.Head), s.copyOf(e.Key)
+		if !c.lasts {
+			e.Value.Bytes = s.copyOf(e.Value.Bytes)
+		}
+	}
+}
+
+func (s *Subscription) copyOf(text string) string {
+	const room = 128 << 10
+	if s.copies == nil {
+		s.copies = make([]byte, 0, room)
+	}
+	from := len(s.copies)
+	if len(text) > room-from {
+		return strings.Clone(text)
+	}
+	s.copies = append(s.copies, text...)
+	return borrow.String(s.copies[from:])
+}
+
+func (s *Subscription) receive(frame string) (err error) {
+	in := valuecodec.Reader{Rest: frame}
+	kind, id := in.Byte(), in.Uvarint64()
+	switch {
+	case id != s.id:
+	case s.started == (kind == startFrame):
+		err = ErrFrame
+	case kind == startFrame:
+		err = s.start(in.Rest)
+	case kind == namesFrame && len(s.names) < maxNames:
+		s.names = append(s.names, strings.Clone(in.TextUpTo(cache.MaxRegion)))
+	case kind == changesFrame:
+		s.log.Commit(in.Uvarint64())
+		err = s.receiveChanges(in.Rest)
+	case kind == valueRefsFrame:
+		s.log.Commit(in.Uvarint64())
+		err = s.receiveValueRefs(&in)
+	case kind == keysFrame && s.filling:
+		region := in.TextUpTo(cache.MaxRegion)
+		err = s.receiveKeys(strings.Clone(region), strings.Clone(in.Rest))
+	case kind == awaitedFrame:
+		s.awaited = nil
+		for in.Rest != "" {
+			s.awaited = append(s.awaited, cache.NodeID(in.Uint64()))
+		}
+	case kind == filledFrame && s.filling:
+		s.filling = false
+		s.log.complete()
+	default:
+		err = ErrFrame
+	}
+	if err == nil && in.Bad != "" {
+		return ErrFrame
+	}
+	return err
+}
+
+const (
+	maxNames   = 4096 + 1 // the regions of a node, and the empty name of marks
+	maxCallers = 256      // notes of writes that have changed nothing
+	batchSize  = 16       // single changes that are applied under one hold of the gate
+	maxStaged  = 1024     // changes of a group that are decoded at a time
+)
+
+func (s *Subscription) start(text string) error {
+	var first start
+	own, cleared := s.log.Position()
+	err := json.Unmarshal([]byte(text), &first)
+	if err != nil || first.FullSync != cleared || first.Position.Index > indexMask/2 {
+		return ErrFrame
+	}
+	if first.FullSync {
+		s.log.Reset(first.Position, true)
+		s.target.BeginFullSync()
+	} else if first.Position.Index != own.Index {
+		return ErrFrame
+	}
+	s.log.Continue(s.epoch)
+	s.started, s.filling, s.owner = true, first.FullSync, first.Owner
+	return nil
+}
+
+func (s *Subscription) decode(records string) (c cache.Change, region uint64, rest string, err error) {
+	c, region, rest, err = changelog.Decode(records, s.owner, s.attr)
+	if err != nil {
+		return c, 0, "", fmt.Errorf("%w: %w", ErrFrame, err)
+	}
+	if c.Op == cache.Put {
+		s.attr = c.Element.Attr
+	}
+	return c, region, rest, nil
+}
+
+func (s *Subscription) receiveKeys(region, records string) error {
+	for records != "" {
+		c, _, rest, err := s.decode(records[1:])
+		if err != nil {
+			return err
+		}
+		c.Region = region
+		if err := s.target.Restore(records[0], &c); err != nil {
+			return err
+		}
+		records = rest
+	}
+	return nil
+}
+
+func (s *Subscription) receiveChanges(records string) error {
+	for records != "" {
+		c, region, rest, err := s.decode(records)
+		if err != nil {
+			return err
+		}
+		head := records[:len(records)-len(rest)-len(c.Element.Value.Bytes)]
+		records = rest
+		if err := s.take(&c, region, head, false); err != nil {
+			return err
+		}
+	}
+	if !s.open {
+		return s.applyStaged("")
+	}
+	if !s.undecoded.isEmpty() { // a long group fills the heap without any write that would wait for the collector
+		s.target.Prepare(checkStep)
+	}
+	return nil
+}
+
+func markOf(c *cache.Change) string {
+	if changelog.IsMark(c) {
+		return c.Element.Value.Bytes
+	}
+	return ""
+}
+
+// take applies a change, or keeps it until its batch or group is complete. lasts says that its value outlasts the frame.
+func (s *Subscription) take(c *cache.Change, region uint64, head string, lasts bool) (err error) {
+	if region >= uint64(len(s.names)) {
+		return ErrFrame
+	}
+	mark := markOf(c)
+	if isMark(mark, BeginMark) && !s.open {
+		err = s.applyStaged("")
+		s.open = true
+	}
+	if isMark(mark, CompareMark) && !s.open {
+		err = s.applyStaged("")
+		if err == nil {
+			s.target.Compare(strings.Clone(mark))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	c.Region = s.names[region] // for Target.EffectCost
+	if err := s.checkMemory(c, head); err != nil {
+		return Refusal{err}
+	}
+	switch {
+	case changelog.IsPart(c) && s.undecoded.isEmpty():
+		s.gather(c, region)
+		s.stage(c, region, head, true)
+	case len(s.staged) < maxStaged:
+		s.stage(c, region, head, lasts)
+	default:
+		s.undecoded.add(head, c.Element.Value.Bytes)
+	}
+	switch {
+	case isMark(mark, EndMark):
+		s.open = false
+		return s.applyStaged(mark)
+	case !s.open && len(s.staged) >= batchSize:
+		return s.applyStaged("")
+	}
+	return nil
+}
+
+// gather takes a part out of its frame, because the log keeps its bytes.
+func (s *Subscription) gather(c *cache.Change, region uint64) {
+	if s.joiners[region] == nil {
+		s.joiners[region] = new(changelog.Joiner)
+	}
+	s.joiners[region].Gather(&c.Element, c.Hash)
+}
+
+func (s *Subscription) stage(c *cache.Change, region uint64, head string, lasts bool) {
+	if !changelog.IsPortable(head) {
+		head = ""
+	}
+	c.Region = s.names[region]
+	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head, lasts})
+}
+
+// callerOf keeps a note, or returns what the last has said of a change.
+func (s *Subscription) callerOf(c *cache.Change, mark string) uint64 {
+	if mark == "" && len(s.callers) == 0 {
+		return 0
+	}
+	if mark == "" {
+		caller := s.callers[c.Element.Key]
+		delete(s.callers, c.Element.Key)
+		return caller
+	}
+	key, caller, _ := s.target.ReadNote(mark)
+	if caller == 0 {
+		return 0
+	}
+	if s.callers == nil || len(s.callers) >= maxCallers {
+		s.callers = map[string]uint64{}
+	}
+	s.callers[strings.Clone(key)] = caller
+	return 0
+}
+
+func (s *Subscription) applyStaged(endMark string) error {
+	if len(s.staged) == 0 {
+		return nil
+	}
+	s.forecast.reset()
+	defer s.dropStaged()
+	return s.target.Apply(s.logStaged(), s.more, endMark)
+}
+
+// logStaged appends the staged records to the log, and returns those for Target.Apply.
+func (s *Subscription) logStaged() []Change {
+	changes := s.staged[:0]
+	for i := range s.staged {
+		c := &s.staged[i]
+		s.log.Append(&c.Change, c.Head)
+		if !changelog.IsMark(&c.Change) || isMark(c.Element.Value.Bytes, PositionMark) {
+			changes = append(changes, *c)
+		}
+	}
+	return changes
+}
+
+func (s *Subscription) dropStaged() {
+	clear(s.staged)
+	borrow.Release(s.copies)
+	s.staged, s.lasting, s.copies = s.staged[:0], 0, s.copies[:0]
+}

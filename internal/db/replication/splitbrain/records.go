@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package splitbrain
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/storage/vfs"
+)
+
+// How many records are kept, and how many of the latest are listed although they are acknowledged.
+const maxRecords, listedRecords = 64, 8
+
+// A Record is a partition as hosts store and exchange it. Its With is the winner.
+type Record struct {
+	ID       string `json:"id"`
+	Revision int    `json:"revision"` // raised by the loser with each change
+	cache.Partition
+}
+
+// AddCollision counts a key that both sides have written.
+func (r *Record) AddCollision(key string) {
+	r.Collisions = min(r.Collisions+1, cache.MaxPartitionCollisions)
+	if i, found := slices.BinarySearch(r.Keys, key); !found {
+		r.Keys = slices.Insert(r.Keys, i, key)
+		r.Keys = r.Keys[:min(len(r.Keys), cache.MaxPartitionKeys)]
+	}
+}
+
+// Records are the latest partitions. Their methods may be called concurrently, after Open.
+type Records struct {
+	fs     vfs.FS
+	path   string // "" if they are not kept
+	report func(cache.Partition)
+
+	saving chan struct{}            // has a token from a change until that is on disk
+	all    atomic.Pointer[[]Record] // the oldest first; never changed in place
+}
+
+// Open reads the file, if there is one. report gets each partition that this host learns of later.
+func (rs *Records) Open(fsys vfs.FS, path string, report func(cache.Partition)) error {
+	rs.fs, rs.path, rs.report = fsys, path, report
+	rs.saving = make(chan struct{}, 1)
+	all := new([]Record)
+	rs.all.Store(all)
+	if path == "" {
+		return nil
+	}
+	content, err := vfs.ReadFile(fsys, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(content, all)
+}
+
+// List returns the partitions as a host sees them.
+func (rs *Records) List(host string) (list []cache.Partition) {
+	all := *rs.all.Load()
+	for i, r := range all {
+		if r.Acknowledged && i < len(all)-listedRecords {
+			continue
+		}
+		if r.With == host {
+			r.With = r.Loser
+		}
+		r.Keys, r.Files = slices.Clone(r.Keys), slices.Clone(r.Files)
+		list = append(list, r.Partition)
+	}
+	return list
+}
+
+// Add merges records with those that are known. After an error they are in memory only.
+func (rs *Records) Add(records ...Record) error {
+	rs.saving <- struct{}{}
+	defer func() { <-rs.saving }()
+	before := *rs.all.Load()
+	all := slices.Clone(before)
+	for _, r := range records {
+		i := slices.IndexFunc(all, func(known Record) bool { return known.ID == r.ID })
+		if i < 0 {
+			i, all = len(all), append(all, r)
+			rs.report(r.Partition)
+		}
+		acknowledged := all[i].Acknowledged || r.Acknowledged
+		if r.Revision > all[i].Revision {
+			all[i] = r
+		}
+		all[i].Acknowledged = acknowledged
+	}
+	all = latest(all)
+	if slices.EqualFunc(before, all, sameState) {
+		return nil
+	}
+	rs.all.Store(&all)
+	if rs.path == "" {
+		return nil
+	}
+	content, err := json.Marshal(all)
+	if err != nil {
+		return err
+	}
+	return vfs.ReplaceFile(rs.fs, rs.path, content)
+}
+
+func sameState(a, b Record) bool {
+	return a.ID == b.ID && a.Revision == b.Revision && a.Acknowledged == b.Acknowledged
+}
+
+func latest(all []Record) []Record {
+	slices.SortFunc(all, func(a, b Record) int { return cmp.Or(a.Ended.Compare(b.Ended), cmp.Compare(a.ID, b.ID)) })
+	return all[max(len(all)-maxRecords, 0):]
+}
+
+// Acknowledge ends the alerts, and returns their partitions.
+func (rs *Records) Acknowledge() (ended []cache.Partition, err error) {
+	var changed []Record
+	for _, r := range *rs.all.Load() {
+		if !r.Acknowledged {
+			r.Acknowledged = true
+			changed, ended = append(changed, r), append(ended, r.Partition)
+		}
+	}
+	return ended, rs.Add(changed...)
+}
+
+// A message goes the way of requests for history, with one record. A node that does not know it ignores it.
+type message struct {
+	SplitBrain Record `json:"fork"`
+}
+
+// IsMessage reports whether a request is one for Receive.
+func IsMessage(request []byte) bool { return bytes.HasPrefix(request, []byte(`{"fork":`)) }
+
+// Receive adds the record of a peer.
+func (rs *Records) Receive(request []byte) error {
+	var m message
+	if err := json.Unmarshal(request, &m); err != nil {
+		return err
+	}
+	return rs.Add(m.SplitBrain)
+}
+
+// A Peer sends a request to another node.
+type Peer func(ctx context.Context, request []byte) ([]byte, error)
+
+const spreadEvery, sendTimeout = time.Second, 2 * time.Second
+
+// Spread keeps the linked peers up to date until ctx ends. peers returns them by their processes.
+func (rs *Records) Spread(ctx context.Context, peers func() map[string]Peer) {
+	sent := map[string]*[]Record{}
+	sleep.Every(ctx, spreadEvery, func() {
+		all := rs.all.Load()
+		if len(*all) == 0 {
+			return
+		}
+		linked := peers()
+		maps.DeleteFunc(sent, func(process string, got *[]Record) bool { return linked[process] == nil || got != all })
+		for _, process := range slices.Sorted(maps.Keys(linked)) {
+			if sent[process] != nil {
+				continue
+			}
+			err := send(ctx, linked[process], *all)
+			if err == nil || errors.Is(err, errors.ErrUnsupported) {
+				sent[process] = all
+			}
+		}
+	})
+}
+
+func send(ctx context.Context, to Peer, records []Record) error {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	for _, r := range records {
+		request, err := json.Marshal(message{r})
+		if err == nil {
+			_, err = to(ctx, request)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package splitbrain
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// A request to revoke is the region as a text, Loss.Since as a uint64, and keys as texts. Its reply is the number
+// of deleted keys, in decimal. Repeating it does no harm.
+
+// requestSize bounds for how long one request holds up the primary's clients.
+const requestSize = 16 << 10
+
+// Revoke has the primary delete keys that Compare has returned, unless they have changed meanwhile.
+func (l *Loss) Revoke(region string, keys []string, ask func(request []byte) ([]byte, error)) (deleted int, err error) {
+	for len(keys) > 0 {
+		request := binary.BigEndian.AppendUint64(valuecodec.AppendText(nil, region), l.Since)
+		for ; len(keys) > 0 && len(request) < requestSize; keys = keys[1:] {
+			request = valuecodec.AppendText(request, keys[0])
+		}
+		reply, err := ask(request)
+		if err != nil {
+			return deleted, err
+		}
+		n, err := strconv.Atoi(string(reply))
+		if err != nil {
+			return deleted, fmt.Errorf("the primary answers: %.200s", reply)
+		}
+		deleted += n
+	}
+	return deleted, nil
+}
+
+// Serve answers a request of Revoke on the primary, while nothing else writes. do carries out a command there.
+func Serve(request []byte, do func(cache.Command) (cache.Reply, error)) (reply []byte) {
+	in := valuecodec.Reader{Rest: string(request)}
+	region, since, deleted := in.TextUpTo(cache.MaxRegion), in.Uint64(), 0
+	for in.Rest != "" && in.Bad == "" {
+		key := strings.Clone(in.TextUpTo(cache.MaxKey))
+		held, err := do(cache.Command{Op: cache.Get, Origin: cache.FromDisk, Region: region, Key: key})
+		if err == nil && held.Found && revocable(&held.Element, since) {
+			_, err = do(cache.Command{Op: cache.Remove, Region: region, Key: key, Acks: cache.NoAcks})
+			deleted++
+		}
+		if err != nil {
+			return []byte(err.Error())
+		}
+	}
+	if in.Bad != "" {
+		return []byte("the request has " + in.Bad)
+	}
+	return strconv.AppendInt(nil, int64(deleted), 10)
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package transport runs an order over a mesh. It alone knows both: it registers the frames of the order,
+// and presents members and links as replication.Peer and replication.Link.
+// The comment of package mesh has the format of the frames.
+package transport
+
+import (
+	"context"
+	"encoding/json"
+
+	"lateral/cache"
+	"lateral/internal/base/role"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/replication"
+	"lateral/internal/storage/changelog"
+)
+
+// The frames. These are wire numbers.
+const (
+	frameReplication mesh.FrameType = 48 // a message of package replication
+	frameLog         mesh.FrameType = 52 // a frame of package replica
+)
+
+// maxPayload has room for the largest record, and a megabyte beside it.
+const maxPayload = changelog.MaxRecord + 1<<20 + 24
+
+// Config has the fields of replication.Config that a mesh does not supply.
+type Config struct {
+	Atomic func(open bool)
+}
+
+// A layer is a mesh.Layer.
+type layer struct {
+	mesh       *mesh.Mesh
+	replicator *replication.Replicator
+	partsOf    func(*mesh.Link) *parts
+	linkOf     func(*mesh.Link) *link
+}
+
+// Attach returns the Order of a mesh that is not running yet. It runs with that mesh. It is called before other
+// protocols subscribe to new links, since it sets their roles.
+func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
+	t, mc := &layer{mesh: m}, m.Config()
+	t.replicator = replication.New(replication.Config{
+		Node:        mc.Node,
+		Name:        m.Name(),
+		Silence:     mc.AnswerTimeout(),
+		LinkTimeout: mc.LinkTimeout,
+		Now:         mc.Now,
+		ViewsBegin:  m.ReleaseOrdered,
+		Refusal:     m.MemberList().Refusal,
+		Atomic:      c.Atomic,
+		Logger:      mc.Logger,
+	})
+	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return &parts{admit: t.replicator.AdmitMessage} })
+	t.linkOf = mesh.PerLink(m, newLink)
+	m.SetLayer(t)
+	m.Handle(
+		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog, Borrowed: true},
+		mesh.Frame{Type: frameReplication, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
+		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
+		mesh.Frame{Type: frameStable, Name: "stable", Needs: role.Any, Receive: dropFrame},
+		mesh.Frame{Type: frameRelay, Name: "relay", Needs: role.Any, Limit: maxPayload, Receive: dropFrame},
+	)
+	m.On.LinkUp.Add(t.linkUp)
+	m.On.LinkDown.Add(func(l *mesh.Link) { t.replicator.Unlinked(l.Member().ID(), t.linkOf(l)) })
+	m.On.ProcessEnded.Add(t.replicator.Views.Ended)
+	m.AddTask(t.replicator.Run)
+	return t.replicator
+}
+
+func (t *layer) Hello() json.RawMessage {
+	text, _ := json.Marshal(t.replicator.MemberList.Hello()) // numbers cannot fail
+	return text
+}
+
+func (t *layer) CheckHello(text json.RawMessage) (tooOld bool, err error) {
+	state, err := decodeHello(text)
+	return state != nil && state.IsTooOld(), err
+}
+
+// decodeHello returns nil for a peer without an order.
+func decodeHello(text json.RawMessage) (state *replication.State, err error) {
+	if text != nil {
+		err = json.Unmarshal(text, &state)
+	}
+	return state, err
+}
+
+func (t *layer) linkUp(l *mesh.Link) {
+	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
+	if l.IsTooOldForDatabases() {
+		state = nil
+	}
+	own := t.linkOf(l)
+	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
+	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
+	t.replicator.Linked(l.Member(), own, state)
+	if state != nil && state.InView { // before a sync merges anything
+		t.mesh.ReleaseOrdered()
+	}
+}
+
+func (t *layer) Reconciled(loaded bool) { t.replicator.Views.SetLoaded(loaded) }
+
+func (t *layer) BeforeRead(l *mesh.Link, more bool, resume func()) (relieved bool) {
+	own := t.linkOf(l)
+	if !own.received {
+		return false
+	}
+	own.received = false
+	return t.replicator.WorkInLoop(more, resume)
+}
+
+func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
+	return t.deliver(l, p, t.replicator.ReceiveLent)
+}
+
+func (t *layer) deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.NodeID, message string) error) error {
+	if l.IsTooOldForDatabases() {
+		t.replicator.ReceiveFromOld(l.Member().ID(), p.Rest)
+		return nil
+	}
+	t.linkOf(l).received = true
+	if err := receive(l.Member().ID(), p.Rest); err != nil {
+		return mesh.ProtocolErrorf("order: %v", err)
+	}
+	return nil
+}

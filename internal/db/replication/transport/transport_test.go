@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transport
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/replication"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/replicationtest"
+)
+
+const frameHello mesh.FrameType = 1
+
+type emptyDirectory struct{ mesh.Directory }
+
+func (emptyDirectory) Peers() []mesh.Peer                  { return nil }
+func (emptyDirectory) Peer(cache.NodeID) (mesh.Peer, bool) { return mesh.Peer{}, false }
+func (emptyDirectory) Changed() <-chan struct{}            { return nil }
+func (emptyDirectory) Learn(mesh.Peer)                     {}
+func (emptyDirectory) Linked(cache.NodeID, bool)           {}
+func (emptyDirectory) Again() string                       { return "" }
+
+// An endpoint is a mesh with an order. The test plays its peers.
+type endpoint struct {
+	t     *testing.T
+	host  *memnet.Host
+	mesh  *mesh.Mesh
+	order *replication.Replicator
+}
+
+func withEndpoint(t *testing.T, f func(e *endpoint)) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &endpoint{t: t, host: memnet.New().Host(netip.MustParseAddr("10.0.0.1"))}
+		listener, err := e.host.Listen(7462)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.mesh = mesh.New(mesh.Config{ID: 1, Node: 1, Receive: true, Listener: listener, Log: changelog.New(1, 0), Clock: new(cache.Clock),
+			Directory: emptyDirectory{}, Regions: func() []mesh.Region { return nil },
+			Region: func(string) (mesh.Region, bool) { return nil, false }})
+		e.order = Attach(e.mesh, Config{})
+		e.order.Open(replicationtest.Host())
+		e.order.Start(replication.Restored{})
+		var running sync.WaitGroup
+		running.Go(func() { e.mesh.Run(t.Context()) })
+		t.Cleanup(running.Wait)
+		f(e)
+	})
+}
+
+type remote struct{ net.Conn }
+
+// dial links as a member with the given version and state in its hello.
+func (e *endpoint) dial(id cache.NodeID, version int, state string) remote {
+	conn, err := e.host.Dial(e.t.Context(), "10.0.0.1:7462")
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	e.t.Cleanup(func() { conn.Close() })
+	io.WriteString(conn, mesh.Magic)
+	const hello = `{"version":%d,"id":"%s","node":"%[2]s","host":"h%d","service":"s","endpoint":"e","now":%d,"order":%s}`
+	r := remote{conn}
+	r.send(frameHello, fmt.Appendf(nil, hello, version, id, uint64(id), time.Now().UnixMilli(), state))
+	return r
+}
+
+func (r remote) send(t mesh.FrameType, payload []byte) {
+	r.Write(mesh.AppendFrame(nil, t, payload))
+	synctest.Wait()
+}
+
+// received returns what arrives within a moment.
+func (r remote) received() string {
+	r.SetReadDeadline(time.Now().Add(time.Millisecond))
+	all, _ := io.ReadAll(r)
+	return string(all)
+}
+
+func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
+	withEndpoint(t, func(e *endpoint) {
+		const message = "\x01" + `{"views":true`
+		current := e.dial(2, mesh.Version, `{"views":true,"host":2}`)
+		if got := current.received(); !strings.Contains(got, message) {
+			e.t.Errorf("a peer with an order gets %q", got)
+		}
+		without := e.dial(3, mesh.Version, "null")
+		if got := without.received(); !e.mesh.MemberList().HasLink(3) || strings.Contains(got, message) {
+			e.t.Errorf("a peer without an order gets %q", got)
+		}
+		old := e.dial(4, 8, `{"fitness":3,"epoch":1,"claim":1,"served":true,"acting":true}`)
+		for _, frame := range []mesh.FrameType{frameReplication, frameStable, frameRelay} {
+			old.send(frame, []byte{0xff})
+		}
+		if got := old.received(); !e.mesh.MemberList().HasLink(4) || strings.Contains(got, message) || e.order.Status().Primary != "" {
+			e.t.Errorf("a primary of c582e3b loses its link, is followed, or gets %q", got)
+		}
+	})
+}
+
+func TestMalformedInputEndsTheLink(t *testing.T) {
+	withEndpoint(t, func(e *endpoint) {
+		e.dial(2, mesh.Version, `{"claim":"one"}`)
+		if e.mesh.MemberList().HasLink(2) {
+			e.t.Error("a hello with a malformed state is accepted")
+		}
+		r := e.dial(3, mesh.Version, `{"views":true,"host":2}`)
+		linked := e.mesh.MemberList().HasLink(3)
+		r.send(frameReplication, []byte{0xff})
+		if !linked || e.mesh.MemberList().HasLink(3) {
+			e.t.Error("a malformed message has ended no link")
+		}
+	})
+}

@@ -1,0 +1,684 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/db/replication/ballot"
+)
+
+const (
+	lease = 2 * time.Second
+	beat  = lease / 4
+)
+
+var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, MaxRestartWait: 3 * lease, Prompt: beat * 3 / 2}
+
+// A world is hosts with real machines and ballots, a model of their logs, and the messages between them.
+// A log is a string with a letter for each write.
+type world struct {
+	now     Time
+	hosts   []host
+	queue   []message
+	ways    [5][5]way
+	started Process
+	written rune
+	config  Config
+
+	lights int // that have started
+	leases [maxLights]lightLease
+
+	quiet    bool // no client writes
+	answered string
+	forked   bool // a takeover that the rules allow may have made two histories
+	story    []event
+	failure  string
+}
+
+type way uint8
+
+const (
+	open    way = iota
+	slow        // its messages wait for all others
+	stalled     // they wait until it heals
+	cut
+)
+
+type host struct {
+	machine                                               *Machine // nil while it is down
+	witness, ephemeral, paused, stopping, moved, takeover bool
+	remove                                                []HostID
+	failover                                              Failover
+	out                                                   Output
+	sent                                                  [5]Heartbeat
+	heard                                                 Time // from any other host
+	founder, refused, late                                bool
+	vacated                                               []HostID
+
+	earlier    bool            // its build does not know of light hosts
+	waitsUntil [maxLights]Time // as the primary, for the lease of each
+
+	hung *disk  // what a disk that hangs has stored
+	full *files // likewise
+
+	lossy   bool // its links count as lossy, although the model delivers all messages
+	lingers bool // its disk stores a pending view, but does not confirm that
+
+	backup *host // its files at an earlier time
+
+	// Its files lack writes, and its disk has not stored the note of that. Only the hosts that ran then can know it.
+	unaware  bool
+	informed [5]bool
+
+	record Record
+	log    string
+	epoch  EpochID
+	acked  map[Process]int // never changed, only replaced
+
+	// A ballot cannot be copied, so a copy of the world repeats its steps.
+	ballot   *ballot.Ballot
+	ballotOf ID
+	stored   *ballot.State
+	progress ballot.Progress
+	steps    []func(*ballot.Ballot)
+	votes    []message // until they may be sent
+}
+
+type disk struct {
+	record Record
+	ballot *ballot.State
+	steps  int
+}
+
+type files struct {
+	log   string
+	epoch EpochID
+}
+
+type message struct {
+	from, to      int
+	sender        Process
+	ended         bool
+	beat          *Heartbeat
+	log           string
+	leads, awaits bool
+	offers        bool // a refill
+	follows       EpochID
+	vote          *ballot.Message
+	of            ID
+}
+
+// newWorld has a host for each letter: d with data, w a witness, e ephemeral, v both.
+func newWorld(kinds string) *world {
+	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings}
+	for i, kind := range kinds {
+		w.hosts[i].witness, w.hosts[i].ephemeral = kind == 'w' || kind == 'v', kind == 'e' || kind == 'v'
+		w.hosts[i].founder = i == 0
+		w.start(i)
+		w.run(lease)
+	}
+	return w
+}
+
+func (w *world) clone() *world {
+	c := *w
+	c.hosts, c.queue, c.story = slices.Clone(w.hosts), slices.Clone(w.queue), slices.Clip(w.story)
+	for i := range c.hosts {
+		h := &c.hosts[i]
+		h.ballot, h.steps, h.votes = nil, slices.Clip(h.steps), slices.Clip(h.votes)
+		if h.machine != nil {
+			h.machine = new(*h.machine)
+			h.machine.peers = slices.Clone(h.machine.peers)
+		}
+	}
+	return &c
+}
+
+func (w *world) fail(format string, args ...any) {
+	if w.failure == "" {
+		w.failure = fmt.Sprintf("at %v: ", w.now) + fmt.Sprintf(format, args...) + "\n" + w.String()
+	}
+}
+
+func (w *world) String() string {
+	text := fmt.Sprintln(w.story)
+	for i, h := range w.hosts {
+		if m := h.machine; m != nil {
+			text += fmt.Sprintf("%d: process %d, log %d, behind %v, %+v %+v %+v\n   %s\n", i, m.self.Process, len(h.log), m.Behind, h.out, m.epochState, m.viewState, describe(m.View))
+		}
+	}
+	return text
+}
+
+func describe(v *View) string {
+	if v == nil {
+		return "no view"
+	}
+	text := fmt.Sprint("view ", v.Number)
+	for _, h := range v.Hosts {
+		text += fmt.Sprintf(", %s (process %d, current %v, votes %v)", h.Name, h.Process, h.Current, h.Votes)
+	}
+	for _, e := range v.Epochs {
+		text += fmt.Sprintf("; epoch %d of process %d from %d", e.First, e.Process, e.Start.Index)
+	}
+	return text
+}
+
+func address(host int) string { return "abcde"[host : host+1] }
+
+func (w *world) time() Time {
+	w.now++
+	return w.now
+}
+
+func (w *world) start(i int) {
+	h := &w.hosts[i]
+	if h.machine != nil {
+		w.fail("%d runs already", i)
+	}
+	w.started++
+	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.earlier}
+	h.machine = New(w.time(), w.config, self, h.record)
+	w.step(i, true)
+}
+
+func (w *world) end(i int, proof bool) {
+	h := &w.hosts[i]
+	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return m.to == i || m.from == i })
+	for to := range w.hosts {
+		if proof {
+			w.send(message{from: i, to: to, ended: true})
+		}
+	}
+	if h.record.Voted {
+		h.stored = h.openBallot().State()
+	}
+	h.record = h.machine.DiskRecord()
+	if h.hung != nil {
+		h.record, h.stored, h.ballotOf = h.hung.record, h.hung.ballot, h.hung.record.View.ID()
+	}
+	h.progress = h.stored.Progress()
+	losesWrites := h.full != nil || h.ephemeral
+	if h.full != nil {
+		h.log, h.epoch = h.full.log, h.full.epoch
+		h.unaware = h.hung != nil && !h.record.Behind
+		for other := range w.hosts {
+			h.informed[other] = other != i && w.hosts[other].machine != nil
+		}
+	}
+	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
+	h.hung, h.full, h.votes, h.founder, h.failover, h.lingers = nil, nil, nil, false, Failover{}, false
+	if h.ephemeral {
+		*h = host{ephemeral: true}
+	}
+	w.forked = w.forked || (losesWrites && !w.isKept())
+}
+
+// isKept reports whether a copy has all answered writes. That of an ephemeral host that stops is about to end.
+func (w *world) isKept() bool {
+	return slices.ContainsFunc(w.hosts, func(h host) bool {
+		return strings.HasPrefix(h.log, w.answered) && !(h.ephemeral && h.stopping)
+	})
+}
+
+func (h *host) openBallot() *ballot.Ballot {
+	if id := h.machine.View.ID(); id != h.ballotOf {
+		h.ballot, h.ballotOf, h.stored, h.steps, h.progress = nil, id, nil, nil, ballot.Progress{}
+	}
+	if h.ballot == nil {
+		var voters []uint64
+		for _, id := range h.machine.View.Voters() {
+			voters = append(voters, uint64(id))
+		}
+		h.ballot = ballot.New(uint64(h.machine.Host), voters, h.stored)
+		for _, step := range h.steps {
+			step(h.ballot)
+		}
+		h.ballot.TakeMessages()
+	}
+	return h.ballot
+}
+
+func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
+	h := &w.hosts[i]
+	b := h.openBallot()
+	step(b)
+	h.steps = append(h.steps, step)
+	for _, m := range b.TakeMessages() {
+		for to := range w.hosts {
+			if uint64(w.hosts[to].record.Host) == m.To() {
+				h.votes = append(h.votes, message{from: i, to: to, vote: &m, of: h.ballotOf})
+			}
+		}
+	}
+	h.progress = b.State().Progress()
+	if value := b.Decided(); len(value) > 0 {
+		next := new(View)
+		json.Unmarshal(value, next)
+		h.machine.Decided(w.time(), next)
+	}
+}
+
+func (w *world) send(m message) {
+	m.sender = w.hosts[m.from].machine.self.Process
+	retransmitted := m.ended // the kernel's FIN outlasts a cut
+	if m.from != m.to && w.hosts[m.to].machine != nil && (retransmitted || w.ways[m.from][m.to] != cut) {
+		w.queue = append(w.queue, m)
+	}
+}
+
+func (h *host) position() Position {
+	return Position{Epoch: h.epoch, Index: uint64(len(h.log)), Writes: uint64(len(h.log)), Time: uint64(len(h.log))}
+}
+
+func (h *host) isUnsaved() bool {
+	if h.lingers && h.machine.pending != nil {
+		return true
+	}
+	return h.hung != nil && (h.hung.record != h.machine.DiskRecord() || h.hung.steps != len(h.steps))
+}
+
+func (h *host) input() Input {
+	in := Input{Position: h.position(), Idle: !h.out.Follows && !h.out.Writes, Stopping: h.stopping, Moved: h.moved,
+		Founder: h.founder, Loaded: true, Remove: h.remove, Takeover: h.takeover, Failover: h.failover,
+		Behind: h.full != nil, Unsaved: h.isUnsaved(), Vacated: h.vacated}
+	if h.ballotOf == h.machine.View.ID() {
+		in.Ballot = h.progress
+	}
+	in.Drained = in.Idle && h.committed() == len(h.log)
+	for p, acked := range h.acked {
+		if acked == len(h.log) {
+			in.InSync = append(in.InSync, p)
+		}
+		if acked < 0 {
+			in.Late = append(in.Late, p)
+		}
+	}
+	return in
+}
+
+func (h *host) committed() int {
+	least := len(h.log)
+	for _, p := range h.out.Awaited {
+		least = min(least, max(h.acked[p], 0))
+	}
+	return least
+}
+
+// step runs a host's rules, and sends what is news. It reports whether there was any.
+func (w *world) step(i int, periodic bool) (news bool) {
+	h := &w.hosts[i]
+	m := h.machine
+	if h.refused {
+		m.Refused(w.time(), address(0))
+	}
+	for again := true; again; {
+		was, pending := h.out, m.pending
+		in := h.input()
+		in.Late = append(in.Late, w.lateCopies(i)...)
+		in.InSync = slices.DeleteFunc(in.InSync, func(p Process) bool { return slices.Contains(in.Late, p) })
+		in.Lossy = w.lossyPeers(h)
+		w.describeLights(h, &in)
+		h.out = m.Step(w.time(), in)
+		if h.out.Leads && (!was.Leads || h.record.View.Epoch() != m.View.Epoch()) {
+			w.inheritLights(h)
+		}
+		again = h.record != m.Record || pending != m.pending || was.Follows != h.out.Follows || was.Writes != h.out.Writes
+		if h.record.View.Epoch() != m.View.Epoch() {
+			w.beginEpoch(i)
+		}
+		if h.out.Campaign {
+			w.campaign(i)
+		}
+		h.record = m.Record
+		again = again || in.Unsaved != h.isUnsaved()
+	}
+	if h.out.Leads && w.lights > 0 {
+		w.leaseLights(h)
+	}
+	if periodic && !w.quiet && h.out.Writes && w.reads(h) && h.committed() == len(h.log) {
+		w.written++
+		h.log += string('!' + w.written%90)
+	}
+	w.check(h)
+	for to := range w.hosts {
+		if to != i && w.hosts[to].machine != nil {
+			news = w.announce(i, to, periodic) || news
+		}
+	}
+	if !m.Abstains() {
+		for _, vote := range h.votes {
+			w.send(vote)
+		}
+		h.votes = nil
+	}
+	return news
+}
+
+func (w *world) lossyPeers(h *host) (lossy []Process) {
+	for _, other := range w.hosts {
+		if other.machine != nil && (h.lossy || other.lossy) {
+			lossy = append(lossy, other.machine.self.Process)
+		}
+	}
+	return lossy
+}
+
+// lateCopies returns those that a primary leaves out because they hold its writes up, although they may be heard.
+func (w *world) lateCopies(primary int) (late []Process) {
+	m := w.hosts[primary].machine
+	for _, p := range m.peers {
+		slow := slices.ContainsFunc(w.hosts, func(h host) bool { return h.late && h.record.Host == p.ID })
+		if slow || m.now-max(p.heard, m.awake) > lease*5/8 {
+			late = append(late, p.Process)
+		}
+	}
+	return late
+}
+
+func (w *world) campaign(i int) {
+	var value []byte
+	if p := w.hosts[i].out.Proposal; p != nil {
+		value, _ = json.Marshal(p)
+	}
+	after := w.hosts[i].out.After
+	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(after, value) })
+}
+
+// cannotKnowGap reports whether a host has waited in vain for all that could tell it of the writes that its files lack.
+// It is then in the same state as a host with whole files, which checkProgress requires to serve.
+func (w *world) cannotKnowGap(i int) bool {
+	h := &w.hosts[i]
+	for other, o := range w.hosts {
+		reached := o.machine != nil && !o.paused && w.ways[other][i] <= slow
+		if h.informed[other] && reached {
+			return false
+		}
+	}
+	return h.unaware && w.now-h.machine.awake >= settings.MaxRestartWait
+}
+
+func (w *world) beginEpoch(i int) {
+	h := &w.hosts[i]
+	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
+	v := h.machine.View
+	longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
+	timed := longSilence && (!v.Epochs[len(v.Epochs)-1].Lossy || w.config.TakeoverAtStart)
+	switch {
+	case h.out.Leads:
+		h.epoch = v.Epoch()
+		w.forked = w.forked || timed || h.takeover || w.cannotKnowGap(i)
+		h.unaware = false
+	case h.stopping: // it may have taken over for another copy
+		w.forked = w.forked || timed
+	}
+	h.takeover = false
+}
+
+func (w *world) announce(from, to int, due bool) (news bool) {
+	h, receiver := &w.hosts[from], w.hosts[to].machine.self.Process
+	b, last := h.machine.Heartbeat(receiver), &h.sent[to]
+	news = b.Status != last.Status || (b.Lease == 0) != (last.Lease == 0)
+	if news || due || last.Sent == 0 || (b.Position != last.Position && receiver == b.View.Epoch().Process) {
+		*last = b
+		m := message{from: from, to: to, beat: new(b), log: h.log, leads: h.out.Leads, awaits: slices.Contains(h.out.Awaited, receiver)}
+		m.offers = !m.awaits && h.machine.peer(receiver).View.Epoch() == b.View.Epoch()
+		if h.out.Follows && !h.witness {
+			m.follows = b.View.Epoch()
+		}
+		w.send(m)
+	}
+	return news
+}
+
+func (w *world) reads(h *host) bool {
+	return w.now < h.out.Lease && h.record.View.Contains(h.position())
+}
+
+// check has the safety properties. A paused host counts, as it may answer a client before its next step.
+func (w *world) check(stepped *host) {
+	if err := stepped.record.View.Check(); err != nil {
+		w.fail("%v", err)
+	}
+	w.checkVotes(stepped.record.View)
+	if w.forked {
+		return
+	}
+	if done := stepped.log[:stepped.committed()]; stepped.out.Leads && !strings.HasPrefix(w.answered, done) {
+		if !strings.HasPrefix(done, w.answered) {
+			w.fail("an answered write is lost")
+		}
+		w.answered = done
+	}
+	primaries := 0
+	for i := range w.hosts {
+		h := &w.hosts[i]
+		if !w.reads(h) {
+			continue
+		}
+		primaries += count(h.out.Leads)
+		if !strings.HasPrefix(h.log, w.answered) {
+			w.fail("%d reads without an answered write", i)
+		}
+	}
+	if primaries > 1 {
+		w.fail("two primaries")
+	}
+}
+
+func (w *world) deliver(index int) (news bool) {
+	m := w.queue[index]
+	w.queue = slices.Delete(w.queue, index, index+1)
+	h := &w.hosts[m.to]
+	switch {
+	case m.ended:
+		h.machine.Ended(w.time(), m.sender)
+	case m.vote != nil:
+		if h.machine.Vote(w.time(), m.sender, m.of, m.vote.IsRequest()) {
+			w.stepBallot(m.to, func(b *ballot.Ballot) { b.Receive(*m.vote) })
+		}
+	default:
+		w.receiveLog(h, &m)
+		if h.machine.Receive(w.time(), *m.beat, []string{address(m.from)}) {
+			h.sent[m.from].Sent = 0
+		}
+		if w.now-m.beat.Ack < lease/2 && !m.beat.Ephemeral {
+			h.heard = min(m.beat.Ack, w.now)
+		}
+	}
+	return w.step(m.to, false) || m.beat == nil
+}
+
+func (w *world) receiveLog(h *host, m *message) {
+	v := h.record.View
+	switch {
+	case h.out.Leads && m.follows == v.Epoch():
+		acked := map[Process]int{}
+		maps.Copy(acked, h.acked)
+		acked[m.sender], h.acked = len(m.log), acked
+		if !v.Contains(m.beat.Position) {
+			acked[m.sender] = -1
+		}
+	case !m.leads || !h.out.Follows || h.witness || m.beat.View.Epoch() != v.Epoch():
+	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
+		w.fail("a log resumes that has diverged")
+	case v.Contains(h.position()) || m.offers:
+		h.log, h.epoch, h.machine.SplitBrain, h.unaware = m.log, v.Epoch(), nil, false
+	}
+}
+
+// next delivers a message or, if there is none, lets time pass. It reports whether more has happened than a heartbeat.
+func (w *world) next() (eventful bool) {
+	for _, kind := range []way{open, slow} {
+		for i := range w.queue {
+			if m := &w.queue[i]; w.ways[m.from][m.to] == kind && !w.hosts[m.to].paused {
+				return w.deliver(i)
+			}
+		}
+	}
+	w.now += beat
+	for i := range w.hosts {
+		if h := &w.hosts[i]; h.machine != nil && !h.paused {
+			w.step(i, true)
+		}
+	}
+	for i, h := range w.hosts {
+		if h.out.Spared && !h.paused {
+			w.end(i, true)
+		}
+	}
+	return true
+}
+
+func (w *world) run(d time.Duration) {
+	steps := 0
+	for end := w.now + d; w.now < end && w.failure == ""; steps++ {
+		w.next()
+		if steps > 100_000 {
+			w.fail("the messages do not end")
+		}
+	}
+}
+
+// primary returns the host that runs writes, or -1.
+func (w *world) primary() int {
+	return slices.IndexFunc(w.hosts, func(h host) bool { return h.out.Writes && w.reads(&h) })
+}
+
+// An event is a fault or its end.
+type event struct {
+	what        string
+	host, other int
+	at          Time
+}
+
+// events returns all that are possible now.
+func (w *world) events() (list []event) {
+	troubled := w.ways != [5][5]way{}
+	for i, h := range w.hosts {
+		troubled = troubled || h.paused || h.hung != nil || h.full != nil
+		kinds := []string{"kill", "crash", "isolate", "pause", "stop"}
+		if len(h.record.View.Voters()) > 2 && h.hung == nil {
+			kinds = append(kinds, "hang")
+		}
+		if !h.witness && !h.ephemeral && h.full == nil {
+			kinds = append(kinds, "fill")
+		}
+		if h.machine == nil {
+			kinds = []string{"start"}
+		}
+		for _, what := range kinds {
+			list = append(list, event{what: what, host: i})
+		}
+		if next := (i + 1) % len(w.hosts); h.machine != nil && h.record.View != nil {
+			list = append(list, event{"failover", i, next, 0})
+		}
+		for j := range w.hosts {
+			if j == i || h.machine == nil || w.hosts[j].machine == nil || w.ways[i][j] != open {
+				continue
+			}
+			list = append(list, event{"slow", i, j, 0}, event{"stall", i, j, 0})
+			if i < j && len(w.hosts) > 2 {
+				list = append(list, event{"cut", i, j, 0})
+			}
+		}
+	}
+	if troubled {
+		list = append(list, event{what: "heal"})
+	}
+	return list
+}
+
+func (w *world) cut(a, b int) {
+	w.ways[a][b], w.ways[b][a] = cut, cut
+	w.queue = slices.DeleteFunc(w.queue, func(m message) bool { return w.ways[m.from][m.to] == cut && !m.ended })
+}
+
+func (w *world) apply(e event) {
+	e.at = w.now
+	w.story = append(w.story, e)
+	switch h := &w.hosts[e.host]; e.what {
+	case "kill", "crash":
+		w.end(e.host, e.what == "kill")
+	case "start":
+		w.start(e.host)
+	case "pause":
+		h.paused = true
+	case "stop":
+		h.stopping = true
+		w.forked = w.forked || (h.ephemeral && !w.isKept())
+	case "slow":
+		w.ways[e.host][e.other] = slow
+	case "stall":
+		w.ways[e.host][e.other] = stalled
+	case "cut":
+		w.cut(e.host, e.other)
+	case "isolate":
+		for other := range w.hosts {
+			w.cut(e.host, other)
+		}
+	case "heal":
+		w.ways = [5][5]way{}
+		for i := range w.hosts {
+			h := &w.hosts[i]
+			h.paused, h.hung, h.full, h.refused, h.late, h.lossy = false, nil, nil, false, false, false
+		}
+	case "heal-links":
+		w.ways = [5][5]way{}
+	case "hang":
+		h.hung = &disk{record: h.machine.DiskRecord(), steps: len(h.steps)}
+		if h.record.Voted {
+			h.hung.ballot = h.openBallot().State()
+			h.hung.steps = len(h.steps)
+		}
+	case "lossy":
+		h.lossy = true
+	case "linger":
+		h.lingers = true
+	case "fill":
+		h.full = &files{h.log, h.epoch}
+		w.step(e.host, false) // the write that fails is noticed
+	case "light":
+		w.lights++
+	case "lag":
+		h.late = true
+	case "refuse":
+		h.refused = true
+	case "vacate":
+		h.vacated = append(slices.Clip(h.vacated), h.record.View.Hosts[e.other].ID)
+	case "add":
+		w.hosts = append(w.hosts, host{ephemeral: true})
+	case "found":
+		h.founder = true
+	case "quiet", "write":
+		w.quiet = e.what == "quiet"
+	case "takeover-at-start":
+		w.config.TakeoverAtStart = true
+	case "wipe":
+		*h = host{witness: h.witness}
+	case "backup":
+		h.backup = &host{record: h.record, log: h.log, epoch: h.epoch}
+	case "restore":
+		*h = *h.backup
+	case "truncate":
+		h.log = h.log[:1]
+	case "move":
+		h.moved = true
+	case "clone":
+		w.hosts = append(w.hosts, host{record: h.record, log: h.log, epoch: h.epoch, moved: true})
+	case "takeover":
+		h.takeover = true
+	case "failover":
+		h.failover = Failover{From: h.record.View.Epoch(), To: w.hosts[e.other].record.Host}
+	case "remove":
+		h.remove = []HostID{w.hosts[e.other].record.Host}
+	default:
+		w.fail("unknown event %q", e.what)
+	}
+}

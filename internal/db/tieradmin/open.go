@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tieradmin
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/cluster/local"
+	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/shared"
+	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/credentials"
+	"lateral/secret"
+)
+
+// newTier returns a tier that has yet to be given its setting and to be run.
+func (t *Cluster) newTier() *backing.Tier {
+	return backing.NewTier(backing.Config{Replicator: t.Databases.Replicator, Now: t.Process.Now, Clock: &t.Process.Clock, Open: t.openBacked, MayWrite: t.hostsHaveTier,
+		Room: func() int64 {
+			room, _ := t.smallestRoom()
+			return room
+		},
+		Observe: func(time uint64) { t.Databases.NoteOrdered(&cache.Element{Stamp: cache.Stamp{Time: time}}) },
+		ReportLoss: func(ctx context.Context, what string) error {
+			return t.SetLoss(ctx, what+" (noticed at "+t.Process.Wall().UTC().Format(time.DateTime)+" UTC)")
+		}})
+}
+
+// openOwnTier opens a backing tier of the ccf that is not the cluster's.
+func (t *Cluster) openOwnTier(c *ccf.Remote) *backing.Tier {
+	tier, s := t.newTier(), backing.Setting{Stage: backing.On, Server: backing.Server{Remote: *c}}
+	client, _ := t.connectTier(s.Server) // it ends with the node
+	tier.Use(s, client)
+	t.Process.Remotes.Start(tier.Run)
+	return tier
+}
+
+// openBacked is backing.Config.Open.
+func (t *Cluster) openBacked(region string) *backing.Database {
+	m := t.Databases.Owner.Existing(region)
+	if m == nil && t.state.Load().Covers(region) {
+		m = t.Databases.Owner.Database(region)
+	}
+	if m == nil {
+		return nil
+	}
+	return m.Backing()
+}
+
+// hostsHaveTier is backing.Config.MayWrite.
+func (t *Cluster) hostsHaveTier() bool {
+	state := t.state.Load()
+	lacks := func(other replication.Tier) bool { return other.Name != state.Server.Name() }
+	return state.Stage != backing.Copying || !slices.ContainsFunc(slices.Collect(maps.Values(t.Databases.Replicator.MemberList.Tiers())), lacks)
+}
+
+// connectTier returns a client that runs until stop. If a file is missing here, the status of the tier says so.
+func (t *Cluster) connectTier(server backing.Server) (_ *masters.Client, stop func()) {
+	c, cert, err := t.backingConfig(server)
+	if err != nil {
+		c.Dial = func(context.Context, string) (net.Conn, error) {
+			return nil, fmt.Errorf("%w; mend that, and restart this host", err)
+		}
+	}
+	client := masters.New(c, func() ([]string, string) { return t.knownTierNodes(server) })
+	return client, t.Process.Remotes.Start(client.Run, func(ctx context.Context) { credentials.KeepCertificate(ctx, cert, t.Process.Log) })
+}
+
+func (t *Cluster) backingConfig(server backing.Server) (remote.Config, *secret.Certificate, error) {
+	c, cert, err := credentials.RemoteConfig(&server.Remote)
+	c.Log = t.Process.Log
+	if simulated, ok := t.Process.Network.(local.TierNetwork); ok {
+		c.Dial = simulated.TierDialer()
+	}
+	if server.Password != "" {
+		c.Password = func() (string, error) { return server.Password, nil }
+	}
+	if server.SentinelPassword != "" {
+		c.SentinelPassword = func() (string, error) { return server.SentinelPassword, nil }
+	}
+	if err == nil && server.CA != "" && c.TLS != nil {
+		c.TLS.RootCAs, err = credentials.Authorities([]byte(server.CA))
+	}
+	return c, cert, err
+}
+
+// probeTier is ProbeRemote for a backing tier, which needs no invalidations.
+func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
+	client := masters.New(c, masters.NoneKnown)
+	defer client.Close()
+	err := client.Discover(ctx)
+	return client.Layout().Masters, err
+}
+
+// Drain precedes a stop. The last host may have no files, which would keep the writes that no client has waited for.
+func (t *Cluster) Drain() {
+	if t.Databases.Replicator == nil {
+		return
+	}
+	limit := t.state.Load().Server.DrainTimeout
+	for name := range t.ownTiers {
+		a, _ := t.Process.CCF.Auxiliary(name)
+		limit = max(limit, a.Remote.DrainTimeout)
+	}
+	ctx, cancel := context.WithTimeout(t.Process.Life, limit)
+	defer cancel()
+	for _, m := range t.Databases.Owner.Databases() {
+		if b := m.Backing(); b != nil && m.Replicator.Replicas() == 0 {
+			b.Await(ctx, 0)
+		}
+	}
+}
+
+// LossSetting is cache.OrderStatus.TierLoss. As a shared setting it outlasts restarts, failovers and the tier itself.
+const LossSetting = "tier-loss"
+
+// SetLoss keeps the first loss until "" acknowledges it.
+func (t *Cluster) SetLoss(ctx context.Context, what string) error {
+	if known, _ := t.Shared.Get(LossSetting); (known == "") == (what == "") {
+		return nil
+	}
+	if what != "" {
+		t.Process.Log.Error("the tier has lost keys", "how", what)
+	}
+	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	defer cancel()
+	return t.Shared.Change(ctx, func() ([]shared.Entry, error) {
+		return []shared.Entry{{Name: LossSetting, Value: what, Unset: what == ""}}, nil
+	})
+}
+
+// ProbeRemote connects with a remote tier as a node would and returns the masters whose
+// invalidations arrive, or why not. See package lateral.
+func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
+	rc, _, err := credentials.RemoteConfig(c)
+	if err != nil {
+		return nil, err
+	}
+	rc.Log = slog.New(slog.DiscardHandler)
+	if c.Backing {
+		return probeTier(ctx, rc)
+	}
+	return remote.Probe(ctx, rc)
+}

@@ -1,0 +1,344 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tieradmin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/base/textfmt"
+	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/shared"
+	"lateral/internal/storage/remote"
+)
+
+// The requests of lateral tier, and those of an image. The primary serves them all.
+
+// Ask takes a backing.Request and returns a backing.Report, both as JSON.
+func (t *Cluster) Ask(ctx context.Context, request []byte) ([]byte, error) {
+	r, err := backing.ParseRequest(request)
+	if err != nil {
+		return nil, err
+	}
+	o := t.Databases.Replicator
+	if o == nil {
+		return nil, errors.New("this host has no database with Mode=ordered")
+	}
+	report, err := backing.Ask(ctx, o, r)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(report)
+}
+
+// A tierRefusal is an error with the remedy for an operator.
+type tierRefusal struct {
+	error
+	remedy string
+}
+
+// Serve is the handler of replication.Tiers.
+func (t *Cluster) Serve(request *replication.Request) {
+	r, err := backing.ParseRequest(request.Payload)
+	if err != nil {
+		request.Decline()
+		return
+	}
+	var m *localdb.Database
+	if r.Region != "" {
+		m = t.Databases.Owner.Database(r.Region)
+	}
+	request.AnswerAfter(func() []byte {
+		var warning string
+		err := t.carryOutTier(t.Process.Life, r, m, &warning)
+		report := t.tierReport()
+		report.Warning = warning
+		if err != nil {
+			report.Refusal = err.Error()
+		}
+		if refused, ok := errors.AsType[tierRefusal](err); ok {
+			report.Remedy = refused.remedy
+		}
+		reply, _ := json.Marshal(report) // it has only texts and numbers
+		return reply
+	})
+}
+
+func (t *Cluster) carryOutTier(ctx context.Context, r backing.Request, m *localdb.Database, warning *string) error {
+	switch r.Action {
+	case backing.Show:
+		return nil
+	case backing.Sync:
+		return syncTier(ctx, m, (*backing.Database).Sync)
+	case backing.Confirm:
+		return syncTier(ctx, m, (*backing.Database).Confirm)
+	case backing.Recompare:
+		return syncTier(ctx, m, (*backing.Database).Recompare)
+	}
+	select {
+	case t.changes <- struct{}{}:
+		defer func() { <-t.changes }()
+	default:
+		return errors.New("another command is changing the tier")
+	}
+	state := t.awaitTier(ctx)
+	var next backing.Setting
+	var err error
+	if r.Action == backing.TurnOn {
+		next, err = t.turnedOn(ctx, state, r, warning)
+	} else {
+		next, err = t.turnedOff(ctx, state, r.Force)
+	}
+	if err != nil || next.Text() == state.Text() {
+		return err
+	}
+	defer t.awaitTier(ctx)
+	return t.publishTier(ctx, state, next)
+}
+
+func syncTier(ctx context.Context, m *localdb.Database, sync func(*backing.Database, context.Context) error) error {
+	if m != nil {
+		if b := m.Backing(); b != nil {
+			return sync(b, ctx)
+		}
+	}
+	return localdb.ErrTierChanged
+}
+
+// awaitTier returns the state once it is that of the shared setting.
+func (t *Cluster) awaitTier(ctx context.Context) *tierState {
+	state := t.state.Load()
+	if text, _ := t.Shared.Get(backing.SettingName); text != state.text {
+		select {
+		case <-state.replaced.Done():
+		case <-ctx.Done():
+		case <-time.After(shared.ChangeTimeout): // publishTier then fails
+		}
+	}
+	return t.state.Load()
+}
+
+func (t *Cluster) tierReport() backing.Report {
+	state := t.state.Load()
+	report := backing.Report{Stage: state.Stage, Servers: state.Server.Servers, Prefix: state.Server.KeyPrefix, Undone: state.Undone, Forced: state.Forced}
+	if state.Stage == backing.Off && state.Forced {
+		report.Keys = t.Databases.Keys()
+	}
+	if state.Stage == backing.Off || state.Stage == backing.On {
+		return report
+	}
+	t.mu.Lock()
+	report.Progress = t.progress
+	t.mu.Unlock()
+	if state.Stage == backing.Returning {
+		return report
+	}
+	report.Keys, report.Total = 0, 0
+	for _, m := range t.Databases.Owner.Databases() {
+		if b := m.Backing(); b != nil {
+			report.Keys, report.Total = report.Keys+min(b.Compared(), m.Keys.Table.Len()), report.Total+m.Keys.Table.Len()
+		}
+	}
+	return report
+}
+
+// turnedOn returns the setting after TurnOn. With a tier in use, that only changes how it is reached.
+func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Request, warning *string) (backing.Setting, error) {
+	const timeout, drain = 5 * time.Second, 5 * time.Second
+	r.Server.Backing, r.Server.WriteThrough, r.Server.GetOnly = true, true, false
+	r.Server.GetTimeout, r.Server.DrainTimeout = cmp.Or(r.Server.GetTimeout, timeout), drain
+	next := state.Setting
+	next.Undone, next.Forced = "", false
+	if next.Stage == backing.Returning {
+		next.Stage = backing.On
+	}
+	if next.Stage != backing.Off && next.Server.Equal(r.Server) {
+		return next, nil
+	}
+	next.Server, next.Auxiliary, next.Owner = r.Server, "", cmp.Or(next.Owner, newTierOwner())
+	prepare := moveTier
+	if next.Stage != backing.On {
+		if err := checkKeySizes(t.Databases.Owner.Databases()); err != nil {
+			return next, tierRefusal{err, "split or remove that key"}
+		}
+		next.Stage, prepare = backing.Copying, t.claimTier
+	}
+	err := t.visitTier(ctx, r.Server, func(c *masters.Client, owner string) (err error) {
+		*warning, err = c.Examine(ctx)
+		if err != nil || owner == next.Owner { // it is the same tier, by another address
+			return err
+		}
+		next.Owner, next.Since = newTierOwner(), 0
+		if err := prepare(ctx, c, r, &next); err != nil {
+			return err
+		}
+		return backing.SetOwner(ctx, c, next.Owner)
+	})
+	return next, err
+}
+
+// claimTier prepares a server for the keys that memory has.
+func (t *Cluster) claimTier(ctx context.Context, c *masters.Client, r backing.Request, next *backing.Setting) error {
+	next.Began = t.Process.Clock.Next(t.Process.Now()).Time
+	regions, err := backing.Regions(ctx, c)
+	if err != nil || r.Merge {
+		return err
+	}
+	if len(regions) > 0 && !r.Replace {
+		return tierRefusal{fmt.Errorf("the server has keys with the prefix %s", r.Server.KeyPrefix),
+			"choose another --prefix; or add --replace to delete those keys, or --merge to make them the cluster's"}
+	}
+	if r.Replace || t.state.Load().text != "" {
+		next.Since = t.Process.Clock.Next(t.Process.Now()).UnixMilli() + 1
+	}
+	return backing.Clear(ctx, c) // a removal of many keys may be left without any key
+}
+
+// moveTier decides on a server that is to take the place of the one in use, and lacks its keys.
+func moveTier(_ context.Context, _ *masters.Client, r backing.Request, _ *backing.Setting) error {
+	if r.Force {
+		return nil
+	}
+	return tierRefusal{errors.New("the cluster has a tier, and this server lacks its keys"),
+		"run lateral tier off first; or if that tier is lost for good, give up its keys with --force"}
+}
+
+func (t *Cluster) ownerOfTier(ctx context.Context, server backing.Server) (owner string, err error) {
+	err = t.visitTier(ctx, server, func(_ *masters.Client, stored string) error {
+		owner = stored
+		return nil
+	})
+	return owner, err
+}
+
+// visitTier connects with a server for the time of a call, which is given the owner of the prefix.
+func (t *Cluster) visitTier(ctx context.Context, server backing.Server, use func(c *masters.Client, owner string) error) error {
+	c, _, err := t.backingConfig(server)
+	if err != nil {
+		return err
+	}
+	c.Log = slog.New(slog.DiscardHandler)
+	client := masters.New(c, masters.NoneKnown)
+	defer client.Close()
+	var owner string
+	err = client.Discover(ctx)
+	if err == nil {
+		owner, err = backing.Owner(ctx, client)
+	} else if refusal := explainSentinel(ctx, client, err); refusal != nil {
+		return refusal
+	}
+	switch {
+	case masters.Is(err, "NOPERM"):
+		return tierRefusal{err, fmt.Sprintf("give Valkey's user these rules: ~%s:* %s", c.Prefix, masters.Permissions())}
+	case errors.Is(err, remote.ErrDown):
+		return tierRefusal{fmt.Errorf("%s does not reach the server: %w", t.Process.Host, err), "check the address, the password and the firewall; every host needs to reach every master"}
+	case err != nil:
+		return err
+	}
+	return use(client, owner)
+}
+
+// explainSentinel is given the error of Discover. It returns a refusal if the cause is a Sentinel that was given as a
+// server, or that does not know the master's name, and otherwise nil.
+func explainSentinel(ctx context.Context, c *masters.Client, failure error) error {
+	names, err := c.SentinelMasters(ctx) // a Sentinel rejects Valkey's user, so the failure alone may not show what it is
+	isSentinel := err == nil || errors.Is(failure, masters.ErrSentinel)
+	name := "NAME"
+	if len(names) == 1 {
+		name = names[0]
+	}
+	switch {
+	case c.Master == "" && isSentinel:
+		return tierRefusal{fmt.Errorf("%s is a Sentinel%s", strings.Join(c.Addrs, ","), describeMonitored(names)), "add --sentinel " + name}
+	case c.Master == "":
+		return nil
+	case masters.Is(err, "NOAUTH", "WRONGPASS"):
+		return tierRefusal{fmt.Errorf("the Sentinels refuse the login: %w", err), "give their password with --sentinel-password-file"}
+	case masters.IsDenied(err):
+		return tierRefusal{failure, "with --sentinel, give the addresses of the Sentinels, whose port is usually 26379"}
+	case isSentinel && !slices.Contains(names, c.Master):
+		return tierRefusal{fmt.Errorf("no master %q is known to the Sentinel%s", c.Master, describeMonitored(names)), "use --sentinel " + name}
+	}
+	return nil
+}
+
+func describeMonitored(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return ", which monitors " + strings.Join(names, ", ")
+}
+
+// turnedOff returns the setting after TurnOff. force counts only beside a master that fails, or for a return that is stuck.
+func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (backing.Setting, error) {
+	next := state.Setting
+	switch {
+	case state.Stage == backing.Off, state.Stage == backing.Returning && !force:
+		return next, nil
+	case state.Stage == backing.Copying:
+		return backing.Setting{Stage: backing.Off}, nil
+	}
+	if err := t.checkAllCurrent(); err != nil {
+		return next, tierRefusal{err, "start that host, or take it out with lateral remove"}
+	}
+	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
+	err := tierWork{t: t, state: state}.checkFit(ctx)
+	if _, tooLarge := err.(tierRefusal); err == nil || tooLarge || (force && state.client.Failure().Err == nil) || errors.Is(err, masters.ErrMoved) {
+		next.Forced = force && err == nil && state.Stage == backing.Returning // Valkey answers, but takes no write
+		return next, err
+	}
+	next.Forced = true
+	if force {
+		return next, nil
+	}
+	return next, tierRefusal{err, "bring Valkey back; or if it is lost for good, give up the keys that only it has with lateral tier off --force"}
+}
+
+// smallestRoom returns the memory for keys of the host that has least, or 0 if no host has a limit.
+func (t *Cluster) smallestRoom() (room int64, host string) {
+	room, host = t.Process.Limiter.Budget.Room(), t.Process.Host
+	if other := t.Process.Limiter.Smallest.Load(); other.Room > 0 && (room == 0 || other.Room < room) {
+		room, host = other.Room, textfmt.Host(other.Host)
+	}
+	return room, host
+}
+
+// checkFit fails unless the smallest host has room for all keys, with a margin for the writes meanwhile.
+func (w tierWork) checkFit(ctx context.Context) error {
+	if err := w.openStored(ctx); err != nil {
+		return err
+	}
+	var total int
+	var needed int64
+	backed := w.databases()
+	for _, m := range w.t.Databases.Owner.Databases() {
+		memory, _ := m.Keys.Table.Memory()
+		if b := m.Backing(); b != nil && slices.Contains(backed, m) {
+			keys, stored, err := b.Size(ctx)
+			if err != nil {
+				return err
+			}
+			total, memory = total+keys, stored
+		}
+		if !m.HasDisks {
+			needed += memory + memory/16
+		}
+	}
+	w.report(func(p *backing.Progress) { p.Total = total })
+	room, host := w.t.smallestRoom()
+	if room > 0 && needed > room {
+		return tierRefusal{fmt.Errorf("the %d keys need about %d MiB, and %s has room for %d MiB", total, needed>>20+1, host, room>>20),
+			"raise maxmemory on every host, or remove keys"}
+	}
+	return nil
+}

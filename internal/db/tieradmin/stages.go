@@ -1,0 +1,291 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tieradmin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/db/localdb"
+	"lateral/internal/db/replication"
+	"lateral/internal/db/shared"
+	"lateral/internal/storage/store"
+)
+
+// The primary's work on the tier: it publishes that of its ccf, and ends the stages Copying and Returning.
+
+// A tierWork is that work for one setting in one term.
+type tierWork struct {
+	t          *Cluster
+	replicator *replication.Replicator
+	term       *replication.Term
+	state      *tierState
+}
+
+// Steer runs until ctx ends.
+func (t *Cluster) Steer(ctx context.Context) {
+	o := t.Databases.Replicator
+	for o != nil && ctx.Err() == nil {
+		state := t.state.Load()
+		var reconciled <-chan struct{}
+		if state.tier != nil {
+			reconciled = o.Changed()
+		}
+		if term := backing.CurrentTerm(o); term != nil && state.tier != nil {
+			tierWork{t, o, term, state}.run(ctx)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-state.replaced.Done():
+		case <-reconciled:
+		}
+	}
+}
+
+// run returns when the term or the setting has ended.
+func (w tierWork) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.term.Context(), cancel)()
+	defer context.AfterFunc(w.state.replaced, cancel)()
+	w.report(func(p *backing.Progress) { p.Keys, p.Waiting = 0, "" })
+	for pause := tierPoll; ctx.Err() == nil; pause = min(2*pause, time.Second) {
+		err := w.step(ctx)
+		if err == nil {
+			break
+		}
+		w.report(func(p *backing.Progress) { p.Waiting = err.Error() })
+		sleep.For(ctx, pause)
+	}
+	w.followNodes(ctx)
+}
+
+func (w tierWork) report(change func(*backing.Progress)) {
+	t := w.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change(&t.progress)
+}
+
+func (w tierWork) step(ctx context.Context) error {
+	next := w.state.Setting
+	switch {
+	case w.state.text == "":
+		next.Owner = newTierOwner()
+		return w.t.publishTier(ctx, w.state, next)
+	case next.Stage == backing.Copying:
+		return w.endCopying(ctx)
+	case next.Stage == backing.Returning:
+		return w.endReturning(ctx)
+	case next.Auxiliary == "":
+		return nil
+	}
+	return errors.Join(backing.SetOwner(ctx, w.state.client, next.Owner), w.followFile(ctx))
+}
+
+// publishTier changes the setting, unless it is no longer that of a state.
+func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing.Setting) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shared.ChangeTimeout) // its own effect ends the caller's
+	defer cancel()
+	defer context.AfterFunc(t.Process.Life, cancel)()
+	return t.Shared.Change(ctx, func() ([]shared.Entry, error) {
+		if text, _ := t.Shared.Get(backing.SettingName); text != from.text {
+			return nil, localdb.ErrTierChanged
+		}
+		return []shared.Entry{{Name: backing.SettingName, Value: next.Text()}}, nil
+	})
+}
+
+// followFile publishes the lines of the primary's ccf if they have been edited, and lead to the same keys. No region loses
+// the tier that way, since its keys would be gone.
+func (w tierWork) followFile(ctx context.Context) error {
+	own, next := w.t.OfFile, w.state.Setting
+	if own.Stage == backing.Off {
+		return nil
+	}
+	next.Server, next.Regions = own.Server, nil
+	if own.Regions != nil && w.state.Regions != nil {
+		next.Regions = maps.Clone(w.state.Regions)
+		for _, name := range slices.Concat(slices.Collect(maps.Keys(own.Regions)), slices.Collect(maps.Keys(w.state.Regions))) {
+			next.Regions[name] = own.Covers(name) || w.state.Covers(name)
+		}
+	}
+	if next.Text() == w.state.text {
+		return nil
+	}
+	if !next.Server.Equal(w.state.Server) {
+		owner, err := w.t.ownerOfTier(ctx, next.Server)
+		if err != nil {
+			return err
+		}
+		if owner != next.Owner {
+			w.t.Process.Log.Warn("the tier in the cache.ccf has no effect, because it lacks the cluster's keys; see lateral tier", "servers", next.Server.Servers)
+			return nil
+		}
+	}
+	return w.t.publishTier(ctx, w.state, next)
+}
+
+// databases returns those that have the tier.
+func (w tierWork) databases() []*localdb.Database {
+	return slices.DeleteFunc(w.t.Databases.Owner.Databases(), func(m *localdb.Database) bool {
+		b := m.Backed.Load()
+		return b == nil || b.Tier() != w.state.tier
+	})
+}
+
+// openStored opens the regions of which only the tier has keys.
+func (w tierWork) openStored(ctx context.Context) error {
+	names, err := backing.Regions(ctx, w.state.client)
+	for _, name := range names {
+		w.t.openBacked(name)
+	}
+	return err
+}
+
+// checkHosts fails while another host has not put the stage in force.
+func (w tierWork) checkHosts() error {
+	tiers := w.replicator.MemberList.Tiers()
+	for _, name := range slices.Sorted(maps.Keys(tiers)) {
+		switch t := tiers[name]; {
+		case t.Name != w.state.Server.Name() || t.Evicts:
+			return fmt.Errorf("%s has not applied the setting", textfmt.Host(name))
+		case !t.Works && w.state.Stage == backing.Copying:
+			return fmt.Errorf("%s does not reach the tier", textfmt.Host(name))
+		}
+	}
+	return nil
+}
+
+func (w tierWork) endCopying(ctx context.Context) error {
+	if err := checkKeySizes(w.databases()); err != nil {
+		return err
+	}
+	w.report(func(p *backing.Progress) { p.Waiting = "" })
+	for _, m := range w.databases() {
+		b := m.Backing()
+		if b == nil {
+			return localdb.ErrTierChanged
+		}
+		if err := b.Sync(ctx); err != nil {
+			return err
+		}
+	}
+	if err := w.checkHosts(); err != nil {
+		return err
+	}
+	if err := w.publishNodes(ctx); err != nil {
+		return err
+	}
+	next := w.state.Setting
+	next.Stage = backing.On
+	return w.t.publishTier(ctx, w.state, next)
+}
+
+// checkKeySizes fails for a key that no tier takes.
+func checkKeySizes(databases []*localdb.Database) (err error) {
+	for _, m := range databases {
+		table := m.Keys.Table
+		visit := func(e *store.Entry) {
+			if int(e.Size())-len(e.Key()) > cache.MaxValue {
+				err = fmt.Errorf("key %.100q of %s has more than the 64 MiB that a tier takes", e.Key(), textfmt.Region(m.Keys.Name))
+			}
+		}
+		table.Walk(visit, func() error {
+			table.PaceWalk()
+			return err
+		})
+	}
+	return err
+}
+
+func (w tierWork) endReturning(ctx context.Context) error {
+	if err := errors.Join(w.checkHosts(), w.t.checkAllCurrent()); err != nil {
+		return err
+	}
+	next := w.state.Setting
+	err := w.reload(ctx)
+	if errors.Is(err, backing.ErrNoRoom) {
+		next.Stage, next.Undone = backing.On, err.Error()
+		return w.t.publishTier(ctx, w.state, next)
+	}
+	if err != nil {
+		return err
+	}
+	w.awaitDisks(ctx)
+	if err := w.t.checkAllCurrent(); err != nil {
+		return err
+	}
+	databases := w.databases()
+	if err := w.t.publishTier(ctx, w.state, backing.Setting{Stage: backing.Off, Forced: next.Forced}); err != nil {
+		return err
+	}
+	for _, m := range databases { // a copy may have a key that the tier has lost
+		w.replicator.Comparisons.Compare(w.t.Process.Life, m.Keys.Name) // it refills one that differs, and is repeated regularly
+	}
+	return nil
+}
+
+func (w tierWork) reload(ctx context.Context) error {
+	w.report(func(p *backing.Progress) { p.Keys, p.Waiting = 0, "" })
+	forced := w.state.Forced
+	if err := w.openStored(ctx); err != nil && (!forced || !errors.Is(err, masters.ErrSkipped)) {
+		return err
+	}
+	if forced { // each host holds other keys, and may lack the room for the primary's keys beside its own
+		if err := w.term.FullSyncAll(ctx); err != nil {
+			return err
+		}
+	}
+	progress := func(keys int) { w.report(func(p *backing.Progress) { p.Keys += keys }) }
+	for _, m := range w.databases() {
+		b := m.Backing()
+		if b == nil {
+			return localdb.ErrTierChanged
+		}
+		checkRoom := func() error { return w.t.Process.Limiter.CheckOrdered(m.Keys.Table.Role()) }
+		if err := b.Reload(ctx, w.term, forced, checkRoom, progress); err != nil {
+			return err
+		}
+	}
+	if forced {
+		return ctx.Err()
+	}
+	return w.state.tier.Verify(ctx)
+}
+
+// awaitDisks keeps the setting from being on a disk before the keys are. A disk that fails is reported by itself.
+func (w tierWork) awaitDisks(ctx context.Context) {
+	if w.t.Databases.Files == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	defer cancel()
+	others := 0
+	for _, h := range w.replicator.View().Hosts {
+		if h.Current && !h.Witness && !h.Ephemeral && h.ID != w.replicator.Self() {
+			others++
+		}
+	}
+	w.replicator.AwaitSynced(ctx, true, others)
+}
+
+// checkAllCurrent fails for a host that might take its part of the keys for all of them, once the tier is off.
+func (t *Cluster) checkAllCurrent() error {
+	for _, h := range t.Databases.Replicator.View().Hosts {
+		if !h.Current && !h.Witness {
+			return fmt.Errorf("%s is no current copy", textfmt.Host(h.Name))
+		}
+	}
+	return nil
+}

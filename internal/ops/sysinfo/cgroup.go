@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sysinfo
+
+import (
+	"io/fs"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Control groups, as the kernel's admin-guide/cgroup-v2 and admin-guide/cgroup-v1 describe them. A
+// limit of any ancestor applies too, and a host may mount both versions at once.
+
+// A cgroup is the directory of a control group that this process is in.
+type cgroup struct {
+	dir string // without the leading slash
+	own bool   // false: an ancestor, which may have other members
+}
+
+// cgroups returns the visible groups of this process that may have a controller, innermost first.
+func cgroups(root fs.FS, controller string) (groups []cgroup) {
+	mounts := cgroupMounts(readText(root, "proc/self/mountinfo"))
+	for line := range strings.Lines(readText(root, "proc/self/cgroup")) {
+		fields := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
+		if len(fields) < 3 {
+			continue
+		}
+		unified := fields[1] == ""
+		if !unified && !slices.Contains(strings.Split(fields[1], ","), controller) {
+			continue
+		}
+		for _, m := range mounts {
+			if m.unified == unified && (unified || slices.Contains(m.options, controller)) {
+				groups = append(groups, m.ancestry(root, fields[2])...)
+			}
+		}
+	}
+	return groups
+}
+
+// A cgroupMount shows one group of a hierarchy, and those below it.
+type cgroupMount struct {
+	group, dir string
+	unified    bool     // version 2
+	options    []string // in version 1 they include the controllers
+}
+
+// usualMounts stand in where mountinfo names none, as in some sandboxes.
+var usualMounts = []cgroupMount{
+	{group: "/", dir: "/sys/fs/cgroup", unified: true},
+	{group: "/", dir: "/sys/fs/cgroup/memory", options: []string{"memory"}},
+	{group: "/", dir: "/sys/fs/cgroup/cpu", options: []string{"cpu"}},
+}
+
+var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+func cgroupMounts(mountinfo string) (mounts []cgroupMount) {
+	for line := range strings.Lines(mountinfo) {
+		before, after, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " - ")
+		place, kind := strings.Split(before, " "), strings.Split(after, " ")
+		if len(place) < 5 || len(kind) < 3 {
+			continue
+		}
+		if kind[0] == "cgroup" || kind[0] == "cgroup2" {
+			mounts = append(mounts, cgroupMount{
+				group:   mountEscapes.Replace(place[3]),
+				dir:     mountEscapes.Replace(place[4]),
+				unified: kind[0] == "cgroup2",
+				options: strings.Split(kind[2], ","),
+			})
+		}
+	}
+	if len(mounts) == 0 {
+		return usualMounts
+	}
+	return mounts
+}
+
+// ancestry returns a group and its ancestors, as far as the mount shows them.
+func (m cgroupMount) ancestry(root fs.FS, group string) (groups []cgroup) {
+	below, inside := strings.CutPrefix(group+"/", strings.TrimSuffix(m.group, "/")+"/")
+	if !inside || slices.Contains(strings.Split(below, "/"), "..") { // ".." leads out of the cgroup namespace
+		return nil
+	}
+	for below = path.Clean("/" + below); ; below = path.Dir(below) {
+		dir := strings.TrimPrefix(path.Join(m.dir, below), "/")
+		// A container may know its group by the host's path, of which it has only the last directory.
+		if _, err := fs.Stat(root, dir); err == nil {
+			groups = append(groups, cgroup{dir: dir, own: len(groups) == 0})
+		}
+		if below == "/" {
+			return groups
+		}
+	}
+}
+
+// memoryLimits returns the memory limits of the groups of this process.
+func memoryLimits(root fs.FS) (bounds []MemoryBound) {
+	for _, g := range cgroups(root, "memory") {
+		add := func(file string, n int64, shared bool) {
+			const unlimited = 1 << 62 // version 1 has the largest multiple of a page for it
+			if n > 0 && n < unlimited {
+				bounds = append(bounds, MemoryBound{Source: "/" + path.Join(g.dir, file), Bytes: n, Shared: shared})
+			}
+		}
+		// Above memory.high a process is not killed, but throttled until it hardly runs.
+		for _, file := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
+			add(file, number(readText(root, path.Join(g.dir, file))), !g.own)
+		}
+		if g.own { // version 1 also reports the limit of ancestors that a container does not see
+			add("memory.stat", number(valueOf(readText(root, path.Join(g.dir, "memory.stat")), "hierarchical_memory_limit")), true)
+		}
+	}
+	return bounds
+}
+
+// cpuQuota returns for how many processors the groups of this process have time; 0 is no limit.
+func cpuQuota(root fs.FS) (least float64) {
+	for _, g := range cgroups(root, "cpu") {
+		quota, period, unified := strings.Cut(readText(root, path.Join(g.dir, "cpu.max")), " ")
+		if !unified {
+			quota = readText(root, path.Join(g.dir, "cpu.cfs_quota_us"))
+			period = readText(root, path.Join(g.dir, "cpu.cfs_period_us"))
+		}
+		if number(quota) == 0 || number(period) == 0 {
+			continue
+		}
+		if cpus := float64(number(quota)) / float64(number(period)); least == 0 || cpus < least {
+			least = cpus
+		}
+	}
+	return least
+}
+
+// readText returns "" for a file that cannot be read.
+func readText(root fs.FS, name string) string {
+	b, _ := fs.ReadFile(root, name)
+	return string(b)
+}
+
+// number returns 0 for all but a positive number, such as for "max" and -1.
+func number(text string) int64 {
+	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return max(n, 0)
+}
+
+// valueOf returns the second word of the line that begins with a name.
+func valueOf(text, name string) string {
+	for line := range strings.Lines(text) {
+		if words := strings.Fields(line); len(words) > 1 && words[0] == name {
+			return words[1]
+		}
+	}
+	return ""
+}

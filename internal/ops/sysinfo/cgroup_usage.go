@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sysinfo
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+)
+
+// UsedByOthers returns how much of a cgroup's limit other processes hold at present, in memory that the kernel cannot
+// reclaim. It returns 0 for a bound that is not a cgroup's.
+//
+// It counts anonymous memory, shared memory and files in a tmpfs, in the group and in all groups below it. The page
+// cache does not count, because the kernel drops it before it kills a process. Neither does the kernel's own memory,
+// since nothing shows which process that belongs to.
+func (b MemoryBound) UsedByOthers() int64 { return b.usedByOthers(os.DirFS("/")) }
+
+func (b MemoryBound) usedByOthers(root fs.FS) int64 {
+	file, isCgroup := strings.CutPrefix(b.Source, "/")
+	if !isCgroup {
+		return 0
+	}
+	// This process may grow or shrink while the group's figure is read. Taking its larger size keeps its own memory
+	// from being attributed to others.
+	before := ownAnonymousMemory(root)
+	used := unreclaimableMemory(root, path.Dir(file))
+	own := max(before, ownAnonymousMemory(root))
+	return max(used, own) - own
+}
+
+func ownAnonymousMemory(root fs.FS) int64 {
+	return number(valueOf(readText(root, "proc/self/status"), "RssAnon:")) << 10
+}
+
+// unreclaimableMemory returns the use of the group in a directory. It takes all figures from one read of memory.stat.
+// Subtracting the page cache from memory.current would go wrong whenever a large file is deleted between two reads.
+func unreclaimableMemory(root fs.FS, dir string) int64 {
+	stat := readText(root, path.Join(dir, "memory.stat"))
+	for _, names := range [][2]string{
+		{"anon", "shmem"},            // version 2, where every figure includes the groups below
+		{"total_rss", "total_shmem"}, // version 1, where only the totals do
+	} {
+		if anonymous := valueOf(stat, names[0]); anonymous != "" {
+			return number(anonymous) + number(valueOf(stat, names[1]))
+		}
+	}
+	return number(readText(root, path.Join(dir, "memory.current"))) // a sandbox may imitate only this file
+}

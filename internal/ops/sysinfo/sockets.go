@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sysinfo
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A State is the state of a socket, by the kernel's numbers (net/tcp_states.h).
+type State uint8
+
+// Listen is the state of a TCP socket that accepts connections.
+const Listen State = 10
+
+// A Socket is one row of /proc/net/{tcp,tcp6,udp,udp6}. IPv4 addresses that an
+// IPv6 socket carries are unmapped, so both ends of a link compare equal.
+type Socket struct {
+	Proto  string         `json:"proto"` // tcp, tcp6, udp, udp6
+	Local  netip.AddrPort `json:"local"`
+	Remote netip.AddrPort `json:"remote"`
+	State  State          `json:"state"`
+	UID    int            `json:"uid"`   // the user it belongs to
+	Inode  uint64         `json:"inode"` // what /proc/PID/fd calls it; 0: no process has it
+}
+
+// tables are the four files, by the name of the protocol.
+var tables = []string{"tcp", "tcp6", "udp", "udp6"}
+
+// ParseSockets reads one of the tables; proto is its name.
+func ParseSockets(r io.Reader, proto string) ([]Socket, error) {
+	return parseTable(r, proto+" sockets", "sl", 10, func(f []string) (Socket, error) { return socket(proto, f) })
+}
+
+// socket reads sl local remote state queues timer retransmits uid timeout inode …
+func socket(proto string, f []string) (Socket, error) {
+	local, err1 := addrPort(f[1])
+	remote, err2 := addrPort(f[2])
+	state, err3 := strconv.ParseUint(f[3], 16, 8)
+	uid, err4 := strconv.ParseUint(f[7], 10, 32)
+	inode, err5 := strconv.ParseUint(f[9], 10, 64)
+	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
+		return Socket{}, err
+	}
+	return Socket{Proto: proto, Local: local, Remote: remote, State: State(state), UID: int(uid), Inode: inode}, nil
+}
+
+// addrPort reads "0100007F:1F90". The port is in the order people write it.
+func addrPort(s string) (netip.AddrPort, error) {
+	a, p, ok := strings.Cut(s, ":")
+	if !ok {
+		return netip.AddrPort{}, fmt.Errorf("address %q has no port", s)
+	}
+	addr, err := wordsAddr(a)
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	port, err := strconv.ParseUint(p, 16, 16)
+	if err != nil {
+		return netip.AddrPort{}, fmt.Errorf("port %q: %w", p, err)
+	}
+	return netip.AddrPortFrom(addr.Unmap(), uint16(port)), nil
+}
+
+// sockets reads the tables in the given directory, net or PID/net.
+func (p procfs) sockets(dir string) ([]Socket, error) {
+	var all []Socket
+	for _, t := range tables {
+		some, err := parseFile(p.path(dir, t), func(r io.Reader) ([]Socket, error) { return ParseSockets(r, t) })
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, some...)
+	}
+	return all, nil
+}
+
+// clashes reports whether s holds what a new socket of the family of protocols
+// (tcp, udp) would want: the port, on the same address or where either of the
+// two addresses means all.
+func (s Socket) clashes(family string, addr netip.Addr, port uint16) bool {
+	if !strings.HasPrefix(s.Proto, family) || s.Local.Port() != port {
+		return false
+	}
+	if family == "tcp" && s.State != Listen {
+		return false // connections keep no listener from starting: Go sets SO_REUSEADDR
+	}
+	addr = addr.Unmap().WithZone("")
+	here := s.Local.Addr()
+	return !addr.IsValid() || addr.IsUnspecified() || here.IsUnspecified() || here == addr
+}
+
+// Knock connects to a unix socket, and returns the pid of the listening process. That is 0 if this process
+// cannot see it, and on systems other than Linux.
+func Knock(path string) (pid int, err error) {
+	conn, err := net.DialTimeout("unix", path, time.Second)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	return peerPID(conn.(*net.UnixConn)), nil
+}

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sysinfo
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// system returns the kernel's text.
+func system() (procfs, error) { return "/proc", nil }
+
+// FileLimit returns how many files and sockets this process may have open:
+// soft is in force, hard is how far it may raise that itself.
+func FileLimit() (soft, hard uint64, err error) {
+	var l unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
+		return 0, 0, fmt.Errorf("host: file limit: %w", err)
+	}
+	return l.Cur, l.Max, nil
+}
+
+// FileLimitOf returns how far another process may raise its own limit of open files. A user
+// who may not ask the kernel for it reads /proc/PID/limits, which is open to all unless /proc
+// is mounted with hidepid: then the error wraps fs.ErrPermission or fs.ErrNotExist.
+func FileLimitOf(pid int) (hard uint64, err error) {
+	var l unix.Rlimit
+	if err = unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &l); err == nil {
+		return l.Max, nil
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		var f *os.File
+		if f, err = os.Open(fmt.Sprintf("/proc/%d/limits", pid)); err == nil {
+			defer f.Close()
+			hard, err = fileLimit(f)
+		}
+	}
+	if err != nil {
+		return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, err)
+	}
+	return hard, nil
+}
+
+// fileLimit reads /proc/PID/limits.
+func fileLimit(r io.Reader) (hard uint64, err error) {
+	err = eachLine(r, func(_ int, line string) error {
+		rest, ok := strings.CutPrefix(line, "Max open files")
+		if f := strings.Fields(rest); ok && len(f) >= 2 {
+			hard, err = strconv.ParseUint(f[1], 10, 64)
+			return err
+		}
+		return nil
+	})
+	if err == nil && hard == 0 {
+		err = errors.New("no line of open files")
+	}
+	return hard, err
+}
+
+// InMemory reports whether a file that exists is on a file system that a reboot empties.
+func InMemory(path string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(path, &st) == nil && (uint32(st.Type) == unix.TMPFS_MAGIC || uint32(st.Type) == unix.RAMFS_MAGIC)
+}
+
+// totalRAM prefers /proc/meminfo, which LXC replaces by the container's figures.
+func totalRAM(root fs.FS) int64 {
+	if kib := number(valueOf(readText(root, "proc/meminfo"), "MemTotal:")); kib > 0 {
+		return kib << 10
+	}
+	var info unix.Sysinfo_t // systemd's ProcSubset=pid hides the file
+	if err := unix.Sysinfo(&info); err != nil {
+		return 0
+	}
+	return int64(info.Totalram) * int64(info.Unit)
+}
+
+// memoryRlimits returns the soft limits; 0 is none.
+func memoryRlimits() (data, addressSpace int64) {
+	soft := func(resource int) int64 {
+		var l unix.Rlimit
+		if err := unix.Getrlimit(resource, &l); err != nil || l.Cur > math.MaxInt64 {
+			return 0
+		}
+		return int64(l.Cur)
+	}
+	return soft(unix.RLIMIT_DATA), soft(unix.RLIMIT_AS)
+}
+
+// peerPID asks the kernel for the listening process: that works even if the process does not
+// answer.
+func peerPID(c *net.UnixConn) (pid int) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	raw.Control(func(fd uintptr) {
+		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+			pid = int(cred.Pid)
+		}
+	})
+	return pid
+}

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !linux
+
+package sysinfo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"runtime"
+	"time"
+)
+
+// errHere is what every question gets that only Linux can answer.
+var errHere = fmt.Errorf("not on this system (%s), only on Linux: %w", runtime.GOOS, errors.ErrUnsupported)
+
+func system() (procfs, error) { return "", errHere }
+
+// FileLimit is known on Linux only.
+func FileLimit() (soft, hard uint64, err error) {
+	return 0, 0, fmt.Errorf("host: file limit: %w", errHere)
+}
+
+// RouteTo is known on Linux only.
+func RouteTo(group netip.Addr) (Route, error) {
+	return Route{}, fmt.Errorf("host: route to %s: %w", group, errHere)
+}
+
+// RouteVia is known on Linux only.
+func RouteVia(group netip.Addr, dev string) (Route, error) {
+	return Route{}, fmt.Errorf("host: route to %s dev %s: %w", group, dev, errHere)
+}
+
+// PacketOf is known on Linux only.
+func PacketOf(*net.TCPConn) (int, error) { return 0, fmt.Errorf("host: packets: %w", errHere) }
+
+// Delivered is known on Linux only.
+func Delivered(context.Context, *net.TCPConn, string, []int, time.Duration) (int, error) {
+	return 0, fmt.Errorf("host: packets: %w", errHere)
+}
+
+// FileLimitOf is known on Linux only.
+func FileLimitOf(pid int) (hard uint64, err error) {
+	return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, errHere)
+}
+
+// InMemory is known on Linux only.
+func InMemory(string) bool { return false }
+
+func totalRAM(fs.FS) int64 { return 0 }
+
+func memoryRlimits() (data, addressSpace int64) { return 0, 0 }
+
+func peerPID(*net.UnixConn) int { return 0 }

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archiveclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/store"
+	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/rdb/export"
+)
+
+// A replay rebuilds a region from a snapshot and logs, up to the record of its flush, by the code of a start.
+//
+// The host may have no memory for a second copy of the data, so each of several passes takes a share of the keys.
+// The records of a key depend on no other, except through COPY and RENAME; every pass takes the sources of those.
+type replay struct {
+	out        *rdb.Writer
+	content    func(persist.Part) io.ReaderAt
+	progress   func(string)
+	now, ahead int64
+	passBytes  int64
+
+	flush   flushed.Flush
+	sources map[location]bool
+}
+
+type location struct{ region, key string }
+
+const defaultPassBytes, maxPasses = 64 << 20, 8
+
+var errReached = errors.New("the flush is reached")
+
+func (r *replay) write(ctx context.Context) error {
+	bytes, err := r.survey(ctx)
+	passes := uint64(min(bytes/r.passBytes+1, maxPasses))
+	seed := maphash.MakeSeed()
+	for pass := uint64(0); pass < passes && err == nil; pass++ {
+		r.progress(fmt.Sprintf("reading database %d: part %d of %d", r.flush.Database, pass+1, passes))
+		err = r.writeShare(ctx, func(key string) bool { return maphash.String(seed, key)%passes == pass })
+	}
+	return err
+}
+
+// survey finds the sources, and returns about how much memory the region's records take at most.
+func (r *replay) survey(ctx context.Context) (bytes int64, err error) {
+	const perKey = 64
+	r.sources = map[location]bool{}
+	err = r.read(ctx, func(name string) persist.Target {
+		return persist.TargetFunc(func(_ byte, c *cache.Change) error {
+			if from, key, copies := journal.SourceOf(c); copies {
+				r.sources[location{strings.Clone(from), strings.Clone(key)}] = true
+			}
+			if name == r.flush.Region {
+				bytes += int64(perKey + len(c.Element.Key) + len(c.Element.Value.Bytes))
+			}
+			return nil
+		})
+	})
+	return bytes, err
+}
+
+// read passes on the records before the flush.
+func (r *replay) read(ctx context.Context, open func(region string) persist.Target) error {
+	err := persist.Replay(r.flush.Files, r.content, func(name string) persist.Target {
+		name = strings.TrimPrefix(name, flushed.LoggedPrefix)
+		target := open(name)
+		return persist.TargetFunc(func(kind byte, c *cache.Change) error {
+			if c.Op == cache.RemoveAll && c.Element.Stamp == r.flush.Stamp && name == r.flush.Region {
+				return errReached
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return target.Restore(kind, c)
+		})
+	})
+	switch {
+	case errors.Is(err, errReached):
+		return nil
+	case err == nil && !r.flush.Behind:
+		return errors.New("its log is damaged, and ends before the flush")
+	}
+	return err
+}
+
+func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) error {
+	regions := map[string]*journal.Dataset{}
+	copies := &journal.Copies{Dataset: func(name string) *journal.Dataset { return regions[name] }}
+	err := r.read(ctx, func(name string) persist.Target {
+		return persist.TargetFunc(func(kind byte, c *cache.Change) (err error) {
+			own := name == r.flush.Region && inShare(c.Element.Key)
+			if !own && kind != journal.Range && !r.sources[location{name, c.Element.Key}] {
+				return nil
+			}
+			if regions[name] == nil {
+				regions[name], err = r.newRegion(name, copies)
+			}
+			if err != nil {
+				return err
+			}
+			return regions[name].Restore(r.now, kind, c, journal.Files)
+		})
+	})
+	rebuilt := regions[r.flush.Region]
+	if err != nil || rebuilt == nil {
+		return err
+	}
+	rebuilt.Table.Each(func(rec store.Record) bool {
+		_, named := jcs.ClientKey(rec.Key)
+		if rec.State == cache.Live && named && inShare(rec.Key) {
+			err = export.Write(r.out, r.flush.Database, rec.Element, r.now, r.ahead)
+		}
+		return err == nil
+	})
+	return err
+}
+
+// newRegion returns one that merges if the flushed one did, since its records may then build on tombstones.
+// A value is copied only between regions of one mode.
+func (r *replay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
+	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, RegionAdapter: func(*store.Config) {}}
+	if r.flush.Replicated {
+		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: noPeers{}, Filters: region.Filters{UseLateral: true, AllowPut: true}}}
+	}
+	made, err := region.New(s, new(cache.Clock), converge.New(0))
+	if err != nil {
+		return nil, err
+	}
+	return made.Dataset(), nil
+}
+
+type noPeers struct{}
+
+func (noPeers) Note(cache.Change) {}
+
+func (noPeers) Fetch(context.Context, string, string) (cache.Element, bool, error) {
+	return cache.Element{}, false, nil
+}
