@@ -89,7 +89,7 @@ func (g *Lock) Try(a Access) (locked bool) {
 	} else {
 		locked = g.mu.TryRLock()
 	}
-	return locked && g.yield(a) == nil
+	return locked && g.releaseIfHeld(a) == nil
 }
 
 // Acquire locks the gate, or returns the Hold that keeps it from that.
@@ -99,11 +99,11 @@ func (g *Lock) Acquire(a Access) *Hold {
 	} else {
 		g.mu.RLock()
 	}
-	return g.yield(a)
+	return g.releaseIfHeld(a)
 }
 
-// yield releases the mutex if there is a Hold, and returns that.
-func (g *Lock) yield(a Access) *Hold {
+// releaseIfHeld releases the mutex if there is a Hold, and returns that.
+func (g *Lock) releaseIfHeld(a Access) *Hold {
 	h := g.hold.Load()
 	switch {
 	case h == nil:
