@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cmdlock has the lock under which commands read and write.
+// Package cmdlock provides the command lock of a host's databases. A command that makes a single
+// change takes it in shared mode, and a transaction or script takes it exclusively.
 //
-// It is a sync.RWMutex, except that a script may hold it for any length of time. Callers must then be able
-// to stop waiting, which a mutex does not allow. So a long holder leaves a Hold in its place, and releases
-// the mutex. A caller that gets the mutex and finds a Hold waits for its channels instead.
+// The lock behaves like a sync.RWMutex, except that a script may keep it for any length of time.
+// Waiting callers must then be able to give up, which a mutex does not allow. A long-running holder
+// therefore publishes a [Hold] and releases the mutex. A caller that acquires the mutex and finds a
+// Hold releases the mutex again, and waits on the Hold's channels instead.
 package cmdlock
 
 import (
@@ -13,23 +15,24 @@ import (
 	"sync/atomic"
 )
 
-// A Lock is free in its zero value.
+// A Lock is the command lock. The zero value is unlocked.
 type Lock struct {
 	mu   sync.RWMutex
 	hold atomic.Pointer[Hold]
 }
 
-// A Hold is a long exclusive use of a Gate.
+// A Hold stands for a long exclusive use of a Lock, such as a slow script.
 type Hold struct {
-	// ID distinguishes it from the holds of all nodes. It is not 0.
+	// ID identifies the Hold among those on all nodes. It is random and never 0.
 	ID uint64
-	// Kill asks the holder to give up. It reports whether that comes in time, and does not block.
+	// Kill asks the holder to abort, without blocking. It reports false if it is too late to abort.
 	Kill func() bool
 
+	// done is closed when the Hold ends, and busy is closed by SetBusy.
 	done, busy chan struct{}
 }
 
-// Prolong makes the caller's exclusive lock a Hold, until Shorten.
+// Prolong converts the caller's exclusive lock into a Hold, which lasts until Shorten is called.
 func (g *Lock) Prolong(kill func() bool) *Hold {
 	h := &Hold{ID: rand.Uint64() | 1, Kill: kill, done: make(chan struct{}), busy: make(chan struct{})}
 	g.hold.Store(h)
@@ -37,16 +40,17 @@ func (g *Lock) Prolong(kill func() bool) *Hold {
 	return h
 }
 
-// Shorten makes the Hold an exclusive lock again.
+// Shorten ends the Hold and gives the caller an ordinary exclusive lock again.
 func (g *Lock) Shorten() {
 	g.mu.Lock()
 	close(g.hold.Swap(nil).done)
 }
 
-// Hold returns the current one, or nil.
+// Hold returns the current Hold, or nil if there is none.
 func (g *Lock) Hold() *Hold { return g.hold.Load() }
 
-// SetBusy ends the waits in AwaitUnlessBusy. The holder calls it at most once.
+// SetBusy marks the Hold as busy, which wakes the callers of AwaitUnlessBusy. The holder calls it
+// at most once.
 func (h *Hold) SetBusy() { close(h.busy) }
 
 // Busy reports whether SetBusy has been called. The Hold may be nil.
@@ -61,10 +65,11 @@ func isClosed(c chan struct{}) bool {
 	}
 }
 
-// Await returns when the hold has ended.
+// Await blocks until the Hold has ended.
 func (h *Hold) Await() { <-h.done }
 
-// AwaitUnlessBusy reports whether the hold has ended, as soon as it has or is busy.
+// AwaitUnlessBusy blocks until the Hold has ended or is marked as busy, and reports whether it has
+// ended.
 func (h *Hold) AwaitUnlessBusy() (ended bool) {
 	select {
 	case <-h.done:
@@ -73,16 +78,15 @@ func (h *Hold) AwaitUnlessBusy() (ended bool) {
 	return isClosed(h.done)
 }
 
-// An Access is the way in which a Gate is locked.
+// An Access is a locking mode: shared or exclusive.
 type Access bool
 
-// The accesses.
 const (
 	Shared    Access = false
 	Exclusive Access = true
 )
 
-// Try locks the gate if that takes no wait.
+// Try acquires the lock if that is possible without waiting.
 func (g *Lock) Try(a Access) (locked bool) {
 	if a == Exclusive {
 		locked = g.mu.TryLock()
@@ -92,7 +96,8 @@ func (g *Lock) Try(a Access) (locked bool) {
 	return locked && g.releaseIfHeld(a) == nil
 }
 
-// Acquire locks the gate, or returns the Hold that keeps it from that.
+// Acquire waits for the mutex and returns nil with the lock held. If a Hold is active, it returns
+// the Hold instead, and the caller does not have the lock.
 func (g *Lock) Acquire(a Access) *Hold {
 	if a == Exclusive {
 		g.mu.Lock()
@@ -102,7 +107,8 @@ func (g *Lock) Acquire(a Access) *Hold {
 	return g.releaseIfHeld(a)
 }
 
-// releaseIfHeld releases the mutex if there is a Hold, and returns that.
+// releaseIfHeld is called with the mutex locked. If a Hold is active, it unlocks the mutex and
+// returns the Hold.
 func (g *Lock) releaseIfHeld(a Access) *Hold {
 	h := g.hold.Load()
 	switch {
@@ -121,14 +127,14 @@ func (g *Lock) await(a Access) {
 	}
 }
 
-// Lock locks the gate exclusively, however long that takes.
+// Lock acquires the lock exclusively, waiting for any Hold to end.
 func (g *Lock) Lock() { g.await(Exclusive) }
 
-// Unlock ends an exclusive lock.
+// Unlock releases an exclusive lock.
 func (g *Lock) Unlock() { g.mu.Unlock() }
 
-// RLock shares the gate, however long that takes.
+// RLock acquires the lock in shared mode, waiting for any Hold to end.
 func (g *Lock) RLock() { g.await(Shared) }
 
-// RUnlock ends a shared lock.
+// RUnlock releases a shared lock.
 func (g *Lock) RUnlock() { g.mu.RUnlock() }
