@@ -19,6 +19,8 @@ type answering struct {
 	salt  uint64
 	found []converge.Entry // entries still to be listed
 	ended bool             // all entries are listed
+
+	mergeMark uint64 // mergeCounter.mark before the sketch was taken
 }
 
 // answer handles a frame of a sync that the peer started.
@@ -78,7 +80,7 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 		s.their, s.deferred = nil, false
 		return s.send(frameLater, ofSync(n))
 	}
-	s.theirs = &answering{part: p, n: n, salt: salt}
+	s.theirs = &answering{part: p, n: n, salt: salt, mergeMark: s.rp.merges.mark()}
 	return s.send(frameCells, converge.AppendWords(append(ofSync(n), byte(level)), p.sketch(level, salt)))
 }
 
@@ -89,6 +91,9 @@ func (s *syncer) find(a *answering, sc *mesh.Payload) error {
 		return err
 	}
 	a.found, a.ended = converge.Find(a.r.Digest(), a.r, a.g, a.salt, words, sendable), false
+	if len(a.found) < len(words) && s.rp.merges.activeSince(a.mergeMark) && s.l.mayDeny(a.r.Name()) {
+		s.l.queueCoverage(coverageMerging) // the peer then repeats the sync
+	}
 	for range window {
 		if err := s.list(a); err != nil {
 			return err

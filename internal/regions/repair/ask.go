@@ -39,8 +39,9 @@ type asking struct {
 	wants  []string               // keys not requested yet
 	open   int                    // want frames not answered yet
 
-	began   time.Time // by Config.Now
-	unfound int       // differences for which no key has been found, as their elements have changed since
+	began         time.Time // by Config.Now
+	unfound       int       // differences for which no key has been found, as their elements have changed since
+	hiddenByMerge bool      // this node was merging elements while its own search missed some
 
 	before Traffic // of the region when the sync began
 }
@@ -61,6 +62,7 @@ func (s *syncer) compare(p part) error {
 		o.deepen(converge.MaxLevel)
 	}
 	s.ours, s.round.progressed = o, time.Now()
+	s.l.peerWasMerging.Store(false)
 	s.rp.traffic.syncs.Add(1)
 	return s.sendRoot(o)
 }
@@ -96,6 +98,7 @@ func (s *syncer) receiveCells(o *asking, sc *mesh.Payload) error {
 	if level != o.level || len(cells) != converge.CellsOf(level) || o.mine != nil || o.filling {
 		return fmt.Errorf("%w: a sketch of level %d with %d cells, asked for was level %d", mesh.ErrProtocol, level, len(cells), o.level)
 	}
+	mergeMark := s.rp.merges.mark()
 	cells.Minus(o.sketch(level, o.salt))
 	theirs, mine, ok := cells.Decode()
 	switch {
@@ -109,6 +112,7 @@ func (s *syncer) receiveCells(o *asking, sc *mesh.Payload) error {
 		o.mine[e.Key] = e.Stamp
 	}
 	o.unfound = len(theirs) + len(mine) - len(o.mine)
+	o.hiddenByMerge = len(o.mine) < len(mine) && s.rp.merges.activeSince(mergeMark)
 	o.room = 2*len(theirs) + window
 	if len(theirs) == 0 {
 		return s.receiveNext(o)
@@ -219,10 +223,10 @@ func (s *syncer) receiveNext(o *asking) error {
 	return nil
 }
 
-// repairs reports whether one side is known to have missed changes.
+// repairs reports whether one side is known to have missed changes, or has restored data that is in no log.
 func (s *syncer) repairs() bool {
 	state := s.l.peer.Member.State()
-	return !state.Intact || !state.Healed
+	return !state.Intact || !state.Healed || s.l.peer.isUnmerged()
 }
 
 // addBusyCollections has those sent both ways that were written since a time. A write between the sketch

@@ -59,10 +59,9 @@ type peerCoverage struct {
 	lacking []StoredMember // that it waits for, or has gone on without
 
 	// The state of this node when the frame arrived.
-	from       *peer
-	basis      basis
-	loading    bool // the region was not filled
-	afterLapse bool // see peerCoverages
+	from    *peer
+	basis   basis
+	loading bool // the region was not filled
 }
 
 // isWhole reports whether the peer serves all that the cluster has.
@@ -83,8 +82,6 @@ type peerCoverages struct {
 	related map[string]bool          // regions of which its first frame had writes in common with ours
 	lapsed  map[string]bool          // regions of which it has withdrawn some of its first coverage
 	bases   map[string]basis         // of the last round that has brought all of its writes
-
-	afterLapse bool // the two have been apart for longer than removals are remembered
 }
 
 func (cs *coverages) ofLocked(region string) *converge.Coverage {
@@ -171,7 +168,7 @@ func (rp *Repairer) WithdrawCoverage(region string) {
 }
 
 // coverageFrames returns a frame for each replicated region. An older peer gets none unless some node keeps files.
-func (l *link) coverageFrames() (frames [][]byte) {
+func (l *link) coverageFrames(extraFlags byte) (frames [][]byte) {
 	rp := l.rp
 	rp.coverages.mu.Lock()
 	inUse := rp.coverages.inUse || rp.c.Persists
@@ -188,7 +185,7 @@ func (l *link) coverageFrames() (frames [][]byte) {
 			continue
 		}
 		c := all[name]
-		payload := append(valuecodec.AppendText(nil, name), rp.coverageFlags(name, &c))
+		payload := append(valuecodec.AppendText(nil, name), rp.coverageFlags(name, &c)|extraFlags)
 		payload = binary.BigEndian.AppendUint64(payload, rp.stoppedAt(name))
 		frames = append(frames, c.Append(valuecodec.AppendText(payload, lacking)))
 	}
@@ -199,6 +196,7 @@ func (l *link) coverageFrames() (frames [][]byte) {
 const (
 	coverageServing = 1 << iota
 	coverageLossy
+	coverageMerging // a concurrent merge may have hidden elements from the receiver's current sync; see repeat.go
 )
 
 func (rp *Repairer) coverageFlags(region string, c *converge.Coverage) byte {
@@ -218,9 +216,9 @@ func (rp *Repairer) persists(region string) bool {
 }
 
 // queueCoverage precedes the frames of a sync that are sent next, and the answers to gets.
-func (l *link) queueCoverage() {
+func (l *link) queueCoverage(extraFlags byte) {
 	var frames [][]byte
-	for _, payload := range l.coverageFrames() {
+	for _, payload := range l.coverageFrames(extraFlags) {
 		frames = append(frames, mesh.AppendFrame(nil, frameCoverage, payload))
 	}
 	l.Link.Out.SendUrgent(frames)
@@ -234,6 +232,9 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	theirs.Coverage = converge.ReadCoverage(&s.Reader)
 	if err := s.Err(); err != nil {
 		return err
+	}
+	if flags&coverageMerging != 0 {
+		l.peerWasMerging.Store(true)
 	}
 	rp, now := l.rp, l.rp.c.Now().UnixMilli()
 	if !l.peer.Member.Merges(rp.mesh.Held(name)) {
@@ -278,7 +279,6 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 		cs.first[region], cs.related[region] = c, related
 	}
 	c.basis.gaps = p.Member.State().Gaps
-	c.afterLapse = cs.afterLapse
 	cs.regions[region] = c
 	cs.lapsed[region] = cs.lapsed[region] || cs.first[region].Exceeds(&c.Coverage)
 	return first
@@ -331,36 +331,6 @@ func hasBothRounds(state mesh.MemberState, region string) bool {
 	return state.Compared[region] > 0 && state.Through > 0
 }
 
-// maxRepeats bounds the syncs that one round repeats.
-const maxRepeats = 4
-
-// repeatIfMerging compares a part again in which elements have changed between the sketch and the search, as by the
-// merge with a third node. One side would else inherit the coverage of members that it lacks, and deny them.
-func (s *syncer) repeatIfMerging(o *asking) {
-	rp, name := s.rp, o.r.Name()
-	theirs := s.l.peer.knownCoverages()[name]
-	if theirs == nil || s.round.repeats == maxRepeats {
-		return
-	}
-	if rp.bothHaveOwnWrites(name, theirs) && s.l.peer.isUnmerged() {
-		s.round.repeats++
-		s.round.wanted = append(s.round.wanted, o.part)
-	}
-}
-
-// bothHaveOwnWrites reports whether each side may have writes that no log brings to the other.
-func (rp *Repairer) bothHaveOwnWrites(region string, theirs *peerCoverage) bool {
-	serving := rp.supervisor.IsFilled(region)
-	whole := serving && !rp.restartWait.lacksMembers()
-	switch {
-	case whole && theirs.isWhole():
-		return theirs.afterLapse
-	case whole || theirs.isWhole():
-		return serving && theirs.serving // else one side is being filled by the other
-	}
-	return true
-}
-
 // Unmerged reports whether a member may hold restored elements that have been removed here.
 func (rp *Repairer) Unmerged(member *mesh.Member) bool { return rp.peerOf(member).isUnmerged() }
 
@@ -403,6 +373,6 @@ func (rp *Repairer) StartOver(member *mesh.Member) {
 	p := rp.peerOf(member)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.coverages = peerCoverages{afterLapse: true}
+	p.coverages = peerCoverages{}
 	p.Member.VoidRounds()
 }

@@ -61,6 +61,7 @@
 // forgotten since. So each side sends its coverage, a version vector, when a link comes up and when a round
 // begins. Until their first rounds are complete, an element or member that the receiver has had, and has no trace
 // of, is answered with a tombstone in an elements frame (denial.go). reunion.go has the wait for other members.
+// A round must therefore not end while a concurrent merge has hidden elements from it (repeat.go).
 //
 // From version 9 on, nodes without files send their coverage too. Two processes that have had no link for MaxAbsence
 // merge in the same way (mesh/lapse.go), and files of that age give way to a cluster that has gone on (refill.go).

@@ -109,6 +109,8 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		return nil
 	}
 	now, n := l.rp.c.Now().UnixMilli(), uint64(0)
+	l.rp.merges.begun.Add(1)
+	defer l.rp.merges.finished.Add(1)
 	denier := l.denierFor(r)
 	defer denier.send()
 	defer func() {

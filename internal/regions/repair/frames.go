@@ -24,7 +24,9 @@ import (
 //	33 fill      uvarint number of a sync; text region; 2 × uvarint: buckets from, up to: requests all elements in them
 //	34 share     uvarint sync; uvarint number of elements that follow
 //	35 later     uvarint sync: the sender is itself being bootstrapped, or is empty
-//	51 coverage  text region; byte (1: it answers clients, and is complete; 2: it has evicted, and keeps no files); uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
+//	51 coverage  text region; byte (1: it answers clients, and is complete; 2: it has evicted, and keeps no files;
+//	             4: a merge may have hidden elements from the receiver's current sync, which earlier releases ignore);
+//	             uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
 //	             text: JSON of the members that it waits for or misses (name, until, missing), or empty;
 //	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
 const (

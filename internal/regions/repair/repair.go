@@ -39,6 +39,7 @@ type Repairer struct {
 	coverages   coverages
 	restartWait restartWait
 	fullSyncs   fullSyncs
+	merges      mergeCounter
 	traffic     traffic
 }
 
@@ -61,6 +62,7 @@ type link struct {
 	syncIn          chan mesh.Payload
 	syncWaiting     atomic.Int64 // bytes in syncIn
 	elementsArrived atomic.Int64 // ns since 1970 when the last did
+	peerWasMerging  atomic.Bool  // the peer has sent coverageMerging since this side's current sync began
 	oversized       sync.Once    // its warning
 }
 
@@ -95,7 +97,7 @@ func (rp *Repairer) newLink(l *mesh.Link) *link {
 
 func (l *link) start() {
 	l.rp.restartWait.linked(l)
-	l.queueCoverage()
+	l.queueCoverage(0)
 	l.Link.AddLoop(l.serveSync)
 }
 

@@ -46,7 +46,7 @@ type round struct {
 	front      uint64                   // see converge.Frontier.Round
 	lost       uint64                   // when the round began, the end of the changes of our log that the peer had missed
 	coverages  map[string]*peerCoverage // the peer's, as of its first answer; nil before
-	repeats    int                      // see repeatIfMerging
+	repeats    map[part]int             // see repeatIfMerging
 	ended      bool                     // all are compared; only the peer's confirmation is missing
 	progressed time.Time                // when it began, or when its last frame arrived
 }
@@ -79,14 +79,14 @@ func (s *syncer) beginRound() error {
 		return nil
 	}
 	s.deferred = false
-	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}}
+	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}, repeats: map[part]int{}}
 	for _, r := range s.rp.c.Regions() {
 		if r.Mode().Replicated() && p.Member.Merges(r) {
 			s.round.all = append(s.round.all, r)
 			s.round.wanted = append(s.round.wanted, part{r, converge.All})
 		}
 	}
-	s.l.queueCoverage()
+	s.l.queueCoverage(0)
 	return s.send(frameRound, binary.BigEndian.AppendUint64(binary.AppendUvarint(nil, n), s.rp.c.Log.Next()))
 }
 
@@ -112,7 +112,7 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 		s.dropRound()
 		lost := s.l.peer.Member.State().Lost
 		s.their = &theirRound{n: n, next: next, lost: lost, front: s.rp.frontier.Round(), progressed: time.Now(), coverages: s.l.peer.knownCoverages()}
-		s.l.queueCoverage()
+		s.l.queueCoverage(0)
 	case frameEnd:
 		if err := sc.Err(); err != nil || s.crossed {
 			return err
