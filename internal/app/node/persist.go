@@ -79,6 +79,9 @@ func (m *memoryEngine) SetFilesAside(end time.Time) {
 	}
 }
 
+// CompactFiles implements repair.PersistentRegion.
+func (m *memoryEngine) CompactFiles() { m.n.persistence.store.Compact() }
+
 func (n *Node) persistent() []*memoryEngine {
 	return slices.DeleteFunc(slices.Clone(n.regions.memories()), func(m *memoryEngine) bool { return !m.persists })
 }

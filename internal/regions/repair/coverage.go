@@ -39,6 +39,8 @@ type PersistentRegion interface {
 	CanFullSync() bool
 	// SetFilesAside keeps the node's files, which end at a time, apart from all later changes.
 	SetFilesAside(end time.Time)
+	// CompactFiles has the node's files replaced by a snapshot soon. It does not wait for the disk.
+	CompactFiles()
 }
 
 // coverages has those of the regions. Its lock is taken last.

@@ -24,6 +24,7 @@ func (persistentFake) Evicted() uint64                        { return 0 }
 func (persistentFake) DropIf(func(cache.Stamp) bool) int      { return 0 }
 func (persistentFake) DropChanges(func(cache.Stamp) bool) int { return 0 }
 func (persistentFake) CanFullSync() bool                      { return false }
+func (persistentFake) CompactFiles()                          {}
 func (persistentFake) SetFilesAside(time.Time)                {}
 
 func (persistentFake) Deny(int64, *cache.Element, func(cache.Stamp) bool, int64) (cache.Change, bool) {

@@ -36,6 +36,9 @@ func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverag
 	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
 	rp.Compare()
 	if dropped > 0 {
+		// Remove the discarded changes from the files too. A damaged log is read only up to the damage, which
+		// could restore them without the later records that discard them.
+		r.CompactFiles()
 		rp.c.Logger.Info("changes that had not reached the running cluster are dropped", "region", region, "keys", dropped)
 	}
 }
