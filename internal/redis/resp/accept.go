@@ -16,8 +16,8 @@ import (
 
 // Pauses after accept failed, as in net/http.
 const (
-	firstPause = 5 * time.Millisecond
-	lastPause  = time.Second
+	minAcceptRetry = 5 * time.Millisecond
+	maxAcceptRetry = time.Second
 )
 
 // backlogTime is a wait after which a client may have given up, and is also enough to accept all that have waited.
@@ -26,8 +26,8 @@ const backlogTime = 100 * time.Millisecond
 // usesLoops is false if a client would leave its event loop at once.
 func (s *Server) usesLoops() bool { return !s.space.Database(0).Base.OftenWaits() }
 
-// forLoops returns listeners whose connections an event loop can take as they are.
-func (s *Server) forLoops(listeners []net.Listener) (all []net.Listener) {
+// wrapForEventLoops returns listeners whose connections an event loop can take as they are.
+func (s *Server) wrapForEventLoops(listeners []net.Listener) (all []net.Listener) {
 	if !s.usesLoops() {
 		return listeners
 	}
@@ -39,29 +39,29 @@ func (s *Server) forLoops(listeners []net.Listener) (all []net.Listener) {
 
 // accept accepts connections until ctx ends. serving is the context of their commands.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
-	from := arrival{listener: s.config.Listeners[ln.Addr().String()]}
+	from := connectionOrigin{listener: s.config.Listeners[ln.Addr().String()]}
 	_, from.trusted = ln.(trustedListener)
-	pause := firstPause
+	pause := minAcceptRetry
 	for {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil && time.Now().Before(s.backlogUntil) && hasHungUp(conn): // its client may have repeated its commands
 			closeConnection(conn)
 		case err == nil:
-			pause = firstPause
+			pause = minAcceptRetry
 			s.serve(serving, conn, from)
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		default: // out of descriptors, most likely
 			s.log.Warn("RESP client not accepted", "error", err, "retry_in", pause)
 			sleep.For(ctx, pause)
-			pause = min(2*pause, lastPause)
+			pause = min(2*pause, maxAcceptRetry)
 		}
 	}
 }
 
-// An arrival says where a connection comes from.
-type arrival struct {
+// An connectionOrigin says where a connection comes from.
+type connectionOrigin struct {
 	listener string // see Config.Listeners
 	trusted  bool
 	// These are zero unless an earlier process has served it.
@@ -69,7 +69,7 @@ type arrival struct {
 	age int64
 }
 
-func (s *Server) serve(ctx context.Context, conn net.Conn, from arrival) {
+func (s *Server) serve(ctx context.Context, conn net.Conn, from connectionOrigin) {
 	c := s.addClient(ctx, conn, from)
 	if c == nil {
 		refuseConnection(conn)
@@ -80,17 +80,17 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, from arrival) {
 
 // serveClient gives a client to an event loop, or else to a goroutine of its own.
 func (s *Server) serveClient(c *client) {
-	inLoop := c.socket != nil && s.loops.Add(&c.polled.conn)
+	inLoop := c.socket != nil && s.loops.Add(&c.loopHandler.conn)
 	if !inLoop {
 		s.served.Go(func() {
-			c.serveAlone(nil)
-			c.end()
+			c.serveInGoroutine(nil)
+			c.finishConnection()
 		})
 	}
 }
 
 // addClient returns a client for a connection, or nil if there are too many.
-func (s *Server) addClient(ctx context.Context, conn net.Conn, from arrival) *client {
+func (s *Server) addClient(ctx context.Context, conn net.Conn, from connectionOrigin) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.clients) >= s.maxClients() {
@@ -107,7 +107,7 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, from arrival) *cl
 	}
 	c := newClient(ctx, s, from.id, conn)
 	c.born -= from.age
-	c.continuity.listener = from.listener
+	c.restart.listener = from.listener
 	if from.trusted {
 		c.trusted, c.renames = true, nil
 		c.access.markAuthenticated(c.access.logInAsDefault())

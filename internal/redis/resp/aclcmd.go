@@ -46,7 +46,7 @@ func runACL(c *client, args [][]byte) error {
 	case is("genpass", 0, 1):
 		return writeNewPassword(&c.out, rest)
 	case is("log", 0, 1):
-		return runDenials(c, rest)
+		return runACLLog(c, rest)
 	case is("load", 0, 0):
 		return runLoadUsers(c)
 	case is("save", 0, 0):
@@ -122,12 +122,12 @@ func runSetUser(c *client, name string, rules []string) error {
 			return nil, wire.Error("ERR " + err.Error())
 		}
 		c.server.log.Info("a client changes a user", "user", name, "client", c.String())
-		return t.touchedBy(rules, u), nil
+		return t.entriesChangedBy(rules, u), nil
 	})
 }
 
-// touchedBy returns those of entriesOf that some rules concern.
-func (t *userTable) touchedBy(rules []string, u *acl.User) []shared.Entry {
+// entriesChangedBy returns those of entriesOf that some rules concern.
+func (t *userTable) entriesChangedBy(rules []string, u *acl.User) []shared.Entry {
 	var passwords, others bool
 	for _, rule := range rules {
 		ofPassword := strings.IndexAny(rule, "><#!") == 0 || isOneOf([]byte(rule), "nopass resetpass")
@@ -213,7 +213,7 @@ func writeNewPassword(w *wire.Writer, args [][]byte) (err error) {
 	return nil
 }
 
-func runDenials(c *client, args [][]byte) (err error) {
+func runACLLog(c *client, args [][]byte) (err error) {
 	log, count := &c.server.users.denials, int64(10)
 	if len(args) > 0 && wire.IsWord(args[0], "reset") {
 		log.Reset()
@@ -249,8 +249,8 @@ func writeDenial(w *wire.Writer, e *acl.Entry) {
 	w.Int(e.Updated.UnixMilli())
 }
 
-// awaitUsersFile returns the path of the aclfile, and lets the client wait for the disk.
-func (c *clientAccess) awaitUsersFile() (string, error) {
+// beginUsersFileAccess returns the path of the aclfile, and lets the client wait for the disk.
+func (c *clientAccess) beginUsersFileAccess() (string, error) {
 	path := c.client.server.config.Logins.File
 	switch {
 	case path == "":
@@ -278,7 +278,7 @@ func ReadUsers(p acl.Parser, path string) (acl.Users, error) {
 
 // runLoadUsers makes the users of this host's file those of the cluster.
 func runLoadUsers(c *client) error {
-	path, err := c.access.awaitUsersFile()
+	path, err := c.access.beginUsersFileAccess()
 	if err != nil {
 		return err
 	}
@@ -288,11 +288,11 @@ func runLoadUsers(c *client) error {
 	}
 	c.server.log.Info("a client loads the users", "file", path, "client", c.String())
 	c.out.OK()
-	return c.editUsers(func(t *userTable) ([]shared.Entry, error) { return t.replacedBy(loaded), nil })
+	return c.editUsers(func(t *userTable) ([]shared.Entry, error) { return t.entriesForLoad(loaded), nil })
 }
 
-// replacedBy returns the change to the users of a file. As at a start, that takes away no password of default.
-func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
+// entriesForLoad returns the change to the users of a file. As at a start, that takes away no password of default.
+func (t *userTable) entriesForLoad(loaded acl.Users) (entries []shared.Entry) {
 	flags := t.ownPasswords()
 	hasPassword := flags != (Passwords{}) || !t.named(acl.Default).NoPassword
 	_, passwordIsShared := t.server.config.Shared.Get(passwordSetting)
@@ -315,7 +315,7 @@ func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
 }
 
 func runSaveUsers(c *client) error {
-	path, err := c.access.awaitUsersFile()
+	path, err := c.access.beginUsersFileAccess()
 	if err != nil {
 		return err
 	}
@@ -330,8 +330,8 @@ func runSaveUsers(c *client) error {
 	return vfs.ReplaceFile(vfs.OS{}, path, text)
 }
 
-// checkNamedIn fails if the filters of CLIENT KILL name an unknown user.
-func (t *userTable) checkNamedIn(filters [][]byte) error {
+// checkUserFilters fails if the filters of CLIENT KILL name an unknown user.
+func (t *userTable) checkUserFilters(filters [][]byte) error {
 	for ; len(filters) >= 2; filters = filters[2:] {
 		if wire.IsWord(filters[0], "user") && t.named(string(filters[1])) == nil {
 			return wire.Error(fmt.Sprintf("ERR No such user '%.64s'", filters[1]))

@@ -66,7 +66,7 @@ func runArchive(c *client, args [][]byte) error {
 	defer beginLongCommand(c)()
 	answer, err := c.server.routeArchive(c.server.stopped, r)
 	if err != nil {
-		return reply(c, "", err)
+		return finishLongCommand(c, "", err)
 	}
 	c.out.Bytes(answer)
 	return nil
@@ -82,15 +82,15 @@ func (s *Server) routeArchive(ctx context.Context, r archive.Request) ([]byte, e
 	for _, reply := range s.askArchives(ctx, r) {
 		return archiveAnswer(reply.Text)
 	}
-	return nil, s.whyUnanswered()
+	return nil, s.noAnswerError()
 }
 
-// lightArchive is the reply of a light host, which has no backups and is not missed.
-const lightArchive = "-this host is light"
+// lightHostArchiveReply is the reply of a light host, which has no backups and is not missed.
+const lightHostArchiveReply = "-this host is light"
 
 var errNoAnswer = errors.New("the host has not answered")
 
-func (s *Server) whyUnanswered() error {
+func (s *Server) noAnswerError() error {
 	if s.checkRole() != nil {
 		return errors.New("it gives its backups only to hosts with a copy; run the command on one of those")
 	}
@@ -98,7 +98,7 @@ func (s *Server) whyUnanswered() error {
 }
 
 func (s *Server) askArchives(ctx context.Context, r archive.Request) []bus.Reply {
-	ctx, cancel := context.WithTimeout(ctx, peerTime)
+	ctx, cancel := context.WithTimeout(ctx, peerReplyTimeout)
 	defer cancel()
 	text, _ := json.Marshal(r)                                             // it was JSON before
 	replies, _ := s.config.Bus.Ask(ctx, r.Node, verbArchive, string(text)) // the callers notice a missing reply
@@ -117,9 +117,9 @@ func archiveAnswer(reply string) ([]byte, error) {
 
 // gatherListings returns that of this host first, and an error for each host with data that has given none.
 func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listings []archive.Listing) {
-	own := bus.Reply{Host: s.config.Archive.Name, Text: s.replyOfArchive(ctx, r)}
+	own := bus.Reply{Host: s.config.Archive.Name, Text: s.localArchiveReply(ctx, r)}
 	for _, reply := range append([]bus.Reply{own}, s.askArchives(ctx, r)...) {
-		if reply.Text == lightArchive {
+		if reply.Text == lightHostArchiveReply {
 			continue
 		}
 		l := archive.Listing{Host: hostOf(reply.Host)}
@@ -136,7 +136,7 @@ func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listing
 		name := hostOf(h.Name)
 		answered := slices.ContainsFunc(listings, func(l archive.Listing) bool { return l.Host == name })
 		if !answered && !h.Witness {
-			listings = append(listings, archive.Listing{Host: name, Error: s.whyUnanswered().Error()})
+			listings = append(listings, archive.Listing{Host: name, Error: s.noAnswerError().Error()})
 		}
 	}
 	return listings
@@ -154,10 +154,10 @@ func (s *Server) answerArchive(text string) (reply string) {
 	if err != nil || s.archive == nil || !slices.Contains([]archive.Action{archive.List, archive.Read, archive.Delete}, r.Action) {
 		return ""
 	}
-	return s.replyOfArchive(s.stopped, r)
+	return s.localArchiveReply(s.stopped, r)
 }
 
-func (s *Server) replyOfArchive(ctx context.Context, r archive.Request) string {
+func (s *Server) localArchiveReply(ctx context.Context, r archive.Request) string {
 	answer, err := s.archive.Answer(ctx, r)
 	if err != nil {
 		return "-" + err.Error()

@@ -17,7 +17,7 @@ import (
 
 const (
 	errPassword  = wire.Error("WRONGPASS invalid username-password pair or user is disabled.")
-	errGuesses   = wire.Error("WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute")
+	errLockedOut = wire.Error("WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute")
 	errProtected = wire.Error("DENIED The user default has no password, so it serves only this machine. Set one there, with CONFIG SET requirepass.")
 )
 
@@ -36,10 +36,10 @@ type clientAccess struct {
 	execLock   *shared.Lock                    // during an EXEC that changes settings; only the client's goroutine uses it
 }
 
-// rights returns the present rules of the client's user.
-func (c *clientAccess) rights() *acl.User { return c.login.Load().user.Load() }
+// currentUser returns the present rules of the client's user.
+func (c *clientAccess) currentUser() *acl.User { return c.login.Load().user.Load() }
 
-func (c *client) user() string { return c.access.rights().Name }
+func (c *client) user() string { return c.access.currentUser().Name }
 
 // logInAsDefault is the login of a new connection. It reports whether that needs no password.
 func (c *clientAccess) logInAsDefault() (authenticated bool) {
@@ -49,20 +49,20 @@ func (c *clientAccess) logInAsDefault() (authenticated bool) {
 	}
 	c.login.Store(&login{principal: p})
 	u := p.user.Load()
-	return u.Open() && !c.isKeptFrom(u)
+	return u.Open() && !c.deniedByProtectedMode(u)
 }
 
 // HasPassword reports whether a new client must log in.
 func (s *Server) HasPassword() bool { return !s.users.named(acl.Default).Open() }
 
-// isKeptFrom applies Logins.Protected.
-func (c *clientAccess) isKeptFrom(u *acl.User) bool {
+// deniedByProtectedMode applies Logins.Protected.
+func (c *clientAccess) deniedByProtectedMode(u *acl.User) bool {
 	remote := c.client.ip.IsValid() && !c.client.ip.IsLoopback()
 	return remote && c.client.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
 }
 
-func (c *clientAccess) whyUnauthenticated() error {
-	if c.isKeptFrom(c.rights()) {
+func (c *clientAccess) unauthenticatedError() error {
+	if c.deniedByProtectedMode(c.currentUser()) {
 		return errProtected
 	}
 	return wire.Error("NOAUTH Authentication required.")
@@ -90,7 +90,7 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 		return err
 	}
 	c.login.Store(l)
-	if !c.rights().Admits(l.password) { // the rules have just changed, and logOutStale may have seen the former login
+	if !c.currentUser().Admits(l.password) { // the rules have just changed, and logOutStale may have seen the former login
 		c.client.closing = true
 		return errPassword
 	}
@@ -107,7 +107,7 @@ func (c *clientAccess) checkLogin(l *login) error {
 	}
 	u := l.user.Load()
 	switch {
-	case c.isKeptFrom(u):
+	case c.deniedByProtectedMode(u):
 		return errProtected
 	case u.Open():
 		return nil
@@ -117,7 +117,7 @@ func (c *clientAccess) checkLogin(l *login) error {
 	switch {
 	case !answered:
 		c.logLockout(u)
-		return errGuesses
+		return errLockedOut
 	case !right:
 		return errPassword
 	}
@@ -152,7 +152,7 @@ func (c *clientAccess) markAuthenticated(authenticated bool) {
 	if authenticated {
 		c.client.unauthenticatedSince.Store(0)
 	} else {
-		c.client.unauthenticatedSince.Store(c.client.server.second.Load() + 1)
+		c.client.unauthenticatedSince.Store(c.client.server.uptimeSeconds.Load() + 1)
 	}
 }
 
@@ -162,15 +162,15 @@ const (
 	// maxUnauthenticated is their maximum number; each holds 64 KiB of memory at most
 	// (wire.UnauthenticatedRequest, twice). Beyond it the oldest is disconnected.
 	maxUnauthenticated = 1024
-	// maxUnauthenticatedOfOne is the maximum per address, beyond which its own oldest is
+	// maxUnauthenticatedPerIP is the maximum per address, beyond which its own oldest is
 	// disconnected. Connection pools of one host open hundreds at once.
-	maxUnauthenticatedOfOne = 512
+	maxUnauthenticatedPerIP = 512
 )
 
 // addUnauthenticatedLocked adds an unauthenticated client, and disconnects an older one if there are too
 // many.
 func (s *Server) addUnauthenticatedLocked(c *client) {
-	displaced := s.unauthenticated.Add(c, c.ip, netconn.Limits{Total: maxUnauthenticated, PerIP: maxUnauthenticatedOfOne})
+	displaced := s.unauthenticated.Add(c, c.ip, netconn.Limits{Total: maxUnauthenticated, PerIP: maxUnauthenticatedPerIP})
 	if displaced != nil {
 		s.disconnectUnauthenticatedLocked(displaced)
 	}

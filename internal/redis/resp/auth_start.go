@@ -31,10 +31,10 @@ func (s *Server) awaitUsers(ctx context.Context) {
 	s.space.Regions().AwaitLoaded(ctx) // after an error each login waits for itself
 }
 
-// lacksUser reports whether a request logs in as a user for which this host has no password, though the primary may.
+// loginNeedsPrimary reports whether a request logs in as a user for which this host has no password, though the primary may.
 // Such a request waits for the primary as a read does. A wrong password is refused at once, because a wait would tell it
 // from the right one without counting the guess.
-func (c *clientAccess) lacksUser(cmd *command.Command, args [][]byte) bool {
+func (c *clientAccess) loginNeedsPrimary(cmd *command.Command, args [][]byte) bool {
 	if !cmd.Has(command.NoAuth) || c.client.server.config.Replicator == nil || c.client.server.isWitness() {
 		return false
 	}

@@ -29,13 +29,13 @@ func (c *client) beginWait() {
 	if !c.session.Transaction().Active() { // whose commands do not wait, and may be followed by writes
 		c.session.WritePermit.Leave()
 	}
-	c.noteWait()
+	c.markWaiting()
 }
 
-// noteWait is beginWait for a client that holds neither.
-func (c *client) noteWait() {
+// markWaiting is beginWait for a client that holds neither.
+func (c *client) markWaiting() {
 	c.setWaiting(true)
-	c.watch.pause()
+	c.stopwatch.pause()
 }
 
 // setWaiting also keeps the count for INFO, which would otherwise visit every client.
@@ -50,16 +50,16 @@ func (c *client) setWaiting(waiting bool) {
 }
 
 func (c *client) endWait() {
-	c.lastActive.Store(c.server.second.Load())
+	c.lastActive.Store(c.server.uptimeSeconds.Load())
 	c.setWaiting(false)
-	c.watch.resume()
+	c.stopwatch.resume()
 }
 
 // beginBlocking is beginWait for a command that CLIENT UNBLOCK can end. The context ends with that, and
 // with stop. endBlocking must follow.
 func (c *client) beginBlocking(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	c.beginWait()
-	ctx, cancel := until(ctx, stop)
+	ctx, cancel := withStopCause(ctx, stop)
 	c.unblock.Store(&cancel)
 	return ctx, cancel
 }
@@ -75,7 +75,7 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 // timeout, unless that is 0, and when the client hangs up.
 func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
 	c.access.noteBlocked(args)
-	timeout = c.continuity.noteWait(c.access.blockedBy.Load(), timeout)
+	timeout = c.restart.noteWait(c.access.blockedBy.Load(), timeout)
 	ctx, cancel := c.beginBlocking(c.session.Context(), c.server.stopped)
 	stopWatching := c.watchConnection(cancel)
 	stopTimer := context.CancelFunc(func() {})
@@ -111,8 +111,8 @@ func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()
 	}
 }
 
-// giveUp answers a blocked read after its context has ended.
-func (c *client) giveUp(cause error) {
+// answerUnblocked answers a blocked read after its context has ended.
+func (c *client) answerUnblocked(cause error) {
 	switch _, isReply := cause.(wire.Error); {
 	case cause == errHungUp, cause == errStopping: // the stop also interrupts the read that watches the connection
 		c.postponeWait()
@@ -124,9 +124,9 @@ func (c *client) giveUp(cause error) {
 	}
 }
 
-// unlocked calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
+// withoutLock calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
 // wait must use nothing that the lock guards.
-func (c *client) unlocked(wait func()) {
+func (c *client) withoutLock(wait func()) {
 	inTurn := c.pushes.setInTurn(false)
 	defer c.pushes.setInTurn(inTurn)
 	c.mu.Unlock()
@@ -134,12 +134,12 @@ func (c *client) unlocked(wait func()) {
 	wait()
 }
 
-// awaitRead is awaitItem on this member. After moved it has not answered: there is another primary.
-func (c *client) awaitRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
+// awaitLocalRead is awaitItem on this member. After moved it has not answered: there is another primary.
+func (c *client) awaitLocalRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
 	ctx, resume := c.suspend(args, w.Timeout)
 	ctx, release := withTermOf(ctx, w)
 	var served bool
-	c.unlocked(func() { served = w.Wait(ctx) })
+	c.withoutLock(func() { served = w.Wait(ctx) })
 	cause := context.Cause(ctx)
 	release()
 	resume()
@@ -151,7 +151,7 @@ func (c *client) awaitRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
 	case cause == errTermEnded:
 		return true
 	default:
-		c.giveUp(cause)
+		c.answerUnblocked(cause)
 	}
 	return false
 }

@@ -189,7 +189,7 @@ func (h *heldMessages) await(ctx context.Context) bus.Receipt {
 
 // drain waits at the stop until the messages so far are queued for their subscribers on all linked nodes.
 func (b *broker) drain() {
-	ctx, cancel := context.WithTimeout(context.Background(), receiptTime)
+	ctx, cancel := context.WithTimeout(context.Background(), receiptTimeout)
 	defer cancel()
 	b.awaitHeld(ctx)
 	peers := b.server.config.Bus

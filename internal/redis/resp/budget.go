@@ -10,73 +10,73 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A budget keeps the buffers of all clients together within their share of the memory limit.
+// A bufferBudget keeps the buffers of all clients together within their share of the memory limit.
 //
 // Half of the share is a pool for all. When that is used up, one client at a time may overdraw it, so
 // that clients with half a request each cannot wait for each other for ever. The others wait before a
 // large request, transaction or reply grows. Messages and the replies of writes cannot wait: if they
 // take the total a quarter beyond the share, the clients that hold most are closed. The room in which
 // commands work raises that ceiling for requests and replies.
-type budget struct {
+type bufferBudget struct {
 	share atomic.Int64 // 0: no limit
 	used  atomic.Int64 // the sum of held in holders; written under mu
 	extra func() int64 // that room; takes no lock
 
-	mu        sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
-	holders   map[*account]bool // the open accounts that hold anything
-	overdrawn *account          // nil: any client may overdraw
-	turns     uint64            // overdrafts that have ended
-	waiters   int
-	freed     chan struct{} // closed when waiters should check again; nil if none has asked for it
+	mu              sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
+	holders         map[*account]bool // the open accounts that hold anything
+	overdrawn       *account          // nil: any client may overdraw
+	endedOverdrafts uint64            // overdrafts that have ended
+	waiters         int
+	freed           chan struct{} // closed when waiters should check again; nil if none has asked for it
 }
 
-// A buffer is one of the kinds of memory that a client holds.
-type buffer int
+// A bufferKind is one of the kinds of memory that a client holds.
+type bufferKind int
 
 const (
-	requestBuffer buffer = iota
+	requestBuffer bufferKind = iota
 	replyBuffer
 	outputBuffer
 	pushBuffer
 	earlyBuffer
 	queuedCommands
 	registeredNames // of subscriptions, watched keys and prefixes; they stay for as long as the client likes
-	buffers
+	numBufferKinds
 )
 
 const (
 	// unchargedSize is the size up to which a buffer is not charged, so that ordinary requests take no
 	// lock. maxclients bounds the sum of those.
 	unchargedSize = 16 << 10
-	// promptSize is the size up to which a buffer grows without a wait.
-	promptSize = wire.MaxKeptBuffer
-	// idleSize is the most that an idle client keeps for its next request and reply.
-	idleSize = 2 * wire.MaxKeptBuffer
+	// noWaitSize is the size up to which a buffer grows without a wait.
+	noWaitSize = wire.MaxKeptBuffer
+	// maxIdleSize is the most that an idle client keeps for its next request and reply.
+	maxIdleSize = 2 * wire.MaxKeptBuffer
 )
 
 // An account has what one client holds.
 type account struct {
-	budget  *budget
+	budget  *bufferBudget
 	close   func(held int64) // disconnects the client; called at most once, without the budget's lock
 	removed atomic.Bool      // nothing is charged any more
 
 	// sizes are written under the budget's lock by whichever goroutine owns the buffer, which may
 	// therefore read its size without that lock.
-	sizes  [buffers]int64
+	sizes  [numBufferKinds]int64
 	held   int64 // the sum of sizes
 	wanted int64 // the size that was last refused
 }
 
-func (b *budget) pool() int64    { return b.share.Load() / 2 }
-func (b *budget) ceiling() int64 { return b.share.Load() + b.share.Load()/4 }
+func (b *bufferBudget) pool() int64    { return b.share.Load() / 2 }
+func (b *bufferBudget) ceiling() int64 { return b.share.Load() + b.share.Load()/4 }
 
 // exceeds reports whether more bytes would take the total beyond a part of the share.
-func (b *budget) exceeds(more, part int64) bool { return part > 0 && b.used.Load()+more > part }
+func (b *bufferBudget) exceeds(more, part int64) bool { return part > 0 && b.used.Load()+more > part }
 
 // tight reports whether idle clients should give up their buffers.
-func (b *budget) tight() bool { return b.exceeds(0, b.pool()/2) }
+func (b *bufferBudget) tight() bool { return b.exceeds(0, b.pool()/2) }
 
-func (b *budget) setShare(share int64) {
+func (b *bufferBudget) setShare(share int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.share.Store(share)
@@ -84,7 +84,7 @@ func (b *budget) setShare(share int64) {
 }
 
 // reconcile closes the clients whose memory the data needs.
-func (b *budget) reconcile() {
+func (b *bufferBudget) reconcile() {
 	b.mu.Lock()
 	victims := b.shedLocked()
 	b.mu.Unlock()
@@ -100,7 +100,7 @@ func (a *account) oversized() int64 {
 	return size
 }
 
-func (b *budget) wakeLocked() {
+func (b *bufferBudget) wakeLocked() {
 	if b.freed != nil {
 		close(b.freed)
 		b.freed = nil
@@ -108,7 +108,7 @@ func (b *budget) wakeLocked() {
 }
 
 // charge records the size of a buffer that cannot wait.
-func (a *account) charge(kind buffer, size int) {
+func (a *account) charge(kind bufferKind, size int) {
 	if size > unchargedSize || a.sizes[kind] != 0 {
 		a.resize(kind, size, 0, false)
 	}
@@ -116,15 +116,15 @@ func (a *account) charge(kind buffer, size int) {
 
 // reserve is charge for a buffer that is about to grow. The pool must also have room for some spare
 // bytes, which are not charged. After false the client should call await.
-func (a *account) reserve(kind buffer, size, spare int) (granted bool) {
-	if size <= promptSize {
+func (a *account) reserve(kind bufferKind, size, spare int) (granted bool) {
+	if size <= noWaitSize {
 		a.charge(kind, size)
 		return true
 	}
 	return a.resize(kind, size, int64(spare), true)
 }
 
-func (a *account) resize(kind buffer, size int, spare int64, mayRefuse bool) (granted bool) {
+func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool) (granted bool) {
 	if size <= unchargedSize {
 		size = 0
 	}
@@ -196,21 +196,21 @@ func (a *account) addLocked(more int64) {
 	}
 }
 
-// passingLocked returns what the client would free by reading its output and completing its requests.
-func (a *account) passingLocked() int64 { return a.held - a.sizes[registeredNames] }
+// transientLocked returns what the client would free by reading its output and completing its requests.
+func (a *account) transientLocked() int64 { return a.held - a.sizes[registeredNames] }
 
-// repay lets another client overdraw, if this one has no more need to.
-func (a *account) repay() {
+// endOverdraft lets another client overdraw, if this one has no more need to.
+func (a *account) endOverdraft() {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.overdrawn != a {
 		return
 	}
-	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= promptSize // a large request needs its spare bytes
-	if fitsPool || a.passingLocked() <= idleSize {
+	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= noWaitSize // a large request needs its spare bytes
+	if fitsPool || a.transientLocked() <= maxIdleSize {
 		b.overdrawn = nil
-		b.turns++
+		b.endedOverdrafts++
 		b.wakeLocked()
 	}
 }
@@ -222,9 +222,9 @@ func (a *account) await(ctx context.Context) bool {
 	defer b.mu.Unlock()
 	b.waiters++
 	defer func() { b.waiters-- }()
-	turns := b.turns
+	turns := b.endedOverdrafts
 	for ctx.Err() == nil && !a.removed.Load() {
-		if b.turns != turns || b.overdrawn == nil || !b.exceeds(a.wanted, b.pool()) {
+		if b.endedOverdrafts != turns || b.overdrawn == nil || !b.exceeds(a.wanted, b.pool()) {
 			return true
 		}
 		if b.freed == nil {
@@ -246,7 +246,7 @@ func (a *account) blocksOthers() bool {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.waiters > 0 && (b.overdrawn == a || a.passingLocked() > idleSize)
+	return b.waiters > 0 && (b.overdrawn == a || a.transientLocked() > maxIdleSize)
 }
 
 // remove closes the account of a client that has ended.
@@ -261,7 +261,7 @@ func (a *account) removeLocked() {
 	a.removed.Store(true)
 	if b := a.budget; b.overdrawn == a {
 		b.overdrawn = nil
-		b.turns++
+		b.endedOverdrafts++
 		b.wakeLocked()
 	}
 }
@@ -273,7 +273,7 @@ type victim struct {
 }
 
 // shedLocked removes the largest accounts until the rest is below the ceiling.
-func (b *budget) shedLocked() (victims []victim) {
+func (b *bufferBudget) shedLocked() (victims []victim) {
 	for b.exceeds(0, b.ceiling()) {
 		var largest *account
 		var oversized int64

@@ -33,7 +33,7 @@ type client struct {
 	conn    net.Conn
 	socket  *rawsock.Socket // conn, if an event loop can serve it; else nil
 	ip      netip.Addr
-	born    int64              // in Server.second
+	born    int64              // in Server.uptimeSeconds
 	cancel  context.CancelFunc // of the session's context
 	trusted bool               // it needs no password, and is never closed as idle; see Trusted
 	renames acl.Renames        // nil for a trusted client
@@ -44,9 +44,9 @@ type client struct {
 
 	// Other goroutines read these while the client works.
 	access                    clientAccess
-	name, libName, libVersion label
-	lastActive                atomic.Int64 // Server.second of the last request
-	unauthenticatedSince      atomic.Int64 // Server.second plus one; 0: it is authenticated
+	name, libName, libVersion atomicString
+	lastActive                atomic.Int64 // Server.uptimeSeconds of the last request
+	unauthenticatedSince      atomic.Int64 // Server.uptimeSeconds plus one; 0: it is authenticated
 	killed                    atomic.Bool  // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
 	subscribed                atomic.Bool  // it is never closed as idle
 	monitoring                atomic.Bool  // it is one of Server.monitors
@@ -55,12 +55,12 @@ type client struct {
 	unblock atomic.Pointer[context.CancelCauseFunc]
 
 	// These have locks of their own.
-	output output
-	pushes pushes
-	polled polled
-	memory account
+	output      outputQueue
+	pushes      pushQueue
+	loopHandler loopHandler
+	memory      account
 
-	continuity continuity
+	restart restartState
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
@@ -68,44 +68,44 @@ type client struct {
 	early     bytes.Buffer    // requests that arrived during a wait; they come before those of conn
 	connected context.Context // ends when the client hangs up; nil unless the connection is watched
 	hungUp    bool            // the connection has ended while it was blocked; valid after the wait
-	batch     batch
+	batch     requestBatch
 	out       wire.Writer  // replies that have not been handed to output
 	held      *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
-	reading     readState
-	mostRead    int  // see runRead; 0 at other times
-	mayWait     bool // while it reads requests
-	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget
+	reading      readState
+	measureLimit int  // see runRead; 0 at other times
+	mayWait      bool // while it reads requests
+	mayOverdraw  bool // it has reserved so much that it may have overdrawn the budget
 
 	session *keyspace.Session
 	runner  command.Runner
 	sender  *forward.Sender // nil if no region is forwarded or ordered
 
-	authenticated bool
-	closing       bool // the connection ends when the replies are written
-	replyMode     replyMode
-	tx            transaction
-	subscriptions subscriptions
-	track         trackState
-	refusals      refusals
-	sync          syncOptions
-	upload        upload
-	peers         peerWait
-	listed        map[string]string // see listAhead; by the arguments
-	tally         tally
-	watch         stopwatch
-	waits         waitSampler
+	authenticated   bool
+	closing         bool // the connection ends when the replies are written
+	replyMode       replyMode
+	tx              transaction
+	subscriptions   subscriptions
+	track           trackState
+	refusals        pipelineRefusal
+	sync            syncOptions
+	upload          upload
+	peers           peerWait
+	peerClientLists map[string]string // see prefetchClientList; by the arguments
+	counters        clientCounters
+	stopwatch       stopwatch
+	waits           waitSampler
 }
 
 func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client {
-	c := &client{server: s, id: id, conn: conn, ip: netconn.RemoteIP(conn), born: s.second.Load()}
+	c := &client{server: s, id: id, conn: conn, ip: netconn.RemoteIP(conn), born: s.uptimeSeconds.Load()}
 	c.socket, _ = conn.(*rawsock.Socket)
 	if c.socket == nil && s.usesLoops() {
 		c.socket = rawsock.Take(conn)
 	}
 	if c.socket != nil {
 		c.conn = c.socket
-		c.polled.init(c)
+		c.loopHandler.init(c)
 	}
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.session = s.space.NewSession(ctx, uint64(uint32(id)), c)
@@ -133,7 +133,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.access.client = c
 	c.renames = s.config.Logins.Renames
 	c.access.markAuthenticated(c.access.logInAsDefault())
-	c.watch.c = c
+	c.stopwatch.c = c
 	c.waits.skip = drawSkip(&s.config)
 	c.partial.client = c
 	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
@@ -196,12 +196,12 @@ func (c *client) flushLast() {
 // settleReplies returns when the replies may leave, and the invalidations of the client's writes are queued.
 func (c *client) settleReplies() {
 	c.session.Release()
-	c.watch.answered()
+	c.stopwatch.answered()
 	c.commit.await()
 	if c.peers.pending() {
 		c.peers.await(c)
 	}
-	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
+	c.counters.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
 	if !c.sender.Pending() {
 		c.waits.answered(c.server)
@@ -241,8 +241,8 @@ func (c *client) flushBeforeWait() {
 	}
 }
 
-// end cleans up after the connection has ended or is to end. At the stop it parks the client, or waits for it.
-func (c *client) end() {
+// finishConnection cleans up after the connection has ended or is to end. At the stop it parks the client, or waits for it.
+func (c *client) finishConnection() {
 	parked := c.park()
 	if parked {
 		return
@@ -267,12 +267,12 @@ func (c *client) disconnect() {
 	}
 }
 
-// A label is text about a client that others may read while it works.
-type label struct{ p atomic.Pointer[string] }
+// A atomicString is text about a client that others may read while it works.
+type atomicString struct{ p atomic.Pointer[string] }
 
-func (l *label) set(s string) { l.p.Store(&s) }
+func (l *atomicString) set(s string) { l.p.Store(&s) }
 
-func (l *label) String() string {
+func (l *atomicString) String() string {
 	if p := l.p.Load(); p != nil {
 		return *p
 	}

@@ -18,18 +18,18 @@ import (
 type subcommand struct {
 	least, most int
 	run         func(c *client, args [][]byte) error // gets the words after both names
-	onNode      nodePart                             // nil if it concerns only its connection
+	onHost      hostAction                           // nil if it concerns only its connection
 }
 
-// A nodePart is what each node does for a subcommand. The caller is nil on the other nodes.
-type nodePart func(s *Server, caller *client, args [][]byte) (result string, err error)
+// A hostAction is what each node does for a subcommand. The caller is nil on the other nodes.
+type hostAction func(s *Server, caller *client, args [][]byte) (result string, err error)
 
 func (sub subcommand) takes(words int) bool {
 	return words >= sub.least && (sub.most == 0 || words <= sub.most)
 }
 
-// everywhere carries out the part on all nodes, and returns the sum of their results.
-func (part nodePart) everywhere(c *client, name string, args [][]byte) (sum int64, err error) {
+// runOnAllHosts carries out the part on all nodes, and returns the sum of their results.
+func (part hostAction) runOnAllHosts(c *client, name string, args [][]byte) (sum int64, err error) {
 	own, err := part(c.server, c, args)
 	if err != nil {
 		return 0, err
@@ -48,8 +48,8 @@ var clientSubcommands = map[string]subcommand{
 	"setname":      {least: 3, most: 3, run: runClientSetName},
 	"setinfo":      {least: 4, most: 4, run: runClientSetInfo},
 	"info":         {least: 2, most: 2, run: runClientInfo},
-	"list":         {least: 2, run: runClientList, onNode: listClients},
-	"kill":         {least: 3, run: runClientKill, onNode: killClients},
+	"list":         {least: 2, run: runClientList, onHost: listClients},
+	"kill":         {least: 3, run: runClientKill, onHost: killClients},
 	"tracking":     {least: 3, run: runClientTracking},
 	"trackinginfo": {least: 2, most: 2, run: runClientTrackingInfo},
 	"caching":      {least: 3, most: 3, run: runClientCaching},
@@ -57,9 +57,9 @@ var clientSubcommands = map[string]subcommand{
 	"no-evict":     {least: 3, most: 3, run: ignoreSwitch},
 	"no-touch":     {least: 3, most: 3, run: ignoreSwitch},
 	"reply":        {least: 3, most: 3, run: runClientReply},
-	"pause":        {least: 3, most: 4, run: runClientPause, onNode: pauseClients},
-	"unpause":      {least: 2, most: 2, run: runClientUnpause, onNode: unpauseClients},
-	"unblock":      {least: 3, most: 4, run: runClientUnblock, onNode: unblockClient},
+	"pause":        {least: 3, most: 4, run: runClientPause, onHost: pauseClients},
+	"unpause":      {least: 2, most: 2, run: runClientUnpause, onHost: unpauseClients},
+	"unblock":      {least: 3, most: 4, run: runClientUnblock, onHost: unblockClient},
 }
 
 func clientSubcommand(args [][]byte) subcommand {
@@ -94,7 +94,7 @@ func isValidLabel(text []byte) bool {
 	return len(text) <= maxLabel && !bytes.ContainsFunc(text, func(r rune) bool { return r < '!' || r > '~' })
 }
 
-func setLabel(w *wire.Writer, l *label, text []byte, invalid error) error {
+func setLabel(w *wire.Writer, l *atomicString, text []byte, invalid error) error {
 	if !isValidLabel(text) {
 		return invalid
 	}
@@ -129,7 +129,7 @@ func ignoreSwitch(c *client, args [][]byte) error {
 
 // runClientUnblock is CLIENT UNBLOCK id [TIMEOUT|ERROR].
 func runClientUnblock(c *client, args [][]byte) error {
-	n, err := nodePart(unblockClient).everywhere(c, "unblock", args)
+	n, err := hostAction(unblockClient).runOnAllHosts(c, "unblock", args)
 	c.out.Int(n)
 	return err
 }
@@ -193,7 +193,7 @@ func (c *client) dispatchMuted(args [][]byte) {
 		c.replyMode = replySkipping
 	}
 	c.dispatch(args)
-	cmd := c.tally.command
+	cmd := c.counters.command
 	confirmation := cmd != nil && cmd.Has(command.IgnoresReplyMode)
 	if c.replyMode != replyOn && !confirmation {
 		c.out.Truncate(from)

@@ -18,16 +18,16 @@ import (
 
 // CLIENT INFO, LIST and KILL.
 
-// describe returns a client's line of CLIENT LIST. own is false for other clients, of which only
+// describeClient returns a client's line of CLIENT LIST. own is false for other clients, of which only
 // fields that are safe to read concurrently are used.
-func describe(c *client, own bool) string {
-	now := c.server.second.Load()
+func describeClient(c *client, own bool) string {
+	now := c.server.uptimeSeconds.Load()
 	var b strings.Builder
 	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s",
 		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load(), flagsOf(c))
-	cmd := c.tally.published.Load()
+	cmd := c.counters.published.Load()
 	if own {
-		cmd = c.tally.command
+		cmd = c.counters.command
 	}
 	if cmd != nil {
 		b.WriteString(" cmd=" + strings.ToLower(cmd.Name))
@@ -42,7 +42,7 @@ func describe(c *client, own bool) string {
 			c.session.Database().Index, len(names[byChannel]), len(names[byPattern]), len(names[byShardChannel]),
 			queued, c.user(), c.track.redirectID(), c.protocolVersion())
 	} else {
-		fmt.Fprintf(&b, " db=%d user=%s", c.tally.database.Load(), c.user())
+		fmt.Fprintf(&b, " db=%d user=%s", c.counters.database.Load(), c.user())
 	}
 	fmt.Fprintf(&b, " lib-name=%s lib-ver=%s\n", &c.libName, &c.libVersion)
 	return b.String()
@@ -83,12 +83,12 @@ func (s *Server) Clients(n int) (clients []ClientInfo, total int) {
 		all = append(all, activity{c, c.lastActive.Load()})
 	}
 	slices.SortFunc(all, func(a, b activity) int { return cmp.Or(cmp.Compare(b.second, a.second), cmp.Compare(a.id, b.id)) })
-	now := s.second.Load()
+	now := s.uptimeSeconds.Load()
 	for _, c := range all[:min(n, len(all))] {
 		info := ClientInfo{ID: c.id, Addr: c.String(), Name: c.name.String(), User: c.user(), Flags: flagsOf(c.client),
-			Library: strings.TrimSpace(c.libName.String() + " " + c.libVersion.String()), Database: int(c.tally.database.Load()),
+			Library: strings.TrimSpace(c.libName.String() + " " + c.libVersion.String()), Database: int(c.counters.database.Load()),
 			AgeSeconds: now - c.born, IdleSeconds: now - c.second}
-		if cmd := c.tally.published.Load(); cmd != nil {
+		if cmd := c.counters.published.Load(); cmd != nil {
 			info.Command = strings.ToLower(cmd.Name)
 		}
 		clients = append(clients, info)
@@ -97,7 +97,7 @@ func (s *Server) Clients(n int) (clients []ClientInfo, total int) {
 }
 
 func runClientInfo(c *client, _ [][]byte) error {
-	c.out.Verbatim(describe(c, true))
+	c.out.Verbatim(describeClient(c, true))
 	return nil
 }
 
@@ -135,15 +135,15 @@ func runClientList(c *client, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	others := c.listed[string(bytes.Join(args, []byte(" ")))]
+	others := c.peerClientLists[string(bytes.Join(args, []byte(" ")))]
 	if !c.session.Transaction().Active() {
-		others, err = listClientsOfPeers(c, args)
+		others, err = listPeerClients(c, args)
 	}
 	c.out.Verbatim(own + others)
 	return err
 }
 
-func listClientsOfPeers(c *client, args [][]byte) (lines string, err error) {
+func listPeerClients(c *client, args [][]byte) (lines string, err error) {
 	replies, err := askPeers(c, "list", args)
 	for _, reply := range replies {
 		lines += strings.ReplaceAll(reply.Text, "\n", " host="+url.PathEscape(reply.Host)+"\n")
@@ -151,17 +151,17 @@ func listClientsOfPeers(c *client, args [][]byte) (lines string, err error) {
 	return lines, err
 }
 
-// listAhead asks the other nodes when CLIENT LIST is queued, since a transaction cannot wait for them. It returns
+// prefetchClientList asks the other nodes when CLIENT LIST is queued, since a transaction cannot wait for them. It returns
 // the bytes that it keeps.
-func listAhead(c *client, cmd *command.Command, args [][]byte) (size int, err error) {
+func prefetchClientList(c *client, cmd *command.Command, args [][]byte) (size int, err error) {
 	if !cmd.Has(command.NoPause) || len(args) < 2 || !wire.IsWord(args[1], "list") {
 		return 0, nil
 	}
-	if c.listed == nil {
-		c.listed = map[string]string{}
+	if c.peerClientLists == nil {
+		c.peerClientLists = map[string]string{}
 	}
-	lines, err := listClientsOfPeers(c, args[2:])
-	c.listed[string(bytes.Join(args[2:], []byte(" ")))] = lines
+	lines, err := listPeerClients(c, args[2:])
+	c.peerClientLists[string(bytes.Join(args[2:], []byte(" ")))] = lines
 	return len(lines), err
 }
 
@@ -185,7 +185,7 @@ func listClients(s *Server, c *client, args [][]byte) (lines string, err error) 
 	var b strings.Builder
 	for _, other := range all {
 		if selected(other) {
-			b.WriteString(describe(other, other == c))
+			b.WriteString(describeClient(other, other == c))
 		}
 	}
 	return b.String(), nil
@@ -194,12 +194,12 @@ func listClients(s *Server, c *client, args [][]byte) (lines string, err error) 
 // runClientKill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, MAXAGE, SKIPME.
 func runClientKill(c *client, args [][]byte) (err error) {
 	var killed int64
-	if namesOwnAddress(c.server, args) {
+	if targetsLocalAddress(c.server, args) {
 		var count string
 		count, err = killClients(c.server, c, args)
 		killed, _ = strconv.ParseInt(count, 10, 64)
 	} else {
-		killed, err = nodePart(killClients).everywhere(c, "kill", args)
+		killed, err = hostAction(killClients).runOnAllHosts(c, "kill", args)
 	}
 	switch {
 	case len(args) > 1:
@@ -212,8 +212,8 @@ func runClientKill(c *client, args [][]byte) (err error) {
 	return err
 }
 
-// namesOwnAddress reports whether CLIENT KILL means a client of this node. On loopback, one of another may have the same address.
-func namesOwnAddress(s *Server, args [][]byte) bool {
+// targetsLocalAddress reports whether CLIENT KILL means a client of this node. On loopback, one of another may have the same address.
+func targetsLocalAddress(s *Server, args [][]byte) bool {
 	addr := args[0]
 	for i := 0; i+1 < len(args); i += 2 {
 		if wire.IsWord(args[i], "addr") {
@@ -232,7 +232,7 @@ func killClients(s *Server, caller *client, args [][]byte) (count string, err er
 	if err != nil {
 		return "", err
 	}
-	if err := s.users.checkNamedIn(args); err != nil {
+	if err := s.users.checkUserFilters(args); err != nil {
 		return "", err
 	}
 	killed := 0
@@ -295,7 +295,7 @@ func parseKillFilter(word, value []byte) (clientFilter, error) {
 		if age < 1 {
 			return nil, wire.Error("ERR maxage should be greater than 0")
 		}
-		return func(c *client) bool { return c.server.second.Load()-c.born >= age }, nil
+		return func(c *client) bool { return c.server.uptimeSeconds.Load()-c.born >= age }, nil
 	case wire.IsWord(word, "addr"):
 		return func(c *client) bool { return c.String() == text }, nil
 	case wire.IsWord(word, "laddr"):

@@ -24,9 +24,9 @@ func newTable() *command.Table {
 	})
 }
 
-// ofConnection are the flags of every row that has its Control from onClient. They keep the command
+// connectionFlags are the flags of every row that has its Control from onClient. They keep the command
 // from scripts and from other members, where there is no client and the writer is another one.
-const ofConnection = command.Connection | command.NoScript
+const connectionFlags = command.Connection | command.NoScript
 
 // onClient makes a command of a function that writes its reply to c.out.
 func onClient(run func(c *client, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {
@@ -35,8 +35,8 @@ func onClient(run func(c *client, args [][]byte) error) func(*command.Runner, *w
 	}
 }
 
-// ofServer are the flags of a row that describes the client's node. In a script it describes the node that runs that.
-const ofServer = command.Connection
+// serverFlags are the flags of a row that describes the client's node. In a script it describes the node that runs that.
+const serverFlags = command.Connection
 
 // onServer makes the Control of such a row.
 func onServer(run func(s *Server, w *wire.Writer, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {

@@ -13,15 +13,15 @@ import (
 type commandStats struct {
 	requests atomic.Int64 // the refused ones included
 	nanos    atomic.Int64
-	times    atomic.Pointer[durations] // nil until it has run
-	rejected atomic.Int64              // before it ran
-	failed   atomic.Int64              // it ran, and answered with an error
+	times    atomic.Pointer[durationBuckets] // nil until it has run
+	rejected atomic.Int64                    // before it ran
+	failed   atomic.Int64                    // it ran, and answered with an error
 }
 
 func (st *commandStats) observe(each time.Duration, count int64) {
 	times := st.times.Load()
 	for times == nil {
-		st.times.CompareAndSwap(nil, new(durations))
+		st.times.CompareAndSwap(nil, new(durationBuckets))
 		times = st.times.Load()
 	}
 	times[bucketOf(each)].Add(count)
@@ -35,8 +35,8 @@ func (st *commandStats) reset() {
 	st.failed.Store(0)
 }
 
-// durations counts nanoseconds in buckets whose width is at most an eighth of their values.
-type durations [(maxExponent + 2) << stepBits]atomic.Int64
+// durationBuckets counts nanoseconds in buckets whose width is at most an eighth of their values.
+type durationBuckets [(maxExponent + 2) << stepBits]atomic.Int64
 
 const (
 	stepBits    = 3  // a power of two has 8 buckets
@@ -46,7 +46,7 @@ const (
 func bucketOf(d time.Duration) int {
 	exponent := max(bits.Len64(uint64(d))-stepBits-1, 0)
 	if exponent > maxExponent {
-		return len(durations{}) - 1
+		return len(durationBuckets{}) - 1
 	}
 	return exponent<<stepBits + int(d>>exponent)
 }
@@ -59,7 +59,7 @@ func upperBound(bucket int) time.Duration {
 
 // A histogram is a copy of durations.
 type histogram struct {
-	counts [len(durations{})]int64
+	counts [len(durationBuckets{})]int64
 	total  int64
 }
 

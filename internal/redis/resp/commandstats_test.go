@@ -17,7 +17,7 @@ func TestBucketsAreNarrow(t *testing.T) {
 			t.Fatalf("%v is in bucket %d, which ends at %v", d, bucket, bound)
 		}
 	}
-	if got := bucketOf(24 * time.Hour); got != len(durations{})-1 {
+	if got := bucketOf(24 * time.Hour); got != len(durationBuckets{})-1 {
 		t.Errorf("a day is in bucket %d", got)
 	}
 }

@@ -101,7 +101,7 @@ func runConfig(c *client, args [][]byte) error {
 		c.out.OK()
 	case wire.IsWord(sub, "rewrite") && len(rest) == 0:
 		c.out.OK()
-		return c.server.checkKept()
+		return c.server.checkPersistent()
 	case wire.IsWord(sub, "resetstat") && len(rest) == 0:
 		c.server.resetStats()
 		c.out.OK()

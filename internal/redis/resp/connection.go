@@ -11,12 +11,12 @@ import (
 )
 
 func connectionCommands() []command.Command {
-	const anyTime = ofConnection | command.NoAuth | command.Subscriber | command.NoQueue
-	const container = ofConnection | command.Container
+	const anyTime = connectionFlags | command.NoAuth | command.Subscriber | command.NoQueue
+	const container = connectionFlags | command.Container
 	return []command.Command{
-		{Name: "HELLO", Arity: -1, Flags: ofConnection | command.Negotiates | command.NoAuth, Control: onClient(runHello),
+		{Name: "HELLO", Arity: -1, Flags: connectionFlags | command.Negotiates | command.NoAuth, Control: onClient(runHello),
 			Usage: "[2|3 [AUTH user password] [SETNAME name]]", Summary: "chooses the protocol"},
-		{Name: "AUTH", Arity: -2, Flags: ofConnection | command.NoAuth, Control: onClient(runAuth),
+		{Name: "AUTH", Arity: -2, Flags: connectionFlags | command.NoAuth, Control: onClient(runAuth),
 			Usage: "[user] password", Summary: "logs in, by default as the user default"},
 		{Name: "QUIT", Arity: -1, Flags: anyTime, Control: onClient(runQuit),
 			Summary: "ends the connection"},
@@ -26,11 +26,11 @@ func connectionCommands() []command.Command {
 			Usage: "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|" +
 				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …",
 			Summary: "about connections; see Client-side caching. PAUSE has clients of this node wait"},
-		{Name: "COMMAND", Arity: -1, Flags: ofServer | command.Container, Control: command.Describe,
+		{Name: "COMMAND", Arity: -1, Flags: serverFlags | command.Container, Control: command.Describe,
 			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "this table"},
 		{Name: "CONFIG", Arity: -2, Flags: container | command.Configures, Control: onClient(runConfig),
 			Usage: "GET|SET|REWRITE|RESETSTAT …", Summary: "reads settings, and changes them for all hosts"},
-		{Name: "INFO", Arity: -1, Flags: ofServer, Control: onServer(runInfo),
+		{Name: "INFO", Arity: -1, Flags: serverFlags, Control: onServer(runInfo),
 			Usage: "[section …]", Summary: "server, clients, stats, keyspace"},
 	}
 }

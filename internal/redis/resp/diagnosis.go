@@ -17,27 +17,27 @@ import (
 
 // diagnosisCommands are those that the tools of operators send.
 func diagnosisCommands() []command.Command {
-	const container = ofConnection | command.Container
+	const container = connectionFlags | command.Container
 	return []command.Command{
-		{Name: "MONITOR", Arity: 1, Flags: ofConnection | command.NoMulti, Control: onClient(runMonitor),
+		{Name: "MONITOR", Arity: 1, Flags: connectionFlags | command.NoMulti, Control: onClient(runMonitor),
 			Summary: "shows the commands of this node's clients as they arrive"},
-		{Name: "SLOWLOG", Arity: -2, Flags: ofServer | command.Container, Control: onServer(runSlowLog),
+		{Name: "SLOWLOG", Arity: -2, Flags: serverFlags | command.Container, Control: onServer(runSlowLog),
 			Usage: "GET|LEN|RESET …", Summary: "the latest slow commands of this node's clients"},
 		{Name: "LATENCY", Arity: -2, Flags: container, Control: onClient(runLatency),
 			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "how long commands take"},
-		{Name: "ROLE", Arity: 1, Flags: ofConnection, Control: onClient(runRole),
+		{Name: "ROLE", Arity: 1, Flags: connectionFlags, Control: onClient(runRole),
 			Summary: "master, as every node takes writes"},
-		{Name: "FAILOVER", Arity: -1, Flags: ofConnection | command.NoMulti, Control: onClient(runFailover),
+		{Name: "FAILOVER", Arity: -1, Flags: connectionFlags | command.NoMulti, Control: onClient(runFailover),
 			Usage: "[TO host port] [TIMEOUT milliseconds] | ABORT", Summary: "moves the primary as lateral failover does, and answers when that is done"},
-		{Name: "READONLY", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
+		{Name: "READONLY", Arity: 1, Flags: serverFlags, Control: onServer(replyOK),
 			Summary: "has no effect: every node answers reads"},
-		{Name: "READWRITE", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
+		{Name: "READWRITE", Arity: 1, Flags: serverFlags, Control: onServer(replyOK),
 			Summary: "has no effect: every node takes writes"},
 		{Name: "ACL", Arity: -2, Flags: container | command.Configures, Control: onClient(runACL),
 			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
 		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
 			Usage: "LIST", Summary: "an empty list"},
-		{Name: "MEMORY", Flags: ofServer | command.Container, Control: runMemoryOfNode}, // see Command.Keyless
+		{Name: "MEMORY", Flags: serverFlags | command.Container, Control: runMemoryOfNode}, // see Command.Keyless
 	}
 }
 

@@ -16,12 +16,12 @@ import (
 // dispatch answers one request, or leaves it pending in the sender.
 func (c *client) dispatch(args [][]byte) {
 	cmd := c.batch.command(0)
-	c.tally.request(&c.server.counts, cmd)
+	c.counters.request(&c.server.counts, cmd)
 	row := cmd
 	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
 		row = cmd.Keyless
 	}
-	refusal := c.check(row, args)
+	refusal := c.checkRequest(row, args)
 	if refusal == nil && (c.in.Large() || c.tx.isLarge()) {
 		refusal = c.checkLarge(row, args)
 	}
@@ -43,7 +43,7 @@ func (c *client) dispatch(args [][]byte) {
 	}
 	if runs {
 		series := before - len(c.batch.pending)
-		c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
+		c.stopwatch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
 		c.waits.ran(c, cmd, c.batch.pending[0], 1+series)
 	}
 }
@@ -51,18 +51,18 @@ func (c *client) dispatch(args [][]byte) {
 // route forwards, refuses, queues or executes a request.
 func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 	if c.sender != nil {
-		taken := refusal == nil && (c.tryForward(cmd, args) || c.tryBehindPending(cmd, args))
+		taken := refusal == nil && (c.runOrForward(cmd, args) || c.tryQueueBehindPending(cmd, args))
 		if taken {
 			return
 		}
 		waits := c.sender.Pending()
 		c.sender.Flush() // replies keep the order of their requests
-		c.watch.answered()
+		c.stopwatch.answered()
 		if c.closing {
 			return
 		}
 		// The lease may have ended during that wait. A read then goes to the primary, rather than wait for a new one.
-		taken = waits && refusal == nil && c.tryForward(cmd, args)
+		taken = waits && refusal == nil && c.runOrForward(cmd, args)
 		if taken {
 			return
 		}
@@ -85,23 +85,23 @@ func (c *client) lookup(args [][]byte) *command.Command {
 	if len(c.renames) > 0 {
 		return c.renames.Resolve(c.server.table, args)
 	}
-	if last := c.tally.command; last != nil && wire.IsWord(args[0], last.Name) {
+	if last := c.counters.command; last != nil && wire.IsWord(args[0], last.Name) {
 		return last
 	}
 	return c.server.table.Lookup(args[0])
 }
 
-// check returns why a request is refused, or nil. The order of the cases is that of Redis.
-func (c *client) check(cmd *command.Command, args [][]byte) error {
+// checkRequest returns why a request is refused, or nil. The order of the cases is that of Redis.
+func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 	switch {
 	case cmd == nil:
 		return command.Unknown(args)
 	case !c.authenticated && !cmd.Has(command.NoAuth):
-		return c.access.whyUnauthenticated()
+		return c.access.unauthenticatedError()
 	case !cmd.Takes(len(args)):
 		return command.ErrArity
 	}
-	if err := c.access.permit(cmd, args); err != nil {
+	if err := c.access.checkACL(cmd, args); err != nil {
 		return err
 	}
 	switch {
@@ -133,10 +133,10 @@ func notForSubscribers(cmd *command.Command, args [][]byte) error {
 // refuse answers a request that is not carried out. In a transaction it makes EXEC fail.
 func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	c.sender.Flush()
-	c.tally.stats.rejected.Add(1)
+	c.counters.stats.rejected.Add(1)
 	malformed := cmd == nil || !cmd.Takes(len(args))
-	if malformed && isForeign(args) {
-		c.closeForeign()
+	if malformed && isWrongProtocol(args) {
+		c.closeWrongProtocol()
 		return
 	}
 	_, overLimit := why.(wire.LimitError)
@@ -159,26 +159,26 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 func (c *client) execute(cmd *command.Command, args [][]byte) {
 	admitted := c.admit(cmd, args)
 	if admitted {
-		c.carryOut(cmd, args)
+		c.executeAdmitted(cmd, args)
 	}
 }
 
-// carryOut is execute for a request that has been admitted.
-func (c *client) carryOut(cmd *command.Command, args [][]byte) {
+// executeAdmitted is execute for a request that has been admitted.
+func (c *client) executeAdmitted(cmd *command.Command, args [][]byte) {
 	if c.peers.forwarded && !c.session.WritePermit.Held() { // a message or a subscription must not overtake those
 		c.peers.await(c)
 	}
 	c.session.Repeated = true
-	c.attempt(cmd, args)
+	c.runLocally(cmd, args)
 	c.session.Repeated = false
 	if c.session.Missed() {
-		c.partial.repeat(cmd, args)
+		c.partial.retryAfterMiss(cmd, args)
 	}
 }
 
-// attempt has written nothing if the request has missed a key.
-func (c *client) attempt(cmd *command.Command, args [][]byte) {
-	if err := c.fetch(cmd, args); err != nil {
+// runLocally has written nothing if the request has missed a key.
+func (c *client) runLocally(cmd *command.Command, args [][]byte) {
+	if err := c.fetchMissingKeys(cmd, args); err != nil {
 		keyspace.TakeMiss(c.session)
 		c.fail(err)
 		return
@@ -191,7 +191,7 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 	}
 	c.trackReads(cmd, args)
 	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
-	from := c.run(cmd, args)
+	from := c.runUnderCommandLock(cmd, args)
 	c.session.Repeated = false
 	if held.kind != heldRead {
 		held.span = c.session.WritePermit.EndSpan()
@@ -231,15 +231,15 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
 		c.commit.hold(cmd, held)
 	}
-	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
+	c.counters.noteReply(&c.server.counts, c.counters.command, c.out.B, from)
 }
 
 // admit waits until a request may run. After false it has been answered, or the connection is closing.
 func (c *client) admit(cmd *command.Command, args [][]byte) bool {
-	return c.admitFor(cmd, args, ownCopy)
+	return c.admitFor(cmd, args, localOnly)
 }
 
-func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
+func (c *client) admitFor(cmd *command.Command, args [][]byte, n dataSource) bool {
 	if c.server.paused.Load() != nil {
 		c.awaitUnpaused(c.runner.Effective(cmd, args))
 		if c.closing {
@@ -249,11 +249,11 @@ func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
 	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	return c.awaitRegionsOf(cmd, args, n) && c.access.permitAgain(cmd, args)
+	return c.awaitRegionsOf(cmd, args, n) && c.access.recheckACL(cmd, args)
 }
 
-// fetch brings the keys of a request from tiers and peers, if memory lacks them.
-func (c *client) fetch(cmd *command.Command, args [][]byte) error {
+// fetchMissingKeys brings the keys of a request from tiers and peers, if memory lacks them.
+func (c *client) fetchMissingKeys(cmd *command.Command, args [][]byte) error {
 	if !c.session.MayFetch() || !cmd.ReadsKeys(args) {
 		return nil
 	}
@@ -265,8 +265,8 @@ func (c *client) fetch(cmd *command.Command, args [][]byte) error {
 	return nil
 }
 
-// run runs a command under the gate that its row asks for, and returns where its reply begins.
-func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
+// runUnderCommandLock runs a command under the gate that its row asks for, and returns where its reply begins.
+func (c *client) runUnderCommandLock(cmd *command.Command, args [][]byte) (from int) {
 	from = len(c.out.B)
 	switch {
 	case cmd.Has(command.Script | command.Executes):
@@ -278,7 +278,7 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 		if answered {
 			return from
 		}
-		if err := c.share(cmd); err != nil {
+		if err := c.shareCommandLock(cmd); err != nil {
 			c.fail(err)
 			return from
 		}
@@ -312,9 +312,9 @@ func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
 	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.WritePermit.Held()
 }
 
-// share takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it
+// shareCommandLock takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it
 // took it. A write reads the clock again after another command, which may have been slow.
-func (c *client) share(cmd *command.Command) error {
+func (c *client) shareCommandLock(cmd *command.Command) error {
 	if c.session.Sharing() && cmd != c.batch.last && cmd.Has(command.Write) {
 		c.session.ReadClock()
 	}
@@ -351,6 +351,6 @@ func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
 		return false
 	}
 	c.batch.pending = requests[done-1:]
-	c.tally.repeated += int64(done - 1)
+	c.counters.repeated += int64(done - 1)
 	return true
 }

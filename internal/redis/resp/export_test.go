@@ -11,7 +11,7 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-const MaxUnauthenticatedOfOne = maxUnauthenticatedOfOne
+const MaxUnauthenticatedOfOne = maxUnauthenticatedPerIP
 
 // Watched counts the clients that loops serve, and the loops.
 func (s *Server) Watched() (clients, loops int) { return s.loops.Len() }

@@ -24,9 +24,9 @@ import (
 // httpMethods are those that browsers send, and PRI, with which HTTP/2 begins.
 var httpMethods = []string{"get", "head", "post", "options", "put", "delete", "patch", "connect", "trace", "pri"}
 
-// isForeign reports whether a request that is no valid command is part of another
+// isWrongProtocol reports whether a request that is no valid command is part of another
 // protocol.
-func isForeign(args [][]byte) bool {
+func isWrongProtocol(args [][]byte) bool {
 	name := args[0]
 	switch {
 	case wire.IsWord(name, "post"), wire.IsWord(name, "host:"):
@@ -37,15 +37,15 @@ func isForeign(args [][]byte) bool {
 	return len(name) > 0 && (name[0] < ' ' || name[0] > '~')
 }
 
-// foreignLogInterval is for how long no other such connection is logged, as in Redis.
-const foreignLogInterval = time.Minute
+// wrongProtocolLogInterval is for how long no other such connection is logged, as in Redis.
+const wrongProtocolLogInterval = time.Minute
 
-// closeForeign closes a connection that uses another protocol, without a reply.
-func (c *client) closeForeign() {
+// closeWrongProtocol closes a connection that uses another protocol, without a reply.
+func (c *client) closeWrongProtocol() {
 	c.closing = true
 	s := c.server
 	n := s.counts.protocol.Add(1)
-	allowed := s.foreignLog.allow(foreignLogInterval)
+	allowed := s.wrongProtocolLog.allow(wrongProtocolLogInterval)
 	if allowed {
 		s.log.Warn("RESP connection closed: HTTP or TLS received", "client", c.String(), "protocol_errors", n)
 	}

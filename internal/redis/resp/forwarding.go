@@ -19,15 +19,15 @@ func (s *Server) executorConfig() forward.ExecutorConfig {
 	return forward.ExecutorConfig{Table: s.table, Catalog: Catalog, AnswerLimit: s.replyLimit, Logger: s.log}
 }
 
-// tryForward takes a request that has passed the checks, if it may have to run on another member.
-func (c *client) tryForward(cmd *command.Command, args [][]byte) (taken bool) {
+// runOrForward takes a request that has passed the checks, if it may have to run on another member.
+func (c *client) runOrForward(cmd *command.Command, args [][]byte) (taken bool) {
 	if c.server.router.Forwards() {
-		taken = c.tryExact(cmd, args)
+		taken = c.tryForwardToLeader(cmd, args)
 	}
-	return taken || (c.server.primary != nil && c.tryOrdered(cmd, args))
+	return taken || (c.server.primary != nil && c.runOrForwardToPrimary(cmd, args))
 }
 
-func (c *client) tryExact(cmd *command.Command, args [][]byte) (taken bool) {
+func (c *client) tryForwardToLeader(cmd *command.Command, args [][]byte) (taken bool) {
 	var reach forward.Reach
 	switch {
 	case c.tx.runnable() && cmd.Has(command.Executes):
@@ -40,12 +40,12 @@ func (c *client) tryExact(cmd *command.Command, args [][]byte) (taken bool) {
 	}
 	admitted := c.admit(cmd, args)
 	if admitted {
-		c.forward(reach, cmd, args)
+		c.forwardToLeader(reach, cmd, args)
 	}
 	return true
 }
 
-func (c *client) forward(reach forward.Reach, cmd *command.Command, args [][]byte) {
+func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args [][]byte) {
 	if !cmd.Has(command.NoQueue) {
 		c.sender.Send(reach, cmd, args)
 		c.track.afterCommand()
@@ -60,7 +60,7 @@ func (c *client) forward(reach forward.Reach, cmd *command.Command, args [][]byt
 	case cmd.Has(command.Executes):
 		tx := c.tx
 		c.tx = transaction{}
-		c.watch.forwardsQueued(tx.queued)
+		c.stopwatch.forwardsQueued(tx.queued)
 		c.sender.Exec(reach, &tx.watched, tx.queued)
 		c.track.forgetCaching()
 	default:
@@ -96,9 +96,9 @@ type forwardClient struct{ c *client }
 func (f forwardClient) Track(cmd *command.Command, args [][]byte) { f.c.trackReads(cmd, args) }
 func (f forwardClient) SendReplies()                              { f.c.flushBeforeWait() }
 func (f forwardClient) Closing() bool                             { return f.c.closing }
-func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(cause) }
+func (f forwardClient) GiveUp(cause error)                        { f.c.answerUnblocked(cause) }
 func (f forwardClient) Returned(u forward.Unit)                   { f.c.bound.sendReturned(u) }
-func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
+func (f forwardClient) Unlocked(wait func())                      { f.c.withoutLock(wait) }
 
 func (f forwardClient) NotePublished(by cache.NodeID) {
 	f.c.peers.forwarded, f.c.peers.publisher = true, by
@@ -132,7 +132,7 @@ func (f forwardClient) Abandoned() bool {
 
 func (f forwardClient) CloseInDoubt(why error) {
 	f.c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", f.c.String(), "error", why)
-	f.c.closing, f.c.continuity.state = true, nil
+	f.c.closing, f.c.restart.state = true, nil
 }
 
 // DelayRefusal is for workers that repeat a refused command at once, as Celery and BullMQ do. A pipeline

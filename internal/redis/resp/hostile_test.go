@@ -80,12 +80,12 @@ func (a *attacker) pour(c *respconn.Conn, n int, request func(i int) []string) {
 }
 
 const (
-	ofAttack = 2000      // concurrent clients
-	perConn  = 48 << 10  // bytes that a connection costs: buffers, goroutine, client
-	noise    = 256 << 10 // what the node allocates meanwhile
-	pushes   = 1 << 20
-	answers  = 8 << 20
-	unread   = 8 << 20
+	ofAttack  = 2000      // concurrent clients
+	perConn   = 48 << 10  // bytes that a connection costs: buffers, goroutine, client
+	noise     = 256 << 10 // what the node allocates meanwhile
+	pushQueue = 1 << 20
+	answers   = 8 << 20
+	unread    = 8 << 20
 )
 
 // spent is the CPU time of this process and all it has allocated; held is the memory in use.
@@ -128,7 +128,7 @@ func TestHostile(t *testing.T) {
 			inTime(t, func(c *resp.Config) {
 				c.Limit = new(testLimit)
 				withSetting("maxclients", fmt.Sprint(ofAttack))(c)
-				withSetting("client-output-buffer-limit", fmt.Sprintf("pubsub %d 8mb 60", pushes))(c)
+				withSetting("client-output-buffer-limit", fmt.Sprintf("pubsub %d 8mb 60", pushQueue))(c)
 				withSetting("tracking-table-max-keys", fmt.Sprint(20_000*scale))(c)
 				c.AnswerLimit, c.OutputLimit, c.SendTimeout = answers, unread, 20*time.Second
 			}, func(t *testing.T, h *hall) {
@@ -176,7 +176,7 @@ func writeCosts(t *testing.T, all []cost) {
 	}
 	defer f.Close()
 	fmt.Fprintf(f, "go test -tags ci ./internal/redis/resp -run Hostile -costs FILE: what attacker and front, in one process, used; held: while the attack lasts, left: after it\nMaxClients %d, PushLimit %d, AnswerLimit %d, OutputLimit %d, TrackedKeys 1000000\nmachine: %d cores, %s/%s, %s, %s\n\n",
-		ofAttack, pushes, answers, unread, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
+		ofAttack, pushQueue, answers, unread, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
 	tw := tabwriter.NewWriter(f, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(tw, "connections\tbytes sent\tallocated\theld\tleft\tCPU\tcounted\t attack")
 	for _, k := range all {

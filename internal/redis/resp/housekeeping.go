@@ -18,12 +18,12 @@ func (s *Server) housekeeper() func() {
 	warned := map[*keyspace.Region]bool{}
 	return func() {
 		now := int64(time.Since(s.started) / time.Second)
-		s.second.Store(now)
+		s.uptimeSeconds.Store(now)
 		s.rates.update(&s.counts, s.uptime())
 		s.budget.reconcile()
 		s.users.sweepAgain()
 		s.space.OpenUsed()
-		s.surveys.renew(s)
+		s.infoCache.renew(s)
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {
 				warned[r] = true

@@ -202,13 +202,13 @@ func reportImport(c *client) {
 func abandonImport(c *client) error {
 	defer beginLongCommand(c)()
 	if err := startImport(c, restore.Options{Merge: true, Evict: true}, restore.EmptyFile(), func() {}); err != nil {
-		return reply(c, "", err)
+		return finishLongCommand(c, "", err)
 	}
 	<-c.upload.hasEnded
 	if failure := c.upload.job.Status().Error; failure != "" {
-		return reply(c, "", errors.New(failure))
+		return finishLongCommand(c, "", errors.New(failure))
 	}
-	return reply(c, "OK", nil)
+	return finishLongCommand(c, "OK", nil)
 }
 
 // awaitAdmitted returns when the commands have run that were admitted before their region was held. A client

@@ -51,14 +51,14 @@ var infoSections = []infoSection{
 	}},
 	{"Memory", writeMemory},
 	{"Persistence", func(s *Server, r *infoReport) {
-		if why := s.whyLoading(); why != nil {
+		if why := s.loadingReason(); why != nil {
 			r.line("loading", 1)
 			r.line("lateral_loading_reason", strings.Join(strings.Fields(why.Error()), " "))
 		} else {
 			r.line("loading", 0)
 		}
 		s.saver.describe(r.line)
-		writeLogOnDisk(r.survey().onDisk, r)
+		writeLogOnDisk(r.snapshot().onDisk, r)
 	}},
 	{"Stats", func(s *Server, r *infoReport) {
 		from, st := s.baseline(), s.totals()
@@ -122,7 +122,7 @@ var infoSections = []infoSection{
 	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
 			// Exporters drop a line that has other fields than these.
-			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.survey().meanTTLs[d.Index]))
+			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.snapshot().meanTTLs[d.Index]))
 		})
 	}},
 }
@@ -165,7 +165,7 @@ func writeLogOnDisk(p *cache.PersistenceStatus, r *infoReport) {
 // writeReplication counts the peers that WAIT can count in database 0. It does not list them, since
 // clients would connect to their addresses, at which no Redis protocol is served.
 func writeReplication(s *Server, r *infoReport) {
-	st := r.survey()
+	st := r.snapshot()
 	r.line("role", "master")
 	r.line("connected_slaves", st.replicas)
 	if o := s.config.Replicator; o != nil && o.MinReplicas() > 0 {
@@ -304,12 +304,12 @@ func total(counts map[string]uint64) (n uint64) {
 type infoReport struct {
 	server *Server
 	text   []byte
-	taken  *survey // nil until a section needs it
+	taken  *infoSnapshot // nil until a section needs it
 }
 
-func (r *infoReport) survey() *survey {
+func (r *infoReport) snapshot() *infoSnapshot {
 	if r.taken == nil {
-		r.taken = takeSurvey(r.server)
+		r.taken = takeInfoSnapshot(r.server)
 	}
 	return r.taken
 }
@@ -336,7 +336,7 @@ func runInfo(s *Server, w *wire.Writer, args [][]byte) error {
 	const usualSize = 4 << 10
 	r := &infoReport{server: s, text: borrow.Take(usualSize)}
 	if len(args) == 1 {
-		r.taken = s.surveys.recent(s)
+		r.taken = s.infoCache.recent(s)
 	}
 	for _, section := range infoSections {
 		if !section.selectedBy(args[1:]) {

@@ -11,9 +11,9 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A survey has the fields of INFO that are no counters. They need the node's whole status and a sample of the keys, which
+// A infoSnapshot has the fields of INFO that are no counters. They need the node's whole status and a sample of the keys, which
 // cost ten times as much as all other fields.
-type survey struct {
+type infoSnapshot struct {
 	at          time.Time
 	view        uint64 // the number of the view at that time, or 0
 	onDisk      *cache.PersistenceStatus
@@ -22,8 +22,8 @@ type survey struct {
 	meanTTLs    map[int]int64 // ms, by database
 }
 
-func takeSurvey(s *Server) *survey {
-	taken := &survey{at: time.Now(), view: viewOf(s), meanTTLs: map[int]int64{}}
+func takeInfoSnapshot(s *Server) *infoSnapshot {
+	taken := &infoSnapshot{at: time.Now(), view: viewOf(s), meanTTLs: map[int]int64{}}
 	st := s.nodeStatus()
 	taken.onDisk, taken.replication, taken.replicas = st.OnDisk(), st.Order, countReplicas(s, st)
 	s.eachUsedDatabase(func(d *keyspace.Database, _ int) { taken.meanTTLs[d.Index] = s.meanTTL(d) })
@@ -68,33 +68,33 @@ func (s *Server) meanTTL(d *keyspace.Database) int64 {
 	return int64(millis / max(keys, 1))
 }
 
-// surveys keeps a survey ready for INFO without arguments, which WordPress sends with every page. A client that
+// infoCache keeps a survey ready for INFO without arguments, which WordPress sends with every page. A client that
 // names a section gets a new one.
-type surveys struct {
-	last        atomic.Pointer[survey]
-	wantedUntil atomic.Int64 // in Server.second
+type infoCache struct {
+	last        atomic.Pointer[infoSnapshot]
+	wantedUntil atomic.Int64 // in Server.uptimeSeconds
 }
 
 const (
-	// maxSurveyAge leaves the housekeeping, which runs every second, time to be late.
-	maxSurveyAge = 2 * time.Second
-	// surveySeconds is for how long after a request surveys are renewed.
-	surveySeconds = 10
+	// maxInfoAge leaves the housekeeping, which runs every second, time to be late.
+	maxInfoAge = 2 * time.Second
+	// infoRefreshSeconds is for how long after a request surveys are renewed.
+	infoRefreshSeconds = 10
 )
 
-func (ss *surveys) recent(s *Server) *survey {
-	ss.wantedUntil.Store(s.second.Load() + surveySeconds)
+func (ss *infoCache) recent(s *Server) *infoSnapshot {
+	ss.wantedUntil.Store(s.uptimeSeconds.Load() + infoRefreshSeconds)
 	last := ss.last.Load()
-	if last == nil || time.Since(last.at) > maxSurveyAge || last.view != viewOf(s) {
-		last = takeSurvey(s)
+	if last == nil || time.Since(last.at) > maxInfoAge || last.view != viewOf(s) {
+		last = takeInfoSnapshot(s)
 		ss.last.Store(last)
 	}
 	return last
 }
 
 // renew is called every second.
-func (ss *surveys) renew(s *Server) {
-	if s.second.Load() < ss.wantedUntil.Load() {
-		ss.last.Store(takeSurvey(s))
+func (ss *infoCache) renew(s *Server) {
+	if s.uptimeSeconds.Load() < ss.wantedUntil.Load() {
+		ss.last.Store(takeInfoSnapshot(s))
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// spikes is Redis's latency monitor. Its events are "command" and "fast-command".
-type spikes struct {
+// latencyMonitor is Redis's latency monitor. Its events are "command" and "fast-command".
+type latencyMonitor struct {
 	millis atomic.Int64 // the threshold; 0: nothing is recorded
 
 	mu     sync.Mutex // guards events; no lock is taken under it
@@ -33,12 +33,12 @@ type spike struct{ second, millis int64 }
 
 const maxSpikes = 160 // of an event, as in Redis
 
-func (s *spikes) wants(took time.Duration) bool {
+func (s *latencyMonitor) wants(took time.Duration) bool {
 	millis := s.millis.Load()
 	return millis > 0 && took.Milliseconds() >= millis
 }
 
-func (s *spikes) add(cmd *command.Command, took time.Duration) {
+func (s *latencyMonitor) add(cmd *command.Command, took time.Duration) {
 	event := "command"
 	if cmd.Has(command.Fast) {
 		event = "fast-command"
@@ -60,14 +60,14 @@ func (s *spikes) add(cmd *command.Command, took time.Duration) {
 	s.events[event] = spikeSeries{append(slices.Clip(earlier), sample), max(series.worst, sample.millis)}
 }
 
-func (s *spikes) all() map[string]spikeSeries {
+func (s *latencyMonitor) all() map[string]spikeSeries {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.events)
 }
 
 // reset forgets some events, or all if none is named, and returns how many there were.
-func (s *spikes) reset(names [][]byte) int {
+func (s *latencyMonitor) reset(names [][]byte) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := len(s.events)
@@ -81,7 +81,7 @@ func (s *spikes) reset(names [][]byte) int {
 }
 
 func runLatency(c *client, args [][]byte) error {
-	s, w := &c.server.spikes, &c.out
+	s, w := &c.server.latency, &c.out
 	switch sub, rest := args[1], args[2:]; {
 	case wire.IsWord(sub, "latest") && len(rest) == 0:
 		writeLatestSpikes(w, s.all())
@@ -137,7 +137,7 @@ func (series spikeSeries) graph(name string) string {
 }
 
 // report is the text of LATENCY DOCTOR.
-func (s *spikes) report() string {
+func (s *latencyMonitor) report() string {
 	threshold, events := s.millis.Load(), s.all()
 	switch {
 	case len(events) > 0:

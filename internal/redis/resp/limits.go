@@ -23,7 +23,7 @@ type limits struct {
 	request       int // 0: only those of package wire
 	reply         int // of an exact region, and what is fetched for one
 	unchecked     int // a reply that is sure to fit
-	measured      int // see mostRead
+	measured      int // see measureLimit
 	unboundedRoom int // see keyspace.Config
 	output        int
 	pushes        int // beside the largest message
@@ -36,13 +36,13 @@ type limits struct {
 const (
 	// memoryPerClient is the part of the memory limit that admits one client. An idle one takes a sixth of it.
 	memoryPerClient = 128 << 10
-	// roomTime is how long a client waits for memory that others hold. It outlasts the large command of another
+	// memoryWaitTimeout is how long a client waits for memory that others hold. It outlasts the large command of another
 	// client, which may itself wait for a primary.
-	roomTime = time.Minute
-	// hogTime is for how many seconds a client may do nothing with memory that others wait for.
-	hogTime = 2
-	// largePart is the part of the share from which a buffer is large.
-	largePart = 16
+	memoryWaitTimeout = time.Minute
+	// maxHogSeconds is for how many seconds a client may do nothing with memory that others wait for.
+	maxHogSeconds = 2
+	// largeBufferDivisor is the part of the share from which a buffer is large.
+	largeBufferDivisor = 16
 	// nameOverhead is what the maps take for a subscription or a prefix.
 	nameOverhead = 256
 )
@@ -61,7 +61,7 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 	l.request = share / 3 * 2
 	l.reply = min(l.reply, share/2)
 	l.output = min(l.output, share/2)
-	l.unchecked = min(l.reply, share/largePart)
+	l.unchecked = min(l.reply, share/largeBufferDivisor)
 	l.measured = int(min(m.Limit, math.MaxInt/2))
 	l.unboundedRoom = share
 	l.transaction = l.request
@@ -94,7 +94,7 @@ func (s *Server) scriptLimit() int { return s.limits.Load().scripts }
 // admitReply is the wire.Writer.Admit of a client. A read outside a transaction is only measured at first, and claims
 // its buffer afterwards.
 func (c *client) admitReply(size int) error {
-	if size <= c.mostRead {
+	if size <= c.measureLimit {
 		return nil
 	}
 	return c.server.admitReply(c.session, size)
@@ -137,7 +137,7 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 		return err
 	}
 	c.tx.unpack()
-	return c.check(cmd, args)
+	return c.checkRequest(cmd, args)
 }
 
 // sendsInPlace reports whether the buffer of a request becomes its message to the primary. A light host and a client
@@ -218,7 +218,7 @@ func (c *client) admitRequest(size int) error {
 		c.server.space.Budget().Prepare(size)
 		return nil
 	}
-	c.noteWait() // the collector may take seconds, in which the client is not idle
+	c.markWaiting() // the collector may take seconds, in which the client is not idle
 	defer c.endWait()
 	return c.session.Reserve(size)
 }
@@ -227,7 +227,7 @@ func (r *replyRoom) Reserve(size int) bool {
 	c := (*client)(r)
 	switch {
 	case c.reading == notReading:
-		c.mayOverdraw = c.mayOverdraw || size > promptSize
+		c.mayOverdraw = c.mayOverdraw || size > noWaitSize
 		c.memory.charge(replyBuffer, size)
 		return true
 	case c.reading == firstRead && c.server.isLarge(size):
@@ -238,14 +238,14 @@ func (r *replyRoom) Reserve(size int) bool {
 }
 
 // reserve is called before a buffer is allocated that may wait.
-func (c *client) reserve(kind buffer, size int) (granted bool) {
-	c.mayOverdraw = c.mayOverdraw || size > promptSize
-	return c.memory.reserve(kind, size, c.spareFor(kind, size))
+func (c *client) reserve(kind bufferKind, size int) (granted bool) {
+	c.mayOverdraw = c.mayOverdraw || size > noWaitSize
+	return c.memory.reserve(kind, size, c.headroomFor(kind, size))
 }
 
-// spareFor returns what the pool must have left beside a buffer that grows. It goes by the final size, so that
+// headroomFor returns what the pool must have left beside a buffer that grows. It goes by the final size, so that
 // clients with large requests wait for each other before they hold much.
-func (c *client) spareFor(kind buffer, size int) int {
+func (c *client) headroomFor(kind bufferKind, size int) int {
 	s := c.server
 	switch {
 	case kind == requestBuffer && s.isLarge(max(size, c.in.Expected())):
@@ -259,14 +259,14 @@ func (c *client) spareFor(kind buffer, size int) int {
 // isLarge reports whether a buffer is a notable part of the memory limit.
 func (s *Server) isLarge(size int) bool {
 	share := s.budget.share.Load()
-	return size > promptSize && share > 0 && int64(size) > share/largePart
+	return size > noWaitSize && share > 0 && int64(size) > share/largeBufferDivisor
 }
 
 // settleMemory ends a turn: it frees the buffers that are not worth keeping, and charges the others.
 func (c *client) settleMemory() {
 	tight := c.server.budget.tight()
 	if c.in.Large() || (tight && c.in.Size() > unchargedSize) {
-		c.batch = batch{} // it refers to the buffer
+		c.batch = requestBatch{} // it refers to the buffer
 		c.in.Shrink()
 	}
 	if tight && len(c.out.B) == 0 && cap(c.out.B) > unchargedSize {
@@ -282,7 +282,7 @@ func (c *client) settleMemory() {
 	a.charge(queuedCommands, c.tx.bytes)
 	a.charge(registeredNames, c.namesSize())
 	if c.mayOverdraw {
-		a.repay()
+		a.endOverdraft()
 		c.mayOverdraw = a.sizes[requestBuffer]+a.sizes[queuedCommands] > 0
 	}
 }
@@ -293,19 +293,19 @@ func (c *client) namesSize() int {
 }
 
 // awaitMemory waits until a refused buffer may be asked for again. It returns false if no client has had its turn for
-// roomTime.
+// memoryWaitTimeout.
 func (c *client) awaitMemory() bool {
-	c.noteWait()
+	c.markWaiting()
 	defer c.endWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
-	ctx, stop := context.WithTimeout(ctx, roomTime)
+	ctx, stop := context.WithTimeout(ctx, memoryWaitTimeout)
 	defer stop()
 	return c.memory.await(ctx)
 }
 
 // awaitReserved is reserve, after a wait if need be.
-func (c *client) awaitReserved(kind buffer, size int) (granted bool) {
+func (c *client) awaitReserved(kind bufferKind, size int) (granted bool) {
 	for {
 		granted = c.reserve(kind, size)
 		if granted {
@@ -329,15 +329,15 @@ func (c *client) shrinkReplyBuffer() {
 
 // isHogging reports whether other clients wait for memory that this one has long done nothing with.
 func (c *client) isHogging(now, unread int64) bool {
-	idle := now-c.lastActive.Load() > hogTime && !c.waiting.Load()
-	if unread <= hogTime && !idle {
+	idle := now-c.lastActive.Load() > maxHogSeconds && !c.waiting.Load()
+	if unread <= maxHogSeconds && !idle {
 		return false
 	}
 	if !c.memory.blocksOthers() {
 		return false
 	}
 	if !c.output.empty() {
-		return unread > hogTime
+		return unread > maxHogSeconds
 	}
 	free := c.mu.TryLock() // else its request is being carried out
 	if free {

@@ -25,23 +25,23 @@ const (
 	loadingPoll = 250 * time.Millisecond
 )
 
-// refusals lets a pipeline wait once before it is refused, and not once for each command.
-type refusals struct {
+// pipelineRefusal lets a pipeline wait once before it is refused, and not once for each command.
+type pipelineRefusal struct {
 	until time.Time // up to which commands are refused without a wait
 }
 
-func (r *refusals) inPipeline() bool { return time.Now().Before(r.until) }
+func (r *pipelineRefusal) inPipeline() bool { return time.Now().Before(r.until) }
 
 // note records a refusal. pipelined says that more requests are expected to follow it.
-func (r *refusals) note(pipelined bool) {
+func (r *pipelineRefusal) note(pipelined bool) {
 	if pipelined {
 		r.until = time.Now().Add(pipelineGap)
 	}
 }
 
-// whyLoading returns the reason of the first open region that is not loaded, or nil. A change of
+// loadingReason returns the reason of the first open region that is not loaded, or nil. A change of
 // mode does not count: it can last, and clients that see loading:1 in INFO send no command at all.
-func (s *Server) whyLoading() error {
+func (s *Server) loadingReason() error {
 	for _, r := range s.space.Regions() {
 		if r.Ordered && s.relays() {
 			continue
@@ -54,10 +54,10 @@ func (s *Server) whyLoading() error {
 }
 
 // awaitRegionsOf waits until the regions of a request are loaded. After false it has been answered.
-func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n need) bool {
+func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n dataSource) bool {
 	switch {
-	case c.access.lacksUser(cmd, args):
-		n = anyCopy
+	case c.access.loginNeedsPrimary(cmd, args):
+		n = localOrPrimary
 	case !c.needsData(cmd):
 		return true
 	}
@@ -128,7 +128,7 @@ func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.R
 
 // awaitLoaded waits until some regions are loaded. If they are not in time, it answers LOADING and
 // returns false.
-func (c *client) awaitLoaded(regions keyspace.Regions, n need) bool {
+func (c *client) awaitLoaded(regions keyspace.Regions, n dataSource) bool {
 	ordered := regions.AnyOrdered()
 	refused := func() bool { return ordered && c.sender.Refuses(c.server.primary) }
 	if !refused() && c.server.available(regions, n) {
@@ -173,19 +173,19 @@ func (c *client) noteRefusal(pipelined, ordered bool) {
 }
 
 // waitForRegions gives up when the client hangs up: a pop that ran afterwards would lose its item.
-func (c *client) waitForRegions(regions keyspace.Regions, n need) (err error) {
+func (c *client) waitForRegions(regions keyspace.Regions, n dataSource) (err error) {
 	c.beginWait()
 	defer c.endWait()
 	c.flushBeforeWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
 	defer c.watchConnection(cancel)()
-	if n == anyCopy {
+	if n == localOrPrimary {
 		ctx = replication.WithRelay(ctx)
 	}
-	c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
+	c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })
 	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil { // an import that follows its source outwaits another
-		c.unlocked(func() { err = regions.AwaitLoaded(ctx) })
+		c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })
 	}
 	return err
 }
@@ -197,7 +197,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 	c.session.Release() // the script is compiled before it takes the gate
 	for range keyspace.MaxTries {
 		from = len(c.out.B)
-		c.session.Preempt = c.preemption()
+		c.session.Preempt = c.preemptionDelay()
 		c.runner.Run(cmd, &c.out, args)
 		c.session.Preempt = 0
 		why := c.session.Transaction().TakeCancellation()
@@ -220,7 +220,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 // has been answered.
 func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) (ready bool) {
 	if missing, ok := why.(keyspace.Unloaded); ok {
-		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), ownCopy)
+		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), localOnly)
 	}
 	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {
 		awaitOwnMessages(c)
@@ -243,9 +243,9 @@ func (s *Server) logLoading(why error) {
 	}
 }
 
-// followLoading serves clients that send no command. A region that is not loaded misses changes, so
+// checkLoading serves clients that send no command. A region that is not loaded misses changes, so
 // what clients have cached of it gets no invalidations and has to go.
-func (s *Server) followLoading() {
+func (s *Server) checkLoading() {
 	for _, r := range s.space.Regions() {
 		if r.Ordered && s.isLight() { // a light host clears the caches when it loses its primary
 			continue

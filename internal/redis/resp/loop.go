@@ -15,23 +15,23 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// polled is a client as its event loop sees it.
+// loopHandler is a client as its event loop sees it.
 //
 // The client stays in the loop while another member carries out its forwarded commands, and while its
 // writes as the primary, or those that it has read, are committed.
 // The goroutine that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
 // the socket is not read, since the commands are views of the input buffer.
-type polled struct {
+type loopHandler struct {
 	c    *client
 	conn eventloop.Conn
 
 	// Used by the loop's goroutine alone.
-	called  bool                // the next turn has to inspect state
-	done    func([]byte, error) // p.complete, bound once
-	ended   func(error)         // the same for a commit
-	awaited keyspace.Commit     // by the replies of this turn; see commitWait.leaveToLoop
+	callStarted bool                // the next turn has to inspect state
+	onReply     func([]byte, error) // p.complete, bound once
+	onCommit    func(error)         // the same for a commit
+	awaited     keyspace.Commit     // by the replies of this turn; see commitWait.leaveToLoop
 
-	doubt error // the outcome of that commit; set before complete is called
+	commitErr error // the outcome of that commit; set before complete is called
 
 	mu     sync.Mutex // guards the fields below; the client's lock is only tried under it
 	state  callState
@@ -43,30 +43,30 @@ type polled struct {
 type callState byte
 
 const (
-	callOver    callState = iota
+	callIdle    callState = iota
 	callSent              // no reply yet
 	callReplied           // the loop has to answer
 )
 
-func (p *polled) init(c *client) {
+func (p *loopHandler) init(c *client) {
 	p.c = c
 	p.conn = eventloop.Conn{FD: c.socket.FD(), Handler: p}
 }
 
 // Turn reads what the client has sent, and answers it.
-func (p *polled) Turn() {
+func (p *loopHandler) Turn() {
 	c := p.c
 	switch p.resume() {
 	case callSent:
 		return
 	case callReplied:
-		p.serve((*polled).answerReplied)
+		p.serve((*loopHandler).answerReplied)
 		return
 	}
 	err := c.in.Fill(c.socket.NonBlocking())
 	switch {
 	case err == nil:
-		p.serve((*polled).answerRequests)
+		p.serve((*loopHandler).answerRequests)
 	case err == rawsock.ErrWouldBlock:
 	case err == wire.ErrNoRoom: // it has to wait
 		p.conn.Detach()
@@ -74,17 +74,17 @@ func (p *polled) Turn() {
 	case err == io.EOF && !c.output.empty(): // the client may have closed only its sending side
 		p.conn.Detach()
 		c.output.drain()
-		c.end()
+		c.finishConnection()
 	default:
 		p.leave()
 	}
 }
 
-func (p *polled) answerRequests() (open bool) { return p.c.turn() }
+func (p *loopHandler) answerRequests() (open bool) { return p.c.serveTurn() }
 
 // serve calls answer under the client's lock. If that takes the client out of the loop, this goroutine
 // goes on serving it.
-func (p *polled) serve(answer func(*polled) (open bool)) {
+func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	c := p.c
 	locked := c.mu.TryLock()
 	if locked {
@@ -101,13 +101,13 @@ func (p *polled) serve(answer func(*polled) (open bool)) {
 	case !inLoop && open:
 		p.serveDetached()
 	case !inLoop:
-		c.end()
+		c.finishConnection()
 	case !open:
 		p.leave()
 	case c.sender.Pending():
 		p.submit()
 	case p.awaited.Pending():
-		p.commit()
+		p.replyAfterCommit()
 	}
 }
 
@@ -115,28 +115,28 @@ func (p *polled) serve(answer func(*polled) (open bool)) {
 // travel with those of others. One that waits all the time pays for that once in so many turns.
 const rejoinAfter = 64
 
-func (p *polled) serveDetached() {
+func (p *loopHandler) serveDetached() {
 	c, turns := p.c, 0
-	open := c.serveAlone(func() bool {
+	open := c.serveInGoroutine(func() bool {
 		turns++
-		return turns >= rejoinAfter && p.atRest()
+		return turns >= rejoinAfter && p.isIdle()
 	})
 	if !open {
-		c.end()
+		c.finishConnection()
 		return
 	}
 	c.socket.Unregister()
 	p.conn.Rejoin()
 }
 
-// atRest reports whether nothing is read or written before the next request.
-func (p *polled) atRest() bool {
+// isIdle reports whether nothing is read or written before the next request.
+func (p *loopHandler) isIdle() bool {
 	c := p.c
 	pushed := c.track.on || c.subscriptions.count > 0 || c.server.monitors.active.Load()
 	return !pushed && c.output.empty() && !c.morePipelined()
 }
 
-func (p *polled) leave() {
+func (p *loopHandler) leave() {
 	if p.c.server.stopping() { // end then waits for the client
 		p.conn.Dismiss()
 		return
@@ -146,7 +146,7 @@ func (p *polled) leave() {
 }
 
 // Dismiss answers what the client has sent to another member, and ends its connection.
-func (p *polled) Dismiss() {
+func (p *loopHandler) Dismiss() {
 	c := p.c
 	state := p.awaitCall()
 	if state == callReplied {
@@ -154,34 +154,34 @@ func (p *polled) Dismiss() {
 		p.answerReplied()
 		c.mu.Unlock()
 	}
-	c.end()
+	c.finishConnection()
 }
 
 // submit sends the forwarded commands when the other clients have had their turn, together with theirs.
-func (p *polled) submit() {
-	if p.done == nil {
-		p.done = p.complete
+func (p *loopHandler) submit() {
+	if p.onReply == nil {
+		p.onReply = p.complete
 	}
-	p.called = true
+	p.callStarted = true
 	p.state = callSent // no call is under way, so no other goroutine uses it
 	p.conn.FlushAfterPoll(p.c.sender.Target())
 	commit := p.takeCommit()
 	if !commit.Pending() {
-		p.c.sender.Submit(p.done)
+		p.c.sender.Submit(p.onReply)
 		return
 	}
 	p.conn.FlushAfterPoll(p.c.server.primary)
 	p.c.sender.Submit(p.afterBoth(commit))
 }
 
-func (p *polled) takeCommit() keyspace.Commit {
+func (p *loopHandler) takeCommit() keyspace.Commit {
 	commit := p.awaited
 	p.awaited = keyspace.Commit{}
 	return commit
 }
 
 // afterBoth returns done for forwarded commands that follow replies which wait for a commit.
-func (p *polled) afterBoth(commit keyspace.Commit) func([]byte, error) {
+func (p *loopHandler) afterBoth(commit keyspace.Commit) func([]byte, error) {
 	var raw []byte
 	var err error
 	var ended atomic.Int32
@@ -192,7 +192,7 @@ func (p *polled) afterBoth(commit keyspace.Commit) func([]byte, error) {
 		}
 	}
 	commit.Notify(func(doubt error) {
-		p.doubt = doubt
+		p.commitErr = doubt
 		end()
 	})
 	return func(reply []byte, failure error) {
@@ -201,23 +201,23 @@ func (p *polled) afterBoth(commit keyspace.Commit) func([]byte, error) {
 	}
 }
 
-// commit has the replies sent when the other members have the client's writes.
-func (p *polled) commit() {
-	if p.ended == nil {
-		p.ended = func(err error) {
-			p.doubt = err
+// replyAfterCommit has the replies sent when the other members have the client's writes.
+func (p *loopHandler) replyAfterCommit() {
+	if p.onCommit == nil {
+		p.onCommit = func(err error) {
+			p.commitErr = err
 			p.complete(nil, nil)
 		}
 	}
 	commit := p.takeCommit()
-	p.called = true
+	p.callStarted = true
 	p.state = callSent
 	p.conn.FlushAfterPoll(p.c.server.primary)
-	commit.Notify(p.ended)
+	commit.Notify(p.onCommit)
 }
 
 // complete is called by any goroutine, and does not block.
-func (p *polled) complete(raw []byte, err error) {
+func (p *loopHandler) complete(raw []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state != callSent { // awaitCall has given up
@@ -227,7 +227,7 @@ func (p *polled) complete(raw []byte, err error) {
 	if target := p.c.sender.Target(); target != nil { // else it was a commit
 		reply, err = target.Result(raw, err)
 	}
-	answered := err == nil && p.doubt == nil && p.answerAtOnce(reply)
+	answered := err == nil && p.commitErr == nil && p.answerAtOnce(reply)
 	wasPaused := p.paused
 	p.paused = false
 	if !answered {
@@ -236,14 +236,14 @@ func (p *polled) complete(raw []byte, err error) {
 		p.conn.Wake()
 		return
 	}
-	p.state = callOver
+	p.state = callIdle
 	if wasPaused {
 		p.conn.Resume()
 	}
 }
 
 // answerAtOnce answers all forwarded commands, or none if that could block.
-func (p *polled) answerAtOnce(reply []byte) bool {
+func (p *loopHandler) answerAtOnce(reply []byte) bool {
 	c := p.c
 	if !c.output.empty() || c.server.space.WatchingEvents() { // flush would handle the region's events
 		return false
@@ -265,13 +265,13 @@ func (p *polled) answerAtOnce(reply []byte) bool {
 }
 
 // resume returns the state of the client's call at the start of a turn, and arranges its next turn.
-func (p *polled) resume() callState {
-	if !p.called {
-		return callOver
+func (p *loopHandler) resume() callState {
+	if !p.callStarted {
+		return callIdle
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.called = p.state == callSent
+	p.callStarted = p.state == callSent
 	switch {
 	case p.state == callReplied:
 		p.conn.Resume()
@@ -283,10 +283,10 @@ func (p *polled) resume() callState {
 }
 
 // answerReplied is the turn of a client in the state callReplied.
-func (p *polled) answerReplied() (open bool) {
+func (p *loopHandler) answerReplied() (open bool) {
 	c := p.c
-	c.commit.ended(p.doubt)
-	p.doubt = nil
+	c.commit.handleOutcome(p.commitErr)
+	p.commitErr = nil
 	if c.sender.Pending() {
 		c.sender.Answer(p.reply, p.err)
 	}
@@ -298,9 +298,9 @@ func (p *polled) answerReplied() (open bool) {
 
 // awaitCall returns when the client's call is no longer under way, or its session has ended. No other
 // goroutine uses the client then. The client has left its loop.
-func (p *polled) awaitCall() callState {
-	if !p.called {
-		return callOver
+func (p *loopHandler) awaitCall() callState {
+	if !p.callStarted {
+		return callIdle
 	}
 	ctx := p.c.session.Context()
 	p.mu.Lock()
@@ -311,7 +311,7 @@ func (p *polled) awaitCall() callState {
 		p.mu.Lock()
 	}
 	if p.state == callSent {
-		p.state = callOver
+		p.state = callIdle
 	}
 	return p.state
 }

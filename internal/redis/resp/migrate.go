@@ -82,14 +82,14 @@ func runMigrate(c *client, args [][]byte) error {
 	defer beginLongCommand(c)()
 	ctx := c.session.Context()
 	near, far := net.Pipe()
-	inner := c.server.addClient(ctx, far, arrival{trusted: true})
+	inner := c.server.addClient(ctx, far, connectionOrigin{trusted: true})
 	if inner == nil {
-		return reply(c, "", wire.Error("ERR max number of clients reached"))
+		return finishLongCommand(c, "", wire.Error("ERR max number of clients reached"))
 	}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		inner.serveAlone(nil)
+		inner.serveInGoroutine(nil)
 		inner.disconnect()
 	}()
 	status, err := m.Run(ctx, near, c.session.Database().Index)
@@ -98,5 +98,5 @@ func runMigrate(c *client, args [][]byte) error {
 	if refusal, ok := err.(respclient.Error); ok {
 		err = wire.Error(refusal)
 	}
-	return reply(c, status, err)
+	return finishLongCommand(c, status, err)
 }

@@ -14,11 +14,11 @@ import (
 
 func transactionCommands() []command.Command {
 	return []command.Command{
-		{Name: "MULTI", Arity: 1, Flags: ofConnection | command.NoQueue | command.Queues, Control: onClient(runMulti),
+		{Name: "MULTI", Arity: 1, Flags: connectionFlags | command.NoQueue | command.Queues, Control: onClient(runMulti),
 			Summary: "begins a transaction"},
-		{Name: "EXEC", Arity: 1, Flags: ofConnection | command.NoQueue | command.Executes, Control: onClient(runExec),
+		{Name: "EXEC", Arity: 1, Flags: connectionFlags | command.NoQueue | command.Executes, Control: onClient(runExec),
 			Summary: "carries it out while no other client of this node touches data"},
-		{Name: "DISCARD", Arity: 1, Flags: ofConnection | command.NoQueue, Control: onClient(runDiscard),
+		{Name: "DISCARD", Arity: 1, Flags: connectionFlags | command.NoQueue, Control: onClient(runDiscard),
 			Summary: "ends it"},
 	}
 }
@@ -58,13 +58,13 @@ func runMulti(c *client, _ [][]byte) error {
 	if c.tx.open {
 		return wire.Error("ERR MULTI calls can not be nested")
 	}
-	c.tx.open, c.listed = true, nil
+	c.tx.open, c.peerClientLists = true, nil
 	c.acknowledge("OK")
 	return nil
 }
 
-// tryBehindPending takes a request that only builds a transaction, while earlier commands wait for the primary.
-func (c *client) tryBehindPending(cmd *command.Command, args [][]byte) (taken bool) {
+// tryQueueBehindPending takes a request that only builds a transaction, while earlier commands wait for the primary.
+func (c *client) tryQueueBehindPending(cmd *command.Command, args [][]byte) (taken bool) {
 	switch {
 	case !c.pendingForPrimary() || c.replyMode != replyOn:
 		return false
@@ -95,7 +95,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, err)
 		return
 	}
-	listed, err := listAhead(c, cmd, args)
+	listed, err := prefetchClientList(c, cmd, args)
 	if err != nil {
 		c.refuse(cmd, args, err)
 		return
@@ -155,7 +155,7 @@ func runExec(c *client, _ [][]byte) error {
 		c.session.MayWait()
 	}
 	// Nothing may wait under the gate, so all keys are fetched first.
-	err := command.Preview(c.session, tx.queued, func(q command.Request) error { return c.fetch(q.Command, q.Args) })
+	err := command.Preview(c.session, tx.queued, func(q command.Request) error { return c.fetchMissingKeys(q.Command, q.Args) })
 	if err != nil {
 		keyspace.TakeMiss(c.session)
 		return err
@@ -183,7 +183,7 @@ func (tx *transaction) run(c *client) error {
 			c.out.NullArray()
 			return nil
 		}
-		watch := queuedWatch{c: c}
+		watch := transactionTimer{c: c}
 		err := c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) {
 			watch.next(q)
 			c.beforeNested(q.Command, q.Args)

@@ -47,17 +47,17 @@ func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 	return redis.Anywhere
 }
 
-// tryOrdered takes a request that has passed the checks, if it needs the primary.
-func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
+// runOrForwardToPrimary takes a request that has passed the checks, if it needs the primary.
+func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
 	if place == redis.Anywhere && c.partial.lacksKeys(cmd, args) {
 		place = c.partial.placeOfRelayed(cmd, args)
 	}
 	if place == redis.Anywhere && c.server.isLight() {
-		return c.partial.readHeld(cmd, args) || c.relay.try(cmd, args)
+		return c.partial.readCached(cmd, args) || c.relay.tryRelay(cmd, args)
 	}
 	if place == redis.Anywhere {
-		return !c.session.KnownLoaded() && c.relay.try(cmd, args)
+		return !c.session.KnownLoaded() && c.relay.tryRelay(cmd, args)
 	}
 	if c.track.on && c.cachesScript(cmd) {
 		place = redis.Bound
@@ -68,7 +68,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	if c.peers.forwarded { // the next message may leave from this node
 		c.peers.await(c)
 	}
-	admitted := !c.closing && c.admitFor(cmd, args, anyCopy)
+	admitted := !c.closing && c.admitFor(cmd, args, localOrPrimary)
 	if !admitted {
 		return true
 	}
@@ -82,7 +82,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	case refusal != nil:
 		c.route(cmd, args, refusal)
 	case isPrimary:
-		c.carryOut(cmd, args)
+		c.executeAdmitted(cmd, args)
 	case cmd.Has(command.Watches):
 		c.bound.newRequest().Watch(&c.tx.watched, args[1:])
 	case place == redis.Bound:
@@ -129,7 +129,7 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	if cmd.Has(command.Executes) {
 		tx := c.tx
 		c.tx = transaction{}
-		c.watch.forwardsQueued(tx.queued)
+		c.stopwatch.forwardsQueued(tx.queued)
 		c.sender.AddTransaction(c.server.primary, &tx.watched, tx.queued)
 		c.track.forgetCaching()
 	} else {
@@ -156,9 +156,9 @@ func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 	return errNotPrimary
 }
 
-// preemption returns after how long a script that only reads starts again on the primary, or 0. Here it would keep
+// preemptionDelay returns after how long a script that only reads starts again on the primary, or 0. Here it would keep
 // the link from being read, and with that the primary's log and SCRIPT KILL.
-func (c *client) preemption() time.Duration {
+func (c *client) preemptionDelay() time.Duration {
 	o := c.server.config.Replicator
 	if o == nil || o.Acts() || c.session.WritePermit.Held() {
 		return 0
@@ -175,7 +175,7 @@ var errTermEnded = errors.New("this host is no longer the primary")
 // awaitItem blocks until a registered read is served or given up, and answers it.
 func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]byte) {
 	began := time.Now()
-	moved := c.awaitRead(w, args)
+	moved := c.awaitLocalRead(w, args)
 	if !moved {
 		return
 	}

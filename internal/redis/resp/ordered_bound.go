@@ -35,7 +35,7 @@ func (c boundPath) send(cmd *command.Command, args [][]byte) {
 		return
 	}
 	c.client.tx = transaction{}
-	c.client.watch.forwardsQueued(tx.queued)
+	c.client.stopwatch.forwardsQueued(tx.queued)
 	b.Requests, b.Multi, b.Watched = tx.queued, true, tx.watched
 	c.answer(b)
 	if tx.onlyStores() {
@@ -75,10 +75,10 @@ func (c boundPath) answer(b *redis.BoundRequest) {
 			return
 		}
 	}
-	c.attempt(b)
+	c.runOnce(b)
 }
 
-func (c boundPath) attempt(b *redis.BoundRequest) {
+func (c boundPath) runOnce(b *redis.BoundRequest) {
 	from := len(c.client.out.B)
 	b.Run()
 	c.client.session.ServeWaiters()
@@ -100,12 +100,12 @@ func (c boundPath) poll(b *redis.BoundRequest, timeout time.Duration) {
 	defer resume()
 	for more := true; more; more = ctx.Err() == nil {
 		from := len(c.client.out.B)
-		c.attempt(b)
+		c.runOnce(b)
 		if !slices.Contains([]string{"*-1\r\n", "$-1\r\n", "_\r\n"}, borrow.String(c.client.out.B[from:])) {
 			return
 		}
 		c.client.out.Truncate(from)
-		c.client.unlocked(func() { sleep.For(ctx, boundPoll) })
+		c.client.withoutLock(func() { sleep.For(ctx, boundPoll) })
 	}
-	c.client.giveUp(context.Cause(ctx))
+	c.client.answerUnblocked(context.Cause(ctx))
 }

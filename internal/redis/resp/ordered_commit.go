@@ -38,11 +38,11 @@ func (c commitWait) await() {
 	c.awaitTier()
 	commit := c.client.session.WritePermit.Finish()
 	if !commit.Pending() {
-		c.ended(nil)
+		c.handleOutcome(nil)
 		return
 	}
 	c.client.session.MayWait()
-	c.ended(commit.Await(c.client.session.Context()))
+	c.handleOutcome(commit.Await(c.client.session.Context()))
 }
 
 // leaveToLoop reports whether the event loop is to wait for the commit, and keep the client.
@@ -54,12 +54,12 @@ func (c commitWait) leaveToLoop() bool {
 		return false
 	}
 	c.client.session.Release()
-	c.client.polled.awaited = c.client.session.WritePermit.Finish()
-	return c.client.polled.awaited.Pending()
+	c.client.loopHandler.awaited = c.client.session.WritePermit.Finish()
+	return c.client.loopHandler.awaited.Pending()
 }
 
-// ended follows a commit. After an error the replies are revised, or else dropped, as they may be wrong.
-func (c commitWait) ended(err error) {
+// handleOutcome follows a commit. After an error the replies are revised, or else dropped, as they may be wrong.
+func (c commitWait) handleOutcome(err error) {
 	defer c.release()
 	if err == nil {
 		return

@@ -99,7 +99,7 @@ func (c commitWait) revise(failure error) (revised bool) {
 	}
 	var refused []heldReply
 	for _, r := range *c.client.held {
-		stands, refusable := c.judge(&r, deposed)
+		stands, refusable := c.classifyReply(&r, deposed)
 		switch {
 		case stands:
 		case refusable:
@@ -112,8 +112,8 @@ func (c commitWait) revise(failure error) (revised bool) {
 	return true
 }
 
-// judge reports whether a reply is right, or else whether its request is known to have had no effect.
-func (c commitWait) judge(r *heldReply, deposed bool) (stands, refusable bool) {
+// classifyReply reports whether a reply is right, or else whether its request is known to have had no effect.
+func (c commitWait) classifyReply(r *heldReply, deposed bool) (valid, refusable bool) {
 	regions := c.client.server.space.Regions()
 	if r.database != nil {
 		regions = r.database.Regions
@@ -128,8 +128,8 @@ func (c commitWait) judge(r *heldReply, deposed bool) (stands, refusable bool) {
 		return r.span.Term != nil, false
 	}
 	kept, undone := r.span.Fate()
-	stands = kept && !c.client.server.config.Replicator.LacksReplicas()
-	return stands, undone && r.kind == heldWrite && regions.Ordered()
+	valid = kept && !c.client.server.config.Replicator.LacksReplicas()
+	return valid, undone && r.kind == heldWrite && regions.Ordered()
 }
 
 func (c commitWait) refuseHeld(refused []heldReply) {

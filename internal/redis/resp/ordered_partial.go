@@ -50,26 +50,26 @@ func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.
 	if _, blocks := c.client.sender.WaitOf(cmd, args); blocks { // its reply is never cached
 		bound = false
 	}
-	if bound || !c.client.relay.suits(cmd, args) {
+	if bound || !c.client.relay.isSelfContained(cmd, args) {
 		return redis.Bound
 	}
 	return redis.OnPrimary
 }
 
-// repeat provides what a request has missed, and routes it again.
-func (c *partialPath) repeat(cmd *command.Command, args [][]byte) {
+// retryAfterMiss provides what a request has missed, and routes it again.
+func (c *partialPath) retryAfterMiss(cmd *command.Command, args [][]byte) {
 	c.missed = keyspace.TakeMiss(c.client.session) == keyspace.MissedRelay
 	keyspace.FetchWanted(c.client.session)
 	c.client.route(cmd, args, nil)
 	c.missed = false
 }
 
-// readHeld answers a read on a light host. After false it has written nothing.
-func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bool) {
+// readCached answers a read on a light host. After false it has written nothing.
+func (c *partialPath) readCached(cmd *command.Command, args [][]byte) (answered bool) {
 	o := c.client.server.config.Replicator
 	defer c.forgetGrants()
 	inTurn := !c.client.sender.Pending() && !c.client.sender.Refuses(c.client.server.primary) && !c.client.peers.forwarded && c.client.server.paused.Load() == nil
-	if !inTurn || !c.findAll(cmd, args) {
+	if !inTurn || !c.findGrants(cmd, args) {
 		return false
 	}
 	caches := c.client.relay.cachesRelayed()
@@ -93,7 +93,7 @@ func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bo
 		return false
 	}
 	o.Light.CountRead(true)
-	c.client.tally.noteReply(&c.client.server.counts, c.client.tally.command, c.client.out.B, from)
+	c.client.counters.noteReply(&c.client.server.counts, c.client.counters.command, c.client.out.B, from)
 	if !cmd.Has(command.Executes) {
 		c.client.track.afterCommand()
 	}
@@ -108,18 +108,18 @@ func (c *partialPath) forgetGrants() {
 	c.grants = c.grants[:0]
 }
 
-// findAll collects the grants of a command, or of a transaction that only reads.
-func (c *partialPath) findAll(cmd *command.Command, args [][]byte) (held bool) {
+// findGrants collects the grants of a command, or of a transaction that only reads.
+func (c *partialPath) findGrants(cmd *command.Command, args [][]byte) (held bool) {
 	if !cmd.Has(command.Executes) {
-		return !c.client.tx.open && c.find(cmd, args)
+		return !c.client.tx.open && c.findCommandGrants(cmd, args)
 	}
 	if !c.client.tx.runnable() || len(c.client.tx.queued) == 0 || c.client.tx.watched.Size() > 0 || c.client.tx.isLarge() {
 		return false
 	}
-	return !slices.ContainsFunc(c.client.tx.queued, func(q command.Request) bool { return !c.find(q.Command, q.Args) })
+	return !slices.ContainsFunc(c.client.tx.queued, func(q command.Request) bool { return !c.findCommandGrants(q.Command, q.Args) })
 }
 
-func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
+func (c *partialPath) findCommandGrants(cmd *command.Command, args [][]byte) (held bool) {
 	if !redis.ReadsHeld(cmd, args) {
 		return false
 	}

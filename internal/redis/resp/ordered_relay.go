@@ -11,12 +11,12 @@ import (
 // A relayPath passes the commands of a client to the primary, reads too, while this member is behind.
 type relayPath struct{ client *client }
 
-// A need is what a request needs of the ordered regions that it uses.
-type need bool
+// A dataSource is what a request needs of the ordered regions that it uses.
+type dataSource bool
 
 const (
-	ownCopy need = false
-	anyCopy need = true // the primary's will do
+	localOnly      dataSource = false
+	localOrPrimary dataSource = true // the primary's will do
 )
 
 func (s *Server) relays() bool {
@@ -24,13 +24,13 @@ func (s *Server) relays() bool {
 }
 
 // available reports whether a request may use some regions now.
-func (s *Server) available(regions keyspace.Regions, n need) bool {
-	relays := n == anyCopy && s.relays()
+func (s *Server) available(regions keyspace.Regions, n dataSource) bool {
+	relays := n == localOrPrimary && s.relays()
 	return regions.All(func(r *keyspace.Region) bool { return (relays && r.Ordered) || r.WhyUnloaded() == nil })
 }
 
-// try takes a request that writes nothing, if this member's copy is not current and the primary's will do.
-func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
+// tryRelay takes a request that writes nothing, if this member's copy is not current and the primary's will do.
+func (c relayPath) tryRelay(cmd *command.Command, args [][]byte) (taken bool) {
 	if !c.client.needsData(cmd) || (c.client.tx.open && !cmd.Has(command.Executes)) {
 		return false
 	}
@@ -41,13 +41,13 @@ func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
 	if loaded || !c.mayRelay(cmd, args) {
 		return false
 	}
-	admitted := c.client.admitFor(cmd, args, anyCopy)
+	admitted := c.client.admitFor(cmd, args, localOrPrimary)
 	switch {
 	case !admitted:
 	case cmd.Has(command.Probe):
 		c.client.sender.Flush()
 		if !c.client.closing {
-			c.client.carryOut(cmd, args)
+			c.client.executeAdmitted(cmd, args)
 		}
 	case c.client.server.relays() || !c.client.regionsOf(cmd, args).Loaded():
 		c.send(cmd, args)
@@ -60,7 +60,7 @@ func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
 // mayRelay reports whether the primary can answer a request in one of the ways of send.
 func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	switch {
-	case c.suits(cmd, args):
+	case c.isSelfContained(cmd, args):
 		return true
 	case cmd.Has(command.Connection) && !cmd.Has(command.Executes), cmd.Has(command.Blocking):
 		return false
@@ -68,8 +68,8 @@ func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	return c.client.regionsOf(cmd, args).AnyOrdered() && (cmd.Keys.Any() || cmd.Has(command.Executes))
 }
 
-// suits reports whether the words of a request are all that the primary needs.
-func (c relayPath) suits(cmd *command.Command, args [][]byte) bool {
+// isSelfContained reports whether the words of a request are all that the primary needs.
+func (c relayPath) isSelfContained(cmd *command.Command, args [][]byte) bool {
 	if cmd.Has(command.Executes) {
 		return redis.RelayableTransaction(c.client.session, &c.client.tx.watched, c.client.tx.queued)
 	}
@@ -81,7 +81,7 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	if c.client.publishes(cmd) {
 		awaitOwnMessages(c.client)
 	}
-	if c.suits(cmd, args) && !(c.client.track.on && c.client.cachesScript(cmd)) {
+	if c.isSelfContained(cmd, args) && !(c.client.track.on && c.client.cachesScript(cmd)) {
 		c.client.forwardToPrimary(cmd, args)
 		return
 	}

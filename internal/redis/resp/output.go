@@ -13,23 +13,23 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// output holds the answers that a client's socket has not accepted yet. Most client libraries
+// outputQueue holds the answers that a client's socket has not accepted yet. Most client libraries
 // send a whole pipeline before they read the first answer, so a server that stopped reading
 // while it writes would deadlock with them. Redis keeps such answers as well
 // (client-output-buffer-limit).
 //
 // What the socket accepts at once is written by the caller; a goroutine runs only while
 // something is left over.
-type output struct {
+type outputQueue struct {
 	c      *client
 	direct func(b []byte) (n int, err error) // writes without blocking; nil: writes to this connection always block
 
-	progressed atomic.Int64 // Server.second in which the client last read some of it; 0: nothing is pending
+	progressed atomic.Int64 // Server.uptimeSeconds in which the client last read some of it; 0: nothing is pending
 	stalled    atomic.Bool  // no requests are read until the client has read more
 
 	mu      sync.Mutex // guards the fields below; only the budget's lock is taken under it
 	changed sync.Cond  // size, running or err
-	queue   []chunk
+	queue   []outputSegment
 	held    int  // memory of the queue and of the current write
 	size    int  // bytes in the queue and in the current write
 	running bool // a goroutine writes the queue
@@ -40,8 +40,8 @@ type output struct {
 	unsent    []byte // its result
 }
 
-// A chunk is pending output, at the end of a buffer that may be larger, or else the rest of a long reply.
-type chunk struct {
+// A outputSegment is pending output, at the end of a buffer that may be larger, or else the rest of a long reply.
+type outputSegment struct {
 	b      []byte
 	buffer []byte
 	rest   *wire.Rest
@@ -50,9 +50,9 @@ type chunk struct {
 const (
 	// outputChunk is the size of the buffers in which small answers are kept.
 	outputChunk = 64 << 10
-	// outputPiece is how much is written at a time, to distinguish a client that reads slowly
+	// maxWriteSize is how much is written at a time, to distinguish a client that reads slowly
 	// from one that does not read at all.
-	outputPiece = 256 << 10
+	maxWriteSize = 256 << 10
 	// outputTotal times Config.OutputLimit may be pending for all clients together. Beyond it
 	// only clients with less than outputShare pending are served.
 	outputTotal = 4
@@ -63,7 +63,7 @@ const (
 	stallTime = 5
 )
 
-func (o *output) init(c *client) {
+func (o *outputQueue) init(c *client) {
 	o.c = c
 	o.direct = rawsock.WriteNow(c.conn)
 	o.changed.L = &o.mu
@@ -71,7 +71,7 @@ func (o *output) init(c *client) {
 
 // add writes b, or queues what the socket does not accept at once. With own the buffer belongs
 // to the output from now on.
-func (o *output) add(b []byte, own bool) error {
+func (o *outputQueue) add(b []byte, own bool) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.err != nil || len(b) == 0 {
@@ -86,26 +86,26 @@ func (o *output) add(b []byte, own bool) error {
 		}
 		b = b[n:]
 	}
-	o.keepLocked(chunk{b: b, buffer: buffer}, own)
+	o.keepLocked(outputSegment{b: b, buffer: buffer}, own)
 	o.startLocked()
 	return nil
 }
 
 // addRest queues the rest of a reply, which takes no memory of the client's.
-func (o *output) addRest(rest wire.Rest) {
+func (o *outputQueue) addRest(rest wire.Rest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.countLocked(rest.Size)
-	o.queue = append(o.queue, chunk{rest: &rest})
+	o.queue = append(o.queue, outputSegment{rest: &rest})
 	o.startLocked()
 }
 
-func (o *output) countLocked(bytes int) {
+func (o *outputQueue) countLocked(bytes int) {
 	o.size += bytes
 	o.c.server.unread.Add(int64(bytes))
 }
 
-func (o *output) startLocked() {
+func (o *outputQueue) startLocked() {
 	if !o.running {
 		o.running = true
 		o.noteProgress()
@@ -113,9 +113,9 @@ func (o *output) startLocked() {
 	}
 }
 
-func (o *output) noteProgress() { o.progressed.Store(max(o.c.server.second.Load(), 1)) }
+func (o *outputQueue) noteProgress() { o.progressed.Store(max(o.c.server.uptimeSeconds.Load(), 1)) }
 
-func (o *output) keepLocked(rest chunk, own bool) {
+func (o *outputQueue) keepLocked(rest outputSegment, own bool) {
 	b := rest.b
 	o.countLocked(len(b))
 	if last := len(o.queue) - 1; last >= 0 && len(o.queue[last].b)+len(b) <= cap(o.queue[last].b) {
@@ -125,24 +125,24 @@ func (o *output) keepLocked(rest chunk, own bool) {
 	if !own || len(b) < outputChunk {
 		room := max(len(b), min(o.size, outputChunk)) // the first buffer is small: most answers are written at once
 		buffer := append(make([]byte, 0, room), b...)
-		rest = chunk{b: buffer, buffer: buffer}
+		rest = outputSegment{b: buffer, buffer: buffer}
 	}
 	o.queue = append(o.queue, rest)
 	o.holdLocked(cap(rest.buffer))
 }
 
-func (o *output) holdLocked(more int) {
+func (o *outputQueue) holdLocked(more int) {
 	o.held += more
 	o.c.memory.charge(outputBuffer, o.held)
 }
 
 // run writes the queue until it is empty or the connection ends.
-func (o *output) run() {
+func (o *outputQueue) run() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.queue) > 0 {
 		next := o.queue[0]
-		o.queue[0] = chunk{}
+		o.queue[0] = outputSegment{}
 		o.queue = o.queue[1:]
 		if next.rest != nil {
 			o.sendRestLocked(next.rest)
@@ -151,7 +151,7 @@ func (o *output) run() {
 		o.sendLocked(next.b)
 		o.holdLocked(-cap(next.buffer))
 	}
-	o.c.memory.repay()
+	o.c.memory.endOverdraft()
 	o.queue, o.running = nil, false
 	o.progressed.Store(0)
 	o.changed.Broadcast()
@@ -161,10 +161,10 @@ func (o *output) run() {
 }
 
 // sendLocked writes bytes that are counted, without the lock. After an error it drops them, or keeps them for takeUnsent.
-func (o *output) sendLocked(b []byte) {
+func (o *outputQueue) sendLocked(b []byte) {
 	for len(b) > 0 && o.err == nil {
 		o.mu.Unlock()
-		n, err := o.c.conn.Write(b[:min(len(b), outputPiece)])
+		n, err := o.c.conn.Write(b[:min(len(b), maxWriteSize)])
 		o.noteProgress()
 		o.mu.Lock()
 		if o.taken && errors.Is(err, os.ErrDeadlineExceeded) {
@@ -181,7 +181,7 @@ func (o *output) sendLocked(b []byte) {
 }
 
 // sendRestLocked makes the parts without the lock. Each takes the place of a piece of the estimate that is counted.
-func (o *output) sendRestLocked(rest *wire.Rest) {
+func (o *outputQueue) sendRestLocked(rest *wire.Rest) {
 	estimate := rest.Size
 	o.mu.Unlock()
 	rest.Send(func(part []byte) (more bool) {
@@ -201,7 +201,7 @@ func (o *output) sendRestLocked(rest *wire.Rest) {
 var errTaken = errors.New("the next process writes the output")
 
 // takeUnsent ends the writing, and returns what the socket has not accepted. Nothing may be added afterwards.
-func (o *output) takeUnsent() (unsent []byte, open bool) {
+func (o *outputQueue) takeUnsent() (unsent []byte, open bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.taken = true
@@ -215,7 +215,7 @@ func (o *output) takeUnsent() (unsent []byte, open bool) {
 }
 
 // removeLimit ends the waits for room, of a client that carries out at most one more request.
-func (o *output) removeLimit() {
+func (o *outputQueue) removeLimit() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.unlimited = true
@@ -223,7 +223,7 @@ func (o *output) removeLimit() {
 }
 
 // fullLocked reports whether the client has to read before more requests are answered.
-func (o *output) fullLocked() bool {
+func (o *outputQueue) fullLocked() bool {
 	if o.size == 0 || o.unlimited {
 		return false
 	}
@@ -240,14 +240,14 @@ func (o *output) fullLocked() bool {
 	return o.size >= outputShare && o.c.server.unread.Load() >= int64(outputTotal*o.c.server.config.OutputLimit)
 }
 
-func (o *output) full() bool {
+func (o *outputQueue) full() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.fullLocked()
 }
 
 // awaitRoom returns when there is room for more, or the connection has ended.
-func (o *output) awaitRoom() {
+func (o *outputQueue) awaitRoom() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.stalled.Store(true)
@@ -258,20 +258,20 @@ func (o *output) awaitRoom() {
 }
 
 // pending is how many bytes are pending for the client.
-func (o *output) pending() int {
+func (o *outputQueue) pending() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.size
 }
 
-func (o *output) empty() bool {
+func (o *outputQueue) empty() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return !o.running
 }
 
 // drain returns when everything is written, or the connection has ended.
-func (o *output) drain() {
+func (o *outputQueue) drain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.running {

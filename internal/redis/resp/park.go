@@ -45,16 +45,16 @@ type parking struct {
 	state   handover.State // without clients and scripts
 }
 
-// continuity is what a client needs to outlast its server's process.
-type continuity struct {
+// restartState is what a client needs to outlast its server's process.
+type restartState struct {
 	listener string // see Config.Listeners; "" if the client cannot be kept
 	parked   atomic.Bool
 
 	// The client's lock guards these.
-	state    *handover.Client // from the end of its last request on; nil if it is not to be kept
-	wait     *command.Request // its last wait for an item
-	deadline int64            // of that wait, in ms since 1970; 0 if it has no timeout
-	resumed  int64            // the deadline that the current request had in the last process, or 0
+	state           *handover.Client // from the end of its last request on; nil if it is not to be kept
+	wait            *command.Request // its last wait for an item
+	deadline        int64            // of that wait, in ms since 1970; 0 if it has no timeout
+	resumedDeadline int64            // the deadline that the current request had in the last process, or 0
 }
 
 // ParkClients makes the stop that follows keep the connections of Config.Listeners for HandOver.
@@ -62,7 +62,7 @@ func (s *Server) ParkClients() { s.parking.enabled.Store(true) }
 
 // mayPark reports whether the client is to be kept at the stop.
 func (c *client) mayPark() bool {
-	return c.server.parking.enabled.Load() && c.continuity.listener != ""
+	return c.server.parking.enabled.Load() && c.restart.listener != ""
 }
 
 // mustPark reports whether that stop has begun.
@@ -89,15 +89,15 @@ func (c *client) postponeWait() {
 	if !postponed {
 		return
 	}
-	k := &c.continuity
+	k := &c.restart
 	k.state.Blocked, k.state.Deadline = true, k.deadline
 	if handedBack {
 		k.state.Input = c.appendRequest(nil, k.wait.Command, k.wait.Args)
 	}
 }
 
-// postponeRest ends the work of a client that has to be parked, after its current request.
-func (c *client) postponeRest() {
+// postponeRemaining ends the work of a client that has to be parked, after its current request.
+func (c *client) postponeRemaining() {
 	c.sender.Flush()
 	if !c.closing {
 		c.postponeBatch(1)
@@ -110,7 +110,7 @@ func (c *client) postponeBatch(done int) {
 	for i := done; i < len(c.batch.pending); i++ {
 		state.Input = c.appendRequest(state.Input, c.batch.command(i), c.batch.pending[i])
 	}
-	c.continuity.state, c.closing = state, true
+	c.restart.state, c.closing = state, true
 }
 
 // appendRequest encodes one as the client could have sent it. cmd is nil for an unknown command.
@@ -137,13 +137,13 @@ func (c *client) nameAsSent(resolved []byte) []byte {
 }
 
 // noteWait records a wait for an item, and returns its timeout. One that a restart has interrupted keeps its deadline.
-func (k *continuity) noteWait(q *command.Request, timeout time.Duration) time.Duration {
+func (k *restartState) noteWait(q *command.Request, timeout time.Duration) time.Duration {
 	k.wait, k.deadline = q, 0
 	if timeout <= 0 {
 		return timeout
 	}
-	if k.resumed != 0 {
-		timeout = min(timeout, max(time.Until(time.UnixMilli(k.resumed)), time.Millisecond))
+	if k.resumedDeadline != 0 {
+		timeout = min(timeout, max(time.Until(time.UnixMilli(k.resumedDeadline)), time.Millisecond))
 	}
 	k.deadline = time.Now().Add(timeout).UnixMilli()
 	return timeout
@@ -153,7 +153,7 @@ func (k *continuity) noteWait(q *command.Request, timeout time.Duration) time.Du
 func (c *client) snapshot() *handover.Client {
 	l := c.access.login.Load()
 	state := &handover.Client{
-		ID: c.id, Listener: c.continuity.listener, Age: c.server.second.Load() - c.born,
+		ID: c.id, Listener: c.restart.listener, Age: c.server.uptimeSeconds.Load() - c.born,
 		Authenticated: c.authenticated, User: []byte(c.user()), Password: l.password[:],
 		Database: c.session.Database().Index, RESP3: c.out.RESP3, Monitors: c.monitoring.Load(),
 		Name: []byte(c.name.String()), LibName: []byte(c.libName.String()), LibVersion: []byte(c.libVersion.String()),
@@ -197,7 +197,7 @@ func (c *client) park() bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k, p := &c.continuity, &c.server.parking
+	k, p := &c.restart, &c.server.parking
 	if !c.closing {
 		k.state = c.snapshot()
 	}
@@ -243,7 +243,7 @@ func (s *Server) finishParking() {
 	s.tracking.invalidateAll() // no change is reported until the next process serves, so nothing may stay cached
 	state := handover.State{Node: uint64(s.config.Bus.Node())}
 	if s.subscribers.any() {
-		ctx, cancel := context.WithTimeout(context.Background(), receiptTime)
+		ctx, cancel := context.WithTimeout(context.Background(), receiptTimeout)
 		defer cancel()
 		peers, ok := s.config.Bus.RecordMissed(ctx)
 		state.Recorded = ok
@@ -288,14 +288,14 @@ func (s *Server) HandOver() Handover {
 			c.disconnect()
 			continue
 		}
-		h.Clients, h.Conns = append(h.Clients, *c.continuity.state), append(h.Conns, c.conn)
+		h.Clients, h.Conns = append(h.Clients, *c.restart.state), append(h.Conns, c.conn)
 	}
 	return h
 }
 
 // takeBuffers completes the state of a parked client, and ends all use of its connection. It reports whether that is open.
 func (c *client) takeBuffers() (open bool) {
-	state := c.continuity.state
+	state := c.restart.state
 	c.mu.Lock()
 	sent := c.pushes.send()
 	state.Output, open = c.output.takeUnsent()

@@ -27,7 +27,7 @@ func (p *pause) end() {
 
 // runClientPause is CLIENT PAUSE milliseconds [WRITE|ALL].
 func runClientPause(c *client, args [][]byte) error {
-	_, err := nodePart(pauseClients).everywhere(c, "pause", args)
+	_, err := hostAction(pauseClients).runOnAllHosts(c, "pause", args)
 	c.out.OK()
 	return err
 }
@@ -65,7 +65,7 @@ func (s *Server) pauseUntil(end time.Time, onlyWrites bool) {
 }
 
 func runClientUnpause(c *client, _ [][]byte) error {
-	_, err := nodePart(unpauseClients).everywhere(c, "unpause", nil)
+	_, err := hostAction(unpauseClients).runOnAllHosts(c, "unpause", nil)
 	c.out.OK()
 	return err
 }
@@ -75,8 +75,8 @@ func unpauseClients(s *Server, _ *client, _ [][]byte) (string, error) {
 	return "", nil
 }
 
-// holds reports whether a command has to wait. queued is what EXEC would run.
-func (p *pause) holds(cmd *command.Command, queued []command.Request) bool {
+// blocks reports whether a command has to wait. queued is what EXEC would run.
+func (p *pause) blocks(cmd *command.Command, queued []command.Request) bool {
 	switch {
 	case !p.onlyWrites:
 		return !cmd.Has(command.NoPause)
@@ -91,7 +91,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 	s := c.server
 	for !c.closing {
 		p := s.paused.Load()
-		if p == nil || !p.holds(cmd, c.tx.queued) {
+		if p == nil || !p.blocks(cmd, c.tx.queued) {
 			return
 		}
 		if time.Now().Before(p.until) { // the replies to earlier requests do not wait

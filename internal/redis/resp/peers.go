@@ -76,7 +76,7 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 			reply("")
 		}()
 	case verb == verbArchive && s.Server.isLight():
-		reply(lightArchive)
+		reply(lightHostArchiveReply)
 	case verb == verbArchive:
 		request := strings.Clone(text)
 		go func() { reply(s.Server.answerArchive(request)) }()
@@ -98,14 +98,14 @@ func (s *Server) answerClientRequest(text string) (reply string) {
 	if err := json.Unmarshal([]byte(text), &args); err != nil || len(args) < 2 {
 		return ""
 	}
-	if sub := clientSubcommand(args); sub.onNode != nil && sub.takes(len(args)) {
-		reply, _ = sub.onNode(s, nil, args[2:])
+	if sub := clientSubcommand(args); sub.onHost != nil && sub.takes(len(args)) {
+		reply, _ = sub.onHost(s, nil, args[2:])
 	}
 	return reply
 }
 
-// peerTime bounds the wait for the replies to CLIENT. It outlasts the link of a silent peer.
-const peerTime = 10 * time.Second
+// peerReplyTimeout bounds the wait for the replies to CLIENT. It outlasts the link of a silent peer.
+const peerReplyTimeout = 10 * time.Second
 
 // askPeers has the other nodes carry out a subcommand of CLIENT. A transaction cannot wait, and gets no replies.
 func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
@@ -117,7 +117,7 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 	}
 	c.session.MayWait()
 	c.session.WritePermit.Leave()
-	ctx, cancel := context.WithTimeout(c.session.Context(), peerTime)
+	ctx, cancel := context.WithTimeout(c.session.Context(), peerReplyTimeout)
 	defer cancel()
 	replies, err := peers.Ask(ctx, 0, verbClient, request)
 	if err != nil {
@@ -154,8 +154,8 @@ func (w *peerWait) noteMessage(receipt bus.Receipt, held *heldMessages) {
 	}
 }
 
-// receiptTime is how long a silent peer holds up UNSUBSCRIBE or a new script, which it still gets afterwards.
-const receiptTime = time.Second
+// receiptTimeout is how long a silent peer holds up UNSUBSCRIBE or a new script, which it still gets afterwards.
+const receiptTimeout = time.Second
 
 func (w *peerWait) await(c *client) {
 	s, ctx := c.server, c.session.Context()
@@ -172,7 +172,7 @@ func (w *peerWait) await(c *client) {
 	}
 	s.config.Bus.Await(ctx, w.messages)
 	if w.receipt != (bus.Receipt{}) {
-		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTime)) // a failover may have taken that time already
+		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTimeout)) // a failover may have taken that time already
 		defer cancel()
 		s.config.Bus.Await(ctx, w.receipt)
 	}

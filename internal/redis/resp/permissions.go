@@ -14,9 +14,9 @@ import (
 // How the rules of its user apply to a client. Its own host checks each request, also one that runs elsewhere. Only
 // the commands of a script are checked where that runs (forward/guard.go).
 
-// permit refuses a request that the user may not make. EXEC is checked with its commands, as the rules may have changed.
-func (c *clientAccess) permit(cmd *command.Command, args [][]byte) error {
-	u := c.rights()
+// checkACL refuses a request that the user may not make. EXEC is checked with its commands, as the rules may have changed.
+func (c *clientAccess) checkACL(cmd *command.Command, args [][]byte) error {
+	u := c.currentUser()
 	if !u.Restricted {
 		return nil
 	}
@@ -36,14 +36,14 @@ func (c *clientAccess) permit(cmd *command.Command, args [][]byte) error {
 	return d.Reply()
 }
 
-// permitAgain follows a wait, in which the rules may have changed. After false the request has been answered, or the
+// recheckACL follows a wait, in which the rules may have changed. After false the request has been answered, or the
 // connection is closing.
-func (c *clientAccess) permitAgain(cmd *command.Command, args [][]byte) bool {
+func (c *clientAccess) recheckACL(cmd *command.Command, args [][]byte) bool {
 	if c.client.killed.Load() {
 		c.client.closing = true
 		return false
 	}
-	err := c.permit(cmd, args)
+	err := c.checkACL(cmd, args)
 	if err != nil {
 		c.client.sender.Flush()
 		c.client.refuse(cmd, args, err)
@@ -59,12 +59,12 @@ func (c *clientAccess) denialContext() string {
 }
 
 func (c *clientAccess) logDenial(d *acl.Denial, context string) {
-	c.client.server.users.denials.Add(time.Now(), *d, context, strings.TrimSuffix(describe(c.client, true), "\n"))
+	c.client.server.users.denials.Add(time.Now(), *d, context, strings.TrimSuffix(describeClient(c.client, true), "\n"))
 }
 
 func (c *clientAccess) mayMonitor() bool {
 	request := [][]byte{[]byte("MONITOR")}
-	return c.rights().Check(c.client.server.table.Lookup(request[0]), request) == nil
+	return c.currentUser().Check(c.client.server.table.Lookup(request[0]), request) == nil
 }
 
 // scriptGuard is the command.Guard of a client.
@@ -75,11 +75,11 @@ func (g scriptGuard) Resolve(args [][]byte) *command.Command {
 }
 
 func (g scriptGuard) Allows(cmd *command.Command, args [][]byte) bool {
-	return g.c.access.rights().Check(cmd, args) == nil
+	return g.c.access.currentUser().Check(cmd, args) == nil
 }
 
 func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
-	d := g.c.access.rights().Check(cmd, args)
+	d := g.c.access.currentUser().Check(cmd, args)
 	if d == nil {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
 
 // Restrictions leaves out those of the built-in reader, which only has EVAL_RO. So its scripts also run on a host of c582e3b.
 func (f forwardClient) Restrictions() (*acl.User, acl.Renames) {
-	u := f.c.access.rights()
+	u := f.c.access.currentUser()
 	if u.Restricted && u.Permissions() == builtIn().reader.Permissions() {
 		u = builtIn().unrestricted
 	}
@@ -107,19 +107,19 @@ func (c *clientAccess) noteBlocked(args [][]byte) {
 func (s *Server) sweepClients() {
 	for _, c := range s.allClients() {
 		if c.access.login.Load().deleted.Load() || (c.monitoring.Load() && !c.access.mayMonitor()) {
-			c.access.expel()
+			c.access.closeRevoked()
 			continue
 		}
 		unblock, q := c.unblock.Load(), c.access.blockedBy.Load()
 		if unblock == nil || q == nil {
 			continue
 		}
-		if d := c.access.rights().Check(q.Command, q.Args); d != nil {
+		if d := c.access.currentUser().Check(q.Command, q.Args); d != nil {
 			(*unblock)(d.Reply())
 		}
 	}
 	for _, c := range s.subscribers.unpermitted() {
-		c.access.expel()
+		c.access.closeRevoked()
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *subscribers) unpermitted() (found []*client) {
 	for kind, names := range s.names {
 		for name, clients := range names {
 			for c := range clients {
-				if !c.access.rights().MayReceive(name, kind == int(byPattern)) {
+				if !c.access.currentUser().MayReceive(name, kind == int(byPattern)) {
 					found = append(found, c)
 				}
 			}
@@ -144,13 +144,13 @@ func (s *Server) logOutStale(before acl.Users) {
 		l := c.access.login.Load()
 		u := l.user.Load()
 		if was := before[u.Name]; was != nil && was.Admits(l.password) && !u.Admits(l.password) {
-			c.access.expel()
+			c.access.closeRevoked()
 		}
 	}
 }
 
-// expel closes a connection. A client that is changing the users itself gets its reply first.
-func (c *clientAccess) expel() {
+// closeRevoked closes a connection. A client that is changing the users itself gets its reply first.
+func (c *clientAccess) closeRevoked() {
 	c.client.killed.Store(true)
 	if !c.editsUsers.Load() {
 		closeAtOnce(c.client.conn)

@@ -14,7 +14,7 @@ import (
 )
 
 func pubsubCommands() []command.Command {
-	const flags = ofConnection | command.Subscriber | command.NoMulti | command.IgnoresReplyMode
+	const flags = connectionFlags | command.Subscriber | command.NoMulti | command.IgnoresReplyMode
 	channels := command.Keys{First: 1, Last: -1, Step: 1} // a cluster client routes shard channels like keys
 	return []command.Command{
 		{Name: "SUBSCRIBE", Arity: -2, Flags: flags, Control: onClient(byChannel.subscribe),
@@ -29,7 +29,7 @@ func pubsubCommands() []command.Command {
 			Usage: "channel [channel …]", Summary: "subscribes to shard channels"},
 		{Name: "SUNSUBSCRIBE", Arity: -1, Flags: flags, Keys: channels, Control: onClient(byShardChannel.unsubscribe),
 			Usage: "[channel …]", Summary: "unsubscribes from shard channels"},
-		{Name: "PUBSUB", Arity: -2, Flags: ofServer | command.Container, Control: runPubSub,
+		{Name: "PUBSUB", Arity: -2, Flags: serverFlags | command.Container, Control: runPubSub,
 			Usage: "CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB …", Summary: "the subscriptions on all linked nodes"},
 	}
 }

@@ -76,7 +76,7 @@ func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error)
 // listAtHub is for a spoke, which does not know the subscribers of the others.
 func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuery) (all listing, err error) {
 	ks.MayWait()
-	ctx, cancel := context.WithTimeout(ks.Context(), peerTime)
+	ctx, cancel := context.WithTimeout(ks.Context(), peerReplyTimeout)
 	defer cancel()
 	question, _ := json.Marshal(q) // bytes cannot fail
 	replies, _ := s.config.Bus.Ask(ctx, hub, verbListing, string(question))

@@ -13,48 +13,48 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// pushes are what a client is sent without a request: messages and invalidations. Adding one
+// pushQueue are what a client is sent without a request: messages and invalidations. Adding one
 // does not block; a client that does not read them is disconnected at its limit.
 //
 // Only the holder of the client's lock writes to the connection. During a turn that is the goroutine that answers, which
 // sends the pushes together with its last replies. A goroutine of the pushes is woken only between turns.
-type pushes struct {
+type pushQueue struct {
 	c    *client
 	wake chan struct{}
 	done chan struct{} // closed when the writer has ended; nil: it was never started
 
-	mu         sync.Mutex // guards the fields below; only the budget's lock is taken under it
-	earlier    [][]byte   // full buffers of queue; one large buffer would be copied whenever it grows
-	size, held int        // the lengths and the capacities of those
-	largest    int        // of the messages in those and in queue
-	queue      wire.Writer
-	usual      int // the length of the last queue that was sent, up to outputChunk
-	ended      bool
-	inTurn     bool // the goroutine that answers will look at the queue
+	mu           sync.Mutex // guards the fields below; only the budget's lock is taken under it
+	earlier      [][]byte   // full buffers of queue; one large buffer would be copied whenever it grows
+	size, held   int        // the lengths and the capacities of those
+	largest      int        // of the messages in those and in queue
+	queue        wire.Writer
+	lastSentSize int // the length of the last queue that was sent, up to outputChunk
+	ended        bool
+	inTurn       bool // the goroutine that answers will look at the queue
 
 	overSince int64 // for the housekeeper: the second from which the soft limit is exceeded, or 0
 }
 
-func (p *pushes) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
+func (p *pushQueue) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
 
 // setProtocol sets RESP2 or RESP3 for all that is added from now on.
-func (p *pushes) setProtocol(resp3 bool) {
+func (p *pushQueue) setProtocol(resp3 bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.queue.RESP3 = resp3
 }
 
-func (p *pushes) isRESP3() bool {
+func (p *pushQueue) isRESP3() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.queue.RESP3
 }
 
 // add queues what f writes.
-func (p *pushes) add(f func(w *wire.Writer)) { p.addMessage(0, f) }
+func (p *pushQueue) add(f func(w *wire.Writer)) { p.addMessage(0, f) }
 
 // addMessage is add for a message with a text of some size.
-func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
+func (p *pushQueue) addMessage(size int, f func(w *wire.Writer)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ended || p.c.memory.removed.Load() {
@@ -64,7 +64,7 @@ func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 		p.retireLocked()
 	}
 	if p.queue.B == nil {
-		p.queue.B = borrow.Take(p.usual)
+		p.queue.B = borrow.Take(p.lastSentSize)
 	}
 	p.largest = max(p.largest, size)
 	if size >= outputChunk {
@@ -82,7 +82,7 @@ func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 	p.wakeLocked()
 }
 
-func (p *pushes) wakeLocked() {
+func (p *pushQueue) wakeLocked() {
 	if p.inTurn || p.ended || len(p.queue.B) == 0 {
 		return
 	}
@@ -94,7 +94,7 @@ func (p *pushes) wakeLocked() {
 }
 
 // setInTurn is called under the client's lock, and returns the previous state.
-func (p *pushes) setInTurn(inTurn bool) (was bool) {
+func (p *pushQueue) setInTurn(inTurn bool) (was bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	was, p.inTurn = p.inTurn, inTurn
@@ -104,7 +104,7 @@ func (p *pushes) setInTurn(inTurn bool) (was bool) {
 
 // appendTo moves a short queue to the end of the replies. A client with a cache thus gets the invalidation of its
 // own write in the same packet as the reply, and cannot read the old value in between.
-func (p *pushes) appendTo(replies []byte) []byte {
+func (p *pushQueue) appendTo(replies []byte) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.queue.B) == 0 || p.size+len(p.queue.B) >= outputChunk {
@@ -117,7 +117,7 @@ func (p *pushes) appendTo(replies []byte) []byte {
 
 // retireLocked empties queue into earlier. A backlog of long messages is copied into chunks, which fit between the
 // values in a full heap; a buffer for each would make it grow. Copying a very long one would hold up the publisher.
-func (p *pushes) retireLocked() {
+func (p *pushQueue) retireLocked() {
 	const longestCopy = 4 << 20
 	keep := func(b []byte) { p.earlier, p.size, p.held = append(p.earlier, b), p.size+len(b), p.held+cap(b) }
 	b := p.queue.B
@@ -133,7 +133,7 @@ func (p *pushes) retireLocked() {
 }
 
 // write sends what is queued while no request is being answered.
-func (p *pushes) write(done chan struct{}) {
+func (p *pushQueue) write(done chan struct{}) {
 	defer close(done)
 	for range p.wake {
 		p.c.output.drain() // what is added meanwhile counts towards the limit
@@ -147,23 +147,23 @@ func (p *pushes) write(done chan struct{}) {
 }
 
 // discard drops what is queued.
-func (p *pushes) discard() {
+func (p *pushQueue) discard() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.takeLocked()
 }
 
 // takeLocked empties the queue.
-func (p *pushes) takeLocked() (earlier [][]byte, last []byte) {
+func (p *pushQueue) takeLocked() (earlier [][]byte, last []byte) {
 	earlier, last = p.earlier, p.queue.B
-	p.usual = min(p.size+len(last), outputChunk)
+	p.lastSentSize = min(p.size+len(last), outputChunk)
 	p.earlier, p.queue.B = nil, nil
 	p.size, p.held, p.largest = 0, 0, 0
 	p.c.memory.charge(pushBuffer, 0)
 	return earlier, last
 }
 
-func (p *pushes) send() bool {
+func (p *pushQueue) send() bool {
 	p.mu.Lock()
 	ended, empty := p.ended, len(p.queue.B) == 0 // earlier is empty then too
 	p.mu.Unlock()
@@ -186,7 +186,7 @@ func (p *pushes) send() bool {
 }
 
 // close ends the writer and waits for it. The connection is closed by then.
-func (p *pushes) close() {
+func (p *pushQueue) close() {
 	p.mu.Lock()
 	p.ended = true
 	done := p.done
@@ -197,7 +197,7 @@ func (p *pushes) close() {
 	}
 }
 
-func (p *pushes) limitLocked() int {
+func (p *pushQueue) limitLocked() int {
 	s := p.c.server
 	hard := int(min(cmp.Or(s.outputLimits.Load().PubSub.Hard, math.MaxInt), math.MaxInt))
 	return min(hard-p.largest, s.limits.Load().pushes) + p.largest

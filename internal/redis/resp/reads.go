@@ -49,7 +49,7 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readState) (from, lacked int) {
 	from = len(c.out.B)
 	hits, misses := c.session.Hits, c.session.Misses
-	c.reading, c.mostRead, c.out.Streams = state, c.server.mostRead(cmd), c.replyMode == replyOn
+	c.reading, c.measureLimit, c.out.Streams = state, c.server.measureLimit(cmd), c.replyMode == replyOn
 	c.runner.Run(cmd, &c.out, args)
 	c.reading = notReading
 	if len(c.out.B) == from {
@@ -64,12 +64,12 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 	if overtaken && !c.session.Missed() {
 		c.runExclusively(cmd, args)
 	}
-	c.mostRead, c.out.Streams = 0, false
+	c.measureLimit, c.out.Streams = 0, false
 	return from, lacked
 }
 
-// mostRead returns up to which size the reply of a read is measured, or 0 if it has the bound of any other.
-func (s *Server) mostRead(cmd *command.Command) int {
+// measureLimit returns up to which size the reply of a read is measured, or 0 if it has the bound of any other.
+func (s *Server) measureLimit(cmd *command.Command) int {
 	if cmd.RepliesWithString {
 		return math.MaxInt / 2
 	}

@@ -13,9 +13,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A batch is requests that are parsed before the first is carried out, so that their keys can be
+// A requestBatch is requests that are parsed before the first is carried out, so that their keys can be
 // prefetched. They are views of the input buffer.
-type batch struct {
+type requestBatch struct {
 	all      [][][]byte
 	pending  [][][]byte         // the end of all, from the current request on
 	commands []*command.Command // of all; nil for an unknown one
@@ -28,7 +28,7 @@ type batch struct {
 const maxBatch = keyspace.MaxSeries
 
 // command returns that of the current request, or of one that is ahead of it; nil if there is none.
-func (b *batch) command(ahead int) *command.Command {
+func (b *requestBatch) command(ahead int) *command.Command {
 	if ahead >= len(b.pending) {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (b *batch) command(ahead int) *command.Command {
 }
 
 // readKeys yields the keys on whose values the requests depend.
-func (b *batch) readKeys(yield func(key []byte) bool) {
+func (b *requestBatch) readKeys(yield func(key []byte) bool) {
 	for i, cmd := range b.commands {
 		if cmd != nil && cmd.Takes(len(b.all[i])) && !cmd.EachRead(b.all[i], yield) {
 			return
@@ -44,9 +44,9 @@ func (b *batch) readKeys(yield func(key []byte) bool) {
 	}
 }
 
-// serveAlone reads requests and answers them until the connection ends, in a goroutine that may block.
+// serveInGoroutine reads requests and answers them until the connection ends, in a goroutine that may block.
 // It returns true if pause does after a turn; that may be nil.
-func (c *client) serveAlone(pause func() bool) (open bool) {
+func (c *client) serveInGoroutine(pause func() bool) (open bool) {
 	defer c.interruptAtStop()()
 
 	for !c.server.stopping() {
@@ -62,7 +62,7 @@ func (c *client) serveAlone(pause func() bool) (open bool) {
 			if available {
 				continue
 			}
-			c.refuseRest(err)
+			c.refuseUnreadable(err)
 		}
 
 		if errors.Is(err, io.EOF) { // the client may have closed only its sending side
@@ -72,7 +72,7 @@ func (c *client) serveAlone(pause func() bool) (open bool) {
 			return false
 		}
 		c.mu.Lock()
-		open = c.turn()
+		open = c.serveTurn()
 		paused := open && pause != nil && pause()
 		c.mu.Unlock()
 		if !open || paused {
@@ -82,8 +82,8 @@ func (c *client) serveAlone(pause func() bool) (open bool) {
 	return false
 }
 
-// refuseRest answers a request that cannot be read to its end.
-func (c *client) refuseRest(why error) {
+// refuseUnreadable answers a request that cannot be read to its end.
+func (c *client) refuseUnreadable(why error) {
 	c.mu.Lock()
 	c.fail(why)
 	c.flush()
@@ -92,10 +92,10 @@ func (c *client) refuseRest(why error) {
 	c.output.drain()
 }
 
-// turn carries out the requests that have arrived, and writes the replies. It returns false when the
+// serveTurn carries out the requests that have arrived, and writes the replies. It returns false when the
 // connection is to be closed.
-func (c *client) turn() (open bool) {
-	c.lastActive.Store(c.server.second.Load())
+func (c *client) serveTurn() (open bool) {
+	c.lastActive.Store(c.server.uptimeSeconds.Load())
 	c.adoptLimits()
 	c.pushes.setInTurn(true)
 	defer c.pushes.setInTurn(false)
@@ -128,7 +128,7 @@ func (c *client) turn() (open bool) {
 func (c *client) runBatch() (more bool) {
 	more, err := c.readBatch()
 	if len(c.batch.all) > 0 {
-		c.watch.start()
+		c.stopwatch.start()
 	}
 	b := &c.batch
 	for b.pending = b.all; len(b.pending) > 0 && !c.closing; b.pending = b.pending[1:] {
@@ -141,13 +141,13 @@ func (c *client) runBatch() (more bool) {
 		c.settleForwarded(!more && err == nil)
 	}
 	if !c.sender.Pending() {
-		c.watch.lap()
+		c.stopwatch.lap()
 	}
 	if c.session.InLoop() {
-		c.polled.conn.FlushIfMany()
+		c.loopHandler.conn.FlushIfMany()
 	}
-	if err != nil && c.continuity.state != nil { // its answer would precede those of the postponed requests
-		c.continuity.state = nil
+	if err != nil && c.restart.state != nil { // its answer would precede those of the postponed requests
+		c.restart.state = nil
 		return false
 	}
 	if _, skipped := err.(wire.LimitError); skipped {
@@ -184,13 +184,13 @@ func (c *client) runRequest(args [][]byte) {
 		}
 	}
 	if len(c.out.B) >= wire.FlushSize || c.out.Rest.At > 0 {
-		c.watch.pause()
+		c.stopwatch.pause()
 		c.flush()
-		c.watch.resume()
+		c.stopwatch.resume()
 	}
-	c.continuity.resumed = 0
+	c.restart.resumedDeadline = 0
 	if c.mustPark() {
-		c.postponeRest()
+		c.postponeRemaining()
 	}
 	if c.server.overdue.Load() {
 		c.sender.Flush()

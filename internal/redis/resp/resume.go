@@ -21,8 +21,8 @@ import (
 // How a server continues the connections that its predecessor has parked (park.go). The state is checked against
 // the present users, listeners and databases, and a connection that does not pass is closed.
 
-// collectTime is how long subscribers wait for the peers to report which messages they have missed.
-const collectTime = 5 * time.Second
+// collectMissedTimeout is how long subscribers wait for the peers to report which messages they have missed.
+const collectMissedTimeout = 5 * time.Second
 
 // resume serves the clients of Config.Resumed. It precedes the first new connection.
 func (s *Server) resume(ctx context.Context) {
@@ -71,7 +71,7 @@ func (s *Server) restoreClient(ctx context.Context, state *handover.Client, conn
 	if plain, ok := conn.(*net.UnixConn); ok {
 		conn = &unixConn{plain, &net.UnixAddr{Name: addr, Net: "unix"}}
 	}
-	c := s.addClient(ctx, conn, arrival{listener: state.Listener, id: state.ID, age: state.Age})
+	c := s.addClient(ctx, conn, connectionOrigin{listener: state.Listener, id: state.ID, age: state.Age})
 	if c == nil {
 		closeConnection(conn)
 		return nil
@@ -105,8 +105,8 @@ func (c *client) restoreLogin(state *handover.Client) bool {
 		return false
 	}
 	c.access.login.Store(l) // from here on a change of the user finds the client
-	u := c.access.rights()
-	if !u.Admits(l.password) || c.access.isKeptFrom(u) || (state.Monitors && !c.access.mayMonitor()) {
+	u := c.access.currentUser()
+	if !u.Admits(l.password) || c.access.deniedByProtectedMode(u) || (state.Monitors && !c.access.mayMonitor()) {
 		return false
 	}
 	for kind, names := range state.Subscriptions {
@@ -146,7 +146,7 @@ func (c *client) restoreSession(state *handover.Client) (restored bool) {
 		return false
 	}
 	c.restoreTransaction(state)
-	c.continuity.resumed = state.Deadline
+	c.restart.resumedDeadline = state.Deadline
 	c.early.Write(state.Input)
 	c.settleMemory()
 	return len(state.Output) == 0 || c.write(state.Output, false)
@@ -196,9 +196,9 @@ func (c *client) serveResumed() {
 		return
 	}
 	s.served.Go(func() { // an event loop would wait for further input
-		open := c.serveAlone(func() bool { return c.socket != nil && c.polled.atRest() })
+		open := c.serveInGoroutine(func() bool { return c.socket != nil && c.loopHandler.isIdle() })
 		if !open {
-			c.end()
+			c.finishConnection()
 			return
 		}
 		c.socket.Unregister()
@@ -224,7 +224,7 @@ func (s *Server) resumeSubscribers(state *handover.State, subscribers []*client)
 		for _, node := range state.Peers {
 			peers = append(peers, cache.NodeID(node))
 		}
-		ctx, cancel := context.WithTimeout(s.stopped, collectTime)
+		ctx, cancel := context.WithTimeout(s.stopped, collectMissedTimeout)
 		missed, known = s.config.Bus.CollectMissed(ctx, cache.NodeID(state.Node), peers)
 		cancel()
 	}

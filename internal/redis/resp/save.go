@@ -18,17 +18,17 @@ import (
 )
 
 func backupCommands() []command.Command {
-	const alone = ofConnection | command.NoMulti
+	const alone = connectionFlags | command.NoMulti
 	return []command.Command{
 		{Name: "SAVE", Arity: 1, Flags: alone, Control: onClient(runSave),
 			Summary: "writes all databases to dump.rdb; other clients go on"},
-		{Name: "BGSAVE", Arity: -1, Flags: ofConnection, Control: onClient(runBackgroundSave),
+		{Name: "BGSAVE", Arity: -1, Flags: connectionFlags, Control: onClient(runBackgroundSave),
 			Usage: "[SCHEDULE]", Summary: "the same in the background"},
-		{Name: "LASTSAVE", Arity: 1, Flags: ofServer, Control: onServer(runLastSave),
+		{Name: "LASTSAVE", Arity: 1, Flags: serverFlags, Control: onServer(runLastSave),
 			Summary: "when that last succeeded, or else when the node started"},
 		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
 			Summary: "sends such a file to redis-cli --rdb, and ends the connection; replicas are refused"},
-		{Name: "REPLCONF", Arity: -1, Flags: ofConnection, Control: onClient(runReplicaConfig),
+		{Name: "REPLCONF", Arity: -1, Flags: connectionFlags, Control: onClient(runReplicaConfig),
 			Usage: "[option value …]", Summary: "precedes it"},
 		{Name: "MIGRATE", Arity: -6, Flags: alone | command.MayReplicate, Category: "keyspace", Control: onClient(runMigrate),
 			Keys:    command.Keys{Find: migratedKeys, Usual: 3},
@@ -38,13 +38,13 @@ func backupCommands() []command.Command {
 			Usage: "request", Summary: "serves lateral restore"},
 		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup), Reserved: command.For("lateral backup"),
 			Usage: "options", Summary: "serves lateral backup"},
-		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runOwnConfig), Reserved: command.For("lateral config"),
+		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runLateralConfig), Reserved: command.For("lateral config"),
 			Usage: "action [argument …]", Summary: "serves lateral config"},
 		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport), Reserved: reservedImport,
 			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
 		{Name: "LATERAL.TIER", Arity: 2, Flags: alone, Control: onClient(runTier), Reserved: command.For("lateral tier"),
 			Usage: "request", Summary: "serves lateral tier"},
-		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: ofConnection, Control: onClient(runLayout),
+		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: connectionFlags, Control: onClient(runLayout),
 			Summary: "the regions of databases and prefixes, as JSON; it serves lateral import"},
 	}
 }
@@ -197,14 +197,14 @@ func beginLongCommand(c *client) (end func()) {
 	c.session.WritePermit.Leave()
 	c.setWaiting(true)
 	return func() {
-		c.lastActive.Store(c.server.second.Load())
+		c.lastActive.Store(c.server.uptimeSeconds.Load())
 		c.setWaiting(false)
 	}
 }
 
-// reply answers a command that has called beginLongCommand. That has emptied the writer, so the Runner
+// finishLongCommand answers a command that has called beginLongCommand. That has emptied the writer, so the Runner
 // cannot cut an error's reply off it.
-func reply(c *client, status string, err error) error {
+func finishLongCommand(c *client, status string, err error) error {
 	if err != nil {
 		c.fail(err)
 	} else {
@@ -222,7 +222,7 @@ func runSave(c *client, _ [][]byte) error {
 		return errSaving
 	}
 	defer beginLongCommand(c)()
-	return reply(c, "OK", c.server.saver.save())
+	return finishLongCommand(c, "OK", c.server.saver.save())
 }
 
 func runBackgroundSave(c *client, args [][]byte) error {
@@ -240,17 +240,17 @@ func runBackgroundSave(c *client, args [][]byte) error {
 	case !reserved && !schedule:
 		return errSaving
 	case !reserved:
-		return reply(c, scheduled, nil)
+		return finishLongCommand(c, scheduled, nil)
 	case c.session.Transaction().Active(): // the snapshot waits for the gate
 		v.background.Go(func() { v.save() })
-		return reply(c, scheduled, nil)
+		return finishLongCommand(c, scheduled, nil)
 	}
 	defer beginLongCommand(c)()
 	snapshot, err := v.take() // before the reply: what the client writes next is not in the file
 	if err == nil {
 		v.background.Go(func() { v.write(snapshot) })
 	}
-	return reply(c, "Background saving started", err)
+	return finishLongCommand(c, "Background saving started", err)
 }
 
 func runLastSave(s *Server, w *wire.Writer, _ [][]byte) error {

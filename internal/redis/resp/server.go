@@ -42,14 +42,14 @@ type Server struct {
 	served  sync.WaitGroup  // the goroutines of clients that no loop has served
 	stopped context.Context // ends when no more requests are to be read
 	stop    context.CancelCauseFunc
-	overdue atomic.Bool // the stop began batchTime ago: no more requests are carried out
+	overdue atomic.Bool // the stop began stopExecuteTimeout ago: no more requests are carried out
 	parking parking
 	// waitsEnded ends WAIT: with stopped, or at a restart parkedWaitTime later.
 	waitsEnded context.Context
 	endWaits   context.CancelCauseFunc
 
-	started time.Time
-	second  atomic.Int64 // since the start; saves reading the clock for each command
+	started       time.Time
+	uptimeSeconds atomic.Int64 // since the start; saves reading the clock for each command
 
 	mu              sync.Mutex // guards the fields below; no other lock of this package is taken under it
 	clients         map[uint64]*client
@@ -57,7 +57,7 @@ type Server struct {
 	lastID          uint64
 
 	limits     atomic.Pointer[limits] // set by New
-	budget     budget
+	budget     bufferBudget
 	peakMemory atomic.Uint64 // the last used_memory_peak of INFO
 
 	broker       broker
@@ -70,17 +70,17 @@ type Server struct {
 	reconciling sync.Mutex // held by reconcileEvents; taken under the gate
 	settings    settings
 	classes     atomic.Pointer[string] // of notifications, as setting.Classes returns them; set by New
-	counts      counts
+	counts      serverCounters
 	rates       rates
 	slowLog     slowLog
-	spikes      spikes
+	latency     latencyMonitor
 	monitors    monitors
 	port        atomic.Int64             // of the first TCP listener; 0: there is none
 	countError  func(text string)        // counts.noteError, bound once for all clients
 	unread      atomic.Int64             // bytes pending for all clients together
 	statsReset  atomic.Pointer[baseline] // nil before the first CONFIG RESETSTAT
 	waiting     atomic.Int64             // clients that are blocked, paused or wait for a load
-	surveys     surveys
+	infoCache   infoCache
 
 	changedSettings chan struct{} // has room for one
 
@@ -89,13 +89,13 @@ type Server struct {
 	archive *archive.Archive // nil without Config.Archive
 	sending chan struct{}    // full while a snapshot is sent to a client
 
-	foreignLog, loadingLog, memoryLog logLimiter
+	wrongProtocolLog, loadingLog, memoryLog logLimiter
 }
 
 // New makes a Server; it starts nothing. An error says which mapping is wrong.
 func New(c Config) (*Server, error) {
 	c = c.withDefaults()
-	values, err := ownValues(&c)
+	values, err := localValues(&c)
 	if err != nil {
 		return nil, err
 	}
@@ -198,8 +198,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { s.space.Run(serving) })
 	background.Go(func() { s.reportSettings(serving) })
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
-	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
-	listeners = s.forLoops(listeners)
+	background.Go(func() { sleep.Every(serving, loadingPoll, s.checkLoading) })
+	listeners = s.wrapForEventLoops(listeners)
 	began := time.Now()
 	s.awaitUsers(ctx)
 	if time.Since(began) > backlogTime {

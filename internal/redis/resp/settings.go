@@ -27,8 +27,8 @@ type settings struct {
 	unwatch  func()
 }
 
-// ownValues returns the values of this host's flags, and else the defaults.
-func ownValues(c *Config) (setting.Values, error) {
+// localValues returns the values of this host's flags, and else the defaults.
+func localValues(c *Config) (setting.Values, error) {
 	values := setting.NewValues()
 	for _, row := range setting.All() {
 		own, given := c.Directives[row.Name]

@@ -19,27 +19,27 @@ import (
 // editTimeout bounds the wait for a primary, and for a host whose disk hangs.
 const editTimeout = 10 * time.Second
 
-// An edit reads the users and settings in force, and returns the entries that change them.
-type edit func(*userTable) ([]shared.Entry, error)
+// An settingsEdit reads the users and settings in force, and returns the entries that change them.
+type settingsEdit func(*userTable) ([]shared.Entry, error)
 
 // editUsers makes a change, and outside a transaction waits until all hosts have it.
-func (c *client) editUsers(change edit) error {
+func (c *client) editUsers(change settingsEdit) error {
 	if c.session.Transaction().Active() {
 		if c.access.execLock == nil {
 			return keyspace.ErrLoading
 		}
-		return c.access.put(c.access.execLock, change)
+		return c.access.applyEdit(c.access.execLock, change)
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
 	defer cancel()
-	before := c.access.rights()
+	before := c.access.currentUser()
 	c.beginWait()
 	defer c.endWait()
 	var refusal error
 	err := c.server.config.Shared.WithLock(ctx, func(l *shared.Lock) error {
 		refusal = wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
-		if !c.killed.Load() && c.access.rights().Permissions() == before.Permissions() {
-			refusal = c.access.put(l, change)
+		if !c.killed.Load() && c.access.currentUser().Permissions() == before.Permissions() {
+			refusal = c.access.applyEdit(l, change)
 		}
 		return refusal
 	})
@@ -49,7 +49,7 @@ func (c *client) editUsers(change edit) error {
 	return err
 }
 
-func (c *clientAccess) put(l *shared.Lock, change edit) error {
+func (c *clientAccess) applyEdit(l *shared.Lock, change settingsEdit) error {
 	entries, err := change(&c.client.server.users)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	if lock != nil {
 		defer func() { go c.server.unlockSettings(lock) }()
 	}
-	permitted := c.access.permitAgain(cmd, args)
+	permitted := c.access.recheckACL(cmd, args)
 	if permitted {
 		c.access.execLock = lock
 		c.route(cmd, args, nil)

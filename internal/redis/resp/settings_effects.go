@@ -40,7 +40,7 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 	case setting.SlowLength:
 		s.slowLog.setLength(v.Number)
 	case setting.SpikeMillis:
-		s.spikes.millis.Store(v.Number)
+		s.latency.millis.Store(v.Number)
 	case setting.BackupEvery:
 		if backups, _ := retention.ParseBackups(v.Text); s.archive != nil {
 			s.archive.SetBackups(backups)

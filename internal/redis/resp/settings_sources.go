@@ -92,8 +92,8 @@ func (s *Server) reportSettings(ctx context.Context) {
 	}
 }
 
-// checkKept is CONFIG REWRITE, which has nothing to write. It fails if a restart would undo a CONFIG SET.
-func (s *Server) checkKept() error {
+// checkPersistent is CONFIG REWRITE, which has nothing to write. It fails if a restart would undo a CONFIG SET.
+func (s *Server) checkPersistent() error {
 	if !s.config.Shared.IsKept() {
 		return wire.Error("ERR This host keeps nothing on disk, so settings last only while one host runs")
 	}
@@ -106,8 +106,8 @@ func (s *Server) checkKept() error {
 	return nil
 }
 
-// runOwnConfig serves lateral config, also where CONFIG is renamed.
-func runOwnConfig(c *client, args [][]byte) (err error) {
+// runLateralConfig serves lateral config, also where CONFIG is renamed.
+func runLateralConfig(c *client, args [][]byte) (err error) {
 	switch {
 	case wire.IsWord(args[1], "set"):
 		err = c.setOptions(args[2:])
@@ -139,7 +139,7 @@ func (c *client) unsetOptions(words [][]byte) error {
 			}
 		}
 		namesPassword := slices.ContainsFunc(entries, func(e shared.Entry) bool { return e.Name == passwordSetting })
-		if !namesPassword && t.opensWithout(entries) {
+		if !namesPassword && t.opensWhenUnset(entries) {
 			return nil, wire.Error("ERR nothing was changed, because clients would need no login afterwards; set requirepass first, or turn the user default on")
 		}
 		return entries, nil

@@ -14,9 +14,9 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// counts are the counters of the server. Their names are all known at the start: clients
+// serverCounters are the counters of the server. Their names are all known at the start: clients
 // cannot create counters.
-type counts struct {
+type serverCounters struct {
 	connections, refused, hits, misses, slow, protocol, over, in, out atomic.Int64
 
 	stats    []commandStats                     // of all commands
@@ -34,7 +34,7 @@ const (
 	otherError     = "other"
 )
 
-func (n *counts) init(t *command.Table) {
+func (n *serverCounters) init(t *command.Table) {
 	n.stats = make([]commandStats, 1+len(t.All()))
 	n.commands = map[*command.Command]*commandStats{nil: &n.stats[0]}
 	for i, cmd := range t.All() {
@@ -46,7 +46,7 @@ func (n *counts) init(t *command.Table) {
 	}
 }
 
-func (n *counts) requests() (sum int64) {
+func (n *serverCounters) requests() (sum int64) {
 	for i := range n.stats {
 		sum += n.stats[i].requests.Load()
 	}
@@ -54,7 +54,7 @@ func (n *counts) requests() (sum int64) {
 }
 
 // noteError counts a reply that is an error.
-func (n *counts) noteError(text string) {
+func (n *serverCounters) noteError(text string) {
 	code, _, _ := strings.Cut(text, " ")
 	counter := n.errors[code]
 	if counter == nil {
@@ -63,8 +63,8 @@ func (n *counts) noteError(text string) {
 	counter.Add(1)
 }
 
-// tally has what a client adds to the server's counters, for several requests at a time.
-type tally struct {
+// clientCounters has what a client adds to the server's counters, for several requests at a time.
+type clientCounters struct {
 	command  *command.Command // of the last request; nil if that is unknown
 	stats    *commandStats    // of that command; nil before the first request
 	repeated int64            // such requests in a row that are not counted yet
@@ -74,7 +74,7 @@ type tally struct {
 	database  atomic.Int64                    // the selected one, likewise
 }
 
-func (t *tally) request(n *counts, cmd *command.Command) {
+func (t *clientCounters) request(n *serverCounters, cmd *command.Command) {
 	if t.stats == nil || cmd != t.command {
 		t.flushCommands()
 		t.command = cmd
@@ -84,7 +84,7 @@ func (t *tally) request(n *counts, cmd *command.Command) {
 }
 
 // statsOf returns the counters of a command, which is mostly that of the last request.
-func (t *tally) statsOf(n *counts, cmd *command.Command) *commandStats {
+func (t *clientCounters) statsOf(n *serverCounters, cmd *command.Command) *commandStats {
 	if cmd == t.command {
 		return t.stats
 	}
@@ -92,13 +92,13 @@ func (t *tally) statsOf(n *counts, cmd *command.Command) *commandStats {
 }
 
 // noteReply counts a command as failed if its reply, which begins at from, is an error.
-func (t *tally) noteReply(n *counts, cmd *command.Command, replies []byte, from int) {
+func (t *clientCounters) noteReply(n *serverCounters, cmd *command.Command, replies []byte, from int) {
 	if from < len(replies) && replies[from] == '-' {
 		t.statsOf(n, cmd).failed.Add(1)
 	}
 }
 
-func (t *tally) flushCommands() {
+func (t *clientCounters) flushCommands() {
 	if t.repeated > 0 {
 		t.stats.requests.Add(t.repeated)
 		t.repeated = 0
@@ -107,7 +107,7 @@ func (t *tally) flushCommands() {
 
 // flush adds the tally to the server's counters; read is how many bytes have arrived so far. Counters
 // that do not change are not written, as all loops share them.
-func (t *tally) flush(n *counts, session *keyspace.Session, read int64) {
+func (t *clientCounters) flush(n *serverCounters, session *keyspace.Session, read int64) {
 	t.flushCommands()
 	if t.published.Load() != t.command {
 		t.published.Store(t.command)
@@ -202,7 +202,7 @@ type rate struct {
 	perSecond atomic.Int64
 }
 
-func (r *rates) update(n *counts, now time.Duration) {
+func (r *rates) update(n *serverCounters, now time.Duration) {
 	seconds := (now - r.updated).Seconds()
 	if seconds <= 0 {
 		return

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// batchTime is how long after the stop the requests that have been read are still carried out.
-	batchTime = 2 * time.Second
-	// deliverTime is how long after the stop a client may take to read its answers.
-	deliverTime = 10 * time.Second
+	// stopExecuteTimeout is how long after the stop the requests that have been read are still carried out.
+	stopExecuteTimeout = 2 * time.Second
+	// stopDeliverTimeout is how long after the stop a client may take to read its answers.
+	stopDeliverTimeout = 10 * time.Second
 	// lingerTime is how long a client has to be silent before its socket is closed.
 	lingerTime = 200 * time.Millisecond
 	// maxLinger bounds that wait for a client that keeps sending.
@@ -32,11 +32,11 @@ var longAgo = time.Unix(1, 0)
 // Every command that was carried out is answered, unless its client does not read. cancel cancels
 // the commands of all clients.
 func (s *Server) drain(cancel context.CancelFunc) {
-	s.awaitDepartures()
-	overdue := time.AfterFunc(batchTime, func() { s.overdue.Store(true) })
+	s.awaitStopGrace()
+	overdue := time.AfterFunc(stopExecuteTimeout, func() { s.overdue.Store(true) })
 	defer overdue.Stop()
-	cutOff := time.AfterFunc(deliverTime, func() {
-		s.log.Warn("RESP clients closed at the stop: output not read, or commands not finished", "clients", len(s.allClients()), "timeout", deliverTime)
+	cutOff := time.AfterFunc(stopDeliverTimeout, func() {
+		s.log.Warn("RESP clients closed at the stop: output not read, or commands not finished", "clients", len(s.allClients()), "timeout", stopDeliverTimeout)
 		s.closeClients() // first, so that no client is answered with the cancellation
 		cancel()
 	})
@@ -58,9 +58,9 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	s.space.SendHeld()
 }
 
-// awaitDepartures serves on for Config.StopGrace, or until no client is left that would be closed. A client that has
+// awaitStopGrace serves on for Config.StopGrace, or until no client is left that would be closed. A client that has
 // just connected has not sent its request yet, and would take a closed connection for a failure.
-func (s *Server) awaitDepartures() {
+func (s *Server) awaitStopGrace() {
 	closes := func(c *client) bool { return !c.mayPark() }
 	for end := time.Now().Add(s.config.StopGrace); time.Now().Before(end) && slices.ContainsFunc(s.allClients(), closes); {
 		sleep.For(context.Background(), 5*time.Millisecond)
@@ -71,7 +71,7 @@ func (s *Server) stopping() bool { return s.stopped.Err() != nil }
 
 func (s *Server) closeClients() {
 	for _, c := range s.allClients() {
-		if !c.continuity.parked.Load() {
+		if !c.restart.parked.Load() {
 			closeAtOnce(c.conn)
 		}
 	}
@@ -94,11 +94,11 @@ func (c *client) interruptAtStop() (done func()) {
 
 // untilStop returns a context that also ends when the server stops, with the cause errStopping.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelCauseFunc) {
-	return until(ctx, s.stopped)
+	return withStopCause(ctx, s.stopped)
 }
 
-// until is untilStop for a phase of the stop.
-func until(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
+// withStopCause is untilStop for a phase of the stop.
+func withStopCause(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := context.AfterFunc(stop, func() { cancel(errStopping) })
 	return ctx, func(cause error) {

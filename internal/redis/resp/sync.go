@@ -21,8 +21,8 @@ import (
 
 // syncOptions are what a client has said by REPLCONF.
 type syncOptions struct {
-	takesMark bool // the file may end with a mark, in place of beginning with its length
-	replica   bool // it wants the writes after the snapshot; after a refused PSYNC it tries SYNC
+	acceptsEOFMark bool // the file may end with a mark, in place of beginning with its length
+	replica        bool // it wants the writes after the snapshot; after a refused PSYNC it tries SYNC
 }
 
 const errReplica = wire.Error("ERR lateral has no replicas, since the hosts of a mesh copy each other: " +
@@ -35,7 +35,7 @@ func runReplicaConfig(c *client, args [][]byte) error {
 	for rest := args[1:]; len(rest) > 0; rest = rest[2:] {
 		switch option, value := rest[0], rest[1]; {
 		case wire.IsWord(option, "capa"):
-			c.sync.takesMark = c.sync.takesMark || wire.IsWord(value, "eof")
+			c.sync.acceptsEOFMark = c.sync.acceptsEOFMark || wire.IsWord(value, "eof")
 		case wire.IsWord(option, "rdb-only"):
 		case wire.IsWord(option, "ack"): // it has no reply
 			return nil
@@ -58,7 +58,7 @@ func runSync(c *client, _ [][]byte) error {
 		return errReplica
 	}
 	return sendSnapshot(c, backup.Options{}, func(to io.Writer, _ backup.Summary, write func(io.Writer) error) error {
-		if c.sync.takesMark {
+		if c.sync.acceptsEOFMark {
 			mark := (rand.Text() + rand.Text())[:markSize]
 			fmt.Fprintf(to, "$EOF:%s\r\n", mark)
 			if err := write(to); err != nil {
@@ -104,7 +104,7 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	case s.sending <- struct{}{}:
 		defer func() { <-s.sending }()
 	case <-ctx.Done():
-		return reply(c, "", context.Cause(ctx))
+		return finishLongCommand(c, "", context.Cause(ctx))
 	}
 	take := s.Snapshot
 	if c.trusted {
@@ -112,12 +112,12 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	}
 	snapshot, err := take(ctx)
 	if err != nil {
-		return reply(c, "", err)
+		return finishLongCommand(c, "", err)
 	}
 	defer snapshot.Close()
 	plan, err := snapshot.Plan(ctx, o)
 	if err != nil {
-		return reply(c, "", err)
+		return finishLongCommand(c, "", err)
 	}
 	c.closing = true
 	err = frame(pacedOutput{c}, plan, func(to io.Writer) error { return snapshot.Write(ctx, to, o, plan) })

@@ -14,7 +14,7 @@ func runTier(c *client, args [][]byte) error {
 	defer beginLongCommand(c)()
 	answer, err := c.server.config.Tier(c.server.stopped, args[1])
 	if err != nil {
-		return reply(c, "", err)
+		return finishLongCommand(c, "", err)
 	}
 	c.out.Bytes(answer)
 	return nil

@@ -16,14 +16,14 @@ import (
 type stopwatch struct {
 	c     *client
 	began time.Duration // of the lap, on the clock of Server.uptime
-	runs  []run         // the requests of the lap
+	runs  []commandRun  // the requests of the lap
 	// remote says that the lap has requests which were sent to another member, and ends with their replies.
 	remote    bool
 	waitBegan time.Duration
 }
 
-// A run is requests in a row that have the same command.
-type run struct {
+// A commandRun is requests in a row that have the same command.
+type commandRun struct {
 	command *command.Command
 	count   int64
 	args    [][]byte // of the last one
@@ -50,7 +50,7 @@ func (w *stopwatch) add(cmd *command.Command, args [][]byte, count int) {
 		w.runs[last].args = args
 		return
 	}
-	w.runs = append(w.runs, run{cmd, int64(count), args})
+	w.runs = append(w.runs, commandRun{cmd, int64(count), args})
 }
 
 // ran adds requests that have been carried out or forwarded. It ends the lap unless the next request,
@@ -90,9 +90,9 @@ func (w *stopwatch) lap() {
 	each := took / time.Duration(requests)
 	for i := range w.runs {
 		r := &w.runs[i]
-		w.c.tally.statsOf(&s.counts, r.command).observe(each, r.count)
+		w.c.counters.statsOf(&s.counts, r.command).observe(each, r.count)
 	}
-	if s.slowLog.wants(took) || s.spikes.wants(took) {
+	if s.slowLog.wants(took) || s.latency.wants(took) {
 		w.report(took)
 	}
 	clear(w.runs)
@@ -103,7 +103,7 @@ func (w *stopwatch) lap() {
 // report records a slow lap under one of its requests: the first that is not fast, or else the last.
 // A transaction is reported by its commands.
 func (w *stopwatch) report(took time.Duration) {
-	var suspect *run
+	var suspect *commandRun
 	for i := range w.runs {
 		if r := &w.runs[i]; !r.command.Has(command.Executes) {
 			suspect = r
@@ -116,8 +116,8 @@ func (w *stopwatch) report(took time.Duration) {
 	if suspect != nil && s.slowLog.wants(took) {
 		s.slowLog.add(w.c, suspect.command, suspect.args, took)
 	}
-	if suspect != nil && s.spikes.wants(took) {
-		s.spikes.add(suspect.command, took)
+	if suspect != nil && s.latency.wants(took) {
+		s.latency.add(suspect.command, took)
 	}
 }
 
@@ -133,19 +133,19 @@ func (w *stopwatch) forwardsQueued(queued []command.Request) {
 	}
 }
 
-// A queuedWatch measures the commands of a transaction that runs on this node.
-type queuedWatch struct {
+// A transactionTimer measures the commands of a transaction that runs on this node.
+type transactionTimer struct {
 	c       *client
 	current command.Request // zero before the first
 	from    int             // where its reply begins
 }
 
 // next ends the current command, and begins q. After the last one q is zero.
-func (t *queuedWatch) next(q command.Request) {
+func (t *transactionTimer) next(q command.Request) {
 	c := t.c
 	if cmd := t.current.Command; cmd != nil {
-		c.tally.noteReply(&c.server.counts, cmd, c.out.B, t.from)
-		c.watch.ran(cmd, t.current.Args, 1, q.Command)
+		c.counters.noteReply(&c.server.counts, cmd, c.out.B, t.from)
+		c.stopwatch.ran(cmd, t.current.Args, 1, q.Command)
 	}
 	t.current = q
 	t.from = len(c.out.B)

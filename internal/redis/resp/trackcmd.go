@@ -73,7 +73,7 @@ func runClientTracking(c *client, args [][]byte) error {
 	case !wire.IsWord(args[0], "on"):
 		return command.ErrSyntax
 	}
-	if err := c.track.mayBecome(&next); err != nil {
+	if err := c.track.checkChange(&next); err != nil {
 		return err
 	}
 
@@ -134,8 +134,8 @@ func (s *trackState) parseRedirect(c *client, arg []byte) error {
 	return nil
 }
 
-// mayBecome returns an error if a client in this state cannot be tracked with other options.
-func (s *trackState) mayBecome(next *trackState) error {
+// checkChange returns an error if a client in this state cannot be tracked with other options.
+func (s *trackState) checkChange(next *trackState) error {
 	const first = " before disabling tracking for this client, and then re-enabling it with a different mode."
 	switch {
 	case len(next.prefixes) > 0 && !next.broadcast:

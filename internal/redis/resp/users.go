@@ -86,8 +86,8 @@ const (
 // noPassword is the value of passwordSetting while any password is accepted.
 const noPassword = shared.NoPassword
 
-// ofReaderFile begins the value of the user reader while its password is that of each host's file.
-const ofReaderFile = "file\t"
+// readerFilePrefix begins the value of the user reader while its password is that of each host's file.
+const readerFilePrefix = "file\t"
 
 // A principal is a user through all changes of its rules, which so reach its clients at once.
 type principal struct {
@@ -229,7 +229,7 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 		case !isUser:
 		case value == "" && name != acl.Default:
 			delete(users, name)
-		case strings.HasPrefix(value, ofReaderFile) && own.Reader != nil:
+		case strings.HasPrefix(value, readerFilePrefix) && own.Reader != nil:
 			users[name] = decode(name, value).WithPasswords(*own.Reader)
 		default:
 			users[name] = decode(name, value)
@@ -241,7 +241,7 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 }
 
 func (t *userTable) decode(name, value string) *acl.User {
-	u, err := acl.Parser{Catalog: Catalog()}.New(name, acl.Decode(strings.TrimPrefix(value, ofReaderFile))...)
+	u, err := acl.Parser{Catalog: Catalog()}.New(name, acl.Decode(strings.TrimPrefix(value, readerFilePrefix))...)
 	if err != nil {
 		t.server.log.Error("a user is disabled on this host, which does not know one of its rules; upgrade the host", "user", name, "error", err)
 		return Catalog().Disabled(name)
@@ -249,8 +249,8 @@ func (t *userTable) decode(name, value string) *acl.User {
 	return u
 }
 
-// opensWithout reports whether clients would no longer have to log in if some shared settings were unset.
-func (t *userTable) opensWithout(unset []shared.Entry) bool {
+// opensWhenUnset reports whether clients would no longer have to log in if some shared settings were unset.
+func (t *userTable) opensWhenUnset(unset []shared.Entry) bool {
 	settings := t.server.config.Shared.All("")
 	for _, e := range unset {
 		delete(settings, e.Name)
@@ -312,7 +312,7 @@ func hasOnly(u *acl.User, password *acl.Password) bool {
 // entriesOf returns the shared settings of a user. Of default they are its passwords, and then all else.
 func (t *userTable) entriesOf(u *acl.User) []shared.Entry {
 	if u.Name == acl.Reader && hasOnly(u, t.ownPasswords().Reader) {
-		return []shared.Entry{{Name: userPrefix + u.Name, Value: ofReaderFile + acl.Encode(u.Rules())}}
+		return []shared.Entry{{Name: userPrefix + u.Name, Value: readerFilePrefix + acl.Encode(u.Rules())}}
 	}
 	if u.Name != acl.Default {
 		return []shared.Entry{{Name: userPrefix + u.Name, Value: acl.Encode(u.Rules())}}

@@ -8,18 +8,18 @@ import (
 	"strconv"
 )
 
-// inline reads an inline request.
-func (p *Reader) inline() (args [][]byte, ok bool, err error) {
+// readInline reads an inline request.
+func (p *Reader) readInline() (args [][]byte, ok bool, err error) {
 	line := p.buf[p.r:p.w]
 	end := bytes.IndexByte(line, '\n')
 	if end < 0 {
-		if len(line) > p.line() {
+		if len(line) > p.maxLineLength() {
 			return nil, false, fmt.Errorf("%w: too big inline request", ErrProtocol)
 		}
 		return nil, false, nil
 	}
-	p.take(end + 1)
-	if end > p.line() {
+	p.consume(end + 1)
+	if end > p.maxLineLength() {
 		return nil, false, fmt.Errorf("%w: too big inline request", ErrProtocol)
 	}
 	args, ok = Split(bytes.TrimSuffix(line[:end], []byte("\r")))
@@ -67,7 +67,7 @@ func nextWord(line []byte) (word, rest []byte, ok bool) {
 				break
 			}
 			var b byte
-			b, line = quoted(line, c)
+			b, line = nextQuotedByte(line, c)
 			word = append(word, b)
 		}
 		if line = line[1:]; len(line) > 0 && !isSpace(line[0]) {
@@ -77,8 +77,8 @@ func nextWord(line []byte) (word, rest []byte, ok bool) {
 	return word, line, true
 }
 
-// quoted removes one byte from the text within quotes.
-func quoted(line []byte, quote byte) (b byte, rest []byte) {
+// nextQuotedByte removes one byte from the text within quotes.
+func nextQuotedByte(line []byte, quote byte) (b byte, rest []byte) {
 	switch {
 	case quote == '\'' && len(line) > 1 && line[0] == '\\' && line[1] == '\'':
 		return '\'', line[2:]

@@ -50,7 +50,7 @@ func TestRequestOverLimitIsSkipped(t *testing.T) {
 		if got := fmt.Sprint(names, err); got != "[a skipped c skipped skipped f] <nil>" {
 			t.Errorf("in pieces of %d: %s", piece, got)
 		}
-		if largest > limit+firstRoom {
+		if largest > limit+initialBufferSize {
 			t.Errorf("in pieces of %d the reader held %d bytes", piece, largest)
 		}
 	}
@@ -115,12 +115,12 @@ func TestBufferFollowsWhatHasArrived(t *testing.T) {
 			if p.Size() != before {
 				allocated += p.Size()
 			}
-			if p.Size() > 2*(p.Buffered()+firstRoom) {
+			if p.Size() > 2*(p.Buffered()+initialBufferSize) {
 				t.Fatalf("%d bytes are held for %d of %d", p.Size(), p.Buffered(), size)
 			}
 			_, complete, _ = p.Next()
 		}
-		if allocated > 2*size+4*firstRoom {
+		if allocated > 2*size+4*initialBufferSize {
 			t.Errorf("%d bytes were allocated for %d", allocated, size)
 		}
 	}

@@ -26,13 +26,13 @@ const (
 	UnauthenticatedBulk    = 16 << 10 // as Redis
 	UnauthenticatedRequest = 32 << 10 // Redis: 10 of 16 KiB
 
-	firstRoom       = 16 << 10  // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
-	keptRoom        = 256 << 10 // of the buffer between requests; a larger one is released
-	argsKept        = 4 << 10   // arguments for which memory is kept between requests
-	argumentCost    = 24        // bytes for the slice of an argument
-	leastArgument   = len("$0\r\n\r\n")
-	limitedGrowth   = 8                 // of the buffer of a large request under a Limit, where garbage counts
-	unauthenticated = "unauthenticated" // in error messages, as Redis has it
+	initialBufferSize = 16 << 10  // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
+	maxKeptSize       = 256 << 10 // of the buffer between requests; a larger one is released
+	maxKeptArgs       = 4 << 10   // arguments for which memory is kept between requests
+	argumentCost      = 24        // bytes for the slice of an argument
+	minArgumentSize   = len("$0\r\n\r\n")
+	limitedGrowth     = 8                 // of the buffer of a large request under a Limit, where garbage counts
+	unauthenticated   = "unauthenticated" // in error messages, as Redis has it
 )
 
 // ErrProtocol is wrapped by every error about malformed requests. The rest of the error text
@@ -59,11 +59,11 @@ type Reader struct {
 	r, w int // received and not consumed: buf[r:w]
 
 	// Of the request that is being read; offsets are relative to r.
-	left  int // arguments still missing; < 0 before the header is read
-	pos   int // of the next byte to read
-	bulk  int // length of the next argument; < 0: not known yet
-	extra int // the result of Extra, once it has been needed
-	count int // of all arguments
+	argsLeft int // arguments still missing; < 0 before the header is read
+	pos      int // of the next byte to read
+	bulk     int // length of the next argument; < 0: not known yet
+	extra    int // the result of Extra, once it has been needed
+	count    int // of all arguments
 
 	refusal error // why the request is being skipped, or nil; pos is 0, and left does not count the current argument
 	toSkip  int   // bytes of that argument that have not arrived
@@ -75,7 +75,7 @@ type Reader struct {
 
 // Fill reads once from in and returns its error. After ErrNoRoom it may be called again.
 func (p *Reader) Fill(in io.Reader) error {
-	if p.args = p.args[:0]; cap(p.args) > argsKept {
+	if p.args = p.args[:0]; cap(p.args) > maxKeptArgs {
 		p.args = nil
 	}
 	p.endLeading()
@@ -83,7 +83,7 @@ func (p *Reader) Fill(in io.Reader) error {
 	if err := p.makeRoom(); err != nil {
 		return err
 	}
-	if p.refusal != nil && p.Buffered() > 0 && len(p.buf)-p.w < firstRoom/4 { // Next makes room, by skipping
+	if p.refusal != nil && p.Buffered() > 0 && len(p.buf)-p.w < initialBufferSize/4 { // Next makes room, by skipping
 		return nil
 	}
 	n, err := in.Read(p.buf[p.w:])
@@ -91,19 +91,19 @@ func (p *Reader) Fill(in io.Reader) error {
 	if p.Arrived += int64(n); n > 0 {
 		return nil
 	}
-	if err == io.EOF && p.w == 0 && len(p.buf) == firstRoom {
-		firstBuffers.Put((*[firstRoom]byte)(p.buf))
+	if err == io.EOF && p.w == 0 && len(p.buf) == initialBufferSize {
+		firstBuffers.Put((*[initialBufferSize]byte)(p.buf))
 		p.buf = nil
 	}
 	return err
 }
 
 // firstBuffers has those of streams that have ended. They would be most of the garbage of a short connection.
-var firstBuffers = sync.Pool{New: func() any { return new([firstRoom]byte) }}
+var firstBuffers = sync.Pool{New: func() any { return new([initialBufferSize]byte) }}
 
 func newBuffer(size int) []byte {
-	if size == firstRoom {
-		return firstBuffers.Get().(*[firstRoom]byte)[:]
+	if size == initialBufferSize {
+		return firstBuffers.Get().(*[initialBufferSize]byte)[:]
 	}
 	return make([]byte, size)
 }
@@ -118,16 +118,16 @@ func (p *Reader) AppendBuffered(b []byte) []byte { return append(b, p.buf[p.r:p.
 func (p *Reader) Skipping() bool { return p.refusal != nil }
 
 // Large reports whether the buffer is released by the next Fill if it is empty by then.
-func (p *Reader) Large() bool { return cap(p.buf) > keptRoom }
+func (p *Reader) Large() bool { return cap(p.buf) > maxKeptSize }
 
 // Size returns the memory that the reader holds, and will need for the arguments that fit its buffer.
 func (p *Reader) Size() int { return p.sizeWith(cap(p.buf)) }
 
 func (p *Reader) sizeWith(buffer int) int {
-	if p.pos == 0 || p.count <= argsKept || (p.Limit > 0 && p.bulk < 0 && p.left == p.count) { // the last may yet be skipped
+	if p.pos == 0 || p.count <= maxKeptArgs || (p.Limit > 0 && p.bulk < 0 && p.argsLeft == p.count) { // the last may yet be skipped
 		return buffer
 	}
-	return buffer + min(p.count, buffer/leastArgument)*argumentCost
+	return buffer + min(p.count, buffer/minArgumentSize)*argumentCost
 }
 
 // Shrink frees the buffer if most of it is unused. The arguments of earlier requests stay valid.
@@ -152,11 +152,11 @@ func (p *Reader) makeRoom() error {
 		p.buf, p.args, p.r, p.w = nil, nil, 0, 0 // the arguments refer to the buffer
 	case have == 0:
 		p.r, p.w = 0, 0
-	case p.r > 0 && len(p.buf)-p.w < firstRoom:
+	case p.r > 0 && len(p.buf)-p.w < initialBufferSize:
 		copy(p.buf, p.buf[p.r:p.w])
 		p.r, p.w = 0, have
 	}
-	if len(p.buf)-p.w >= firstRoom/4 {
+	if len(p.buf)-p.w >= initialBufferSize/4 {
 		return nil
 	}
 	size := p.nextSize()
@@ -166,7 +166,7 @@ func (p *Reader) makeRoom() error {
 			return ErrNoRoom
 		}
 	}
-	if p.Admit != nil && size > keptRoom && p.pos > 0 {
+	if p.Admit != nil && size > maxKeptSize && p.pos > 0 {
 		if err := p.Admit(p.sizeWith(size)); err != nil {
 			p.refuse(err)
 			return nil
@@ -181,20 +181,20 @@ func (p *Reader) makeRoom() error {
 // nextSize doubles the buffer, or takes a step towards the expected end of a large request. It stays within Limit.
 func (p *Reader) nextSize() int {
 	have := p.Buffered()
-	size := max(firstRoom, 2*have)
-	if expected := p.Expected(); expected > keptRoom {
+	size := max(initialBufferSize, 2*have)
+	if expected := p.Expected(); expected > maxKeptSize {
 		// Dividing from the end leaves less garbage than multiplying towards it: the last step is a whole one.
 		growth := 2
 		if p.Limit > 0 {
 			growth = limitedGrowth
 		}
-		size = expected + firstRoom
-		for size > growth*(have+firstRoom) {
+		size = expected + initialBufferSize
+		for size > growth*(have+initialBufferSize) {
 			size = (size + growth - 1) / growth
 		}
 	}
 	if p.Limit > 0 {
-		size = min(size, max(have, p.Limit+p.extra)+firstRoom)
+		size = min(size, max(have, p.Limit+p.extra)+initialBufferSize)
 	}
 	return size
 }
@@ -206,8 +206,8 @@ func (p *Reader) Expected() int {
 	if p.pos == 0 || p.Skipping() {
 		return 0
 	}
-	known, begun := p.pos+max(p.bulk, 0), p.count-p.left+1
-	if p.left <= options {
+	known, begun := p.pos+max(p.bulk, 0), p.count-p.argsLeft+1
+	if p.argsLeft <= options {
 		return max(known, p.Buffered())
 	}
 	expected := min(int64(known)*int64(p.count)/int64(begun), MaxRequest)
@@ -226,21 +226,21 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 		return nil, false, p.skip()
 	}
 	if p.pos == 0 {
-		p.left, p.bulk, p.count = -1, -1, 0
+		p.argsLeft, p.bulk, p.count = -1, -1, 0
 		if p.buf[p.r] != '*' {
-			return p.inline()
+			return p.readInline()
 		}
-		if args := p.complete(); args != nil {
+		if args := p.readSmallRequest(); args != nil {
 			return args, true, nil
 		}
 	}
-	if p.left < 0 {
-		if ok, err := p.head(); !ok || err != nil {
+	if p.argsLeft < 0 {
+		if ok, err := p.readArrayHeader(); !ok || err != nil {
 			return nil, false, err
 		}
 	}
-	for p.left > 0 {
-		if ok, err := p.argument(); !ok || err != nil {
+	for p.argsLeft > 0 {
+		if ok, err := p.readArgument(); !ok || err != nil {
 			return nil, false, err
 		}
 	}
@@ -252,9 +252,9 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 func (p *Reader) takeArguments() [][]byte {
 	first := len(p.args)
 	p.args = slices.Grow(p.args, p.count)
-	_, at, _ := p.number(1, "")
+	_, at, _ := p.readNumber(1, "")
 	for range p.count {
-		size, from, _ := p.number(at+1, "")
+		size, from, _ := p.readNumber(at+1, "")
 		end := p.r + from + int(size)
 		p.args = append(p.args, p.buf[p.r+from:end:end])
 		at = from + int(size) + 2
@@ -262,21 +262,21 @@ func (p *Reader) takeArguments() [][]byte {
 	if p.r == 0 && p.count > 0 {
 		p.leading.name, p.leading.size = &p.args[first], p.pos
 	}
-	p.take(p.pos)
+	p.consume(p.pos)
 	return p.args[first:len(p.args):len(p.args)]
 }
 
-// complete reads a small, well-formed request that has arrived whole, as nearly all do, without
+// readSmallRequest reads a small, well-formed request that has arrived whole, as nearly all do, without
 // the state that continuing later takes. It returns nil for any other.
-func (p *Reader) complete() [][]byte {
-	n, b := length(p.buf[p.r:p.w], '*')
-	if n <= 0 || n > argsKept || p.Unauthenticated {
+func (p *Reader) readSmallRequest() [][]byte {
+	n, b := parseShortLength(p.buf[p.r:p.w], '*')
+	if n <= 0 || n > maxKeptArgs || p.Unauthenticated {
 		return nil
 	}
 	args := p.args
 	for range n {
 		var size int
-		if size, b = length(b, '$'); size < 0 || len(b) < size+2 {
+		if size, b = parseShortLength(b, '$'); size < 0 || len(b) < size+2 {
 			return nil
 		}
 		args, b = append(args, b[:size:size]), b[size+2:]
@@ -285,8 +285,8 @@ func (p *Reader) complete() [][]byte {
 	return args[len(args)-n : len(args) : len(args)]
 }
 
-// length reads a line of a mark and up to four digits; -1 is anything else.
-func length(b []byte, mark byte) (n int, rest []byte) {
+// parseShortLength reads a line of a mark and up to four digits; -1 is anything else.
+func parseShortLength(b []byte, mark byte) (n int, rest []byte) {
 	if len(b) < 4 || b[0] != mark {
 		return -1, nil
 	}
@@ -300,14 +300,14 @@ func length(b []byte, mark byte) (n int, rest []byte) {
 	return n, b[i+2:]
 }
 
-func (p *Reader) take(n int) {
+func (p *Reader) consume(n int) {
 	p.r += n
 	p.pos = 0
 }
 
-// head reads "*n\r\n".
-func (p *Reader) head() (ok bool, err error) {
-	n, used, err := p.number(1, "multibulk")
+// readArrayHeader reads "*n\r\n".
+func (p *Reader) readArrayHeader() (ok bool, err error) {
+	n, used, err := p.readNumber(1, "multibulk")
 	if used == 0 || err != nil {
 		return false, err
 	}
@@ -321,20 +321,20 @@ func (p *Reader) head() (ok bool, err error) {
 		}
 		return false, fmt.Errorf("%w: invalid multibulk length", ErrProtocol)
 	}
-	p.left, p.pos, p.extra = int(max(n, 0)), used, 0
-	p.count = p.left
+	p.argsLeft, p.pos, p.extra = int(max(n, 0)), used, 0
+	p.count = p.argsLeft
 	return true, nil
 }
 
-// argument reads "$n\r\n" and n bytes.
-func (p *Reader) argument() (ok bool, err error) {
+// readArgument reads "$n\r\n" and n bytes.
+func (p *Reader) readArgument() (ok bool, err error) {
 	if p.bulk < 0 {
-		n, used, err := p.bulkHead()
+		n, used, err := p.readBulkHeader()
 		if used == 0 || err != nil {
 			return false, err
 		}
 		p.bulk, p.pos = n, used
-		fits := p.admit(max(used+n, p.count*argumentCost))
+		fits := p.withinLimit(max(used+n, p.count*argumentCost))
 		if !fits {
 			p.refuse(LimitError(fmt.Sprintf("OOM the request has more than the %d KiB that maxmemory allows for one: %s", (p.Limit+p.extra)>>10, Remedy)))
 			return false, p.skip()
@@ -346,12 +346,12 @@ func (p *Reader) argument() (ok bool, err error) {
 	// Like Redis, skip CR LF without checking it.
 	p.pos += p.bulk + 2
 	p.bulk = -1
-	p.left--
+	p.argsLeft--
 	return true, nil
 }
 
-// admit reports whether the request may grow to a size.
-func (p *Reader) admit(size int) bool {
+// withinLimit reports whether the request may grow to a size.
+func (p *Reader) withinLimit(size int) bool {
 	if p.Limit == 0 {
 		return true
 	}
@@ -361,15 +361,15 @@ func (p *Reader) admit(size int) bool {
 	return size <= p.Limit+p.extra
 }
 
-// bulkHead reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
-func (p *Reader) bulkHead() (size, used int, err error) {
+// readBulkHeader reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
+func (p *Reader) readBulkHeader() (size, used int, err error) {
 	if p.r+p.pos == p.w {
 		return 0, 0, nil
 	}
 	if c := p.buf[p.r+p.pos]; c != '$' {
 		return 0, 0, fmt.Errorf("%w: expected '$', got '%s'", ErrProtocol, printable(c))
 	}
-	n, used, err := p.number(p.pos+1, "bulk")
+	n, used, err := p.readNumber(p.pos+1, "bulk")
 	if used == 0 || err != nil {
 		return 0, 0, err
 	}
@@ -387,7 +387,7 @@ func (p *Reader) refuse(why error) {
 	p.refusal, p.toSkip, p.pos = why, p.pos, 0
 	if p.bulk >= 0 {
 		p.toSkip += p.bulk + 2
-		p.left--
+		p.argsLeft--
 	}
 }
 
@@ -396,32 +396,32 @@ func (p *Reader) refuse(why error) {
 func (p *Reader) skip() error {
 	for {
 		n := min(p.toSkip, p.Buffered())
-		p.take(n)
+		p.consume(n)
 		p.toSkip -= n
 		if p.toSkip > 0 {
 			return nil
 		}
-		if p.left == 0 {
+		if p.argsLeft == 0 {
 			refusal := p.refusal
 			p.refusal = nil
 			return refusal
 		}
-		size, used, err := p.bulkHead()
+		size, used, err := p.readBulkHeader()
 		if used == 0 || err != nil {
 			return err
 		}
 		p.toSkip = used + size + 2
-		p.left--
+		p.argsLeft--
 	}
 }
 
-// number reads a decimal up to CR LF, from the given offset on. used is the offset after it, 0
+// readNumber reads a decimal up to CR LF, from the given offset on. used is the offset after it, 0
 // if it has not arrived completely.
-func (p *Reader) number(from int, what string) (n int64, used int, err error) {
+func (p *Reader) readNumber(from int, what string) (n int64, used int, err error) {
 	b := p.buf[p.r+from : p.w]
 	end := bytes.IndexByte(b, '\r')
 	if end < 0 || end+1 == len(b) {
-		if len(b) > p.line() {
+		if len(b) > p.maxLineLength() {
 			return 0, 0, fmt.Errorf("%w: too big %s count string", ErrProtocol, map[string]string{"multibulk": "mbulk", "bulk": "bulk"}[what])
 		}
 		return 0, 0, nil
@@ -433,8 +433,8 @@ func (p *Reader) number(from int, what string) (n int64, used int, err error) {
 	return n, from + end + 2, nil
 }
 
-// line is the maximum length of a line.
-func (p *Reader) line() int {
+// maxLineLength is the maximum length of a line.
+func (p *Reader) maxLineLength() int {
 	if p.Unauthenticated {
 		return UnauthenticatedBulk
 	}
@@ -463,7 +463,7 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	}
 	var u uint64
 	for _, c := range digits {
-		if c < '0' || c > '9' || u > (1<<64-1-9)/10 && !fits(u, c) {
+		if c < '0' || c > '9' || u > (1<<64-1-9)/10 && !digitFits(u, c) {
 			return 0, false
 		}
 		u = u*10 + uint64(c-'0')
@@ -477,5 +477,5 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	return int64(u), true
 }
 
-// fits reports whether another digit leaves u within 64 bits.
-func fits(u uint64, c byte) bool { return u <= (1<<64-1-uint64(c-'0'))/10 }
+// digitFits reports whether another digit leaves u within 64 bits.
+func digitFits(u uint64, c byte) bool { return u <= (1<<64-1-uint64(c-'0'))/10 }

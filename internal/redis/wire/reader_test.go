@@ -8,7 +8,7 @@ import (
 )
 
 func TestEndOfStreamReleasesOnlyAnEmptyBuffer(t *testing.T) {
-	for input, size := range map[string]int{"PING\r\n": 0, "PING\r\nPI": firstRoom} {
+	for input, size := range map[string]int{"PING\r\n": 0, "PING\r\nPI": initialBufferSize} {
 		var p Reader
 		in := strings.NewReader(input)
 		for p.Fill(in) == nil {

@@ -32,9 +32,9 @@ func (w *Writer) Stream(size int, write func(*Writer) error) {
 
 // StreamBulk is Bulk for a string that never changes, and is the whole reply.
 func (w *Writer) StreamBulk(s string) {
-	w.head('$', int64(len(s)))
+	w.writeHeader('$', int64(len(s)))
 	w.Stream(len(s), func(w *Writer) error {
-		w.pass(borrow.Bytes(s))
+		w.sendToSink(borrow.Bytes(s))
 		w.B = append(w.B, '\r', '\n')
 		return nil
 	})
@@ -51,12 +51,12 @@ var errSink = errors.New("the rest of the reply is not wanted")
 
 // drain empties the buffer of a Rest.
 func (w *Writer) drain() (ok bool) {
-	w.pass(w.B)
+	w.sendToSink(w.B)
 	w.B = w.B[:0]
 	return w.refusal == nil
 }
 
-func (w *Writer) pass(part []byte) {
+func (w *Writer) sendToSink(part []byte) {
 	if w.refusal != nil || len(part) == 0 {
 		return
 	}
@@ -69,7 +69,7 @@ func (w *Writer) pass(part []byte) {
 // bulkInParts is Bulk for a string that exceeds the buffer of a Rest. Passing it on itself would move the strings of
 // all callers to the heap.
 func (w *Writer) bulkInParts(s string) {
-	w.head('$', int64(len(s)))
+	w.writeHeader('$', int64(len(s)))
 	for s != "" && w.refusal == nil {
 		w.drain()
 		n := min(len(s), FlushSize)

@@ -17,7 +17,7 @@ type leadingRequest struct {
 
 func (l *leadingRequest) newBuffer(size int) []byte {
 	*l = leadingRequest{}
-	if size <= keptRoom {
+	if size <= maxKeptSize {
 		return newBuffer(size)
 	}
 	l.memory = make([]byte, Headroom+size)

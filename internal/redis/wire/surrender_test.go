@@ -14,7 +14,7 @@ func TestSurrenderedMemoryIsApartFromLaterRequests(t *testing.T) {
 	for _, shrinks := range []bool{false, true} {
 		var stream bytes.Buffer
 		var values []string
-		for i, size := range []int{3, 2 * keptRoom, 5, 20_000, 7, 3 * keptRoom, 4 * keptRoom, 9} {
+		for i, size := range []int{3, 2 * maxKeptSize, 5, 20_000, 7, 3 * maxKeptSize, 4 * maxKeptSize, 9} {
 			values = append(values, strings.Repeat(fmt.Sprint(i), size))
 			fmt.Fprintf(&stream, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", size, values[i])
 		}
@@ -22,7 +22,7 @@ func TestSurrenderedMemoryIsApartFromLaterRequests(t *testing.T) {
 		var taken [][]byte
 		for p.Fill(&stream) != io.EOF {
 			for args, ok, _ := p.Next(); ok; args, ok, _ = p.Next() {
-				if string(args[1]) != values[0] || p.CanSurrender(args) != (len(values[0]) > keptRoom) {
+				if string(args[1]) != values[0] || p.CanSurrender(args) != (len(values[0]) > maxKeptSize) {
 					t.Fatalf("%.9q of %d bytes in place of %.9q; surrender: %v", args[1], len(args[1]), values[0], p.CanSurrender(args))
 				}
 				values = values[1:]

@@ -131,7 +131,7 @@ func TestReaderGivesRoomBack(t *testing.T) {
 	p := new(Reader)
 	in := "*1\r\n$1000000\r\n" + strings.Repeat("x", 1000000) + "\r\n"
 	read(p, strings.NewReader(in))
-	if cap(p.buf) > keptRoom {
+	if cap(p.buf) > maxKeptSize {
 		t.Errorf("%d bytes are kept", cap(p.buf))
 	}
 }
@@ -243,7 +243,7 @@ func FuzzReader(f *testing.F) {
 			if total > len(in) {
 				t.Fatalf("%d bytes of arguments from %d", total, len(in))
 			}
-			if n := cap(p.buf); n > 4*len(in)+2*firstRoom {
+			if n := cap(p.buf); n > 4*len(in)+2*initialBufferSize {
 				t.Fatalf("%d bytes of room for %d", n, len(in))
 			}
 			if !ok && p.Fill(arrived) != nil {

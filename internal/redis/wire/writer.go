@@ -49,7 +49,7 @@ type Writer struct {
 const FlushSize = 64 << 10
 
 // MaxKeptBuffer is the largest capacity of a buffer that is kept between requests.
-const MaxKeptBuffer = keptRoom
+const MaxKeptBuffer = maxKeptSize
 
 // Truncate drops what was written from a byte on.
 func (w *Writer) Truncate(from int) {
@@ -99,7 +99,7 @@ func (w *Writer) Allows(size int) error {
 	}
 	err := w.Admit(size)
 	if err == nil {
-		w.admitted = size + firstRoom // so that a reply of many short items does not ask for each
+		w.admitted = size + initialBufferSize // so that a reply of many short items does not ask for each
 	}
 	return err
 }
@@ -148,9 +148,9 @@ func BulkSize(n int) int {
 // maxWithoutRoom bounds a single value beyond Limit, if no Room is asked for it.
 const maxWithoutRoom = 64 << 20
 
-// full reports whether a string of n bytes needs a larger buffer.
+// needsGrow reports whether a string of n bytes needs a larger buffer.
 // After a refusal every string counts as too long, and is only measured.
-func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) || w.refusal != nil }
+func (w *Writer) needsGrow(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) || w.refusal != nil }
 
 // grow makes room for a string of n bytes, or refuses it.
 func (w *Writer) grow(n int) (ok bool) {
@@ -159,7 +159,7 @@ func (w *Writer) grow(n int) (ok bool) {
 	}
 	before := len(w.B) + w.dropped
 	need := before + n + bulkFraming
-	if need <= firstRoom && w.refusal == nil {
+	if need <= initialBufferSize && w.refusal == nil {
 		return true
 	}
 	if w.refusal != nil && w.refusal != ErrNoRoom { // only a reply that waits for room is measured
@@ -203,7 +203,7 @@ func (w *Writer) nextSize(need int) (size int, refusal error) {
 	return least, w.Allows(least)
 }
 
-func (w *Writer) head(c byte, n int64) {
+func (w *Writer) writeHeader(c byte, n int64) {
 	if w.refusal != nil { // append would go on to grow the buffer, without asking
 		w.dropped += len("*-0\r\n") + bits.Len64(uint64(n))/3
 		return
@@ -238,7 +238,7 @@ func (w *Writer) Error(s string) {
 }
 
 // Int writes an integer.
-func (w *Writer) Int(n int64) { w.head(':', n) }
+func (w *Writer) Int(n int64) { w.writeHeader(':', n) }
 
 // IntOf writes a truth value as 1 or 0, as Redis does in most replies.
 func (w *Writer) IntOf(yes bool) {
@@ -251,7 +251,7 @@ func (w *Writer) IntOf(yes bool) {
 
 // Bulk writes a string of bytes.
 func (w *Writer) Bulk(s string) {
-	if w.full(len(s)) {
+	if w.needsGrow(len(s)) {
 		if w.sink != nil && len(s) > FlushSize {
 			w.bulkInParts(s)
 			return
@@ -261,7 +261,7 @@ func (w *Writer) Bulk(s string) {
 			return
 		}
 	}
-	w.head('$', int64(len(s)))
+	w.writeHeader('$', int64(len(s)))
 	w.B = append(borrow.Append(w.B, s), '\r', '\n')
 }
 
@@ -287,13 +287,13 @@ func (w *Writer) Bytes(b []byte) { w.Bulk(borrow.String(b)) }
 
 // BulkOf writes a string of n bytes, which fill appends unless the string is refused.
 func (w *Writer) BulkOf(n int, fill func([]byte) []byte) {
-	if w.full(n) {
+	if w.needsGrow(n) {
 		grown := w.grow(n)
 		if !grown {
 			return
 		}
 	}
-	w.head('$', int64(n))
+	w.writeHeader('$', int64(n))
 	w.B = append(fill(w.B), '\r', '\n')
 }
 
@@ -303,7 +303,7 @@ func (w *Writer) Verbatim(s string) {
 		w.Bulk(s)
 		return
 	}
-	w.head('=', int64(len(s)+4))
+	w.writeHeader('=', int64(len(s)+4))
 	w.B = append(append(append(w.B, "txt:"...), s...), '\r', '\n')
 }
 
@@ -326,33 +326,33 @@ func (w *Writer) NullArray() {
 }
 
 // Array begins an array of n replies.
-func (w *Writer) Array(n int) { w.head('*', int64(n)) }
+func (w *Writer) Array(n int) { w.writeHeader('*', int64(n)) }
 
 // Map begins a map of n pairs of replies.
 func (w *Writer) Map(n int) {
 	if w.RESP3 {
-		w.head('%', int64(n))
+		w.writeHeader('%', int64(n))
 		return
 	}
-	w.head('*', 2*int64(n))
+	w.writeHeader('*', 2*int64(n))
 }
 
 // Set begins a set of n replies.
 func (w *Writer) Set(n int) {
 	if w.RESP3 {
-		w.head('~', int64(n))
+		w.writeHeader('~', int64(n))
 		return
 	}
-	w.head('*', int64(n))
+	w.writeHeader('*', int64(n))
 }
 
 // Push begins a push message of n replies.
 func (w *Writer) Push(n int) {
 	if w.RESP3 {
-		w.head('>', int64(n))
+		w.writeHeader('>', int64(n))
 		return
 	}
-	w.head('*', int64(n))
+	w.writeHeader('*', int64(n))
 }
 
 // FormatDouble writes a number as Redis does since 7.2: an integer up to 2^62 in full, and any other number with the

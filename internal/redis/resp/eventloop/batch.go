@@ -32,20 +32,20 @@ type LoopFlusher interface {
 	FlushInLoop(resume func()) (relieved bool)
 }
 
-// A batch is the Flushers that hold something back.
-type batch struct {
+// A flushBatch is the Flushers that hold something back.
+type flushBatch struct {
 	flushers []Flusher // each once
 	count    int       // of the calls of add
 }
 
-func (b *batch) add(f Flusher) {
+func (b *flushBatch) add(f Flusher) {
 	b.count++
 	if !slices.Contains(b.flushers, f) {
 		b.flushers = append(b.flushers, f)
 	}
 }
 
-func (b *batch) flush() {
+func (b *flushBatch) flush() {
 	for _, f := range b.flushers {
 		f.Flush()
 	}
@@ -54,7 +54,7 @@ func (b *batch) flush() {
 }
 
 // flushBetweenTurns is flush where another goroutine could continue the loop, and so flush the rest.
-func (b *batch) flushBetweenTurns(resume func()) (relieved bool) {
+func (b *flushBatch) flushBetweenTurns(resume func()) (relieved bool) {
 	b.count = 0
 	for !relieved && len(b.flushers) > 0 {
 		next := b.flushers[0]
@@ -68,8 +68,8 @@ func (b *batch) flushBetweenTurns(resume func()) (relieved bool) {
 	return relieved
 }
 
-// A pace measures how frequent writes are.
-type pace struct {
+// A writeRate measures how frequent writes are.
+type writeRate struct {
 	flushed  time.Time // when writes were last sent
 	frequent bool      // the last period had frequentWrites per batchTime, or more
 	since    time.Time // the start of the current period
@@ -77,7 +77,7 @@ type pace struct {
 }
 
 // note records that so many writes were sent.
-func (p *pace) note(now time.Time, writes int) {
+func (p *writeRate) note(now time.Time, writes int) {
 	p.flushed = now
 	p.count += writes
 	period := now.Sub(p.since)
@@ -94,11 +94,11 @@ func (p *pace) note(now time.Time, writes int) {
 func (l *loop) flushWhenDue() {
 	switch {
 	case l.writes.count == 0:
-	case !l.pace.frequent || time.Since(l.pace.flushed) >= batchTime:
+	case !l.rate.frequent || time.Since(l.rate.flushed) >= batchTime:
 		l.flush()
-	case !l.deadline:
-		l.poller.setDeadline(l.pace.flushed.Add(batchTime))
-		l.deadline = true
+	case !l.deadlineSet:
+		l.poller.setDeadline(l.rate.flushed.Add(batchTime))
+		l.deadlineSet = true
 	}
 }
 
@@ -109,9 +109,9 @@ func (l *loop) flush() {
 		return
 	}
 	l.writes.flush()
-	l.pace.note(time.Now(), writes)
-	if l.deadline {
+	l.rate.note(time.Now(), writes)
+	if l.deadlineSet {
 		l.poller.setDeadline(time.Time{})
-		l.deadline = false
+		l.deadlineSet = false
 	}
 }

@@ -22,7 +22,7 @@ func TestPace(t *testing.T) {
 		{60, 2 * time.Millisecond, false},
 		{1 << 20, time.Hour, false},
 	} {
-		var p pace
+		var p writeRate
 		now := time.Unix(1_800_000_000, 0)
 		p.note(now, 0)
 		for range 100 {

@@ -17,10 +17,10 @@ type loop struct {
 	group  *Group
 	poller *poller
 
-	writes   batch // see Conn.Defer
-	requests batch // see Conn.FlushAfterPoll
-	pace     pace
-	deadline bool // the poller's wait ends when writes are due
+	writes      flushBatch // see Conn.Defer
+	requests    flushBatch // see Conn.FlushAfterPoll
+	rate        writeRate
+	deadlineSet bool // the poller's wait ends when writes are due
 
 	mu    sync.Mutex    // guards conns
 	conns map[int]*Conn // by descriptor

@@ -27,7 +27,7 @@ func TestFlushWhenDue(t *testing.T) {
 	defer p.close()
 	defer p.interrupt()
 	var region flushCounter
-	l := &loop{poller: p, pace: pace{flushed: time.Now(), since: time.Now()}}
+	l := &loop{poller: p, rate: writeRate{flushed: time.Now(), since: time.Now()}}
 	l.writes.add(&region)
 	l.writes.add(&region)
 	l.flushWhenDue()
@@ -35,21 +35,21 @@ func TestFlushWhenDue(t *testing.T) {
 		t.Fatalf("rare writes were flushed %d times", region.flushes)
 	}
 
-	l.pace = pace{frequent: true, flushed: time.Now().Add(time.Hour)} // no machine is that slow
+	l.rate = writeRate{frequent: true, flushed: time.Now().Add(time.Hour)} // no machine is that slow
 	l.writes.add(&region)
 	l.flushWhenDue()
-	if region.flushes != 1 || !l.deadline {
-		t.Fatalf("a frequent write: %d flushes, deadline %t", region.flushes, l.deadline)
+	if region.flushes != 1 || !l.deadlineSet {
+		t.Fatalf("a frequent write: %d flushes, deadline %t", region.flushes, l.deadlineSet)
 	}
 
-	l.pace.flushed = time.Now().Add(-batchTime)
-	p.setDeadline(l.pace.flushed.Add(batchTime))
+	l.rate.flushed = time.Now().Add(-batchTime)
+	p.setDeadline(l.rate.flushed.Add(batchTime))
 	if err := p.wait(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("the wait ended with %v", err)
 	}
 	l.flushWhenDue()
-	if region.flushes != 2 || l.deadline {
-		t.Errorf("when it is due: %d flushes, deadline %t", region.flushes, l.deadline)
+	if region.flushes != 2 || l.deadlineSet {
+		t.Errorf("when it is due: %d flushes, deadline %t", region.flushes, l.deadlineSet)
 	}
 }
 
