@@ -61,6 +61,9 @@ func (v *Valkey) run(c *client, command []string) string {
 	case "cluster":
 		return v.describe(c, strings.ToLower(command[1]))
 	case "scan":
+		if v.keyError != "" {
+			return "-" + v.keyError + "\r\n"
+		}
 		return s.dataAt(c.port).scan(command)
 	case "hset", "hdel", "hkeys", "hgetall", "hstrlen", "del", "persist", "pexpire":
 		if refusal := v.refusal(c, command, asking); refusal != "" {
@@ -147,6 +150,8 @@ func (v *Valkey) refusal(c *client, command []string, asking bool) string {
 	key, isMaster := command[1], c.shard.isMaster(c.port)
 	owner, target := v.owners[blockOf(key)], v.moving[blockOf(key)]
 	switch {
+	case v.keyError != "":
+		return v.keyError
 	case !v.isCluster && !isMaster && (command[0] == "hset" || command[0] == "hdel"):
 		return "READONLY You can't write against a read only replica."
 	case !v.isCluster, isMaster && asking && c.shard == target:

@@ -22,6 +22,9 @@ func (v *Valkey) Repeat(after time.Duration) { v.locked(func() { v.twice = after
 // Deny has the ACL refuse some commands, and allow all others.
 func (v *Valkey) Deny(commands ...string) { v.locked(func() { v.denied = commands }) }
 
+// RefuseKeys has all servers answer SCAN and every command on a key with an error, such as LOADING. "" ends that.
+func (v *Valkey) RefuseKeys(reply string) { v.locked(func() { v.keyError = reply }) }
+
 // SetPolicy changes the maxmemory-policy that INFO shows.
 func (v *Valkey) SetPolicy(policy string) { v.locked(func() { v.policy = policy }) }
 

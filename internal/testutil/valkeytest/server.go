@@ -36,6 +36,7 @@ type Valkey struct {
 	owners      []*shard       // by block
 	moving      map[int]*shard // the target of each block that is being moved
 	denied      []string
+	keyError    string // see RefuseKeys
 	policy      string
 	full        bool
 	maxMemory   int // 0: no limit

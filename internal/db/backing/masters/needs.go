@@ -126,7 +126,8 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 			return "", fmt.Errorf("%w; set it to noeviction", err)
 		}
 		err := FirstError(c.Send(ctx, addr, Command{"HSET", key, "f", "v"}, Command{"HDEL", key, "f"}))
-		if err != nil && !IsFull(err) { // --replace may make room
+		// A full master passes, since --replace may free memory. So does one that has just given the trial's slot away.
+		if err != nil && !IsFull(err) && !Is(err, "MOVED", "ASK") {
 			return "", fmt.Errorf("a master takes no write: %w", err)
 		}
 		if info.Field("aof_enabled") == "0" {

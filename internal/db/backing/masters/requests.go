@@ -74,7 +74,7 @@ func (c *Client) pipeline(ctx context.Context, addr string, commands ...Command)
 }
 
 // exchange sends commands on one connection, and follows no redirection. It fails when the connection has made no
-// progress for the time patience.
+// progress for the time maxWait.
 func (c *Client) exchange(ctx context.Context, to endpoint, maxWait time.Duration, commands ...Command) []Reply {
 	conn := c.connectionTo(to)
 	if conn == nil {
@@ -191,8 +191,9 @@ func Pause(since time.Time) time.Duration {
 	return min(max(time.Since(since)/2, leastPause), mostPause)
 }
 
-// Do sends each command to the master of its key. It repeats those that meet a passing error, and gives up after
-// Config.Timeout unless a reply is still arriving. A master that has failed for so long is not asked, so its keys fail at once.
+// Do sends each command to the master of its key, and follows redirections. It repeats commands that meet a passing error,
+// and gives up with remote.ErrDown after Config.Timeout, unless a reply is still arriving. A master that has failed for
+// so long is not asked, so its keys fail at once.
 func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 	c.AwaitLayout(ctx)
 	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
@@ -200,7 +201,19 @@ func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 	if time.Since(began) > c.Timeout+leastPause { // this process has stood still, so the time limit says nothing of Valkey
 		c.complete(ctx, commands, replies)
 	}
+	for i := range replies {
+		replies[i].Err = asOutage(replies[i].Err)
+	}
 	return replies
+}
+
+// asOutage wraps a passing error that has outlasted all retries in remote.ErrDown. To a caller, a Cluster that keeps
+// redirecting or a server that is still loading is a tier that does not answer. Other errors are returned unchanged.
+func asOutage(err error) error {
+	if err == nil || !IsPassing(err) || errors.Is(err, remote.ErrDown) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", remote.ErrDown, err)
 }
 
 // complete replaces the replies that have a passing error.
@@ -220,13 +233,42 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 			answers, final := c.attempt(ctx, addr, maxWait, commands, indexes)
 			for n, i := range indexes {
 				replies[i] = answers[n]
-				again = again || (!final && IsPassing(answers[n].Err))
+			}
+			c.followMoved(ctx, addr, maxWait, commands, replies, indexes, maxRedirections)
+			for _, i := range indexes {
+				again = again || (!final && IsPassing(replies[i].Err))
 			}
 		}
 		if !again {
 			break
 		}
 		sleep.For(ctx, min(Pause(began), left()))
+	}
+}
+
+// maxRedirections limits how often one attempt follows MOVED, since nodes that disagree may point at each other.
+const maxRedirections = 3
+
+// followMoved is given the indexes of the commands that the server from has answered. It sends those that got MOVED to
+// the master that the reply names, and replaces their replies. It does not wait for a new layout, because the lookup
+// may be stuck on an unreachable node, or the redirection may have arrived just before the request's deadline.
+func (c *Client) followMoved(ctx context.Context, from string, maxWait time.Duration, commands []Command, replies []Reply, indexes []int, hopsLeft int) {
+	if hopsLeft == 0 {
+		return
+	}
+	moved := map[string][]int{}
+	for _, i := range indexes {
+		if err := replies[i].Err; err != nil && Is(err, "MOVED") {
+			to := redirectedTo(err, from)
+			moved[to] = append(moved[to], i)
+		}
+	}
+	for to, indexes := range moved {
+		answers, _ := c.attempt(ctx, to, maxWait, commands, indexes)
+		for n, i := range indexes {
+			replies[i] = answers[n]
+		}
+		c.followMoved(ctx, to, maxWait, commands, replies, indexes, hopsLeft-1)
 	}
 }
 

@@ -11,7 +11,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
 )
 
@@ -84,12 +87,27 @@ func (c *Client) awaitMasters(ctx context.Context) (masters []string, err error)
 
 func (c *Client) scanMaster(ctx context.Context, addr, prefix string, at uint64, n int) (keys []string, next uint64, err error) {
 	scan := Command{"SCAN", strconv.FormatUint(at, 10), "MATCH", format.Glob(prefix) + "*", "COUNT", strconv.Itoa(n)}
-	replies, _ := c.attempt(ctx, addr, c.maxWait(), []Command{scan}, []int{0})
-	page, err := replies[0].AsScanEntry()
+	reply := c.askMaster(ctx, addr, scan)
+	page, err := reply.AsScanEntry()
 	for i, key := range page.Elements {
 		page.Elements[i] = strings.TrimPrefix(key, prefix)
 	}
-	return page.Elements, page.Cursor, cmp.Or(replies[0].Err, err)
+	return page.Elements, page.Cursor, cmp.Or(reply.Err, err)
+}
+
+// askMaster sends a command without a key to one master. It repeats the command while the server answers with a passing
+// error, as a demoted master does during its full sync. It gives up with remote.ErrDown after Config.Timeout, or as soon
+// as the layout no longer lists that master.
+func (c *Client) askMaster(ctx context.Context, addr string, command Command) Reply {
+	for began := time.Now(); ; sleep.For(ctx, Pause(began)) {
+		replies, _ := c.attempt(ctx, addr, c.maxWait(), []Command{command}, []int{0})
+		reply := replies[0]
+		refused := IsPassing(reply.Err) && !errors.Is(reply.Err, remote.ErrDown)
+		if !refused || time.Since(began) >= c.Timeout || !slices.Contains(c.Layout().Masters, addr) {
+			reply.Err = asOutage(reply.Err)
+			return reply
+		}
+	}
 }
 
 // ErrMoved ends a walk that has gone over all masters, and may have missed keys all the same.

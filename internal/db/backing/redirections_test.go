@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package backing_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// The hosts cannot read the new layout here, so only the MOVED reply leads to the key.
+func TestReadFollowsMoved(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.keysAt(0, 1)[0]
+		r.Client(2).Expect("OK", "SET", key, "v")
+		r.leaveToValkey(key)
+		r.valkey.Deny("cluster")
+		r.valkey.Reshard(inValkey+key, func() {})
+		r.Client(2).Expect("v", "GET", key)
+	})
+}
+
+func TestListingWaitsForALoadingMaster(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.keysAt(0, 1)[0]
+		r.Client(2).Expect("OK", "SET", key, "v")
+		r.leaveToValkey(key)
+		for request, want := range map[string]string{"DBSIZE": "#1", "KEYS *": "[" + key + "]"} {
+			r.valkey.RefuseKeys("LOADING Valkey is loading the dataset in memory")
+			time.AfterFunc(time.Second, func() { r.valkey.RefuseKeys("") })
+			r.Client(2).Expect(want, strings.Fields(request)...)
+		}
+	})
+}
+
+func TestLastingRedirectionIsAnOutage(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.keysAt(0, 1)[0]
+		r.Client(2).Expect("OK", "SET", key, "v")
+		r.leaveToValkey(key)
+		r.valkey.RefuseKeys("MOVED 1 " + r.server)
+		if reply := r.Client(2).Do("GET", key); !strings.Contains(reply, "the remote tier does not answer") {
+			t.Errorf("a read that is redirected in a circle gets %s", reply)
+		}
+	})
+}
