@@ -27,11 +27,14 @@ type watermark struct {
 
 	Addr    string `json:"addr,omitempty"`    // of the master that the following fields describe
 	Run     string `json:"run,omitempty"`     // run_id of the master's process
+	History string `json:"history,omitempty"` // its master_replid
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
 
 	// Valkey moves the keys of a slot by itself, so only a field that is written after the move covers them.
 	Share masters.Share `json:"share,omitzero"`
 	Moved uint64        `json:"moved,omitempty"` // the last Time that does not cover a move; 0 once the log has a later one
+
+	Promotion promotion `json:"promotion,omitzero"` // a failover during a move, whose outcome is not known yet
 
 	Replicas replicaSet `json:"replicas,omitzero"` // only in a checkpoint; a lane keeps it in its replicaTracker
 }
@@ -157,6 +160,10 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	denied, next := l.denied, l.confirmed
 	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
+	replication, known := info.Replication()
+	if known && !replication.IsMaster { // it has been demoted since the test, and no longer describes the lane's master
+		return false
+	}
 	if withTrial {
 		denied = w.Denied(ctx, addr, info)
 		w.lacksPersist.Store(slices.Contains(denied, "+persist"))
@@ -164,19 +171,18 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	}
 	evicts := info.CheckPolicy(addr)
 	if info != "" && (nodes != "" || next.Share.Node == "") { // a new process is judged by both texts together
-		next.Addr, next.Run = addr, info.Field("run_id")
+		next.Addr, next.Run, next.History = addr, replication.Run, replication.History
 		next.Evicted = info.Number("evicted_keys")
 	}
 	next.Share = cmp.Or(nodes.Own(), next.Share)
 	if next.Share.Moving || (l.confirmed.Share.Node != "" && next.Share.Slots != l.confirmed.Share.Slots) {
 		next.Moved = next.Time
 	}
-	ended := l.confirmed.Run != "" && next.Run != l.confirmed.Run && nodes.IsOwnOrFailed(l.confirmed.Share.Node)
-	if ended && next.Moved != 0 {
-		if err := w.tier.c.ReportLoss(ctx, l.confirmed.Addr+" has failed while slots were moving, and may lack their keys"); err != nil {
-			return false
-		}
-		w.repair()
+	if checked := l.checkedPromotion.Load(); checked != nil && *checked == next.Promotion {
+		next.Promotion = promotion{}
+	}
+	if err := w.checkMovedKeys(ctx, l.confirmed, &next, nodes, replication); err != nil {
+		return false
 	}
 	before := l.confirmed.Evicted
 	if next.Run != l.confirmed.Run { // its evictions may be from before it had keys of this cluster
@@ -204,7 +210,12 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	if next != l.confirmed || next.Time != l.logged {
 		w.logWatermarks()
 	}
-	l.confirmed, l.checked, l.denied, l.evicts = next, tested, denied, evicts
+	l.confirmed, l.denied, l.evicts = next, denied, evicts
+	if next.Promotion != (promotion{}) { // a loss may still be reported, so the lane is neither tested nor free to end
+		w.startPromotionCheck(ctx, l, next.Promotion)
+		return false
+	}
+	l.checked = tested
 	retired = l.addr == addr && w.byMaster[addr] != l
 	if retired {
 		delete(w.lanes, next.Slot)

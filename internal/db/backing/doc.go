@@ -39,7 +39,8 @@
 //
 // Each batch ends with a beacon on the same master (beacon.go), and each position names the beacons that belong to it.
 // A master that has gone back by less is given the missing writes from memory. One that has gone back further has lost
-// keys. That is reported, and all hosts compare their memory with it (compare.go).
+// keys. That is reported, and all hosts compare their memory with it (compare.go). Watermarks do not cover the keys of a
+// slot that is moving, so a crash or a forced failover of a master in that time is reported as a loss too (promotion.go).
 //
 // # Stages
 //

@@ -38,11 +38,13 @@ type lane struct {
 	denied   []string // see masters.Client.Denied
 	evicts   error    // see masters.Info.CheckPolicy
 
-	lacksEval atomic.Bool // so masters.ReplaceField cannot be used
+	lacksEval        atomic.Bool               // so masters.ReplaceField cannot be used
+	checkedPromotion atomic.Pointer[promotion] // the last one for which checkPromotion has ended, or nil
 
 	// Only the goroutine uses these.
-	garbage    []masters.Command // deletions of replaced fields, for the next request
-	hasEvicted bool              // the master has lost keys, and has not been given them again
+	garbage          []masters.Command // deletions of replaced fields, for the next request
+	hasEvicted       bool              // the master has lost keys, and has not been given them again
+	startedPromotion promotion         // the last one for which checkPromotion has begun
 }
 
 // resumeLanes has the beacons of the log tested, wherever their slots are now.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -226,4 +227,92 @@ func TestLossAfterTheWatermarkHasMovedIsReported(t *testing.T) {
 			r.expectProblems(1, "while slots were moving")
 		})
 	}
+}
+
+// leaveOneKeyToValkey returns a key that only master 0 has, and that Reshard moves to master 1.
+func (r rig) leaveOneKeyToValkey() string {
+	key := r.keysAt(0, 1)[0]
+	r.Client(2).Do("SET", key, "v")
+	r.leaveToValkey(key)
+	time.Sleep(time.Minute)
+	return key
+}
+
+// duringMove moves the slot of a key, and calls f once when the key has moved and the slot is still open.
+func (r rig) duringMove(key string, pauseBeforeKeys time.Duration, f func()) {
+	pauses := 0
+	r.valkey.Reshard(inValkey+key, func() {
+		pauses++
+		switch pauses {
+		case 1:
+			time.Sleep(pauseBeforeKeys)
+		case 2:
+			f()
+		}
+	})
+}
+
+// The replica of the target lags, so it is promoted without the moved key. No write of Lateral is missing there.
+func TestForcedFailoverDuringAMoveIsReported(t *testing.T) {
+	const lag = 500 * time.Millisecond
+	forceAndWait := func(r rig, key string, untilDemoted time.Duration, meanwhile func()) {
+		var failover sync.WaitGroup
+		defer failover.Wait()
+		failover.Go(func() { r.valkey.ForceFailover(1, 0, untilDemoted) })
+		meanwhile()
+		time.Sleep(15 * time.Second)
+		r.expectValues(key) // it is really lost
+		r.expectProblems(1, "while slots were moving")
+	}
+	cases := map[string]func(r rig, key string){
+		"after the move": func(r rig, key string) {
+			r.valkey.Reshard(inValkey+key, func() {})
+			forceAndWait(r, key, time.Second, func() {})
+		},
+		"the slot is open": func(r rig, key string) {
+			r.duringMove(key, 3*time.Second, func() { forceAndWait(r, key, time.Second, func() {}) })
+		},
+		"only the source knows of the move": func(r rig, key string) {
+			r.duringMove(key, 0, func() { forceAndWait(r, key, time.Second, func() {}) })
+		},
+		"the old master does not rejoin": func(r rig, key string) {
+			r.valkey.Reshard(inValkey+key, func() {})
+			forceAndWait(r, key, time.Minute, func() {})
+		},
+		"the hosts crash at once": func(r rig, key string) {
+			r.valkey.Reshard(inValkey+key, func() {})
+			forceAndWait(r, key, time.Second, r.crashBoth)
+		},
+		"the primary changes during the check": func(r rig, key string) {
+			r.valkey.Reshard(inValkey+key, func() {})
+			forceAndWait(r, key, 8*time.Second, func() {
+				time.Sleep(6 * time.Second)
+				r.handOver()
+			})
+		},
+	}
+	for name, test := range cases {
+		t.Run(name, func(t *testing.T) {
+			runOnCluster(t, func(r rig) {
+				key := r.leaveOneKeyToValkey()
+				r.valkey.SetReplicaLag(1, lag)
+				test(r, key)
+			})
+		})
+	}
+}
+
+func TestForcedFailoverOutsideAMoveIsNoLoss(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.leaveOneKeyToValkey()
+		r.duringMove(key, 3*time.Second, func() {
+			r.valkey.ForceFailover(2, time.Second, time.Second) // this master takes no part in the move
+			time.Sleep(15 * time.Second)
+		})
+		time.Sleep(10 * time.Second)
+		r.valkey.ForceFailover(1, time.Second, time.Second)
+		time.Sleep(15 * time.Second)
+		r.Client(2).Expect("v", "GET", key)
+		r.expectProblems(1)
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -61,6 +62,49 @@ func TestPlannedFailoversOfACluster(t *testing.T) {
 			return false
 		})
 		awaitRoles(next, old)
+	})
+}
+
+// The slot of one key stays open while its target fails over twice: first in order, and then by force without that key.
+func TestFailoversWhileASlotMoves(t *testing.T) {
+	const shards, key = 3, "moved"
+	servers := redistest.Valkey9.Cluster(t, shards, true, "--cluster-node-timeout", "15000")
+	r := rig{cluster.New(t, cluster.Options{}), servers[0].Addr(), nil}
+	r.Boot(1)
+	r.turn(asManualUser(servers), backing.On)
+	r.Client(1).Expect("OK", "SET", key, "v")
+
+	from := slices.IndexFunc(servers[:shards], func(s *redistest.Server) bool { return s.CLI("KEYS", inValkey+key) != "" })
+	to := (from + 1) % shards
+	source, target, replica := servers[from], servers[to], servers[to+shards]
+	awaitRoles(source, servers[from+shards])
+	awaitRoles(target, replica)
+	slot := strconv.Itoa(masters.Slot(inValkey + key))
+	target.Until("it imports", func() bool {
+		return target.CLI("CLUSTER", "SETSLOT", slot, "IMPORTING", source.CLI("CLUSTER", "MYID")) == "OK"
+	})
+	source.Until("it migrates", func() bool {
+		return source.CLI("CLUSTER", "SETSLOT", slot, "MIGRATING", target.CLI("CLUSTER", "MYID")) == "OK"
+	})
+	r.awaitWatermarks()
+
+	replica.Until("it is promoted", func() bool {
+		replica.CLI("CLUSTER", "FAILOVER")
+		return isMaster(replica)
+	})
+	target, replica = replica, target
+	awaitRoles(target, replica)
+	r.awaitWatermarks()
+	r.expectNoTierProblem()
+
+	replica.CLI("CONFIG", "SET", "masterauth", "wrong") // it cannot connect again
+	replica.CLI("CLIENT", "KILL", "TYPE", "master")
+	if reply := source.CLI("MIGRATE", "127.0.0.1", strconv.Itoa(target.Port), inValkey+key, "0", "60000"); reply != "OK" {
+		t.Fatalf("MIGRATE: %s", reply)
+	}
+	replica.CLI("CLUSTER", "FAILOVER", "TAKEOVER")
+	replica.Until("the loss is reported", func() bool {
+		return strings.Contains(r.Nodes[1].Status().Order.TierLoss, "while slots were moving")
 	})
 }
 

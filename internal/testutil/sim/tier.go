@@ -34,6 +34,7 @@ import (
 //	tier full FOR             the masters are over their maxmemory
 //	tier failover N           the replica of a master takes its place
 //	tier promote N LAG TIME   a replica with such a lag is promoted, and its master accepts writes for that time
+//	tier force N LAG TIME     like promote, but also while slots move, so that the moved keys may be lost
 //	tier replica N HOW FOR    the replica of a master is down or stuck
 //	tier down N FOR           a master is down, and returns with all its keys
 //	tier lose N TIME          a master restarts without its last writes
@@ -86,6 +87,7 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 		m.add(m.span, "tier", "failover", m.IntN(3))
 	case 4:
 		lasts *= 3
+		m.waitForMoves()
 		m.add(m.span, "tier", "promote", m.IntN(3), m.roughly(0, 300*time.Millisecond), lasts)
 	case 5:
 		m.add(m.span, "tier", "replica", m.IntN(3), m.oneOf("down", "stuck"), 3*lasts)
@@ -101,6 +103,16 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	return lasts
 }
 
+// waitForMoves lets the watermarks cover the last resharding. A forced failover before that may lose keys, and belongs in tierLoss.
+func (m *maker) waitForMoves() {
+	const settled = 5 * time.Second
+	for _, s := range m.p.Steps {
+		if s.Verb == "tier" && s.Args[0] == "reshard" {
+			m.span = max(m.span, s.At+settled)
+		}
+	}
+}
+
 // tierHandover is planned, while replies wait for a slow tier.
 func (m *maker) tierHandover() (lasts time.Duration) {
 	lasts = 300 * time.Millisecond
@@ -112,13 +124,19 @@ func (m *maker) tierHandover() (lasts time.Duration) {
 // tierLoss comes last, since no answer after a reported loss can be judged. The primary may end before it has noticed.
 func (m *maker) tierLoss() {
 	m.p.Set.Timeout = 0 // only a whole ledger shows which abandoned writes have run
-	if m.chance(40) {
+	reshards := m.chance(50)
+	if reshards {
 		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log"), m.roughly(time.Millisecond, 50*time.Millisecond))
 		m.span += m.roughly(time.Millisecond, time.Second)
 	}
-	if m.chance(20) {
+	switch {
+	case reshards && m.chance(50):
+		lag, lasts := m.roughly(10*time.Millisecond, time.Second), m.roughly(0, time.Second)
+		m.add(m.span, "tier", "force", m.IntN(3), lag, lasts)
+		m.span += lasts
+	case m.chance(20):
 		m.add(m.span, "tier", "evict", m.IntN(3))
-	} else {
+	default:
 		m.add(m.span, "tier", "lose", m.IntN(3), []time.Duration{m.roughly(time.Millisecond, 200*time.Millisecond), m.roughly(0, 3*time.Second), time.Hour}[m.pick(60, 25, 15)])
 	}
 	if m.chance(50) {
@@ -229,6 +247,13 @@ func (c *cluster) strikeValkey(s Step) {
 			v.SetReplicaLag(master, s.time(2))
 			time.Sleep(s.time(2))
 			v.Promote(master, s.time(3)*2/3, s.time(3)/3)
+			v.SetReplicaLag(master, 0)
+		}
+	case "force":
+		if c.p.tierMasters() > 1 {
+			c.noteTierLoss()
+			v.SetReplicaLag(master, s.time(2))
+			v.ForceFailover(master, s.time(3)*2/3, s.time(3)/3)
 			v.SetReplicaLag(master, 0)
 		}
 	case "replica":

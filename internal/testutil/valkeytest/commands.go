@@ -127,10 +127,15 @@ func (v *Valkey) describe(c *client, what string) string {
 	if what == "nodes" {
 		line := fmt.Sprint(c.port, " addr myself,master - 0 0 0 connected")
 		for block, s := range v.owners {
-			if target := v.moving[block]; target != nil && (c.shard == s || c.shard == target) {
-				line += fmt.Sprintf(" [%d->-target]", block)
-			} else if s == c.shard {
+			if s == c.shard {
 				line += fmt.Sprint(" ", block)
+			}
+			switch m := v.moving[block]; {
+			case m == nil || m.unaware == c.shard:
+			case c.shard == s:
+				line += fmt.Sprintf(" [%d->-%d]", block, m.target.portsSeenFrom(c.port)[0])
+			case c.shard == m.target:
+				line += fmt.Sprintf(" [%d-<-%d]", block, s.portsSeenFrom(c.port)[0])
 			}
 		}
 		return bulk(line)
@@ -148,7 +153,11 @@ func blockOf(key string) int { return masters.Slot(key) / blockSlots }
 // refusal follows the section on redirection and resharding of Valkey's Cluster specification.
 func (v *Valkey) refusal(c *client, command []string, asking bool) string {
 	key, isMaster := command[1], c.shard.isMaster(c.port)
-	owner, target := v.owners[blockOf(key)], v.moving[blockOf(key)]
+	owner := v.owners[blockOf(key)]
+	var target *shard
+	if m := v.moving[blockOf(key)]; m != nil {
+		target = m.target
+	}
 	switch {
 	case v.keyError != "":
 		return v.keyError

@@ -45,7 +45,7 @@ func (v *Valkey) Restart(master int, losing time.Duration) {
 	s.demote()
 	s.rewind(s.offsetBefore(losing))
 	s.replica.acked, s.replica.applied = s.offset, s.offset // it syncs with the restarted master
-	s.run, s.evicted = s.run+1, 0
+	s.run, s.evicted, s.promotion = s.run+1, 0, promotion{}
 	for conn := range s.conns {
 		conn.Close()
 	}
@@ -74,7 +74,7 @@ func (v *Valkey) Reshard(near string, pause func()) {
 		if v.isCluster && v.moving[block] == nil && !twoMasters {
 			from = v.owners[block]
 			to = v.shard(slices.Index(v.shards, from) + 1)
-			v.moving[block] = to
+			v.moving[block] = &move{target: to, began: time.Now()}
 		}
 	})
 	for more := to != nil; more; {

@@ -5,6 +5,7 @@ package valkeytest
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -29,6 +30,27 @@ type replica struct {
 	syncs   int
 }
 
+// A promotion describes the last failover of a shard.
+type promotion struct {
+	previousID string // the replication ID before it
+	offset     int    // how much of that history the promoted replica had
+	fullSync   bool   // the old master had more, and has discarded its data
+}
+
+// replicationID is unique among the shards.
+func (s *shard) replicationID(d *dataset) string {
+	return fmt.Sprintf("%d-%d", min(s.ports[0], s.ports[1]), d.history)
+}
+
+// describeHistory returns the replication IDs in the INFO of the server at a port.
+func (s *shard) describeHistory(port int) string {
+	previous := s.promotion.previousID
+	if isOldMaster := port == s.ports[1]; previous == "" || (isOldMaster && (s.deposed != nil || s.promotion.fullSync)) {
+		previous = strings.Repeat("0", 40)
+	}
+	return fmt.Sprintf("master_replid:%s\r\nmaster_replid2:%s\r\n", s.replicationID(s.dataAt(port)), previous)
+}
+
 // replicaOffset returns how much of the master's data the replica has.
 func (s *shard) replicaOffset() int {
 	if s.replica.state != ReplicaUp {
@@ -49,10 +71,9 @@ func (s *shard) ackedOffset() int {
 // describeReplication returns the lines of INFO for the server at a port.
 func (s *shard) describeReplication(port int) string {
 	if !s.isMaster(port) {
-		return "role:slave\r\nconnected_slaves:0\r\n"
+		return "role:slave\r\nconnected_slaves:0\r\n" + s.describeHistory(port)
 	}
-	data := s.dataAt(port)
-	text := fmt.Sprintf("role:master\r\nmaster_replid:%d\r\nmaster_repl_offset:%d\r\nsync_full:%d\r\n", data.history, data.offset, s.replica.syncs)
+	text := fmt.Sprintf("role:master\r\n%smaster_repl_offset:%d\r\nsync_full:%d\r\n", s.describeHistory(port), s.dataAt(port).offset, s.replica.syncs)
 	if s.deposed != nil || s.replica.state == ReplicaDown {
 		return text + "connected_slaves:0\r\n"
 	}
@@ -98,6 +119,8 @@ func (v *Valkey) Failover(master int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if s := v.shard(master); s.deposed == nil {
+		s.promotion = promotion{previousID: s.replicationID(s.dataset), offset: s.offset}
+		s.history++
 		slices.Reverse(s.ports[:])
 	}
 }
@@ -108,14 +131,32 @@ func (v *Valkey) Failover(master int) {
 //
 // Promote does nothing unless the replica is up and no slot is moving.
 func (v *Valkey) Promote(master int, unnoticed, untilDemoted time.Duration) {
+	v.promote(master, unnoticed, untilDemoted, false)
+}
+
+// ForceFailover promotes a replica in the same steps as Promote, but also while slots are moving, as CLUSTER FAILOVER FORCE
+// or TAKEOVER does. The keys that have been moved to the master within the lag of its replica are lost.
+func (v *Valkey) ForceFailover(master int, unnoticed, untilDemoted time.Duration) {
+	v.promote(master, unnoticed, untilDemoted, true)
+}
+
+func (v *Valkey) promote(master int, unnoticed, untilDemoted time.Duration, duringMoves bool) {
 	var s *shard
 	v.locked(func() {
-		if candidate := v.shard(master); candidate.deposed == nil && candidate.replica.state == ReplicaUp && len(v.moving) == 0 {
-			s = candidate
-			promoted := s.clone()
-			promoted.rewind(s.replicaOffset())
-			s.deposed, s.dataset, s.announced = s.dataset, promoted, false
-			slices.Reverse(s.ports[:])
+		candidate := v.shard(master)
+		if candidate.deposed != nil || candidate.replica.state != ReplicaUp || (len(v.moving) > 0 && !duringMoves) {
+			return
+		}
+		s = candidate
+		promoted := s.clone()
+		promoted.rewind(s.replicaOffset())
+		s.promotion = promotion{previousID: s.replicationID(s.dataset), offset: promoted.offset}
+		s.deposed, s.dataset, s.announced = s.dataset, promoted, false
+		slices.Reverse(s.ports[:])
+		for _, m := range v.moving {
+			if time.Since(m.began) < s.replica.lag {
+				m.unaware = s
+			}
 		}
 	})
 	if s == nil {
@@ -130,6 +171,7 @@ func (v *Valkey) Promote(master int, unnoticed, untilDemoted time.Duration) {
 // demote ends the time with two masters.
 func (s *shard) demote() {
 	if s.deposed != nil {
+		s.promotion.fullSync = s.deposed.offset > s.promotion.offset
 		s.deposed = nil
 		s.replica.acked = s.offset
 		s.replica.syncs++

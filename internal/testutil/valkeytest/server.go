@@ -33,8 +33,8 @@ type Valkey struct {
 
 	mu          sync.Mutex // guards what follows, and the shards
 	shards      []*shard
-	owners      []*shard       // by block
-	moving      map[int]*shard // the target of each block that is being moved
+	owners      []*shard      // by block
+	moving      map[int]*move // by block
 	denied      []string
 	keyError    string // see RefuseKeys
 	policy      string
@@ -47,6 +47,13 @@ type Valkey struct {
 // Slots move in blocks of this size.
 const blockSlots = 2048
 
+// A move is the migration of a block to another master.
+type move struct {
+	target  *shard
+	began   time.Time
+	unaware *shard // its master was promoted before it had learned of the move, and does not list it; or nil
+}
+
 // A shard is a master with its replica.
 type shard struct {
 	ports [2]int // the master's first
@@ -54,6 +61,7 @@ type shard struct {
 	replica   replica
 	deposed   *dataset // that of the old master while it still accepts writes, or nil; see Promote
 	announced bool     // the other servers know of that failover
+	promotion promotion
 	conns     map[net.Conn]bool
 	run       int // counts its processes
 	evicted   int
@@ -68,7 +76,7 @@ const (
 
 // Start listens from a port on, with two ports for each master. One master is a plain server, which also has a Sentinel.
 func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listener, error)) (*Valkey, error) {
-	v := &Valkey{host: host, isCluster: shards > 1, moving: map[int]*shard{}, policy: "noeviction"}
+	v := &Valkey{host: host, isCluster: shards > 1, moving: map[int]*move{}, policy: "noeviction"}
 	v.life, v.end = context.WithCancel(context.Background())
 	for i := range shards {
 		v.shards = append(v.shards, &shard{ports: [2]int{port + 2*i, port + 2*i + 1}, dataset: newDataset(), replica: replica{syncs: 1}, conns: map[net.Conn]bool{}})

@@ -61,7 +61,7 @@ const someReplication = "# Server\r\nrun_id:abc\r\nsync_full:2\r\nsync_partial_o
 	"master_replid:id\r\nmaster_replid2:other\r\nmaster_repl_offset:42\r\n"
 
 func TestReplication(t *testing.T) {
-	want := Replication{Run: "abc", History: "id", IsMaster: true, Offset: 42, Syncs: 3, Acked: []uint64{40, 0}}
+	want := Replication{Run: "abc", History: "id", IsMaster: true, Offset: 42, Syncs: 3, Acked: []uint64{40, 0}, PreviousHistory: "other"}
 	if got, known := Info(someReplication).Replication(); !known || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
@@ -79,6 +79,9 @@ func TestNodes(t *testing.T) {
 	moving, still := Nodes(someNodes).Own(), Nodes(strings.Replace(someNodes, " [100-<-c]", "", 1)).Own()
 	if moving.Node != "b" || !moving.Moving || still.Moving || still.Slots == moving.Slots {
 		t.Errorf("%+v while a slot moves, and %+v otherwise", moving, still)
+	}
+	if !Nodes(someNodes).movesSlotWith("c") || Nodes(someNodes).movesSlotWith("a") {
+		t.Error("the slot comes from the node c, and from no other")
 	}
 	for id, want := range map[string]bool{"a": true, "b": true, "c": false, "removed": false} {
 		if Nodes(someNodes).IsOwnOrFailed(id) != want {

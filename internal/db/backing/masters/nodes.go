@@ -8,6 +8,8 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 )
 
 // Nodes is the text of CLUSTER NODES. A line has the ID of a node, its address, its flags, five further fields, and its
@@ -47,4 +49,32 @@ func (n Nodes) Own() Share { return cmp.Or(n.withFlag("myself")...) }
 // IsOwnOrFailed is false for another node that runs or was removed, as after a planned failover.
 func (n Nodes) IsOwnOrFailed(id string) bool {
 	return slices.ContainsFunc(append(n.withFlag("myself"), n.withFlag("fail")...), func(s Share) bool { return s.Node == id })
+}
+
+// movesSlotWith reports whether the node that has answered is moving a slot to or from the node with an ID. Such a slot
+// is shown as [SLOT->-ID] or [SLOT-<-ID].
+func (n Nodes) movesSlotWith(id string) bool {
+	return strings.Contains(string(n), "->-"+id+"]") || strings.Contains(string(n), "-<-"+id+"]")
+}
+
+// IsMovingSlotsWith reports whether any master is moving a slot to or from a node with one of the given IDs. It skips
+// masters that are failing, and waits for the others for one heartbeat at most.
+func (c *Client) IsMovingSlotsWith(ctx context.Context, ids ...string) bool {
+	ctx, cancel := context.WithTimeout(ctx, c.Heartbeat)
+	defer cancel()
+	var moving atomic.Bool
+	var requests sync.WaitGroup
+	for _, addr := range c.Layout().Masters {
+		if c.failureOf(addr).Err != nil {
+			continue
+		}
+		requests.Go(func() {
+			nodes := Nodes(c.pipeline(ctx, addr, Command{"CLUSTER", "NODES"})[0].text())
+			if slices.ContainsFunc(ids, nodes.movesSlotWith) {
+				moving.Store(true)
+			}
+		})
+	}
+	requests.Wait()
+	return moving.Load()
 }

@@ -17,12 +17,17 @@ type Replication struct {
 	Syncs    uint64 // how often a replica has attached to this process
 	// Acked has, for each connected replica, the offset that it has acknowledged. That is 0 during a full sync.
 	Acked []uint64
+	// PreviousHistory is master_replid2: the history that the server has continued without a full sync, or "".
+	PreviousHistory string
 }
 
 // Replication parses the text. known is false if the server does not describe its replication.
 func (i Info) Replication() (r Replication, known bool) {
 	r = Replication{Run: i.Field("run_id"), History: i.Field("master_replid"), IsMaster: i.Field("role") == "master",
 		Offset: i.Number("master_repl_offset"), Syncs: i.Number("sync_full") + i.Number("sync_partial_ok")}
+	if previous := i.Field("master_replid2"); strings.Trim(previous, "0") != "" { // Valkey shows none as zeros
+		r.PreviousHistory = previous
+	}
 	for n := range min(i.Number("connected_slaves"), maxNodes) {
 		// The line is like slave0:ip=10.0.0.8,port=6379,state=online,offset=4711,lag=0.
 		line := "," + i.Field("slave"+strconv.FormatUint(n, 10)) + ","
