@@ -17,9 +17,9 @@ const maxInterned = 1024
 
 // Attributes makes the attributes that the elements of one table are stored with.
 type Attributes struct {
-	Default *cache.Attributes         // the region's own; elements with equal ones have this pointer
-	Kept    *cache.Attributes         // Default with cache.OwnLife, for a write that keeps the lifetime
-	lives   [16]atomic.Pointer[lives] // filled from the front
+	Default   *cache.Attributes                // the region's own; elements with equal ones have this pointer
+	Kept      *cache.Attributes                // Default with cache.OwnLife, for a write that keeps the lifetime
+	ttlCaches [16]atomic.Pointer[ttlAttrCache] // filled from the front
 
 	mu       sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by mu, at most maxInterned
@@ -28,7 +28,7 @@ type Attributes struct {
 func newAttributes(defaults *cache.Attributes) *Attributes {
 	as := &Attributes{interned: map[cache.Attributes]*cache.Attributes{}}
 	as.Default = as.intern(defaults)
-	as.Kept = as.withDefaultLife(as.Default)
+	as.Kept = as.withDefaultTTL(as.Default)
 	return as
 }
 
@@ -41,8 +41,8 @@ func (as *Attributes) Of(a *cache.Attributes) *cache.Attributes {
 	case a.LifeFrom > cache.OwnLife || !a.Written.IsZero(): // no two elements have the same
 		return a
 	}
-	if ls := as.livesOf(a); ls != nil && a.LifeFrom == 0 {
-		return ls.attributes(lifeOf(a))
+	if ls := as.ttlCacheFor(a); ls != nil && a.LifeFrom == 0 {
+		return ls.attributes(ttlOf(a))
 	}
 	return as.intern(a)
 }
@@ -77,8 +77,8 @@ func OwnAttr(a *cache.Attributes) *cache.Attributes {
 	return &own
 }
 
-// withDefaultLife returns a with the region's own lifetime, as one that starts with each write.
-func (as *Attributes) withDefaultLife(a *cache.Attributes) *cache.Attributes {
+// withDefaultTTL returns a with the region's own lifetime, as one that starts with each write.
+func (as *Attributes) withDefaultTTL(a *cache.Attributes) *cache.Attributes {
 	b := *a
 	b.Eternal = as.Default.Eternal
 	b.MaxLife = as.Default.MaxLife
@@ -111,7 +111,7 @@ func (as *Attributes) ForCollection(e *cache.Element, written bool) *cache.Attri
 	case a.LifeFrom == cache.OwnLife:
 		return a
 	case SameLife(a, as.Default) && (written || a.LifeFrom == 0 || e.Value.Form == cache.FormHash):
-		return as.withDefaultLife(a)
+		return as.withDefaultTTL(a)
 	case a.LifeFrom == 0:
 		return a.WithLife(e)
 	}
@@ -126,7 +126,7 @@ func LifeIsVoid(a *cache.Attributes, c *collection.Collection) bool {
 // ValidLife returns the attributes, with the region's lifetime in place of a void one.
 func (as *Attributes) ValidLife(a *cache.Attributes, c *collection.Collection) *cache.Attributes {
 	if LifeIsVoid(a, c) {
-		return as.withDefaultLife(a)
+		return as.withDefaultTTL(a)
 	}
 	return a
 }

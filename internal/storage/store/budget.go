@@ -19,25 +19,25 @@ import (
 //	ceilings           peers' writes are refused (OverCeiling)
 type Budget struct {
 	// Every write reads these, and few change them.
-	limit      atomic.Int64             // 0 is none
-	grain      atomic.Int64             // by how much a shard's weight may change before it is added to used
-	sendsReads atomic.Bool              // see SendReads
-	over       atomic.Bool              // used exceeds the limit; only a hint
-	stuck      atomic.Bool              // the last attempt to evict found no victim
-	copyStuck  atomic.Bool              // nor did that for copyRoom
-	lowered    atomic.Int64             // what remained above a limit when that was set; the ceilings count from it
-	copyRoom   atomic.Int64             // see SetCopyRoom
-	backlog    atomic.Pointer[Snapshot] // see throttleForSnapshot
-	pins       atomic.Int32             // see Pin
-	paced      atomic.Bool              // like sendsReads, but also while the files are read
-	heap       Heap                     // may be nil
-	tolerance  atomic.Int64             // what is allowed above the limit; see reconcileTolerance
-	_          [64]byte
-	used       atomic.Int64
-	stored     atomic.Int64 // see Stored
-	unpaced    atomic.Int64 // bytes since the last call of the brake
-	ordered    atomic.Int64 // the part of used that is in tables with an Order
-	_          [64]byte
+	limit              atomic.Int64             // 0 is none
+	reportThreshold    atomic.Int64             // by how much a shard's weight may change before it is added to used
+	sendsReads         atomic.Bool              // see SendReads
+	overLimit          atomic.Bool              // used exceeds the limit; only a hint
+	noVictim           atomic.Bool              // the last attempt to evict found no victim
+	noVictimForReplica atomic.Bool              // nor did that for replicaCapacity
+	usedAtLimitChange  atomic.Int64             // what remained above a limit when that was set; the ceilings count from it
+	replicaCapacity    atomic.Int64             // see SetCopyRoom
+	backlog            atomic.Pointer[Snapshot] // see throttleForSnapshot
+	pins               atomic.Int32             // see Pin
+	paced              atomic.Bool              // like sendsReads, but also while the files are read
+	heap               Heap                     // may be nil
+	tolerance          atomic.Int64             // what is allowed above the limit; see reconcileTolerance
+	_                  [64]byte
+	used               atomic.Int64
+	stored             atomic.Int64 // see Stored
+	unpaced            atomic.Int64 // bytes since the last call of the brake
+	replicatedUsed     atomic.Int64 // the part of used that is in tables with an Order
+	_                  [64]byte
 
 	now      func() int64
 	changed  chan struct{} // has room for one
@@ -47,19 +47,19 @@ type Budget struct {
 	evictions, sessionEvictions atomic.Uint64
 
 	freeze freeze
-	work   workRoom
+	work   workMemory
 	spares spares
 
 	readsWanted int64 // when SendReads was last called with true (ms)
 
-	mu      sync.Mutex // held to evict, and to add a table; taken before a shard's lock
-	pools   [classes]pool
-	refills int
-	sources []source // the memory of sourcesOf
+	mu           sync.Mutex // held to evict, and to add a table; taken before a shard's lock
+	pools        [numClasses]victimPool
+	samplesTaken int
+	sources      []victimSource // the memory of sourcesOf
 }
 
-// unlimitedGrain is the grain without a limit, where nothing depends on the sum.
-const unlimitedGrain = 1 << 20
+// unlimitedReportThreshold is the grain without a limit, where nothing depends on the sum.
+const unlimitedReportThreshold = 1 << 20
 
 // NoBudget is that of a table that is given none. It never has a limit.
 var NoBudget = NewBudget(func() int64 { return 0 })
@@ -67,7 +67,7 @@ var NoBudget = NewBudget(func() int64 { return 0 })
 // NewBudget returns a Budget without a limit. now is the clock of the tables, in ms.
 func NewBudget(now func() int64) *Budget {
 	b := &Budget{now: now, changed: make(chan struct{}, 1), reported: make(chan struct{}, 1)}
-	b.grain.Store(unlimitedGrain)
+	b.reportThreshold.Store(unlimitedReportThreshold)
 	b.tables.Store(new([]*Table))
 	return b
 }
@@ -79,28 +79,28 @@ func (b *Budget) register(t *Table) {
 	b.tables.Store(&all)
 }
 
-// limitStep is how much is evicted before other writers are let in.
-const limitStep = 256 << 10
+// evictionStep is how much is evicted before other writers are let in.
+const evictionStep = 256 << 10
 
 // SetLimit changes the limit, and evicts what exceeds it. One caller at a time.
 func (b *Budget) SetLimit(limit int64) {
-	b.lowered.Store(0)
+	b.usedAtLimitChange.Store(0)
 	if limit <= 0 {
 		b.limit.Store(0)
-		b.setGrain(0)
+		b.setReportThreshold(0)
 		b.Reconcile()
 		return
 	}
-	b.setGrain(limit)
+	b.setReportThreshold(limit)
 	b.reweigh()
-	for step := b.used.Load() - limitStep; step > limit; step -= limitStep {
+	for step := b.used.Load() - evictionStep; step > limit; step -= evictionStep {
 		b.limit.Store(step)
 		fits := b.evictAll()
 		if !fits {
 			break
 		}
 	}
-	b.lowered.Store(b.used.Load())
+	b.usedAtLimitChange.Store(b.used.Load())
 	b.limit.Store(limit)
 	b.Reconcile()
 }
@@ -111,8 +111,8 @@ func (b *Budget) Add(bytes int64) {
 	if limit == 0 {
 		return
 	}
-	if used > limit+b.tolerance.Load() && !b.over.Load() {
-		b.over.Store(true)
+	if used > limit+b.tolerance.Load() && !b.overLimit.Load() {
+		b.overLimit.Store(true)
 	}
 	if used > limit/2 && !b.sendsReads.Load() {
 		b.paced.Store(true)
@@ -132,7 +132,7 @@ func (b *Budget) signal() {
 
 // recordsReads is true far below the limit, too: a flood fills memory sooner than the keys in use are read again.
 func (b *Budget) recordsReads() bool {
-	return b.limit.Load() > 0 || b.copyRoom.Load() > 0 || b.sendsReads.Load()
+	return b.limit.Load() > 0 || b.replicaCapacity.Load() > 0 || b.sendsReads.Load()
 }
 
 // SendReads says whether the peers need this node's reads. They are then sent the recent ones at once.
@@ -159,26 +159,26 @@ func (b *Budget) SendReads(wanted bool) {
 
 // Admit reports whether a write that needs memory may be carried out, and makes room for it. Within
 // the limit it costs one load.
-func (b *Budget) Admit() bool { return !b.over.Load() || b.evict() }
+func (b *Budget) Admit() bool { return !b.overLimit.Load() || b.evict() }
 
 // AdmitCopy is Admit for the bound of SetCopyRoom, and follows it.
-func (b *Budget) AdmitCopy() bool { return !b.copyStuck.Load() || !b.ExceedsCopyRoom() }
+func (b *Budget) AdmitCopy() bool { return !b.noVictimForReplica.Load() || !b.ExceedsCopyRoom() }
 
 func slack(limit int64) int64 { return limit / 64 }
 
 // afterWrite evicts if a write has gone beyond the slack.
 func (b *Budget) afterWrite() {
-	if !b.over.Load() {
+	if !b.overLimit.Load() {
 		return
 	}
-	if b.exceeded(-slack(b.limit.Load())) || b.exceedsCopyRoom(-slack(b.copyRoom.Load())) {
+	if b.exceeded(-slack(b.limit.Load())) || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load())) {
 		b.evict()
 	}
 }
 
 // Reconcile corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
 func (b *Budget) Reconcile() {
-	if b.limit.Load() > 0 || b.copyRoom.Load() > 0 {
+	if b.limit.Load() > 0 || b.replicaCapacity.Load() > 0 {
 		b.reweigh()
 	}
 	for _, t := range *b.tables.Load() {
@@ -188,7 +188,7 @@ func (b *Budget) Reconcile() {
 	b.spares.drop()
 	fits := b.evictAll()
 	if fits {
-		b.lowered.Store(0)
+		b.usedAtLimitChange.Store(0)
 	}
 }
 
@@ -210,7 +210,7 @@ const maxMargin = 64 << 10
 // evictAll is evict up to the limit.
 func (b *Budget) evictAll() (fits bool) {
 	fits = b.evict()
-	for steps := slack(max(b.limit.Load(), b.copyRoom.Load())) / limitStep; steps > 0 && fits && b.over.Load(); steps-- {
+	for steps := slack(max(b.limit.Load(), b.replicaCapacity.Load())) / evictionStep; steps > 0 && fits && b.overLimit.Load(); steps-- {
 		fits = b.evict()
 	}
 	return fits
@@ -222,24 +222,24 @@ func (b *Budget) evict() (fits bool) {
 	allowed := b.freeze.beginEviction()
 	if !allowed {
 		b.freeze.overBudget.Store(true)
-		return !b.stuck.Load() || !b.exceeded(0)
+		return !b.noVictim.Load() || !b.exceeded(0)
 	}
 	defer b.freeze.endEviction()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.over.Store(false) // first, so that no concurrent Add is missed
+	b.overLimit.Store(false) // first, so that no concurrent Add is missed
 	fits = true
 	if b.exceeded(0) {
 		b.reconcileTolerance()
 		b.expireReplicas(b.now())
 		fits = b.evictLocked(b.now())
 	}
-	b.evictForCopy()
+	b.evictForReplica()
 	if b.exceeded(0) || b.ExceedsCopyRoom() {
-		b.over.Store(true)
+		b.overLimit.Store(true)
 	}
-	if b.stuck.Load() == fits {
-		b.stuck.Store(!fits)
+	if b.noVictim.Load() == fits {
+		b.noVictim.Store(!fits)
 		b.signal()
 	}
 	return fits
@@ -248,7 +248,7 @@ func (b *Budget) evict() (fits bool) {
 func (b *Budget) evictLocked(now int64) (fits bool) {
 	first, second := caches, sessions
 	margin := min(b.limit.Load()/1024, maxMargin)
-	end := b.used.Load() - limitStep
+	end := b.used.Load() - evictionStep
 	for more := true; more && b.exceeded(margin); {
 		if b.used.Load() < end && !b.exceeded(-slack(b.limit.Load())) {
 			return true
@@ -276,7 +276,7 @@ const (
 // Pressure returns the present level.
 func (b *Budget) Pressure() Pressure {
 	used, limit := b.used.Load(), b.limit.Load()
-	stuck := b.stuck.Load()
+	stuck := b.noVictim.Load()
 	switch {
 	case limit == 0 || used <= limit/2:
 		return Relaxed
@@ -315,7 +315,7 @@ func (b *Budget) MakeRoom(bytes int64) bool {
 	}
 	b.Add(bytes)
 	defer b.Add(-bytes)
-	return b.Admit() || b.used.Load() <= max(limit, b.lowered.Load())+syncHeadroom(limit)
+	return b.Admit() || b.used.Load() <= max(limit, b.usedAtLimitChange.Load())+syncHeadroom(limit)
 }
 
 // Used returns the sum.
@@ -335,7 +335,7 @@ func (b *Budget) FarOverLimit() bool {
 
 // OverCeiling reports whether nothing can be evicted, and the ceiling of a sync, or else that of the log, is passed.
 func (b *Budget) OverCeiling(sync bool) bool {
-	return b.stuck.Load() && b.used.Load() > b.ceiling(sync)
+	return b.noVictim.Load() && b.used.Load() > b.ceiling(sync)
 }
 
 func (b *Budget) ceiling(sync bool) int64 {
@@ -344,5 +344,5 @@ func (b *Budget) ceiling(sync bool) int64 {
 	if sync {
 		headroom = syncHeadroom(limit)
 	}
-	return max(limit, b.lowered.Load()) + headroom
+	return max(limit, b.usedAtLimitChange.Load()) + headroom
 }

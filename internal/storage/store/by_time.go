@@ -18,19 +18,21 @@ type timeIndex struct {
 	use      sync.Mutex // held by Since and DropIdleTimeIndex; taken before a shard's lock
 	lastUsed int64      // ms; guarded by use
 
-	mu   sync.Mutex           // taken under a shard's lock
-	keys *btree.BTreeG[dated] // of the shards with byTime set; nil if there are none
+	mu   sync.Mutex                   // taken under a shard's lock
+	keys *btree.BTreeG[timeIndexItem] // of the shards with byTime set; nil if there are none
 }
 
-// A dated is a key with the time of its version, in ms since 1970.
-type dated struct {
+// A timeIndexItem is a key with the time of its version, in ms since 1970.
+type timeIndexItem struct {
 	at  int64
 	key string
 }
 
-func (a dated) before(b dated) bool { return a.at < b.at || (a.at == b.at && a.key < b.key) }
+func (a timeIndexItem) before(b timeIndexItem) bool {
+	return a.at < b.at || (a.at == b.at && a.key < b.key)
+}
 
-func (e *Entry) dated() dated { return dated{e.Stamp().UnixMilli(), e.Key()} }
+func (e *Entry) timeIndexKey() timeIndexItem { return timeIndexItem{e.Stamp().UnixMilli(), e.Key()} }
 
 // timeIndexIdle is for how many ms an unused index is kept.
 const timeIndexIdle = 60_000
@@ -57,7 +59,7 @@ func (t *Table) expiredInMemory(now int64, key string) bool {
 	return e != nil && e.state == cache.Live && e.Expired(now)
 }
 
-func (t *Table) since(now, from int64, n int) (found []dated, next int64) {
+func (t *Table) since(now, from int64, n int) (found []timeIndexItem, next int64) {
 	x := &t.byTime
 	x.use.Lock()
 	defer x.use.Unlock()
@@ -68,7 +70,7 @@ func (t *Table) since(now, from int64, n int) (found []dated, next int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	next = math.MaxInt64
-	x.keys.Ascend(dated{at: from}, func(d dated) (more bool) {
+	x.keys.Ascend(timeIndexItem{at: from}, func(d timeIndexItem) (more bool) {
 		if len(found) >= n && d.at != found[len(found)-1].at {
 			next = d.at
 			return false
@@ -80,12 +82,12 @@ func (t *Table) since(now, from int64, n int) (found []dated, next int64) {
 }
 
 func (t *Table) indexByTime() {
-	t.byTime.keys = btree.NewBTreeGOptions(dated.before, btree.Options{NoLocks: true})
+	t.byTime.keys = btree.NewBTreeGOptions(timeIndexItem.before, btree.Options{NoLocks: true})
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
 		s.byTime = &t.byTime // from here on writers index their entries, also during a pause
-		s.passes.Add(1)
+		s.activePasses.Add(1)
 		for slot := uint32(0); slot < s.used; slot++ {
 			if e := s.at(slot); !e.free() {
 				s.byTime.add(e)
@@ -95,7 +97,7 @@ func (t *Table) indexByTime() {
 				s.mu.Lock()
 			}
 		}
-		s.passes.Add(-1)
+		s.activePasses.Add(-1)
 		s.mu.Unlock()
 	}
 }
@@ -121,7 +123,7 @@ func (t *Table) DropIdleTimeIndex(now int64) {
 func (x *timeIndex) add(e *Entry) {
 	if x != nil && e.state == cache.Live {
 		x.mu.Lock()
-		x.keys.Set(e.dated())
+		x.keys.Set(e.timeIndexKey())
 		x.mu.Unlock()
 	}
 }
@@ -130,7 +132,7 @@ func (x *timeIndex) add(e *Entry) {
 func (x *timeIndex) remove(e *Entry) {
 	if x != nil && e.state == cache.Live {
 		x.mu.Lock()
-		x.keys.Delete(e.dated())
+		x.keys.Delete(e.timeIndexKey())
 		x.mu.Unlock()
 	}
 }

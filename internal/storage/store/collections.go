@@ -16,8 +16,10 @@ import (
 // unpackers serve the reads and writes in place of all tables.
 var unpackers = sync.Pool{New: func() any { return new(collection.Unpacker) }}
 
-// inline reports whether the bytes of the entry are a collection.
-func (e *Entry) inline() bool { return e.form == cache.FormCollection && e.Bytes() != "" }
+// holdsPackedCollection reports whether the bytes of the entry are a collection.
+func (e *Entry) holdsPackedCollection() bool {
+	return e.form == cache.FormCollection && e.Bytes() != ""
+}
 
 // unpacked returns the value of a packed collection whose bytes no longer change.
 func unpacked(bytes string, s cache.Stamp) cache.Value {
@@ -55,31 +57,31 @@ func Build(kind collection.Kind, add func(*collection.Collection) error, store f
 }
 
 // Collection returns that of an entry which holds one as objects, and else nil. It is for reading under the lock.
-func (c *Cursor) Collection() *collection.Collection { return c.Entry.members() }
+func (c *Cursor) Collection() *collection.Collection { return c.Entry.boxedCollection() }
 
 // HoldsPlain reports whether the entry is a plain collection.
 func (c *Cursor) HoldsPlain() bool {
-	members := c.Entry.members()
-	return c.Entry.inline() || (members != nil && members.IsPlain())
+	members := c.Entry.boxedCollection()
+	return c.Entry.holdsPackedCollection() || (members != nil && members.IsPlain())
 }
 
 // OwnCollection returns the collection for a change in place: a fork, if a reader may have it.
 // CollectionChanged must follow.
 func (c *Cursor) OwnCollection() *collection.Collection {
 	e := c.Entry
-	if e.inline() {
+	if e.holdsPackedCollection() {
 		c.unpacker = unpackers.Get().(*collection.Unpacker)
-		c.own = c.unpacker.Open(e.Bytes(), e.Stamp())
+		c.editing = c.unpacker.Open(e.Bytes(), e.Stamp())
 	} else {
-		c.own = e.ownMembers()
+		c.editing = e.privateCollection()
 	}
-	c.size, c.weight, c.deadline = c.own.Size(), e.weight(), c.own.NextDeadline()
-	return c.own
+	c.size, c.weight, c.deadline = c.editing.Size(), e.weight(), c.editing.NextDeadline()
+	return c.editing
 }
 
 // CollectionChanged stores the changes since OwnCollection, and accounts for them.
 func (c *Cursor) CollectionChanged() {
-	t, e, own := c.table, c.Entry, c.own
+	t, e, own := c.table, c.Entry, c.editing
 	grown, deadline := own.Size()-c.size, own.NextDeadline()
 	switch packable := own.Packable() && e.Hidden() == nil; {
 	case packable && c.unpacker != nil:
@@ -92,17 +94,17 @@ func (c *Cursor) CollectionChanged() {
 	if c.unpacker != nil {
 		unpackers.Put(c.unpacker)
 	}
-	c.own, c.unpacker = nil, nil
+	c.editing, c.unpacker = nil, nil
 	if deadline != c.deadline {
 		t.moveDeadline(c.shard, e.Key(), c.deadline, deadline)
 	}
 	c.resized(grown, e.weight()-c.weight)
 }
 
-func (e *Entry) ownMembers() *collection.Collection {
+func (e *Entry) privateCollection() *collection.Collection {
 	if !e.Private() {
-		e.extra.object = e.members().Fork()
+		e.extra.object = e.boxedCollection().Fork()
 		e.head.Or(privateBit)
 	}
-	return e.members()
+	return e.boxedCollection()
 }

@@ -17,7 +17,7 @@ func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) >
 // sparse together, and memory is full then. It needs the write lock, and does nothing during an image, or a pass
 // that has paused, which would miss entries.
 func (s *shard) compact() {
-	if s.passes.Load() > 0 || len(s.snapshots) > 0 {
+	if s.activePasses.Load() > 0 || len(s.snapshots) > 0 {
 		return
 	}
 	slices.Sort(s.free)
@@ -33,7 +33,7 @@ func (s *shard) compact() {
 		}
 		s.prefetchAhead(slot)
 		*s.at(next), *s.at(slot) = *s.at(slot), *s.at(next)
-		s.place(next, s.hashOf(s.at(next)))
+		s.addToIndex(next, s.hashOf(s.at(next)))
 		next++
 	}
 	s.lfu.hand, s.lfu.coldest = 0, 0
@@ -42,8 +42,8 @@ func (s *shard) compact() {
 	s.publishLayout()
 }
 
-// compacted returns the slot that an entry moves to. The free slots are sorted.
-func (s *shard) compacted(slot uint32) uint32 {
+// slotAfterCompaction returns the slot that an entry moves to. The free slots are sorted.
+func (s *shard) slotAfterCompaction(slot uint32) uint32 {
 	freeBelow, _ := slices.BinarySearch(s.free, slot)
 	return slot - uint32(freeBelow)
 }
@@ -53,7 +53,7 @@ func (s *shard) renumberPurgeQueue() {
 	var kept []purgeRef
 	for _, x := range s.purgeQueue.list[s.purgeQueue.next:] {
 		if s.holdsTombstone(x) {
-			x.slot = s.compacted(x.slot)
+			x.slot = s.slotAfterCompaction(x.slot)
 			kept = append(kept, x)
 		}
 	}
@@ -65,7 +65,7 @@ func (s *shard) renumberHeaps() {
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
 		h.slots, h.ranks = slices.Clone(h.slots), slices.Clone(h.ranks) // without the spare capacity
 		for i, slot := range h.slots {
-			s.set(h, i, s.compacted(slot), h.ranks[i])
+			s.setHeapSlot(h, i, s.slotAfterCompaction(slot), h.ranks[i])
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (t *Table) Shrink(undone int) {
 		if len(s.free) > s.count()/notablePart {
 			s.compact()
 		}
-		for len(s.index) > smallIndex && s.count() < s.indexRoom()/2 {
+		for len(s.index) > smallIndex && s.count() < s.indexCapacity()/2 {
 			s.resize(len(s.index) / 2)
 		}
 		s.mu.Unlock()

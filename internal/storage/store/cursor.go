@@ -20,7 +20,7 @@ type Cursor struct {
 	hash  uint64
 
 	// Of the collection, as of OwnCollection.
-	own      *collection.Collection
+	editing  *collection.Collection
 	unpacker *collection.Unpacker // if it is inline
 	size     int
 	weight   int64
@@ -95,7 +95,7 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 // Moves reports whether PatchBytes has to copy a long value for a length.
 func (c *Cursor) Moves(length int) bool {
 	whole := len(c.Entry.LentKey()) + length
-	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchRoom(c.Entry.dataLen()))
+	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchCapacity(c.Entry.dataLen()))
 }
 
 // PatchCost returns the bytes that PatchBytes allocates for a long value of a length. The key may be absent.
@@ -103,7 +103,7 @@ func (c *Cursor) PatchCost(length int) int {
 	if c.Live() && !c.Moves(length) {
 		return 0
 	}
-	return patchRoom(length)
+	return patchCapacity(length)
 }
 
 // PatchBytes pads the value with zeros to a length, and has write change it. It reports whether either has.
@@ -111,7 +111,7 @@ func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (chan
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
 	if c.Moves(length) {
-		c.table.budget.Prepare(patchRoom(len(e.LentKey()) + length))
+		c.table.budget.Prepare(patchCapacity(len(e.LentKey()) + length))
 	}
 	changed = write(e.mutableBytes(length))
 	c.resized(e.dataLen()-before, e.payloadWeight()-weight)
@@ -130,7 +130,7 @@ func (c *Cursor) Truncate(length int) {
 	e := c.Entry
 	data, keyLen := e.data()
 	whole := int(keyLen) + length
-	if whole <= MaxPrivate || !e.Private() || patchRoom(whole) != patchRoom(len(data)) {
+	if whole <= MaxPrivate || !e.Private() || patchCapacity(whole) != patchCapacity(len(data)) {
 		c.SetBytes(data[keyLen:whole], "", nil)
 		return
 	}
@@ -152,7 +152,7 @@ func (c *Cursor) resized(bytes int, weight int64) {
 // Key and value may move, so an earlier result of Entry.Bytes is invalid afterwards.
 func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	t, s, e := c.table, c.shard, c.Entry
-	s.noteEnd(&cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
+	s.noteExpiry(&cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
 	if e.attr == attr || *e.AttrIn(new(cache.Attributes)) == *attr {
 		return
 	}
@@ -160,7 +160,7 @@ func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	if e.extra != nil {
 		e.attr = attr
 	} else {
-		e.repack(e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), lifeOf(attr), t.budget)
+		e.repack(e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), ttlOf(attr), t.budget)
 	}
 	t.weigh(s, e, 1)
 	c.reorder(e.writer)
@@ -173,7 +173,7 @@ func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 		s.checkLocked()
 	}
 	if e.shared {
-		s.tally.times += stamp.Time - e.time
+		s.tally.stampSum += stamp.Time - e.time
 	}
 	s.byTime.remove(e)
 	e.time = stamp.Time

@@ -16,7 +16,7 @@ func (a fieldDeadline) before(b fieldDeadline) bool {
 
 // FieldsDue reports whether the entry is a hash with an expired field.
 func (e *Entry) FieldsDue(now int64) bool {
-	c := e.members()
+	c := e.boxedCollection()
 	return c != nil && c.Due(now)
 }
 
@@ -42,7 +42,7 @@ func (t *Table) moveDeadline(s *shard, key string, from, to int64) {
 
 // indexDeadline adds an entry to the index, or with the sign -1 takes it out.
 func (t *Table) indexDeadline(s *shard, e *Entry, sign int) {
-	c := e.members()
+	c := e.boxedCollection()
 	switch {
 	case c == nil || !isLive(e.state):
 	case sign > 0:

@@ -32,10 +32,10 @@ func (e *Entry) movable() []byte {
 }
 
 type defragmentation struct {
-	census   census
-	capacity [len(sizeClasses)]int32 // of a span, by class / 8
-	plugs    []*byte                 // keep the allocator from offering their gaps again
-	growth   int64                   // bytes that may still go to new spans; no span is freed before the end
+	census     heapCensus
+	capacity   [len(sizeClasses)]int32 // of a span, by class / 8
+	gapFillers []*byte                 // keep the allocator from offering their gaps again
+	growth     int64                   // bytes that may still go to new spans; no span is freed before the end
 }
 
 // Defragment moves values so that the next collection frees spans, and returns the bytes of these. It makes
@@ -45,8 +45,8 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 		b.reweigh() // it compacts the shards, also before housekeeping has begun
 	}
 	b.spares.drop() // each would keep its span in use
-	d := defragmentation{census: census{}}
-	b.eachMovable(mover{d.countKnown, d.count})
+	d := defragmentation{census: heapCensus{}}
+	b.eachMovable(valueVisitor{d.countKnown, d.count})
 	const bytesPerPlug, growthPart = 1 << 10, 64
 	size := max(b.used.Load(), b.limit.Load(), 64<<20)
 	d.growth = size / growthPart
@@ -54,23 +54,23 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 	if thorough {
 		density = 257.0 / 256
 	}
-	freed = d.choose(size/bytesPerPlug, density)
+	freed = d.chooseSparseSpans(size/bytesPerPlug, density)
 	if freed > 0 {
-		b.eachMovable(mover{d.stays, d.move})
+		b.eachMovable(valueVisitor{d.stays, d.move})
 	}
-	runtime.KeepAlive(d.plugs)
+	runtime.KeepAlive(d.gapFillers)
 	return freed
 }
 
-// A mover is one pass over the values.
-type mover struct {
-	// settles reports whether it is done with a packed value by its address. Loading each would take most of the time.
-	settles func(address uintptr) bool
+// A valueVisitor is one pass over the values.
+type valueVisitor struct {
+	// skipByAddress reports whether it is done with a packed value by its address. Loading each would take most of the time.
+	skipByAddress func(address uintptr) bool
 	// replace returns a copy that is to replace some memory, or nil.
 	replace func(memory []byte) (to []byte)
 }
 
-func (b *Budget) eachMovable(visit mover) {
+func (b *Budget) eachMovable(visit valueVisitor) {
 	for _, t := range *b.tables.Load() {
 		for i := range t.shards {
 			b.eachMovableIn(&t.shards[i], visit)
@@ -78,16 +78,16 @@ func (b *Budget) eachMovable(visit mover) {
 	}
 }
 
-func (b *Budget) eachMovableIn(s *shard, visit mover) {
+func (b *Budget) eachMovableIn(s *shard, visit valueVisitor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var slot uint32
 	var leaf int
 	for steps := 1; slot < s.used && s.byTime == nil; steps++ { // that index would keep the old memory
 		switch e := s.at(slot); {
-		case e.free(), e.extra == nil && visit.settles(uintptr(unsafe.Pointer(e.head))):
+		case e.free(), e.extra == nil && visit.skipByAddress(uintptr(unsafe.Pointer(e.head))):
 			leaf = 0
-		case e.members() == nil || b.pins.Load() > 0: // a pinned leaf would exist twice
+		case e.boxedCollection() == nil || b.pins.Load() > 0: // a pinned leaf would exist twice
 			e.visitBytes(visit)
 			leaf = 0
 		default:
@@ -102,7 +102,7 @@ func (b *Budget) eachMovableIn(s *shard, visit mover) {
 	}
 }
 
-func (e *Entry) visitBytes(visit mover) {
+func (e *Entry) visitBytes(visit valueVisitor) {
 	memory := e.movable()
 	if memory == nil {
 		return
@@ -118,8 +118,8 @@ func (e *Entry) visitBytes(visit mover) {
 }
 
 // visitLeaf returns the position of the next one, or 0.
-func (b *Budget) visitLeaf(e *Entry, position int, visit mover) (next int) {
-	memory, next := e.members().Leaf(position)
+func (b *Budget) visitLeaf(e *Entry, position int, visit valueVisitor) (next int) {
+	memory, next := e.boxedCollection().Leaf(position)
 	if len(memory) <= tinySize || len(memory) > largestClass {
 		return next
 	}
@@ -129,7 +129,7 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit mover) (next int) {
 	}
 	thawed := b.freeze.evictions.TryRLock() // a transaction reads collections without the shard's lock
 	if thawed {
-		e.ownMembers().MoveLeaf(position, to)
+		e.privateCollection().MoveLeaf(position, to)
 		b.freeze.evictions.RUnlock()
 	}
 	return next
@@ -151,27 +151,27 @@ func (d *defragmentation) countKnown(address uintptr) (known bool) {
 func (d *defragmentation) count(memory []byte) []byte {
 	s, address := spanOfBytes(memory), uintptr(unsafe.Pointer(&memory[0]))
 	if s != 0 {
-		d.census.enter(s, address)
+		d.census.addSpan(s, address)
 		d.countKnown(address)
 	}
 	return nil
 }
 
-// choose takes the sparsest spans whose values fit into the others of their class, up to a number of gaps. It leaves
+// chooseSparseSpans takes the sparsest spans whose values fit into the others of their class, up to a number of gaps. It leaves
 // density places for each value.
-func (d *defragmentation) choose(mostGaps int64, density float64) (bytes int64) {
-	capacity := func(p *page) int32 { return d.capacity[p.class/8] }
+func (d *defragmentation) chooseSparseSpans(mostGaps int64, density float64) (bytes int64) {
+	capacity := func(p *heapPage) int32 { return d.capacity[p.class/8] }
 	var surplus [len(sizeClasses)]float64 // objects, by class / 8
 	for p := range d.census.spans {
 		surplus[p.class/8] += float64(capacity(p)) - float64(p.values)*density
 	}
-	var candidates []*page
+	var candidates []*heapPage
 	for p := range d.census.spans {
 		if p.values < capacity(p) && surplus[p.class/8] > 0 {
 			candidates = append(candidates, p)
 		}
 	}
-	slices.SortFunc(candidates, func(a, b *page) int { return cmp.Compare(a.values*capacity(b), b.values*capacity(a)) })
+	slices.SortFunc(candidates, func(a, b *heapPage) int { return cmp.Compare(a.values*capacity(b), b.values*capacity(a)) })
 	var gaps int64
 	for _, p := range candidates {
 		if objects := capacity(p); gaps < mostGaps && surplus[p.class/8] >= float64(objects) {
@@ -189,7 +189,7 @@ func (d *defragmentation) stays(address uintptr) bool {
 	return first == nil || !first.sparse
 }
 
-func (d *defragmentation) isSparse(s span) bool {
+func (d *defragmentation) isSparse(s heapSpan) bool {
 	first := d.census.find(s)
 	return first != nil && first.sparse
 }
@@ -203,7 +203,7 @@ func (d *defragmentation) move(memory []byte) []byte {
 		to := make([]byte, len(memory), allocated(len(memory)))
 		target := spanOfBytes(to)
 		if d.isSparse(target) {
-			d.plugs = append(d.plugs, &to[0])
+			d.gapFillers = append(d.gapFillers, &to[0])
 			continue
 		}
 		if d.census.find(target) == nil {

@@ -64,7 +64,7 @@ func (e *Entry) Hidden() *HiddenVersion {
 
 // HasRemovedMembers reports whether the entry is a collection with tombstones.
 func (e *Entry) HasRemovedMembers() bool {
-	c := e.members()
+	c := e.boxedCollection()
 	return c != nil && c.RemovedBytes() > 0
 }
 
@@ -81,8 +81,8 @@ func (e *Entry) LastAccess() int64 { return int64(atomic.LoadUint64(&e.accessed)
 
 // Expired reports whether the lifetime is over at a time.
 func (e *Entry) Expired(now int64) bool {
-	if e.lives != nil {
-		return now > e.life().end(e.time)
+	if e.ttlAttrs != nil {
+		return now > e.ttl().end(e.time)
 	}
 	return e.attr.Expired(e.Stamp().UnixMilli(), e.LastAccess(), now)
 }
@@ -98,7 +98,7 @@ func (e *Entry) load(el *cache.Element) {
 	el.Stamp = e.Stamp()
 	el.Accessed = e.LastAccess()
 	el.State = e.state
-	if e.inline() {
+	if e.holdsPackedCollection() {
 		el.Value = unpacked(el.Value.Bytes, el.Stamp)
 	}
 }
@@ -109,9 +109,9 @@ func (e *Entry) Record() (rec Record) {
 	return rec
 }
 
-// header is Record without the value, which a packed collection would have to be unpacked for. Its key is lent, and
+// recordWithoutValue is Record without the value, which a packed collection would have to be unpacked for. Its key is lent, and
 // its attributes may be in the buffer.
-func (e *Entry) header(buffer *cache.Attributes) Record {
+func (e *Entry) recordWithoutValue(buffer *cache.Attributes) Record {
 	el := cache.Element{Key: e.LentKey(), Attr: e.AttrIn(buffer), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
 	return Record{Element: el, Shared: e.shared, Hidden: e.Hidden()}
 }
@@ -125,7 +125,7 @@ func (e *Entry) loadRecord(rec *Record) {
 
 // Size counts the bytes of key and value.
 func (e *Entry) Size() int64 {
-	if e.inline() {
+	if e.holdsPackedCollection() {
 		return int64(len(e.LentKey()) + collection.PackedSize(e.Bytes()))
 	}
 	if e.form != cache.FormCollection || e.extra == nil {
@@ -140,20 +140,20 @@ func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 	e.time = rec.Stamp.Time
 	t := traits{attr: rec.Attr, writer: rec.Stamp.Node, flags: flags{rec.State, rec.Value.Form, rec.Shared, rec.ShortensLife}}
 	if rec.Value.Held == nil && rec.Hidden == nil && len(rec.Key)+len(rec.Value.Bytes) <= MaxPrivate {
-		e.pack(rec.Key, rec.Value.Bytes, common.get(t), lifeOf(rec.Attr), from)
+		e.pack(rec.Key, rec.Value.Bytes, common.get(t), ttlOf(rec.Attr), from)
 		return
 	}
 	whole, roomy := rec.Whole, uint32(0)
 	if !e.free() && e.extra != nil && isJoined(e.extra.data, rec.Key, rec.Value.Bytes) { // a new lifetime copies no value
-		whole, roomy = e.extra.data, e.head.Load()&roomyBit
+		whole, roomy = e.extra.data, e.head.Load()&extraCapacityBit
 	}
 	e.box(joined(rec.Key, rec.Value.Bytes, whole), len(rec.Key), t)
 	e.head.Or(roomy)
 	e.extra.object, e.extra.hidden = rec.Value.Held, rec.Hidden
 }
 
-// members returns the collection of an entry, or nil if it has none or an inline one. It must not leave the shard's lock.
-func (e *Entry) members() *collection.Collection {
+// boxedCollection returns the collection of an entry, or nil if it has none or an inline one. It must not leave the shard's lock.
+func (e *Entry) boxedCollection() *collection.Collection {
 	if e.form != cache.FormCollection || e.extra == nil {
 		return nil
 	}
@@ -172,9 +172,9 @@ func (e *Entry) SharedVersion() (version cache.Stamp) {
 		return version
 	}
 	version = cache.VersionOf(e.Stamp(), e.AttrIn(new(cache.Attributes)), e.state)
-	if e.inline() {
+	if e.holdsPackedCollection() {
 		version.Node ^= cache.NodeID(collection.PackedChecksum(e.Bytes()))
-	} else if members := e.members(); members != nil {
+	} else if members := e.boxedCollection(); members != nil {
 		version.Node ^= cache.NodeID(members.Checksum())
 	}
 	return version
@@ -182,7 +182,7 @@ func (e *Entry) SharedVersion() (version cache.Stamp) {
 
 // Kind returns the type of the value.
 func (e *Entry) Kind() collection.Kind {
-	if members := e.members(); members != nil {
+	if members := e.boxedCollection(); members != nil {
 		return members.Kind()
 	}
 	return collection.KindOf(&cache.Value{Bytes: e.Bytes(), Form: e.form})

@@ -30,7 +30,7 @@ func (t *Table) evictToBounds() {
 	defer t.evicting.Unlock()
 	t.Decide(func() {
 		t.evictByRule()
-		for more := !t.rule.Load().bounds; more && t.full(); {
+		for more := !t.rule.Load().governsBounds; more && t.full(); {
 			more = t.evictFrom(cache.Live)
 			t.reorder()
 		}
@@ -108,17 +108,17 @@ func (t *Table) evictSlot(s *shard, slot uint32) {
 		return
 	}
 	if t.evictsInLog() {
-		t.hooks.Lost(e.header(&s.victimAttr), e.SharedVersion())
+		t.hooks.Lost(e.recordWithoutValue(&s.victimAttr), e.SharedVersion())
 		t.recycle(s, e, slot)
 		return
 	}
 	wantsMarker := t.hooks.Evicted(e.Record())
-	hasRoom := t.dead.Load() < t.maxDead/2 // markers must not displace tombstones
+	hasRoom := t.dead.Load() < t.tombstoneLimit/2 // markers must not displace tombstones
 	if !wantsMarker || !hasRoom || !isLive(e.state) {
 		t.remove(s, e, slot)
 		return
 	}
-	t.strip(s, e, slot, evictedMarker)
+	t.stripValue(s, e, slot, evictedMarker)
 	t.markers.Add(1)
 	s.indexTombstone(e.time, e.time, slot)
 }
@@ -175,7 +175,7 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 	s := &t.shards[first]
 	s.mu.Lock()
 	h := s.heapOf(state)
-	s.settle(t.policy, h)
+	s.refreshHeapTop(t.policy, h)
 	if h.least.Load() < second {
 		return s
 	}
@@ -189,8 +189,8 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 			continue
 		}
 		u.mu.Lock()
-		u.settle(t.policy, v)
-		if u.beats(v, s, h) {
+		u.refreshHeapTop(t.policy, v)
+		if u.evictsBefore(v, s, h) {
 			s, u = u, s
 			h = v
 		}
@@ -205,15 +205,15 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 
 // EvictedForBounds reports whether MaxObjects or MaxBytes has evicted an element.
 func (t *Table) EvictedForBounds() bool {
-	all := t.evictions.Load() // first, as forBudget is counted first
-	return all > t.forBudget.Load()
+	all := t.evictions.Load() // first, as budgetEvictions is counted first
+	return all > t.budgetEvictions.Load()
 }
 
 func (t *Table) evictForBudget(s *shard, slot uint32) {
 	if invariant.Enabled {
 		t.checkVictim(s.at(slot))
 	}
-	t.forBudget.Add(1)
+	t.budgetEvictions.Add(1)
 	t.evictSlot(s, slot)
 }
 
@@ -233,7 +233,7 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 	if e == nil || !isLive(e.state) || !e.shared || e.Hidden() != nil {
 		return
 	}
-	keeps := !e.Stamp().Before(stamp) || !t.evictable(e) || t.usedUnknown(e, now, heat)
+	keeps := !e.Stamp().Before(stamp) || !t.evictable(e) || t.hasUnreportedUse(e, now, heat)
 	if !keeps {
 		t.Decide(func() { t.evictForBudget(s, slot) })
 	} else if t.hooks.Spared != nil {
@@ -241,10 +241,10 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 	}
 }
 
-// usedUnknown reports whether an element has had a use that the heat of another copy does not reflect.
+// hasUnreportedUse reports whether an element has had a use that the heat of another copy does not reflect.
 // It becomes false in time, or once that copy has the time of the use; else the element would be
 // evicted there and brought back for ever.
-func (t *Table) usedUnknown(e *Entry, now, theirHeat int64) bool {
+func (t *Table) hasUnreportedUse(e *Entry, now, theirHeat int64) bool {
 	heat := t.heat(e)
 	if heat <= theirHeat+readPeriod {
 		return false

@@ -61,7 +61,7 @@ func (t *Table) ExpireDue(now int64) (due int) {
 	horizon := t.Horizon(now)
 	for i := range t.shards {
 		t.expiring.Lock()
-		keys := t.shards[i].due(horizon)
+		keys := t.shards[i].expiredKeys(horizon)
 		t.expiring.Unlock()
 		t.Expire(now, keys...)
 		due += len(keys)
@@ -69,21 +69,21 @@ func (t *Table) ExpireDue(now int64) (due int) {
 	return due
 }
 
-// noteEnd keeps shard.ends true for an element that is stored.
-func (s *shard) noteEnd(e *cache.Element) {
-	if s.ends == 0 {
+// noteExpiry keeps shard.earliestExpiry true for an element that is stored.
+func (s *shard) noteExpiry(e *cache.Element) {
+	if s.earliestExpiry == 0 {
 		return
 	}
 	if at, ok := e.Ends(); ok {
-		s.ends = min(s.ends, at)
+		s.earliestExpiry = min(s.earliestExpiry, at)
 	}
 }
 
-func (s *shard) due(now int64) (keys []string) {
+func (s *shard) expiredKeys(now int64) (keys []string) {
 	s.rlock() // readers do not use ends, and one pass runs at a time
-	none := now < s.ends
+	none := now < s.earliestExpiry
 	if !none {
-		s.ends = math.MaxInt64 // the pass lowers it, as do the writers between its steps
+		s.earliestExpiry = math.MaxInt64 // the pass lowers it, as do the writers between its steps
 	}
 	s.mu.RUnlock()
 	if none {
@@ -100,7 +100,7 @@ func (s *shard) due(now int64) (keys []string) {
 			keys = append(keys, e.Key())
 		}
 		if ok { // also if it is due: a follower keeps an idle key until the primary removes it
-			s.ends = min(s.ends, at)
+			s.earliestExpiry = min(s.earliestExpiry, at)
 		}
 	}, func() error { return nil })
 	return keys

@@ -68,8 +68,8 @@ func (m *Snapshot) Take(also func()) {
 	also()
 }
 
-// claim returns the entry of a slot if the image still needs it, and marks it as copied.
-func (p *snapshotPart) claim(slot uint32) *Entry {
+// takeUncopied returns the entry of a slot if the image still needs it, and marks it as copied.
+func (p *snapshotPart) takeUncopied(slot uint32) *Entry {
 	bit := uint64(1) << (slot % 64)
 	if int(slot/chunkSize) >= len(p.chunks) || p.copied[slot/64]&bit != 0 {
 		return nil
@@ -90,7 +90,7 @@ func (s *shard) beforeChange(slot uint32) {
 }
 
 func (p *snapshotPart) preserve(slot uint32) {
-	e := p.claim(slot)
+	e := p.takeUncopied(slot)
 	if e == nil {
 		return
 	}
@@ -156,7 +156,7 @@ func (m *Snapshot) copyStep(s *shard, p *snapshotPart, from uint32) error {
 	s.rlock()
 	for slot := from; slot < from+snapshotStep; slot++ {
 		s.prefetchAhead(slot)
-		switch e := p.claim(slot); {
+		switch e := p.takeUncopied(slot); {
 		case e == nil:
 		case e.extra != nil || e.form == cache.FormCollection:
 			m.enqueue(e)

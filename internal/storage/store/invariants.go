@@ -38,7 +38,7 @@ func (t *Table) Check() {
 
 // checkShard compares the index, the heaps and the tally of a locked shard with its entries.
 func (t *Table) checkShard(s *shard) {
-	weighed := tally{spare: s.tally.spare, unreported: s.tally.unreported}
+	weighed := shardTally{overhead: s.tally.overhead, unreported: s.tally.unreported}
 	var elements, ranked, cells int
 	for slot := range s.used {
 		e := s.at(slot)
@@ -57,7 +57,7 @@ func (t *Table) checkShard(s *shard) {
 			elements++
 		}
 		if isLive(e.state) && e.shared {
-			weighed.times += e.time
+			weighed.stampSum += e.time
 		}
 		if isLive(e.state) && IsVolatile(e.attr) {
 			weighed.volatile++
@@ -110,7 +110,7 @@ func (s *shard) checkWrite(rec *Record) {
 	}
 }
 
-func (y *tally) check() {
+func (y *shardTally) check() {
 	if min(y.dead, y.volatileBytes, y.live-y.volatileBytes, int64(y.volatile)) < 0 {
 		invariant.Fail("a shard has lost more than it held: %+v", *y)
 	}

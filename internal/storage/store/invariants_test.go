@@ -18,7 +18,7 @@ func TestInvariantsFindFaults(t *testing.T) {
 		"no lower bound":     func(_ *Table, s *shard) { s.live.ranks[0]++ },
 		"over the bounds":    func(t *Table, _ *shard) { t.maxObjects = 0 },
 		"without its lock":   func(_ *Table, s *shard) { s.checkLocked() },
-		"more than it held":  func(*Table, *shard) { (&tally{dead: -1}).check() },
+		"more than it held":  func(*Table, *shard) { (&shardTally{dead: -1}).check() },
 		"neither a lifetime": func(t *Table, s *shard) { t.checkVictim(s.at(0)) },
 	} {
 		tab := newTable(ByArrival, 1, -1, nil)

@@ -15,7 +15,7 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	var turns []int                 // the shard of each piece
 	var removals [MaxShards]uint32
 	for i := range t.shards {
-		t.shards[i].passes.Add(1)
+		t.shards[i].activePasses.Add(1)
 		removals[i] = t.shards[i].removalsSoFar()
 	}
 	live := make([]string, 0, walkSlots)
@@ -32,7 +32,7 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	}
 	seen := map[string]bool{}
 	for i := range t.shards {
-		t.shards[i].passes.Add(-1)
+		t.shards[i].activePasses.Add(-1)
 		// A key that was removed and written again may have moved from a slot behind the walk to one ahead of it.
 		if t.shards[i].removalsSoFar() != removals[i] {
 			dropRepeats(found[i], seen)

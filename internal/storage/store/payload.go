@@ -29,8 +29,8 @@ const (
 	lengthMask = 1<<lengthBits - 1
 	lifeShift  = 2 * lengthBits
 
-	boxed    = 3 << lifeShift // in place of a number of words; it has no lengths
-	roomyBit = 1              // if boxed: the allocation has the patchRoom of the data
+	boxed            = 3 << lifeShift // in place of a number of words; it has no lengths
+	extraCapacityBit = 1              // if boxed: the allocation has the patchCapacity of the data
 
 	// keptKeyBit says that the key may be in use outside the shard's lock.
 	keptKeyBit = 1 << 30
@@ -48,7 +48,7 @@ const MaxPrivate = 8 << 10
 type extra struct {
 	head   header
 	keyLen uint32
-	data   string         // key and value; while private, in an allocation of their patchRoom
+	data   string         // key and value; while private, in an allocation of their patchCapacity
 	object any            // cache.Value.Held: a Go value, or a collection
 	hidden *HiddenVersion // see Record.Hidden
 }
@@ -105,9 +105,9 @@ func (e *Entry) packed() []byte {
 }
 
 // pack gives the entry a copy of key and value, and shared traits. These say whether it stores its life. from may be nil.
-func (e *Entry) pack(key, value string, t *traits, l life, from *spares) {
+func (e *Entry) pack(key, value string, t *traits, l entryTTL, from *spares) {
 	words := 0
-	if t.lives != nil {
+	if t.ttlAttrs != nil {
 		words = l.words()
 	}
 	h := uint32(len(key)+len(value)) | uint32(len(key))<<lengthBits | uint32(words)<<lifeShift
@@ -122,7 +122,7 @@ func (e *Entry) pack(key, value string, t *traits, l life, from *spares) {
 }
 
 // repack is pack for an entry that keeps its key. If that takes another allocation, a full cache reuses the old one.
-func (e *Entry) repack(value string, t *traits, l life, b *Budget) {
+func (e *Entry) repack(value string, t *traits, l entryTTL, b *Budget) {
 	old, head := e.unshared(), e.head
 	e.pack(e.LentKey(), value, t, l, &b.spares)
 	if old == nil || e.head == head {
@@ -130,7 +130,7 @@ func (e *Entry) repack(value string, t *traits, l life, b *Budget) {
 	}
 	borrow.Release(old) // also without reuse, so that tests find a caller that still reads it
 	if b.spares.inUse() {
-		b.spares.put(old, b.sparesRoom())
+		b.spares.put(old, b.sparesCapacity())
 	}
 }
 
@@ -180,9 +180,9 @@ func (e *Entry) setValue(value, whole string, object any, t *Table) {
 	packs := object == nil && len(key)+len(value) <= MaxPrivate
 	switch {
 	case packs && e.extra == nil:
-		e.repack(value, e.traits, e.life(), t.budget)
+		e.repack(value, e.traits, e.ttl(), t.budget)
 	case packs:
-		e.repack(value, t.traits.get(e.plainTraits()), e.life(), t.budget)
+		e.repack(value, t.traits.get(e.plainTraits()), e.ttl(), t.budget)
 	case e.extra == nil:
 		e.box(joined(key, value, whole), len(key), e.plainTraits())
 		e.extra.object = object
@@ -231,20 +231,20 @@ func (e *Entry) mutableBytes(length int) []byte {
 		e.box(data, int(keyLen), e.plainTraits())
 	}
 	var b []byte
-	if e.Private() && whole <= patchRoom(len(data)) {
+	if e.Private() && whole <= patchCapacity(len(data)) {
 		b = unsafe.Slice(unsafe.StringData(data), whole)
 	} else {
-		b = make([]byte, whole, patchRoom(whole))
+		b = make([]byte, whole, patchCapacity(whole))
 		borrow.Copy(b, data)
-		e.head.Or(privateBit | roomyBit)
+		e.head.Or(privateBit | extraCapacityBit)
 	}
 	e.extra.data = borrow.String(b)
 	return b[keyLen:]
 }
 
-// patchRoom gives a long value up to an eighth more, so that a series of appends copies it a logarithmic
+// patchCapacity gives a long value up to an eighth more, so that a series of appends copies it a logarithmic
 // number of times.
-func patchRoom(length int) int {
+func patchCapacity(length int) int {
 	if length <= largestClass {
 		return int(allocated(length))
 	}

@@ -44,7 +44,7 @@ func (p Policy) order(e *Entry) uint64 {
 		}
 		return 1<<63 | a
 	}
-	if from := e.life().from; isLive(e.state) && from > cache.OwnLife && e.Hidden() == nil { // what is prolonged is in use
+	if from := e.ttl().from; isLive(e.state) && from > cache.OwnLife && e.Hidden() == nil { // what is prolonged is in use
 		return max(e.time, from)
 	}
 	return e.OrderStamp().Time
@@ -79,28 +79,28 @@ func (s *shard) writerBefore(a, b uint32) bool {
 	return s.at(a).OrderStamp().Node < s.at(b).OrderStamp().Node
 }
 
-// set puts a slot at a place of the heap.
-func (s *shard) set(h *evictHeap, i int, slot uint32, rank uint64) {
+// setHeapSlot puts a slot at a place of the heap.
+func (s *shard) setHeapSlot(h *evictHeap, i int, slot uint32, rank uint64) {
 	h.slots[i], h.ranks[i] = slot, rank
 	s.pos[slot] = uint32(i)
 }
 
-func (s *shard) up(h *evictHeap, i int) {
+func (s *shard) siftUp(h *evictHeap, i int) {
 	slot, rank := h.slots[i], h.ranks[i]
 	for i > 0 {
 		parent := (i - 1) / 2
 		if !s.before(slot, rank, h.slots[parent], h.ranks[parent]) {
 			break
 		}
-		s.set(h, i, h.slots[parent], h.ranks[parent])
+		s.setHeapSlot(h, i, h.slots[parent], h.ranks[parent])
 		i = parent
 	}
-	s.set(h, i, slot, rank)
+	s.setHeapSlot(h, i, slot, rank)
 }
 
-// down moves the hole to a leaf and sifts up from there: the entry is mostly among the newest, so
+// siftDown moves the hole to a leaf and sifts up from there: the entry is mostly among the newest, so
 // that saves a comparison at each level.
-func (s *shard) down(h *evictHeap, i int) {
+func (s *shard) siftDown(h *evictHeap, i int) {
 	slots, ranks := h.slots, h.ranks
 	slot, rank := slots[i], ranks[i]
 	for c := 2*i + 1; c < len(ranks); i, c = c, 2*c+1 {
@@ -116,7 +116,7 @@ func (s *shard) down(h *evictHeap, i int) {
 		s.pos[moved] = uint32(i)
 	}
 	slots[i], ranks[i] = slot, rank
-	s.up(h, i)
+	s.siftUp(h, i)
 }
 
 // rankAll builds the heaps. They take 16 bytes an entry, so they wait for the first eviction.
@@ -152,7 +152,7 @@ func (s *shard) rank(p Policy, e *Entry, slot uint32) {
 
 func (s *shard) push(h *evictHeap, slot uint32, rank uint64) {
 	h.slots, h.ranks = append(h.slots, slot), append(h.ranks, rank)
-	s.up(h, len(h.slots)-1)
+	s.siftUp(h, len(h.slots)-1)
 	h.noteLeast()
 }
 
@@ -169,7 +169,7 @@ func (s *shard) unrank(h *evictHeap, slot uint32) {
 	h.slots[pos], h.ranks[pos] = h.slots[last], h.ranks[last]
 	h.slots, h.ranks = h.slots[:last], h.ranks[:last]
 	if pos < last {
-		s.down(h, pos)
+		s.siftDown(h, pos)
 	}
 	h.noteLeast()
 }
@@ -181,13 +181,13 @@ func (s *shard) rerank(p Policy, e *Entry, slot uint32, was cache.State) {
 		s.rank(p, e, slot)
 	} else if s.ranked && p != ByFrequency {
 		h.ranks[s.pos[slot]] = s.order(p, e)
-		s.down(h, int(s.pos[slot]))
+		s.siftDown(h, int(s.pos[slot]))
 		h.noteLeast()
 	}
 }
 
-// settle brings the top of a heap up to date.
-func (s *shard) settle(p Policy, h *evictHeap) {
+// refreshHeapTop brings the top of a heap up to date.
+func (s *shard) refreshHeapTop(p Policy, h *evictHeap) {
 	if !s.ranked {
 		s.rankAll(p)
 	}
@@ -197,7 +197,7 @@ func (s *shard) settle(p Policy, h *evictHeap) {
 			break
 		}
 		h.ranks[0] = o
-		s.down(h, 0)
+		s.siftDown(h, 0)
 	}
 	h.noteLeast()
 }
@@ -212,8 +212,8 @@ func (h *evictHeap) noteLeast() {
 	}
 }
 
-// beats reports whether the first of a shard's heap goes before that of another.
-func (s *shard) beats(h *evictHeap, u *shard, than *evictHeap) bool {
+// evictsBefore reports whether the first of a shard's heap goes before that of another.
+func (s *shard) evictsBefore(h *evictHeap, u *shard, than *evictHeap) bool {
 	if len(h.slots) == 0 || len(than.slots) == 0 {
 		return len(h.slots) > 0
 	}

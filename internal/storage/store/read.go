@@ -14,7 +14,7 @@ func (t *Table) Get(now int64, key string) (el cache.Element, ok bool) {
 	hash := t.Hash(key)
 	s := t.shard(hash)
 	t.rlock(s)
-	e, expired, fieldsDue := t.hit(s, key, hash, now)
+	e, expired, fieldsDue := t.findForRead(s, key, hash, now)
 	if e == nil {
 		t.runlock(s)
 		return el, false
@@ -46,9 +46,9 @@ func withoutDueFields(el cache.Element, now int64) (cache.Element, bool) {
 	return el, true
 }
 
-// hit returns the element of a key, or nil, and counts the access. If the element has expired, the
+// findForRead returns the element of a key, or nil, and counts the access. If the element has expired, the
 // caller drops it. If fields of it have, nothing is counted.
-func (t *Table) hit(s *shard, key string, hash uint64, now int64) (e *Entry, expired, fieldsDue bool) {
+func (t *Table) findForRead(s *shard, key string, hash uint64, now int64) (e *Entry, expired, fieldsDue bool) {
 	e, _ = s.find(key, uint32(hash))
 	if e == nil || e.state != cache.Live {
 		s.misses.Add(1)
@@ -115,7 +115,7 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 		result = Miss
 	case e.form == cache.FormBytes && (e.attr.Eternal || (now != 0 && !e.Expired(now))):
 		s.hits.Add(1)
-		if r := t.rule.Load(); t.policy != ByStamp || !e.attr.Eternal || r.Database || r.tracks {
+		if r := t.rule.Load(); t.policy != ByStamp || !e.attr.Eternal || r.Database || r.tracksUses {
 			t.touch(s, e, now)
 		}
 		if use != nil && e.Private() {
@@ -176,8 +176,8 @@ func (t *Table) View(now int64, key string, kind collection.Kind, f func(*collec
 	if e == nil || e.state != cache.Live || e.Expired(now) {
 		return false
 	}
-	c := e.members()
-	if e.inline() {
+	c := e.boxedCollection()
+	if e.holdsPackedCollection() {
 		u := unpackers.Get().(*collection.Unpacker)
 		defer unpackers.Put(u)
 		c = u.Read(e.Bytes(), e.Stamp())

@@ -25,10 +25,10 @@ type Order interface {
 
 // Role returns the present one. While an eviction loses nothing, each copy evicts for itself.
 func (t *Table) Role() Role {
-	if t.order == nil || t.hasCopies.Load() {
+	if t.replicationLog == nil || t.hasCopies.Load() {
 		return Independent
 	}
-	return t.order.Role()
+	return t.replicationLog.Role()
 }
 
 // SetHasCopies changes Config.HasCopies. No eviction by the former value follows its return. The caller sets the rule
@@ -45,11 +45,11 @@ func (t *Table) Decide(remove func()) (allowed bool) {
 	case Replica:
 		return false
 	case Primary:
-		entered := t.order.Enter()
+		entered := t.replicationLog.Enter()
 		if !entered {
 			return false
 		}
-		defer t.order.Leave()
+		defer t.replicationLog.Leave()
 	}
 	remove()
 	return true
@@ -63,50 +63,50 @@ func (t *Table) RepeatEviction(key string, hash uint64) {
 		return
 	}
 	if !t.full() {
-		t.forBudget.Add(1)
+		t.budgetEvictions.Add(1)
 	}
 	t.evictSlot(s, slot)
 }
 
 // SetCopyRoom bounds the tables with an Order to what the smallest other copy has room for; 0 is no bound.
 func (b *Budget) SetCopyRoom(bytes int64) {
-	b.copyRoom.Store(bytes)
-	b.setGrain(b.limit.Load())
+	b.replicaCapacity.Store(bytes)
+	b.setReportThreshold(b.limit.Load())
 	if b.ExceedsCopyRoom() {
-		b.over.Store(true)
+		b.overLimit.Store(true)
 	}
 }
 
-func (b *Budget) setGrain(limit int64) {
-	if room := b.copyRoom.Load(); room > 0 && (limit == 0 || room < limit) {
+func (b *Budget) setReportThreshold(limit int64) {
+	if room := b.replicaCapacity.Load(); room > 0 && (limit == 0 || room < limit) {
 		limit = room
 	}
 	if limit == 0 {
-		b.grain.Store(unlimitedGrain)
+		b.reportThreshold.Store(unlimitedReportThreshold)
 		return
 	}
-	b.grain.Store(limit >> 16)
+	b.reportThreshold.Store(limit >> 16)
 }
 
 // ExceedsCopyRoom reports whether the bound of SetCopyRoom is exceeded.
-func (b *Budget) ExceedsCopyRoom() bool { return b.exceedsCopyRoom(0) }
+func (b *Budget) ExceedsCopyRoom() bool { return b.exceedsReplicaCapacity(0) }
 
-func (b *Budget) exceedsCopyRoom(margin int64) bool {
-	room := b.copyRoom.Load()
-	return room > 0 && b.ordered.Load() > room-margin
+func (b *Budget) exceedsReplicaCapacity(margin int64) bool {
+	room := b.replicaCapacity.Load()
+	return room > 0 && b.replicatedUsed.Load() > room-margin
 }
 
-func (b *Budget) addOrdered(bytes int64) {
-	b.ordered.Add(bytes)
-	if b.ExceedsCopyRoom() && !b.over.Load() {
-		b.over.Store(true)
+func (b *Budget) addReplicated(bytes int64) {
+	b.replicatedUsed.Add(bytes)
+	if b.ExceedsCopyRoom() && !b.overLimit.Load() {
+		b.overLimit.Store(true)
 	}
 }
 
 // Room returns what the limit leaves to the tables with an Order, or 0 without a limit. All else may take half.
 func (b *Budget) Room() int64 {
 	limit := b.limit.Load()
-	others := b.used.Load() - b.ordered.Load()
+	others := b.used.Load() - b.replicatedUsed.Load()
 	others -= others % max(slack(limit), 1) // so that the result seldom changes
 	return limit - min(max(others, 0), limit/2)
 }
@@ -140,27 +140,27 @@ func (b *Budget) expireReplicas(now int64) {
 	}
 }
 
-// evictForCopy evicts a step towards the bound of SetCopyRoom, and all that is beyond its slack. The caller holds mu.
-func (b *Budget) evictForCopy() {
-	more, end := true, b.used.Load()-limitStep
-	for more && b.ExceedsCopyRoom() && (b.used.Load() >= end || b.exceedsCopyRoom(-slack(b.copyRoom.Load()))) {
-		more = b.evictOne(b.now(), copiedCaches) || b.evictOne(b.now(), copiedSessions)
+// evictForReplica evicts a step towards the bound of SetCopyRoom, and all that is beyond its slack. The caller holds mu.
+func (b *Budget) evictForReplica() {
+	more, end := true, b.used.Load()-evictionStep
+	for more && b.ExceedsCopyRoom() && (b.used.Load() >= end || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load()))) {
+		more = b.evictOne(b.now(), replicatedCaches) || b.evictOne(b.now(), replicatedSessions)
 	}
-	b.copyStuck.Store(!more)
+	b.noVictimForReplica.Store(!more)
 }
 
 // belongsTo reports whether the table may be evicted from now, as one of a class.
-func (t *Table) belongsTo(c class) bool {
-	if c != t.class && (c != t.class+copiedCaches || t.order == nil) {
+func (t *Table) belongsTo(c evictionClass) bool {
+	if c != t.class && (c != t.class+replicatedCaches || t.replicationLog == nil) {
 		return false
 	}
 	return t.Decide(func() {})
 }
 
 // limitOf returns the bound for which a class is evicted from.
-func (b *Budget) limitOf(c class) int64 {
-	if c >= copiedCaches {
-		return b.copyRoom.Load()
+func (b *Budget) limitOf(c evictionClass) int64 {
+	if c >= replicatedCaches {
+		return b.replicaCapacity.Load()
 	}
 	return b.limit.Load()
 }

@@ -10,12 +10,12 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A rule is an eviction.Rule as a table applies it.
-type rule struct {
+// A activeRule is an eviction.Rule as a table applies it.
+type activeRule struct {
 	eviction.Rule
-	chosen eviction.Rule // as SetRule was given it
-	tracks bool          // all uses are recorded and reported (usage.go)
-	bounds bool          // it also decides at MaxObjects and MaxBytes, in place of Config.Policy
+	chosen        eviction.Rule // as SetRule was given it
+	tracksUses    bool          // all uses are recorded and reported (usage.go)
+	governsBounds bool          // it also decides at MaxObjects and MaxBytes, in place of Config.Policy
 }
 
 // SetRule changes what is evicted. It takes no lock, and evicts nothing itself.
@@ -25,7 +25,7 @@ func (t *Table) SetRule(r eviction.Rule) {
 		r.Policy = eviction.Policy{}
 	}
 	byRecency := r.Order == eviction.LRU && (r.AllKeys || r.Limit > 0)
-	t.rule.Store(&rule{Rule: r, chosen: chosen, tracks: byRecency || r.Order == eviction.LFU, bounds: r.AllKeys || (r.Database && !r.IsDefault())})
+	t.rule.Store(&activeRule{Rule: r, chosen: chosen, tracksUses: byRecency || r.Order == eviction.LFU, governsBounds: r.AllKeys || (r.Database && !r.IsDefault())})
 }
 
 // Rule returns the one in force.
@@ -52,7 +52,7 @@ func (t *Table) exceedsRule() bool {
 	if r.Limit > 0 && max(t.Counted(), KeyOverhead) > r.Limit { // a lower limit has no room for the first key either
 		return true
 	}
-	return r.bounds && t.full()
+	return r.governsBounds && t.full()
 }
 
 // Admit is Budget.Admit for the table's own limit.
@@ -80,7 +80,7 @@ func (t *Table) evictSampled() (found bool) {
 		return false
 	}
 	now := t.budget.now()
-	if len(t.pool.victims) == 0 || now-t.pool.at > poolLife {
+	if len(t.pool.victims) == 0 || now-t.pool.at > maxPoolAge {
 		t.pool.fill(t.candidates(t.pool.victims[:0], now, sampleSize), now)
 	}
 	if len(t.pool.victims) == 0 {
@@ -95,7 +95,7 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 	const timeBits = 44
 	r := t.rule.Load()
 	switch {
-	case r.IsDefault() && !r.tracks:
+	case r.IsDefault() && !r.tracksUses:
 		return t.heat(e)
 	case r.Order == eviction.LFU:
 		return int64(r.frequency(atomic.LoadUint64(&e.accessed), now))<<timeBits + e.lastUse()
@@ -117,5 +117,5 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 // mayDrop reports whether MaxObjects and MaxBytes may take an element.
 func (t *Table) mayDrop(attr *cache.Attributes) bool {
 	r := t.rule.Load()
-	return !r.bounds || t.hasCopies.Load() || r.Takes(IsVolatile(attr))
+	return !r.governsBounds || t.hasCopies.Load() || r.Takes(IsVolatile(attr))
 }

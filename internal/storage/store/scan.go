@@ -115,7 +115,7 @@ func (e *Entry) liveAt(now int64) bool {
 	if e.state != cache.Live || (!e.attr.Eternal && e.Expired(now)) {
 		return false
 	}
-	c := e.members()
+	c := e.boxedCollection()
 	return c == nil || !c.Over(now)
 }
 

@@ -35,42 +35,42 @@ type shard struct {
 	edits        uint64   // writes in place that have read the value; they are accesses, but no hits
 	_            [64]byte // every read writes the fields above, and only reads those below
 
-	seed       uint64                 // the table's
-	number     int                    // among the table's shards
-	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 3/4 full
-	slotMask   uint32                 // the bits of a cell that hold the slot; the longest index so far, less one
-	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed or compact runs
-	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
-	free       []uint32               // the slots below used that have no entry
-	used       uint32                 // slots ever taken
-	removals   uint32                 // rises whenever a slot is freed, and may wrap around
-	valueless  int                    // entries that are not live
-	ranked     bool                   // pos and the heaps are built; until then they are empty
-	pos        []uint32               // by slot: its place in a heap; apart from the entries, which sifting would load
-	live       evictHeap              // of elements; with ByFrequency, of those in the window
-	dead       evictHeap              // of tombstones, and of what else has no value
+	seed       uint64                      // the table's
+	number     int                         // among the table's shards
+	index      []uint32                    // a cell for each entry; linear probing; a power of two long, 1/16 to 3/4 full
+	slotMask   uint32                      // the bits of a cell that hold the slot; the longest index so far, less one
+	chunks     []*chunk                    // an entry keeps its slot, and so its address, until it is removed or compact runs
+	layout     atomic.Pointer[shardLayout] // index and chunks for Warm, which takes no lock
+	free       []uint32                    // the slots below used that have no entry
+	used       uint32                      // slots ever taken
+	removals   uint32                      // rises whenever a slot is freed, and may wrap around
+	valueless  int                         // entries that are not live
+	ranked     bool                        // pos and the heaps are built; until then they are empty
+	pos        []uint32                    // by slot: its place in a heap; apart from the entries, which sifting would load
+	live       evictHeap                   // of elements; with ByFrequency, of those in the window
+	dead       evictHeap                   // of tombstones, and of what else has no value
 	purgeQueue purgeQueue
-	lfu        frequencies // used only with ByFrequency
-	byTime     *timeIndex  // the table's, while that exists; else nil
+	lfu        lfuState   // used only with ByFrequency
+	byTime     *timeIndex // the table's, while that exists; else nil
 
 	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
 
 	snapshots []*snapshotPart // of the images that are being copied
 	newest    uint64          // no entry has a stamp of a later time
 
-	passes          atomic.Int32 // over the slots, that let go of the lock on their way
+	activePasses    atomic.Int32 // over the slots, that let go of the lock on their way
 	reports         useReports
-	tally           tally
+	tally           shardTally
 	sparesPermanent bool // see volatile.go; changed under Table.evicting, too
 
 	evictable  atomic.Int64     // the weight that Budget.evictableLately has last found; it needs no lock
 	victimAttr cache.Attributes // a buffer, so that the eviction of a key with its own TTL leaves no garbage
 
-	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
+	// earliestExpiry is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
 	// due, of which one call runs at a time, sets it under the read lock.
-	ends    int64
-	expired atomic.Uint64 // reads that found an expired element
-	_       [64]byte
+	earliestExpiry int64
+	expired        atomic.Uint64 // reads that found an expired element
+	_              [64]byte
 }
 
 // at computes the address itself, because the compiler's test for nil would load another cache line of the chunk.
@@ -124,7 +124,7 @@ func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
 
 // insert takes a slot for a key that is not there yet. The caller fills it.
 func (s *shard) insert(hash uint32) (*Entry, uint32) {
-	if s.count()+1 > s.indexRoom() {
+	if s.count()+1 > s.indexCapacity() {
 		s.resize(max(8, 2*len(s.index)))
 	}
 	var slot uint32
@@ -141,16 +141,16 @@ func (s *shard) insert(hash uint32) (*Entry, uint32) {
 		}
 	}
 	e := s.at(slot)
-	s.place(slot, hash)
+	s.addToIndex(slot, hash)
 	return e, slot
 }
 
 // largeIndex is the length from which rebuilding an index takes milliseconds.
 const largeIndex = 1 << 15
 
-// indexRoom is how many entries the index takes before it doubles. Shards fill at the same pace, so large
+// indexCapacity is how many entries the index takes before it doubles. Shards fill at the same pace, so large
 // ones have different bounds: otherwise one pipeline would wait for several of them.
-func (s *shard) indexRoom() int {
+func (s *shard) indexCapacity() int {
 	room := len(s.index) * 11 / 16
 	if len(s.index) >= largeIndex {
 		room += len(s.index) / 16 / MaxShards * s.number
@@ -168,7 +168,7 @@ func (s *shard) addChunks() {
 	s.publishLayout()
 }
 
-func (s *shard) place(slot, hash uint32) {
+func (s *shard) addToIndex(slot, hash uint32) {
 	mask := uint32(len(s.index) - 1)
 	i := hash & mask
 	for s.index[i] != 0 {
@@ -190,29 +190,29 @@ func (s *shard) resize(cells int) {
 		for slot := range s.used {
 			if e := s.at(slot); !e.free() {
 				s.prefetchAhead(slot)
-				s.place(slot, s.hashOf(e))
+				s.addToIndex(slot, s.hashOf(e))
 			}
 		}
 	} else {
 		for _, c := range old {
 			if c != 0 {
 				slot := c&oldMask - 1
-				s.place(slot, s.hashOf(s.at(slot)))
+				s.addToIndex(slot, s.hashOf(s.at(slot)))
 			}
 		}
 	}
 	s.publishLayout()
 }
 
-func (s *shard) publishLayout() { s.layout.Store(&layout{s.index, s.chunks, s.slotMask}) }
+func (s *shard) publishLayout() { s.layout.Store(&shardLayout{s.index, s.chunks, s.slotMask}) }
 
 // count returns the number of entries, in any state.
 func (s *shard) count() int { return int(s.used) - len(s.free) }
 
 func (s *shard) elements() int { return s.count() - s.valueless }
 
-// access returns a time of access larger than those before it.
-func (s *shard) access(now int64) uint64 {
+// nextAccessTime returns a time of access larger than those before it.
+func (s *shard) nextAccessTime(now int64) uint64 {
 	t := uint64(now) << tickBits
 	if last := s.tick.Load(); t > last {
 		s.tick.Store(t)
@@ -273,7 +273,7 @@ func (s *shard) clear() {
 	s.removals++
 	s.ranked, s.pos = false, nil
 	s.purgeQueue = purgeQueue{}
-	s.lfu = frequencies{}
+	s.lfu = lfuState{}
 	s.layout.Store(nil)
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
 		h.slots, h.ranks = nil, nil

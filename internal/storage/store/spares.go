@@ -26,7 +26,7 @@ type spares struct {
 }
 
 // The spares take up to a part of the limit. That holds a step of evictions, unless the limit is tiny.
-const sparesPart, maxSpares = 128, 4 * limitStep
+const sparesPart, maxSpares = 128, 4 * evictionStep
 
 // recycle is Table.remove for an entry whose memory the caller does not use afterwards.
 func (t *Table) recycle(s *shard, e *Entry, slot uint32) {
@@ -35,15 +35,15 @@ func (t *Table) recycle(s *shard, e *Entry, slot uint32) {
 	t.remove(s, e, slot)
 	if memory != nil {
 		borrow.Release(memory)
-		t.budget.spares.put(memory, t.budget.sparesRoom())
+		t.budget.spares.put(memory, t.budget.sparesCapacity())
 	}
 }
 
 // inUse reports whether entries have been evicted lately. Otherwise no writer should pay for the lock.
 func (p *spares) inUse() bool { return p.bytes.Load() > 0 }
 
-// sparesRoom also serves a table that is only bounded by its own rule.
-func (b *Budget) sparesRoom() int64 {
+// sparesCapacity also serves a table that is only bounded by its own rule.
+func (b *Budget) sparesCapacity() int64 {
 	if bound := b.Bound(); bound > 0 {
 		return min(bound/sparesPart, maxSpares)
 	}

@@ -131,14 +131,14 @@ func TestReuseChangesNothingThatWasRead(t *testing.T) {
 func TestPoolHasTheColdestOfASample(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for size := range 3 * sampleSize {
-		sample := make([]candidate, size)
+		sample := make([]evictionCandidate, size)
 		for i := range sample {
 			sample[i].order = r.Int64N(int64(1 + size%50))
 		}
-		want := slices.SortedFunc(slices.Values(sample), func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
+		want := slices.SortedFunc(slices.Values(sample), func(x, y evictionCandidate) int { return cmp.Compare(x.order, y.order) })
 		want = want[:min(max(size/victimsPart, 1), size)]
 		slices.Reverse(want)
-		var p pool
+		var p victimPool
 		p.fill(sample, base)
 		if !slices.Equal(p.victims, want) {
 			t.Fatalf("of %d: %v, want %v", size, p.victims, want)

@@ -20,9 +20,9 @@ func (t *Table) Each(yield func(rec Record) bool) {
 	}
 }
 
-// pause lets others have the lock during a long pass. A key that is removed and put again meanwhile
+// yieldLockPeriodically lets others have the lock during a long pass. A key that is removed and put again meanwhile
 // may come twice, which the comparison of replicas could not bear.
-func (t *Table) pause(lock sync.Locker, slot uint32) {
+func (t *Table) yieldLockPeriodically(lock sync.Locker, slot uint32) {
 	if slot%1024 == 1023 && t.policy != ByStamp {
 		lock.Unlock()
 		lock.Lock()
@@ -32,10 +32,10 @@ func (t *Table) pause(lock sync.Locker, slot uint32) {
 func (t *Table) eachIn(s *shard, yield func(rec Record) bool) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	s.passes.Add(1)
-	defer s.passes.Add(-1)
+	s.activePasses.Add(1)
+	defer s.activePasses.Add(-1)
 	for slot := range s.used { // in the order of memory, not of the heap
-		t.pause(s.mu.RLocker(), slot)
+		t.yieldLockPeriodically(s.mu.RLocker(), slot)
 		if slot >= s.used { // the shard was cleared meanwhile
 			break
 		}
@@ -74,12 +74,12 @@ func (s *shard) yield() {
 func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.passes.Add(1)
-	defer s.passes.Add(-1)
+	s.activePasses.Add(1)
+	defer s.activePasses.Add(-1)
 	var rec Record // here, since judge makes it escape
 	for slot := range s.used {
 		if filter == nil {
-			t.pause(&s.mu, slot)
+			t.yieldLockPeriodically(&s.mu, slot)
 		} else if slot%walkSlots == walkSlots-1 {
 			s.yield()
 		}
@@ -98,10 +98,10 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 			t.remove(s, e, slot)
 			n++
 		case Tombstone:
-			t.strip(s, e, slot, cache.Tombstone)
+			t.stripValue(s, e, slot, cache.Tombstone)
 			s.indexTombstone(e.time, e.time, slot)
 		case Uncover:
-			t.strip(s, e, slot, e.Hidden().State)
+			t.stripValue(s, e, slot, e.Hidden().State)
 			if e.state == cache.Tombstone {
 				s.indexTombstone(e.time, e.time, slot)
 			}
@@ -121,9 +121,9 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 	return n
 }
 
-// strip leaves of an entry what peers know, without a value: the tombstone of
+// stripValue leaves of an entry what peers know, without a value: the tombstone of
 // that, or, if the entry hides it, its place in the digest.
-func (t *Table) strip(s *shard, e *Entry, slot uint32, state cache.State) {
+func (t *Table) stripValue(s *shard, e *Entry, slot uint32, state cache.State) {
 	s.beforeChange(slot)
 	was := e.state
 	s.byTime.remove(e)
@@ -168,8 +168,8 @@ func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Se
 		s.clear()
 		s.byTime.clear()
 		s.valueless, s.deadlines = 0, nil
-		s.tally = tally{unreported: s.tally.unreported - s.tally.live - s.tally.dead - s.tally.spare}
-		t.report(s)
+		s.tally = shardTally{unreported: s.tally.unreported - s.tally.live - s.tally.dead - s.tally.overhead}
+		t.reportWeight(s)
 	}
 	for _, count := range []*atomic.Int64{&t.elements, &t.dead, &t.markers, &t.bytes, &t.deadBytes, &t.timedHashes} {
 		count.Store(0)
@@ -227,8 +227,8 @@ func (t *Table) PaceWalk() {
 }
 
 func (s *shard) walk(visit func(*Entry), pause func() error) error {
-	s.passes.Add(1)
-	defer s.passes.Add(-1)
+	s.activePasses.Add(1)
+	defer s.activePasses.Add(-1)
 	for from, more := uint32(0), true; more; from += walkSlots {
 		s.rlock()
 		for slot := from; slot < min(from+walkSlots, s.used); slot++ {

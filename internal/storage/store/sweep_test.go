@@ -87,7 +87,7 @@ func TestLargeShardsGrowInTurn(t *testing.T) {
 	index := make([]uint32, largeIndex)
 	for i := range table.shards {
 		table.shards[i].index = index
-		room := table.shards[i].indexRoom()
+		room := table.shards[i].indexCapacity()
 		if room <= last || room > largeIndex*3/4 {
 			t.Fatalf("shard %d grows at %d entries, and the one before at %d", i, room, last)
 		}

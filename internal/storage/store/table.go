@@ -27,31 +27,31 @@ const (
 // lock of its key from Peek to Store or Drop, and calls Evict after unlocking: until then the table
 // may be over its bounds. Methods that are given a shard need its lock.
 type Table struct {
-	policy       Policy
-	maxObjects   int   // < 0: unbounded
-	maxBytes     int64 // ≤ 0: unbounded
-	maxDead      int64 // tombstones
-	seed         uint64
-	hooks        Hooks
-	order        Order // may be nil
-	attrs        *Attributes
-	class        class
-	marker       string
-	sampler      Sampler // beside the fields that Get reads anyway
-	writeSampler Sampler
-	budget       *Budget                  // never nil
-	hasCopies    atomic.Bool              // what is evicted is still on a disk, in a remote tier, or at its source
-	rule         atomic.Pointer[rule]     // never nil
-	stored       atomic.Pointer[Position] // nil without a backing tier
-	hadVolatile  atomic.Bool              // an element has had a lifetime
-	marked       atomic.Bool              // see Marked
-	shards       []shard                  // a power of two of them
-	traits       traitCache               // also keeps what every read needs out of the cache line of the counters
+	policy         Policy
+	maxObjects     int   // < 0: unbounded
+	maxBytes       int64 // ≤ 0: unbounded
+	tombstoneLimit int64 // tombstones
+	seed           uint64
+	hooks          Hooks
+	replicationLog Order // may be nil
+	attrs          *Attributes
+	class          evictionClass
+	marker         string
+	sampler        Sampler // beside the fields that Get reads anyway
+	writeSampler   Sampler
+	budget         *Budget                    // never nil
+	hasCopies      atomic.Bool                // what is evicted is still on a disk, in a remote tier, or at its source
+	rule           atomic.Pointer[activeRule] // never nil
+	tierPosition   atomic.Pointer[Position]   // nil without a backing tier
+	hadVolatile    atomic.Bool                // an element has had a lifetime
+	marked         atomic.Bool                // see Marked
+	shards         []shard                    // a power of two of them
+	traits         traitCache                 // also keeps what every read needs out of the cache line of the counters
 
 	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
 	nextShard int        // of evictCold; guarded by evicting
 
-	pool       pool        // of evictByRule; guarded by evicting
+	pool       victimPool  // of evictByRule; guarded by evicting
 	hasReports atomic.Bool // see TakeUses
 
 	byTime             timeIndex
@@ -74,20 +74,20 @@ type Table struct {
 	timedHashes   atomic.Int64 // those in shard.deadlines
 	expiredFields atomic.Uint64
 
-	forBudget  atomic.Uint64 // of evictions, those for a Budget, and by EvictOlder
-	overflowed atomic.Bool   // see Overflowed
+	budgetEvictions atomic.Uint64 // of evictions, those for a Budget, and by EvictOlder
+	overflowed      atomic.Bool   // see Overflowed
 }
 
 // New makes a table, and adds it to its Budget.
 func New(c Config) *Table {
 	t := &Table{
-		policy: c.Policy, maxObjects: c.MaxObjects, maxBytes: c.MaxBytes, maxDead: cmp.Or(c.MaxTombstones, maxTombstones),
-		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, NoBudget), marker: c.Marker,
+		policy: c.Policy, maxObjects: c.MaxObjects, maxBytes: c.MaxBytes, tombstoneLimit: cmp.Or(c.MaxTombstones, maxTombstones),
+		seed: c.Seed, hooks: c.Hooks, replicationLog: c.Order, budget: cmp.Or(c.Budget, NoBudget), marker: c.Marker,
 		attrs: newAttributes(&c.Attr), shards: make([]shard, cmp.Or(c.Shards, shardsFor(c.MaxObjects))),
 	}
 	t.traits.attrs = t.attrs
 	t.hasCopies.Store(c.HasCopies)
-	t.rule.Store(new(rule))
+	t.rule.Store(new(activeRule))
 	if c.Session {
 		t.class = sessions
 	}
@@ -178,7 +178,7 @@ func (t *Table) runlock(s *shard) {
 
 // recordWrite records a write as an access. Replicas share the time of the last one.
 func (t *Table) recordWrite(s *shard, e *Entry, accessed, now int64) {
-	if r := t.rule.Load(); r.tracks {
+	if r := t.rule.Load(); r.tracksUses {
 		r.trackWrite(e, accessed)
 		return
 	}
@@ -188,14 +188,14 @@ func (t *Table) recordWrite(s *shard, e *Entry, accessed, now int64) {
 	case ByFrequency:
 		e.accessed = uint64(accessed)<<tickBits | usedRecently | min(e.uses()+1, maxUses)
 	default:
-		e.accessed = s.access(now)
+		e.accessed = s.nextAccessTime(now)
 	}
 }
 
 // touch notes an access, where anything depends on it.
 func (t *Table) touch(s *shard, e *Entry, now int64) {
 	switch r := t.rule.Load(); {
-	case r.tracks:
+	case r.tracksUses:
 		t.trackRead(s, e, now)
 	case t.policy == ByFrequency:
 		e.use(now)
@@ -204,10 +204,10 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 		read := *e.traits
 		read.mark = true
 		t.traits.change(e, read)
-		e.accessed = s.access(now)
+		e.accessed = s.nextAccessTime(now)
 		s.rerank(t.policy, e, slot, e.state)
 	case t.policy == ByAccess:
-		atomic.StoreUint64(&e.accessed, s.access(now))
+		atomic.StoreUint64(&e.accessed, s.nextAccessTime(now))
 	case t.policy == ByStamp && t.budget.recordsReads() && IsVolatile(e.attr):
 		t.recordRead(e, now)
 	case !e.attr.Eternal && e.attr.MaxIdle > 0:
@@ -290,8 +290,8 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	}
 	fresh, size := e == nil, int64(len(rec.Key)+rec.Value.Size())
 	if fresh {
-		if t.policy == ByFrequency && t.maxObjects > 0 && !t.restoring && !t.rule.Load().bounds {
-			t.makeRoom(s, rec.Attr)
+		if t.policy == ByFrequency && t.maxObjects > 0 && !t.restoring && !t.rule.Load().governsBounds {
+			t.evictBeforeInsert(s, rec.Attr)
 		}
 		if !s.ranked && t.ranksEarly() {
 			s.rankAll(t.policy)
@@ -312,7 +312,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	s.byTime.add(e)
 	t.recordWrite(s, e, rec.Accessed, now)
 	if isLive(rec.State) {
-		s.noteEnd(&rec.Element)
+		s.noteExpiry(&rec.Element)
 	}
 	if rec.State == cache.Tombstone && rec.Shared {
 		s.indexTombstone(rec.Stamp.Time, max(rec.PurgeAfter, rec.Stamp.Time), slot)
@@ -341,8 +341,8 @@ func (t *Table) needsRerank(s *shard, e *Entry, slot uint32, was cache.State, wr
 	return s.order(t.policy, e) < s.heapOf(e.state).ranks[s.pos[slot]]
 }
 
-// counted returns the counters of a state.
-func (t *Table) counted(s cache.State) (n, bytes *atomic.Int64) {
+// countersFor returns the counters of a state.
+func (t *Table) countersFor(s cache.State) (n, bytes *atomic.Int64) {
 	if s == cache.Live {
 		return &t.elements, &t.bytes
 	}
@@ -351,7 +351,7 @@ func (t *Table) counted(s cache.State) (n, bytes *atomic.Int64) {
 
 // recount notes that an entry is about to hold so many bytes in a state.
 func (t *Table) recount(e *Entry, fresh bool, state cache.State, size int64) {
-	n, bytes := t.counted(state)
+	n, bytes := t.countersFor(state)
 	if !fresh && isLive(e.state) == isLive(state) {
 		if d := size - e.Size(); d != 0 { // the counters are shared by all shards
 			bytes.Add(d)
@@ -387,7 +387,7 @@ func (t *Table) uncount(e *Entry) {
 	if e.state == evictedMarker {
 		t.markers.Add(-1)
 	}
-	n, bytes := t.counted(e.state)
+	n, bytes := t.countersFor(e.state)
 	n.Add(-1)
 	bytes.Add(-e.Size())
 }
@@ -399,7 +399,7 @@ const (
 )
 
 func (t *Table) tooManyTombstones() bool {
-	return t.dead.Load() > t.maxDead || t.deadBytes.Load() > maxTombstoneBytes
+	return t.dead.Load() > t.tombstoneLimit || t.deadBytes.Load() > maxTombstoneBytes
 }
 
 // full reports whether there are more elements than allowed.

@@ -94,7 +94,7 @@ func TestTableAgainstMap(t *testing.T) {
 		}
 		shards := rapid.SampledFrom([]int{1, MaxShards}).Draw(t, "shards")
 		tab := newTable(m.policy, shards, m.max, func(rec Record) bool { evicted = append(evicted, rec.Key); return false })
-		tab.maxDead = modelDead
+		tab.tombstoneLimit = modelDead
 		hash, key := tab.Hash, rapid.SampledFrom(keySets[rapid.IntRange(0, len(keySets)-1).Draw(t, "keys")])
 		attr, now := &cache.DefaultAttributes, base
 		t.Repeat(map[string]func(*rapid.T){
@@ -272,7 +272,7 @@ func TestHeapLearnsOfWriters(t *testing.T) {
 }
 
 func (t *Table) get(key string, hash uint64, now int64) (el cache.Element, found, over bool) {
-	e, over, _ := t.hit(t.shard(hash), key, hash, now)
+	e, over, _ := t.findForRead(t.shard(hash), key, hash, now)
 	if e != nil {
 		e.load(&el)
 	}

@@ -31,8 +31,8 @@ const (
 	epochs         = 16 // in as many evictions as the shard has elements
 )
 
-// frequencies is the state of the policy in a shard.
-type frequencies struct {
+// lfuState is the state of the policy in a shard.
+type lfuState struct {
 	window        int // wanted size, beyond the minimum
 	hand, coldest uint32
 	arrivals      uint64
@@ -58,12 +58,12 @@ func (e *Entry) use(now int64) {
 	}
 }
 
-func (f *frequencies) ghost(hash uint32) *ghost {
+func (f *lfuState) ghost(hash uint32) *ghost {
 	return &f.ghosts[uint64(hash)*uint64(len(f.ghosts))>>32]
 }
 
 // epoch advances whenever one side has evicted a part of the shard's capacity.
-func (f *frequencies) epoch(side uint8) uint8 {
+func (f *lfuState) epoch(side uint8) uint8 {
 	return uint8(f.evicted[side] * epochs * ghostsPerEntry / uint64(len(f.ghosts)))
 }
 
@@ -93,8 +93,8 @@ func (s *shard) admit(e *Entry, slot uint32) {
 	}
 }
 
-// victim chooses the element to evict, and remembers its key. The shard must have one.
-func (s *shard) victim() uint32 {
+// chooseLFUVictim chooses the element to evict, and remembers its key. The shard must have one.
+func (s *shard) chooseLFUVictim() uint32 {
 	f, side := &s.lfu, uint8(0)
 	if !s.ranked {
 		s.rankAll(ByFrequency)
@@ -102,7 +102,7 @@ func (s *shard) victim() uint32 {
 	if f.ghosts == nil {
 		f.ghosts = make([]ghost, ghostsPerEntry*s.count())
 	}
-	s.age()
+	s.ageFrequencies()
 	slot, found := s.findColdest()
 	for !found || len(s.live.slots) >= s.windowSize() {
 		oldest := s.live.slots[0]
@@ -147,8 +147,8 @@ func (s *shard) findColdest() (slot uint32, found bool) {
 	return f.coldest, found
 }
 
-// age halves all counters if that is due, so that what was popular long ago can be displaced.
-func (s *shard) age() {
+// ageFrequencies halves all counters if that is due, so that what was popular long ago can be displaced.
+func (s *shard) ageFrequencies() {
 	f := &s.lfu
 	accesses := s.hits.Load() + s.edits + f.evicted[0] + f.evicted[1]
 	if accesses-f.aged < uint64(agingPeriod*s.count()) {
@@ -164,13 +164,13 @@ func (s *shard) age() {
 	}
 }
 
-// makeRoom evicts from a locked shard that is about to get an element, if the table is full and the
+// evictBeforeInsert evicts from a locked shard that is about to get an element, if the table is full and the
 // shard has its share. Writers of different shards then do not wait for each other in evict.
-func (t *Table) makeRoom(s *shard, arriving *cache.Attributes) {
+func (t *Table) evictBeforeInsert(s *shard, arriving *cache.Attributes) {
 	full := t.elements.Load() >= int64(t.maxObjects) && s.elements() >= max(t.maxObjects/len(t.shards), 1)
 	frozen := t.budget.freeze.at.Load() != 0
 	if full && !frozen && !t.isMixed(s, arriving) {
-		t.evictForBounds(s, s.victim())
+		t.evictForBounds(s, s.chooseLFUVictim())
 	}
 }
 
@@ -188,7 +188,7 @@ func (t *Table) evictCold() bool {
 		s.mu.Lock()
 		over := s.elements() > t.maxObjects/len(t.shards)
 		if over {
-			t.evictForBounds(s, s.victim())
+			t.evictForBounds(s, s.chooseLFUVictim())
 		}
 		s.mu.Unlock()
 		if over {

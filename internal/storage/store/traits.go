@@ -12,10 +12,10 @@ import (
 // traits are the parts of an entry that most entries have in common, so they are stored once.
 // They are immutable, unless they have an extra: then they belong to one entry.
 type traits struct {
-	attr   *cache.Attributes // with lives, their template: see Entry.life
-	lives  *lives            // set if the entry holds its life
-	writer cache.NodeID      // of the entry's stamp
-	extra  *extra            // set if the entry is boxed
+	attr     *cache.Attributes // with lives, their template: see Entry.ttl
+	ttlAttrs *ttlAttrCache     // set if the entry holds its life
+	writer   cache.NodeID      // of the entry's stamp
+	extra    *extra            // set if the entry is boxed
 	flags
 }
 
@@ -40,8 +40,8 @@ type traitCache struct {
 
 // get returns traits for a packed entry.
 func (c *traitCache) get(want traits) *traits {
-	if ls := c.attrs.livesOf(want.attr); ls != nil {
-		want.attr, want.lives = &ls.template, ls
+	if ls := c.attrs.ttlCacheFor(want.attr); ls != nil {
+		want.attr, want.ttlAttrs = &ls.template, ls
 	}
 	if want.attr.LifeFrom > cache.OwnLife { // no two elements have the same
 		return new(want)

@@ -21,8 +21,8 @@ func (p *Position) Lacks(key string, time uint64) bool {
 
 // MoveStored changes the Position, unless the tier has ended. The caller evicts afterwards.
 func (t *Table) MoveStored(p *Position) {
-	if last := t.stored.Load(); last != nil {
-		t.stored.CompareAndSwap(last, p)
+	if last := t.tierPosition.Load(); last != nil {
+		t.tierPosition.CompareAndSwap(last, p)
 	}
 }
 
@@ -30,17 +30,17 @@ func (t *Table) MoveStored(p *Position) {
 func (t *Table) Overfull() bool { return t.full() }
 
 // SetStored begins a backing tier, or with nil ends it.
-func (t *Table) SetStored(p *Position) { t.stored.Store(p) }
+func (t *Table) SetStored(p *Position) { t.tierPosition.Store(p) }
 
 // Stored returns the Position, or nil without a backing tier.
-func (t *Table) Stored() *Position { return t.stored.Load() }
+func (t *Table) Stored() *Position { return t.tierPosition.Load() }
 
 // ChangedAt returns the version time of the value, or of its lifetime if that is later.
-func (e *Entry) ChangedAt() uint64 { return max(e.time, e.life().from) }
+func (e *Entry) ChangedAt() uint64 { return max(e.time, e.ttl().from) }
 
 // Unwritten reports whether an entry has to stay, since the backing tier may lack it.
 func (t *Table) Unwritten(e *Entry) bool {
-	p := t.stored.Load()
+	p := t.tierPosition.Load()
 	return p != nil && e.shared && p.Lacks(e.LentKey(), e.ChangedAt())
 }
 

@@ -23,7 +23,7 @@ const (
 )
 
 // frequency returns the counter, less one for each period of decay since the last use.
-func (r *rule) frequency(accessed uint64, now int64) uint8 {
+func (r *activeRule) frequency(accessed uint64, now int64) uint8 {
 	const minute = 60_000
 	count := int64(accessed&frequencyBits>>frequencyShift) ^ newFrequency
 	if idle := now/minute - int64(accessed>>tickBits)/minute; idle > 0 && r.DecayMinutes > 0 {
@@ -37,7 +37,7 @@ func withUsage(accessed uint64, at int64, frequency uint8) uint64 {
 }
 
 // count returns the counter after one more use.
-func (r *rule) count(accessed uint64, now int64) (frequency uint8, raised bool) {
+func (r *activeRule) count(accessed uint64, now int64) (frequency uint8, raised bool) {
 	if r.Order != eviction.LFU {
 		return newFrequency, false
 	}
@@ -49,7 +49,7 @@ func (r *rule) count(accessed uint64, now int64) (frequency uint8, raised bool) 
 	return frequency + 1, true
 }
 
-func (r *rule) trackWrite(e *Entry, at int64) {
+func (r *activeRule) trackWrite(e *Entry, at int64) {
 	switch {
 	case !isLive(e.state):
 		e.accessed = withUsage(0, at, newFrequency-1) // the write that revives the key adds one

@@ -17,20 +17,20 @@ import (
 // A Budget chooses its victims by sampling, as Redis does: of some random elements that may be
 // evicted it takes the coldest eighth. So reads and writes keep no list in order.
 
-// A class is a group of tables that are evicted from together.
-type class uint8
+// A evictionClass is a group of tables that are evicted from together.
+type evictionClass uint8
 
 const (
-	caches class = iota
+	caches evictionClass = iota
 	sessions
-	copiedCaches // those of the two that have an Order, for the bound of SetCopyRoom
-	copiedSessions
-	classes // their number
+	replicatedCaches // those of the two that have an Order, for the bound of SetCopyRoom
+	replicatedSessions
+	numClasses // their number
 )
 
 // hotReserve says for each class up to which part of the limit its hot elements are never evicted.
 // Beyond that they give way like others: a class that is all hot must not keep the node full.
-var hotReserve = [classes]int64{caches: 16, sessions: 2, copiedCaches: 16, copiedSessions: 2}
+var hotReserve = [numClasses]int64{caches: 16, sessions: 2, replicatedCaches: 16, replicatedSessions: 2}
 
 // sparedPart is the part of the limit up to which the smallest tables of a class, taken together, are
 // not sampled. Evicting from them gains little, and a flood into another table would empty them
@@ -51,7 +51,7 @@ const (
 
 // lastUse returns when an element was last written, prolonged or read (ms).
 func (e *Entry) lastUse() int64 {
-	return max(e.LastAccess(), e.Stamp().UnixMilli(), cache.Stamp{Time: e.life().from}.UnixMilli())
+	return max(e.LastAccess(), e.Stamp().UnixMilli(), cache.Stamp{Time: e.ttl().from}.UnixMilli())
 }
 
 // heat is the order of eviction. An element is hot while its heat is later than the present.
@@ -92,9 +92,9 @@ func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
 	return s.tally.volatile, s.tally.volatileBytes
 }
 
-// A candidate locates an element without keeping its memory alive. It is stale if the slot has
+// A evictionCandidate locates an element without keeping its memory alive. It is stale if the slot has
 // another version or heat.
-type candidate struct {
+type evictionCandidate struct {
 	table *Table
 	shard *shard
 	slot  uint32
@@ -103,24 +103,24 @@ type candidate struct {
 	order int64 // victimOrder, or 0 if it has expired
 }
 
-// A pool has the victims that remain of the last sample of a class, the coldest last.
-type pool struct {
-	victims []candidate
+// A victimPool has the victims that remain of the last sample of a class, the coldest last.
+type victimPool struct {
+	victims []evictionCandidate
 	at      int64 // when the sample was taken
 }
 
 // fill keeps the coldest part of a sample. Only that part is sorted.
-func (p *pool) fill(sample []candidate, now int64) {
+func (p *victimPool) fill(sample []evictionCandidate, now int64) {
 	wanted := max(len(sample)/victimsPart, 1)
 	warmest := nthOrder(sample, wanted)
-	sample = slices.DeleteFunc(sample, func(x candidate) bool { return x.order > warmest })
-	slices.SortFunc(sample, func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
+	sample = slices.DeleteFunc(sample, func(x evictionCandidate) bool { return x.order > warmest })
+	slices.SortFunc(sample, func(x, y evictionCandidate) int { return cmp.Compare(x.order, y.order) })
 	p.victims, p.at = sample[:min(wanted, len(sample))], now
 	slices.Reverse(p.victims)
 }
 
 // nthOrder returns the order of the nth coldest of a sample, or the largest int64 if that has fewer.
-func nthOrder(sample []candidate, n int) int64 {
+func nthOrder(sample []evictionCandidate, n int) int64 {
 	least := make([]int64, 0, 2*sampleSize/victimsPart) // ascending
 	for range n {
 		least = append(least, math.MaxInt64)
@@ -138,24 +138,24 @@ func nthOrder(sample []candidate, n int) int64 {
 	return least[n-1]
 }
 
-func (p *pool) take() candidate {
+func (p *victimPool) take() evictionCandidate {
 	victim := p.victims[len(p.victims)-1]
 	p.victims = p.victims[:len(p.victims)-1]
 	return victim
 }
 
-// poolLife (ms) is the age from which a pool is replaced: colder elements may have come.
-const poolLife = 1000
+// maxPoolAge (ms) is the age from which a pool is replaced: colder elements may have come.
+const maxPoolAge = 1000
 
 // evictOne evicts an element of a class, and returns false if there is none to evict.
-func (b *Budget) evictOne(now int64, c class) bool {
+func (b *Budget) evictOne(now int64, c evictionClass) bool {
 	p := &b.pools[c]
-	if now-p.at > poolLife {
+	if now-p.at > maxPoolAge {
 		p.victims = p.victims[:0]
 	}
 	for range sampleSize { // bounded, though readers may outdate one sample after the other
 		if len(p.victims) == 0 {
-			b.refill(now, c)
+			b.resample(now, c)
 		}
 		if len(p.victims) == 0 {
 			return false
@@ -176,52 +176,52 @@ func (b *Budget) evictOne(now int64, c class) bool {
 	return true
 }
 
-// A source is a table with the weight of its evictable elements.
-type source struct {
+// A victimSource is a table with the weight of its evictable elements.
+type victimSource struct {
 	table  *Table
 	bytes  int64
 	policy eviction.Policy
 }
 
-// refill replaces the victims of a class. The orders of two policies cannot be compared, so it takes
+// resample replaces the victims of a class. The orders of two policies cannot be compared, so it takes
 // those tables that have the policy of the largest.
-func (b *Budget) refill(now int64, c class) {
+func (b *Budget) resample(now int64, c evictionClass) {
 	for rest := b.sourcesOf(c); len(rest) > 0 && len(b.pools[c].victims) == 0; {
 		policy := rest[len(rest)-1].policy
-		b.refillFrom(now, c, slices.DeleteFunc(slices.Clone(rest), func(s source) bool { return s.policy != policy }))
-		rest = slices.DeleteFunc(rest, func(s source) bool { return s.policy == policy })
+		b.resampleFrom(now, c, slices.DeleteFunc(slices.Clone(rest), func(s victimSource) bool { return s.policy != policy }))
+		rest = slices.DeleteFunc(rest, func(s victimSource) bool { return s.policy == policy })
 	}
 }
 
-func (b *Budget) refillFrom(now int64, c class, sources []source) {
+func (b *Budget) resampleFrom(now int64, c evictionClass, sources []victimSource) {
 	spared := countSpared(sources, b.limitOf(c))
 	b.chooseVictims(now, c, sources[spared:])
 	if len(b.pools[c].victims) == 0 && spared > 0 {
 		b.chooseVictims(now, c, sources)
 	}
-	b.refills++
-	if b.refills%reweighEvery == 0 {
+	b.samplesTaken++
+	if b.samplesTaken%reweighEvery == 0 {
 		b.reweigh()
 	}
 }
 
 // sourcesOf returns the tables of a class that have evictable elements, the smallest first.
-func (b *Budget) sourcesOf(c class) []source {
+func (b *Budget) sourcesOf(c evictionClass) []victimSource {
 	b.sources = b.sources[:0]
 	for _, t := range *b.tables.Load() {
 		if !t.belongsTo(c) {
 			continue
 		}
 		if bytes := t.evictableBytes(); bytes > 0 {
-			b.sources = append(b.sources, source{t, bytes, t.Rule().Policy})
+			b.sources = append(b.sources, victimSource{t, bytes, t.Rule().Policy})
 		}
 	}
-	slices.SortFunc(b.sources, func(x, y source) int { return cmp.Compare(x.bytes, y.bytes) })
+	slices.SortFunc(b.sources, func(x, y victimSource) int { return cmp.Compare(x.bytes, y.bytes) })
 	return b.sources
 }
 
 // countSpared returns how many of the first sources fit into sparedPart. The largest is never among them.
-func countSpared(sources []source, limit int64) (n int) {
+func countSpared(sources []victimSource, limit int64) (n int) {
 	room := limit / sparedPart
 	for ; n < len(sources)-1 && sources[n].bytes <= room; n++ {
 		room -= sources[n].bytes
@@ -231,7 +231,7 @@ func countSpared(sources []source, limit int64) (n int) {
 
 // chooseVictims samples each source in proportion to its weight. By their number, many small elements
 // would fill the sample, and be evicted in place of a few large ones that are colder.
-func (b *Budget) chooseVictims(now int64, c class, sources []source) {
+func (b *Budget) chooseVictims(now int64, c evictionClass, sources []victimSource) {
 	var total int64
 	for _, from := range sources {
 		total += from.bytes
@@ -246,7 +246,7 @@ func (b *Budget) chooseVictims(now int64, c class, sources []source) {
 		return
 	}
 	// A hot element goes only if the sample has nothing colder, and the sources are large.
-	hot := func(x candidate) bool { return isHot(x.order, now) }
+	hot := func(x evictionCandidate) bool { return isHot(x.order, now) }
 	if !hot(p.victims[len(p.victims)-1]) || total <= b.limitOf(c)/hotReserve[c] {
 		p.victims = slices.DeleteFunc(p.victims, hot)
 	}
@@ -271,7 +271,7 @@ func (t *Table) mayEvict() bool {
 }
 
 // candidates appends about n evictable elements. It appends one at least, if there is any.
-func (t *Table) candidates(to []candidate, now int64, n int) []candidate {
+func (t *Table) candidates(to []evictionCandidate, now int64, n int) []evictionCandidate {
 	from, steps := len(to), 0
 	perShard := max(samplePerShard, n/len(t.shards))
 	first := rand.IntN(len(t.shards))
@@ -283,7 +283,7 @@ func (t *Table) candidates(to []candidate, now int64, n int) []candidate {
 		s := &t.shards[(first+i)%len(t.shards)]
 		s.mu.RLock()
 		steps += t.walkEvictable(s, min(perShard, n-found), func(e *Entry, slot uint32) {
-			x := candidate{table: t, shard: s, slot: slot, time: e.time, heat: t.heat(e)}
+			x := evictionCandidate{table: t, shard: s, slot: slot, time: e.time, heat: t.heat(e)}
 			if !e.Expired(t.Horizon(now)) {
 				x.order = t.victimOrder(e, now)
 			}
@@ -335,11 +335,11 @@ func (s *shard) prefetchSample(slot, stride uint64, n int) {
 
 // evictCandidate evicts an element, unless it has been used since the sample.
 // One that has expired is gone, but not evicted.
-func (t *Table) evictCandidate(now int64, x candidate) (gone, evicted bool) {
+func (t *Table) evictCandidate(now int64, x evictionCandidate) (gone, evicted bool) {
 	s := x.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer t.report(s)
+	defer t.reportWeight(s)
 	if x.slot >= s.used {
 		return false, false
 	}

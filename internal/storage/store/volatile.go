@@ -51,7 +51,7 @@ func (s *shard) reorder() {
 		if s.sparesPermanent && !IsVolatile(s.at(h.slots[i]).attr) {
 			h.ranks[i] |= permanentRank
 		}
-		s.up(h, i)
+		s.siftUp(h, i)
 	}
 	h.noteLeast()
 }
@@ -134,7 +134,7 @@ func (t *Table) NoRoomFor(key string, size int, attr *cache.Attributes) bool {
 // displaces reports whether a new element with a lifetime would exceed the bounds of a region that
 // spares the elements without one.
 func (t *Table) displaces(size int, attr *cache.Attributes) bool {
-	return IsVolatile(cmp.Or(attr, t.attrs.Default)) && t.WouldEvict(int64(size)) && t.sparesPermanent() && t.Len() > 0 && !t.rule.Load().bounds
+	return IsVolatile(cmp.Or(attr, t.attrs.Default)) && t.WouldEvict(int64(size)) && t.sparesPermanent() && t.Len() > 0 && !t.rule.Load().governsBounds
 }
 
 // Overflowed reports whether the region evicts elements without a lifetime that are held nowhere else.

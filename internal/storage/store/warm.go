@@ -14,8 +14,8 @@ const WarmAtOnce = 32
 // warmBytes is how much of key and value is prefetched. Their length is not known before they are loaded.
 const warmBytes = 128
 
-// A layout is the arrays of a shard, published whenever one of them is replaced.
-type layout struct {
+// A shardLayout is the arrays of a shard, published whenever one of them is replaced.
+type shardLayout struct {
 	index    []uint32
 	chunks   []*chunk
 	slotMask uint32
@@ -31,7 +31,7 @@ type layout struct {
 //go:norace
 func (t *Table) Warm(keys []string) {
 	var all [WarmAtOnce]struct {
-		l    *layout
+		l    *shardLayout
 		e    *Entry
 		hash uint32
 	}
@@ -45,7 +45,7 @@ func (t *Table) Warm(keys []string) {
 		}
 	}
 	for i := range n {
-		all[i].e = all[i].l.likely(all[i].hash)
+		all[i].e = all[i].l.firstCandidate(all[i].hash)
 		if all[i].e != nil {
 			prefetch(uintptr(unsafe.Pointer(all[i].e)))
 		}
@@ -65,10 +65,10 @@ func (t *Table) Warm(keys []string) {
 
 }
 
-// likely returns the entry that find would compare first, or nil.
+// firstCandidate returns the entry that find would compare first, or nil.
 //
 //go:norace
-func (l *layout) likely(hash uint32) *Entry {
+func (l *shardLayout) firstCandidate(hash uint32) *Entry {
 	mask := uint32(len(l.index) - 1)
 	for i := range uint32(32) {
 		c := l.index[(hash+i)&mask]

@@ -25,7 +25,7 @@ func TestWarmLooksWhereFindDoes(t *testing.T) {
 	for _, key := range keys {
 		hash := g.Hash(key)
 		e, _ := tab.shard(hash).find(key, uint32(hash))
-		if likely := tab.shard(hash).layout.Load().likely(uint32(hash)); e != nil && likely != e {
+		if likely := tab.shard(hash).layout.Load().firstCandidate(uint32(hash)); e != nil && likely != e {
 			other++ // the upper bits of two hashes are the same
 		} else if e == nil && likely != nil && likely.Key() == key {
 			t.Errorf("%s is not there, and would be fetched", key)

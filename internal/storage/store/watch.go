@@ -45,10 +45,10 @@ type Watchers struct {
 type Watcher struct {
 	interest atomic.Uint32
 
-	of    *Watchers
-	room  int
-	wake  chan struct{} // has one when there is something
-	spare []cache.Event // of Take: what it returned last
+	owner    *Watchers
+	capacity int
+	wake     chan struct{} // has one when there is something
+	spare    []cache.Event // of Take: what it returned last
 
 	spareTrimmer, queueTrimmer burst.Trimmer[cache.Event] // only Take uses them
 
@@ -62,7 +62,7 @@ const MaxWatch = 1 << 20
 
 // Watch opens a queue of at most room events, with their values. Close it.
 func (ws *Watchers) Watch(room int) *Watcher {
-	w := &Watcher{of: ws, room: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
+	w := &Watcher{owner: ws, capacity: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	var all []*Watcher
@@ -78,7 +78,7 @@ func (ws *Watchers) Watch(room int) *Watcher {
 
 // SetInterest chooses the events of all changes that begin later.
 func (w *Watcher) SetInterest(i Interest) {
-	ws := w.of
+	ws := w.owner
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	w.interest.Store(uint32(i))
@@ -92,7 +92,7 @@ func (w *Watcher) SetInterest(i Interest) {
 // Close ends the queue. A Next that waits goes on waiting for its context.
 func (w *Watcher) Close() {
 	w.SetInterest(None)
-	ws := w.of
+	ws := w.owner
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.all.Store(new(slices.DeleteFunc(slices.Clone(*ws.all.Load()), func(o *Watcher) bool { return o == w })))
@@ -137,7 +137,7 @@ func (w *Watcher) Next(ctx context.Context) (events []cache.Event, err error) {
 // Missed the watcher knows nothing for certain anyway.
 func (w *Watcher) add(e *cache.Event) {
 	w.mu.Lock()
-	if e.Kind == cache.Missed || len(w.queue) >= w.room {
+	if e.Kind == cache.Missed || len(w.queue) >= w.capacity {
 		clear(w.queue)
 		w.queue = append(w.queue[:0], cache.Event{Kind: cache.Missed})
 	}

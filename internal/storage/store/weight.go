@@ -36,8 +36,8 @@ func Weight(key string, v *cache.Value) int64 {
 func (e *Entry) payloadWeight() int64 {
 	if e.extra != nil {
 		size := len(e.extra.data)
-		if e.head.Load()&roomyBit != 0 {
-			size = patchRoom(size)
+		if e.head.Load()&extraCapacityBit != 0 {
+			size = patchCapacity(size)
 		}
 		return boxedWeight(size, IsVolatile(e.attr))
 	}
@@ -69,13 +69,13 @@ func (e *Entry) weight() int64 {
 // IsVolatile reports whether an element has a lifetime.
 func IsVolatile(a *cache.Attributes) bool { return !a.Eternal && (a.MaxLife > 0 || a.MaxIdle > 0) }
 
-// A tally has the weights of a shard, under its lock.
-type tally struct {
-	times         uint64 // the sum of the stamps of the live entries that are shared; see Fingerprint
+// A shardTally has the weights of a shard, under its lock.
+type shardTally struct {
+	stampSum      uint64 // the sum of the stamps of the live entries that are shared; see Fingerprint
 	live, dead    int64
 	volatile      int   // live entries with a lifetime
 	volatileBytes int64 // their part of live
-	spare         int64 // what no entry accounts for, as of the last call of reweigh
+	overhead      int64 // what no entry accounts for, as of the last call of reweigh
 	unreported    int64 // the sum of the changes that the Budget does not have yet
 }
 
@@ -88,7 +88,7 @@ func (t *Table) weigh(s *shard, e *Entry, sign int) {
 		t.indexDeadline(s, e, sign)
 	}
 	if isLive(e.state) && e.shared {
-		s.tally.times += uint64(sign) * e.time
+		s.tally.stampSum += uint64(sign) * e.time
 	}
 	if isLive(e.state) && IsVolatile(e.attr) {
 		s.tally.volatile += sign
@@ -99,7 +99,7 @@ func (t *Table) weigh(s *shard, e *Entry, sign int) {
 	t.addWeight(s, e, int64(sign)*e.weight())
 }
 
-func (y *tally) add(e *Entry, weight int64) {
+func (y *shardTally) add(e *Entry, weight int64) {
 	switch {
 	case !isLive(e.state):
 		y.dead += weight
@@ -118,18 +118,18 @@ func (t *Table) addWeight(s *shard, e *Entry, delta int64) {
 		s.tally.check()
 	}
 	s.tally.unreported += delta
-	if grain := t.budget.grain.Load(); s.tally.unreported > grain || s.tally.unreported < -grain {
-		t.report(s)
+	if grain := t.budget.reportThreshold.Load(); s.tally.unreported > grain || s.tally.unreported < -grain {
+		t.reportWeight(s)
 	}
 }
 
-func (t *Table) report(s *shard) {
+func (t *Table) reportWeight(s *shard) {
 	t.budget.Add(s.tally.unreported)
 	if s.tally.unreported > 0 {
 		t.budget.stored.Add(s.tally.unreported)
 	}
-	if t.order != nil {
-		t.budget.addOrdered(s.tally.unreported)
+	if t.replicationLog != nil {
+		t.budget.addReplicated(s.tally.unreported)
 	}
 	s.tally.unreported = 0
 }
@@ -138,7 +138,7 @@ func (t *Table) report(s *shard) {
 func (t *Table) reweigh() {
 	limit := t.budget.limit.Load()
 	tight := t.budget.exceeded(limit / 2)
-	if room := t.budget.copyRoom.Load(); t.order != nil && t.budget.exceedsCopyRoom(room/2) {
+	if room := t.budget.replicaCapacity.Load(); t.replicationLog != nil && t.budget.exceedsReplicaCapacity(room/2) {
 		limit, tight = min(room, cmp.Or(limit, room)), true
 	}
 	// Small shards are not compacted, so with more than this their free slots could fill a small limit for good.
@@ -159,9 +159,9 @@ func (t *Table) reweigh() {
 		}
 		spare += min(int64(len(s.free))*perSlot, mostUnused)
 		spare += s.spareIndex()
-		s.tally.unreported += spare - s.tally.spare
-		s.tally.spare = spare
-		t.report(s)
+		s.tally.unreported += spare - s.tally.overhead
+		s.tally.overhead = spare
+		t.reportWeight(s)
 		s.mu.Unlock()
 	}
 }
@@ -180,7 +180,7 @@ func (t *Table) Memory() (data, tombstones int64) {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.RLock()
-		data += s.tally.live + s.tally.spare
+		data += s.tally.live + s.tally.overhead
 		tombstones += s.tally.dead
 		s.mu.RUnlock()
 	}
@@ -204,7 +204,7 @@ func (t *Table) Fingerprint() (sum uint64) {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.RLock()
-		sum += s.tally.times
+		sum += s.tally.stampSum
 		s.mu.RUnlock()
 	}
 	return sum
@@ -223,7 +223,7 @@ func (t *Table) Evictable() (bytes int64) {
 		s := &t.shards[i]
 		s.mu.RLock()
 		if all {
-			bytes += s.tally.live + s.tally.spare
+			bytes += s.tally.live + s.tally.overhead
 		} else {
 			bytes += s.tally.volatileBytes
 		}

@@ -14,8 +14,8 @@ import (
 // LeastWork is what a command may always take, so ordinary commands are never checked.
 const LeastWork = 1 << 20
 
-// workRoom is the state of a Budget that concerns the work of commands.
-type workRoom struct {
+// workMemory is the state of a Budget that concerns the work of commands.
+type workMemory struct {
 	headroom atomic.Int64             // see SetHeadroom
 	peers    atomic.Pointer[PeerRoom] // nil if no other copy has a limit
 	reserved atomic.Int64             // the sum of the claims that have not been released
@@ -47,7 +47,7 @@ func (b *Budget) SetPeerRoom(room PeerRoom) {
 
 // Bound returns the data's limit on the smallest host that this one evicts for; 0 is none.
 func (b *Budget) Bound() int64 {
-	limit, room := b.limit.Load(), b.copyRoom.Load()
+	limit, room := b.limit.Load(), b.replicaCapacity.Load()
 	if room > 0 && (limit == 0 || room < limit) {
 		return room
 	}
@@ -60,8 +60,8 @@ func (b *Budget) Unused() int64 { return max(b.belowBound(), 0) }
 // belowBound is negative if the data exceeds the Bound.
 func (b *Budget) belowBound() int64 {
 	unused := b.limit.Load() - b.used.Load()
-	if room := b.copyRoom.Load(); room > 0 && (!b.Limited() || room-b.ordered.Load() < unused) {
-		return room - b.ordered.Load()
+	if room := b.replicaCapacity.Load(); room > 0 && (!b.Limited() || room-b.replicatedUsed.Load() < unused) {
+		return room - b.replicatedUsed.Load()
 	}
 	return unused
 }
@@ -73,7 +73,7 @@ func (b *Budget) belowBound() int64 {
 func (b *Budget) WorkRoom() int64 {
 	room := cmp.Or(b.OwnWorkRoom(), math.MaxInt64)
 	if peers := b.work.peers.Load(); peers != nil {
-		room = min(room, peers.Headroom+max(peers.Limit-b.ordered.Load()+b.grownInFreeze(), 0))
+		room = min(room, peers.Headroom+max(peers.Limit-b.replicatedUsed.Load()+b.grownInFreeze(), 0))
 	}
 	return room
 }

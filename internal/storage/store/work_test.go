@@ -27,14 +27,14 @@ func fullBudget(t *testing.T, percent int) (*Budget, *fixture) {
 }
 
 func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
-	const limit = 64 * 4 * limitStep
+	const limit = 64 * 4 * evictionStep
 	b := NewBudget(func() int64 { return base })
 	g := open(t, Config{MaxObjects: -1, Budget: b})
 	g.putMany("page", limit/8000, 8000, forAnHour)
 	b.SetLimit(limit)
-	b.Add(3 * limitStep)
+	b.Add(3 * evictionStep)
 	before := b.Used()
-	if !b.Admit() || before-b.Used() > 2*limitStep {
+	if !b.Admit() || before-b.Used() > 2*evictionStep {
 		t.Errorf("one write has evicted %d bytes", before-b.Used())
 	}
 	b.Reconcile()
