@@ -9,21 +9,21 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// writes records to which regions a session has written, for what has to follow.
-type writes struct {
+// writeTracker records to which regions a session has written, for what has to follow.
+type writeTracker struct {
 	unacked       Regions // with Acks, in the current request
 	unackedSince  int64   // no later than the first of those writes
 	deferred      Regions // with a backing tier, in earlier requests; see DeferAcks
 	deferredSince int64
 	unsettled     Regions // since the last SettleEvents, while regions are watched
-	ever          Regions // for Acknowledged
+	written       Regions // for Acknowledged
 }
 
 // NoteWrite records that a region is about to be written to. The methods of the session call it
 // themselves; it is exported for writes that are forwarded.
 func (s *Session) NoteWrite(r *Region) {
 	w := &s.writes
-	if r.acks.Load() {
+	if r.needsAcks.Load() {
 		if len(w.unacked) == 0 {
 			w.unackedSince = s.now
 		}
@@ -38,11 +38,11 @@ func (s *Session) NoteForwarded(r *Region) {
 	if s.space.WatchingEvents() {
 		w.unsettled = w.unsettled.With(r)
 	}
-	if r.waits {
+	if r.strict {
 		s.MayWait()
 	}
-	if len(w.ever) == 0 || w.ever[0] != r { // most sessions write to one region
-		w.ever = w.ever.With(r)
+	if len(w.written) == 0 || w.written[0] != r { // most sessions write to one region
+		w.written = w.written.With(r)
 	}
 }
 
@@ -71,7 +71,7 @@ func (s *Session) EndRequest() {
 	if s.fetchedBytes > 0 || len(s.fetched) > 0 {
 		s.dropFetched()
 	}
-	s.changed = false
+	s.wroteViaStore = false
 	if s.fetch != nil && !s.Missed() {
 		s.fetch.endRequest()
 	}
@@ -134,14 +134,14 @@ func (rs Regions) awaitAcks(ctx context.Context, since int64) error {
 // Acknowledged waits until want peers have all that the session has written, or ctx ends. It returns
 // how many have, in the region in which they are fewest.
 func (s *Session) Acknowledged(ctx context.Context, want int) int {
-	for _, r := range s.writes.ever {
+	for _, r := range s.writes.written {
 		r.sendHeld()
 	}
-	if len(s.writes.ever) == 0 {
+	if len(s.writes.written) == 0 {
 		return s.selected.db.Base.Acked(ctx, want)
 	}
-	fewest := s.writes.ever[0].Acked(ctx, want)
-	for _, r := range s.writes.ever[1:] {
+	fewest := s.writes.written[0].Acked(ctx, want)
+	for _, r := range s.writes.written[1:] {
 		fewest = min(fewest, r.Acked(ctx, want))
 	}
 	return fewest
@@ -163,7 +163,7 @@ func (rs Regions) AllSyncable() bool {
 // Synced waits until all that the session has written is synced to the disks of this host, if own is 1, and of so
 // many others, or until ctx ends. It returns the same two numbers for where that is so.
 func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers int, err error) {
-	regions := s.writes.ever
+	regions := s.writes.written
 	if len(regions) == 0 {
 		regions = Regions{s.selected.db.Base}
 	}

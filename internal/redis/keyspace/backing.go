@@ -48,39 +48,39 @@ func (r *Region) Backed() bool { return r.backed.Load() }
 
 // CountBacked returns how many keys that tier has, unless memory has them all.
 func (r *Region) CountBacked(ctx context.Context) (n int, counted bool, err error) {
-	if !r.listed.Load() {
+	if !r.tierHasAllKeys.Load() {
 		return 0, false, nil
 	}
 	n, err = r.backing.Count(ctx, func(name string) bool { return name != store.ImportMarker })
-	if r.endedTier(err) {
+	if r.tierTurnedOff(err) {
 		return 0, false, nil
 	}
 	return n, true, err
 }
 
-// endedTier reports whether a listing has failed because the tier was turned off meanwhile. Memory then has all keys.
-func (r *Region) endedTier(err error) bool {
+// tierTurnedOff reports whether a listing has failed because the tier was turned off meanwhile. Memory then has all keys.
+func (r *Region) tierTurnedOff(err error) bool {
 	backed, _ := r.backing.State()
 	return err != nil && !backed
 }
 
 // count returns the number of keys of a region as the session sees it.
-func (l lister) count(r *Region) int {
+func (l keyLister) count(r *Region) int {
 	visible := func(name string) bool {
 		_, ok := l.visible(r, name)
 		return ok
 	}
-	switch listed := r.listed.Load(); {
-	case listed && l.drafting():
+	switch listed := r.tierHasAllKeys.Load(); {
+	case listed && l.hasBufferedWrites():
 		return len(l.matching(r, visible))
 	case listed:
 		n, err := r.backing.Count(l.Session.ctx, visible)
-		if r.endedTier(err) {
+		if r.tierTurnedOff(err) {
 			return r.Len()
 		}
-		failListing(l.Session, err)
+		failWithReadError(l.Session, err)
 		return n
-	case l.drafting():
+	case l.hasBufferedWrites():
 		return l.Session.writeBuffer.len(l.Session.now, r)
 	}
 	return r.Len()
@@ -89,44 +89,44 @@ func (l lister) count(r *Region) int {
 // failRead makes the current command fail, and keeps it from writing.
 func failRead(s *Session, r *Region, err error) {
 	if r.Backed() {
-		failListing(s, err)
+		failWithReadError(s, err)
 	} else if errors.Is(err, cache.ErrLoading) { // its disk has lost keys that another host has
-		failListing(s, ErrLoading)
+		failWithReadError(s, ErrLoading)
 	}
 }
 
-// failListing is failRead whatever has become of the tier.
-func failListing(s *Session, err error) {
-	if err == nil || s.committing || s.unread != nil {
+// failWithReadError is failRead whatever has become of the tier.
+func failWithReadError(s *Session, err error) {
+	if err == nil || s.committing || s.readErr != nil {
 		return
 	}
 	if _, overLimit := err.(wire.LimitError); !overLimit && err != ErrLoading && err != ErrMissed {
 		err = fmt.Errorf("cannot read from the remote tier: %w", err)
 	}
-	s.unread = err
+	s.readErr = err
 	s.Transaction().Refuse(err)
 }
 
 // TakeReadError follows a command, and returns what replaces its reply.
 func TakeReadError(s *Session) (err error) {
-	if s.unread != nil {
-		err, s.unread = s.unread, nil
+	if s.readErr != nil {
+		err, s.readErr = s.readErr, nil
 	}
 	return err
 }
 
-// stored is Store.Scan of all keys, wherever they are.
-func (l lister) stored(r *Region, from uint64, n int) (names []string, next uint64) {
-	if !r.listed.Load() {
+// scanStored is Store.Scan of all keys, wherever they are.
+func (l keyLister) scanStored(r *Region, from uint64, n int) (names []string, next uint64) {
+	if !r.tierHasAllKeys.Load() {
 		return r.Scan(from, n)
 	}
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
 		page, cursor, err := r.backing.Scan(l.Session.ctx, next, n)
-		if r.endedTier(err) { // the caller would take a cursor of memory for one of the tier
+		if r.tierTurnedOff(err) { // the caller would take a cursor of memory for one of the tier
 			return r.Scan(0, math.MaxInt)
 		}
-		failListing(l.Session, err)
+		failWithReadError(l.Session, err)
 		names, next = append(names, page...), cursor
 	}
 	slices.Sort(names)

@@ -35,8 +35,8 @@ type Read struct {
 	Ready func(stream *collection.Collection) bool
 }
 
-// takes reports whether the read is a write too.
-func (r *Read) takes() bool { return r.Kind != collection.Stream || r.Ready != nil }
+// consumes reports whether the read is a write too.
+func (r *Read) consumes() bool { return r.Kind != collection.Stream || r.Ready != nil }
 
 // Due reports whether the read is to be tried on an element, or on the absence of one.
 func (r *Read) Due(e *cache.Element, found bool) bool {
@@ -72,10 +72,10 @@ type Waiter struct {
 	deliver func(reply []byte, err error) // in place of served; see Delegate
 }
 
-// noRoom leaves a large reply to the blocked client itself: one entry of a stream may serve thousands at once.
-type noRoom struct{}
+// noReplyMemory leaves a large reply to the blocked client itself: one entry of a stream may serve thousands at once.
+type noReplyMemory struct{}
 
-func (noRoom) Reserve(int) bool { return false }
+func (noReplyMemory) Reserve(int) bool { return false }
 
 // Block registers a read that has found nothing. The owner of the session waits for it when the
 // command has returned: see TakeWaiter. Block returns false if the command has to answer with null:
@@ -84,8 +84,8 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	if !r.Blocks || s.atomic {
 		return false, nil
 	}
-	if s.unread != nil {
-		return false, s.unread
+	if s.readErr != nil {
+		return false, s.readErr
 	}
 	waiter := &Waiter{Read: r}
 	if s.tx != nil { // the member that forwarded the command waits, and repeats it
@@ -111,12 +111,12 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	EndBatch(s)
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected, AllowOOM: true}
 	waiter.session.Origin, waiter.session.Repeated = s.Origin, true
-	waiter.session.writes.ever = s.writes.ever
-	if r.takes() && waiter.regions.AnyOrdered() {
+	waiter.session.writes.written = s.writes.written
+	if r.consumes() && waiter.regions.AnyOrdered() {
 		waiter.Term = s.WritePermit.held
 		waiter.session.WritePermit = WritePermit{replicator: s.WritePermit.replicator, held: waiter.Term}
 	}
-	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Ceiling: w.Ceiling, Room: noRoom{}}
+	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Ceiling: w.Ceiling, Room: noReplyMemory{}}
 	if w.Admit != nil { // the blocked session must not be used by the one that serves it
 		waiter.reply.Admit = waiter.session.Reserve
 	}
@@ -215,7 +215,7 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		if !due {
 			continue
 		}
-		w.reply.BeginReply(!w.takes()) // then it can be repeated
+		w.reply.BeginReply(!w.consumes()) // then it can be repeated
 		w.session.WritePermit.BeginSpan()
 		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
 		w.Span = w.session.WritePermit.EndSpan()
@@ -242,8 +242,8 @@ func (w *Waiter) finish() {
 // exclusive gate and in the present term, unless withdraw has been called under the gate before.
 func (w *Waiter) Delegate(term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
 	w.Term, w.deliver = term, deliver
-	w.reply.Room = nil          // no client can repeat the read here
-	w.session.writes.ever = nil // the slice is that of a session which goes on
+	w.reply.Room = nil             // no client can repeat the read here
+	w.session.writes.written = nil // the slice is that of a session which goes on
 	return w.Cancel
 }
 
@@ -302,7 +302,7 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	s.writes.unsettled = unsettled
 	if w.Term != nil {
 		s.WritePermit.uncommitted = w.Term
-		s.WritePermit.quorate = s.WritePermit.NeedsReplicas()
+		s.WritePermit.confirmReplicas = s.WritePermit.NeedsReplicas()
 	}
 	return w.reply.B, w.err
 }

@@ -22,7 +22,7 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	if s.shared || len(s.selected.db.Regions) > 1 {
 		return b, false
 	}
-	d := base.isolated()
+	d := base.txDatabase()
 	if d == nil {
 		return b, false
 	}

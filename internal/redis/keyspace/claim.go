@@ -36,18 +36,18 @@ func (s *Session) Room() int {
 	return room
 }
 
-// A reservation is the memory that the running command is about to allocate, so that commands beside it do not count on it.
-type reservation struct {
-	lasts bool // EndReservations will follow; otherwise a claim is only a check
-	bytes int64
+// A memoryReservation is the memory that the running command is about to allocate, so that commands beside it do not count on it.
+type memoryReservation struct {
+	active bool // EndReservations will follow; otherwise a claim is only a check
+	bytes  int64
 }
 
 // BeginReservations precedes a command, and EndReservations follows it.
-func (s *Session) BeginReservations() { s.reservation.lasts = true }
+func (s *Session) BeginReservations() { s.reservation.active = true }
 
 // EndReservations releases what the command has claimed.
 func (s *Session) EndReservations() {
-	s.reservation.lasts = false
+	s.reservation.active = false
 	if s.reservation.bytes > 0 {
 		s.releaseReservation()
 	}
@@ -70,7 +70,7 @@ func (s *Session) Reserve(bytes int) error {
 		return wire.NoRoomToWork(bytes)
 	}
 	s.reservation.bytes = int64(bytes)
-	if !s.reservation.lasts {
+	if !s.reservation.active {
 		s.releaseReservation()
 	}
 	return nil
@@ -86,13 +86,13 @@ func (s *Session) ReserveToStore(bytes, stored int) error {
 	return s.Reserve(bytes)
 }
 
-// checkRoom returns why a transaction may not go on. Other hosts receive all its writes before they apply the first.
-func (t Transaction) checkRoom() error {
+// checkMemory returns why a transaction may not go on. Other hosts receive all its writes before they apply the first.
+func (t Transaction) checkMemory() error {
 	s, d, bytes := t.s, t.s.writeBuffer, t.bytes()
 	switch {
 	case bytes <= store.LeastWork:
 		return nil
-	case d.grown()+int64(d.stored) > store.LeastWork && !s.space.Budget().CanStore(int64(d.stored)):
+	case d.inPlaceGrowth()+int64(d.stored) > store.LeastWork && !s.space.Budget().CanStore(int64(d.stored)):
 		return errCannotStore
 	}
 	atCommit := (writeBufferCopies-1)*d.bytes + d.tx.RecordBytes()

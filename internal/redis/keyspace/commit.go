@@ -17,8 +17,8 @@ import (
 // the draft has read and writes, the transaction starts again. The first write is conditional as well, which
 // makes "delete the lock if it is mine" one conditional write.
 
-// A step is one write of a draft.
-type step struct {
+// A commitStep is one write of a draft.
+type commitStep struct {
 	key   Key
 	value *stepValue // nil for a removal
 	op    cache.Op
@@ -27,13 +27,13 @@ type step struct {
 
 // A stepValue has either a value, or changes, or a source, or only a lifetime.
 type stepValue struct {
-	value   cache.Value
-	changes collection.Changes
-	attr    *cache.Attributes
-	ends    int64 // when the element that it builds on expires, or 0
-	depends cache.Dependency
-	isText  bool
-	source  *Key // of a copy
+	value      cache.Value
+	changes    collection.Changes
+	attr       *cache.Attributes
+	baseExpiry int64 // when the element that it builds on expires, or 0
+	depends    cache.Dependency
+	isText     bool
+	source     *Key // of a copy
 }
 
 var errRestart = errors.New("a key was written by a peer while the transaction ran")
@@ -49,7 +49,7 @@ func (d *writeBuffer) outdated(now int64) bool {
 }
 
 // holds reports whether a key is still as it was read.
-func (c condition) holds(now int64, k Key) bool {
+func (c writeCondition) holds(now int64, k Key) bool {
 	e, found := k.Region.probe(now, k.Name)
 	if !found && c.generation != 0 {
 		return k.Region.tiers.Generation(k.Name) == c.generation
@@ -100,15 +100,15 @@ func (d *writeBuffer) applyFirst(s *Session) error {
 	return err
 }
 
-func (st *step) apply(s *Session) error {
+func (st *commitStep) apply(s *Session) error {
 	k, v := st.key, st.value
-	if _, ofOrigin := k.Region.Store.(*excerpt); ofOrigin {
+	if _, ofOrigin := k.Region.Store.(*exportedRegion); ofOrigin {
 		s.space.originKeyspace.writes = st.append(s.space.originKeyspace.writes, s.space)
 		return nil
 	}
 	caller := uint64(st.event)<<eventShift | s.caller
 	if v == nil {
-		_, err := s.do(k, cache.Command{Op: st.op, Caller: caller})
+		_, err := s.doWrite(k, cache.Command{Op: st.op, Caller: caller})
 		return err
 	}
 	if v.source != nil {
@@ -117,13 +117,13 @@ func (st *step) apply(s *Session) error {
 	kind := v.changes.Kind()
 	keepsTTL := v.attr != nil && v.attr.LifeFrom != 0
 	if st.op == cache.Put && kind == collection.None && !keepsTTL {
-		_, err := s.do(k, cache.Command{Op: cache.Put, Value: v.value, Attr: v.attr, Depends: v.depends, Caller: caller})
+		_, err := s.doWrite(k, cache.Command{Op: cache.Put, Value: v.value, Attr: v.attr, Depends: v.depends, Caller: caller})
 		return err
 	}
-	if st.lostBase(s) {
+	if st.baseExpired(s) {
 		return nil
 	}
-	event := s.space.named(caller)
+	event := s.space.eventOf(caller)
 	if kind != collection.None {
 		return st.applyChanges(s, event)
 	}
@@ -139,14 +139,14 @@ func (st *step) apply(s *Session) error {
 	})
 }
 
-// lostBase reports whether the key has expired in a tier, which has a clock of its own. The write would bring
+// baseExpired reports whether the key has expired in a tier, which has a clock of its own. The write would bring
 // it back without a lifetime.
-func (st *step) lostBase(s *Session) bool {
-	r, ends := st.key.Region, st.value.ends
+func (st *commitStep) baseExpired(s *Session) bool {
+	r, ends := st.key.Region, st.value.baseExpiry
 	return r.tiered.Load() && ends != 0 && ends <= r.Now() && !readTiered(s, st.key).found
 }
 
-func (st *step) applyChanges(s *Session, event Event) error {
+func (st *commitStep) applyChanges(s *Session, event Event) error {
 	changes := &st.value.changes
 	err := s.editUnderCommandLock(st.key, changes.Kind(), event.Name, true, func(e *collection.Edit) error {
 		e.Repeat(changes)

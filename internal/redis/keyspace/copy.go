@@ -63,7 +63,7 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 		}
 		cmd.Value = s.prepared.copyOf(members).Value() // its members are written now, and merge with nothing older
 	}
-	_, err := s.do(to, cmd)
+	_, err := s.doWrite(to, cmd)
 	return err
 }
 
@@ -87,7 +87,7 @@ func (d *writeBuffer) copy(s *Session, v *Value, to Key, cmd *cache.Command) err
 	return nil
 }
 
-func (st *step) applyCopy(s *Session, caller uint64) error {
+func (st *commitStep) applyCopy(s *Session, caller uint64) error {
 	source := s.Lookup(*st.value.source)
 	if !source.found { // another API has removed it from a local region, which counts as the later write
 		return nil
@@ -97,6 +97,6 @@ func (st *step) applyCopy(s *Session, caller uint64) error {
 
 // DeleteMoved removes a key after Copy has stored its value elsewhere. event takes the place of del.
 func (s *Session) DeleteMoved(k Key, event string) error {
-	_, err := s.do(k.Clone(), cache.Command{Op: cache.Remove, Caller: s.space.events.bits(Event{classGeneric, event})})
+	_, err := s.doWrite(k.Clone(), cache.Command{Op: cache.Remove, Caller: s.space.events.bits(Event{classGeneric, event})})
 	return err
 }

@@ -17,12 +17,12 @@ import (
 // nothing else can: no region, link, file, tier or watcher is involved before the commit (commit.go). So it is undone by
 // being dropped. A database is written in place, and its db.Tx undoes that.
 type writeBuffer struct {
-	keys     map[Key]*writeBufferKey // that it has written; nil for one that it has removed
-	cleared  Regions
-	relieved Regions           // in which it has removed a key, or given one a lifetime
-	read     map[Key]condition // what it has found of keys that others can write meanwhile
-	steps    []step
-	effects  []func() // see Transaction.AtCommit
+	keys    map[Key]*writeBufferKey // that it has written; nil for one that it has removed
+	cleared Regions
+	freedIn Regions                // in which it has removed a key, or given one a lifetime
+	read    map[Key]writeCondition // what it has found of keys that others can write meanwhile
+	steps   []commitStep
+	effects []func() // see Transaction.AtCommit
 
 	bytes   int    // an estimate of its heap
 	stored  int    // the part of bytes that its puts and edits take
@@ -30,16 +30,16 @@ type writeBuffer struct {
 
 	checked int // what Transaction.bytes was at the last check of the memory
 
-	engines []engine      // of the regions that it has used
-	tx      *db.Tx        // nil unless one of them is written in place
-	budget  *store.Budget // likewise
-	used    int64         // of the budget, before those writes
+	engines []regionEngine // of the regions that it has used
+	tx      *db.Tx         // nil unless one of them is written in place
+	budget  *store.Budget  // likewise
+	used    int64          // of the budget, before those writes
 }
 
 // smallWriteBuffer is the number of steps for which memory is kept.
 const smallWriteBuffer = 64
 
-type engine struct {
+type regionEngine struct {
 	region *Region
 	db     *db.DB // nil if the draft takes the writes
 }
@@ -52,7 +52,7 @@ func (d *writeBuffer) inPlace(r *Region) *db.DB {
 			return e.db
 		}
 	}
-	e := engine{r, r.isolated()}
+	e := regionEngine{r, r.txDatabase()}
 	d.engines = append(d.engines, e)
 	if e.db != nil && d.tx == nil {
 		d.tx, d.budget = e.db.Tx(), r.memory.Region.Table().Budget()
@@ -61,8 +61,8 @@ func (d *writeBuffer) inPlace(r *Region) *db.DB {
 	return e.db
 }
 
-// grown returns by how many bytes the writes in place have made the data larger, or smaller.
-func (d *writeBuffer) grown() int64 {
+// inPlaceGrowth returns by how many bytes the writes in place have made the data larger, or smaller.
+func (d *writeBuffer) inPlaceGrowth() int64 {
 	if !d.tx.HasWrites() {
 		return 0
 	}
@@ -110,7 +110,7 @@ func (d *writeBuffer) lookup(k Key) (e *cache.Element, written bool) {
 }
 
 // noteRead follows a read of a region. The draft may be nil.
-func (d *writeBuffer) noteRead(k Key, seen condition) {
+func (d *writeBuffer) noteRead(k Key, seen writeCondition) {
 	if d == nil || k.Region.Ordered || len(d.read) >= maxReads { // all writers of an ordered region take the gate
 		return
 	}
@@ -121,13 +121,13 @@ func (d *writeBuffer) noteRead(k Key, seen condition) {
 
 // write adds a write that the region would accept. old is the element that an edit or a new lifetime is for.
 func (d *writeBuffer) write(s *Session, k Key, cmd *cache.Command, old *cache.Element) {
-	next := step{key: k, op: cmd.Op, event: byte(cmd.Caller >> eventShift)}
+	next := commitStep{key: k, op: cmd.Op, event: byte(cmd.Caller >> eventShift)}
 	key, known := d.keys[k]
 	if !known {
 		d.bytes += keyBytes
 	}
-	if !slices.Contains(d.relieved, k.Region) && relieves(s, k, cmd) {
-		d.relieved = append(d.relieved, k.Region)
+	if !slices.Contains(d.freedIn, k.Region) && freesCapacity(s, k, cmd) {
+		d.freedIn = append(d.freedIn, k.Region)
 	}
 	switch cmd.Op {
 	case cache.RemoveAll:
@@ -172,7 +172,7 @@ func (d *writeBuffer) record(k Key, key *writeBufferKey, cmd *cache.Command, old
 	}
 	v := new(stepValue)
 	v.attr, v.depends = cmd.Attr, cmd.Depends
-	v.ends, _ = old.Ends()
+	v.baseExpiry, _ = old.Ends()
 	key.last = v
 	d.bytes += valueBytes
 	switch {
@@ -274,10 +274,10 @@ func (d *writeBuffer) len(now int64, r *Region) (n int) {
 }
 
 // scan is Store.Scan with the writes of the draft. The keys that it has added come with the first call.
-func (d *writeBuffer) scan(l lister, r *Region, from uint64, n int) (names []string, next uint64) {
+func (d *writeBuffer) scan(l keyLister, r *Region, from uint64, n int) (names []string, next uint64) {
 	cleared := slices.Contains(d.cleared, r)
 	if !cleared {
-		names, next = l.stored(r, from, n)
+		names, next = l.scanStored(r, from, n)
 	}
 	added := func(k Key) bool { return cleared || !k.inMemory(l.Session.now) }
 	names = slices.DeleteFunc(names, func(name string) bool {
@@ -314,17 +314,17 @@ func (d *writeBuffer) sample(r *Region, names []string) []string {
 	return names
 }
 
-// relieves reports whether a write frees the room of a key, or lets that be evicted.
-func relieves(s *Session, k Key, cmd *cache.Command) bool {
+// freesCapacity reports whether a write frees the room of a key, or lets that be evicted.
+func freesCapacity(s *Session, k Key, cmd *cache.Command) bool {
 	if cmd.Op == cache.Remove {
 		return k.find(s, new(cache.Element))
 	}
 	return cmd.Op == cache.RemoveAll || (cmd.Attr != nil && !cmd.Attr.Eternal)
 }
 
-// makesRoom reports whether a region that is full now may have room for a key by the commit.
-func (d *writeBuffer) makesRoom(k Key) bool {
-	return d.keys[k] != nil || slices.Contains(d.relieved, k.Region)
+// mayHaveCapacity reports whether a region that is full now may have room for a key by the commit.
+func (d *writeBuffer) mayHaveCapacity(k Key) bool {
+	return d.keys[k] != nil || slices.Contains(d.freedIn, k.Region)
 }
 
 // hasEffect reports whether a commit would do anything.
@@ -335,11 +335,11 @@ func (d *writeBuffer) hasEffect() bool {
 // reset empties the draft, and keeps the memory of a small one.
 func (d *writeBuffer) reset() {
 	if d.keys == nil || len(d.steps) > smallWriteBuffer || len(d.read) > smallWriteBuffer {
-		*d = writeBuffer{keys: map[Key]*writeBufferKey{}, read: map[Key]condition{}}
+		*d = writeBuffer{keys: map[Key]*writeBufferKey{}, read: map[Key]writeCondition{}}
 		return
 	}
 	clear(d.keys)
 	clear(d.read)
 	clear(d.steps)
-	*d = writeBuffer{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0], engines: d.engines[:0]}
+	*d = writeBuffer{keys: d.keys, read: d.read, steps: d.steps[:0], freedIn: d.freedIn[:0], engines: d.engines[:0]}
 }

@@ -58,7 +58,7 @@ func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [
 	if slices.ContainsFunc(words, func(word []byte) bool { return len(word) > longestWord }) {
 		return 0, false
 	}
-	w := s.begin(k, Event{classOf(kind), event})
+	w := s.beginWrite(k, Event{classOf(kind), event})
 	if w == nil {
 		return 0, false
 	}
@@ -83,7 +83,7 @@ func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [
 		}
 		words, changedAny = words[size:], changedAny || changed
 	}
-	s.end(k.Region, w, changedAny)
+	s.endWrite(k.Region, w, changedAny)
 	return sum, len(words) == 0
 }
 
@@ -99,7 +99,7 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 	if other := s.space.large.of(k); other != nil {
 		s.outsideCommandLock(func() { <-other.done })
 	}
-	err := s.editUnderCommandLock(k, kind, event, quick, func(e *collection.Edit) error { return hurried(e, f) })
+	err := s.editUnderCommandLock(k, kind, event, quick, func(e *collection.Edit) error { return runDeferrable(e, f) })
 	if err != errDeferred {
 		return err
 	}
@@ -112,7 +112,7 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 
 func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
 	const fewMembers = 128 // such as the active jobs of a queue
-	if w := s.begin(k, Event{classOf(kind), event}); w != nil {
+	if w := s.beginWrite(k, Event{classOf(kind), event}); w != nil {
 		done, changed := w.Edit(kind, func(e *collection.Edit) bool {
 			if !quick && e.Len() > fewMembers {
 				return false
@@ -120,7 +120,7 @@ func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string
 			err = f(e)
 			return err == nil
 		})
-		s.end(k.Region, w, changed)
+		s.endWrite(k.Region, w, changed)
 		if done || err != nil {
 			s.Hits++
 			return err
@@ -186,7 +186,7 @@ func (s *Session) Store(key []byte, kind collection.Kind, event string, result *
 	if result.Len() > 0 {
 		cmd = cache.Command{Op: cache.Put, Value: result.Value(), Caller: s.space.events.bits(Event{classOf(kind), event})}
 	}
-	_, err := s.do(s.Key(key).Clone(), cmd)
+	_, err := s.doWrite(s.Key(key).Clone(), cmd)
 	return err
 }
 

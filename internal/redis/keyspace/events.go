@@ -62,8 +62,8 @@ func classOf(kind collection.Kind) byte { return writeEvents[kind].Class }
 // eventNames numbers the events that commands have caused, from 1, so that a command's event is
 // named in the command alone.
 type eventNames struct {
-	enabled atomic.Bool             // while no client can subscribe to events, writers pay one load
-	order   *replication.Replicator // other members may want the names too; may be nil
+	enabled    atomic.Bool             // while no client can subscribe to events, writers pay one load
+	replicator *replication.Replicator // other members may want the names too; may be nil
 
 	mu    sync.RWMutex // guards known; no other lock is taken under it
 	known []Event      // only grows
@@ -80,12 +80,14 @@ func (n *eventNames) bits(e Event) uint64 {
 	return uint64(n.number(e)) << eventShift
 }
 
-func (n *eventNames) wantedElsewhere() bool { return n.order != nil && n.order.Notes.NotesWanted() }
+func (n *eventNames) wantedElsewhere() bool {
+	return n.replicator != nil && n.replicator.Notes.NotesWanted()
+}
 
 // note returns what tells other hosts the client and the event of a write; see Turn.needsNote. It is a uint64 for the
 // client, and the class and the name of the event. It is valid until the next call.
 func (s *Session) note(caller uint64) string {
-	event := s.space.named(caller)
+	event := s.space.eventOf(caller)
 	s.noted = binary.BigEndian.AppendUint64(s.noted[:0], cmp.Or(s.Origin, s.caller))
 	s.noted = append(append(s.noted, event.Class), event.Name...)
 	return borrow.String(s.noted)
@@ -132,8 +134,8 @@ func (n *eventNames) number(e Event) int {
 	return len(n.known)
 }
 
-// named returns the event in a Caller, if a session of this Keyspace has put one there.
-func (k *Keyspace) named(caller uint64) Event {
+// eventOf returns the event in a Caller, if a session of this Keyspace has put one there.
+func (k *Keyspace) eventOf(caller uint64) Event {
 	number := int(caller >> eventShift)
 	if number == 0 || (caller&callerMask)>>nonceShift != k.nonce {
 		return Event{}
@@ -151,7 +153,7 @@ func (k *Keyspace) Events(change *cache.Event) [3]Event {
 	if change.Op == cache.Expire {
 		return eventsOfFieldExpiry(change)
 	}
-	named := k.named(change.Caller)
+	named := k.eventOf(change.Caller)
 	switch change.Kind {
 	case cache.Expired:
 		return [3]Event{{classExpired, "expired"}}

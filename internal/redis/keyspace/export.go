@@ -35,8 +35,8 @@ func BeginExport(s *Session) (*Export, error) {
 	return x, x.reserve()
 }
 
-// reachedFor is how long an answer of the primary counts as a sign that the next will come.
-const reachedFor = 100 * time.Millisecond
+// primaryCheckValidity is how long an answer of the primary counts as a sign that the next will come.
+const primaryCheckValidity = 100 * time.Millisecond
 
 // reserve asks the primary first: the other sessions do not need one, and must not wait out its absence.
 func (x *Export) reserve() error {
@@ -49,7 +49,7 @@ func (x *Export) reserve() error {
 		if other := k.export.Load(); other != nil {
 			<-other.ended
 		}
-		if primary == nil || time.Since(reached) < reachedFor {
+		if primary == nil || time.Since(reached) < primaryCheckValidity {
 			continue
 		}
 		if err := primary.Calls.Reach(x.session.ctx); err != nil {

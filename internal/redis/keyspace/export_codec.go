@@ -91,7 +91,7 @@ func (g *OriginKeyspace) readSettings(in *valuecodec.Reader) (name string, _ *Re
 	if coherence.Mode(mode) == coherence.Ordered {
 		return name, nil
 	}
-	x := g.newExcerpt(name, mode)
+	x := g.newExportedRegion(name, mode)
 	forwarded := in.Byte() != 0
 	x.defaults = cmp.Or(commandcodec.ReadElement(in).Attr, x.defaults)
 	x.outdated = strings.Clone(in.Text())
@@ -101,7 +101,7 @@ func (g *OriginKeyspace) readSettings(in *valuecodec.Reader) (name string, _ *Re
 }
 
 func (g *OriginKeyspace) readContent(in *valuecodec.Reader) {
-	at := location{in.Text(), in.Text()}
+	at := keyLocation{in.Text(), in.Text()}
 	if at.name == "" {
 		var names []string
 		for name := in.Text(); name != ""; name = in.Text() {
@@ -123,11 +123,11 @@ func (g *OriginKeyspace) readContent(in *valuecodec.Reader) {
 		}
 		e.Value = members.Value()
 	}
-	g.elements[at] = reading{element: e, found: found}
+	g.elements[at] = readResult{element: e, found: found}
 }
 
-func (st *step) append(b []byte, k *Keyspace) []byte {
-	event := k.named(uint64(st.event)<<eventShift | k.nonce<<nonceShift)
+func (st *commitStep) append(b []byte, k *Keyspace) []byte {
+	event := k.eventOf(uint64(st.event)<<eventShift | k.nonce<<nonceShift)
 	b = valuecodec.AppendText(append(st.key.append(b), byte(st.op), event.Class), event.Name)
 	v := st.value
 	if v == nil {
@@ -137,8 +137,8 @@ func (st *step) append(b []byte, k *Keyspace) []byte {
 	return v.changes.Append(b)
 }
 
-func (k *Keyspace) readStep(in *valuecodec.Reader) step {
-	st := step{key: k.readKey(in).Clone(), op: cache.Op(in.Byte())}
+func (k *Keyspace) readStep(in *valuecodec.Reader) commitStep {
+	st := commitStep{key: k.readKey(in).Clone(), op: cache.Op(in.Byte())}
 	st.event = byte(k.events.bits(Event{in.Byte(), in.TextUpTo(maxEventName)}) >> eventShift)
 	if st.op == cache.Remove || st.op == cache.RemoveAll {
 		return st

@@ -62,7 +62,7 @@ func (f *Fetch) read(ctx context.Context, k Key, mu *sync.Mutex) {
 	if pin == nil {
 		return
 	}
-	var r reading
+	var r readResult
 	if full {
 		r.err = overFetchLimit(f.limit)
 	} else {
@@ -119,7 +119,7 @@ func (f *Fetch) endRequest() {
 	f.bytes, f.rounds = 0, 0
 }
 
-func (s *Session) want(k Key) {
+func (s *Session) queueFetch(k Key) {
 	if s.fetch == nil {
 		s.fetch = &Fetch{limit: s.space.config.FetchLimit()}
 	}
@@ -154,10 +154,10 @@ func WantAhead(s *Session, keys iter.Seq[[]byte]) (wanted bool) {
 	var last Key
 	for key := range keys {
 		k := s.Key(key)
-		if k == last || !k.Region.Backed() || !s.lacks(k) {
+		if k == last || !k.Region.Backed() || !s.needsFetch(k) {
 			continue
 		}
-		s.want(k)
+		s.queueFetch(k)
 		s.fetch.ahead, wanted, last = true, true, k
 		if len(s.fetch.wanted) == maxAhead {
 			break

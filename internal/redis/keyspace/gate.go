@@ -41,14 +41,14 @@ func (s *Session) MayWait() {
 
 // Share takes the gate, shared, unless the session holds it.
 func (s *Session) Share() {
-	if !s.shared && !s.grouped {
+	if !s.shared && !s.inGroup {
 		s.acquire(cmdlock.Shared, false)
 	}
 }
 
 // ShareUnlessBusy is Share for the beginning of a command. It fails with ErrScriptBusy.
 func (s *Session) ShareUnlessBusy() error {
-	if s.shared || s.grouped {
+	if s.shared || s.inGroup {
 		return nil
 	}
 	return s.acquire(cmdlock.Shared, true)
@@ -56,7 +56,7 @@ func (s *Session) ShareUnlessBusy() error {
 
 // acquire can fail only with unlessBusy.
 func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
-	if s.grouped {
+	if s.inGroup {
 		s.freeze()
 		return nil
 	}
@@ -128,7 +128,7 @@ func (s *Session) LockUnlessBusy() error { return s.acquire(cmdlock.Exclusive, t
 // Unlock ends Lock.
 func (s *Session) Unlock() {
 	s.thaw()
-	if s.grouped {
+	if s.inGroup {
 		return
 	}
 	s.locked = false

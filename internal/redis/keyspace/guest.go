@@ -29,14 +29,14 @@ type OriginKeyspace struct {
 	described map[string]*Region // the regions that the member has open; nil for an ordered one
 
 	// Of the current request.
-	elements map[location]reading
+	elements map[keyLocation]readResult
 	names    map[string][]string // by region
-	missing  map[location]bool
+	missing  map[keyLocation]bool
 	writes   []byte
 }
 
-// A location is a Key by the name of its region.
-type location struct{ region, name string }
+// A keyLocation is a Key by the name of its region.
+type keyLocation struct{ region, name string }
 
 // maxOriginKeyspaceRegions bounds the regions that are open although the node's map does not name them.
 const maxOriginKeyspaceRegions = 256
@@ -77,8 +77,8 @@ func (k *Keyspace) Visit(s *Session) {
 
 // EndRequest drops the keys of the member. The map can serve its further requests for ordered regions.
 func (g *OriginKeyspace) EndRequest() {
-	g.elements, g.names = map[location]reading{}, map[string][]string{}
-	g.missing, g.writes = map[location]bool{}, nil
+	g.elements, g.names = map[keyLocation]readResult{}, map[string][]string{}
+	g.missing, g.writes = map[keyLocation]bool{}, nil
 }
 
 // Incomplete reports whether a transaction was discarded because the Export lacks a key. The Guest may be nil.
@@ -111,7 +111,7 @@ func (g *OriginKeyspace) region(name string) (*Region, error) {
 		g.Unordered = true
 		return r, nil
 	}
-	x := g.newExcerpt(name, string(coherence.Local))
+	x := g.newExportedRegion(name, string(coherence.Local))
 	x.undescribed = !described
 	if described {
 		x.conflict = fmt.Errorf("%s has Mode=%s on the primary; give all hosts the same mode", textfmt.Region(name), r.Mode())
@@ -137,9 +137,9 @@ func (k *Keyspace) openForOriginKeyspace(name string) (*Region, error) {
 	return r, k.publish(open)
 }
 
-// An excerpt is the keys that an Export has of a region. Any other key counts as absent, and as missing, so that
+// An exportedRegion is the keys that an Export has of a region. Any other key counts as absent, and as missing, so that
 // one run finds many of them.
-type excerpt struct {
+type exportedRegion struct {
 	Store          // one of the primary, for its clock and its memory
 	originKeyspace *OriginKeyspace
 	name, mode     string
@@ -151,50 +151,50 @@ type excerpt struct {
 	conflict            error // the member has it as ordered, and the primary has no copy of that
 }
 
-func (g *OriginKeyspace) newExcerpt(name, mode string) *excerpt {
-	return &excerpt{Store: g.home.Database(0).Base.Store, originKeyspace: g, name: name, mode: mode, defaults: &cache.DefaultAttributes}
+func (g *OriginKeyspace) newExportedRegion(name, mode string) *exportedRegion {
+	return &exportedRegion{Store: g.home.Database(0).Base.Store, originKeyspace: g, name: name, mode: mode, defaults: &cache.DefaultAttributes}
 }
 
 // Conflict returns why the primary cannot stand in for an ordered region of a Guest, or nil.
 func (r *Region) Conflict() error {
-	if x, ok := r.Store.(*excerpt); ok {
+	if x, ok := r.Store.(*exportedRegion); ok {
 		return x.conflict
 	}
 	return nil
 }
 
-func (x *excerpt) Name() string                  { return x.name }
-func (x *excerpt) Mode() string                  { return x.mode }
-func (x *excerpt) Attributes() *cache.Attributes { return x.defaults }
-func (x *excerpt) Outdated() string              { return x.outdated }
-func (x *excerpt) Ahead() int64                  { return x.originKeyspace.home.Database(0).Base.Ahead() }
-func (x *excerpt) Acks() bool                    { return false }
-func (x *excerpt) Asks() bool                    { return false }
-func (x *excerpt) Waits() bool                   { return false }
-func (x *excerpt) Loaded(int64) bool             { return true }
-func (x *excerpt) Removals(string) uint64        { return 0 }
-func (x *excerpt) Len() int                      { return len(x.Sample(0, 0)) }
+func (x *exportedRegion) Name() string                  { return x.name }
+func (x *exportedRegion) Mode() string                  { return x.mode }
+func (x *exportedRegion) Attributes() *cache.Attributes { return x.defaults }
+func (x *exportedRegion) Outdated() string              { return x.outdated }
+func (x *exportedRegion) Ahead() int64                  { return x.originKeyspace.home.Database(0).Base.Ahead() }
+func (x *exportedRegion) Acks() bool                    { return false }
+func (x *exportedRegion) Asks() bool                    { return false }
+func (x *exportedRegion) Waits() bool                   { return false }
+func (x *exportedRegion) Loaded(int64) bool             { return true }
+func (x *exportedRegion) Removals(string) uint64        { return 0 }
+func (x *exportedRegion) Len() int                      { return len(x.Sample(0, 0)) }
 
-func (x *excerpt) Get(_ int64, name string) (cache.Element, bool) {
-	r, exported := x.originKeyspace.elements[location{x.name, name}]
+func (x *exportedRegion) Get(_ int64, name string) (cache.Element, bool) {
+	r, exported := x.originKeyspace.elements[keyLocation{x.name, name}]
 	if !exported && len(name) <= cache.MaxKey {
-		x.originKeyspace.missing[location{x.name, strings.Clone(name)}] = true
+		x.originKeyspace.missing[keyLocation{x.name, strings.Clone(name)}] = true
 	}
 	return r.element, r.found
 }
 
-func (x *excerpt) Sample(uint64, int) []string {
+func (x *exportedRegion) Sample(uint64, int) []string {
 	names, exported := x.originKeyspace.names[x.name]
 	if !exported {
-		x.originKeyspace.missing[location{region: x.name}] = true
+		x.originKeyspace.missing[keyLocation{region: x.name}] = true
 	}
 	return slices.Clone(names)
 }
 
 // Scan returns all keys at once, which SCAN may do from any cursor.
-func (x *excerpt) Scan(uint64, int) ([]string, uint64) { return x.Sample(0, 0), 0 }
+func (x *exportedRegion) Scan(uint64, int) ([]string, uint64) { return x.Sample(0, 0), 0 }
 
-func (x *excerpt) Check(c cache.Command) error {
+func (x *exportedRegion) Check(c cache.Command) error {
 	if x.undescribed {
 		x.Get(0, escape)
 	}
@@ -205,10 +205,10 @@ func (x *excerpt) Check(c cache.Command) error {
 }
 
 // Do and Put refuse what has bypassed the draft.
-func (x *excerpt) Do(context.Context, cache.Command) (cache.Reply, error) {
+func (x *exportedRegion) Do(context.Context, cache.Command) (cache.Reply, error) {
 	return cache.Reply{}, errors.ErrUnsupported
 }
 
-func (x *excerpt) Put(context.Context, string, int, *cache.Attributes, uint64, bool) error {
+func (x *exportedRegion) Put(context.Context, string, int, *cache.Attributes, uint64, bool) error {
 	return errors.ErrUnsupported
 }

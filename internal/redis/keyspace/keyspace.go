@@ -75,10 +75,10 @@ type common struct {
 	stopping      atomic.Bool
 
 	large    largeEdits
-	waiters  waiters
-	watchers watchers
+	waiters  waiterRegistry
+	watchers regionWatchers
 	events   eventNames
-	unmapped unmapped
+	unmapped unmappedDatabases
 }
 
 // A catalog is the databases and regions that are open. It is immutable once published: opening a
@@ -171,7 +171,7 @@ func newKeyspace(c Config) *Keyspace {
 	k.commandLock = new(cmdlock.Lock)
 	k.writeBuffer.reset()
 	if c.Replicator != nil {
-		k.commandLock, k.events.order = c.Replicator.CommandLock(), c.Replicator
+		k.commandLock, k.events.replicator = c.Replicator.CommandLock(), c.Replicator
 	}
 	k.mapSum = sumOfMap(c.Map, c.OnDemand)
 	k.waiters.wake = make(chan struct{}, 1)

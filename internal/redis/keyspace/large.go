@@ -67,8 +67,8 @@ var (
 	errOutdated = errors.New("the key was written during a large edit")
 )
 
-// hurried calls the f of an edit that other clients wait for.
-func hurried(e *collection.Edit, f func(*collection.Edit) error) error {
+// runDeferrable calls the f of an edit that other clients wait for.
+func runDeferrable(e *collection.Edit, f func(*collection.Edit) error) error {
 	e.Hurry()
 	err := f(e)
 	if e.Deferred() {
@@ -93,14 +93,14 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 		tried = true
 		s.outsideCommandLock(func() {
 			change, err = old.edited(kind, event, f)
-			endPlan = plan(k, change.value)
+			endPlan = planLargePut(k, change.value)
 		})
 		return change, err
 	})
 }
 
-// plan has the region prepare the put of a value, if that is a large edit. end must follow the put.
-func plan(k Key, v cache.Value) (end func()) {
+// planLargePut has the region prepare the put of a value, if that is a large edit. end must follow the put.
+func planLargePut(k Key, v cache.Value) (end func()) {
 	edit, ok := v.Held.(*collection.Edit)
 	if !ok || !edit.Large() || k.Region.memory == nil {
 		return func() {}
@@ -136,7 +136,7 @@ func (s *Session) PrepareCopy(from, to Key, replace bool) (end func()) {
 	endPlan := func() {}
 	if source := largeCollection(from, s.now); source != nil {
 		s.prepared = preparedCopy{source, source.Copy()}
-		endPlan = plan(to, s.prepared.edit.Value())
+		endPlan = planLargePut(to, s.prepared.edit.Value())
 	}
 	s.Lock()
 	return func() {

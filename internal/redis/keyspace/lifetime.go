@@ -91,16 +91,16 @@ func (r *Region) expiringIn(ms int64) *cache.Attributes {
 	return &attr
 }
 
-// A ttl remembers a result of expiringIn, since a client mostly repeats one.
-type ttl struct {
+// A ttlCache remembers a result of expiringIn, since a client mostly repeats one.
+type ttlCache struct {
 	region *Region
 	ms     int64
 	attr   *cache.Attributes
 }
 
-func (l *ttl) of(r *Region, ms int64) *cache.Attributes {
+func (l *ttlCache) of(r *Region, ms int64) *cache.Attributes {
 	if l.region != r || l.ms != ms {
-		*l = ttl{r, ms, r.expiringIn(ms)}
+		*l = ttlCache{r, ms, r.expiringIn(ms)}
 	}
 	return l.attr
 }

@@ -48,8 +48,8 @@ func (s *Session) writable(r *Region) bool {
 	return m != nil && m.Writable() && s.WritePermit.mayWrite(r)
 }
 
-// begin locks a key of a database. It returns nil if the caller has to use do, and else end must follow.
-func (s *Session) begin(k Key, event Event) *db.Write {
+// beginWrite locks a key of a database. It returns nil if the caller has to use do, and else end must follow.
+func (s *Session) beginWrite(k Key, event Event) *db.Write {
 	d := s.databaseOf(k.Region)
 	if d == nil || !s.writable(k.Region) || !d.Complete() { // the Store paces the writes for a tier
 		return nil
@@ -71,19 +71,19 @@ func (s *Session) writer(r *Region, event uint64) db.Writer {
 	return by
 }
 
-func (s *Session) end(r *Region, w *db.Write, changed bool) {
+func (s *Session) endWrite(r *Region, w *db.Write, changed bool) {
 	w.End()
 	if changed {
-		s.wrote(r)
+		s.afterWrite(r)
 	}
 }
 
-// wrote follows a write to the memory of a region.
-func (s *Session) wrote(r *Region) {
+// afterWrite follows a write to the memory of a region.
+func (s *Session) afterWrite(r *Region) {
 	s.NoteWrite(r)
 	s.deferFlush(r)
 	if s.writeBuffer != nil {
-		s.Transaction().grown()
+		s.Transaction().noteGrowth()
 	}
 }
 

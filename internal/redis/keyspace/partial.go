@@ -34,7 +34,7 @@ func (s *Session) Missed() bool { return s.miss != NoMiss }
 func TakeMiss(s *Session) (miss Miss) {
 	miss, s.miss = s.miss, NoMiss
 	if miss != NoMiss {
-		s.unread = nil
+		s.readErr = nil
 	}
 	if miss != MissedKeys && s.fetch != nil {
 		s.fetch.wanted = nil
@@ -50,17 +50,17 @@ func (r *Region) NeedsPrimary() bool {
 // isPartial reports whether the rules of this file apply to a region.
 func (r *Region) isPartial() bool { return r.Backed() || r.NeedsPrimary() }
 
-// inHand reads a key of such a region without a wait, if memory or a pin knows it.
-func (k Key) inHand(now int64) (r reading, known bool) {
+// readWithoutWaiting reads a key of such a region without a wait, if memory or a pin knows it.
+func (k Key) readWithoutWaiting(now int64) (r readResult, known bool) {
 	r.element, r.found = k.Region.probe(now, k.Name)
 	if r.found {
 		return r, true
 	}
-	return k.besideMemory(now)
+	return k.readPinOrTombstone(now)
 }
 
-// besideMemory is inHand for a key of which memory has no value.
-func (k Key) besideMemory(now int64) (r reading, known bool) {
+// readPinOrTombstone is readWithoutWaiting for a key of which memory has no value.
+func (k Key) readPinOrTombstone(now int64) (r readResult, known bool) {
 	if !k.Region.Backed() {
 		return r, false
 	}
@@ -75,13 +75,13 @@ func (k Key) besideMemory(now int64) (r reading, known bool) {
 	return r, rec.State == cache.Tombstone
 }
 
-// lacks reports whether a key of such a region is yet to be fetched.
-func (s *Session) lacks(k Key) bool {
-	_, known := k.inHand(k.Region.Now())
-	return !known && s.failure(k) == nil
+// needsFetch reports whether a key of such a region is yet to be fetched.
+func (s *Session) needsFetch(k Key) bool {
+	_, known := k.readWithoutWaiting(k.Region.Now())
+	return !known && s.fetchError(k) == nil
 }
 
-func (s *Session) failure(k Key) error {
+func (s *Session) fetchError(k Key) error {
 	if s.fetch == nil {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (s *Session) failure(k Key) error {
 
 // Expect precedes a use of a key that cannot end in a miss, such as a comparison of versions.
 func Expect(s *Session, k Key) {
-	if k.Region.tiered.Load() && k.Region.isPartial() && s.lacks(k) {
+	if k.Region.tiered.Load() && k.Region.isPartial() && s.needsFetch(k) {
 		s.missKey(k)
 	}
 }
@@ -102,15 +102,15 @@ func Require(s *Session, key []byte) {
 	if s.writeBuffer != nil || !k.Region.Backed() {
 		return
 	}
-	if _, known := k.inHand(s.now); !known {
-		readLacking(s, k)
+	if _, known := k.readWithoutWaiting(s.now); !known {
+		readUnfetched(s, k)
 	}
 }
 
 // RequireWritable precedes a command that writes several keys, and fails it if the backing tier refuses one of them.
 func RequireWritable(s *Session, key []byte) {
-	if k := s.Key(key); s.writeBuffer == nil && s.unread == nil && k.Region.Backed() {
-		s.unread = k.Region.Check(cache.Command{Op: cache.Remove, Key: k.Name})
+	if k := s.Key(key); s.writeBuffer == nil && s.readErr == nil && k.Region.Backed() {
+		s.readErr = k.Region.Check(cache.Command{Op: cache.Remove, Key: k.Name})
 	}
 }
 
@@ -120,12 +120,12 @@ const maxRounds = 3
 
 // mayMiss reports whether the current request would run again.
 func (s *Session) mayMiss() bool {
-	return s.Repeated && !s.changed && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
+	return s.Repeated && !s.wroteViaStore && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
 }
 
 // mayHold reports whether the transaction can wait for the tier with a cmdlock.Hold. That sends the group so far, which
 // must not have the writes of a forwarded request without its answer.
-func (s *Session) mayHold() bool { return s.writeBuffer != nil && (!s.grouped || s.Preempt == 0) }
+func (s *Session) mayHold() bool { return s.writeBuffer != nil && (!s.inGroup || s.Preempt == 0) }
 
 // missKey ends the request, or else pins the key where that is possible.
 func (s *Session) missKey(k Key) {
@@ -137,16 +137,16 @@ func (s *Session) missKey(k Key) {
 	case s.mayMiss() && k.Region.NeedsPrimary():
 		s.noteMiss(MissedRelay)
 	case s.mayMiss() && (s.fetch == nil || s.fetch.rounds < most):
-		s.want(k)
+		s.queueFetch(k)
 		s.noteMiss(MissedKeys)
 	case s.mayHold() && !k.Region.NeedsPrimary():
-		s.want(k)
-		s.holding(func() { s.fetch.Run(s.ctx) })
+		s.queueFetch(k)
+		s.waitWithHold(func() { s.fetch.Run(s.ctx) })
 	}
 }
 
 func (s *Session) noteMiss(miss Miss) {
-	s.miss, s.unread = max(s.miss, miss), ErrMissed
+	s.miss, s.readErr = max(s.miss, miss), ErrMissed
 	if s.script != nil {
 		s.Transaction().Cancel(ErrMissed)
 	} else {
@@ -154,45 +154,45 @@ func (s *Session) noteMiss(miss Miss) {
 	}
 }
 
-// holding calls wait within a transaction. Other clients wait meanwhile, but block no thread and no event loop.
-func (s *Session) holding(wait func()) {
+// waitWithHold calls wait within a transaction. Other clients wait meanwhile, but block no thread and no event loop.
+func (s *Session) waitWithHold(wait func()) {
 	if s.script != nil && s.script.hold != nil {
 		wait()
 		return
 	}
 	s.MayWait()
-	s.space.prolong(func() bool { return false })
-	defer s.space.shorten()
+	s.space.beginHold(func() bool { return false })
+	defer s.space.endHold()
 	wait()
 }
 
-// readLacking reads a key that is not in hand.
-func readLacking(s *Session, k Key) reading {
-	if s.failure(k) == nil {
+// readUnfetched reads a key that is not in hand.
+func readUnfetched(s *Session, k Key) readResult {
+	if s.fetchError(k) == nil {
 		s.missKey(k)
 	}
-	r, known := k.besideMemory(s.now)
+	r, known := k.readPinOrTombstone(s.now)
 	switch {
 	case known:
 	case s.Missed():
 		r.err = ErrMissed
-	case s.failure(k) != nil:
-		r.err = s.failure(k)
+	case s.fetchError(k) != nil:
+		r.err = s.fetchError(k)
 	case k.Region.NeedsPrimary() && !s.WritePermit.Held(): // this host has lost its role during the request
 		r.err = ErrLoading
 	default: // the request has begun to write, and a limit has evicted the key since
 		r = searchUnderCommandLock(s, k)
 	}
 	if r.err != nil {
-		failListing(s, r.err)
+		failWithReadError(s, r.err)
 	}
 	return r
 }
 
-// listing calls f, which lists the selected database, where no other client waits for a backing tier.
-func (s *Session) listing(f func()) {
+// runListing calls f, which lists the selected database, where no other client waits for a backing tier.
+func (s *Session) runListing(f func()) {
 	regions := s.selected.db.Regions
-	listed := func(r *Region) bool { return r.listed.Load() }
+	listed := func(r *Region) bool { return r.tierHasAllKeys.Load() }
 	behind := func(r *Region) bool { return listed(r) && r.NeedsPrimary() }
 	switch {
 	case !slices.ContainsFunc(regions, listed):
@@ -200,8 +200,8 @@ func (s *Session) listing(f func()) {
 	case s.mayMiss() && slices.ContainsFunc(regions, behind):
 		s.noteMiss(MissedRelay)
 	case s.mayHold():
-		s.holding(f)
-	case s.mayMiss() && s.grouped:
+		s.waitWithHold(f)
+	case s.mayMiss() && s.inGroup:
 		s.noteMiss(MissedList)
 	default:
 		s.outsideCommandLock(f)
@@ -219,7 +219,7 @@ func (w *Waiter) pinForWait(now int64, keys ...Key) {
 			continue
 		}
 		w.pins = append(w.pins, pin)
-		if r, known := k.inHand(now); known {
+		if r, known := k.readWithoutWaiting(now); known {
 			pin.Fill(r.element, r.found)
 		}
 	}

@@ -72,7 +72,7 @@ func (p *Patch) lengthInPlace(present int) (length int, ok bool) {
 }
 
 func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done bool) {
-	w := s.begin(k, Event{classString, event})
+	w := s.beginWrite(k, Event{classString, event})
 	if w == nil {
 		return p.applyToReplica(s, k)
 	}
@@ -84,7 +84,7 @@ func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done b
 		done = s.ReserveToStore(length, length-len(text)) == nil
 	}
 	done = done && length <= changelog.MaxString
-	s.end(k.Region, w, done && w.Patch(length, p.Spans, p.Write))
+	s.endWrite(k.Region, w, done && w.Patch(length, p.Spans, p.Write))
 	if done {
 		s.Hits++
 	}
@@ -104,14 +104,14 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 		},
 		Write:       p.Write,
 		Frequent:    p.Frequent,
-		MayHoldBack: !k.Region.acks.Load() && !s.WritePermit.Uncommitted() && !s.grouped, // else the reply waits for peers
+		MayHoldBack: !k.Region.needsAcks.Load() && !s.WritePermit.Uncommitted() && !s.inGroup, // else the reply waits for peers
 	})
 	if result == region.PatchDeclined {
 		return 0, false
 	}
 	s.Hits++
 	if result != region.PatchUnchanged {
-		s.wrote(k.Region)
+		s.afterWrite(k.Region)
 	}
 	if result == region.PatchHeld {
 		name := strings.Clone(k.Name)

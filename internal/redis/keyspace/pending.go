@@ -23,7 +23,7 @@ func (t *WritePermit) CheckReplicas() error {
 	if t.replicator.LacksReplicas() {
 		return ErrNoReplicas
 	}
-	t.quorate = t.quorate || t.held != nil
+	t.confirmReplicas = t.confirmReplicas || t.held != nil
 	return nil
 }
 
@@ -74,10 +74,10 @@ func (t *WritePermit) EndSpan() replication.Span {
 
 // A Commit is what the replies of a session wait for. After an error they must not be sent.
 type Commit struct {
-	replicator *replication.Replicator
-	term       *replication.Term // nil if it has not written
-	ticket     uint64
-	quorate    bool
+	replicator      *replication.Replicator
+	term            *replication.Term // nil if it has not written
+	ticket          uint64
+	confirmReplicas bool
 }
 
 // Finish leaves the turn, and returns the Commit of the replies so far.
@@ -86,9 +86,9 @@ func (t *WritePermit) Finish() Commit {
 		return Commit{}
 	}
 	t.Leave()
-	c := Commit{t.replicator, t.uncommitted, t.ticket, t.quorate}
-	t.uncommitted, t.ticket, t.quorate = nil, 0, false
-	if c.term != nil && !c.quorate && c.term.Alone() {
+	c := Commit{t.replicator, t.uncommitted, t.ticket, t.confirmReplicas}
+	t.uncommitted, t.ticket, t.confirmReplicas = nil, 0, false
+	if c.term != nil && !c.confirmReplicas && c.term.Alone() {
 		c.term = nil
 	}
 	return c
@@ -97,8 +97,8 @@ func (t *WritePermit) Finish() Commit {
 // TakeQuorate reports whether a session that runs forwarded commands has written under a minimum of replicas since
 // the last call.
 func (t *WritePermit) TakeQuorate() bool {
-	quorate := t.quorate
-	t.quorate = false
+	quorate := t.confirmReplicas
+	t.confirmReplicas = false
 	return quorate
 }
 
@@ -110,7 +110,7 @@ func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:
 		c.replicator.Reads.CommitRead(c.ticket, done)
-	case c.ticket == 0 && !c.quorate:
+	case c.ticket == 0 && !c.confirmReplicas:
 		c.term.CommitWithoutTimeout(done)
 	default:
 		c.term.CommitWithoutTimeout(func(err error) { c.afterWrites(err, done) })
@@ -118,7 +118,7 @@ func (c Commit) Notify(done func(error)) {
 }
 
 func (c Commit) afterWrites(err error, done func(error)) {
-	if err == nil && c.quorate {
+	if err == nil && c.confirmReplicas {
 		err = c.replicator.ConfirmReplicas()
 	}
 	if err != nil || c.ticket == 0 {
@@ -133,7 +133,7 @@ func (c Commit) Await(ctx context.Context) (err error) {
 	if c.term != nil {
 		err = c.term.AwaitWithoutTimeout(ctx)
 	}
-	if err == nil && c.quorate {
+	if err == nil && c.confirmReplicas {
 		err = c.replicator.ConfirmReplicas()
 	}
 	if err != nil || c.ticket == 0 {

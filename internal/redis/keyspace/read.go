@@ -17,14 +17,14 @@ func (s *Session) Lookup(k Key) (v Value) {
 	v.region, v.now = k.Region, s.NowIn(k.Region)
 	if s.writeBuffer != nil {
 		if e, written := s.writeBuffer.lookup(k); written {
-			return v.drafted(s, e)
+			return v.fromWriteBuffer(s, e)
 		}
 	}
 	if k.Region.tiered.Load() {
 		return lookupTiered(s, k)
 	}
 	v.found = k.find(s, &v.element)
-	s.writeBuffer.noteRead(k, condition{stamp: v.element.Stamp})
+	s.writeBuffer.noteRead(k, writeCondition{stamp: v.element.Stamp})
 	if !v.found && len(s.fetched) > 0 && !k.Region.Ordered { // there it is from a tier that has gone since
 		fetched := s.fetched[k]
 		v.element, v.found = fetched.element, fetched.found
@@ -37,8 +37,8 @@ func (s *Session) Lookup(k Key) (v Value) {
 	return v
 }
 
-// drafted returns an absent value with the element of a draft, which may be nil.
-func (v Value) drafted(s *Session, e *cache.Element) Value {
+// fromWriteBuffer returns an absent value with the element of a draft, which may be nil.
+func (v Value) fromWriteBuffer(s *Session, e *cache.Element) Value {
 	if e == nil {
 		s.Misses++
 		return v

@@ -25,7 +25,7 @@ type Region struct {
 
 	// The settings never change. They are copied here to spare each command the calls.
 	memory      *Memory // may be nil
-	waits       bool
+	strict      bool
 	replicated  bool              // removed members must leave tombstones, and rewritten ones new versions
 	invalidated bool              // peers are sent removals, not values
 	defaults    *cache.Attributes // of a key without a lifetime of its own
@@ -34,10 +34,10 @@ type Region struct {
 	backing     Backing           // may be nil
 
 	// These change with the backing tier, under the exclusive gate.
-	acks, asks atomic.Bool
-	tiered     atomic.Bool // it has a disk or a remote tier
-	backed     atomic.Bool
-	listed     atomic.Bool // the backing tier has been given all keys
+	needsAcks, searchesOnMiss atomic.Bool
+	tiered                    atomic.Bool // it has a disk or a remote tier
+	backed                    atomic.Bool
+	tierHasAllKeys            atomic.Bool // the backing tier has been given all keys
 
 	followed         sync.Once   // see Keyspace.followWrites
 	removalsFollowed sync.Once   // see Keyspace.followRemovals
@@ -54,7 +54,7 @@ func newRegion(b Backend, number int) *Region {
 		Forwarded:   b.Forwarded,
 		Ordered:     mode == coherence.Ordered,
 		memory:      b.Memory,
-		waits:       b.Store.Waits(),
+		strict:      b.Store.Waits(),
 		replicated:  mode.Replicated(),
 		invalidated: mode.Invalidated(),
 		defaults:    b.Store.Attributes(),
@@ -71,13 +71,13 @@ func newRegion(b Backend, number int) *Region {
 }
 
 func (r *Region) readTiers() {
-	r.acks.Store(r.Store.Acks())
-	r.asks.Store(r.Store.Asks())
+	r.needsAcks.Store(r.Store.Acks())
+	r.searchesOnMiss.Store(r.Store.Asks())
 	r.tiered.Store(r.tiers != nil && r.tiers.Generation("") != 0)
 	if r.backing != nil {
 		backed, whole := r.backing.State()
 		r.backed.Store(backed)
-		r.listed.Store(whole)
+		r.tierHasAllKeys.Store(whole)
 	}
 }
 
@@ -110,7 +110,7 @@ func (k Key) find(s *Session, e *cache.Element) (found bool) {
 // OftenWaits reports whether the region's settings make most commands wait for a peer or a tier. A backing tier does
 // not count, because it comes and goes.
 func (r *Region) OftenWaits() bool {
-	return r.waits || (!r.Backed() && (r.acks.Load() || r.asks.Load()))
+	return r.strict || (!r.Backed() && (r.needsAcks.Load() || r.searchesOnMiss.Load()))
 }
 
 // HasCommonVersions reports whether the stamp of a watched key is the same on every member without tiers.

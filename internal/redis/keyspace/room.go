@@ -10,8 +10,8 @@ func (r *Region) Sequential() bool {
 	return d != nil && d.Complete()
 }
 
-// isolated returns the engine of a region if the holder of the gate is its only writer, and all keys are in its memory.
-func (r *Region) isolated() *db.DB {
+// txDatabase returns the engine of a region if the holder of the gate is its only writer, and all keys are in its memory.
+func (r *Region) txDatabase() *db.DB {
 	if d := r.database(); d != nil && d.Tx() != nil {
 		return d
 	}

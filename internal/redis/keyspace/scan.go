@@ -20,36 +20,36 @@ const (
 	positionZeros = 19
 )
 
-// A lister finds the keys of a session's database.
-type lister struct{ Session *Session }
+// A keyLister finds the keys of a session's database.
+type keyLister struct{ Session *Session }
 
 // visible returns the client's key for an element of a region, if the selected database has it: a
 // region to which prefixes are mapped may also be another database's.
-func (l lister) visible(r *Region, name string) (key string, ok bool) {
+func (l keyLister) visible(r *Region, name string) (key string, ok bool) {
 	key, ok = ClientKey(name)
 	return key, ok && l.Session.space.RegionOf(l.Session.selected.db, key) == r
 }
 
-// drafting reports whether a transaction has written what the regions do not have yet.
-func (l lister) drafting() bool {
+// hasBufferedWrites reports whether a transaction has written what the regions do not have yet.
+func (l keyLister) hasBufferedWrites() bool {
 	return l.Session.writeBuffer != nil && len(l.Session.writeBuffer.steps) > 0
 }
 
-// names is Store.Scan as the session sees it.
-func (l lister) names(r *Region, from uint64, n int) (names []string, next uint64) {
-	if l.drafting() {
+// scanNames is Store.Scan as the session sees it.
+func (l keyLister) scanNames(r *Region, from uint64, n int) (names []string, next uint64) {
+	if l.hasBufferedWrites() {
 		return l.Session.writeBuffer.scan(l, r, from, n)
 	}
-	return l.stored(r, from, n)
+	return l.scanStored(r, from, n)
 }
 
 // Len is Database.Len as the session sees it, with the keys of a backing tier.
 func (s *Session) Len() (n int) {
-	l, d := lister{s}, s.selected.db
-	if !l.drafting() && !slices.ContainsFunc(d.Regions, (*Region).Backed) {
+	l, d := keyLister{s}, s.selected.db
+	if !l.hasBufferedWrites() && !slices.ContainsFunc(d.Regions, (*Region).Backed) {
 		return d.Len()
 	}
-	s.listing(func() {
+	s.runListing(func() {
 		for _, r := range d.Regions {
 			n += l.count(r)
 		}
@@ -60,13 +60,13 @@ func (s *Session) Len() (n int) {
 // Keys returns the keys of the selected database that match, and that this node holds in memory or on disk.
 func (s *Session) Keys(match func(key string) bool) (keys []string) {
 	if !slices.ContainsFunc(s.selected.db.Regions, (*Region).Backed) {
-		return lister{s}.keys(match)
+		return keyLister{s}.keys(match)
 	}
-	s.listing(func() { keys = lister{s}.keys(match) })
+	s.runListing(func() { keys = keyLister{s}.keys(match) })
 	return keys
 }
 
-func (l lister) keys(match func(key string) bool) (keys []string) {
+func (l keyLister) keys(match func(key string) bool) (keys []string) {
 	for _, r := range l.Session.selected.db.Regions {
 		found := l.matching(r, func(name string) bool {
 			key, ok := l.visible(r, name)
@@ -81,14 +81,14 @@ func (l lister) keys(match func(key string) bool) (keys []string) {
 }
 
 // matching returns all names of a region that match. Where the table has them all, no list of the others is made.
-func (l lister) matching(r *Region, match func(name string) bool) (found []string) {
-	if r.memory != nil && !r.mayHaveDisk() && !r.Backed() && !l.drafting() {
+func (l keyLister) matching(r *Region, match func(name string) bool) (found []string) {
+	if r.memory != nil && !r.mayHaveDisk() && !r.Backed() && !l.hasBufferedWrites() {
 		return r.memory.Region.Table().Keys(l.Session.now, match)
 	}
 	var position uint64
 	for more := true; more; more = position != 0 {
 		var names []string
-		names, position = l.names(r, position, math.MaxInt)
+		names, position = l.scanNames(r, position, math.MaxInt)
 		found = joinKeys(found, slices.DeleteFunc(names, func(name string) bool { return !match(name) }))
 	}
 	return found
@@ -109,15 +109,15 @@ const ManyKeys = 2048
 // kind is the name of the type that they must have, or "".
 func (s *Session) Scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
 	if count <= ManyKeys && !slices.ContainsFunc(s.selected.db.Regions, (*Region).mayHaveDisk) {
-		return lister{s}.scan(cursor, count, kind, match)
+		return keyLister{s}.scan(cursor, count, kind, match)
 	}
-	s.listing(func() { keys, next = lister{s}.scan(cursor, count, kind, match) })
+	s.runListing(func() { keys, next = keyLister{s}.scan(cursor, count, kind, match) })
 	return keys, next
 }
 
-func (r *Region) mayHaveDisk() bool { return r.asks.Load() && !r.Forwarded }
+func (r *Region) mayHaveDisk() bool { return r.searchesOnMiss.Load() && !r.Forwarded }
 
-func (l lister) scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
+func (l keyLister) scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
 	regions := l.Session.selected.db.Regions
 	mark := tierMark(regions)
 	index := int(cursor & (1<<regionBits - 1) &^ mark)
@@ -126,14 +126,14 @@ func (l lister) scan(cursor uint64, count int, kind string, match func(key strin
 	for index < len(regions) {
 		r := regions[index]
 		marked = 0
-		if r.listed.Load() {
+		if r.tierHasAllKeys.Load() {
 			marked = mark
 		}
 		if cursor&mark != marked { // the tier has come or gone, and lists the keys in another order than memory
 			position = 0
 		}
 		var names []string
-		names, position = l.names(r, position, count-len(keys))
+		names, position = l.scanNames(r, position, count-len(keys))
 		found := names[:0]
 		for _, name := range names {
 			key, ok := l.visible(r, name)
@@ -167,22 +167,22 @@ func tierMark(regions Regions) uint64 {
 	return mark
 }
 
-func (l lister) hasKind(r *Region, name, kind string) bool {
-	if l.drafting() {
+func (l keyLister) hasKind(r *Region, name, kind string) bool {
+	if l.hasBufferedWrites() {
 		if e, written := l.Session.writeBuffer.lookup(Key{r, name}); written {
 			return e != nil && collection.KindOf(&e.Value).String() == kind
 		}
 	}
 	var e cache.Element
 	found := Key{r, name}.find(l.Session, &e)
-	if !found && r.asks.Load() {
+	if !found && r.searchesOnMiss.Load() {
 		e, found = l.readFromDisk(r, name)
 	}
 	return found && collection.KindOf(&e.Value).String() == kind
 }
 
 // readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
-func (l lister) readFromDisk(r *Region, name string) (cache.Element, bool) {
+func (l keyLister) readFromDisk(r *Region, name string) (cache.Element, bool) {
 	if r.Backed() {
 		read := search(l.Session.ctx, Key{r, name}, withoutPeers)
 		failRead(l.Session, r, read.err)
@@ -208,7 +208,7 @@ func (s *Session) RandomKey() (key string, found bool) {
 	regions := slices.Clone(s.selected.db.Regions)
 	for len(regions) > 0 {
 		i := drawBySize(regions)
-		key, found = lister{s}.randomKeyOf(regions[i])
+		key, found = keyLister{s}.randomKeyOf(regions[i])
 		if found {
 			return key, true
 		}
@@ -217,8 +217,8 @@ func (s *Session) RandomKey() (key string, found bool) {
 	return "", false
 }
 
-func (l lister) randomKeyOf(r *Region) (key string, found bool) {
-	if r.Len() == 0 && !r.mayHaveDisk() && !l.drafting() {
+func (l keyLister) randomKeyOf(r *Region) (key string, found bool) {
+	if r.Len() == 0 && !r.mayHaveDisk() && !l.hasBufferedWrites() {
 		return "", false
 	}
 	if m := l.Session.memoryOf(r); m != nil {
@@ -233,15 +233,15 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 		return keys[rand.IntN(len(keys))], true
 	}
 	// Nearly all keys have expired, are on disk, or are another database's.
-	l.Session.listing(func() { key, found = l.firstKeyOf(r) })
+	l.Session.runListing(func() { key, found = l.firstKeyOf(r) })
 	return key, found
 }
 
-func (l lister) firstKeyOf(r *Region) (key string, found bool) {
+func (l keyLister) firstKeyOf(r *Region) (key string, found bool) {
 	var position uint64
 	for more := true; more; more = position != 0 {
 		var names []string
-		names, position = l.names(r, position, sampleSize)
+		names, position = l.scanNames(r, position, sampleSize)
 		for _, name := range names {
 			if key, ok := l.visible(r, name); ok {
 				return key, true
@@ -251,14 +251,14 @@ func (l lister) firstKeyOf(r *Region) (key string, found bool) {
 	return "", false
 }
 
-func (l lister) sampleKeys(r *Region) (keys []string) {
+func (l keyLister) sampleKeys(r *Region) (keys []string) {
 	names := r.Sample(rand.Uint64()>>positionZeros<<positionZeros, sampleSize)
 	if len(names) < sampleSize { // wrap around
 		names = append(names, r.Sample(0, sampleSize)...)
 		slices.Sort(names)
 		names = slices.Compact(names)
 	}
-	if l.drafting() {
+	if l.hasBufferedWrites() {
 		names = l.Session.writeBuffer.sample(r, names)
 	}
 	for _, name := range names {

@@ -99,9 +99,9 @@ func (sc *Script) end() error {
 	s.script = nil
 	s.selected = sc.began
 	if sc.hold != nil {
-		k.shorten()
+		k.endHold()
 	}
-	if sc.hold != nil && s.grouped {
+	if sc.hold != nil && s.inGroup {
 		k.config.Replicator.Executor.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
 	}
 	if killed {
@@ -133,7 +133,7 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if sc.hold == nil {
 		s.MayWait() // another client of the event loop may be about to send SCRIPT KILL
 		number := sc.number
-		sc.hold = k.prolong(func() bool { return k.script.kill(number) })
+		sc.hold = k.beginHold(func() bool { return k.script.kill(number) })
 	}
 	if threshold := k.BusyThreshold(); threshold > 0 && took >= threshold && !sc.hold.Busy() {
 		k.config.Logger.Warn("a script has passed busy-reply-threshold; other clients get BUSY until it ends, or SCRIPT KILL ends it",
@@ -144,7 +144,7 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if k.stopping.Load() && took >= stopTimeout {
 		sc.interpreter.Cancel(errStopping)
 	}
-	if err := s.Transaction().checkRoom(); err != nil { // peers may fill memory, and nothing is evicted
+	if err := s.Transaction().checkMemory(); err != nil { // peers may fill memory, and nothing is evicted
 		sc.interpreter.Cancel(err)
 	}
 	return s.Transaction().bytes()

@@ -9,9 +9,9 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A series is requests of a pipeline that repeat a command on one collection, as a producer or a
+// A editSeries is requests of a pipeline that repeat a command on one collection, as a producer or a
 // bulk load sends them. They share a db.Write, and with it a third of the cost of a write.
-type series struct {
+type editSeries struct {
 	write    *db.Write // holds the lock of the collection's shard; nil: there is no series
 	declined bool      // the last request needs the general path
 	changed  bool
@@ -32,7 +32,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if s.space.NamesEvents() { // each write needs its event
 		return 0
 	}
-	if k.Region.acks.Load() { // each reply has to wait for the acknowledgement of its own write
+	if k.Region.needsAcks.Load() { // each reply has to wait for the acknowledgement of its own write
 		return 0
 	}
 	if s.space.waiters.awaited(k) { // a blocked read is served before the writer's next command
@@ -41,14 +41,14 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if s.space.large.of(k) != nil { // each request has to wait for that
 		return 0
 	}
-	w := s.begin(k, Event{})
+	w := s.beginWrite(k, Event{})
 	if w == nil {
 		return 0
 	}
 	if member != nil {
 		w.Warm(n, member)
 	}
-	s.series = series{write: w}
+	s.series = editSeries{write: w}
 	for more := true; more && done < n; done++ {
 		more = run(done)
 		if s.series.declined {
@@ -56,7 +56,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 		}
 	}
 	changed := s.series.changed
-	s.series = series{}
+	s.series = editSeries{}
 	w.End()
 	if changed {
 		s.NoteWrite(k.Region)
@@ -70,7 +70,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 func (s *Session) editInSeries(kind collection.Kind, f func(*collection.Edit) error) error {
 	done, changed := s.series.write.Edit(kind, func(e *collection.Edit) bool {
 		// What a pop removes is copied into its reply while the shard is locked, so it must be short.
-		return hurried(e, f) == nil && e.Freed() <= collection.MaxMutable
+		return runDeferrable(e, f) == nil && e.Freed() <= collection.MaxMutable
 	})
 	if !done {
 		s.series.declined = true

@@ -47,35 +47,35 @@ type Session struct {
 	loop    Loop      // the event loop that runs the session; nil: the goroutine may block
 	shared  bool      // it holds the gate, shared
 	locked  bool      // it holds the gate exclusively
-	grouped bool      // its caller holds the gate exclusively; see InGroup
+	inGroup bool      // its caller holds the gate exclusively; see InGroup
 	atomic  bool      // a transaction or script runs, and no other session of the Keyspace touches data
 	now     int64     // ms of the node's clock; read when the gate is taken, so that a pipeline reads the clock once
 	frozen  int       // the depth of calls of Lock; now stands still meanwhile
 	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
-	writeBuffer  *writeBuffer // of the transaction that runs; nil in a Tx, and during the commit
-	repeatable   bool         // that transaction can start again
-	refusal      error        // see Transaction.Refuse
-	committing   bool         // the writes are those of a draft
-	guard        *condition   // of the next write, which fails with errRestart
-	script       *Script      // that is running
-	cancellation error        // see Transaction.Cancel
-	reservation  reservation
-	series       series          // see RunSeries
-	prepared     preparedCopy    // see PrepareCopy
-	waiter       *Waiter         // registered by Block, and not yet taken
-	fetched      map[Key]reading // from tiers and peers; an entry goes when its key is written
-	fetchedBytes int             // of the values in fetched
-	changed      bool            // it has written beside a tier, and so cannot run again
-	miss         Miss            // see TakeMiss
-	unread       error           // see TakeReadError
+	writeBuffer   *writeBuffer    // of the transaction that runs; nil in a Tx, and during the commit
+	repeatable    bool            // that transaction can start again
+	refusal       error           // see Transaction.Refuse
+	committing    bool            // the writes are those of a draft
+	guard         *writeCondition // of the next write, which fails with errRestart
+	script        *Script         // that is running
+	cancellation  error           // see Transaction.Cancel
+	reservation   memoryReservation
+	series        editSeries         // see RunSeries
+	prepared      preparedCopy       // see PrepareCopy
+	waiter        *Waiter            // registered by Block, and not yet taken
+	fetched       map[Key]readResult // from tiers and peers; an entry goes when its key is written
+	fetchedBytes  int                // of the values in fetched
+	wroteViaStore bool               // it has written beside a tier, and so cannot run again
+	miss          Miss               // see TakeMiss
+	readErr       error              // see TakeReadError
 
-	writes writes
+	writes writeTracker
 	fetch  *Fetch // of the current batch; nil until that misses a key
 
 	// Reused, so that frequent commands do not allocate.
-	lastTTL ttl
+	lastTTL ttlCache
 	warm    []string
 	digits  [20]byte
 	noted   []byte // see note
@@ -195,8 +195,8 @@ func (s *Session) CheckLoaded() bool {
 	return true
 }
 
-// unmapped has the numbers that clients have selected in vain, so that each is logged once.
-type unmapped struct {
+// unmappedDatabases has the numbers that clients have selected in vain, so that each is logged once.
+type unmappedDatabases struct {
 	mu   sync.Mutex
 	seen map[int64]bool
 }
@@ -204,7 +204,7 @@ type unmapped struct {
 // maxUnmapped limits how many are remembered and logged.
 const maxUnmapped = 64
 
-func (u *unmapped) add(number int64) (added bool) {
+func (u *unmappedDatabases) add(number int64) (added bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.seen[number] || len(u.seen) >= maxUnmapped {

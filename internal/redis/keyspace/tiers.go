@@ -21,15 +21,15 @@ type tiers interface {
 	Generation(key string) uint64
 }
 
-// A reading is the outcome of a search for a key.
-type reading struct {
+// A readResult is the outcome of a search for a key.
+type readResult struct {
 	element    cache.Element
 	found      bool
 	generation uint64 // 0 in a region without tiers
 	err        error  // a tier did not answer: reads take that for a miss, and writes that depend on the key fail
 }
 
-func (r reading) value(in *Region, now int64) Value {
+func (r readResult) value(in *Region, now int64) Value {
 	v := Value{region: in, now: now, generation: r.generation, err: r.err}
 	if r.found && exists(&r.element) {
 		v.element, v.found = r.element, true
@@ -38,24 +38,26 @@ func (r reading) value(in *Region, now int64) Value {
 }
 
 // at returns what has become of an earlier reading by now, if only time has passed.
-func (r reading) at(now int64) reading {
+func (r readResult) at(now int64) readResult {
 	e := &r.element
 	ended := e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), now, now)
 	if ended || !collection.DropExpired(e, now) {
-		return reading{generation: r.generation}
+		return readResult{generation: r.generation}
 	}
 	return r
 }
 
 // MayFetch reports whether Fetch can have anything to do in the selected database.
-func (s *Session) MayFetch() bool { return s.selected.db.Base.asks.Load() || len(s.space.prefixes) > 0 }
+func (s *Session) MayFetch() bool {
+	return s.selected.db.Base.searchesOnMiss.Load() || len(s.space.prefixes) > 0
+}
 
 // Fetch reads a key that memory lacks from disks, remote tiers or peers, if the region's settings
 // allow it, and keeps it until Finish. It is called before a command, which holds the gate and should
 // not wait. After an error, all that was fetched is dropped. In a partial copy it only notes a Miss.
 func (s *Session) Fetch(key []byte) error {
 	k := s.Key(key)
-	if !k.Region.asks.Load() {
+	if !k.Region.searchesOnMiss.Load() {
 		return nil
 	}
 	if k.inMemory(k.Region.Now()) {
@@ -76,7 +78,7 @@ func (s *Session) Fetch(key []byte) error {
 		return nil
 	}
 	if s.fetched == nil {
-		s.fetched = map[Key]reading{}
+		s.fetched = map[Key]readResult{}
 	}
 	s.fetched[k] = fetched
 	s.fetchedBytes += fetched.element.Value.Size()
@@ -96,7 +98,7 @@ func (s *Session) dropFetched() {
 const withoutPeers = cache.FromDisk
 
 // search looks for a key in memory and behind it. k must own its name.
-func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
+func search(ctx context.Context, k Key, origin cache.Origin) (r readResult) {
 	if k.Region.tiered.Load() {
 		r.generation = k.Region.tiers.Generation(k.Name)
 	}
@@ -114,7 +116,7 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
 func lookupTiered(s *Session, k Key) Value {
 	r := readTiered(s, k)
 	failRead(s, k.Region, r.err)
-	s.writeBuffer.noteRead(k, condition{r.element.Stamp, r.generation})
+	s.writeBuffer.noteRead(k, writeCondition{r.element.Stamp, r.generation})
 	v := r.value(k.Region, s.now)
 	if v.found {
 		s.Hits++
@@ -125,16 +127,16 @@ func lookupTiered(s *Session, k Key) Value {
 }
 
 // readTiered reads a key from memory, from what has been fetched if that is still current, or else from the tiers.
-func readTiered(s *Session, k Key) (r reading) {
+func readTiered(s *Session, k Key) (r readResult) {
 	generation := k.Region.tiers.Generation(k.Name)
 	r.found = k.find(s, &r.element)
 	switch {
 	case r.found:
 	case k.Region.isPartial():
 		var known bool
-		r, known = k.besideMemory(s.now)
+		r, known = k.readPinOrTombstone(s.now)
 		if !known {
-			r = readLacking(s, k)
+			r = readUnfetched(s, k)
 		}
 	case s.fetched[k].generation == generation:
 		r = s.fetched[k].at(s.now)
@@ -145,7 +147,7 @@ func readTiered(s *Session, k Key) (r reading) {
 	return r
 }
 
-func searchUnderCommandLock(s *Session, k Key) reading {
+func searchUnderCommandLock(s *Session, k Key) readResult {
 	if s.loop != nil {
 		s.loop.Detach()
 		s.loop = nil
@@ -154,14 +156,14 @@ func searchUnderCommandLock(s *Session, k Key) reading {
 }
 
 // tieredVersionOf is versionOf in a region with tiers.
-func tieredVersionOf(k Key) (v version) {
+func tieredVersionOf(k Key) (v watchedVersion) {
 	if k.Region.invalidated {
 		v.removals = k.Region.Removals(k.Name)
 	}
-	var r reading
+	var r readResult
 	known := true
 	if k.Region.isPartial() {
-		r, known = k.inHand(k.Region.Now())
+		r, known = k.readWithoutWaiting(k.Region.Now())
 	} else {
 		r = search(context.Background(), k.Clone(), withoutPeers) // a tier has its own time limit
 	}
@@ -171,7 +173,7 @@ func tieredVersionOf(k Key) (v version) {
 	case !r.found:
 		return v
 	}
-	return version{stamp: r.element.Stamp, portable: portableVersion(k.Region, &r.element)}
+	return watchedVersion{stamp: r.element.Stamp, portable: portableVersion(k.Region, &r.element)}
 }
 
 // portableVersion is the same wherever an element is found, though tiers encode collections and lifetimes

@@ -121,7 +121,7 @@ func (t Transaction) AtCommit(bytes int, effect func()) (postponed bool) {
 	}
 	d.effects = append(d.effects, effect)
 	d.bytes += valueBytes + bytes
-	t.grown()
+	t.noteGrowth()
 	return true
 }
 
@@ -137,19 +137,19 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 		check.Value = cmd.Value
 	}
 	err := k.Region.Check(check)
-	if errors.Is(err, cache.ErrFull) && s.writeBuffer.makesRoom(k) {
+	if errors.Is(err, cache.ErrFull) && s.writeBuffer.mayHaveCapacity(k) {
 		err = nil
 	}
 	if err != nil {
 		return err
 	}
 	s.writeBuffer.write(s, k, cmd, old)
-	t.grown()
+	t.noteGrowth()
 	return nil
 }
 
-// roomGrain is by how much a draft grows between two checks of the memory.
-const roomGrain = 256 << 10
+// memoryCheckStep is by how much a draft grows between two checks of the memory.
+const memoryCheckStep = 256 << 10
 
 // writeBufferCopies is how often a write of a draft exists: the commit stores it, and logs it.
 const writeBufferCopies = 3
@@ -157,14 +157,14 @@ const writeBufferCopies = 3
 // bytes estimates the heap that the writes of the transaction take.
 func (t Transaction) bytes() int {
 	d := t.s.writeBuffer
-	return writeBufferCopies*d.bytes + max(d.tx.Bytes(), int(d.grown()))
+	return writeBufferCopies*d.bytes + max(d.tx.Bytes(), int(d.inPlaceGrowth()))
 }
 
-// grown follows each write.
-func (t Transaction) grown() {
-	if d := t.s.writeBuffer; t.bytes() >= d.checked+roomGrain {
+// noteGrowth follows each write.
+func (t Transaction) noteGrowth() {
+	if d := t.s.writeBuffer; t.bytes() >= d.checked+memoryCheckStep {
 		d.checked = t.bytes()
-		t.Refuse(t.checkRoom())
+		t.Refuse(t.checkMemory())
 	}
 }
 

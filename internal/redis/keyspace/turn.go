@@ -13,12 +13,12 @@ import (
 // takes it before such a command, keeps it through a pipeline, and leaves it before it waits for its
 // client or for other members. The replies of what it has written meanwhile are sent after one commit.
 type WritePermit struct {
-	replicator  *replication.Replicator // nil: no region is ordered
-	held        *replication.Term
-	uncommitted *replication.Term // the first in which the session has run a command since its last commit
-	ticket      uint64            // the largest of what it has read without the turn, and may not show yet; see NoteRead
-	quorate     bool              // it has written under a minimum of replicas
-	span        replication.Span  // of the current command; see BeginSpan
+	replicator      *replication.Replicator // nil: no region is ordered
+	held            *replication.Term
+	uncommitted     *replication.Term // the first in which the session has run a command since its last commit
+	ticket          uint64            // the largest of what it has read without the turn, and may not show yet; see NoteRead
+	confirmReplicas bool              // it has written under a minimum of replicas
+	span            replication.Span  // of the current command; see BeginSpan
 }
 
 // errNoWritePermit refuses a write that no caller has expected to reach an ordered region.
@@ -80,9 +80,9 @@ func (k *Keyspace) unlock() {
 	k.commandLock.Unlock()
 }
 
-// prolong makes the exclusive lock a cmdlock.Hold. The holder adds nothing to the log until shorten, so the group so far
+// beginHold makes the exclusive lock a cmdlock.Hold. The holder adds nothing to the log until shorten, so the group so far
 // goes to other members and to the disk.
-func (k *Keyspace) prolong(kill func() bool) *cmdlock.Hold {
+func (k *Keyspace) beginHold(kill func() bool) *cmdlock.Hold {
 	if k.config.Replicator != nil {
 		k.config.Replicator.Executor.Suspend()
 	} else if k.config.Atomic != nil {
@@ -92,7 +92,7 @@ func (k *Keyspace) prolong(kill func() bool) *cmdlock.Hold {
 	return k.commandLock.Prolong(kill)
 }
 
-func (k *Keyspace) shorten() {
+func (k *Keyspace) endHold() {
 	k.commandLock.Shorten()
 	k.holdChanged()
 	if k.config.Replicator != nil {
@@ -111,10 +111,10 @@ func (k *Keyspace) holdChanged() {
 // InGroup calls f, for a session that runs forwarded commands. The caller is an replication.Handler, so the
 // gate is held exclusively, and this member is the primary.
 func (s *Session) InGroup(f func()) {
-	s.grouped = true
+	s.inGroup = true
 	s.WritePermit.held = s.WritePermit.replicator.Executor.Term()
 	defer func() {
-		s.grouped = false
+		s.inGroup = false
 		s.WritePermit.held = nil
 	}()
 	f()

@@ -12,8 +12,8 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// waiters are the blocked reads of all sessions.
-type waiters struct {
+// waiterRegistry are the blocked reads of all sessions.
+type waiterRegistry struct {
 	count       atomic.Int64  // so that writers pay one load while there are none
 	due         atomic.Bool   // ready is not empty
 	wake        chan struct{} // has any blocked client serve the ready keys; room for one
@@ -25,7 +25,7 @@ type waiters struct {
 	ready []Key             // keys with waiters that were written since they were last tried
 }
 
-func (ws *waiters) add(w *Waiter) {
+func (ws *waiterRegistry) add(w *Waiter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.count.Add(1)
@@ -40,7 +40,7 @@ func (ws *waiters) add(w *Waiter) {
 	ws.due.Store(true)
 }
 
-func (ws *waiters) remove(w *Waiter) {
+func (ws *waiterRegistry) remove(w *Waiter) {
 	for _, pin := range w.pins {
 		pin.Release()
 	}
@@ -59,7 +59,7 @@ func (ws *waiters) remove(w *Waiter) {
 }
 
 // awaited reports whether a read is blocked on a key.
-func (ws *waiters) awaited(k Key) bool {
+func (ws *waiterRegistry) awaited(k Key) bool {
 	if ws.count.Load() == 0 {
 		return false
 	}
@@ -69,7 +69,7 @@ func (ws *waiters) awaited(k Key) bool {
 }
 
 // noteWrite marks a key as ready if a read is blocked on it. It does not keep the name.
-func (ws *waiters) noteWrite(k Key) {
+func (ws *waiterRegistry) noteWrite(k Key) {
 	if ws.count.Load() == 0 {
 		return
 	}
@@ -85,7 +85,7 @@ func (ws *waiters) noteWrite(k Key) {
 }
 
 // noteRemoval is noteWrite for the removal of a key, or of many.
-func (ws *waiters) noteRemoval(k Key, many bool) {
+func (ws *waiterRegistry) noteRemoval(k Key, many bool) {
 	if !many {
 		ws.noteWrite(k)
 	} else if ws.count.Load() > 0 {
@@ -94,7 +94,7 @@ func (ws *waiters) noteRemoval(k Key, many bool) {
 }
 
 // noteEvents records the writes of peers and of other APIs.
-func (ws *waiters) noteEvents(r *Region, events []cache.Event) {
+func (ws *waiterRegistry) noteEvents(r *Region, events []cache.Event) {
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case cache.Written:
@@ -110,14 +110,14 @@ func (ws *waiters) noteEvents(r *Region, events []cache.Event) {
 	ws.wakeIfDue()
 }
 
-func (ws *waiters) markAllReady() {
+func (ws *waiterRegistry) markAllReady() {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.ready = slices.AppendSeq(ws.ready[:0], maps.Keys(ws.byKey))
 	ws.due.Store(len(ws.ready) > 0)
 }
 
-func (ws *waiters) wakeIfDue() {
+func (ws *waiterRegistry) wakeIfDue() {
 	if !ws.due.Load() {
 		return
 	}
@@ -125,7 +125,7 @@ func (ws *waiters) wakeIfDue() {
 }
 
 // next takes a ready key and returns it with its waiters.
-func (ws *waiters) next() (k Key, queue []*Waiter, ok bool) {
+func (ws *waiterRegistry) next() (k Key, queue []*Waiter, ok bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if len(ws.ready) == 0 {

@@ -13,12 +13,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// watchers watch the regions while a client depends on their events. Otherwise they cost writers nothing.
+// regionWatchers watch the regions while a client depends on their events. Otherwise they cost writers nothing.
 //
 // As in Redis, the events of a session's write are handled before its reply is sent
 // (Session.SettleEvents). The goroutine of each region therefore only handles the events of peers,
 // of other APIs and of expiry.
-type watchers struct {
+type regionWatchers struct {
 	wanted   store.Interest // by the server; guarded by Keyspace.opening
 	blocking bool           // a read has blocked on a region without Memory, and learns of writes by its events; likewise
 	writes   atomic.Bool    // writes to some region are watched
@@ -42,8 +42,8 @@ type watcher interface {
 	SetInterest(store.Interest)
 }
 
-// watcherRoom is how many events of a region may be queued. More become one event of the kind Missed.
-const watcherRoom = 1 << 16
+// watcherQueueSize is how many events of a region may be queued. More become one event of the kind Missed.
+const watcherQueueSize = 1 << 16
 
 // WatchingEvents reports whether the writes of a session have events to settle.
 func (k *Keyspace) WatchingEvents() bool { return k.watchers.writes.Load() }
@@ -123,7 +123,7 @@ func (k *Keyspace) watchLocked(regions Regions) error {
 }
 
 func watch(r *Region) (*regionWatcher, error) {
-	plain, err := r.Watch(watcherRoom)
+	plain, err := r.Watch(watcherQueueSize)
 	if err != nil {
 		return nil, err
 	}

@@ -18,14 +18,14 @@ const (
 
 // A Watchlist has the keys that a client watches, with what they were then. The zero value is empty.
 type Watchlist struct {
-	keys  map[Key]version
+	keys  map[Key]watchedVersion
 	bytes int // of the names in keys
 }
 
-// A version is what a watched key was. In an invalidated region an absent key is about to be filled
+// A watchedVersion is what a watched key was. In an invalidated region an absent key is about to be filled
 // from its source. A removal by a client that has changed the source then counts as a change, though
 // it finds nothing here.
-type version struct {
+type watchedVersion struct {
 	stamp    cache.Stamp // zero: the key was absent
 	portable cache.Stamp // see portableVersion
 	ttl      uint64      // of its lifetime, which EXPIRE changes apart from the value
@@ -33,9 +33,9 @@ type version struct {
 }
 
 // unknownVersion is that of no key, and counts as a change.
-var unknownVersion = version{stamp: cache.Stamp{Time: 1}, portable: cache.Stamp{Time: 1}}
+var unknownVersion = watchedVersion{stamp: cache.Stamp{Time: 1}, portable: cache.Stamp{Time: 1}}
 
-func versionOf(k Key) (v version) {
+func versionOf(k Key) (v watchedVersion) {
 	if k.Region.tiered.Load() {
 		return tieredVersionOf(k)
 	}
@@ -85,9 +85,9 @@ func (l *Watchlist) Expect(s *Session) {
 	}
 }
 
-func (l *Watchlist) set(k Key, v version) {
+func (l *Watchlist) set(k Key, v watchedVersion) {
 	if l.keys == nil {
-		l.keys = map[Key]version{}
+		l.keys = map[Key]watchedVersion{}
 	}
 	if !l.Has(k) {
 		l.bytes += len(k.Name)
@@ -108,7 +108,7 @@ func (l *Watchlist) Has(k Key) bool {
 }
 
 // Set watches a key of a forwarded region, at the Value.Version that another member has reported.
-func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, version{stamp: stamp}) }
+func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, watchedVersion{stamp: stamp}) }
 
 // Fail watches a key after its version could not be read, so that it counts as changed.
 func (l *Watchlist) Fail(k Key) { l.set(k, unknownVersion) }
@@ -154,7 +154,7 @@ func (k Key) Version() cache.Stamp { return versionOf(k).stamp }
 // AppendVersion appends a key with its present version, for Keyspace.ReadVersion on another member.
 func (k Key) AppendVersion(b []byte) []byte { return versionOf(k).append(b, k) }
 
-func (v version) append(b []byte, k Key) []byte {
+func (v watchedVersion) append(b []byte, k Key) []byte {
 	if !k.Region.HasCommonVersions() {
 		v.stamp = cache.Stamp{}
 	}
@@ -177,7 +177,7 @@ func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
 func (l *Watchlist) Adopt(space *Keyspace, versions string) {
 	for in := (valuecodec.Reader{Rest: versions}); in.Rest != "" && in.Bad == ""; {
 		key := space.readKey(&in)
-		v := version{stamp: in.Stamp(), portable: in.Stamp()}
+		v := watchedVersion{stamp: in.Stamp(), portable: in.Stamp()}
 		if in.Bad == "" {
 			l.set(key, v)
 		}

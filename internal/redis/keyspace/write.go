@@ -14,10 +14,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// do carries out a write that is a command. k must own its name.
-func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
-	if s.unread != nil {
-		return reply, s.unread
+// doWrite carries out a write that is a command. k must own its name.
+func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err error) {
+	if s.readErr != nil {
+		return reply, s.readErr
 	}
 	d := s.databaseOf(k.Region)
 	inPlace := d != nil && d.Complete()
@@ -42,7 +42,7 @@ func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	} else {
 		reply, err = s.doInStore(k, &cmd)
 	}
-	s.changed = s.changed || (!inPlace && !reply.Conflict && !s.atomic)
+	s.wroteViaStore = s.wroteViaStore || (!inPlace && !reply.Conflict && !s.atomic)
 	if reply.Conflict && s.guard != nil {
 		return reply, errRestart
 	}
@@ -55,14 +55,14 @@ func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, e
 			return cache.Reply{}, err
 		}
 	}
-	defer s.wrote(r)
+	defer s.afterWrite(r)
 	by := s.writer(r, cmd.Caller)
 	return d.Apply(&by, cmd)
 }
 
 func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 	s.NoteWrite(k.Region)
-	cmd.Checked = s.committing || (s.changed && k.Region.Backed()) // a tier that fails must not refuse half of a command
+	cmd.Checked = s.committing || (s.wroteViaStore && k.Region.Backed()) // a tier that fails must not refuse half of a command
 	cmd.AllowOOM = s.AllowOOM
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
@@ -80,7 +80,7 @@ func forgetFetched(s *Session, k Key, op cache.Op) {
 	switch op {
 	case cache.Expire:
 	case cache.RemoveAll:
-		maps.DeleteFunc(s.fetched, func(other Key, _ reading) bool { return other.Region == k.Region })
+		maps.DeleteFunc(s.fetched, func(other Key, _ readResult) bool { return other.Region == k.Region })
 	default:
 		delete(s.fetched, k)
 	}
@@ -105,12 +105,12 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		whole = borrow.Join(k.Name, text)
 		text = whole[len(k.Name):]
 	}
-	if w := s.begin(k, event); w != nil {
+	if w := s.beginWrite(k, event); w != nil {
 		admitted := w.Admits(len(text), attr)
 		if admitted {
 			w.SetText(text, whole, attr)
 		}
-		s.end(k.Region, w, admitted)
+		s.endWrite(k.Region, w, admitted)
 		if admitted {
 			return nil
 		}
@@ -120,13 +120,13 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		if whole == "" {
 			text = borrow.Keep(value)
 		}
-		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}, Whole: whole, Attr: attr, Caller: bits})
+		_, err := s.doWrite(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}, Whole: whole, Attr: attr, Caller: bits})
 		return err
 	}
 	if whole == "" && s.writable(k.Region) && k.Region.memory.Region.InPlace() {
 		stored := k.Region.memory.Region.PutBytes(s.now, k.Name, text, attr, s.InLoop())
 		if stored {
-			s.wrote(k.Region)
+			s.afterWrite(k.Region)
 			return nil
 		}
 	}
@@ -148,7 +148,7 @@ func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 	if max(len(expected), len(value)) > store.MaxPrivate { // too long to compare or copy under the lock
 		return false
 	}
-	w := s.begin(k, event)
+	w := s.beginWrite(k, event)
 	if w == nil {
 		return false
 	}
@@ -158,7 +158,7 @@ func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 		w.SetText(borrow.String(value), "", attr)
 		s.Hits++
 	}
-	s.end(k.Region, w, done)
+	s.endWrite(k.Region, w, done)
 	return done
 }
 
@@ -166,7 +166,7 @@ func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 // and the caller uses Update.
 func TryExpire(s *Session, key []byte, ms int64) (done bool) {
 	k := s.Key(key)
-	w := s.begin(k, Event{classGeneric, "expire"})
+	w := s.beginWrite(k, Event{classGeneric, "expire"})
 	if w == nil {
 		return false
 	}
@@ -174,7 +174,7 @@ func TryExpire(s *Session, key []byte, ms int64) (done bool) {
 	if done {
 		s.Hits++
 	}
-	s.end(k.Region, w, done)
+	s.endWrite(k.Region, w, done)
 	return done
 }
 
@@ -227,12 +227,12 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		if s.buffersWrites(k.Region) {
 			return s.Transaction().write(k, &cmd, &old.element)
 		}
-		seen := condition{generation: old.generation}
+		seen := writeCondition{generation: old.generation}
 		if inMemory {
 			seen.stamp = old.element.Stamp
 		}
 		seen.imposeOn(&cmd)
-		reply, err := s.do(k, cmd)
+		reply, err := s.doWrite(k, cmd)
 		if err != nil || !reply.Conflict {
 			return err
 		}
@@ -249,13 +249,13 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	return ErrBusy
 }
 
-// A condition is what a write expects of a key; see cache.Command.Seen.
-type condition struct {
+// A writeCondition is what a write expects of a key; see cache.Command.Seen.
+type writeCondition struct {
 	stamp      cache.Stamp // zero: no element
 	generation uint64      // 0 in a region without tiers
 }
 
-func (c condition) imposeOn(cmd *cache.Command) {
+func (c writeCondition) imposeOn(cmd *cache.Command) {
 	stamp := c.stamp
 	cmd.Seen, cmd.SeenGeneration = &stamp, c.generation
 }
@@ -282,7 +282,7 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 // called several times, and must not keep the string.
 func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64, error)) (n int64, err error) {
 	k := s.Key(key)
-	if w := s.begin(k, Event{classString, "incrby"}); w != nil {
+	if w := s.beginWrite(k, Event{classString, "incrby"}); w != nil {
 		text, isText := w.Text()
 		if isText {
 			lend(text, func(lent string) { n, err = next(lent, true) })
@@ -291,7 +291,7 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 		if isText && err == nil {
 			w.Rewrite(borrow.String(strconv.AppendInt(s.digits[:0], n, 10)))
 		}
-		s.end(k.Region, w, isText && err == nil)
+		s.endWrite(k.Region, w, isText && err == nil)
 		if isText {
 			return n, err
 		}
@@ -321,7 +321,7 @@ func (s *Session) Delete(key []byte) (found bool, err error) {
 		failRead(s, k.Region, old.err)
 		elsewhere = old.found
 	}
-	reply, err := s.do(k, cache.Command{Op: cache.Remove})
+	reply, err := s.doWrite(k, cache.Command{Op: cache.Remove})
 	return reply.Found || elsewhere, err
 }
 
@@ -331,7 +331,7 @@ func (s *Session) StoreText(key []byte, text string) error {
 	if text != "" {
 		cmd = cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}}
 	}
-	_, err := s.do(s.Key(key).Clone(), cmd)
+	_, err := s.doWrite(s.Key(key).Clone(), cmd)
 	return err
 }
 
@@ -356,6 +356,6 @@ func (s *Session) ClearAll() error {
 }
 
 func (s *Session) clear(r *Region) error {
-	_, err := s.do(Key{Region: r}, cache.Command{Op: cache.RemoveAll})
+	_, err := s.doWrite(Key{Region: r}, cache.Command{Op: cache.RemoveAll})
 	return err
 }
