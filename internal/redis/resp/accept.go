@@ -14,19 +14,22 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// Pauses after accept failed, as in net/http.
+// The bounds of the exponential backoff after Accept fails, as in net/http.
 const (
 	minAcceptRetry = 5 * time.Millisecond
 	maxAcceptRetry = time.Second
 )
 
-// backlogTime is a wait after which a client may have given up, and is also enough to accept all that have waited.
+// backlogTime is the startup delay after which clients in the listen backlog may have timed out. It
+// is also long enough to accept the whole backlog. See Server.backlogUntil.
 const backlogTime = 100 * time.Millisecond
 
-// usesLoops is false if a client would leave its event loop at once.
+// usesLoops reports whether clients should be served by event loops. It is false if commands on
+// database 0 often wait, because a waiting client has to leave its loop.
 func (s *Server) usesLoops() bool { return !s.space.Database(0).Base.OftenWaits() }
 
-// wrapForEventLoops returns listeners whose connections an event loop can take as they are.
+// wrapForEventLoops wraps the listeners so that they return raw sockets, which an event loop can
+// use directly.
 func (s *Server) wrapForEventLoops(listeners []net.Listener) (all []net.Listener) {
 	if !s.usesLoops() {
 		return listeners
@@ -37,7 +40,8 @@ func (s *Server) wrapForEventLoops(listeners []net.Listener) (all []net.Listener
 	return all
 }
 
-// accept accepts connections until ctx ends. serving is the context of their commands.
+// accept accepts connections until ctx is cancelled. The clients' commands run under the context
+// serving.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	from := connectionOrigin{listener: s.config.Listeners[ln.Addr().String()]}
 	_, from.trusted = ln.(trustedListener)
@@ -45,14 +49,16 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	for {
 		conn, err := ln.Accept()
 		switch {
-		case err == nil && time.Now().Before(s.backlogUntil) && hasHungUp(conn): // its client may have repeated its commands
+		// The client disconnected while it waited in the backlog, and may have retried its commands
+		// elsewhere. Do not run them twice.
+		case err == nil && time.Now().Before(s.backlogUntil) && hasHungUp(conn):
 			closeConnection(conn)
 		case err == nil:
 			pause = minAcceptRetry
 			s.serve(serving, conn, from)
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
-		default: // out of descriptors, most likely
+		default: // Most likely the process is out of file descriptors.
 			s.log.Warn("RESP client not accepted", "error", err, "retry_in", pause)
 			sleep.For(ctx, pause)
 			pause = min(2*pause, maxAcceptRetry)
@@ -60,11 +66,11 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	}
 }
 
-// An connectionOrigin says where a connection comes from.
+// A connectionOrigin describes where a connection comes from.
 type connectionOrigin struct {
-	listener string // see Config.Listeners
+	listener string // the listener's name in Config.Listeners
 	trusted  bool
-	// These are zero unless an earlier process has served it.
+	// id and age (in seconds) are set only for a connection inherited from the previous process.
 	id  uint64
 	age int64
 }
@@ -78,7 +84,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, from connectionOrigin
 	s.serveClient(c)
 }
 
-// serveClient gives a client to an event loop, or else to a goroutine of its own.
+// serveClient adds a client to an event loop or, if no loop takes it, starts a goroutine for it.
 func (s *Server) serveClient(c *client) {
 	inLoop := c.socket != nil && s.loops.Add(&c.loopHandler.conn)
 	if !inLoop {
@@ -89,11 +95,13 @@ func (s *Server) serveClient(c *client) {
 	}
 }
 
-// addClient returns a client for a connection, or nil if there are too many.
+// addClient creates and registers the client for a connection. It returns nil if maxclients is
+// reached.
 func (s *Server) addClient(ctx context.Context, conn net.Conn, from connectionOrigin) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.clients) >= s.maxClients() {
+		// An unauthenticated connection is closed to free a slot, if there is one.
 		if s.unauthenticated.Len() == 0 {
 			s.counts.refused.Add(1)
 			return nil
@@ -129,8 +137,9 @@ func (s *Server) removeClient(c *client) {
 	s.monitors.remove(c)
 }
 
-// refuseConnection answers that there are too many clients. Under TLS it sends nothing: that would take
-// a handshake, and a client that does not complete it would block all others.
+// refuseConnection replies that there are too many clients, and closes the connection. Under TLS it
+// sends no reply, because that needs a handshake, and a client that stalled the handshake would
+// block the accept loop.
 func refuseConnection(conn net.Conn) {
 	if _, secured := conn.(*tls.Conn); !secured {
 		conn.SetDeadline(time.Now().Add(100 * time.Millisecond))
@@ -139,7 +148,7 @@ func refuseConnection(conn net.Conn) {
 	closeConnection(conn)
 }
 
-// closeConnection closes one that has no client.
+// closeConnection closes a connection for which no client was created.
 func closeConnection(conn net.Conn) {
 	closeAtOnce(conn)
 	if socket, ok := conn.(*rawsock.Socket); ok {

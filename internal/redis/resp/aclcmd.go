@@ -126,7 +126,9 @@ func runSetUser(c *client, name string, rules []string) error {
 	})
 }
 
-// entriesChangedBy returns those of entriesOf that some rules concern.
+// entriesChangedBy returns the shared settings to store after rules have been applied to u. The
+// default user has two entries, one for its passwords and one for everything else; only the entries
+// that the rules affect are returned.
 func (t *userTable) entriesChangedBy(rules []string, u *acl.User) []shared.Entry {
 	var passwords, others bool
 	for _, rule := range rules {
@@ -156,7 +158,9 @@ func runDeleteUsers(c *client, names []string) error {
 				known++
 				c.server.log.Info("a client deletes a user", "user", name, "client", c.String())
 			}
-			if name != "" { // the files of another host may have it
+			// Record the deletion even for an unknown user, since another host's files may define
+			// it.
+			if name != "" {
 				entries = append(entries, shared.Entry{Name: userPrefix + name})
 			}
 		}
@@ -249,7 +253,8 @@ func writeDenial(w *wire.Writer, e *acl.Entry) {
 	w.Int(e.Updated.UnixMilli())
 }
 
-// beginUsersFileAccess returns the path of the aclfile, and lets the client wait for the disk.
+// beginUsersFileAccess returns the path of the aclfile, and releases the command lock and the event
+// loop so that the caller may block on disk I/O.
 func (c *clientAccess) beginUsersFileAccess() (string, error) {
 	path := c.client.server.config.Logins.File
 	switch {
@@ -276,7 +281,8 @@ func ReadUsers(p acl.Parser, path string) (acl.Users, error) {
 	return users, nil
 }
 
-// runLoadUsers makes the users of this host's file those of the cluster.
+// runLoadUsers implements ACL LOAD: the users in this host's aclfile replace the users of the whole
+// cluster.
 func runLoadUsers(c *client) error {
 	path, err := c.access.beginUsersFileAccess()
 	if err != nil {
@@ -291,12 +297,14 @@ func runLoadUsers(c *client) error {
 	return c.editUsers(func(t *userTable) ([]shared.Entry, error) { return t.entriesForLoad(loaded), nil })
 }
 
-// entriesForLoad returns the change to the users of a file. As at a start, that takes away no password of default.
+// entriesForLoad returns the shared settings that replace the current users with the users loaded
+// from a file. As at startup, loading a file never removes the default user's password.
 func (t *userTable) entriesForLoad(loaded acl.Users) (entries []shared.Entry) {
 	flags := t.ownPasswords()
 	hasPassword := flags != (Passwords{}) || !t.named(acl.Default).NoPassword
 	_, passwordIsShared := t.server.config.Shared.Get(passwordSetting)
 	entries = append(entries, shared.Entry{Name: loadedSetting})
+	// Delete the users that are not in the file. An entry with an empty value marks a deletion.
 	for name := range t.all() {
 		builtIn := name == acl.Default || (name == acl.Reader && flags.Reader != nil)
 		if loaded[name] == nil && !builtIn {
@@ -304,6 +312,8 @@ func (t *userTable) entriesForLoad(loaded acl.Users) (entries []shared.Entry) {
 		}
 	}
 	for _, u := range loaded {
+		// Skip the default user's password entry if storing it would remove the password, or would
+		// turn this host's password file into a cluster-wide setting.
 		keepsPassword := (u.NoPassword && hasPassword) || (!passwordIsShared && flags.OfFile && hasOnly(u, flags.Default))
 		if u.Name == acl.Default && keepsPassword {
 			entries = append(entries, t.entriesOf(u)[1:]...)
@@ -330,7 +340,7 @@ func runSaveUsers(c *client) error {
 	return vfs.ReplaceFile(vfs.OS{}, path, text)
 }
 
-// checkUserFilters fails if the filters of CLIENT KILL name an unknown user.
+// checkUserFilters returns an error if a USER filter of CLIENT KILL refers to an unknown user.
 func (t *userTable) checkUserFilters(filters [][]byte) error {
 	for ; len(filters) >= 2; filters = filters[2:] {
 		if wire.IsWord(filters[0], "user") && t.named(string(filters[1])) == nil {

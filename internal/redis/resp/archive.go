@@ -18,8 +18,9 @@ import (
 	"lateral/internal/transfer/backup"
 )
 
-// The wiring of package archive. LATERAL.ARCHIVE takes an archive.Request as JSON, and passes it on to the other
-// hosts. Their replies begin with + before an answer, or with - before an error.
+// This file connects package archive to the server. LATERAL.ARCHIVE takes an archive.Request as
+// JSON, and forwards it to other hosts where needed. A host's reply is "+" followed by the answer,
+// or "-" followed by an error message.
 
 func (s *Server) openArchive() {
 	if s.config.Archive != nil {
@@ -27,6 +28,7 @@ func (s *Server) openArchive() {
 	}
 }
 
+// writeBackup writes a snapshot of all databases to a writer, and returns the number of keys.
 func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err error) {
 	if s.isWitness() {
 		return 0, errors.New("this host is a witness, and has no data")
@@ -34,6 +36,7 @@ func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err e
 	if s.isLight() {
 		return 0, cache.ErrLight
 	}
+	// Send one snapshot at a time; see sendSnapshot.
 	select {
 	case s.sending <- struct{}{}:
 		defer func() { <-s.sending }()
@@ -85,7 +88,8 @@ func (s *Server) routeArchive(ctx context.Context, r archive.Request) ([]byte, e
 	return nil, s.noAnswerError()
 }
 
-// lightHostArchiveReply is the reply of a light host, which has no backups and is not missed.
+// lightHostArchiveReply is a light host's reply to an archive request. Light hosts keep no backups,
+// so listings omit them.
 const lightHostArchiveReply = "-this host is light"
 
 var errNoAnswer = errors.New("the host has not answered")
@@ -100,7 +104,7 @@ func (s *Server) noAnswerError() error {
 func (s *Server) askArchives(ctx context.Context, r archive.Request) []bus.Reply {
 	ctx, cancel := context.WithTimeout(ctx, peerReplyTimeout)
 	defer cancel()
-	text, _ := json.Marshal(r)                                             // it was JSON before
+	text, _ := json.Marshal(r)                                             // cannot fail: r was decoded from JSON
 	replies, _ := s.config.Bus.Ask(ctx, r.Node, verbArchive, string(text)) // the callers notice a missing reply
 	return replies
 }
@@ -115,7 +119,8 @@ func archiveAnswer(reply string) ([]byte, error) {
 	return []byte(reply[1:]), nil
 }
 
-// gatherListings returns that of this host first, and an error for each host with data that has given none.
+// gatherListings returns the backup listings of all hosts, starting with this host. A host that
+// holds data but did not reply gets a listing with an error.
 func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listings []archive.Listing) {
 	own := bus.Reply{Host: s.config.Archive.Name, Text: s.localArchiveReply(ctx, r)}
 	for _, reply := range append([]bus.Reply{own}, s.askArchives(ctx, r)...) {
@@ -132,6 +137,7 @@ func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listing
 		}
 		listings = append(listings, l)
 	}
+	// Report the hosts that did not reply. Witnesses have no backups.
 	for _, h := range cmp.Or(s.nodeStatus().Order, new(cache.OrderStatus)).Hosts {
 		name := hostOf(h.Name)
 		answered := slices.ContainsFunc(listings, func(l archive.Listing) bool { return l.Host == name })
@@ -147,7 +153,8 @@ func hostOf(node string) string {
 	return host
 }
 
-// answerArchive carries out the request of another host.
+// answerArchive handles an archive request from another host. It returns "" for a request that it
+// cannot or must not serve.
 func (s *Server) answerArchive(text string) (reply string) {
 	var r archive.Request
 	err := json.Unmarshal([]byte(text), &r)

@@ -24,24 +24,27 @@ const (
 // A login is the identity of a client. It is immutable.
 type login struct {
 	*principal
-	password acl.Password // that it has given; zero without AUTH
+	password acl.Password // the hash of the password that the client gave; zero without AUTH
 }
 
-// clientAccess logs a client in, and applies the rules of its user. Other goroutines use its own fields too.
+// clientAccess logs a client in and enforces its user's ACL rules. Other goroutines also access the
+// atomic fields.
 type clientAccess struct {
 	client     *client
 	login      atomic.Pointer[login]           // never nil
-	blockedBy  atomic.Pointer[command.Request] // nil unless it waits for an item
-	editsUsers atomic.Bool                     // see expel
-	execLock   *shared.Lock                    // during an EXEC that changes settings; only the client's goroutine uses it
+	blockedBy  atomic.Pointer[command.Request] // the blocking command that the client is waiting in, or nil
+	editsUsers atomic.Bool                     // set while the client stores a change of users; see closeRevoked
+	// held during an EXEC that changes settings; used only by the client's goroutine
+	execLock *shared.Lock
 }
 
-// currentUser returns the present rules of the client's user.
+// currentUser returns the client's user with its current ACL rules.
 func (c *clientAccess) currentUser() *acl.User { return c.login.Load().user.Load() }
 
 func (c *client) user() string { return c.access.currentUser().Name }
 
-// logInAsDefault is the login of a new connection. It reports whether that needs no password.
+// logInAsDefault gives the client the identity of a new connection. It reports whether the client
+// may run commands without a password.
 func (c *clientAccess) logInAsDefault() (authenticated bool) {
 	p := c.client.server.users.principal(acl.Default)
 	if c.client.trusted {
@@ -55,7 +58,8 @@ func (c *clientAccess) logInAsDefault() (authenticated bool) {
 // HasPassword reports whether a new client must log in.
 func (s *Server) HasPassword() bool { return !s.users.named(acl.Default).Open() }
 
-// deniedByProtectedMode applies Logins.Protected.
+// deniedByProtectedMode reports whether Logins.Protected forbids this client to act as u: the
+// client is remote, and u is the default user without a password.
 func (c *clientAccess) deniedByProtectedMode(u *acl.User) bool {
 	remote := c.client.ip.IsValid() && !c.client.ip.IsLoopback()
 	return remote && c.client.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
@@ -90,7 +94,9 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 		return err
 	}
 	c.login.Store(l)
-	if !c.currentUser().Admits(l.password) { // the rules have just changed, and logOutStale may have seen the former login
+	// The user's rules changed after checkLogin, and logOutStale may have run before the new login
+	// was stored.
+	if !c.currentUser().Admits(l.password) {
 		c.client.closing = true
 		return errPassword
 	}
@@ -101,6 +107,8 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 	return nil
 }
 
+// checkLogin returns the error for a rejected login, or nil. It counts wrong passwords, and locks
+// out an address that has tried too many.
 func (c *clientAccess) checkLogin(l *login) error {
 	if l.principal == nil {
 		return errPassword
@@ -131,7 +139,8 @@ func (c *clientAccess) logLockout(u *acl.User) {
 	}
 }
 
-// setAuthenticated is markAuthenticated for a client that the server knows already.
+// setAuthenticated changes the authentication state of a registered client, and updates the
+// server's set of unauthenticated clients.
 func (c *clientAccess) setAuthenticated(authenticated bool) {
 	s := c.client.server
 	if authenticated != c.client.authenticated {
@@ -146,6 +155,8 @@ func (c *clientAccess) setAuthenticated(authenticated bool) {
 	c.markAuthenticated(authenticated)
 }
 
+// markAuthenticated updates only the client's own authentication state, including the reader's
+// request limits.
 func (c *clientAccess) markAuthenticated(authenticated bool) {
 	c.client.authenticated = authenticated
 	c.client.in.Unauthenticated = !authenticated
@@ -156,14 +167,15 @@ func (c *clientAccess) markAuthenticated(authenticated bool) {
 	}
 }
 
-// Limits for clients that have not authenticated. A normal client sends its password in its
-// first packet, so only connections that do not authenticate compete for these places.
+// Limits for clients that have not authenticated. A normal client sends its password in its first
+// packet, so only connections that never authenticate reach these limits.
 const (
-	// maxUnauthenticated is their maximum number; each holds 64 KiB of memory at most
-	// (wire.UnauthenticatedRequest, twice). Beyond it the oldest is disconnected.
+	// maxUnauthenticated limits the number of unauthenticated clients, each of which holds at most
+	// 64 KiB (twice wire.UnauthenticatedRequest). Beyond the limit, the oldest is disconnected.
 	maxUnauthenticated = 1024
-	// maxUnauthenticatedPerIP is the maximum per address, beyond which its own oldest is
-	// disconnected. Connection pools of one host open hundreds at once.
+	// maxUnauthenticatedPerIP limits the unauthenticated clients of one IP address. Beyond it, the
+	// oldest client of that address is disconnected. Connection pools open hundreds of connections
+	// at once.
 	maxUnauthenticatedPerIP = 512
 )
 

@@ -12,15 +12,19 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A host without a file of settings learns the users from its first link. That is a light host at each start, and any
-// other one that is new or has lost its disk. Until then it must not call a valid login wrong: libraries take WRONGPASS
-// as final, and stop connecting.
+// A host without a settings file learns the cluster's users from the first peer that it connects
+// to. This applies to a light host at every start, and to any host that is new or has lost its
+// disk. Until then the host must not reject a valid login, because client libraries treat WRONGPASS
+// as permanent and stop reconnecting.
 
-// usersTimeout bounds for how long a host that starts leaves its connections unserved.
+// usersTimeout limits how long a starting host delays its connections while it waits for the
+// cluster's users.
 const usersTimeout = 3 * time.Second
 
-// awaitUsers holds connections back until the host has reached the primary, if it keeps no settings. Those that it has
-// let in before would be closed when the password arrives, and those of a restart would find their user missing.
+// awaitUsers delays serving until the host has reached the primary, and so knows the users. It
+// waits only on a host that does not persist its settings, and that is light or is resuming
+// connections. Without the wait, clients admitted early would be closed when the password arrives,
+// and resumed connections would not find their user.
 func (s *Server) awaitUsers(ctx context.Context) {
 	resumes := s.config.Resumed.State != nil && len(s.config.Resumed.Clients) > 0
 	if s.config.Replicator == nil || s.config.Shared.IsKept() || !(s.isLight() || resumes) {
@@ -28,12 +32,13 @@ func (s *Server) awaitUsers(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(replication.WithRelay(ctx), usersTimeout)
 	defer cancel()
-	s.space.Regions().AwaitLoaded(ctx) // after an error each login waits for itself
+	s.space.Regions().AwaitLoaded(ctx) // After a timeout, each login waits separately; see loginNeedsPrimary.
 }
 
-// loginNeedsPrimary reports whether a request logs in as a user for which this host has no password, though the primary may.
-// Such a request waits for the primary as a read does. A wrong password is refused at once, because a wait would tell it
-// from the right one without counting the guess.
+// loginNeedsPrimary reports whether a request logs in as a user for which this host knows no
+// password, although the primary may. The request then waits for the primary, as a read does. A
+// wrong password for a known user is refused at once: a wait would reveal that the password is
+// wrong without counting the guess.
 func (c *clientAccess) loginNeedsPrimary(cmd *command.Command, args [][]byte) bool {
 	if !cmd.Has(command.NoAuth) || c.client.server.config.Replicator == nil || c.client.server.isWitness() {
 		return false
@@ -46,7 +51,8 @@ func (c *clientAccess) loginNeedsPrimary(cmd *command.Command, args [][]byte) bo
 	return p == nil || (name == acl.Default && p.user.Load().NoPassword)
 }
 
-// loginName takes a request that needs no login, and returns the user that it names if it is one of AUTH or HELLO.
+// loginName returns the user that an AUTH or HELLO request logs in as. cmd must be a command that
+// is allowed before authentication.
 func loginName(cmd *command.Command, args [][]byte) (name string, logsIn bool) {
 	isAuth := !cmd.Has(command.Negotiates)
 	switch {

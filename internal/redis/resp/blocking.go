@@ -19,26 +19,32 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// How a client waits: for an item, for peers, for a load, or for the end of a pause.
+// This file implements the waits of a client: for an item (as in BLPOP), for peers, for a region to
+// load, or for the end of a pause.
 
 var errHungUp = errors.New("the client has closed the connection")
 
-// beginWait releases the gate and the event loop. Until endWait the client does not count as idle.
+// beginWait prepares the client to block: it releases the command lock, the event loop and the
+// write permit. Until endWait, the client does not count as idle.
 func (c *client) beginWait() {
 	c.session.MayWait()
-	if !c.session.Transaction().Active() { // whose commands do not wait, and may be followed by writes
+	// A transaction keeps the write permit, because its commands do not really wait and more writes
+	// may follow.
+	if !c.session.Transaction().Active() {
 		c.session.WritePermit.Leave()
 	}
 	c.markWaiting()
 }
 
-// markWaiting is beginWait for a client that holds neither.
+// markWaiting marks the client as waiting and pauses its stopwatch, until endWait. It releases no
+// locks.
 func (c *client) markWaiting() {
 	c.setWaiting(true)
 	c.stopwatch.pause()
 }
 
-// setWaiting also keeps the count for INFO, which would otherwise visit every client.
+// setWaiting sets the client's waiting flag. It also maintains the server's count, so that INFO
+// need not visit every client.
 func (c *client) setWaiting(waiting bool) {
 	was := c.waiting.Swap(waiting)
 	switch {
@@ -55,8 +61,8 @@ func (c *client) endWait() {
 	c.stopwatch.resume()
 }
 
-// beginBlocking is beginWait for a command that CLIENT UNBLOCK can end. The context ends with that, and
-// with stop. endBlocking must follow.
+// beginBlocking starts a wait that CLIENT UNBLOCK can interrupt. The returned context is cancelled
+// by CLIENT UNBLOCK, or when ctx or stop is done. The caller must call endBlocking.
 func (c *client) beginBlocking(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	c.beginWait()
 	ctx, cancel := withStopCause(ctx, stop)
@@ -71,8 +77,9 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 	c.endWait()
 }
 
-// suspend begins the wait of a blocked read, until resume is called. The context also ends after the
-// timeout, unless that is 0, and when the client hangs up.
+// suspend starts the wait of a blocking read such as BLPOP; the caller must call resume afterwards.
+// The context is cancelled after the timeout (unless it is 0), by CLIENT UNBLOCK, at shutdown, or
+// when the client disconnects.
 func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
 	c.access.noteBlocked(args)
 	timeout = c.restart.noteWait(c.access.blockedBy.Load(), timeout)
@@ -90,14 +97,16 @@ func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Contex
 	}
 }
 
-// hangUpDelay is how long a client waits for peers before its connection is watched. Nearly all such
-// waits are shorter, and are spared the goroutine.
+// hangUpDelay is how long a client waits for peers before a goroutine starts watching for its
+// disconnection. Nearly all waits are shorter, and so need no goroutine.
 const hangUpDelay = time.Second
 
-// awaitPeers is suspend for WAIT, which takes nothing for a client that has gone, but must not keep its place.
+// awaitPeers starts the wait of a WAIT command; the caller must call done afterwards. WAIT pops
+// nothing, so a disconnection need not be noticed at once, but a disconnected client must not keep
+// its connection slot.
 func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()) {
 	ctx, cancel := c.beginBlocking(ctx, c.server.waitsEnded)
-	if ctx.Err() != nil { // as in a transaction
+	if ctx.Err() != nil { // The context is already cancelled, for example in a transaction.
 		return ctx, func() { c.endBlocking(cancel) }
 	}
 	stopWatching := make(chan func(), 1)
@@ -111,21 +120,23 @@ func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()
 	}
 }
 
-// answerUnblocked answers a blocked read after its context has ended.
+// answerUnblocked answers a blocking read whose wait was cancelled with the given cause. After a
+// disconnection or at shutdown, it marks the connection for closing instead.
 func (c *client) answerUnblocked(cause error) {
 	switch _, isReply := cause.(wire.Error); {
-	case cause == errHungUp, cause == errStopping: // the stop also interrupts the read that watches the connection
+	// Shutdown also interrupts the read that watches the connection, so it can appear as errHungUp.
+	case cause == errHungUp, cause == errStopping:
 		c.postponeWait()
 		c.closing = true
-	case isReply: // of CLIENT UNBLOCK, or of a new ACL rule
+	case isReply: // an error from CLIENT UNBLOCK, or from a changed ACL rule
 		c.fail(cause)
 	default:
 		c.out.NullArray()
 	}
 }
 
-// withoutLock calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
-// wait must use nothing that the lock guards.
+// withoutLock releases c.mu while it calls wait, so that messages and invalidations can be pushed
+// in the meantime. wait must not use anything that c.mu guards.
 func (c *client) withoutLock(wait func()) {
 	inTurn := c.pushes.setInTurn(false)
 	defer c.pushes.setInTurn(inTurn)
@@ -134,7 +145,9 @@ func (c *client) withoutLock(wait func()) {
 	wait()
 }
 
-// awaitLocalRead is awaitItem on this member. After moved it has not answered: there is another primary.
+// awaitLocalRead waits on this host until a blocking read is served or cancelled, and answers it.
+// If moved is true, it has written no reply, and the caller must send the read to the current
+// primary.
 func (c *client) awaitLocalRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
 	ctx, resume := c.suspend(args, w.Timeout)
 	ctx, release := withTermOf(ctx, w)
@@ -168,7 +181,8 @@ func (c *client) answerServed(w *keyspace.Waiter) {
 	}
 }
 
-// repeatRead answers a blocked read that has a large reply.
+// repeatRead answers a blocking read whose reply was too large to be built by the client that
+// unblocked it. It reserves a buffer and runs the read again.
 func (c *client) repeatRead(w *keyspace.Waiter) {
 	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted())
 	if !granted {
@@ -186,10 +200,11 @@ func (c *client) repeatRead(w *keyspace.Waiter) {
 	}
 }
 
-// maxEarly bounds what is read from a blocked client.
+// maxEarly limits the bytes read from a blocked client, which could otherwise pipeline requests
+// without bound.
 const maxEarly = 1 << 20
 
-// readEarly reads into early until that is full or the connection fails.
+// readEarly reads from the connection into c.early until maxEarly is reached or the read fails.
 func (c *client) readEarly() error {
 	for c.early.Len() < maxEarly {
 		c.early.Grow(bytes.MinRead)
@@ -204,8 +219,9 @@ func (c *client) readEarly() error {
 	return nil
 }
 
-// watchConnection reads until stop is called, to notice a client that goes away: an item that
-// was taken for it would be lost. Requests that arrive meanwhile are kept in early.
+// watchConnection reads from the connection in the background until stop is called, and calls
+// cancel if the client disconnects. An item popped for a disconnected client would be lost.
+// Requests that arrive in the meantime are kept in c.early.
 func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	var reading sync.WaitGroup
 	connected, hangUp := context.WithCancel(c.session.Context())
@@ -221,11 +237,14 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 			if c.hungUp {
 				hangUp()
 			}
-			c.conn.SetReadDeadline(time.Time{}) // a stop of the server interrupts the read, but still waits for a command
+			// Shutdown interrupts the read with a deadline, but still waits for the command, so
+			// keep watching.
+			c.conn.SetReadDeadline(time.Time{})
 		}
 	})
 	return func() {
 		hangUp()
+		// Interrupt the background read, and wait for its goroutine.
 		c.conn.SetReadDeadline(longAgo)
 		reading.Wait()
 		c.connected = nil
@@ -233,9 +252,10 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-// watchForHangUp returns a context that ends when the client hangs up. Its command has waited, so it may be gone already.
+// watchForHangUp returns a context that is cancelled when the client disconnects. The client's
+// command has already waited, so the client may be gone by the time of the call.
 func (c *client) watchForHangUp() (_ context.Context, stop func()) {
-	if c.connected != nil { // as for a pop that polls
+	if c.connected != nil { // The connection is already watched, for example by a polling pop.
 		return c.connected, func() {}
 	}
 	c.hungUp = c.hungUp || hasHungUp(c.conn)
@@ -245,7 +265,8 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 		return gone, cancel
 	}
 	stop = c.watchConnection(func(error) {})
-	sleep.For(c.connected, 5*time.Millisecond) // on other systems than Linux, only a read shows the end
+	// Outside Linux, only a read detects the disconnection, so give it a moment.
+	sleep.For(c.connected, 5*time.Millisecond)
 	return c.connected, stop
 }
 
@@ -254,7 +275,7 @@ func hasHungUp(conn net.Conn) bool {
 	switch known := conn.(type) {
 	case *tls.Conn:
 		return hasHungUp(known.NetConn())
-	case interface{ HungUp() bool }: // as on a network in memory
+	case interface{ HungUp() bool }: // for example, a connection of an in-memory network
 		return known.HungUp()
 	}
 	return rawsock.HungUp(conn)

@@ -16,27 +16,30 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A broker publishes the messages of this node, in one order for the subscribers of all nodes.
+// A broker publishes this node's pub/sub messages, so that the subscribers on all nodes receive
+// them in the same order.
 //
-// A subscriber must find the writes that precede a message. So on the primary a message that follows writes is held
-// until they are committed. Scripts and transactions add theirs under the gate, and so in the order of their writes.
+// A subscriber must be able to read the writes that preceded a message. On the primary, a message
+// that follows writes is therefore held until the writes are committed. Scripts and transactions
+// add their messages under the command lock, so the messages are in the same order as the writes.
 type broker struct {
 	server *Server
 
-	mu   sync.Mutex    // guards what follows, and is held during a delivery
-	open *heldMessages // that takes further messages, or nil
-	last *heldMessages // nil if all have been released
+	mu   sync.Mutex    // guards open and last, and is held while messages are delivered
+	open *heldMessages // the group to which new messages are added, or nil
+	last *heldMessages // the newest group; nil if all groups have been released
 
-	losses atomic.Uint64 // how often the subscribers of this node have missed messages
+	losses atomic.Uint64 // how often this node's subscribers may have missed messages
 }
 
-// heldMessages wait for one commit.
+// heldMessages is a group of messages that wait for the same commit.
 type heldMessages struct {
-	term     *replication.Term // nil if they only wait for earlier ones
-	losses   uint64            // broker.losses at its beginning
+	// the term of the uncommitted writes; nil if the group only waits for earlier groups
+	term     *replication.Term
+	losses   uint64 // broker.losses when the group was created
 	list     []message
 	released chan struct{}
-	receipt  bus.Receipt // valid after that
+	receipt  bus.Receipt // valid once released is closed
 }
 
 type message struct {
@@ -44,8 +47,9 @@ type message struct {
 	text  string
 }
 
-// publish carries out PUBLISH or SPUBLISH. sent is called, at the commit of a transaction, with what the reply has to
-// wait for, if anything.
+// publish implements PUBLISH and SPUBLISH. If the reply has to wait for the delivery, publish calls
+// sent with the receipt or the held group to wait for. In a transaction, the message is sent at the
+// commit, and sent is called then.
 func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent func(bus.Receipt, *heldMessages)) (receivers int, err error) {
 	s := b.server
 	topic := bus.Topic{Kind: bus.Channel, Name: string(args[1])}
@@ -74,11 +78,14 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 	return receivers, nil
 }
 
-// publishForwarded is publish for a client of another node, which waits by a request to drain.
+// publishForwarded publishes a message for a client of another node. That node waits for the
+// delivery by sending verbDrain.
 func (b *broker) publishForwarded(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (int, error) {
 	return b.publish(ks, args, shard, func(bus.Receipt, *heldMessages) { sent() })
 }
 
+// add sends a message at once, or holds it if it follows uncommitted writes (term is not nil) or
+// other held messages.
 func (b *broker) add(m message, term *replication.Term) (bus.Receipt, *heldMessages) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,11 +108,15 @@ func (b *broker) sendLocked(m message) bus.Receipt {
 	return s.config.Bus.Publish(m.topic, m.text, command.MatchGlob)
 }
 
+// release waits until the earlier group is released and the writes before h are committed, and then
+// sends the messages of h.
 func (b *broker) release(h, earlier *heldMessages) {
 	defer close(h.released)
 	if earlier != nil {
 		<-earlier.released
 	}
+	// Close the group to new messages, so that the commit below covers the writes before all of
+	// them.
 	b.mu.Lock()
 	if b.open == h {
 		b.open = nil
@@ -115,7 +126,9 @@ func (b *broker) release(h, earlier *heldMessages) {
 	s := b.server
 	if h.term != nil {
 		s.config.Replicator.Executor.AwaitWhole()
-		if err := h.term.Await(context.Background()); err != nil { // the writes may count or not
+		// The writes may or may not have survived. Drop the messages, and report the loss to all
+		// subscribers.
+		if err := h.term.Await(context.Background()); err != nil {
 			h.list = nil
 			s.config.Bus.ReportLoss()
 			b.missed("this host")
@@ -123,7 +136,9 @@ func (b *broker) release(h, earlier *heldMessages) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	overtaken := len(h.list) > 0 && h.losses != b.losses.Load() // their publishers may have gone on through other nodes
+	// If messages were lost while this group waited, its publishers may have sent newer messages
+	// through other nodes. Disconnect the local subscribers rather than deliver out of order.
+	overtaken := len(h.list) > 0 && h.losses != b.losses.Load()
 	if overtaken {
 		s.disconnectSubscribers("this host")
 	}
@@ -139,13 +154,13 @@ func (b *broker) release(h, earlier *heldMessages) {
 	}
 }
 
-// missed is called when messages of a host may not have reached the subscribers of this node.
+// missed disconnects this node's subscribers, because messages from host may not have reached them.
 func (b *broker) missed(host string) {
 	b.losses.Add(1)
 	b.server.disconnectSubscribers(host)
 }
 
-// awaitHeld returns when the messages that wait for a commit at present have been sent or dropped.
+// awaitHeld waits until the messages that are currently held have been sent or dropped.
 func (b *broker) awaitHeld(ctx context.Context) {
 	b.mu.Lock()
 	held := b.last
@@ -155,13 +170,15 @@ func (b *broker) awaitHeld(ctx context.Context) {
 	}
 }
 
-// settle returns when no message of another node can overtake those so far.
+// settle waits until no message published on another node can overtake the messages that this node
+// has published so far.
 func (b *broker) settle(ctx context.Context) {
 	b.awaitHeld(ctx)
 	b.server.config.Bus.Settle(ctx)
 }
 
-// awaitForwarded is settle on the node that has run a request with messages, which may have been deposed since.
+// awaitForwarded waits until the messages of a forwarded request can no longer be overtaken. node
+// ran the request, and may no longer be the primary. If node is 0 (unknown), all peers are asked.
 func (b *broker) awaitForwarded(ctx context.Context, node cache.NodeID) {
 	peers := b.server.config.Bus
 	switch node {
@@ -187,7 +204,8 @@ func (h *heldMessages) await(ctx context.Context) bus.Receipt {
 	}
 }
 
-// drain waits at the stop until the messages so far are queued for their subscribers on all linked nodes.
+// drain waits, at shutdown, until all messages published so far are queued for their subscribers on
+// all connected nodes.
 func (b *broker) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), receiptTimeout)
 	defer cancel()

@@ -12,25 +12,27 @@ import (
 
 // A bufferBudget keeps the buffers of all clients together within their share of the memory limit.
 //
-// Half of the share is a pool for all. When that is used up, one client at a time may overdraw it, so
-// that clients with half a request each cannot wait for each other for ever. The others wait before a
-// large request, transaction or reply grows. Messages and the replies of writes cannot wait: if they
-// take the total a quarter beyond the share, the clients that hold most are closed. The room in which
-// commands work raises that ceiling for requests and replies.
+// Half of the share is a common pool. When the pool is used up, one client at a time may overdraw
+// it, so that clients with half a request each cannot deadlock. Other clients wait before they grow
+// a large request, transaction or reply.
+//
+// Messages and the replies of writes cannot wait. If they push the total more than a quarter above
+// the share, the clients that hold the most memory are closed. For oversized requests and replies,
+// that ceiling is raised by the working memory that is available to commands.
 type bufferBudget struct {
-	share atomic.Int64 // 0: no limit
-	used  atomic.Int64 // the sum of held in holders; written under mu
-	extra func() int64 // that room; takes no lock
+	share atomic.Int64 // in bytes; 0 means no limit
+	used  atomic.Int64 // the sum of account.held over holders; written under mu
+	extra func() int64 // returns the working memory that raises the ceiling; takes no lock
 
 	mu              sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
 	holders         map[*account]bool // the open accounts that hold anything
-	overdrawn       *account          // nil: any client may overdraw
-	endedOverdrafts uint64            // overdrafts that have ended
+	overdrawn       *account          // the account that is overdrawing the pool; if nil, any account may
+	endedOverdrafts uint64            // counts finished overdrafts, so that waiters notice their chance
 	waiters         int
-	freed           chan struct{} // closed when waiters should check again; nil if none has asked for it
+	freed           chan struct{} // closed when waiters should check again; created on demand
 }
 
-// A bufferKind is one of the kinds of memory that a client holds.
+// A bufferKind identifies one of the kinds of memory that a client holds.
 type bufferKind int
 
 const (
@@ -40,40 +42,44 @@ const (
 	pushBuffer
 	earlyBuffer
 	queuedCommands
-	registeredNames // of subscriptions, watched keys and prefixes; they stay for as long as the client likes
+	// names of subscriptions, watched keys and prefixes, which a client may keep indefinitely
+	registeredNames
 	numBufferKinds
 )
 
 const (
-	// unchargedSize is the size up to which a buffer is not charged, so that ordinary requests take no
-	// lock. maxclients bounds the sum of those.
+	// unchargedSize is the size up to which a buffer is not charged to the budget, so that ordinary
+	// requests take no lock. maxclients bounds the total of these small buffers.
 	unchargedSize = 16 << 10
-	// noWaitSize is the size up to which a buffer grows without a wait.
+	// noWaitSize is the size up to which a buffer may grow without waiting for the budget.
 	noWaitSize = wire.MaxKeptBuffer
-	// maxIdleSize is the most that an idle client keeps for its next request and reply.
+	// maxIdleSize is the most memory that an idle client keeps for its next request and reply.
 	maxIdleSize = 2 * wire.MaxKeptBuffer
 )
 
-// An account has what one client holds.
+// An account records how much buffer memory one client holds.
 type account struct {
-	budget  *bufferBudget
-	close   func(held int64) // disconnects the client; called at most once, without the budget's lock
-	removed atomic.Bool      // nothing is charged any more
+	budget *bufferBudget
+	close  func(held int64) // disconnects the client; called at most once, without the budget's lock
+	// set once the account is closed; later sizes do not count towards the budget
+	removed atomic.Bool
 
-	// sizes are written under the budget's lock by whichever goroutine owns the buffer, which may
-	// therefore read its size without that lock.
+	// sizes holds the charged bytes of each buffer. An entry is written under the budget's lock by
+	// the goroutine that owns the buffer, so that goroutine may read it without the lock.
 	sizes  [numBufferKinds]int64
 	held   int64 // the sum of sizes
-	wanted int64 // the size that was last refused
+	wanted int64 // the bytes that were last refused, including headroom
 }
 
 func (b *bufferBudget) pool() int64    { return b.share.Load() / 2 }
 func (b *bufferBudget) ceiling() int64 { return b.share.Load() + b.share.Load()/4 }
 
-// exceeds reports whether more bytes would take the total beyond a part of the share.
+// exceeds reports whether adding more bytes would take the total above part. A part of 0 means no
+// limit.
 func (b *bufferBudget) exceeds(more, part int64) bool { return part > 0 && b.used.Load()+more > part }
 
-// tight reports whether idle clients should give up their buffers.
+// tight reports whether more than half of the pool is used, in which case idle clients should free
+// their buffers.
 func (b *bufferBudget) tight() bool { return b.exceeds(0, b.pool()/2) }
 
 func (b *bufferBudget) setShare(share int64) {
@@ -83,7 +89,8 @@ func (b *bufferBudget) setShare(share int64) {
 	b.wakeLocked()
 }
 
-// reconcile closes the clients whose memory the data needs.
+// reconcile closes the largest clients if the total is above the ceiling. It runs periodically,
+// because the ceiling falls as the data grows.
 func (b *bufferBudget) reconcile() {
 	b.mu.Lock()
 	victims := b.shedLocked()
@@ -91,7 +98,8 @@ func (b *bufferBudget) reconcile() {
 	closeAll(victims)
 }
 
-// oversized returns the bytes of the buffers that are too large for the share. The caller has the budget's lock.
+// oversized returns the total size of the client's request, reply and message buffers if it exceeds
+// a third of the share, and otherwise 0. The caller must hold the budget's lock.
 func (a *account) oversized() int64 {
 	size := a.sizes[requestBuffer] + a.sizes[replyBuffer] + a.sizes[outputBuffer] + a.sizes[queuedCommands] + a.sizes[pushBuffer]
 	if size <= a.budget.share.Load()/3 {
@@ -107,15 +115,16 @@ func (b *bufferBudget) wakeLocked() {
 	}
 }
 
-// charge records the size of a buffer that cannot wait.
+// charge records the size of a buffer that cannot wait for memory. It is never refused, but may
+// cause clients to be closed.
 func (a *account) charge(kind bufferKind, size int) {
 	if size > unchargedSize || a.sizes[kind] != 0 {
 		a.resize(kind, size, 0, false)
 	}
 }
 
-// reserve is charge for a buffer that is about to grow. The pool must also have room for some spare
-// bytes, which are not charged. After false the client should call await.
+// reserve asks to grow a buffer to size. The pool must also be able to hold spare further bytes,
+// which are not charged. If reserve returns false, the caller should call await and try again.
 func (a *account) reserve(kind bufferKind, size, spare int) (granted bool) {
 	if size <= noWaitSize {
 		a.charge(kind, size)
@@ -124,6 +133,8 @@ func (a *account) reserve(kind bufferKind, size, spare int) (granted bool) {
 	return a.resize(kind, size, int64(spare), true)
 }
 
+// resize sets the charged size of a buffer. If mayRefuse is set and the growth is not admitted, it
+// changes nothing and returns false.
 func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool) (granted bool) {
 	if size <= unchargedSize {
 		size = 0
@@ -144,6 +155,8 @@ func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool)
 	}
 	a.sizes[kind] += more
 	a.addLocked(more)
+	// Growth may push the total above the ceiling. Choose the clients to close under the lock, but
+	// close them outside it.
 	var victims []victim
 	if more > 0 {
 		victims = b.shedLocked()
@@ -153,7 +166,8 @@ func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool)
 	return true
 }
 
-// admitLocked reports whether the pool has room, or else the client may overdraw it.
+// admitLocked reports whether the account may take more bytes: either they fit in the pool, or the
+// account holds or now acquires the right to overdraw.
 func (a *account) admitLocked(more int64) bool {
 	b := a.budget
 	if a.removed.Load() {
@@ -168,7 +182,8 @@ func (a *account) admitLocked(more int64) bool {
 	return b.overdrawn == a
 }
 
-// mayHoldMore is admitLocked for output that has been charged.
+// mayHoldMore reports whether the client may queue more output: either the pool is not used up, or
+// the client may overdraw it.
 func (a *account) mayHoldMore() bool {
 	b := a.budget
 	if !b.exceeds(0, b.pool()) {
@@ -196,10 +211,12 @@ func (a *account) addLocked(more int64) {
 	}
 }
 
-// transientLocked returns what the client would free by reading its output and completing its requests.
+// transientLocked returns the bytes that the client would free by reading its output and completing
+// its requests.
 func (a *account) transientLocked() int64 { return a.held - a.sizes[registeredNames] }
 
-// endOverdraft lets another client overdraw, if this one has no more need to.
+// endOverdraft gives up the right to overdraw the pool if this client no longer needs it, so that
+// another client can take it.
 func (a *account) endOverdraft() {
 	b := a.budget
 	b.mu.Lock()
@@ -207,7 +224,7 @@ func (a *account) endOverdraft() {
 	if b.overdrawn != a {
 		return
 	}
-	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= noWaitSize // a large request needs its spare bytes
+	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= noWaitSize // a large request still needs its headroom
 	if fitsPool || a.transientLocked() <= maxIdleSize {
 		b.overdrawn = nil
 		b.endedOverdrafts++
@@ -215,7 +232,8 @@ func (a *account) endOverdraft() {
 	}
 }
 
-// await returns when what reserve has refused may be asked for again. It returns false if ctx ends first.
+// await waits until a refused reservation is worth retrying. It returns false if ctx is cancelled
+// or the account is closed first.
 func (a *account) await(ctx context.Context) bool {
 	b := a.budget
 	b.mu.Lock()
@@ -241,7 +259,8 @@ func (a *account) await(ctx context.Context) bool {
 	return false
 }
 
-// blocksOthers reports whether clients wait for memory of which this one holds much.
+// blocksOthers reports whether clients are waiting for memory while this client overdraws the pool
+// or holds more than maxIdleSize.
 func (a *account) blocksOthers() bool {
 	b := a.budget
 	b.mu.Lock()
@@ -249,7 +268,7 @@ func (a *account) blocksOthers() bool {
 	return b.waiters > 0 && (b.overdrawn == a || a.transientLocked() > maxIdleSize)
 }
 
-// remove closes the account of a client that has ended.
+// remove closes the account of a disconnected client.
 func (a *account) remove() {
 	a.budget.mu.Lock()
 	defer a.budget.mu.Unlock()
@@ -266,13 +285,14 @@ func (a *account) removeLocked() {
 	}
 }
 
-// A victim is a client that is to be closed, with what it held.
+// A victim is the account of a client that must be closed, with the bytes that it held.
 type victim struct {
 	*account
 	bytes int64
 }
 
-// shedLocked removes the largest accounts until the rest is below the ceiling.
+// shedLocked removes the largest accounts until the total is below the ceiling. The caller must
+// close the returned clients after unlocking.
 func (b *bufferBudget) shedLocked() (victims []victim) {
 	for b.exceeds(0, b.ceiling()) {
 		var largest *account
@@ -283,6 +303,7 @@ func (b *bufferBudget) shedLocked() (victims []victim) {
 				largest = a
 			}
 		}
+		// Oversized buffers are tolerated as far as working memory covers them.
 		if !b.exceeds(-min(oversized, b.extra()), b.ceiling()) {
 			break
 		}

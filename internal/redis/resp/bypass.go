@@ -7,7 +7,8 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// readBypassingCommandLock answers a quick read if the gate is taken for writes of other keys. After false it has written nothing.
+// readBypassingCommandLock tries to answer a fast read without the command lock, while the lock is
+// held for writes to other keys. If it returns false, it has written no reply.
 func readBypassingCommandLock(c *client, cmd *command.Command, args [][]byte) (answered bool) {
 	if !cmd.Has(command.Fast) || !cmd.Keys.Any() || len(args) > maxBatch || c.track.on {
 		return false
@@ -21,6 +22,8 @@ func readBypassingCommandLock(c *client, cmd *command.Command, args [][]byte) (a
 	c.reading = firstRead
 	c.runner.Run(cmd, &c.out, args)
 	c.reading, c.out.Wanted = notReading, 0
+	// Validate the result after the read: the keys must still be unaffected, and a multi-key read
+	// must have seen a single point in time. Otherwise undo the reply and the statistics.
 	twoInstants := cmd.ReadsSeveral(args) && ks.Overtaken()
 	if len(c.out.B) > from && !twoInstants && allowsAll(bypass, cmd, args) {
 		return true

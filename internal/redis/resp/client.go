@@ -19,42 +19,46 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A client is one connection. Its goroutine, or that of its event loop, reads requests, carries them
-// out and answers.
+// A client is one connection. Its own goroutine, or its event loop's goroutine, reads requests,
+// executes them and replies.
 //
 // Messages and invalidations wait in pushes until the replies to all requests read so far are
-// written, so that a client never receives the invalidation of a key before the reply with
-// the older value. Messages that were queued before a request are sent before its reply: none
+// written. A client therefore never receives the invalidation of a key before the reply with the
+// older value. Messages that were queued before a request are sent before its reply, so no message
 // arrives after the reply to UNSUBSCRIBE.
 type client struct {
-	// These never change.
-	server  *Server
-	id      uint64
-	conn    net.Conn
-	socket  *rawsock.Socket // conn, if an event loop can serve it; else nil
+	// These fields never change.
+	server *Server
+	id     uint64
+	conn   net.Conn
+	// the same connection as conn if an event loop can serve it, otherwise nil
+	socket  *rawsock.Socket
 	ip      netip.Addr
-	born    int64              // in Server.uptimeSeconds
-	cancel  context.CancelFunc // of the session's context
-	trusted bool               // it needs no password, and is never closed as idle; see Trusted
+	born    int64              // Server.uptimeSeconds when the client connected
+	cancel  context.CancelFunc // cancels the session's context
+	trusted bool               // the client needs no password, and is never closed as idle; see Trusted
 	renames acl.Renames        // nil for a trusted client
 	bound   boundPath
 	relay   relayPath
 	partial partialPath
 	commit  commitWait
 
-	// Other goroutines read these while the client works.
+	// Other goroutines read these fields while the client runs.
 	access                    clientAccess
 	name, libName, libVersion atomicString
-	lastActive                atomic.Int64 // Server.uptimeSeconds of the last request
-	unauthenticatedSince      atomic.Int64 // Server.uptimeSeconds plus one; 0: it is authenticated
-	killed                    atomic.Bool  // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
-	subscribed                atomic.Bool  // it is never closed as idle
-	monitoring                atomic.Bool  // it is one of Server.monitors
-	waiting                   atomic.Bool  // it is blocked, paused or waits for a load, and so not idle
-	// unblock ends the wait of a blocking command; nil if there is none.
+	lastActive                atomic.Int64 // Server.uptimeSeconds at the last request
+	unauthenticatedSince      atomic.Int64 // Server.uptimeSeconds plus one; 0 if the client is authenticated
+	// set by CLIENT KILL and similar; the client is no longer listed, but may still be running
+	killed     atomic.Bool
+	subscribed atomic.Bool // the client has subscriptions, so it is never closed as idle
+	monitoring atomic.Bool // the client is in Server.monitors
+	// the client is blocked, paused or waiting for a load, and so is not idle
+	waiting atomic.Bool
+	// unblock cancels the wait of the current blocking command. It is nil if the client is not
+	// blocked.
 	unblock atomic.Pointer[context.CancelCauseFunc]
 
-	// These have locks of their own.
+	// These fields do their own locking.
 	output      outputQueue
 	pushes      pushQueue
 	loopHandler loopHandler
@@ -64,34 +68,40 @@ type client struct {
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
-	in        wire.Reader
-	early     bytes.Buffer    // requests that arrived during a wait; they come before those of conn
-	connected context.Context // ends when the client hangs up; nil unless the connection is watched
-	hungUp    bool            // the connection has ended while it was blocked; valid after the wait
+	in wire.Reader
+	// requests that arrived during a wait; they are parsed before anything else from conn
+	early bytes.Buffer
+	// cancelled when the client disconnects; nil unless the connection is being watched
+	connected context.Context
+	hungUp    bool // the client disconnected while it was blocked; valid after the wait
 	batch     requestBatch
-	out       wire.Writer  // replies that have not been handed to output
+	out       wire.Writer  // replies that have not been passed to output yet
 	held      *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
-	reading      readState
-	measureLimit int  // see runRead; 0 at other times
-	mayWait      bool // while it reads requests
-	mayOverdraw  bool // it has reserved so much that it may have overdrawn the budget
+	reading readState
+	// the reply size up to which the running read is only measured; 0 outside runRead
+	measureLimit int
+	// set while the client reads requests in its own goroutine, where it may block
+	mayWait bool
+	// the client has reserved enough memory that it may have overdrawn the budget
+	mayOverdraw bool
 
 	session *keyspace.Session
 	runner  command.Runner
 	sender  *forward.Sender // nil if no region is forwarded or ordered
 
-	authenticated   bool
-	closing         bool // the connection ends when the replies are written
-	replyMode       replyMode
-	tx              transaction
-	subscriptions   subscriptions
-	track           trackState
-	refusals        pipelineRefusal
-	sync            syncOptions
-	upload          upload
-	peers           peerWait
-	peerClientLists map[string]string // see prefetchClientList; by the arguments
+	authenticated bool
+	closing       bool // close the connection once the replies are written
+	replyMode     replyMode
+	tx            transaction
+	subscriptions subscriptions
+	track         trackState
+	refusals      pipelineRefusal
+	sync          syncOptions
+	upload        upload
+	peers         peerWait
+	// other hosts' CLIENT LIST output for a transaction, by arguments; see prefetchClientList
+	peerClientLists map[string]string
 	counters        clientCounters
 	stopwatch       stopwatch
 	waits           waitSampler
@@ -99,6 +109,7 @@ type client struct {
 
 func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client {
 	c := &client{server: s, id: id, conn: conn, ip: netconn.RemoteIP(conn), born: s.uptimeSeconds.Load()}
+	// Take over the raw socket, so that an event loop can serve the connection.
 	c.socket, _ = conn.(*rawsock.Socket)
 	if c.socket == nil && s.usesLoops() {
 		c.socket = rawsock.Take(conn)
@@ -109,6 +120,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	}
 	ctx, c.cancel = context.WithCancel(ctx)
 	c.session = s.space.NewSession(ctx, uint64(uint32(id)), c)
+	// Connect the reader and writer to the memory budget and the size limits.
 	c.memory.budget, c.memory.close = &s.budget, c.closeForMemory
 	c.in.Room = (*requestRoom)(c)
 	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c)}
@@ -150,7 +162,7 @@ func (c *client) String() string {
 	return c.localAddr()
 }
 
-// localAddr is the local address of the connection; a unix socket is written as Redis does.
+// localAddr returns the local address of the connection. A unix socket is formatted as in Redis.
 func (c *client) localAddr() string {
 	addr := c.conn.LocalAddr()
 	if addr.Network() == "unix" {
@@ -159,10 +171,10 @@ func (c *client) localAddr() string {
 	return addr.String()
 }
 
-// fail answers with an error.
+// fail writes an error reply.
 func (c *client) fail(err error) { c.runner.Fail(&c.out, err) }
 
-// awaitOutputRoom blocks while more than OutputLimit is pending.
+// awaitOutputRoom blocks while too much output is waiting for the client to read it.
 func (c *client) awaitOutputRoom() {
 	if c.output.full() {
 		c.session.MayWait()
@@ -170,30 +182,34 @@ func (c *client) awaitOutputRoom() {
 	}
 }
 
-// write hands b to the client's socket, or to the pending output; with own the buffer is no
-// longer the caller's. It returns false when the connection has ended.
+// write sends b to the client's socket, and queues what the socket does not accept. If own is true,
+// the caller gives up the buffer. write returns false if the connection has failed.
 func (c *client) write(b []byte, own bool) bool {
 	c.server.counts.out.Add(int64(len(b)))
 	return c.output.add(b, own) == nil
 }
 
-// flush sends the replies. If the connection has ended, closing is set.
+// flush sends the buffered replies, once they may be sent. It sets c.closing if the connection has
+// failed.
 func (c *client) flush() {
 	c.settleReplies()
 	c.writeReplies()
 }
 
-// flushLast is flush at the end of a turn. Pushes follow the replies if no request is left that they could overtake.
+// flushLast sends the replies at the end of a turn. It appends queued pushes to them, unless a
+// forwarded request is still unanswered, because the pushes would overtake its reply.
 func (c *client) flushLast() {
 	c.settleReplies()
-	large := cap(c.out.B) > wire.MaxKeptBuffer // growing it would copy it
+	large := cap(c.out.B) > wire.MaxKeptBuffer // appending would copy the large buffer
 	if !c.sender.Pending() && !c.closing && !large {
 		c.out.B = c.pushes.appendTo(c.out.B)
 	}
 	c.writeReplies()
 }
 
-// settleReplies returns when the replies may leave, and the invalidations of the client's writes are queued.
+// settleReplies waits until the buffered replies may be sent: the commit is done, peers have
+// confirmed what they must, and the invalidations for the client's own writes are queued. It also
+// updates the statistics.
 func (c *client) settleReplies() {
 	c.session.Release()
 	c.stopwatch.answered()
@@ -208,6 +224,7 @@ func (c *client) settleReplies() {
 	}
 }
 
+// writeReplies moves the buffered replies to the output.
 func (c *client) writeReplies() {
 	rest := c.out.Rest
 	c.out.Rest = wire.Rest{}
@@ -216,32 +233,38 @@ func (c *client) writeReplies() {
 	}
 	c.awaitOutputRoom()
 	if rest.At > 0 {
+		// A streamed reply belongs in the middle of the buffer: send what precedes it, and then
+		// queue the stream.
 		c.write(c.out.B[:rest.At], false) // a failure shows below
 		c.output.addRest(rest)
 		c.out.B = c.out.B[rest.At:]
 	}
+	// Give a large buffer to the output instead of copying it. A small buffer is reused.
 	replies, large := c.out.B, cap(c.out.B) > wire.MaxKeptBuffer
 	if large {
 		c.out.B = nil
-		c.memory.charge(replyBuffer, 0) // output charges it from here on
+		c.memory.charge(replyBuffer, 0) // the output is charged for it from here on
 	} else {
 		c.out.Truncate(0)
 	}
 	sent := c.write(replies, large)
-	if !sent && !c.sender.Pending() { // a client that has closed at once still has its commands carried out
+	// A client that disconnects right after sending still has its forwarded commands executed.
+	if !sent && !c.sender.Pending() {
 		c.closing = true
 	}
 }
 
-// flushBeforeWait sends the replies to earlier requests. Under CLIENT REPLY there are none, and out must
-// stay as it is, since the reply to the current request is cut off it.
+// flushBeforeWait sends the replies to earlier requests before the client blocks. Under CLIENT
+// REPLY OFF or SKIP it does nothing: there are no earlier replies, and dispatchMuted relies on its
+// offset into c.out to drop the current reply.
 func (c *client) flushBeforeWait() {
 	if c.replyMode == replyOn {
 		c.flush()
 	}
 }
 
-// finishConnection cleans up after the connection has ended or is to end. At the stop it parks the client, or waits for it.
+// finishConnection cleans up when the client is no longer served. At a restart it parks the client
+// if possible. At a shutdown it first lets the client read its remaining replies.
 func (c *client) finishConnection() {
 	parked := c.park()
 	if parked {
@@ -253,11 +276,11 @@ func (c *client) finishConnection() {
 	c.disconnect()
 }
 
-// disconnect is end without a wait.
+// disconnect closes the connection at once, and releases everything that the client holds.
 func (c *client) disconnect() {
 	c.conn.Close()
 	c.pushes.close()
-	c.output.drain() // fails at once
+	c.output.drain() // returns quickly, because writes to the closed connection fail
 	c.cancel()
 	c.setWaiting(false)
 	c.memory.remove()
@@ -267,7 +290,7 @@ func (c *client) disconnect() {
 	}
 }
 
-// A atomicString is text about a client that others may read while it works.
+// An atomicString holds text, such as a client's name, that other goroutines may read at any time.
 type atomicString struct{ p atomic.Pointer[string] }
 
 func (l *atomicString) set(s string) { l.p.Store(&s) }

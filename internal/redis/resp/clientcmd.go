@@ -14,21 +14,25 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A subcommand of CLIENT takes from least to most words, with both names; most is 0 for any number.
+// A subcommand describes one subcommand of CLIENT. least and most bound the number of words,
+// counting "CLIENT" and the subcommand's name. If most is 0, there is no upper bound.
 type subcommand struct {
 	least, most int
-	run         func(c *client, args [][]byte) error // gets the words after both names
-	onHost      hostAction                           // nil if it concerns only its connection
+	run         func(c *client, args [][]byte) error // receives the words after the subcommand's name
+	// the part that runs on every host; nil if the subcommand is purely local
+	onHost hostAction
 }
 
-// A hostAction is what each node does for a subcommand. The caller is nil on the other nodes.
+// A hostAction is the part of a CLIENT subcommand that runs on each host. caller is the client that
+// sent the command, or nil on the other hosts.
 type hostAction func(s *Server, caller *client, args [][]byte) (result string, err error)
 
 func (sub subcommand) takes(words int) bool {
 	return words >= sub.least && (sub.most == 0 || words <= sub.most)
 }
 
-// runOnAllHosts carries out the part on all nodes, and returns the sum of their results.
+// runOnAllHosts runs the action on this host and on all peers, and returns the sum of their numeric
+// results.
 func (part hostAction) runOnAllHosts(c *client, name string, args [][]byte) (sum int64, err error) {
 	own, err := part(c.server, c, args)
 	if err != nil {
@@ -87,7 +91,8 @@ func runClientGetName(c *client, _ [][]byte) error {
 
 const errClientName = wire.Error("ERR Client names cannot contain spaces, newlines or special characters.")
 
-// maxLabel is the maximum length of a client's name.
+// maxLabel limits the length of a client's name, library name and library version, which are kept
+// for the whole connection.
 const maxLabel = 1 << 10
 
 func isValidLabel(text []byte) bool {
@@ -127,7 +132,7 @@ func ignoreSwitch(c *client, args [][]byte) error {
 	return nil
 }
 
-// runClientUnblock is CLIENT UNBLOCK id [TIMEOUT|ERROR].
+// runClientUnblock implements CLIENT UNBLOCK id [TIMEOUT|ERROR].
 func runClientUnblock(c *client, args [][]byte) error {
 	n, err := hostAction(unblockClient).runOnAllHosts(c, "unblock", args)
 	c.out.Int(n)
@@ -165,10 +170,10 @@ const (
 	replyOn       replyMode = iota
 	replyOff                // no request is answered
 	replySkipNext           // the next request is not answered
-	replySkipping           // that request is being carried out
+	replySkipping           // the request whose reply is skipped is running
 )
 
-// runClientReply is CLIENT REPLY ON|OFF|SKIP.
+// runClientReply implements CLIENT REPLY ON|OFF|SKIP.
 func runClientReply(c *client, args [][]byte) error {
 	switch mode := args[0]; {
 	case c.session.Transaction().Active():
@@ -186,7 +191,8 @@ func runClientReply(c *client, args [][]byte) error {
 	return nil
 }
 
-// dispatchMuted is dispatch while CLIENT REPLY is not ON. It drops the reply.
+// dispatchMuted executes a request under CLIENT REPLY OFF or SKIP, and drops its reply.
+// Confirmations of subscriptions are still sent.
 func (c *client) dispatchMuted(args [][]byte) {
 	from := len(c.out.B)
 	if c.replyMode == replySkipNext {

@@ -18,8 +18,8 @@ import (
 
 // CLIENT INFO, LIST and KILL.
 
-// describeClient returns a client's line of CLIENT LIST. own is false for other clients, of which only
-// fields that are safe to read concurrently are used.
+// describeClient returns a client's line in CLIENT LIST. own must be true only on the client's own
+// goroutine. Otherwise the line has only the fields that are safe to read concurrently.
 func describeClient(c *client, own bool) string {
 	now := c.server.uptimeSeconds.Load()
 	var b strings.Builder
@@ -67,16 +67,17 @@ type ClientInfo struct {
 	Addr, Name, User        string
 	Library                 string // with its version
 	Flags                   string // as in CLIENT LIST
-	Command                 string // the last one, in lower case
+	Command                 string // the last command, in lower case
 	Database                int
 	AgeSeconds, IdleSeconds int64
 }
 
-// Clients returns at most n clients, those that were active last first, and the number of all.
+// Clients returns the n most recently active clients, most recent first, and the total number of
+// clients.
 func (s *Server) Clients(n int) (clients []ClientInfo, total int) {
 	type activity struct {
 		*client
-		second int64 // a copy, which does not change while they are sorted
+		second int64 // a copy of lastActive, so that it cannot change during the sort
 	}
 	var all []activity
 	for _, c := range s.allClients() {
@@ -129,12 +130,14 @@ func withIDs(args [][]byte, invalid error) (clientFilter, error) {
 	return func(c *client) bool { return ids[c.id] }, nil
 }
 
-// runClientList is CLIENT LIST, of all clients or those of a TYPE or with an ID.
+// runClientList implements CLIENT LIST [TYPE type | ID id ...] for the clients of all hosts.
 func runClientList(c *client, args [][]byte) error {
 	own, err := listClients(c.server, c, args)
 	if err != nil {
 		return err
 	}
+	// A transaction cannot wait for other hosts, so it uses the lines fetched when the command was
+	// queued.
 	others := c.peerClientLists[string(bytes.Join(args, []byte(" ")))]
 	if !c.session.Transaction().Active() {
 		others, err = listPeerClients(c, args)
@@ -151,8 +154,9 @@ func listPeerClients(c *client, args [][]byte) (lines string, err error) {
 	return lines, err
 }
 
-// prefetchClientList asks the other nodes when CLIENT LIST is queued, since a transaction cannot wait for them. It returns
-// the bytes that it keeps.
+// prefetchClientList fetches the other hosts' clients when CLIENT LIST is queued in a transaction,
+// because EXEC cannot wait for them. It returns the number of bytes stored, and does nothing for
+// other commands.
 func prefetchClientList(c *client, cmd *command.Command, args [][]byte) (size int, err error) {
 	if !cmd.Has(command.NoPause) || len(args) < 2 || !wire.IsWord(args[1], "list") {
 		return 0, nil
@@ -191,7 +195,8 @@ func listClients(s *Server, c *client, args [][]byte) (lines string, err error) 
 	return b.String(), nil
 }
 
-// runClientKill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, MAXAGE, SKIPME.
+// runClientKill implements CLIENT KILL, either with an address or with the filters ID, TYPE, USER,
+// ADDR, LADDR, MAXAGE and SKIPME.
 func runClientKill(c *client, args [][]byte) (err error) {
 	var killed int64
 	if targetsLocalAddress(c.server, args) {
@@ -212,7 +217,8 @@ func runClientKill(c *client, args [][]byte) (err error) {
 	return err
 }
 
-// targetsLocalAddress reports whether CLIENT KILL means a client of this node. On loopback, one of another may have the same address.
+// targetsLocalAddress reports whether CLIENT KILL gives the address of a client of this host. Other
+// hosts are then not asked, because their loopback clients may have the same address.
 func targetsLocalAddress(s *Server, args [][]byte) bool {
 	addr := args[0]
 	for i := 0; i+1 < len(args); i += 2 {
@@ -226,6 +232,7 @@ func targetsLocalAddress(s *Server, args [][]byte) bool {
 func killClients(s *Server, caller *client, args [][]byte) (count string, err error) {
 	most := math.MaxInt
 	if len(args) == 1 {
+		// The old form, CLIENT KILL addr, closes at most one connection, which may be the caller's.
 		args, most = [][]byte{[]byte("addr"), args[0], []byte("skipme"), []byte("no")}, 1
 	}
 	filters, skipMe, err := parseKill(args)
@@ -257,7 +264,8 @@ func kill(caller, other *client) {
 	}
 }
 
-// parseKill returns the filters that a connection must all pass to be closed.
+// parseKill parses the filters of CLIENT KILL. A connection is closed only if it matches all of
+// them.
 func parseKill(args [][]byte) (filters []clientFilter, skipMe bool, err error) {
 	skipMe = true
 	for ; len(args) >= 2; args = args[2:] {

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// newTable returns the commands of package command together with those that need a connection.
+// newTable returns the full command table: the commands of package command, plus the commands that
+// need a connection.
 func newTable() *command.Table {
 	return command.NewTable(map[string][]command.Command{
 		command.GroupTransactions: transactionCommands(),
@@ -24,28 +25,31 @@ func newTable() *command.Table {
 	})
 }
 
-// connectionFlags are the flags of every row that has its Control from onClient. They keep the command
-// from scripts and from other members, where there is no client and the writer is another one.
+// connectionFlags must be set on every command whose Control comes from onClient. They keep the
+// command from running in scripts and on other hosts, where there is no client and replies go to a
+// different writer.
 const connectionFlags = command.Connection | command.NoScript
 
-// onClient makes a command of a function that writes its reply to c.out.
+// onClient adapts a function that writes its reply to c.out, for use as a Command.Control.
 func onClient(run func(c *client, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {
 	return func(r *command.Runner, _ *wire.Writer, args [][]byte) error {
 		return run(r.Host.(commandHost).c, args)
 	}
 }
 
-// serverFlags are the flags of a row that describes the client's node. In a script it describes the node that runs that.
+// serverFlags are the flags of a command that reports on the client's host. In a script, the
+// command reports on the host that runs the script.
 const serverFlags = command.Connection
 
-// onServer makes the Control of such a row.
+// onServer adapts a function that needs only the Server, for use as the Control of a command with
+// serverFlags.
 func onServer(run func(s *Server, w *wire.Writer, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {
 	return func(r *command.Runner, w *wire.Writer, args [][]byte) error { return run(serverOf(r), w, args) }
 }
 
 func serverOf(r *command.Runner) *Server { return r.Table.Server.(*Server) }
 
-// commandHost is a client as package command sees it.
+// commandHost adapts a client to the Host interface of package command.
 type commandHost struct{ c *client }
 
 func (h commandHost) Failed(err error) {

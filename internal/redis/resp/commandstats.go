@@ -9,13 +9,14 @@ import (
 	"time"
 )
 
-// commandStats are the counters of one command. CONFIG RESETSTAT clears all but requests.
+// commandStats holds the counters of one command. CONFIG RESETSTAT clears all of them except
+// requests.
 type commandStats struct {
-	requests atomic.Int64 // the refused ones included
+	requests atomic.Int64 // includes rejected requests
 	nanos    atomic.Int64
-	times    atomic.Pointer[durationBuckets] // nil until it has run
-	rejected atomic.Int64                    // before it ran
-	failed   atomic.Int64                    // it ran, and answered with an error
+	times    atomic.Pointer[durationBuckets] // nil until the command has run
+	rejected atomic.Int64                    // requests refused before they ran
+	failed   atomic.Int64                    // requests that ran and returned an error
 }
 
 func (st *commandStats) observe(each time.Duration, count int64) {
@@ -35,11 +36,12 @@ func (st *commandStats) reset() {
 	st.failed.Store(0)
 }
 
-// durationBuckets counts nanoseconds in buckets whose width is at most an eighth of their values.
+// durationBuckets is a histogram of durations in nanoseconds. The width of a bucket is at most an
+// eighth of the values in it.
 type durationBuckets [(maxExponent + 2) << stepBits]atomic.Int64
 
 const (
-	stepBits    = 3  // a power of two has 8 buckets
+	stepBits    = 3  // each power of two is split into 8 buckets
 	maxExponent = 33 // the last bucket begins at two minutes, and has no end
 )
 
@@ -57,7 +59,7 @@ func upperBound(bucket int) time.Duration {
 	return time.Duration(bucket-exponent<<stepBits+1)<<exponent - 1
 }
 
-// A histogram is a copy of durations.
+// A histogram is a non-atomic copy of durationBuckets.
 type histogram struct {
 	counts [len(durationBuckets{})]int64
 	total  int64
@@ -76,7 +78,7 @@ func (st *commandStats) histogram() *histogram {
 	return h
 }
 
-// percentile returns a duration that so many percent do not exceed.
+// percentile returns the upper bound of the bucket that contains the given percentile.
 func (h *histogram) percentile(percent float64) time.Duration {
 	left := int64(math.Ceil(float64(h.total) * percent / 100))
 	for i, n := range h.counts {
@@ -88,8 +90,9 @@ func (h *histogram) percentile(percent float64) time.Duration {
 	return 0
 }
 
-// cumulative returns pairs of microseconds and the number of durations up to them, as LATENCY HISTOGRAM
-// has them: at doubling bounds from 1,024 ns on, where that number grows.
+// cumulative returns the pairs that LATENCY HISTOGRAM reports: a bound in microseconds, and the
+// number of durations up to that bound. The bounds are powers of two from 1,024 ns. A bound is
+// omitted if its count equals the previous one.
 func (h *histogram) cumulative() (pairs [][2]int64) {
 	var sum, reported int64
 	for i, n := range h.counts {

@@ -16,14 +16,16 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// c582e3b and earlier builds do not report their subscribers, so beside them PUBSUB asks all nodes.
-// Queries and listings are JSON between nodes, in which names are base64.
+// Release c582e3b and earlier do not announce their subscribers. While a node of those releases is
+// connected, PUBSUB queries all nodes instead. Queries and listings are sent as JSON, with names in
+// base64.
 
 const (
-	// maxListing bounds a query or a listing, and leaves room for the rest of its frame.
+	// maxListing limits the size of an encoded query or listing, so that it fits in one frame
+	// together with the frame's other fields.
 	maxListing = bus.MaxCompatMessage - 1024
-	// listTime is how long other nodes have to report their subscribers. If there is a node of a
-	// version that does not answer, the caller waits for all of it.
+	// listTime is how long PUBSUB waits for other nodes to report their subscribers. If a node's
+	// release does not answer these queries, the caller waits for the full time.
 	listTime = 250 * time.Millisecond
 )
 
@@ -40,7 +42,7 @@ func compatList(s *Server, ks *keyspace.Session, q listingQuery) (all listing, e
 	for _, answer := range s.config.Mesh.Ask(ctx, string(question)) {
 		var other listing
 		if err := json.Unmarshal([]byte(answer), &other); err != nil {
-			continue // a node that serves no RESP answers with nothing
+			continue // a node without a RESP server sends an empty answer
 		}
 		if other.Long {
 			return all, wire.OverLimit("another host has more channels or patterns than one message holds: ask with a pattern, or PUBSUB NUMSUB")
@@ -89,7 +91,8 @@ func (s *subscribers) list(q *listingQuery) (l listing) {
 	return l
 }
 
-// answer is list in the encoding between nodes.
+// answer handles another node's JSON query about this node's subscribers, and returns the listing
+// as JSON.
 func (s *subscribers) answer(question string) string {
 	var q listingQuery
 	if err := json.Unmarshal([]byte(question), &q); err != nil {

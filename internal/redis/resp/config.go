@@ -19,15 +19,15 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// A Mesh carries the queries of PUBSUB beside nodes that have no bus.
+// A Mesh carries PUBSUB queries while the cluster has nodes of older releases, which have no bus.
 type Mesh interface {
-	// Ask returns what the other nodes answer before ctx ends. Answer registers f, which must
-	// not block, to answer such questions.
+	// Ask sends a question to the other nodes, and returns the answers that arrive before ctx is
+	// done. Answer registers f to answer the questions of other nodes; f must not block.
 	Ask(ctx context.Context, question string) (answers []string)
 	Answer(f func(question string) string)
 }
 
-// A MemoryLimit is that of the process.
+// A MemoryLimit gives access to the memory limit of the process.
 type MemoryLimit interface {
 	Status() cache.MemoryStatus
 	// Parse reads a value of CONFIG SET maxmemory, and Set applies the result.
@@ -43,35 +43,39 @@ type Config struct {
 	Map  keyspace.Map
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
-	// Replicator is that of the node's ordered regions; nil if it can have none.
+	// Replicator replicates the node's databases. It is nil if the node cannot have any.
 	Replicator *replication.Replicator
-	// CreateOrdered is that of keyspace.Config, and Barrier that of redis.Config. A primary needs them for a region
-	// that only another node has as ordered.
+	// CreateOrdered is passed to keyspace.Config, and Barrier to redis.Config. A primary needs them
+	// to serve a region that only another node has configured as ordered.
 	CreateOrdered func(region string)
 	Barrier       func(context.Context) error
-	// Failover is lateral.Node.Failover. It may be nil.
+	// Failover implements the FAILOVER command; see lateral.Node.Failover. It may be nil.
 	Failover func(ctx context.Context, host string) (cache.HostStatus, error)
-	// Tier answers the requests of lateral tier. It may be nil.
+	// Tier handles the requests of the "lateral tier" tool. It may be nil.
 	Tier func(ctx context.Context, request []byte) (reply []byte, err error)
-	// Backing returns the remote tier that may have all keys of a region, or nil. It is required if a tier may be turned on.
+	// Backing returns a region's backing tier, the remote store that may hold all its keys, or nil.
+	// It is required if a tier can be turned on.
 	Backing func(region string) keyspace.Backing
 	// Atomic is called before and after writes that must reach the disk together. It may be nil.
 	Atomic func(open bool)
-	// Memory returns the memory of a result of Open. Both it and its result may be nil.
+	// Memory returns the keyspace.Memory of a store that Open returned. Both the function and its
+	// result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory
 
-	// Snapshot and RegionStatus serve backups and imports, which are refused if they are nil. SaveDir is the
-	// directory of SAVE's file; it is made when first needed.
+	// Snapshot and RegionStatus are needed for backups and imports, which are refused if they are
+	// nil. SaveDir is the directory in which SAVE writes its file; it is created when first needed.
 	Snapshot     backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
-	// Archive serves lateral restore and regular backups. It may be nil. BackupDir is that of archive.Config.
+	// Archive is needed for "lateral restore" and scheduled backups. It may be nil. BackupDir is
+	// passed to archive.Config.
 	Archive   *archive.Host
 	BackupDir string
-	// Bulk loads the files of imports, which are refused if it is nil.
+	// Bulk loads imported files. If it is nil, imports are refused.
 	Bulk bulk.Node
 
-	// OnDemand and Exists are those of keyspace.Config.
+	// OnDemand and Exists are passed to keyspace.Config. They describe the databases that are
+	// opened on first use.
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
@@ -80,56 +84,61 @@ type Config struct {
 	Version string
 	Node    string // id, for INFO and HELLO
 
-	// Status returns the node's status, and MeanTTL an estimate of how long the keys of a region that
-	// expire have left. Both are for INFO, and may be nil.
+	// Status returns the node's status. MeanTTL estimates the mean remaining TTL of a region's
+	// expiring keys. Both are used by INFO, and may be nil.
 	Status  func() cache.Status
 	MeanTTL func(region string) time.Duration
 
-	// ObserveWait is called for one read or write in SampleRate, when its reply leaves. since is when the request
-	// was read. It may be nil, and must not block.
+	// ObserveWait is called for one in SampleRate reads and writes, when the reply is sent. since
+	// is the time at which the request was read. ObserveWait may be nil, and must not block.
 	ObserveWait func(region string, wrote bool, since time.Time)
 	SampleRate  int
 
-	// Notify has the classes of keyspace notifications at the start, in place of
-	// those of Directives. Notified is called with the classes that CONFIG SET chooses, to
-	// store them; it may be nil.
+	// Notify is the initial value of notify-keyspace-events, and overrides the value in Directives.
+	// Notified is called with the new value after CONFIG SET, so that it can be stored; it may be
+	// nil.
 	Notify   string
 	Notified func(classes string)
 
-	// Shared has the settings of the cluster; nil keeps them to this server.
+	// Shared holds the cluster-wide settings. If it is nil, settings apply only to this server.
 	Shared *shared.Store
-	// Directives are this host's values of the settings of package setting, with their places. It may be nil.
+	// Directives holds this host's values for the settings of package setting, and where each was
+	// configured. It may be nil.
 	Directives map[string]cache.Setting
-	// Report gets what the hosts are to compare, and this host's passwords and users that have no effect. It may be nil.
+	// Report is called when settings change. It receives the settings that should be equal on all
+	// hosts, and the local passwords and users that the cluster overrides. It may be nil.
 	Report func(compared map[string]cache.Setting, overridden []cache.Override)
 	// Eviction returns the settings of package eviction that the node applies. It may be nil.
 	Eviction func() map[string]cache.Setting
 
-	// Limit is Redis's maxmemory; nil is none. The limits below are lowered to fit into it (budget.go).
+	// Limit is Redis's maxmemory; nil means no limit. The limits below are lowered to fit it
+	// (limits.go).
 	Limit MemoryLimit
-	// ClientCeiling is for how many clients the process has descriptors; 0 is not known.
+	// ClientCeiling is the number of clients that the limit of open files allows, or 0 if unknown.
 	ClientCeiling int
-	// SendTimeout is how long a client may leave pending output unread; 60 s.
+	// SendTimeout is how long a client may leave pending output unread. The default is 60 s.
 	SendTimeout time.Duration
-	// OutputLimit bounds the replies pending for a client, which may send all its requests before it
-	// reads (Redis: client-output-buffer-limit normal); 256 MiB.
+	// OutputLimit limits the bytes of replies pending for a client, which may send all its requests
+	// before it reads (Redis: client-output-buffer-limit normal). The default is 256 MiB.
 	OutputLimit int
-	// AnswerLimit bounds a reply that is made of many values; 256 MiB.
+	// AnswerLimit limits the bytes of a reply that consists of many values. The default is 256 MiB.
 	AnswerLimit int
-	// ExactScriptTime is the time after which a script of an exact region is undone; 2 s, which is also the most.
+	// ExactScriptTime is the time after which a script in an exact region is rolled back. The
+	// default and maximum is 2 s.
 	ExactScriptTime time.Duration
 
-	// StopGrace is how long connected clients are still served when no new ones are accepted; 0: not at all.
+	// StopGrace is how long connected clients are still served after the listeners are closed. It
+	// may be 0.
 	StopGrace time.Duration
-	// Listeners names those whose connections can outlast a restart, by their addresses. A name changes with every
-	// setting that limits access. Resumed has the connections of the last process, and may be zero.
+	// Listeners maps the address of each listener whose connections can survive a restart to a
+	// name. The name must change whenever a setting that restricts access to the listener changes.
+	// Resumed holds the connections of the previous process, and may be zero.
 	Listeners map[string]string
 	Resumed   Handover
 
 	Logger *slog.Logger
 }
 
-// withDefaults fills in the defaults.
 func (c Config) withDefaults() Config {
 	c.SendTimeout = cmp.Or(c.SendTimeout, time.Minute)
 	c.SampleRate = max(c.SampleRate, 1)

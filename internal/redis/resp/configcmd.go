@@ -17,7 +17,7 @@ import (
 
 var errUnchangeable = errors.New("lateral does not let clients change it")
 
-// equivalents say how a service gets what an option of Redis sets.
+// equivalents lists Redis options that cannot be set, with a hint on what to do instead.
 var equivalents = []struct{ options, instead string }{
 	{"save appendonly", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; backup-every writes RDB files regularly"},
 	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
@@ -25,7 +25,8 @@ var equivalents = []struct{ options, instead string }{
 	{"maxmemory-clients", "the limits of clients follow maxmemory"},
 }
 
-// equivalentOf returns the end of an error about an option; "" if it has no equivalent.
+// equivalentOf returns a hint to append to the error about an option that cannot be set, or "" if
+// there is none.
 func equivalentOf(name string) string {
 	for _, e := range equivalents {
 		if slices.Contains(strings.Fields(e.options), name) {
@@ -48,9 +49,10 @@ func (s *Server) countDatabases() (databases int) {
 	return databases
 }
 
-// reportedOptions returns the options that clients ask for.
+// reportedOptions returns all options that CONFIG GET can report, with their current values.
 func (s *Server) reportedOptions() map[string]string {
 	all := map[string]string{}
+	// Start with this host's configuration, and override it with the values in force.
 	for name, own := range s.config.Directives {
 		all[name] = own.Value
 	}
@@ -66,7 +68,9 @@ func (s *Server) reportedOptions() map[string]string {
 	if s.nodeStatus().OnDisk() != nil {
 		appendOnly = "yes"
 	}
-	maps.Copy(all, map[string]string{ // what the server has made of a setting, and Redis's that cannot be set
+	// Add the options whose effective value the server computes, and the Redis options that cannot
+	// be set.
+	maps.Copy(all, map[string]string{
 		"aclfile":            s.config.Logins.File,
 		"acllog-max-len":     strconv.FormatInt(s.users.denials.Limit.Load(), 10),
 		"appendonly":         appendOnly,

@@ -80,6 +80,7 @@ func runHello(c *client, args [][]byte) error {
 	if version != 2 && version != 3 {
 		return wire.Error("NOPROTO unsupported protocol version")
 	}
+	// HELLO may authenticate the client, so apply its options before checking for a login.
 	name, named, err := applyHelloOptions(c, args[min(len(args), 2):])
 	if err != nil {
 		return err
@@ -97,7 +98,8 @@ func runHello(c *client, args [][]byte) error {
 	return nil
 }
 
-// applyHelloOptions authenticates the client if they say so, and returns the name that they give it.
+// applyHelloOptions parses the options of HELLO. It authenticates the client if AUTH is given, and
+// returns the name from SETNAME.
 func applyHelloOptions(c *client, options [][]byte) (name string, named bool, err error) {
 	var credentials [][]byte
 	for len(options) > 0 {
@@ -121,8 +123,8 @@ func applyHelloOptions(c *client, options [][]byte) (name string, named bool, er
 	return name, named, err
 }
 
-// redisVersion is the version reported to clients. Jedis caches only from 7.4 on; no client
-// needs another feature of 7.1 to 7.4 because of the number.
+// redisVersion is the version reported to clients. Jedis enables client-side caching only from 7.4
+// on. The number does not make any client depend on another feature of 7.1 to 7.4.
 const redisVersion = script.RedisVersion
 
 func writeHello(w *wire.Writer, id uint64, protocol int64) {

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// diagnosisCommands are those that the tools of operators send.
+// diagnosisCommands returns the commands that monitoring and administration tools send.
 func diagnosisCommands() []command.Command {
 	const container = connectionFlags | command.Container
 	return []command.Command{
@@ -46,7 +46,8 @@ func replyOK(s *Server, w *wire.Writer, _ [][]byte) error {
 	return nil
 }
 
-// runRole lists no replicas: a client would connect to them, and it needs only the node on its host.
+// runRole implements ROLE. It lists no replicas, because a client would connect to them, and a
+// client needs only the node on its own host.
 func runRole(c *client, _ [][]byte) error {
 	c.out.Array(3)
 	c.out.Bulk("master")
@@ -83,7 +84,8 @@ func runMemoryOfNode(r *command.Runner, w *wire.Writer, args [][]byte) error {
 		w.Verbatim(fmt.Sprintf("Go heap: %d bytes allocated in %d objects, %d in use, %d idle, %d returned to the system; %d collections\n",
 			m.HeapAlloc, m.HeapObjects, m.HeapInuse, m.HeapIdle, m.HeapReleased, m.NumGC))
 	case wire.IsWord(sub, "purge"):
-		if !r.Session.Transaction().Active() { // in which all clients would wait for the collection
+		// In a transaction, all clients would have to wait for the garbage collection.
+		if !r.Session.Transaction().Active() {
 			r.Session.MayWait()
 			debug.FreeOSMemory()
 		}

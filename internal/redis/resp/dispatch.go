@@ -13,10 +13,13 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// dispatch answers one request, or leaves it pending in the sender.
+// dispatch handles one request: it checks the request, routes it, and records it for MONITOR and
+// the statistics. The reply is written to c.out, unless the request is left pending in c.sender for
+// another host.
 func (c *client) dispatch(args [][]byte) {
 	cmd := c.batch.command(0)
 	c.counters.request(&c.server.counts, cmd)
+	// A command such as MEMORY has a separate table row for its subcommands without a key.
 	row := cmd
 	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
 		row = cmd.Keyless
@@ -25,6 +28,7 @@ func (c *client) dispatch(args [][]byte) {
 	if refusal == nil && (c.in.Large() || c.tx.isLarge()) {
 		refusal = c.checkLarge(row, args)
 	}
+	// MONITOR shows a command when it runs, not when it is queued in a transaction.
 	runs := refusal == nil && (!c.tx.open || cmd.Has(command.NoQueue))
 	if runs && !cmd.Has(command.Executes) {
 		c.server.monitors.show(c, cmd, args)
@@ -34,34 +38,40 @@ func (c *client) dispatch(args [][]byte) {
 	}
 	before := len(c.batch.pending)
 	if runs && cmd.Has(command.Executes) && c.tx.editsSettings() {
+		// EXEC cannot wait for the settings lock while it runs, so it takes the lock first.
 		c.execLocked(row, args)
 	} else {
 		c.route(row, args, refusal)
 	}
-	if runs && cmd.Has(command.Executes) { // it follows its commands
+	if runs && cmd.Has(command.Executes) { // MONITOR shows EXEC after the commands of its transaction.
 		c.server.monitors.show(c, cmd, args)
 	}
 	if runs {
+		// runSeries may have consumed further requests of the batch. Count them too.
 		series := before - len(c.batch.pending)
 		c.stopwatch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
 		c.waits.ran(c, cmd, c.batch.pending[0], 1+series)
 	}
 }
 
-// route forwards, refuses, queues or executes a request.
+// route refuses, queues, forwards or executes a request. refusal is the result of the request's
+// checks; if it is not nil, it becomes the reply.
 func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 	if c.sender != nil {
 		taken := refusal == nil && (c.runOrForward(cmd, args) || c.tryQueueBehindPending(cmd, args))
 		if taken {
 			return
 		}
+		// The request is answered locally. Replies must keep the order of their requests, so first
+		// wait for the replies to forwarded commands.
 		waits := c.sender.Pending()
-		c.sender.Flush() // replies keep the order of their requests
+		c.sender.Flush()
 		c.stopwatch.answered()
 		if c.closing {
 			return
 		}
-		// The lease may have ended during that wait. A read then goes to the primary, rather than wait for a new one.
+		// This host's lease may have expired during the wait. If so, send a read to the primary
+		// rather than wait for a new lease.
 		taken = waits && refusal == nil && c.runOrForward(cmd, args)
 		if taken {
 			return
@@ -77,7 +87,8 @@ func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 	}
 }
 
-// lookup finds the command of a request. A pipeline mostly repeats one, which spares the table.
+// lookup returns the command of a request, or nil if it is unknown. Pipelines mostly repeat one
+// command, so the previous command is tried before the table.
 func (c *client) lookup(args [][]byte) *command.Command {
 	if len(args) == 0 {
 		return nil
@@ -91,7 +102,8 @@ func (c *client) lookup(args [][]byte) *command.Command {
 	return c.server.table.Lookup(args[0])
 }
 
-// checkRequest returns why a request is refused, or nil. The order of the cases is that of Redis.
+// checkRequest returns the error with which a request must be refused, or nil. The checks are in
+// the same order as in Redis.
 func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 	switch {
 	case cmd == nil:
@@ -130,15 +142,19 @@ func notForSubscribers(cmd *command.Command, args [][]byte) error {
 		"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 }
 
-// refuse answers a request that is not carried out. In a transaction it makes EXEC fail.
+// refuse answers a request with an error instead of executing it. Inside MULTI, it also makes the
+// later EXEC fail.
 func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	c.sender.Flush()
 	c.counters.stats.rejected.Add(1)
+	// A malformed request may come from another protocol, such as HTTP.
 	malformed := cmd == nil || !cmd.Takes(len(args))
 	if malformed && isWrongProtocol(args) {
 		c.closeWrongProtocol()
 		return
 	}
+	// If EXEC itself is refused for one of these reasons, discard the transaction and reply with
+	// EXECABORT.
 	_, overLimit := why.(wire.LimitError)
 	aborts := overLimit || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
 	if aborts && cmd.Has(command.Executes) {
@@ -155,7 +171,8 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	c.fail(why)
 }
 
-// execute carries out a request on this node.
+// execute runs a request on this host, after waiting for any pause to end and for its regions to
+// load.
 func (c *client) execute(cmd *command.Command, args [][]byte) {
 	admitted := c.admit(cmd, args)
 	if admitted {
@@ -163,11 +180,15 @@ func (c *client) execute(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// executeAdmitted is execute for a request that has been admitted.
+// executeAdmitted runs a request that admit has let through. If the command needs a key that is not
+// in memory, the request is routed again.
 func (c *client) executeAdmitted(cmd *command.Command, args [][]byte) {
-	if c.peers.forwarded && !c.session.WritePermit.Held() { // a message or a subscription must not overtake those
+	// Wait for the messages that this client published through the primary, so that a later PUBLISH
+	// or SUBSCRIBE cannot overtake them.
+	if c.peers.forwarded && !c.session.WritePermit.Held() {
 		c.peers.await(c)
 	}
+	// Repeated lets the session abort the command on a missing key, since it is retried below.
 	c.session.Repeated = true
 	c.runLocally(cmd, args)
 	c.session.Repeated = false
@@ -176,8 +197,11 @@ func (c *client) executeAdmitted(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// runLocally has written nothing if the request has missed a key.
+// runLocally runs a command on this host and writes its reply to c.out. If the command needs a key
+// that is not in memory, it writes no reply and c.session.Missed reports true; the caller must then
+// retry.
 func (c *client) runLocally(cmd *command.Command, args [][]byte) {
+	// Fetch keys from tiers and peers first, because nothing should wait under the command lock.
 	if err := c.fetchMissingKeys(cmd, args); err != nil {
 		keyspace.TakeMiss(c.session)
 		c.fail(err)
@@ -186,27 +210,36 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	if c.session.Missed() {
 		return
 	}
+	// A slow command leaves the event loop, so that it does not delay the loop's other clients.
 	if cmd.IsSlow(args) {
 		c.session.MayWait()
 	}
+	// Register the keys for client-side caching before reading them, so that no invalidation is
+	// missed.
 	c.trackReads(cmd, args)
+	// Run the command, and record which span of the log it wrote. If the commit fails, the span
+	// shows whether the reply is still valid.
 	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
 	from := c.runUnderCommandLock(cmd, args)
 	c.session.Repeated = false
 	if held.kind != heldRead {
 		held.span = c.session.WritePermit.EndSpan()
 	}
+	// The command found a key missing while it ran. Drop its partial reply.
 	if c.session.Missed() {
 		c.out.Truncate(from)
-		c.session.Finish() // it has written nothing that could fail
+		c.session.Finish() // cannot fail, since the command wrote nothing
 		return
 	}
 	if !cmd.Has(command.NoQueue) {
 		c.track.afterCommand()
 	}
+	// Serve the clients that are blocked on keys that this command may have written.
 	if cmd.Has(command.Write | command.Atomic | command.NoQueue) {
 		c.session.ServeWaiters()
 	}
+	// If the command has to block, like BLPOP on an empty list, send the earlier replies and wait
+	// for an item.
 	waiter := c.session.TakeWaiter()
 	if waiter != nil {
 		c.flushBeforeWait()
@@ -215,10 +248,15 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 		c.invalidateBlockedRead(cmd, args)
 		held.span = waiter.Span
 	}
-	ofPrimary := waiter != nil && waiter.Term != nil // its reply does not come from this copy, which may be in a refill
+	// A read that may have seen uncommitted writes must wait for their commit. Skip this check for
+	// a blocking command that waited in a primary's term: its reply does not come from this
+	// replica, which may be in a full sync.
+	ofPrimary := waiter != nil && waiter.Term != nil
 	if !ofPrimary && c.session.WritePermit.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
+	// Wait for the acknowledgements that the regions require. Waits for a backing tier are deferred
+	// to the end of the pipeline, unless too many have accumulated.
 	crowded := keyspace.DeferAcks(c.session)
 	if crowded {
 		c.commit.awaitTier()
@@ -227,6 +265,8 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
+	// If the reply depends on uncommitted writes, remember its position, so that it can be replaced
+	// if the commit fails.
 	if c.session.WritePermit.Uncommitted() {
 		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
 		c.commit.hold(cmd, held)
@@ -234,11 +274,14 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	c.counters.noteReply(&c.server.counts, c.counters.command, c.out.B, from)
 }
 
-// admit waits until a request may run. After false it has been answered, or the connection is closing.
+// admit waits until a request may run on this host. If it returns false, the request has been
+// answered or the connection is closing.
 func (c *client) admit(cmd *command.Command, args [][]byte) bool {
 	return c.admitFor(cmd, args, localOnly)
 }
 
+// admitFor waits until no CLIENT PAUSE blocks a request, and its regions are available from the
+// source n. If it returns false, the request has been answered or the connection is closing.
 func (c *client) admitFor(cmd *command.Command, args [][]byte, n dataSource) bool {
 	if c.server.paused.Load() != nil {
 		c.awaitUnpaused(c.runner.Effective(cmd, args))
@@ -252,7 +295,7 @@ func (c *client) admitFor(cmd *command.Command, args [][]byte, n dataSource) boo
 	return c.awaitRegionsOf(cmd, args, n) && c.access.recheckACL(cmd, args)
 }
 
-// fetchMissingKeys brings the keys of a request from tiers and peers, if memory lacks them.
+// fetchMissingKeys loads the keys of a request from tiers and peers, if they are not in memory.
 func (c *client) fetchMissingKeys(cmd *command.Command, args [][]byte) error {
 	if !c.session.MayFetch() || !cmd.ReadsKeys(args) {
 		return nil
@@ -265,7 +308,8 @@ func (c *client) fetchMissingKeys(cmd *command.Command, args [][]byte) error {
 	return nil
 }
 
-// runUnderCommandLock runs a command under the gate that its row asks for, and returns where its reply begins.
+// runUnderCommandLock runs a command with the command lock in the mode that the command needs:
+// exclusive, shared or not at all. It returns the offset of the reply in c.out.
 func (c *client) runUnderCommandLock(cmd *command.Command, args [][]byte) (from int) {
 	from = len(c.out.B)
 	switch {
@@ -274,6 +318,7 @@ func (c *client) runUnderCommandLock(cmd *command.Command, args [][]byte) (from 
 	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
 		c.runExclusively(cmd, args)
 	case cmd.TouchesData():
+		// An ordinary data command shares the lock. A fast read may avoid waiting for it.
 		answered := cmd.Has(command.ReadOnly) && !c.session.Sharing() && readBypassingCommandLock(c, cmd, args)
 		if answered {
 			return from
@@ -291,6 +336,7 @@ func (c *client) runUnderCommandLock(cmd *command.Command, args [][]byte) (from 
 			c.runner.Run(cmd, &c.out, args)
 		}
 	default:
+		// The command touches no data, so give up a shared lock left from earlier in the pipeline.
 		c.session.Release()
 		c.session.ReadClock()
 		c.runner.Run(cmd, &c.out, args)
@@ -307,13 +353,15 @@ func (c *client) runExclusively(cmd *command.Command, args [][]byte) {
 	c.runner.Run(cmd, &c.out, args)
 }
 
-// writesSeveral reports whether a request writes several keys of ordered regions, which is one step there.
+// writesSeveral reports whether a request may write several keys of a database. These writes must
+// be atomic, so they need the exclusive command lock.
 func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
 	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.WritePermit.Held()
 }
 
-// shareCommandLock takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it
-// took it. A write reads the clock again after another command, which may have been slow.
+// shareCommandLock takes the command lock in shared mode. A client keeps the lock through a
+// pipeline, and with it the clock reading from when it took the lock. A write that follows a
+// different command reads the clock again, because that command may have been slow.
 func (c *client) shareCommandLock(cmd *command.Command) error {
 	if c.session.Sharing() && cmd != c.batch.last && cmd.Has(command.Write) {
 		c.session.ReadClock()
@@ -322,12 +370,13 @@ func (c *client) shareCommandLock(cmd *command.Command) error {
 	return c.session.ShareUnlessBusy()
 }
 
-// runSeries carries out the current request together with the following ones that repeat its command
-// on its key. It returns false if it has done nothing.
+// runSeries executes the current request together with the following requests that repeat the same
+// command on the same key, such as a run of RPUSH. It returns false if it has executed nothing.
 func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
-	if c.replyMode != replyOn || c.track.on { // each request then needs its own steps of dispatch
+	if c.replyMode != replyOn || c.track.on { // Each request then needs its own pass through dispatch.
 		return false
 	}
+	// MONITOR and a low slow-log threshold also need to see each request separately.
 	if c.server.monitors.active.Load() || c.server.slowLog.precise() {
 		return false
 	}
@@ -350,6 +399,7 @@ func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
 	if done == 0 {
 		return false
 	}
+	// Make the last executed request the current one, so that runBatch continues after it.
 	c.batch.pending = requests[done-1:]
 	c.counters.repeated += int64(done - 1)
 	return true

@@ -11,11 +11,12 @@ import (
 	"lateral/internal/regions/exact"
 )
 
-// An exact region, in the terms of packages keyspace and forward. Its commands run on the leader of its
-// Raft group. Server.openRegion chooses this.
+// This file adapts exact regions to the interfaces of packages keyspace and forward. The commands
+// of an exact region run on the leader of its Raft group. Server.openRegion decides which regions
+// are exact.
 
-// serveExact lets this member run the commands of a region while it leads, and returns the route to the
-// leader.
+// serveExact registers the handler that runs a region's commands while this node is the Raft
+// leader, and returns the route to the current leader.
 func (s *Server) serveExact(r *keyspace.Region) forward.Route {
 	handle := forward.NewTxHandler(s.executorConfig(), forward.TxConfig{
 		Region:      r,
@@ -44,10 +45,10 @@ func (r exactRoute) Result(raw []byte, err error) ([]byte, error) {
 	return reply, err
 }
 
-// exactCopy is this member's copy, for local reads and for listings of a database of several regions.
-// Its clock is that of the group.
+// exactCopy is this node's replica of an exact region. It serves local reads, and key listings of a
+// database that consists of several regions. It uses the Raft group's clock.
 type exactCopy struct {
-	keyspace.Store // has the node's clock
+	keyspace.Store // provides the node's own clock
 	state          *exact.Region
 }
 

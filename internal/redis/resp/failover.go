@@ -10,15 +10,17 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A failoverRequest is the arguments of FAILOVER.
+// A failoverRequest holds the arguments of FAILOVER.
 type failoverRequest struct {
-	host    string        // "" is any
-	timeout time.Duration // 0 is none
+	host    string        // the new primary; "" means any host
+	timeout time.Duration // 0 means no timeout
 }
 
-// parseFailover ignores the value of the port, because a host has one service that takes part, whatever its listeners are.
+// parseFailover parses the arguments of FAILOVER. The port is validated but not used, because the
+// host name alone identifies the service.
 func parseFailover(args [][]byte) (r failoverRequest, err error) {
-	if len(args) == 1 && wire.IsWord(args[0], "abort") { // a failover is over when its command is answered
+	// FAILOVER replies only when it has finished, so there is nothing to abort.
+	if len(args) == 1 && wire.IsWord(args[0], "abort") {
 		return r, wire.Error("ERR No failover in progress.")
 	}
 	for len(args) > 0 && err == nil {

@@ -10,21 +10,22 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A page in a browser may send some requests to any port without permission, and chooses most
-// of what they contain. The same holds for anyone who finds an application that fetches URLs
-// for others. The first line of such a request is no command, but each following line would be
-// taken as an inline request. Redis therefore closes the connection at the commands POST and
-// Host:. Here all of the following end it, before anything after them is carried out:
+// This file defends against cross-protocol attacks. A web page may send certain requests to any
+// port, and controls most of their content. The same is true of an attacker using an application
+// that fetches URLs. The first line of an HTTP request is not a valid command, but each following
+// line would be executed as an inline request. Redis therefore closes the connection when it sees
+// the commands POST and Host:. This server closes it, before executing anything further, on all of
+// these:
 //
 //   - POST and Host:, in any form;
-//   - the first line of every HTTP request: METHOD target HTTP/version;
-//   - a command that begins with a byte that is not printable ASCII, as the hello of TLS
-//     does, whose session ticket is chosen by another server, and STUN over TCP.
+//   - the first line of any HTTP request: METHOD target HTTP/version;
+//   - a command that begins with a byte that is not printable ASCII. This covers STUN over TCP, and
+//     the TLS ClientHello, whose session ticket is chosen by another server.
 
 // httpMethods are those that browsers send, and PRI, with which HTTP/2 begins.
 var httpMethods = []string{"get", "head", "post", "options", "put", "delete", "patch", "connect", "trace", "pri"}
 
-// isWrongProtocol reports whether a request that is no valid command is part of another
+// isWrongProtocol reports whether a request that is not a valid command looks like part of another
 // protocol.
 func isWrongProtocol(args [][]byte) bool {
 	name := args[0]
@@ -37,7 +38,8 @@ func isWrongProtocol(args [][]byte) bool {
 	return len(name) > 0 && (name[0] < ' ' || name[0] > '~')
 }
 
-// wrongProtocolLogInterval is for how long no other such connection is logged, as in Redis.
+// wrongProtocolLogInterval is the minimum time between log lines about connections that use another
+// protocol, as in Redis.
 const wrongProtocolLogInterval = time.Minute
 
 // closeWrongProtocol closes a connection that uses another protocol, without a reply.

@@ -12,14 +12,17 @@ import (
 	"lateral/internal/redis/forward"
 )
 
-// forwards reports whether commands may run on other members.
+// forwards reports whether commands may have to run on other hosts.
 func (s *Server) forwards() bool { return s.router.Forwards() || s.primary != nil }
 
 func (s *Server) executorConfig() forward.ExecutorConfig {
 	return forward.ExecutorConfig{Table: s.table, Catalog: Catalog, AnswerLimit: s.replyLimit, Logger: s.log}
 }
 
-// runOrForward takes a request that has passed the checks, if it may have to run on another member.
+// runOrForward handles a checked request that may need the leader of an exact region, or the
+// primary. It forwards the request or, if this host is the primary, executes it here; so every
+// local write to a database runs inside this call. If it returns false, the caller must handle the
+// request.
 func (c *client) runOrForward(cmd *command.Command, args [][]byte) (taken bool) {
 	if c.server.router.Forwards() {
 		taken = c.tryForwardToLeader(cmd, args)
@@ -27,6 +30,8 @@ func (c *client) runOrForward(cmd *command.Command, args [][]byte) (taken bool) 
 	return taken || (c.server.primary != nil && c.runOrForwardToPrimary(cmd, args))
 }
 
+// tryForwardToLeader sends a request to the Raft leader if it must run there. It returns false if
+// the request can run on this host.
 func (c *client) tryForwardToLeader(cmd *command.Command, args [][]byte) (taken bool) {
 	var reach forward.Reach
 	switch {
@@ -45,11 +50,13 @@ func (c *client) tryForwardToLeader(cmd *command.Command, args [][]byte) (taken 
 	return true
 }
 
+// forwardToLeader sends a command, an EXEC or a WATCH to the leader of an exact region. Ordinary
+// commands are left pending, so that a pipeline shares one round trip.
 func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args [][]byte) {
 	if !cmd.Has(command.NoQueue) {
 		c.sender.Send(reach, cmd, args)
 		c.track.afterCommand()
-		if c.replyMode != replyOn { // its reply has to be there to be dropped
+		if c.replyMode != replyOn { // dispatchMuted can only drop a reply that has arrived.
 			c.sender.Flush()
 		}
 		return
@@ -68,29 +75,34 @@ func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args
 	}
 }
 
-// settleForwarded ends a batch that has left commands pending. If it is the last of its turn, the event
-// loop may send them afterwards, and keep the client. Otherwise they are answered here.
+// settleForwarded finishes a batch that has left forwarded commands pending. After the last batch
+// of a turn, it may leave them for the event loop to send, so that the client stays in the loop.
+// Otherwise it sends them and waits for the replies.
 func (c *client) settleForwarded(lastBatch bool) {
 	if lastBatch && c.mayLeavePending() {
 		c.sender.NoteWrite()
-		if c.session.InLoop() && c.output.empty() { // with pending output, flush might leave the loop
+		// With pending output, the later flush might have to block and leave the loop.
+		if c.session.InLoop() && c.output.empty() {
 			return
 		}
 	}
 	c.sender.Flush()
 }
 
+// mayLeavePending reports whether the client's replies may be completed asynchronously, after its
+// turn.
 func (c *client) mayLeavePending() bool {
 	if c.track.on || c.subscriptions.count > 0 { // a push could overtake the replies
 		return false
 	}
-	return !c.closing && !c.peers.pending() && !c.in.Large() // a large buffer is not kept beyond its turn
+	return !c.closing && !c.peers.pending() && !c.in.Large() // a large input buffer is freed at the end of the turn
 }
 
-// refusalPause is how long a queue without a majority delays a refusal.
+// refusalPause is how long the refusal of a command on a queue is delayed while its region has no
+// quorum. See DelayRefusal.
 const refusalPause = time.Second
 
-// forwardClient is a client as package forward sees it.
+// forwardClient adapts a client to the forward.Client interface.
 type forwardClient struct{ c *client }
 
 func (f forwardClient) Track(cmd *command.Command, args [][]byte) { f.c.trackReads(cmd, args) }
@@ -135,8 +147,8 @@ func (f forwardClient) CloseInDoubt(why error) {
 	f.c.closing, f.c.restart.state = true, nil
 }
 
-// DelayRefusal is for workers that repeat a refused command at once, as Celery and BullMQ do. A pipeline
-// pauses once.
+// DelayRefusal slows down workers that retry a refused command at once, as Celery and BullMQ do. A
+// pipeline is delayed only once.
 func (f forwardClient) DelayRefusal(more bool) {
 	c := f.c
 	pipelined := c.refusals.inPipeline()

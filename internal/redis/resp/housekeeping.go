@@ -10,10 +10,10 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// maxUnauthenticatedTime is for how many seconds a client may stay connected without a password.
+// maxUnauthenticatedTime is how many seconds a client may stay connected without authenticating.
 const maxUnauthenticatedTime = 10
 
-// housekeeper returns the work that is due once a second.
+// housekeeper returns the function that does the server's periodic work, once a second.
 func (s *Server) housekeeper() func() {
 	warned := map[*keyspace.Region]bool{}
 	return func() {
@@ -36,7 +36,8 @@ func (s *Server) housekeeper() func() {
 	}
 }
 
-// closeIfOverdue closes a client that does not authenticate, does not read, or has been idle.
+// closeIfOverdue closes a client that has not authenticated in time, does not read its output,
+// holds memory that other clients wait for, or has been idle for too long.
 func (s *Server) closeIfOverdue(c *client, now int64) {
 	var unread int64 // for how many seconds the client has read none of its pending output
 	if since := c.output.progressed.Load(); since != 0 {

@@ -20,24 +20,26 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-// LATERAL.IMPORT, by which lateral import hands a file to package restore:
+// This file implements LATERAL.IMPORT, with which the "lateral import" tool uploads a file for
+// package restore to load:
 //
 //	PART bytes     appends to the file
 //	LOAD options   starts the job, with restore.Options as JSON
-//	STATUS         answers with its restore.Status as JSON, when it has ended or after a moment
-//	CANCEL         ends it unless it has changed something, as the end of the connection does
-//	ABANDON        serves what an import that was cut off has left
+//	STATUS         returns the restore.Status as JSON, when the job ends or after a moment
+//	CANCEL         cancels the job unless it has changed data; so does disconnecting
+//	ABANDON        lets clients use the data that an interrupted import has left
 
-// An upload is a client's import.
+// An upload is the state of one client's import.
 type upload struct {
-	file     *os.File    // nil before the first part, and once the job has it
-	keep     func() bool // stops the file from being closed with the connection
+	// nil before the first PART, and after LOAD has passed the file to the job
+	file     *os.File
+	keep     func() bool // cancels the cleanup that closes the file when the connection ends
 	job      *restore.Job
 	cancel   context.CancelCauseFunc
 	hasEnded chan struct{}
 }
 
-// imports are the jobs of a server.
+// imports tracks the running import jobs of a server.
 type imports struct {
 	mu      sync.Mutex
 	cancels map[*restore.Job]context.CancelCauseFunc
@@ -45,7 +47,7 @@ type imports struct {
 	running sync.WaitGroup
 }
 
-// close cancels the jobs that have changed nothing, and waits for all.
+// close cancels the jobs that have not changed any data yet, and waits for all jobs to finish.
 func (all *imports) close() {
 	all.mu.Lock()
 	all.closed = true
@@ -77,7 +79,8 @@ func (all *imports) start(job *restore.Job, cancel context.CancelCauseFunc, run 
 	})
 }
 
-// reservedImport leaves only ABANDON to other clients, because a file may fill the disk.
+// reservedImport restricts LATERAL.IMPORT to trusted clients, because an upload could fill the
+// disk. Any client may send ABANDON.
 func reservedImport(args [][]byte) (tool string) {
 	if wire.IsWord(args[1], "abandon") {
 		return ""
@@ -113,7 +116,8 @@ func runImport(c *client, args [][]byte) error {
 	return command.ErrSyntax
 }
 
-// importDir returns a private directory, and a function that removes it if it is empty.
+// importDir returns a private directory for an import's files, and a cleanup function that removes
+// the directory if it is temporary and empty.
 func (s *Server) importDir() (dir string, remove func(), err error) {
 	if s.config.SaveDir != "" {
 		dir = filepath.Join(s.config.SaveDir, archive.ImportDir)
@@ -138,7 +142,7 @@ func appendUpload(c *client, part []byte) error {
 		if err != nil {
 			return err
 		}
-		os.Remove(file.Name()) // so that a crash leaves nothing
+		os.Remove(file.Name()) // unlink the open file, so that a crash leaves nothing behind
 		u.file = file
 		u.keep = context.AfterFunc(c.session.Context(), func() { discardUpload(file) })
 	}
@@ -162,7 +166,8 @@ func loadUpload(c *client, options []byte) error {
 	return startImport(c, o, file, func() { discardUpload(file) })
 }
 
-// startImport calls done when it no longer needs the file.
+// startImport starts a job that loads file in the background. done is called when the file is no
+// longer needed, even after an error.
 func startImport(c *client, o restore.Options, file io.ReaderAt, done func()) error {
 	s, u := c.server, &c.upload
 	dir, remove, err := s.importDir()
@@ -198,7 +203,8 @@ func reportImport(c *client) {
 	c.out.Bytes(status)
 }
 
-// abandonImport merges no keys, which removes the markers.
+// abandonImport implements ABANDON. It merges an empty file, which removes the markers of the
+// interrupted import.
 func abandonImport(c *client) error {
 	defer beginLongCommand(c)()
 	if err := startImport(c, restore.Options{Merge: true, Evict: true}, restore.EmptyFile(), func() {}); err != nil {
@@ -211,11 +217,12 @@ func abandonImport(c *client) error {
 	return finishLongCommand(c, "OK", nil)
 }
 
-// awaitAdmitted returns when the commands have run that were admitted before their region was held. A client
-// that stays busy for longer waits for a peer or for its socket, and asks again after that.
+// awaitAdmitted waits for the commands that were admitted before an import blocked access to their
+// region. It waits about a second for busy clients. A client that is busy for longer is waiting for
+// a peer or its socket, and checks the region again afterwards.
 func (s *Server) awaitAdmitted() {
 	const maxWait, pause = time.Second, time.Millisecond
-	s.space.Still(func() {}) // some may be queued behind a script
+	s.space.Still(func() {}) // Some commands may be queued behind a script.
 	busy := slices.DeleteFunc(s.allClients(), betweenRequests)
 	for end := time.Now().Add(maxWait); len(busy) > 0 && time.Now().Before(end); {
 		time.Sleep(pause)
@@ -224,6 +231,7 @@ func (s *Server) awaitAdmitted() {
 	s.space.Still(func() {})
 }
 
+// betweenRequests reports whether a client is idle or waiting, rather than executing a command.
 func betweenRequests(c *client) bool {
 	free := c.mu.TryLock()
 	if free {

@@ -127,7 +127,7 @@ var infoSections = []infoSection{
 	}},
 }
 
-// eachUsedDatabase reports the databases that have keys, in order.
+// eachUsedDatabase calls report for each database that has keys, in the order of their numbers.
 func (s *Server) eachUsedDatabase(report func(d *keyspace.Database, keys int)) {
 	s.space.OpenUsed()
 	databases := s.space.Databases()
@@ -162,8 +162,9 @@ func writeLogOnDisk(p *cache.PersistenceStatus, r *infoReport) {
 	r.line("aof_current_size", p.Bytes)
 }
 
-// writeReplication counts the peers that WAIT can count in database 0. It does not list them, since
-// clients would connect to their addresses, at which no Redis protocol is served.
+// writeReplication writes the Replication section. connected_slaves is the number of peers that
+// WAIT can count in database 0. The peers are not listed, because clients would connect to their
+// addresses, which do not serve the Redis protocol.
 func writeReplication(s *Server, r *infoReport) {
 	st := r.snapshot()
 	r.line("role", "master")
@@ -209,8 +210,8 @@ func writeLatencyStats(s *Server, r *infoReport) {
 	}
 }
 
-// readHeap does not stop the world as runtime.ReadMemStats does: WordPress sends INFO with every page. largest is the
-// runtime's estimate of the largest heap so far.
+// readHeap returns the memory statistics for INFO. It avoids runtime.ReadMemStats, which stops the
+// world, because WordPress sends INFO for every page. largest is an estimate of the peak heap size.
 func readHeap() (used, resident, largest uint64) {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
@@ -221,14 +222,14 @@ func readHeap() (used, resident, largest uint64) {
 	return n(0), n(4) - n(3), n(0) + n(1) + n(2) + n(3)
 }
 
-// usedMemory returns the part of maxmemory that is taken: the keys, each with its share of all that the process needs
-// beside them. So it reaches maxmemory when evictions or refusals begin, which alerts for Redis rely on. Without a
-// limit it is the heap.
+// usedMemory returns INFO's used_memory: the size of the data, scaled up by its share of the
+// process's overhead. The value therefore reaches maxmemory when evictions or refusals begin, which
+// alerts written for Redis rely on. Without a limit, it is the heap size.
 func (s *Server) usedMemory(st *cache.MemoryStatus, heap uint64) uint64 {
 	if st.DataLimit == 0 {
 		return heap
 	}
-	counted := max(st.Used(), s.space.Budget().Used(), 1) // the budget also counts what light hosts have been granted
+	counted := max(st.Used(), s.space.Budget().Used(), 1) // the budget also counts the grants to light hosts
 	return uint64(float64(counted) * float64(st.Limit) / float64(st.DataLimit))
 }
 
@@ -266,8 +267,9 @@ func writeMemory(s *Server, r *infoReport) {
 	}
 }
 
-// evictionPolicy is what happens at maxmemory. Symfony's tag-aware cache refuses to work with an allkeys
-// policy; Sidekiq and BullMQ only warn of a volatile one.
+// evictionPolicy returns the maxmemory-policy to report. The value matters to clients: Symfony's
+// tag-aware cache refuses to work with an allkeys policy, while Sidekiq and BullMQ only warn about
+// a volatile policy.
 func (s *Server) evictionPolicy(m *cache.MemoryStatus) string {
 	if chosen, ok := s.evictionSettings()[eviction.PolicyName]; ok {
 		return chosen.Value
@@ -275,7 +277,7 @@ func (s *Server) evictionPolicy(m *cache.MemoryStatus) string {
 	if m.Limit == 0 {
 		return "noeviction"
 	}
-	if s.isLight() { // what it evicts stays in the cluster
+	if s.isLight() { // A key that a light host evicts remains in the cluster.
 		return eviction.Policy{}.String()
 	}
 	return m.Policy
@@ -300,7 +302,7 @@ func total(counts map[string]uint64) (n uint64) {
 	return n
 }
 
-// An infoReport is the text of one INFO.
+// An infoReport builds the reply to one INFO command.
 type infoReport struct {
 	server *Server
 	text   []byte
@@ -314,7 +316,8 @@ func (r *infoReport) snapshot() *infoSnapshot {
 	return r.taken
 }
 
-// line appends a field. Package fmt would take most of the time of an INFO.
+// line appends a name:value line. It formats common types itself, because package fmt would take
+// most of the time of an INFO.
 func (r *infoReport) line(name string, value any) {
 	b := append(append(r.text, name...), ':')
 	switch v := value.(type) {

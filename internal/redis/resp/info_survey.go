@@ -11,11 +11,11 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A infoSnapshot has the fields of INFO that are no counters. They need the node's whole status and a sample of the keys, which
-// cost ten times as much as all other fields.
+// An infoSnapshot holds the INFO fields that are expensive to compute. They need the node's full
+// status and a sample of the keys, which cost ten times as much as all other fields together.
 type infoSnapshot struct {
 	at          time.Time
-	view        uint64 // the number of the view at that time, or 0
+	view        uint64 // the number of the cluster's view when the snapshot was taken, or 0
 	onDisk      *cache.PersistenceStatus
 	replication *cache.OrderStatus
 	replicas    int
@@ -38,7 +38,8 @@ func viewOf(s *Server) uint64 {
 }
 
 func countReplicas(s *Server, st *cache.Status) int {
-	if st.Order != nil && len(st.Order.LightHosts) > 0 { // they are linked, and no copies
+	// Light hosts are connected too, but are not replicas, so counting links would be wrong.
+	if st.Order != nil && len(st.Order.LightHosts) > 0 {
 		return s.config.Replicator.Replicas()
 	}
 	region, peers := s.space.Database(0).Base.Name(), map[string]bool{}
@@ -52,7 +53,7 @@ func countReplicas(s *Server, st *cache.Status) int {
 	return len(peers)
 }
 
-// meanTTL estimates how many ms the keys of a database that expire have left.
+// meanTTL estimates the mean remaining TTL, in milliseconds, of a database's expiring keys.
 func (s *Server) meanTTL(d *keyspace.Database) int64 {
 	var millis, keys float64
 	for _, r := range d.Regions {
@@ -68,17 +69,18 @@ func (s *Server) meanTTL(d *keyspace.Database) int64 {
 	return int64(millis / max(keys, 1))
 }
 
-// infoCache keeps a survey ready for INFO without arguments, which WordPress sends with every page. A client that
-// names a section gets a new one.
+// infoCache keeps a recent infoSnapshot for INFO without arguments, which WordPress sends for every
+// page. An INFO that asks for specific sections bypasses the cache.
 type infoCache struct {
 	last        atomic.Pointer[infoSnapshot]
-	wantedUntil atomic.Int64 // in Server.uptimeSeconds
+	wantedUntil atomic.Int64 // the Server.uptimeSeconds until which the snapshot is refreshed
 }
 
 const (
-	// maxInfoAge leaves the housekeeping, which runs every second, time to be late.
+	// maxInfoAge is the age up to which a cached snapshot is used. It allows the refresh, which
+	// runs every second, to be late.
 	maxInfoAge = 2 * time.Second
-	// infoRefreshSeconds is for how long after a request surveys are renewed.
+	// infoRefreshSeconds is how long the snapshot keeps being refreshed after an INFO.
 	infoRefreshSeconds = 10
 )
 
@@ -92,7 +94,7 @@ func (ss *infoCache) recent(s *Server) *infoSnapshot {
 	return last
 }
 
-// renew is called every second.
+// renew refreshes the snapshot if INFO was called recently. It is called every second.
 func (ss *infoCache) renew(s *Server) {
 	if s.uptimeSeconds.Load() < ss.wantedUntil.Load() {
 		ss.last.Store(takeInfoSnapshot(s))

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// latencyMonitor is Redis's latency monitor. Its events are "command" and "fast-command".
+// latencyMonitor records latency spikes for the LATENCY command, as Redis does. Its events are
+// "command" and "fast-command".
 type latencyMonitor struct {
 	millis atomic.Int64 // the threshold; 0: nothing is recorded
 
@@ -23,7 +24,7 @@ type latencyMonitor struct {
 	events map[string]spikeSeries
 }
 
-// A spikeSeries has the latest seconds in which an event exceeded the threshold. It is not empty.
+// A spikeSeries holds an event's latest spikes, at most one per second. It is never empty.
 type spikeSeries struct {
 	samples []spike // the oldest first
 	worst   int64   // ms, since the reset
@@ -31,7 +32,7 @@ type spikeSeries struct {
 
 type spike struct{ second, millis int64 }
 
-const maxSpikes = 160 // of an event, as in Redis
+const maxSpikes = 160 // samples per event, as in Redis
 
 func (s *latencyMonitor) wants(took time.Duration) bool {
 	millis := s.millis.Load()
@@ -48,6 +49,7 @@ func (s *latencyMonitor) add(cmd *command.Command, took time.Duration) {
 	defer s.mu.Unlock()
 	series := s.events[event]
 	earlier := series.samples
+	// Spikes within the same second are merged into the worst one.
 	if last := len(earlier) - 1; last >= 0 && earlier[last].second == sample.second {
 		sample.millis = max(sample.millis, earlier[last].millis)
 		earlier = earlier[:last]
@@ -56,7 +58,7 @@ func (s *latencyMonitor) add(cmd *command.Command, took time.Duration) {
 	if s.events == nil {
 		s.events = map[string]spikeSeries{}
 	}
-	// Readers keep the old samples without the lock.
+	// Clip makes append copy the slice, because readers use the old samples without the lock.
 	s.events[event] = spikeSeries{append(slices.Clip(earlier), sample), max(series.worst, sample.millis)}
 }
 
@@ -66,7 +68,7 @@ func (s *latencyMonitor) all() map[string]spikeSeries {
 	return maps.Clone(s.events)
 }
 
-// reset forgets some events, or all if none is named, and returns how many there were.
+// reset deletes the named events, or all events if names is empty, and returns how many it deleted.
 func (s *latencyMonitor) reset(names [][]byte) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +163,8 @@ func (s *latencyMonitor) report() string {
 	return b.String()
 }
 
-// writeHistograms is LATENCY HISTOGRAM, of the named commands or of all that have run.
+// writeHistograms implements LATENCY HISTOGRAM for the named commands, or for all commands that
+// have run.
 func writeHistograms(w *wire.Writer, s *Server, names [][]byte) {
 	commands := slices.DeleteFunc(s.table.All(), func(cmd *command.Command) bool {
 		named := slices.ContainsFunc(names, func(name []byte) bool { return wire.IsWord(name, cmd.Name) })

@@ -16,34 +16,39 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// What the memory limit means for one client: its limits, and how it uses its account of the budget.
+// This file derives the limits of one client from the memory limit, and charges a client's buffers
+// to its account in the bufferBudget.
 
-// limits are those of Config, lowered to fit the memory limit. They do not change; the server replaces them.
+// limits holds the limits of Config, lowered to fit the memory limit. All are in bytes, except
+// clients. The struct is immutable; the server replaces it when the memory limit changes.
 type limits struct {
-	request       int // 0: only those of package wire
-	reply         int // of an exact region, and what is fetched for one
-	unchecked     int // a reply that is sure to fit
-	measured      int // see measureLimit
+	request       int // one request; if 0, only the limits of package wire apply
+	reply         int // a reply from an exact region, and the data fetched for one reply
+	unchecked     int // a reply that is built without reserving memory
+	measured      int // a reply that may be measured before it is built; see measureLimit
 	unboundedRoom int // see keyspace.Config
-	output        int
-	pushes        int // beside the largest message
-	transaction   int
-	scripts       int
-	tracking      int // bytes of the table of tracked keys
-	clients       int
+	// output limits one client's unread replies.
+	output      int
+	pushes      int // one client's unread messages, not counting the largest
+	transaction int
+	scripts     int
+	tracking    int // the table of tracked keys
+	clients     int
 }
 
 const (
-	// memoryPerClient is the part of the memory limit that admits one client. An idle one takes a sixth of it.
+	// memoryPerClient is how much of the memory limit is required for each allowed client. An idle
+	// client uses a sixth of it.
 	memoryPerClient = 128 << 10
-	// memoryWaitTimeout is how long a client waits for memory that others hold. It outlasts the large command of another
-	// client, which may itself wait for a primary.
+	// memoryWaitTimeout is how long a client waits for buffer memory that other clients hold. It is
+	// longer than another client's large command, even if that command waits for a primary.
 	memoryWaitTimeout = time.Minute
-	// maxHogSeconds is for how many seconds a client may do nothing with memory that others wait for.
+	// maxHogSeconds is how long a client may hold unused memory that other clients are waiting for.
 	maxHogSeconds = 2
-	// largeBufferDivisor is the part of the share from which a buffer is large.
+	// A buffer counts as large if it exceeds the clients' memory share divided by
+	// largeBufferDivisor.
 	largeBufferDivisor = 16
-	// nameOverhead is what the maps take for a subscription or a prefix.
+	// nameOverhead is the bytes of map overhead for each subscription or tracking prefix.
 	nameOverhead = 256
 )
 
@@ -79,7 +84,7 @@ func (s *Server) memoryStatus() cache.MemoryStatus {
 	return s.config.Limit.Status()
 }
 
-// fitLimits follows the memory limit.
+// fitLimits recomputes the client limits from the current memory limit.
 func (s *Server) fitLimits() {
 	m := s.memoryStatus()
 	s.limits.Store(limitsFor(&s.config, &m))
@@ -91,8 +96,9 @@ func (s *Server) replyLimit() int { return s.limits.Load().reply }
 // scriptLimit returns the bytes that loaded scripts may take.
 func (s *Server) scriptLimit() int { return s.limits.Load().scripts }
 
-// admitReply is the wire.Writer.Admit of a client. A read outside a transaction is only measured at first, and claims
-// its buffer afterwards.
+// admitReply is the client's wire.Writer.Admit callback. It accepts a reply up to c.measureLimit
+// without reserving memory: a read outside a transaction is first only measured, and runRead
+// reserves its buffer afterwards.
 func (c *client) admitReply(size int) error {
 	if size <= c.measureLimit {
 		return nil
@@ -100,10 +106,12 @@ func (c *client) admitReply(size int) error {
 	return c.server.admitReply(c.session, size)
 }
 
-// admitReply returns why a session has no memory for a reply of a size.
+// admitReply reserves memory for a reply of the given size, or returns the error to reply with
+// instead.
 func (s *Server) admitReply(ks *keyspace.Session, size int) error {
-	// Without a limit a reply may have so many times the data, which RESP spells out at more length than memory does. A
-	// longer one repeats values, by which a short request could take all of the machine's memory.
+	// Without a memory limit, a reply may exceed the reply limit by perData times the size of all
+	// data, since RESP is more verbose than the in-memory format. A longer reply must be repeating
+	// values, which would let a short request use up the machine's memory.
 	const perData = 4
 	most := int64(s.replyLimit()) + perData*s.space.Budget().Used()
 	if s.budget.share.Load() == 0 && int64(size) > most {
@@ -112,9 +120,11 @@ func (s *Server) admitReply(ks *keyspace.Session, size int) error {
 	return ks.Reserve(wire.ReplyCopies * min(size, math.MaxInt/wire.ReplyCopies))
 }
 
-// checkLarge returns why a host has no room for a large request or transaction that has arrived.
+// checkLarge reserves the working memory for a large request, or for the EXEC of a large
+// transaction. It returns an error if the host cannot provide the memory.
 func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 	executes := cmd.Has(command.Executes) && c.tx.runnable()
+	// A command that is only being queued is accounted for by queue.
 	if c.tx.open && !executes {
 		return nil
 	}
@@ -126,9 +136,10 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 		stored = 0 // only the primary knows what it can evict
 	}
 	if c.batch.forwardsWrites && cmd.Has(command.Write) && !c.sendsInPlace(cmd, args) {
-		bytes += wire.Size(args) // this host keeps its message while it receives the records
+		// this host keeps the forwarded message while it receives the log records
+		bytes += wire.Size(args)
 	}
-	if c.server.isLarge(bytes) { // the claim may wait for the collector
+	if c.server.isLarge(bytes) { // The reservation may wait for the garbage collector.
 		c.sender.Flush()
 		c.session.MayWait()
 	}
@@ -136,25 +147,29 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 	if err != nil || !executes {
 		return err
 	}
+	// The transaction fits. Unpack its commands and check EXEC again, because the first check did
+	// not see the packed commands.
 	c.tx.unpack()
 	return c.checkRequest(cmd, args)
 }
 
-// sendsInPlace reports whether the buffer of a request becomes its message to the primary. A light host and a client
-// that caches keys have more to do around a write.
+// sendsInPlace reports whether a large request's input buffer can be reused as the message to the
+// primary, which saves a copy. Light hosts and tracking clients need extra steps around a write,
+// and so take the normal path.
 func (c *client) sendsInPlace(cmd *command.Command, args [][]byte) bool {
 	large := c.in.CanSurrender(args) && c.server.isLarge(c.in.Size())
 	return large && forward.TravelsAsItIs(cmd) && !c.server.isLight() && !c.track.on
 }
 
-// extraRequest returns by how much a request or transaction may exceed its limit.
+// extraRequest returns the bytes by which a request or transaction may currently exceed its limit.
 func (s *Server) extraRequest() int {
 	const copies = 4 // the buffer, the message to the primary, the log, and the value
 	most := int(min(s.extraBuffers()/copies, wire.MaxRequest))
 	return max(most-s.limits.Load().request, 0)
 }
 
-// extraBuffers returns by how much the buffers of large requests and replies may exceed the share. It takes no lock.
+// extraBuffers returns the bytes by which the buffers of large requests and replies may exceed the
+// clients' share. It takes no lock.
 func (s *Server) extraBuffers() int64 {
 	budget := s.space.Budget()
 	if !budget.Limited() {
@@ -163,7 +178,7 @@ func (s *Server) extraBuffers() int64 {
 	return budget.WorkRoom()
 }
 
-// maxClients is the option of that name, as far as descriptors and memory allow.
+// maxClients returns the maxclients setting, lowered to what file descriptors and memory allow.
 func (s *Server) maxClients() int {
 	return min(int(s.settings.Get(setting.MaxClients).Number), s.limits.Load().clients)
 }
@@ -180,7 +195,8 @@ func (s *Server) logFewerClients() {
 	}
 }
 
-// closeForMemory disconnects a client that the budget has removed.
+// closeForMemory disconnects a client that the budget has chosen to close for holding too much
+// memory.
 func (c *client) closeForMemory(held int64) {
 	s := c.server
 	s.counts.slow.Add(1)
@@ -192,13 +208,15 @@ func (c *client) closeForMemory(held int64) {
 	closeAtOnce(c.conn)
 }
 
-// adoptLimits is called before the client's requests are parsed.
+// adoptLimits copies the server's current limits into the client's reader and writer. It is called
+// before requests are parsed.
 func (c *client) adoptLimits() {
 	l := c.server.limits.Load()
 	c.in.Limit, c.out.Limit = l.request, l.unchecked
 }
 
-// requestRoom and replyRoom are a client as the wire.Room of its reader and its writer.
+// requestRoom and replyRoom adapt a client to wire.Room, for its reader and its writer
+// respectively.
 type (
 	requestRoom client
 	replyRoom   client
@@ -206,19 +224,23 @@ type (
 
 func (r *requestRoom) Reserve(size int) bool {
 	c := (*client)(r)
+	// A large request may have to wait for memory. Refusing here moves the client out of its event
+	// loop.
 	if c.server.isLarge(size) && !c.mayWait {
 		return false
 	}
 	return c.reserve(requestBuffer, size)
 }
 
-// admitRequest is the wire.Reader.Admit of a client.
+// admitRequest is the client's wire.Reader.Admit callback. It reserves memory before the input
+// buffer grows to size.
 func (c *client) admitRequest(size int) error {
 	if !c.server.isLarge(size) {
 		c.server.space.Budget().Prepare(size)
 		return nil
 	}
-	c.markWaiting() // the collector may take seconds, in which the client is not idle
+	// The garbage collector may take seconds, during which the client must not count as idle.
+	c.markWaiting()
 	defer c.endWait()
 	return c.session.Reserve(size)
 }
@@ -227,30 +249,34 @@ func (r *replyRoom) Reserve(size int) bool {
 	c := (*client)(r)
 	switch {
 	case c.reading == notReading:
+		// The command cannot be repeated, so its reply cannot be refused.
 		c.mayOverdraw = c.mayOverdraw || size > noWaitSize
 		c.memory.charge(replyBuffer, size)
 		return true
 	case c.reading == firstRead && c.server.isLarge(size):
-		// Measuring the reply first spares the buffers on the way, and all of them if it is too long.
+		// Refuse, so that the reply is only measured. That avoids the intermediate buffers of
+		// growing it, and all allocation if the reply is too long.
 		return false
 	}
 	return c.reserve(replyBuffer, size)
 }
 
-// reserve is called before a buffer is allocated that may wait.
+// reserve asks the budget for a buffer that can wait for memory. It must be called before the
+// buffer is allocated.
 func (c *client) reserve(kind bufferKind, size int) (granted bool) {
 	c.mayOverdraw = c.mayOverdraw || size > noWaitSize
 	return c.memory.reserve(kind, size, c.headroomFor(kind, size))
 }
 
-// headroomFor returns what the pool must have left beside a buffer that grows. It goes by the final size, so that
-// clients with large requests wait for each other before they hold much.
+// headroomFor returns the bytes that must remain free in the pool, in addition to a growing buffer.
+// It uses the buffer's expected final size, so that clients with large requests queue up before any
+// of them holds much memory.
 func (c *client) headroomFor(kind bufferKind, size int) int {
 	s := c.server
 	switch {
 	case kind == requestBuffer && s.isLarge(max(size, c.in.Expected())):
 		return 2 * max(size, c.in.Expected()) // storing a value copies it into the region and into the change log
-	case kind == queuedCommands && s.isLarge(2*size): // it may become as long as its limit
+	case kind == queuedCommands && s.isLarge(2*size): // the transaction may grow up to its limit
 		return int(max(int64(s.limits.Load().transaction)-s.space.Budget().Unused()/4, 0))
 	}
 	return 0
@@ -262,11 +288,12 @@ func (s *Server) isLarge(size int) bool {
 	return size > noWaitSize && share > 0 && int64(size) > share/largeBufferDivisor
 }
 
-// settleMemory ends a turn: it frees the buffers that are not worth keeping, and charges the others.
+// settleMemory runs at the end of a turn. It frees the buffers that are not worth keeping, and
+// charges the rest to the budget.
 func (c *client) settleMemory() {
 	tight := c.server.budget.tight()
 	if c.in.Large() || (tight && c.in.Size() > unchargedSize) {
-		c.batch = requestBatch{} // it refers to the buffer
+		c.batch = requestBatch{} // the batch points into the input buffer
 		c.in.Shrink()
 	}
 	if tight && len(c.out.B) == 0 && cap(c.out.B) > unchargedSize {
@@ -281,6 +308,8 @@ func (c *client) settleMemory() {
 	a.charge(earlyBuffer, c.early.Cap())
 	a.charge(queuedCommands, c.tx.bytes)
 	a.charge(registeredNames, c.namesSize())
+	// Let another client overdraw the pool. Check again next turn if a request or transaction still
+	// holds memory.
 	if c.mayOverdraw {
 		a.endOverdraft()
 		c.mayOverdraw = a.sizes[requestBuffer]+a.sizes[queuedCommands] > 0
@@ -292,8 +321,8 @@ func (c *client) namesSize() int {
 	return size + totalLength(c.track.prefixes) + nameOverhead*len(c.track.prefixes)
 }
 
-// awaitMemory waits until a refused buffer may be asked for again. It returns false if no client has had its turn for
-// memoryWaitTimeout.
+// awaitMemory waits until a refused buffer is worth requesting again. It returns false if there is
+// no progress within memoryWaitTimeout, or if the client or server stops.
 func (c *client) awaitMemory() bool {
 	c.markWaiting()
 	defer c.endWait()
@@ -304,7 +333,8 @@ func (c *client) awaitMemory() bool {
 	return c.memory.await(ctx)
 }
 
-// awaitReserved is reserve, after a wait if need be.
+// awaitReserved reserves a buffer, and waits for memory if necessary. It returns false if the wait
+// fails.
 func (c *client) awaitReserved(kind bufferKind, size int) (granted bool) {
 	for {
 		granted = c.reserve(kind, size)
@@ -321,13 +351,16 @@ func (c *client) awaitReserved(kind bufferKind, size int) (granted bool) {
 	}
 }
 
-// shrinkReplyBuffer precedes a wait for memory, during which a client holds as little as it can.
+// shrinkReplyBuffer frees the unused capacity of the reply buffer, so that a client holds as little
+// as possible while it waits for memory.
 func (c *client) shrinkReplyBuffer() {
 	c.out.B = append([]byte(nil), c.out.B...)
 	c.memory.charge(replyBuffer, cap(c.out.B))
 }
 
-// isHogging reports whether other clients wait for memory that this one has long done nothing with.
+// isHogging reports whether other clients are waiting for memory that this client has left unused
+// for more than maxHogSeconds. unread is how many seconds the client has not read its pending
+// output.
 func (c *client) isHogging(now, unread int64) bool {
 	idle := now-c.lastActive.Load() > maxHogSeconds && !c.waiting.Load()
 	if unread <= maxHogSeconds && !idle {
@@ -339,7 +372,7 @@ func (c *client) isHogging(now, unread int64) bool {
 	if !c.output.empty() {
 		return unread > maxHogSeconds
 	}
-	free := c.mu.TryLock() // else its request is being carried out
+	free := c.mu.TryLock() // If the lock is held, the client is executing a request.
 	if free {
 		c.mu.Unlock()
 	}

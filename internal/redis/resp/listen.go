@@ -29,14 +29,14 @@ func Listen(addr string) (net.Listener, error) {
 // Access says which users can connect to a unix socket.
 type Access struct {
 	Mode  fs.FileMode
-	Group int // -1 is the group that a new file gets
+	Group int // the group ID; -1 keeps the default group of a new file
 }
 
-// Private admits only the user of this process.
+// Private allows only the user that runs this process to connect.
 var Private = Access{Mode: 0o600, Group: -1}
 
-// ListenUnix opens a unix socket that has its access from its first moment. A file
-// left over by a process that has ended is replaced.
+// ListenUnix opens a unix socket whose permissions are set before any client can connect. It
+// replaces a socket file left by a process that has exited.
 func ListenUnix(path string, access Access) (net.Listener, error) {
 	if conn, err := net.Dial("unix", path); err == nil {
 		conn.Close()
@@ -52,8 +52,8 @@ func ListenUnix(path string, access Access) (net.Listener, error) {
 	return ln, nil
 }
 
-// bindUnix makes the socket in a private directory and moves it to its path once its mode is
-// set: a client that connected before that would stay connected.
+// bindUnix creates the socket in a private directory, and moves it to path only after setting its
+// permissions. Otherwise a client could connect before that and stay connected.
 func bindUnix(path string, access Access) (net.Listener, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(path), ".")
 	if err != nil {
@@ -77,7 +77,8 @@ func bindUnix(path string, access Access) (net.Listener, error) {
 	return UnixListener(ln, path), nil
 }
 
-// UnixListener returns what ListenUnix does, for a socket that an earlier process has made by that function.
+// UnixListener wraps a socket that an earlier process created with ListenUnix. The result behaves
+// like a listener from ListenUnix.
 func UnixListener(ln *net.UnixListener, path string) net.Listener {
 	return &unixSocket{UnixListener: ln, path: path}
 }
@@ -85,7 +86,8 @@ func UnixListener(ln *net.UnixListener, path string) net.Listener {
 func (a Access) apply(path string) error {
 	if a.Group >= 0 {
 		err := os.Chown(path, -1, a.Group)
-		if err != nil && a.Group != os.Getegid() { // a sandbox may forbid the call, which the group of the process does not need
+		// A sandbox may forbid chown, but the process's own group does not need it.
+		if err != nil && a.Group != os.Getegid() {
 			return fmt.Errorf("it cannot get the group %d, which the user of the service must be in: %w", a.Group, errors.Unwrap(err))
 		}
 	}
@@ -96,10 +98,10 @@ func (a Access) apply(path string) error {
 type unixSocket struct {
 	*net.UnixListener
 	path  string
-	stays atomic.Bool // the file
+	stays atomic.Bool // keep the file on Close
 }
 
-// SetUnlinkOnClose is that of net.UnixListener.
+// SetUnlinkOnClose sets whether Close removes the socket file, as for a net.UnixListener.
 func (u *unixSocket) SetUnlinkOnClose(unlink bool) { u.stays.Store(!unlink) }
 
 func (u *unixSocket) Addr() net.Addr { return &net.UnixAddr{Name: u.path, Net: "unix"} }
@@ -112,7 +114,8 @@ func (u *unixSocket) Accept() (net.Conn, error) {
 	return &unixConn{c, u.Addr()}, nil
 }
 
-// A unixConn reports the path of its socket, not the one at which it was made.
+// A unixConn reports the final path of its socket, instead of the temporary path at which the
+// socket was bound.
 type unixConn struct {
 	*net.UnixConn
 	at net.Addr
@@ -120,7 +123,7 @@ type unixConn struct {
 
 func (c *unixConn) LocalAddr() net.Addr { return c.at }
 
-// Unwrap is that of rawsock.Wrapper.
+// Unwrap implements rawsock.Wrapper.
 func (c *unixConn) Unwrap() net.Conn { return c.UnixConn }
 
 func (u *unixSocket) Close() error {

@@ -16,18 +16,20 @@ import (
 )
 
 const (
-	// pipelineGap is the longest pause between two parts of one pipeline.
+	// pipelineGap is the longest pause between two requests that still count as one pipeline.
 	pipelineGap = 100 * time.Millisecond
-	// loadingLogInterval is the least time between two log lines about refused commands.
+	// loadingLogInterval is the minimum time between log lines about commands refused with LOADING.
 	loadingLogInterval = 10 * time.Second
-	// loadingPoll is how soon client caches are cleared when a region is no longer loaded, and how
-	// soon blocked reads are served when it is loaded again.
+	// loadingPoll is the interval of checkLoading. It determines how soon client caches are cleared
+	// after a region becomes unavailable, and how soon blocked reads are served once it is loaded
+	// again.
 	loadingPoll = 250 * time.Millisecond
 )
 
-// pipelineRefusal lets a pipeline wait once before it is refused, and not once for each command.
+// pipelineRefusal makes a pipeline wait only once before it is refused, rather than once per
+// command.
 type pipelineRefusal struct {
-	until time.Time // up to which commands are refused without a wait
+	until time.Time // until this time, commands are refused without waiting
 }
 
 func (r *pipelineRefusal) inPipeline() bool { return time.Now().Before(r.until) }
@@ -39,8 +41,9 @@ func (r *pipelineRefusal) note(pipelined bool) {
 	}
 }
 
-// loadingReason returns the reason of the first open region that is not loaded, or nil. A change of
-// mode does not count: it can last, and clients that see loading:1 in INFO send no command at all.
+// loadingReason returns why the first unloaded open region is not loaded, or nil. A mode change is
+// not reported, because it can take long, and clients that see loading:1 in INFO send no commands
+// at all.
 func (s *Server) loadingReason() error {
 	for _, r := range s.space.Regions() {
 		if r.Ordered && s.relays() {
@@ -53,7 +56,8 @@ func (s *Server) loadingReason() error {
 	return nil
 }
 
-// awaitRegionsOf waits until the regions of a request are loaded. After false it has been answered.
+// awaitRegionsOf waits until the regions that a request uses are loaded. If it returns false, the
+// request has been answered or the connection is closing.
 func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n dataSource) bool {
 	switch {
 	case c.access.loginNeedsPrimary(cmd, args):
@@ -61,6 +65,7 @@ func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n dataSourc
 	case !c.needsData(cmd):
 		return true
 	}
+	// Fast path: the request uses only the selected database, which is loaded.
 	databaseLoaded := !c.sender.Refuses(c.server.primary) && !c.server.relays() && c.session.CheckLoaded()
 	if databaseLoaded && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
@@ -69,10 +74,12 @@ func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n dataSourc
 	if loaded {
 		return true
 	}
+	// The request was refused. A refused EXEC discards its transaction.
 	switch {
 	case cmd.Has(command.Executes):
 		c.tx = transaction{}
-	case cmd.Has(command.Watches): // the transaction that follows must not run unguarded
+	// Make the next EXEC fail, since it would otherwise run without the protection of WATCH.
+	case cmd.Has(command.Watches):
 		c.tx.watched.Fail(c.session.Key(args[1]))
 	}
 	c.track.forgetCaching()
@@ -83,7 +90,8 @@ func (s *Server) isWitness() bool {
 	return s.config.Replicator != nil && s.config.Replicator.IsWitness()
 }
 
-// checkRole fails on a host that the others exclude from messages and backups.
+// checkRole returns an error if this host's role excludes it from the cluster's pub/sub messages
+// and backups.
 func (s *Server) checkRole() error {
 	if o := s.config.Replicator; o != nil && o.Role() < role.Full {
 		return wire.Error("ERR this host is " + o.Role().String() + "; connect to another host of the cluster")
@@ -104,6 +112,8 @@ func (c *client) needsData(cmd *command.Command) bool {
 	return cmd.TouchesData() || c.publishesByPrimary(cmd)
 }
 
+// regionsOf returns the regions that a request uses. For EXEC these are the regions of all queued
+// commands and watched keys.
 func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.Regions) {
 	if c.publishesByPrimary(cmd) {
 		used = used.With(c.session.Database().Base)
@@ -126,18 +136,19 @@ func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.R
 	return used
 }
 
-// awaitLoaded waits until some regions are loaded. If they are not in time, it answers LOADING and
-// returns false.
+// awaitLoaded waits until the given regions are available. If they are not available in time, it
+// replies with an error, usually LOADING, and returns false.
 func (c *client) awaitLoaded(regions keyspace.Regions, n dataSource) bool {
 	ordered := regions.AnyOrdered()
 	refused := func() bool { return ordered && c.sender.Refuses(c.server.primary) }
 	if !refused() && c.server.available(regions, n) {
 		return true
 	}
-	c.sender.Flush() // their replies come first
+	c.sender.Flush() // The replies to forwarded commands come first.
 	if c.closing {
 		return false
 	}
+	// If an earlier command of this pipeline was refused, refuse this one without waiting again.
 	if refused() || c.refusals.inPipeline() {
 		c.noteRefusal(true, ordered)
 		c.fail(keyspace.ErrLoading)
@@ -147,10 +158,12 @@ func (c *client) awaitLoaded(regions keyspace.Regions, n dataSource) bool {
 	if err == nil {
 		return true
 	}
+	// If a restart interrupted the wait, the next process runs the request.
 	postponed := c.postponeRequest()
 	if postponed {
 		return false
 	}
+	// A witness or light host will never load the data, so LOADING would be misleading.
 	if errors.Is(err, cache.ErrWitness) || errors.Is(err, cache.ErrLight) {
 		c.out.Error("ERR " + err.Error())
 		return false
@@ -172,7 +185,8 @@ func (c *client) noteRefusal(pipelined, ordered bool) {
 	}
 }
 
-// waitForRegions gives up when the client hangs up: a pop that ran afterwards would lose its item.
+// waitForRegions blocks until the regions are loaded, or the wait fails. It gives up if the client
+// disconnects, because a pop that ran afterwards would lose its item.
 func (c *client) waitForRegions(regions keyspace.Regions, n dataSource) (err error) {
 	c.beginWait()
 	defer c.endWait()
@@ -184,17 +198,19 @@ func (c *client) waitForRegions(regions keyspace.Regions, n dataSource) (err err
 		ctx = replication.WithRelay(ctx)
 	}
 	c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })
-	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil { // an import that follows its source outwaits another
+	// An import that keeps following its source must outwait another import, so it retries after a
+	// timeout.
+	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil {
 		c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })
 	}
 	return err
 }
 
-// runRestartable carries out a script or a transaction, and returns where its reply begins. A script
-// that has met a region that is not loaded starts again when that is, and one that has met an
-// ordered region, or is slow, on the primary.
+// runRestartable runs a script or a transaction, and returns the offset of its reply in c.out. A
+// script that reaches an unloaded region is restarted once the region is loaded. A script that
+// needs the primary for a database, or is preempted for being slow, is restarted on the primary.
 func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) {
-	c.session.Release() // the script is compiled before it takes the gate
+	c.session.Release() // the script is compiled before it takes the command lock
 	for range keyspace.MaxTries {
 		from = len(c.out.B)
 		c.session.Preempt = c.preemptionDelay()
@@ -204,6 +220,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 		if why == nil || c.session.Missed() {
 			return from
 		}
+		// The run was cancelled. Drop its reply, and provide what it was missing.
 		c.out.Truncate(from)
 		ready := c.prepareRestart(why, cmd, args)
 		if !ready {
@@ -216,18 +233,21 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 	return len(c.out.B)
 }
 
-// prepareRestart provides what a cancelled script has lacked: a region, or the primary. After false the request
-// has been answered.
+// prepareRestart provides what a cancelled script was missing: a loaded region, or the write
+// permit. It returns true if the script can run again on this host. Otherwise the request has been
+// answered, possibly by the primary.
 func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) (ready bool) {
 	if missing, ok := why.(keyspace.Unloaded); ok {
 		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), localOnly)
 	}
+	// A preempted script is relayed to the primary, if it needs nothing from this host.
 	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {
 		awaitOwnMessages(c)
 		c.sender.Add(c.server.primary, cmd, args)
 		c.sender.Flush()
 		return false
 	}
+	// Run the script here if this host is the primary. Otherwise send it as a bound request.
 	ready = c.session.WritePermit.Take()
 	if !ready {
 		awaitOwnMessages(c)
@@ -243,11 +263,12 @@ func (s *Server) logLoading(why error) {
 	}
 }
 
-// checkLoading serves clients that send no command. A region that is not loaded misses changes, so
-// what clients have cached of it gets no invalidations and has to go.
+// checkLoading periodically updates clients that are not sending commands. An unloaded region
+// misses changes and so sends no invalidations; clients that have cached its keys are told to clear
+// their caches. Blocked reads that were postponed for a load are retried.
 func (s *Server) checkLoading() {
 	for _, r := range s.space.Regions() {
-		if r.Ordered && s.isLight() { // a light host clears the caches when it loses its primary
+		if r.Ordered && s.isLight() { // A light host clears the clients' caches when it loses its primary.
 			continue
 		}
 		unloaded := r.BecameUnloaded()

@@ -15,37 +15,40 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// loopHandler is a client as its event loop sees it.
+// A loopHandler serves one client in an event loop; it implements eventloop.Handler.
 //
-// The client stays in the loop while another member carries out its forwarded commands, and while its
-// writes as the primary, or those that it has read, are committed.
-// The goroutine that learns of their outcome writes the replies, and leaves to the loop whatever may block. Meanwhile
-// the socket is not read, since the commands are views of the input buffer.
+// The client stays in the loop during an asynchronous call: while another host runs its forwarded
+// commands, or while writes that it made or read are being committed. The goroutine that receives
+// the outcome writes the replies itself, and leaves anything that may block to the loop. The socket
+// is not read during the call, because the pending commands point into the input buffer.
 type loopHandler struct {
 	c    *client
 	conn eventloop.Conn
 
-	// Used by the loop's goroutine alone.
-	callStarted bool                // the next turn has to inspect state
-	onReply     func([]byte, error) // p.complete, bound once
-	onCommit    func(error)         // the same for a commit
-	awaited     keyspace.Commit     // by the replies of this turn; see commitWait.leaveToLoop
+	// Only the loop's goroutine uses these fields.
+	callStarted bool                // a call was started, so the next turn must check state
+	onReply     func([]byte, error) // p.complete, stored to avoid an allocation per call
+	onCommit    func(error)         // the callback for a commit, also created only once
+	// the commit that this turn's replies wait for; see commitWait.leaveToLoop
+	awaited keyspace.Commit
 
-	commitErr error // the outcome of that commit; set before complete is called
+	commitErr error // the outcome of the awaited commit; set before complete is called
 
-	mu     sync.Mutex // guards the fields below; the client's lock is only tried under it
+	// guards the fields below; while holding it, use only TryLock on client.mu
+	mu     sync.Mutex
 	state  callState
-	paused bool   // conn; only in the state callSent
-	reply  []byte // with err, the result of the call; only in the state callReplied
+	paused bool   // conn.Pause was called; only in state callSent
+	reply  []byte // reply and err are the call's result; only in state callReplied
 	err    error
 }
 
+// A callState is the progress of a client's asynchronous call.
 type callState byte
 
 const (
 	callIdle    callState = iota
-	callSent              // no reply yet
-	callReplied           // the loop has to answer
+	callSent              // waiting for the reply or the commit
+	callReplied           // the result has arrived, and the loop must answer the client
 )
 
 func (p *loopHandler) init(c *client) {
@@ -56,6 +59,7 @@ func (p *loopHandler) init(c *client) {
 // Turn reads what the client has sent, and answers it.
 func (p *loopHandler) Turn() {
 	c := p.c
+	// Finish any asynchronous call before reading more requests.
 	switch p.resume() {
 	case callSent:
 		return
@@ -68,7 +72,8 @@ func (p *loopHandler) Turn() {
 	case err == nil:
 		p.serve((*loopHandler).answerRequests)
 	case err == rawsock.ErrWouldBlock:
-	case err == wire.ErrNoRoom: // it has to wait
+	// The client must wait for buffer memory, which it cannot do in the loop.
+	case err == wire.ErrNoRoom:
 		p.conn.Detach()
 		p.serveDetached()
 	case err == io.EOF && !c.output.empty(): // the client may have closed only its sending side
@@ -82,14 +87,14 @@ func (p *loopHandler) Turn() {
 
 func (p *loopHandler) answerRequests() (open bool) { return p.c.serveTurn() }
 
-// serve calls answer under the client's lock. If that takes the client out of the loop, this goroutine
-// goes on serving it.
+// serve calls answer while holding the client's lock. If answer takes the client out of the loop,
+// this goroutine continues to serve the client.
 func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	c := p.c
 	locked := c.mu.TryLock()
 	if locked {
 		c.session.SetLoop(&p.conn)
-	} else { // messages are being pushed, which may take long
+	} else { // Another goroutine is pushing messages, which may take long.
 		p.conn.Detach()
 		c.mu.Lock()
 	}
@@ -97,6 +102,8 @@ func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	inLoop := c.session.InLoop()
 	c.session.SetLoop(nil)
 	c.mu.Unlock()
+	// Continue outside the loop, close the connection, or start the asynchronous call that the turn
+	// has left pending.
 	switch {
 	case !inLoop && open:
 		p.serveDetached()
@@ -111,10 +118,13 @@ func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	}
 }
 
-// rejoinAfter is the number of turns after which a client that has had to wait returns to a loop, where its writes
-// travel with those of others. One that waits all the time pays for that once in so many turns.
+// rejoinAfter is the number of turns after which a client that left its event loop returns to a
+// loop, where its writes are batched with those of other clients. A client that always has to wait
+// pays for the switch only once in this many turns.
 const rejoinAfter = 64
 
+// serveDetached serves a client that has left its loop on the current goroutine, until the
+// connection ends or the client can rejoin a loop.
 func (p *loopHandler) serveDetached() {
 	c, turns := p.c, 0
 	open := c.serveInGoroutine(func() bool {
@@ -129,7 +139,8 @@ func (p *loopHandler) serveDetached() {
 	p.conn.Rejoin()
 }
 
-// isIdle reports whether nothing is read or written before the next request.
+// isIdle reports whether the client can return to a loop: it has no pending input or output, and
+// expects no pushes.
 func (p *loopHandler) isIdle() bool {
 	c := p.c
 	pushed := c.track.on || c.subscriptions.count > 0 || c.server.monitors.active.Load()
@@ -137,7 +148,8 @@ func (p *loopHandler) isIdle() bool {
 }
 
 func (p *loopHandler) leave() {
-	if p.c.server.stopping() { // end then waits for the client
+	// finishConnection may block at shutdown, so let it run in its own goroutine.
+	if p.c.server.stopping() {
 		p.conn.Dismiss()
 		return
 	}
@@ -145,7 +157,7 @@ func (p *loopHandler) leave() {
 	p.c.disconnect()
 }
 
-// Dismiss answers what the client has sent to another member, and ends its connection.
+// Dismiss answers the client's outstanding asynchronous call, if any, and finishes the connection.
 func (p *loopHandler) Dismiss() {
 	c := p.c
 	state := p.awaitCall()
@@ -157,13 +169,15 @@ func (p *loopHandler) Dismiss() {
 	c.finishConnection()
 }
 
-// submit sends the forwarded commands when the other clients have had their turn, together with theirs.
+// submit starts the call for the client's forwarded commands. They are sent after the other ready
+// clients have had their turn, in one batch with theirs.
 func (p *loopHandler) submit() {
 	if p.onReply == nil {
 		p.onReply = p.complete
 	}
 	p.callStarted = true
-	p.state = callSent // no call is under way, so no other goroutine uses it
+	// no lock needed: no call is in progress, so no other goroutine uses state
+	p.state = callSent
 	p.conn.FlushAfterPoll(p.c.sender.Target())
 	commit := p.takeCommit()
 	if !commit.Pending() {
@@ -180,7 +194,8 @@ func (p *loopHandler) takeCommit() keyspace.Commit {
 	return commit
 }
 
-// afterBoth returns done for forwarded commands that follow replies which wait for a commit.
+// afterBoth returns the callback for forwarded commands whose replies follow replies that wait for
+// a commit. The call completes when both the commit and the forwarded commands have finished.
 func (p *loopHandler) afterBoth(commit keyspace.Commit) func([]byte, error) {
 	var raw []byte
 	var err error
@@ -201,7 +216,7 @@ func (p *loopHandler) afterBoth(commit keyspace.Commit) func([]byte, error) {
 	}
 }
 
-// replyAfterCommit has the replies sent when the other members have the client's writes.
+// replyAfterCommit arranges for the client's replies to be sent when the awaited commit finishes.
 func (p *loopHandler) replyAfterCommit() {
 	if p.onCommit == nil {
 		p.onCommit = func(err error) {
@@ -216,7 +231,8 @@ func (p *loopHandler) replyAfterCommit() {
 	commit.Notify(p.onCommit)
 }
 
-// complete is called by any goroutine, and does not block.
+// complete receives the result of an asynchronous call. It answers the client directly if it can,
+// and otherwise wakes the loop to do so. It may be called from any goroutine, and does not block.
 func (p *loopHandler) complete(raw []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -224,7 +240,7 @@ func (p *loopHandler) complete(raw []byte, err error) {
 		return
 	}
 	reply := raw
-	if target := p.c.sender.Target(); target != nil { // else it was a commit
+	if target := p.c.sender.Target(); target != nil { // Without a target, the call was only a commit.
 		reply, err = target.Result(raw, err)
 	}
 	answered := err == nil && p.commitErr == nil && p.answerAtOnce(reply)
@@ -242,10 +258,12 @@ func (p *loopHandler) complete(raw []byte, err error) {
 	}
 }
 
-// answerAtOnce answers all forwarded commands, or none if that could block.
+// answerAtOnce writes and sends the replies of the finished call. If that could block, it sends
+// nothing and returns false.
 func (p *loopHandler) answerAtOnce(reply []byte) bool {
 	c := p.c
-	if !c.output.empty() || c.server.space.WatchingEvents() { // flush would handle the region's events
+	// flush could block on the output, or would have to handle the regions' events
+	if !c.output.empty() || c.server.space.WatchingEvents() {
 		return false
 	}
 	locked := c.mu.TryLock()
@@ -259,12 +277,13 @@ func (p *loopHandler) answerAtOnce(reply []byte) bool {
 	}
 	c.flush()
 	if c.closing {
-		c.conn.Close() // the loop notices
+		c.conn.Close() // the loop notices the closed socket and cleans up
 	}
 	return true
 }
 
-// resume returns the state of the client's call at the start of a turn, and arranges its next turn.
+// resume returns the state of the client's call at the start of a turn. It pauses polling of the
+// socket while the call is in progress, and resumes polling once the result has arrived.
 func (p *loopHandler) resume() callState {
 	if !p.callStarted {
 		return callIdle
@@ -282,7 +301,8 @@ func (p *loopHandler) resume() callState {
 	return p.state
 }
 
-// answerReplied is the turn of a client in the state callReplied.
+// answerReplied writes the replies of a call in state callReplied. It returns false if the
+// connection must be closed.
 func (p *loopHandler) answerReplied() (open bool) {
 	c := p.c
 	c.commit.handleOutcome(p.commitErr)
@@ -296,8 +316,8 @@ func (p *loopHandler) answerReplied() (open bool) {
 	return !c.closing
 }
 
-// awaitCall returns when the client's call is no longer under way, or its session has ended. No other
-// goroutine uses the client then. The client has left its loop.
+// awaitCall waits until the client's call has finished or its session is cancelled. Afterwards no
+// other goroutine uses the client. The client must have left its loop.
 func (p *loopHandler) awaitCall() callState {
 	if !p.callStarted {
 		return callIdle

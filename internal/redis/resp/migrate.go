@@ -12,9 +12,9 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-const migrateOptions = 6 // the position of the first
+const migrateOptions = 6 // the index of the first option of MIGRATE
 
-// migratedKeys finds the keys of a request.
+// migratedKeys returns the indexes of the first and last key in a MIGRATE request.
 func migratedKeys(args [][]byte) (first, last int) {
 	for i := migrateOptions; i < len(args); i++ {
 		switch {
@@ -81,6 +81,8 @@ func runMigrate(c *client, args [][]byte) error {
 	}
 	defer beginLongCommand(c)()
 	ctx := c.session.Context()
+	// The migration reads and deletes the local keys as an ordinary client would, through an
+	// in-memory connection.
 	near, far := net.Pipe()
 	inner := c.server.addClient(ctx, far, connectionOrigin{trusted: true})
 	if inner == nil {

@@ -14,16 +14,18 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// monitors are the clients that are sent each command of this node's clients. The lines wait among
-// their messages, so one that does not read is disconnected at client-output-buffer-limit.
+// monitors holds the clients that have run MONITOR, which are sent every command of this node's
+// clients. The lines go through their push queues, so a monitor that does not read is disconnected
+// at client-output-buffer-limit.
 type monitors struct {
 	active atomic.Bool // clients is not empty
 
-	mu      sync.RWMutex // guards clients; only their queues of messages are locked under it
+	mu      sync.RWMutex // guards clients; only the clients' push queues are locked under it
 	clients []*client
 }
 
-// maxMonitorBytes is how many bytes of a request a line shows. Escaped, they fit any limit of messages.
+// maxMonitorBytes is how many bytes of a request a MONITOR line shows. Even when escaped, they fit
+// within any limit on messages.
 const maxMonitorBytes = 64 << 10
 
 func runMonitor(c *client, _ [][]byte) error {
@@ -39,7 +41,7 @@ func runMonitor(c *client, _ [][]byte) error {
 	return nil
 }
 
-// remove ends MONITOR. No line is queued for the client afterwards.
+// remove stops monitoring for a client. No line is queued for it afterwards.
 func (m *monitors) remove(c *client) {
 	if !c.monitoring.Load() {
 		return
@@ -51,7 +53,8 @@ func (m *monitors) remove(c *client) {
 	m.active.Store(len(m.clients) > 0)
 }
 
-// leave is remove for a client that goes on. It drops the lines that would follow its next reply.
+// leave stops monitoring for a client that stays connected. It also drops the queued lines, which
+// would otherwise follow the client's next reply.
 func (m *monitors) leave(c *client) {
 	if c.monitoring.Load() {
 		m.remove(c)
@@ -66,7 +69,7 @@ func (m *monitors) show(c *client, cmd *command.Command, args [][]byte) {
 	}
 }
 
-// showFromScript is show for a command that the client's script calls.
+// showFromScript sends a command called by the client's script to the monitors.
 func (m *monitors) showFromScript(c *client, cmd *command.Command, args [][]byte) {
 	if m.active.Load() {
 		m.send(c, true, cmd, args)

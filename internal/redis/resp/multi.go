@@ -23,28 +23,30 @@ func transactionCommands() []command.Command {
 	}
 }
 
-// A transaction has the commands that a client has queued since MULTI, and the keys that it watches.
+// A transaction holds the commands that a client has queued since MULTI, and the keys that it
+// watches.
 type transaction struct {
 	open    bool
 	failed  bool              // a request was refused since MULTI; only while open
 	queued  []command.Request // with copies of their arguments; only while open
-	packed  packedQueue       // the commands that follow those
-	bytes   int               // of both
-	work    int               // the bytes that they need to run
+	packed  packedQueue       // the commands after the first maxUnpacked
+	bytes   int               // the size of queued and packed together
+	work    int               // the bytes of working memory needed to run the commands
 	watched keyspace.Watchlist
 }
 
 // The limits of a transaction.
 const (
-	maxQueuedBytes = 1 << 30 // without a memory limit; Redis has that for a client's requests
-	requestBytes   = 32      // counted for each command
-	sliceHeader    = 24      // counted for each argument
+	// applies without a memory limit; equals Redis's limit on a client's query buffer
+	maxQueuedBytes = 1 << 30
+	requestBytes   = 32 // counted for each command
+	sliceHeader    = 24 // counted for each argument
 )
 
 // runnable reports whether EXEC would carry out the queued commands.
 func (tx *transaction) runnable() bool { return tx.open && !tx.failed }
 
-// onlyStores reports whether the transaction does nothing but store strings, as a fill of a cache does.
+// onlyStores reports whether the transaction only stores strings, as when a cache is filled.
 func (tx *transaction) onlyStores() bool {
 	return !slices.ContainsFunc(tx.queued, func(q command.Request) bool { return !q.Command.Has(command.Stores) })
 }
@@ -63,7 +65,9 @@ func runMulti(c *client, _ [][]byte) error {
 	return nil
 }
 
-// tryQueueBehindPending takes a request that only builds a transaction, while earlier commands wait for the primary.
+// tryQueueBehindPending handles MULTI, or a command to be queued, while earlier commands are still
+// pending for the primary. It does not wait for their replies, so pipelined transactions share a
+// round trip. It returns false for any other request.
 func (c *client) tryQueueBehindPending(cmd *command.Command, args [][]byte) (taken bool) {
 	switch {
 	case !c.pendingForPrimary() || c.replyMode != replyOn:
@@ -77,6 +81,7 @@ func (c *client) tryQueueBehindPending(cmd *command.Command, args [][]byte) (tak
 	return false
 }
 
+// acknowledge writes a status reply, after the replies of any pending forwarded commands.
 func (c *client) acknowledge(status string) {
 	if c.sender.Pending() {
 		c.sender.Acknowledge(status)
@@ -85,7 +90,7 @@ func (c *client) acknowledge(status string) {
 	c.out.Simple(status)
 }
 
-// queue keeps a command until EXEC.
+// queue adds a command to the open transaction, or refuses it.
 func (c *client) queue(cmd *command.Command, args [][]byte) {
 	if c.tx.failed { // as in Redis, nothing is kept for an EXEC that will be refused
 		c.acknowledge("QUEUED")
@@ -100,6 +105,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, err)
 		return
 	}
+	// Enforce the size limit of a transaction, which available working memory may raise.
 	size, most := c.tx.bytes+listed+c.tx.sizeOf(args), c.server.limits.Load().transaction
 	if size > most {
 		most = min(most+c.server.extraRequest(), max(most, maxQueuedBytes))
@@ -113,7 +119,9 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, wire.ErrNoRoom)
 		return
 	}
-	if size>>20 > c.tx.bytes>>20 { // EXEC will take at least as much again, so the rest need not be read first
+	// After each MiB, check that the host has memory for EXEC, which needs at least as much again.
+	// A transaction that is too large then fails early.
+	if size>>20 > c.tx.bytes>>20 {
 		c.sender.Flush()
 		c.session.MayWait()
 		if err := c.session.Reserve(size); err != nil {
@@ -154,7 +162,7 @@ func runExec(c *client, _ [][]byte) error {
 	if len(tx.queued) > command.ManyWords {
 		c.session.MayWait()
 	}
-	// Nothing may wait under the gate, so all keys are fetched first.
+	// Nothing may wait under the command lock, so fetch all keys first.
 	err := command.Preview(c.session, tx.queued, func(q command.Request) error { return c.fetchMissingKeys(q.Command, q.Args) })
 	if err != nil {
 		keyspace.TakeMiss(c.session)
@@ -164,7 +172,8 @@ func runExec(c *client, _ [][]byte) error {
 	if !c.session.Missed() {
 		err = tx.run(c)
 	}
-	if c.session.Transaction().Cancelled() || c.session.Missed() { // it runs again
+	// Restore the transaction, because the caller will run EXEC again.
+	if c.session.Transaction().Cancelled() || c.session.Missed() {
 		c.tx = tx
 		return nil
 	}
@@ -172,11 +181,13 @@ func runExec(c *client, _ [][]byte) error {
 	return err
 }
 
-// run carries out the queued commands.
+// run executes the queued commands atomically, or replies with null if a watched key has changed.
 func (tx *transaction) run(c *client) error {
 	return c.runner.Exec(&c.out, tx.queued, func() error {
 		tx.watched.Expect(c.session)
 		if tx.watched.Changed() {
+			// The null reply depends on the watched keys, so it must wait for their uncommitted
+			// writes.
 			for key := range tx.watched.All() {
 				c.session.WritePermit.NoteRead(key)
 			}
@@ -189,6 +200,8 @@ func (tx *transaction) run(c *client) error {
 			c.beforeNested(q.Command, q.Args)
 		})
 		watch.next(command.Request{})
+		// A peer may invalidate a watched key while the transaction runs. The value stored for that
+		// key is then stale, and is dropped.
 		if tx.onlyStores() && tx.watched.Size() > 0 {
 			watched := tx.watched
 			c.session.Transaction().AtCommit(0, func() { watched.DropInvalidated(c.session) })

@@ -12,11 +12,13 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// maxUnpacked is how many commands of a transaction are kept as they run. Short ones take several times their bytes that
-// way, and it is not known yet whether the transaction fits.
+// maxUnpacked is how many commands of a transaction are stored as command.Request values. Later
+// commands are packed, because a short command takes several times its size as a Request, and it is
+// not yet known whether the transaction fits in memory.
 const maxUnpacked = 1024
 
-// A packedQueue has commands as bytes: the index of the row, the number of words, and each word as a text.
+// A packedQueue stores commands compactly. Each is encoded as its index in rows, its number of
+// words, and each word as a length-prefixed text.
 type packedQueue struct {
 	chunks       [][]byte
 	rows         []*command.Command
@@ -32,7 +34,7 @@ func (tx *transaction) isLarge() bool {
 	return tx.packed.count > 0 || tx.work > wire.MaxKeptBuffer
 }
 
-// sizeOf returns what the next command takes in the queue.
+// sizeOf returns the bytes that a command would take if it were queued next.
 func (tx *transaction) sizeOf(args [][]byte) int {
 	if len(tx.queued) < maxUnpacked {
 		return requestBytes + wire.Size(args) + sliceHeader*len(args)
@@ -80,7 +82,7 @@ func (q *packedQueue) add(cmd *command.Command, args [][]byte) {
 	q.chunks[last], q.count, q.words = b, q.count+1, q.words+len(args)
 }
 
-// unpack moves all commands to the list of those that run.
+// unpack decodes the packed commands and appends them to tx.queued.
 func (tx *transaction) unpack() {
 	q := tx.packed
 	tx.packed, tx.queued = packedQueue{}, slices.Grow(tx.queued, q.count)

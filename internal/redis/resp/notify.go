@@ -15,8 +15,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// notify reports changes of a region, by this node or a peer, to subscribers of this node.
-// Every node notifies its own subscribers, and the primary those of the light hosts.
+// notify sends keyspace notifications for changes of a region, whether this node or a peer made
+// them. Every node notifies its own subscribers, and the primary also notifies the subscribers of
+// light hosts.
 func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	classes := *s.classes.Load()
 	if !strings.ContainsAny(classes, "KE") {
@@ -25,6 +26,7 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	lights := r.Ordered && s.config.Replicator.Acts() && s.config.Bus.HasLights()
 	for i := range changes {
 		change := &changes[i]
+		// If events were missed, disconnect the subscribers: that is the only way to tell them.
 		if change.Kind == cache.Missed && r.Ordered {
 			s.disconnectIf(textfmt.Region(r.Name()), isNotification)
 		}
@@ -43,7 +45,7 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	}
 }
 
-// notifyOf reports one event in every database that the key belongs to.
+// notifyOf sends the notifications for one event, in every database that contains the key.
 func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, lights bool) {
 	if strings.IndexByte(classes, event.Class) < 0 {
 		return
@@ -65,7 +67,8 @@ func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, 
 	}
 }
 
-// deliverNotification builds the name of its channel on the stack, since every write may cause several.
+// deliverNotification sends one notification. It builds the channel name on the stack, because
+// every write may cause several notifications.
 func (s *Server) deliverNotification(prefix string, db int, subject, text string, lights bool) {
 	name := strconv.AppendInt(append(make([]byte, 0, 256), prefix...), int64(db), 10)
 	channel := borrow.String(append(append(name, "__:"...), subject...))
@@ -75,8 +78,8 @@ func (s *Server) deliverNotification(prefix string, db int, subject, text string
 	}
 }
 
-// reconcileNotifier disconnects the subscribers of notifications on a light host that has lost its primary, since
-// they may have missed some.
+// reconcileNotifier disconnects the subscribers to keyspace notifications on a light host whose
+// primary has changed or been lost, since they may have missed notifications.
 func (s *Server) reconcileNotifier() {
 	if !s.isLight() {
 		return
@@ -88,21 +91,24 @@ func (s *Server) reconcileNotifier() {
 	}
 }
 
-// openNotified opens the database that a notification channel or pattern names, so that a subscriber
-// that never selects it receives the first event.
+// openNotified opens the database that a keyspace notification channel or pattern refers to. A
+// subscriber then receives the first event even if it never selects the database.
 func (s *Server) openNotified(channel string) {
 	kind, rest, _ := strings.Cut(channel, "@")
 	if !strings.HasPrefix(kind, "__key") {
 		return
 	}
-	s.reconcileNotifier() // an earlier loss does not concern this subscriber
+	// Handle any earlier loss of the primary first, so that it does not disconnect the new
+	// subscriber.
+	s.reconcileNotifier()
 	number, _, _ := strings.Cut(rest, "__")
 	if n, ok := wire.ParseInt([]byte(number)); ok {
 		s.space.Database(n)
 	}
 }
 
-// reconcileEvents has the regions watched for what notifications and tracking depend on at present, and for no more.
+// reconcileEvents subscribes to exactly those region events that keyspace notifications and client
+// tracking currently need.
 func (s *Server) reconcileEvents() error {
 	s.reconciling.Lock()
 	defer s.reconciling.Unlock()

@@ -15,10 +15,12 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// Ordered regions, for a client. On the primary its writes take the usual path, and their replies wait
-// for one commit. On another member they are forwarded.
+// This file routes a client's requests for databases (ordered regions). On the primary, writes run
+// locally and their replies wait for one commit. On any other host, writes are forwarded to the
+// primary.
 
-// servePrimary lets this member run the commands of others while it is the primary.
+// servePrimary registers the handlers that run other hosts' forwarded commands while this host is
+// the primary.
 func (s *Server) servePrimary() {
 	config := redis.Config{Keyspace: s.space, Scripts: &s.scripts, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier}
 	if s.config.Limit != nil {
@@ -33,6 +35,8 @@ func (s *Server) servePrimary() {
 
 func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }
 
+// placeOf returns where a request must run. A read in the middle of a pipeline may join the
+// commands already pending for the primary.
 func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 	switch {
 	case c.tx.open && cmd.Has(command.Executes) && c.tx.runnable():
@@ -47,9 +51,13 @@ func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 	return redis.Anywhere
 }
 
-// runOrForwardToPrimary takes a request that has passed the checks, if it needs the primary.
+// runOrForwardToPrimary handles a checked request that may need the primary. If this host is the
+// primary, it normally executes the request here; otherwise it forwards the request. It returns
+// false if the request can take the ordinary local path, as most reads do.
 func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
+	// A request that writes nothing still needs the primary if this host lacks its keys, or its
+	// replica is not in sync.
 	if place == redis.Anywhere && c.partial.lacksKeys(cmd, args) {
 		place = c.partial.placeOfRelayed(cmd, args)
 	}
@@ -59,20 +67,28 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	if place == redis.Anywhere {
 		return !c.session.KnownLoaded() && c.relay.tryRelay(cmd, args)
 	}
+	// If the client may cache a script's result, the primary must report which keys the script
+	// read. Only a bound request does that.
 	if c.track.on && c.cachesScript(cmd) {
 		place = redis.Bound
 	}
+	// Pending commands must be answered first, unless this request can be appended to them.
 	if place == redis.Bound || !c.pendingForPrimary() {
 		c.sender.Flush()
 	}
-	if c.peers.forwarded { // the next message may leave from this node
+	// This request may publish from this node, and must not overtake the client's earlier messages
+	// from the primary.
+	if c.peers.forwarded {
 		c.peers.await(c)
 	}
 	admitted := !c.closing && c.admitFor(cmd, args, localOrPrimary)
 	if !admitted {
 		return true
 	}
-	queues := c.sender.Pending() || (place == redis.OnPrimary && c.partial.writesGranted(cmd, args)) // pending commands come first
+	// Run the request here if this host is the primary. Even the primary takes the forwarding path
+	// if earlier commands are pending, which must run first, or if light hosts must first
+	// invalidate a key.
+	queues := c.sender.Pending() || (place == redis.OnPrimary && c.partial.writesGranted(cmd, args))
 	isPrimary := !queues && c.session.WritePermit.Take()
 	if !isPrimary && cmd.Has(command.Script|command.Executes) {
 		awaitOwnMessages(c)
@@ -102,8 +118,8 @@ func (c *client) checkReplicas(cmd *command.Command, args [][]byte) error {
 	return redis.CheckReplicas(c.session, cmd, args)
 }
 
-// cachesScript reports whether the client may cache the result of a script in a request. Which keys that
-// reads shows only where it runs, as it does for a transaction with SELECT.
+// cachesScript reports whether the client may cache the result of a request whose keys are known
+// only where it runs: a script, or a transaction with a script or SELECT.
 func (c *client) cachesScript(cmd *command.Command) bool {
 	isScript := func(q command.Request) bool { return q.Command.Has(command.Script | command.Selects) }
 	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
@@ -119,6 +135,8 @@ func (c *client) sendBound(cmd *command.Command, args [][]byte) {
 	}
 }
 
+// forwardToPrimary adds a command, or the transaction of an EXEC, to the commands pending for the
+// primary.
 func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	if c.server.isLight() {
 		c.partial.beforeSending(cmd, args)
@@ -136,14 +154,16 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 		c.sender.Add(c.server.primary, cmd, args)
 		c.track.afterCommand()
 	}
-	if c.replyMode != replyOn { // its reply has to be there to be dropped
+	if c.replyMode != replyOn { // dispatchMuted can only drop a reply that has arrived.
 		c.sender.Flush()
 	}
 }
 
 var errNotPrimary = errors.New("this host is not the primary, so a script beside commands of the connection must name its keys of databases in KEYS")
 
-// admitToDatabase is called before a command of a script that has not named a key of an ordered region.
+// admitToDatabase is called before each command of a script that runs without the write permit,
+// because it declared no database key. If the command needs the primary, admitToDatabase takes the
+// permit, or else cancels the script so that it restarts on the primary.
 func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 	if redis.PlaceOf(c.session, cmd, args) == redis.Anywhere {
 		return nil
@@ -156,8 +176,9 @@ func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 	return errNotPrimary
 }
 
-// preemptionDelay returns after how long a script that only reads starts again on the primary, or 0. Here it would keep
-// the link from being read, and with that the primary's log and SCRIPT KILL.
+// preemptionDelay returns how long a read-only script may run on this replica before it is
+// restarted on the primary, or 0 for no limit. A long script would keep the replica from reading
+// its link, and so from receiving the primary's log and SCRIPT KILL.
 func (c *client) preemptionDelay() time.Duration {
 	o := c.server.config.Replicator
 	if o == nil || o.Acts() || c.session.WritePermit.Held() {
@@ -169,10 +190,12 @@ func (c *client) preemptionDelay() time.Duration {
 	return 100 * time.Millisecond
 }
 
-// errTermEnded ends the wait of a blocked pop, which then goes to the next primary.
+// errTermEnded cancels the wait of a blocked pop when this host stops being the primary. The pop is
+// then sent to the next primary.
 var errTermEnded = errors.New("this host is no longer the primary")
 
-// awaitItem blocks until a registered read is served or given up, and answers it.
+// awaitItem waits until a blocking read is served or cancelled, and answers it. If the primary
+// changes, it continues the wait on the new primary with the remaining timeout.
 func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]byte) {
 	began := time.Now()
 	moved := c.awaitLocalRead(w, args)
@@ -186,7 +209,8 @@ func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]by
 	c.sender.Block(c.server.primary, cmd, args, timeout)
 }
 
-// withTermOf returns a context that also ends with the term in which a read has blocked.
+// withTermOf returns a context that is also cancelled when the primary's term in which w blocked is
+// over.
 func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, release func()) {
 	if w.Term == nil {
 		return ctx, func() {}
@@ -199,8 +223,9 @@ func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, rel
 	}
 }
 
-// awaitOwnMessages precedes a request whose messages leave from the primary, and must not overtake those that have
-// left from this node. They may be of another connection, as a publisher may use a pool.
+// awaitOwnMessages waits until the messages published on this node can no longer be overtaken. It
+// is called before a request that may publish from the primary. It covers the messages of all local
+// connections, because a publisher may use a connection pool.
 func awaitOwnMessages(c *client) {
 	if c.peers.published() {
 		c.peers.await(c)

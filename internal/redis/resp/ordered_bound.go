@@ -15,17 +15,20 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A boundPath carries out the requests of a client that need both the primary and this member.
+// A boundPath runs a client's bound requests. A request is bound if it needs both the primary and
+// this host, for example a transaction that writes to a database and also uses a cache region or
+// the connection. See redis.BoundRequest.
 type boundPath struct{ client *client }
 
 func (c boundPath) newRequest() *redis.BoundRequest {
 	return &redis.BoundRequest{Target: c.client.server.primary, Sender: c.client.sender, Runner: &c.client.runner, Out: &c.client.out}
 }
 
-// send answers such a request. No commands may be pending.
+// send runs a bound command or transaction, and writes its reply. No forwarded commands may be
+// pending.
 func (c boundPath) send(cmd *command.Command, args [][]byte) {
 	b, tx := c.newRequest(), c.client.tx
-	if c.client.track.on || !command.Repeatable(tx.queued) { // the transaction may turn tracking on
+	if c.client.track.on || !command.Repeatable(tx.queued) { // The transaction itself may turn tracking on.
 		b.Read = c.trackPastRead
 		c.client.partial.announced = c.client.server.tracking.announced.count.Load()
 	}
@@ -44,8 +47,10 @@ func (c boundPath) send(cmd *command.Command, args [][]byte) {
 	c.client.track.forgetCaching()
 }
 
-// sendReturned answers a unit that has turned out to be bound, or to have a long reply. Its reads are tracked already.
+// sendReturned reruns, as a bound request, a forwarded command or transaction that the primary has
+// sent back because it is bound or has a long reply. Its reads have already been tracked.
 func (c boundPath) sendReturned(u forward.Unit) {
+	// A relaying host fetches only one long reply at a time.
 	if c.client.server.relays() {
 		c.client.session.MayWait()
 		c.client.server.longReply <- struct{}{}
@@ -66,7 +71,9 @@ func (c boundPath) answer(b *redis.BoundRequest) {
 	if !b.Multi {
 		q := b.Requests[0]
 		read, blocks := c.client.sender.WaitOf(q.Command, q.Args)
-		if blocks && read.FromEnd { // each attempt would begin at a new end; this member's copy will know it
+		// The read waits for entries after the current end of a stream, and each poll would start
+		// at a new end. Refuse it until this host's replica can serve it.
+		if blocks && read.FromEnd {
 			c.client.fail(keyspace.ErrLoading)
 			return
 		}
@@ -91,9 +98,11 @@ func (c boundPath) runOnce(b *redis.BoundRequest) {
 	}
 }
 
-// boundPoll is how often a bound pop is tried. It cannot wait at the primary, which sees only some of its keys.
+// boundPoll is how often a bound blocking pop is retried. It cannot block on the primary, which
+// sees only some of its keys.
 const boundPoll = 50 * time.Millisecond
 
+// poll retries a bound blocking command until its reply is not null, or its wait is cancelled.
 func (c boundPath) poll(b *redis.BoundRequest, timeout time.Duration) {
 	c.client.flushBeforeWait()
 	ctx, resume := c.client.suspend(b.Requests[0].Args, timeout)

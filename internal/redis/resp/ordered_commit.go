@@ -7,15 +7,17 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A commitWait holds the replies of a client back until what it has written or read is committed.
+// A commitWait holds back a client's replies until the writes that the client has made or read are
+// committed.
 type commitWait struct{ client *client }
 
-// noteReads follows a command that has run on this member while writes were under way. Under the exclusive gate it
-// may also precede it.
+// noteReads records the keys that a command has read, so that its reply waits for uncommitted
+// writes to them. It is called after the command; under the exclusive command lock it may be called
+// before.
 func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
 	ks := c.client.session
 	switch {
-	case !cmd.TouchesData(), cmd.Has(command.Script): // the commands of a script count
+	case !cmd.TouchesData(), cmd.Has(command.Script): // For a script, each command that it calls is recorded instead.
 	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
 		for key := range cmd.Keys.In(args) {
 			ks.WritePermit.NoteRead(ks.Key(key))
@@ -33,7 +35,7 @@ func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// await returns when the replies may be sent.
+// await blocks until the client's replies may be sent.
 func (c commitWait) await() {
 	c.awaitTier()
 	commit := c.client.session.WritePermit.Finish()
@@ -45,7 +47,8 @@ func (c commitWait) await() {
 	c.handleOutcome(commit.Await(c.client.session.Context()))
 }
 
-// leaveToLoop reports whether the event loop is to wait for the commit, and keep the client.
+// leaveToLoop tries to hand the wait for the commit to the event loop, so that the client need not
+// leave the loop. It reports whether it did.
 func (c commitWait) leaveToLoop() bool {
 	if !c.client.session.WritePermit.Uncommitted() || !c.client.session.InLoop() {
 		return false
@@ -58,7 +61,8 @@ func (c commitWait) leaveToLoop() bool {
 	return c.client.loopHandler.awaited.Pending()
 }
 
-// handleOutcome follows a commit. After an error the replies are revised, or else dropped, as they may be wrong.
+// handleOutcome processes the result of a commit. After an error, the held replies may be wrong.
+// They are corrected if possible; otherwise they are dropped and the connection is closed.
 func (c commitWait) handleOutcome(err error) {
 	defer c.release()
 	if err == nil {

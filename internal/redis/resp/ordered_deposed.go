@@ -13,31 +13,36 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// The replies of a pipeline wait for one commit. If the primary is deposed meanwhile, the history may have the first
-// of its writes and lack the rest. The client then gets the replies of the first, which may have taken a job, and
-// LOADING for the others.
+// All replies of a pipeline wait for one commit. If the primary is deposed in the meantime, the new
+// primary may have the pipeline's first writes but not the rest. The client then gets the real
+// replies for the writes that survived, since a pop may have taken a job, and LOADING for the
+// others.
 
-// A heldReply is a part of client.out that depends on the commit.
+// A heldReply is a range of client.out whose validity depends on the commit.
 type heldReply struct {
 	from, to int
-	requests int32 // that it answers
+	requests int32 // the number of requests that the range answers
 	kind     heldKind
-	database *keyspace.Database // nil if the request may have used others too
+	database *keyspace.Database // the only database used; nil if the request may have used others
 	span     replication.Span
 }
 
+// A heldKind says when a held reply may be replaced by an error.
 type heldKind byte
 
 const (
-	heldRead   heldKind = iota // it can always be refused
-	heldWrite                  // it can be refused if the history has none of it
-	heldOpaque                 // it may have had an effect outside the databases, or has no reply
+	heldRead  heldKind = iota // a read, which can always be refused
+	heldWrite                 // a write, which can be refused if none of it survived
+	// cannot be refused: it may have had effects outside the databases, or has no reply
+	heldOpaque
 )
 
-// heldLists spares a client the memory of its longest pipeline.
+// heldLists pools the lists of held replies, so that no client keeps the memory of its longest
+// pipeline.
 var heldLists = sync.Pool{New: func() any { return new([]heldReply) }}
 
-// begin precedes a command, and returns its kind.
+// begin is called before a command runs, and classifies its reply. Unless the command is read-only,
+// it starts recording the span of the log that the command writes.
 func (c commitWait) begin(cmd *command.Command) heldKind {
 	if cmd.Has(command.ReadOnly) {
 		return heldRead
@@ -55,7 +60,7 @@ func (c commitWait) begin(cmd *command.Command) heldKind {
 	return heldOpaque
 }
 
-// hold follows a command whose reply waits for a commit.
+// hold records the reply of a command that has just run and must wait for a commit.
 func (c commitWait) hold(cmd *command.Command, r heldReply) {
 	migrates := cmd.Has(command.Connection) && cmd.Has(command.MayReplicate)
 	if !cmd.TouchesData() && !cmd.Has(command.Executes) && !migrates {
@@ -87,14 +92,15 @@ func (c commitWait) release() {
 	}
 }
 
-// revise follows a commit that has failed. It replaces the replies that are wrong, unless one is in doubt.
+// revise replaces the replies that a failed commit has made wrong with LOADING errors. It changes
+// nothing and returns false if any reply can be neither confirmed nor safely refused.
 func (c commitWait) revise(failure error) (revised bool) {
 	deposed := errors.Is(failure, replication.ErrDeposed)
 	onlyReads := errors.Is(failure, cache.ErrLoading)
 	if !deposed && !onlyReads {
 		return false
 	}
-	if c.client.held == nil { // as before a pop that blocks
+	if c.client.held == nil { // No reply is held, for example before a blocking pop.
 		return true
 	}
 	var refused []heldReply
@@ -112,7 +118,8 @@ func (c commitWait) revise(failure error) (revised bool) {
 	return true
 }
 
-// classifyReply reports whether a reply is right, or else whether its request is known to have had no effect.
+// classifyReply reports whether a held reply is still valid after a failed commit. If it is not,
+// refusable reports whether the request is known to have had no effect.
 func (c commitWait) classifyReply(r *heldReply, deposed bool) (valid, refusable bool) {
 	regions := c.client.server.space.Regions()
 	if r.database != nil {
@@ -124,7 +131,9 @@ func (c commitWait) classifyReply(r *heldReply, deposed bool) (valid, refusable 
 	if r.kind == heldRead {
 		return false, true
 	}
-	if !deposed { // the writes are committed, but a request without the turn has only read
+	// The writes are committed, and only reads are in doubt. A request that ran without the write
+	// permit has only read.
+	if !deposed {
 		return r.span.Term != nil, false
 	}
 	kept, undone := r.span.Fate()
@@ -132,6 +141,8 @@ func (c commitWait) classifyReply(r *heldReply, deposed bool) (valid, refusable 
 	return valid, undone && r.kind == heldWrite && regions.Ordered()
 }
 
+// refuseHeld rebuilds the reply buffer with LOADING errors in place of the refused replies, and
+// refuses the rest of the pipeline.
 func (c commitWait) refuseHeld(refused []heldReply) {
 	if len(refused) == 0 {
 		return
@@ -145,7 +156,7 @@ func (c commitWait) refuseHeld(refused []heldReply) {
 		}
 		next = r.to
 	}
-	if rest.At > next { // the last reply stays
+	if rest.At > next { // The final, streamed reply is kept, so move its offset.
 		rest.At += len(c.client.out.B) - next
 		c.client.out.Rest = rest
 	}

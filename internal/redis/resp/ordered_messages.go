@@ -8,13 +8,15 @@ import (
 	"lateral/internal/redis/command"
 )
 
-// A host without a lease may be cut off, and may never link again. It could then neither deliver a message nor have the
-// subscribers told of its loss. So there a message needs the primary as a read does: it is relayed, waits, or is refused.
-// A light host has no such lease, and the primary is linked with all other light hosts.
+// A host without a lease may be partitioned, and may never reconnect. It could then neither deliver
+// a message nor tell the subscribers that the message was lost. On such a host, PUBLISH therefore
+// needs the primary, as a read does: it is relayed, waits, or is refused. A light host never has
+// this lease; the primary, unlike the light host, is connected to all other light hosts.
 
 func isPublish(cmd *command.Command) bool { return cmd.Replicates() && cmd.Category == "pubsub" }
 
-// publishes reports whether a request is PUBLISH or SPUBLISH, or carries out a transaction with one.
+// publishes reports whether a request is PUBLISH or SPUBLISH, or the EXEC of a transaction that
+// contains one.
 func (c *client) publishes(cmd *command.Command) bool {
 	if cmd.Has(command.Executes) {
 		return slices.ContainsFunc(c.tx.queued, func(q command.Request) bool { return isPublish(q.Command) })
@@ -22,14 +24,15 @@ func (c *client) publishes(cmd *command.Command) bool {
 	return isPublish(cmd)
 }
 
-// publishesByPrimary reports whether the messages of a request must not leave from this host.
+// publishesByPrimary reports whether a request publishes messages that must be sent by the primary
+// rather than by this host.
 func (c *client) publishesByPrimary(cmd *command.Command) bool {
 	o := c.server.config.Replicator
 	if o == nil || !c.publishes(cmd) || o.Reads.Current() || !c.session.Database().Base.Ordered {
 		return false
 	}
-	if v := o.View(); v != nil && len(v.Hosts) == 1 && v.Primary == o.Self() { // it has no one to be cut off from
+	if v := o.View(); v != nil && len(v.Hosts) == 1 && v.Primary == o.Self() { // A single host cannot be partitioned.
 		return false
 	}
-	return c.server.checkRole() == nil // else the command is refused at once
+	return c.server.checkRole() == nil // otherwise the command is refused at once
 }

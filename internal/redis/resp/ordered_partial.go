@@ -11,19 +11,21 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A partialPath serves a client of a host whose memory lacks keys: a light host, or a follower with tiers. Such a host
-// answers a read if it holds all its keys. Otherwise all of the read goes to the primary, so that it sees one instant.
+// A partialPath serves a client on a host that does not hold every key in memory: a light host, or
+// a replica with tiers. The host answers a read itself if it holds all the read's keys. Otherwise
+// the whole read goes to the primary, so that it sees a single point in time.
 type partialPath struct {
 	client    *client
-	grants    []*replication.Grant // of the current read
+	grants    []*replication.Grant // the primary's permissions to cache the keys of the current read
 	announced uint64               // announcements.count when the current bound request was sent
-	missed    bool                 // the current request has found that it needs the primary
+	missed    bool                 // the current request ran locally and found that it needs the primary
 }
 
 func (s *Server) isLight() bool { return s.config.Replicator != nil && s.config.Replicator.IsLight() }
 
-// lacksKeys reports whether a follower with tiers relays a request that writes nothing. One that it does not relay may
-// still miss a key, and then comes here again.
+// lacksKeys reports whether a replica with tiers must relay a read-only request to the primary. A
+// request that is not relayed may still miss a key when it runs; it is then routed again with
+// c.missed set.
 func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 	if c.missed {
 		return true
@@ -32,7 +34,8 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 		return false
 	}
 	_, blocks := c.client.sender.WaitOf(cmd, args)
-	if blocks || cmd.Has(command.Executes) { // it could not start again
+	// These requests cannot be retried after a miss, so relay them if a miss is possible.
+	if blocks || cmd.Has(command.Executes) {
 		return slices.ContainsFunc(c.client.regionsOf(cmd, args), (*keyspace.Region).NeedsPrimary)
 	}
 	for arg := range cmd.Keys.In(args) {
@@ -43,11 +46,12 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 	return false
 }
 
-// placeOfRelayed returns how such a request goes to the primary. This copy cannot report every change of a key that it
-// lacks, so a client that may cache the reply needs the versions that a bound request brings.
+// placeOfRelayed returns how to send a read to the primary after lacksKeys reported true. This
+// replica cannot report every change of a key that it does not hold, so a client that may cache the
+// reply needs a bound request, which returns the keys' versions.
 func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.Place {
 	bound := c.client.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
-	if _, blocks := c.client.sender.WaitOf(cmd, args); blocks { // its reply is never cached
+	if _, blocks := c.client.sender.WaitOf(cmd, args); blocks { // The reply of a blocking command is never cached.
 		bound = false
 	}
 	if bound || !c.client.relay.isSelfContained(cmd, args) {
@@ -56,7 +60,8 @@ func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.
 	return redis.OnPrimary
 }
 
-// retryAfterMiss provides what a request has missed, and routes it again.
+// retryAfterMiss fetches the keys that a request has missed, or marks the request as needing the
+// primary, and routes it again.
 func (c *partialPath) retryAfterMiss(cmd *command.Command, args [][]byte) {
 	c.missed = keyspace.TakeMiss(c.client.session) == keyspace.MissedRelay
 	keyspace.FetchWanted(c.client.session)
@@ -64,10 +69,13 @@ func (c *partialPath) retryAfterMiss(cmd *command.Command, args [][]byte) {
 	c.missed = false
 }
 
-// readCached answers a read on a light host. After false it has written nothing.
+// readCached tries to answer a read from the keys cached on a light host. If it returns false, it
+// has written no reply.
 func (c *partialPath) readCached(cmd *command.Command, args [][]byte) (answered bool) {
 	o := c.client.server.config.Replicator
 	defer c.forgetGrants()
+	// Answer locally only if the read would not overtake anything, is not paused or refused, and
+	// all its keys have grants.
 	inTurn := !c.client.sender.Pending() && !c.client.sender.Refuses(c.client.server.primary) && !c.client.peers.forwarded && c.client.server.paused.Load() == nil
 	if !inTurn || !c.findGrants(cmd, args) {
 		return false
@@ -86,7 +94,9 @@ func (c *partialPath) readCached(cmd *command.Command, args [][]byte) (answered 
 	}
 	c.client.trackReads(cmd, args)
 	c.client.runner.Run(cmd, &c.client.out, args)
-	c.client.session.Finish() // it has written nothing that could fail
+	c.client.session.Finish() // cannot fail, since the command wrote nothing
+	// If a grant was revoked during the read, the result may be stale. Undo the reply, and let the
+	// caller relay the read.
 	if !o.Light.Granted(c.grants) {
 		c.client.out.Truncate(from)
 		c.client.tx, c.client.session.Hits, c.client.session.Misses = tx, hits, misses
@@ -108,7 +118,8 @@ func (c *partialPath) forgetGrants() {
 	c.grants = c.grants[:0]
 }
 
-// findGrants collects the grants of a command, or of a transaction that only reads.
+// findGrants collects the grants for all keys of a read, or of a read-only transaction. It returns
+// false if a grant is missing, or the request cannot be answered from cached keys.
 func (c *partialPath) findGrants(cmd *command.Command, args [][]byte) (held bool) {
 	if !cmd.Has(command.Executes) {
 		return !c.client.tx.open && c.findCommandGrants(cmd, args)
@@ -134,20 +145,24 @@ func (c *partialPath) findCommandGrants(cmd *command.Command, args [][]byte) (he
 	return held
 }
 
-// beforeSending precedes a request that a light host sends to the primary.
+// beforeSending updates a light host's state before a request is sent to the primary. It counts
+// relayed reads, and gives up the grants of the keys to be written.
 func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
 	o := c.client.server.config.Replicator
 	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.client.tx.queued, isWrite)) {
 		o.Light.CountRead(false)
 	}
-	c.eachKey(cmd, args, command.ReadOnly, keyspace.Key.Use) // else a key that is read behind misses would count as cold
+	// Mark the keys as used. Otherwise a cached key that is read together with missing keys would
+	// look cold.
+	c.eachKey(cmd, args, command.ReadOnly, keyspace.Key.Use)
 	c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { o.Light.Surrender(k.Region.Name(), k.Name) })
 }
 
 func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 
-// writesGranted reports whether a request of the primary's own client names a key that a light host may hold. It then takes
-// the way of forwarded requests, on which it waits for the recall without holding up other writes.
+// writesGranted reports whether a request from the primary's own client writes a key that a light
+// host may have cached. The request then takes the forwarding path, where it waits for the
+// invalidation without delaying other writes.
 func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
 	o := c.client.server.config.Replicator
 	if o.Grants.HasGrants() {
@@ -156,7 +171,8 @@ func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (grante
 	return granted
 }
 
-// eachKey visits the keys of those commands of a request that have a flag.
+// eachKey calls visit for the keys of a command, if the command has the given flag. For EXEC it
+// does so for each queued command.
 func (c *partialPath) eachKey(cmd *command.Command, args [][]byte, flag command.Flag, visit func(keyspace.Key)) {
 	if cmd.Has(command.Executes) {
 		for _, q := range c.client.tx.queued {

@@ -8,28 +8,31 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A relayPath passes the commands of a client to the primary, reads too, while this member is behind.
+// A relayPath sends a client's reads to the primary while this host's replica is not in sync.
 type relayPath struct{ client *client }
 
-// A dataSource is what a request needs of the ordered regions that it uses.
+// A dataSource says which replica of a database a request can use.
 type dataSource bool
 
 const (
-	localOnly      dataSource = false
-	localOrPrimary dataSource = true // the primary's will do
+	// localOnly requires this host's own replica to be loaded.
+	localOnly dataSource = false
+	// localOrPrimary is also satisfied if the request can be relayed to the primary.
+	localOrPrimary dataSource = true
 )
 
 func (s *Server) relays() bool {
 	return s.config.Replicator != nil && s.config.Replicator.Reads.Relays()
 }
 
-// available reports whether a request may use some regions now.
+// available reports whether a request can use the given regions right now.
 func (s *Server) available(regions keyspace.Regions, n dataSource) bool {
 	relays := n == localOrPrimary && s.relays()
 	return regions.All(func(r *keyspace.Region) bool { return (relays && r.Ordered) || r.WhyUnloaded() == nil })
 }
 
-// tryRelay takes a request that writes nothing, if this member's copy is not current and the primary's will do.
+// tryRelay handles a read-only request by sending it to the primary, if this host's replica is not
+// in sync and the primary can answer it. It returns false if the request should run locally.
 func (c relayPath) tryRelay(cmd *command.Command, args [][]byte) (taken bool) {
 	if !c.client.needsData(cmd) || (c.client.tx.open && !cmd.Has(command.Executes)) {
 		return false
@@ -45,19 +48,21 @@ func (c relayPath) tryRelay(cmd *command.Command, args [][]byte) (taken bool) {
 	switch {
 	case !admitted:
 	case cmd.Has(command.Probe):
+		// A probe such as PING only had to wait until data was available. It is answered here.
 		c.client.sender.Flush()
 		if !c.client.closing {
 			c.client.executeAdmitted(cmd, args)
 		}
 	case c.client.server.relays() || !c.client.regionsOf(cmd, args).Loaded():
 		c.send(cmd, args)
-	default: // it has caught up
+	default: // The replica caught up during the wait.
 		return false
 	}
 	return true
 }
 
-// mayRelay reports whether the primary can answer a request in one of the ways of send.
+// mayRelay reports whether the primary can answer a request, either as a forwarded or as a bound
+// request.
 func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	switch {
 	case c.isSelfContained(cmd, args):
@@ -68,7 +73,8 @@ func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	return c.client.regionsOf(cmd, args).AnyOrdered() && (cmd.Keys.Any() || cmd.Has(command.Executes))
 }
 
-// isSelfContained reports whether the words of a request are all that the primary needs.
+// isSelfContained reports whether the primary can run a request from its arguments alone, without
+// anything from this host.
 func (c relayPath) isSelfContained(cmd *command.Command, args [][]byte) bool {
 	if cmd.Has(command.Executes) {
 		return redis.RelayableTransaction(c.client.session, &c.client.tx.watched, c.client.tx.queued)
@@ -76,7 +82,8 @@ func (c relayPath) isSelfContained(cmd *command.Command, args [][]byte) bool {
 	return redis.Relayable(c.client.session, cmd, args)
 }
 
-// send has the primary answer a request that writes nothing.
+// send sends a read-only request to the primary: as a forwarded command if possible, and otherwise
+// as a bound request.
 func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	if c.client.publishes(cmd) {
 		awaitOwnMessages(c.client)
@@ -95,8 +102,8 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when
-// that is outdated. A client with prefixes may also cache what it writes.
+// cachesRelayed reports whether the client may cache the next reply although this host cannot tell
+// when it becomes stale. A client in BCAST mode may also cache what it writes.
 func (c relayPath) cachesRelayed() bool {
 	if o := c.client.server.config.Replicator; !c.client.track.on || o.Reads.Current() || o.Light.HearsChanges() {
 		return false
@@ -104,10 +111,11 @@ func (c relayPath) cachesRelayed() bool {
 	return c.client.track.broadcast || c.client.track.cachesNextRead()
 }
 
-// invalidate follows such a reply at once. The client then caches nothing until this member has a current copy.
+// invalidate sends an invalidation right after a reply for which cachesRelayed was true. The client
+// therefore caches nothing until this host's replica is in sync.
 func (c relayPath) invalidate(cmd *command.Command, args [][]byte) {
 	c.client.sender.Flush()
-	var keys []string // nil is all
+	var keys []string // nil means all keys
 	if !cmd.Has(command.Script | command.Executes | command.Indirect) {
 		for key := range cmd.Keys.In(args) {
 			keys = append(keys, string(key))
@@ -123,7 +131,8 @@ func (c relayPath) invalidate(cmd *command.Command, args [][]byte) {
 	trackedClient{c.client, c.client.track.trackMode}.invalidate(keys, 0)
 }
 
-// endPipeline is called when the requests that have been read are answered. As in Redis, later ones have a new chance.
+// endPipeline stops refusing commands with LOADING once all requests that were read have been
+// answered. As in Redis, later requests are tried afresh.
 func (c *client) endPipeline() {
 	if c.sender.Refuses(c.server.primary) && c.early.Len() == 0 {
 		c.sender.RefuseRest(nil)

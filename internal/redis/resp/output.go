@@ -13,34 +13,38 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// outputQueue holds the answers that a client's socket has not accepted yet. Most client libraries
-// send a whole pipeline before they read the first answer, so a server that stopped reading
-// while it writes would deadlock with them. Redis keeps such answers as well
+// An outputQueue holds the replies that a client's socket has not accepted yet. Most client
+// libraries send a whole pipeline before they read the first reply, so a server that stopped
+// reading while it writes would deadlock with them. Redis buffers replies for the same reason
 // (client-output-buffer-limit).
 //
-// What the socket accepts at once is written by the caller; a goroutine runs only while
+// The caller writes whatever the socket accepts immediately. A writer goroutine runs only while
 // something is left over.
 type outputQueue struct {
 	c      *client
-	direct func(b []byte) (n int, err error) // writes without blocking; nil: writes to this connection always block
+	direct func(b []byte) (n int, err error) // writes without blocking; nil if the connection does not support that
 
-	progressed atomic.Int64 // Server.uptimeSeconds in which the client last read some of it; 0: nothing is pending
-	stalled    atomic.Bool  // no requests are read until the client has read more
+	// Server.uptimeSeconds when the client last read some output; 0 if nothing is pending
+	progressed atomic.Int64
+	stalled    atomic.Bool // no requests are read until the client has read more
 
 	mu      sync.Mutex // guards the fields below; only the budget's lock is taken under it
-	changed sync.Cond  // size, running or err
+	changed sync.Cond  // signals a change of size, running or err
 	queue   []outputSegment
-	held    int  // memory of the queue and of the current write
-	size    int  // bytes in the queue and in the current write
-	running bool // a goroutine writes the queue
+	// the capacity, in bytes, of the queued buffers and the buffer being written
+	held    int
+	size    int  // the unsent bytes in the queue and in the current write
+	running bool // the writer goroutine is running
 	err     error
 
-	unlimited bool   // the client is about to be parked, and must not wait for room
-	taken     bool   // see takeUnsent
-	unsent    []byte // its result
+	// the client is about to be parked, and must not wait for the queue to drain
+	unlimited bool
+	taken     bool   // takeUnsent has been called
+	unsent    []byte // the bytes that takeUnsent returns
 }
 
-// A outputSegment is pending output, at the end of a buffer that may be larger, or else the rest of a long reply.
+// An outputSegment is one entry of the output queue. It holds either the unsent bytes b, which are
+// the tail of buffer, or the streamed remainder of a long reply.
 type outputSegment struct {
 	b      []byte
 	buffer []byte
@@ -48,18 +52,18 @@ type outputSegment struct {
 }
 
 const (
-	// outputChunk is the size of the buffers in which small answers are kept.
+	// outputChunk is the size of the buffers in which small replies are collected.
 	outputChunk = 64 << 10
-	// maxWriteSize is how much is written at a time, to distinguish a client that reads slowly
-	// from one that does not read at all.
+	// maxWriteSize limits a single write, so that a client that reads slowly can be told from a
+	// client that does not read at all.
 	maxWriteSize = 256 << 10
-	// outputTotal times Config.OutputLimit may be pending for all clients together. Beyond it
-	// only clients with less than outputShare pending are served.
+	// All clients together may have outputTotal times Config.OutputLimit pending. Beyond that
+	// total, only clients with less than outputShare bytes pending are served.
 	outputTotal = 4
 	outputShare = 1 << 20
-	// stallTime is for how many seconds a client whose output is full may read nothing. No
-	// more of its requests are read then, so if it sends all before it reads, both sides would
-	// wait for ever.
+	// stallTime is how many seconds a client with a full output queue may go without reading. Its
+	// requests are not read in that state, so if it sends everything before it reads, both sides
+	// would wait forever.
 	stallTime = 5
 )
 
@@ -69,8 +73,8 @@ func (o *outputQueue) init(c *client) {
 	o.changed.L = &o.mu
 }
 
-// add writes b, or queues what the socket does not accept at once. With own the buffer belongs
-// to the output from now on.
+// add writes b, and queues what the socket does not accept immediately. If own is true, the queue
+// takes ownership of the buffer.
 func (o *outputQueue) add(b []byte, own bool) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,7 +95,8 @@ func (o *outputQueue) add(b []byte, own bool) error {
 	return nil
 }
 
-// addRest queues the rest of a reply, which takes no memory of the client's.
+// addRest queues the streamed remainder of a long reply, which is not charged to the client's
+// memory.
 func (o *outputQueue) addRest(rest wire.Rest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -115,6 +120,8 @@ func (o *outputQueue) startLocked() {
 
 func (o *outputQueue) noteProgress() { o.progressed.Store(max(o.c.server.uptimeSeconds.Load(), 1)) }
 
+// keepLocked queues unsent bytes. It appends them to the last buffer if they fit, keeps a large
+// buffer that it owns, and otherwise copies them.
 func (o *outputQueue) keepLocked(rest outputSegment, own bool) {
 	b := rest.b
 	o.countLocked(len(b))
@@ -123,7 +130,8 @@ func (o *outputQueue) keepLocked(rest outputSegment, own bool) {
 		return
 	}
 	if !own || len(b) < outputChunk {
-		room := max(len(b), min(o.size, outputChunk)) // the first buffer is small: most answers are written at once
+		// The first buffer is small, because most replies are written immediately.
+		room := max(len(b), min(o.size, outputChunk))
 		buffer := append(make([]byte, 0, room), b...)
 		rest = outputSegment{b: buffer, buffer: buffer}
 	}
@@ -160,7 +168,8 @@ func (o *outputQueue) run() {
 	}
 }
 
-// sendLocked writes bytes that are counted, without the lock. After an error it drops them, or keeps them for takeUnsent.
+// sendLocked writes b, which is already counted in o.size. It releases the lock during each write.
+// After an error it drops the remaining bytes, or keeps them for takeUnsent.
 func (o *outputQueue) sendLocked(b []byte) {
 	for len(b) > 0 && o.err == nil {
 		o.mu.Unlock()
@@ -180,7 +189,9 @@ func (o *outputQueue) sendLocked(b []byte) {
 	o.countLocked(-len(b))
 }
 
-// sendRestLocked makes the parts without the lock. Each takes the place of a piece of the estimate that is counted.
+// sendRestLocked generates and writes a streamed reply, releasing the lock while each part is
+// generated. o.size contains an estimate of the reply's size, which is replaced by the real size
+// part by part.
 func (o *outputQueue) sendRestLocked(rest *wire.Rest) {
 	estimate := rest.Size
 	o.mu.Unlock()
@@ -200,13 +211,15 @@ func (o *outputQueue) sendRestLocked(rest *wire.Rest) {
 
 var errTaken = errors.New("the next process writes the output")
 
-// takeUnsent ends the writing, and returns what the socket has not accepted. Nothing may be added afterwards.
+// takeUnsent stops the writer, and returns the bytes that the socket has not accepted. Nothing may
+// be added afterwards.
 func (o *outputQueue) takeUnsent() (unsent []byte, open bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.taken = true
 	if o.running {
-		o.c.conn.SetWriteDeadline(longAgo) // if that fails, so does the write
+		// Interrupt the write. If setting the deadline fails, the write fails too.
+		o.c.conn.SetWriteDeadline(longAgo)
 	}
 	for o.running {
 		o.changed.Wait()
@@ -214,7 +227,8 @@ func (o *outputQueue) takeUnsent() (unsent []byte, open bool) {
 	return o.unsent, o.err == nil || o.err == errTaken
 }
 
-// removeLimit ends the waits for room, of a client that carries out at most one more request.
+// removeLimit stops awaitRoom from blocking. It is used for a client that will execute at most one
+// more request before it is parked.
 func (o *outputQueue) removeLimit() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -246,7 +260,7 @@ func (o *outputQueue) full() bool {
 	return o.fullLocked()
 }
 
-// awaitRoom returns when there is room for more, or the connection has ended.
+// awaitRoom waits until the queue is no longer full, or the connection has failed.
 func (o *outputQueue) awaitRoom() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -270,7 +284,7 @@ func (o *outputQueue) empty() bool {
 	return !o.running
 }
 
-// drain returns when everything is written, or the connection has ended.
+// drain waits until everything is written, or the connection has failed.
 func (o *outputQueue) drain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

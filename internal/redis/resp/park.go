@@ -17,59 +17,67 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// At a restart the server parks its clients between two requests, where a stop would close them. A request that
-// waits and has had no effect is given back to the client's input, with those behind it. A parked client still gets
-// messages, until HandOver passes it to the next process. resume.go has the other side.
+// At a restart, the server parks its clients between two requests instead of closing them. A
+// request that is waiting and has had no effect yet is put back into the client's input, together
+// with the requests after it. A parked client still receives messages until HandOver passes it to
+// the next process. resume.go implements the next process's side.
 
-// A Handover is what a server passes to the next one.
+// A Handover holds the client state and connections that a server passes to the next process at a
+// restart.
 type Handover struct {
 	*handover.State
-	Conns []net.Conn // of State.Clients
+	Conns []net.Conn // one for each of State.Clients, in the same order
 }
 
 const (
-	// parkedBuffers bounds the buffers of all parked clients without a memory limit, since each is copied several times.
-	// Those of at most unchargedSize do not count.
+	// parkedBuffers limits the total buffers of parked clients when there is no memory limit,
+	// because the buffers are copied several times. Clients with at most unchargedSize bytes are
+	// not counted.
 	parkedBuffers = 64 << 20
-	// parkedWaitTime is how long WAIT may go on at a restart. The next process would not know the writes that it waits for.
+	// parkedWaitTime is how long WAIT may continue at a restart. It cannot be resumed, because the
+	// next process would not know which writes it waits for.
 	parkedWaitTime = time.Second
 )
 
-// parking has the clients that wait for HandOver.
+// parking holds the clients that wait for HandOver.
 type parking struct {
 	enabled atomic.Bool
-	bytes   atomic.Int64 // of their buffers
+	bytes   atomic.Int64 // the total size of the parked clients' buffers
 
 	mu      sync.Mutex // guards the fields below; no other lock is taken under it
 	clients []*client
-	state   handover.State // without clients and scripts
+	state   handover.State // HandOver adds the clients and scripts
 }
 
-// restartState is what a client needs to outlast its server's process.
+// restartState holds what a client needs to survive a restart of the server.
 type restartState struct {
-	listener string // see Config.Listeners; "" if the client cannot be kept
+	// the name in Config.Listeners; "" if the connection cannot survive a restart
+	listener string
 	parked   atomic.Bool
 
-	// The client's lock guards these.
-	state           *handover.Client // from the end of its last request on; nil if it is not to be kept
-	wait            *command.Request // its last wait for an item
-	deadline        int64            // of that wait, in ms since 1970; 0 if it has no timeout
-	resumedDeadline int64            // the deadline that the current request had in the last process, or 0
+	// client.mu guards these fields.
+	state *handover.Client // set after the client's last request in this process; nil if it will not be kept
+	wait  *command.Request // the client's most recent blocking command
+	// when that command times out, in Unix milliseconds; 0 if it has no timeout
+	deadline int64
+	// the deadline that the current request had in the previous process, or 0
+	resumedDeadline int64
 }
 
-// ParkClients makes the stop that follows keep the connections of Config.Listeners for HandOver.
+// ParkClients makes the next shutdown keep the connections of Config.Listeners open for HandOver.
 func (s *Server) ParkClients() { s.parking.enabled.Store(true) }
 
-// mayPark reports whether the client is to be kept at the stop.
+// mayPark reports whether the client will be parked rather than closed at shutdown.
 func (c *client) mayPark() bool {
 	return c.server.parking.enabled.Load() && c.restart.listener != ""
 }
 
-// mustPark reports whether that stop has begun.
+// mustPark reports whether the server is shutting down and the client is to be parked.
 func (c *client) mustPark() bool { return c.mayPark() && c.server.stopping() }
 
-// postponeRequest ends the work of a client that has to be parked, before its current request has had an effect. It
-// reports whether it has. No commands may be pending.
+// postponeRequest leaves the current request, and the rest of its batch, to the next process if the
+// client must be parked. It reports whether it did. The request must not have had any effect, and
+// no forwarded commands may be pending.
 func (c *client) postponeRequest() bool {
 	if !c.mustPark() || c.closing {
 		return false
@@ -78,8 +86,12 @@ func (c *client) postponeRequest() bool {
 	return true
 }
 
-// postponeWait is postponeRequest for a read that has waited for an item. One that another member has handed back is
-// still pending. It is kept only after the end of its batch, since the current request may have been pending too.
+// postponeWait leaves an interrupted blocking read to the next process, together with its deadline,
+// if the client must be parked.
+//
+// A read that was blocked on another host is still pending in the sender. It is kept only if it is
+// the only pending command and its batch has finished, because otherwise the current request may
+// have been pending too.
 func (c *client) postponeWait() {
 	handedBack := c.sender.Pending()
 	if handedBack && !(c.sender.OnePending() && len(c.batch.pending) == 0) {
@@ -96,7 +108,8 @@ func (c *client) postponeWait() {
 	}
 }
 
-// postponeRemaining ends the work of a client that has to be parked, after its current request.
+// postponeRemaining finishes the current request, and leaves the rest of the batch to the next
+// process.
 func (c *client) postponeRemaining() {
 	c.sender.Flush()
 	if !c.closing {
@@ -104,7 +117,9 @@ func (c *client) postponeRemaining() {
 	}
 }
 
-// postponeBatch keeps the requests of the batch from the current one on, except for the first few.
+// postponeBatch saves the client's state and the unexecuted requests of its batch, and stops
+// serving the client. done is the number of requests, from the current one on, that are already
+// finished.
 func (c *client) postponeBatch(done int) {
 	state := c.snapshot()
 	for i := done; i < len(c.batch.pending); i++ {
@@ -113,7 +128,8 @@ func (c *client) postponeBatch(done int) {
 	c.restart.state, c.closing = state, true
 }
 
-// appendRequest encodes one as the client could have sent it. cmd is nil for an unknown command.
+// appendRequest encodes a request as the client could have sent it. cmd is nil for an unknown
+// command.
 func (c *client) appendRequest(b []byte, cmd *command.Command, args [][]byte) []byte {
 	w := wire.Writer{B: b}
 	w.Array(len(args))
@@ -126,7 +142,8 @@ func (c *client) appendRequest(b []byte, cmd *command.Command, args [][]byte) []
 	return w.B
 }
 
-// nameAsSent returns the name by which the client has called a command, which rename-command may have changed.
+// nameAsSent returns the name by which the client called a command, which differs from the real
+// name under rename-command.
 func (c *client) nameAsSent(resolved []byte) []byte {
 	for sent, name := range c.renames {
 		if name != "" && strings.EqualFold(name, string(resolved)) {
@@ -136,7 +153,8 @@ func (c *client) nameAsSent(resolved []byte) []byte {
 	return resolved
 }
 
-// noteWait records a wait for an item, and returns its timeout. One that a restart has interrupted keeps its deadline.
+// noteWait records a blocking command and returns the timeout to use for it. A command that a
+// restart interrupted keeps its original deadline.
 func (k *restartState) noteWait(q *command.Request, timeout time.Duration) time.Duration {
 	k.wait, k.deadline = q, 0
 	if timeout <= 0 {
@@ -182,6 +200,8 @@ func (c *client) snapshot() *handover.Client {
 			state.Transaction.Queued = append(state.Transaction.Queued, q.Args)
 		}
 	}
+	// Changes are not watched across the restart, so the next EXEC must fail. One key is enough for
+	// that.
 	for key := range c.tx.watched.All() {
 		name, _ := keyspace.ClientKey(key.Name)
 		state.Watches, state.WatchedKey = true, []byte(name)
@@ -190,7 +210,8 @@ func (c *client) snapshot() *handover.Client {
 	return state
 }
 
-// park keeps a client whose requests have ended at the stop, and reports whether it has.
+// park keeps a client open for the next process, once it has stopped executing requests. It returns
+// false if the client must be closed instead.
 func (c *client) park() bool {
 	if !c.mustPark() {
 		return false
@@ -198,6 +219,8 @@ func (c *client) park() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k, p := &c.restart, &c.server.parking
+	// If closing is set, either postponeBatch has saved the state, or the connection is really
+	// ending.
 	if !c.closing {
 		k.state = c.snapshot()
 	}
@@ -217,7 +240,7 @@ func (c *client) park() bool {
 	return true
 }
 
-// isResumable is false for a client with some state that handover.Client lacks.
+// isResumable reports whether handover.Client can represent all of the client's state.
 func (c *client) isResumable() bool {
 	transfers := c.upload.file != nil || c.upload.job != nil || c.sync != syncOptions{}
 	refused := c.in.Skipping() || c.session.SelectErr() != nil || c.sender.Refuses(c.server.primary)
@@ -235,13 +258,17 @@ func (p *parking) reserve(size int, limit int64) bool {
 	return total <= limit
 }
 
-// finishParking follows the last reply, while the node is still linked.
+// finishParking prepares the parked clients for the gap between the two processes. It runs after
+// the last reply, while the node is still connected to its peers.
 func (s *Server) finishParking() {
 	if !s.parking.enabled.Load() {
 		return
 	}
-	s.tracking.invalidateAll() // no change is reported until the next process serves, so nothing may stay cached
+	// No change is reported until the next process serves, so clients must not keep anything
+	// cached.
+	s.tracking.invalidateAll()
 	state := handover.State{Node: uint64(s.config.Bus.Node())}
+	// Ask the peers to record which messages this host misses during the restart.
 	if s.subscribers.any() {
 		ctx, cancel := context.WithTimeout(context.Background(), receiptTimeout)
 		defer cancel()
@@ -268,8 +295,9 @@ func (t *tracking) invalidateAll() {
 	t.invalidateAllLocked()
 }
 
-// HandOver returns the parked clients, whose connections are the caller's from then on. Run must have returned and
-// the node must be closed, since it runs the scripts of other hosts until then, which may publish.
+// HandOver returns the parked clients, and transfers ownership of their connections to the caller.
+// Run must have returned. The node must also be closed, because until then it runs scripts for
+// other hosts, which may publish messages.
 func (s *Server) HandOver() Handover {
 	s.parking.mu.Lock()
 	state, parked := s.parking.state, s.parking.clients
@@ -293,7 +321,8 @@ func (s *Server) HandOver() Handover {
 	return h
 }
 
-// takeBuffers completes the state of a parked client, and ends all use of its connection. It reports whether that is open.
+// takeBuffers adds a parked client's unsent output and unparsed input to its state, and stops all
+// use of the connection. It reports whether the connection is still open.
 func (c *client) takeBuffers() (open bool) {
 	state := c.restart.state
 	c.mu.Lock()
@@ -306,7 +335,7 @@ func (c *client) takeBuffers() (open bool) {
 		return false
 	}
 	if c.socket != nil {
-		c.socket.Unregister() // its deadlines end with that
+		c.socket.Unregister() // this also removes the socket's deadlines
 		return !c.socket.Closed()
 	}
 	return c.conn.SetDeadline(time.Time{}) == nil

@@ -10,22 +10,22 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A pause suspends the clients of this node (CLIENT PAUSE). Each command checks it; no
-// goroutine runs for it. It is immutable once published.
+// A pause is an active CLIENT PAUSE on this node. It has no goroutine of its own; each command
+// checks it. It is immutable once stored in Server.paused.
 type pause struct {
 	until      time.Time
 	onlyWrites bool
 	over       chan struct{} // closed by whichever goroutine takes it out of Server.paused
 }
 
-// end wakes all clients that wait for a pause, which may be nil.
+// end wakes all clients that wait for the pause. p may be nil.
 func (p *pause) end() {
 	if p != nil {
 		close(p.over)
 	}
 }
 
-// runClientPause is CLIENT PAUSE milliseconds [WRITE|ALL].
+// runClientPause implements CLIENT PAUSE milliseconds [WRITE|ALL].
 func runClientPause(c *client, args [][]byte) error {
 	_, err := hostAction(pauseClients).runOnAllHosts(c, "pause", args)
 	c.out.OK()
@@ -45,12 +45,13 @@ func pauseClients(s *Server, _ *client, args [][]byte) (string, error) {
 	return "", nil
 }
 
-// pauseUntil begins a pause. If one is in force, the later end counts, and ALL wins over WRITE.
+// pauseUntil starts a pause. If another pause is active, the later end time applies, and ALL takes
+// precedence over WRITE.
 func (s *Server) pauseUntil(end time.Time, onlyWrites bool) {
 	for {
 		next := &pause{until: end, onlyWrites: onlyWrites, over: make(chan struct{})}
 		last := s.paused.Load()
-		if last != nil && time.Now().Before(last.until) { // one that is over stays until a command meets it
+		if last != nil && time.Now().Before(last.until) { // An expired pause stays in s.paused until a command removes it.
 			if last.until.After(end) {
 				next.until = last.until
 			}
@@ -75,7 +76,8 @@ func unpauseClients(s *Server, _ *client, _ [][]byte) (string, error) {
 	return "", nil
 }
 
-// blocks reports whether a command has to wait. queued is what EXEC would run.
+// blocks reports whether the pause makes a command wait. queued holds the commands that EXEC would
+// run.
 func (p *pause) blocks(cmd *command.Command, queued []command.Request) bool {
 	switch {
 	case !p.onlyWrites:
@@ -86,7 +88,8 @@ func (p *pause) blocks(cmd *command.Command, queued []command.Request) bool {
 	return cmd.Replicates()
 }
 
-// awaitUnpaused blocks until no pause holds a command. If the server stops first, closing is set.
+// awaitUnpaused waits until no pause blocks the command. If the server stops first, it sets
+// c.closing.
 func (c *client) awaitUnpaused(cmd *command.Command) {
 	s := c.server
 	for !c.closing {
@@ -94,7 +97,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 		if p == nil || !p.blocks(cmd, c.tx.queued) {
 			return
 		}
-		if time.Now().Before(p.until) { // the replies to earlier requests do not wait
+		if time.Now().Before(p.until) { // Send the replies to earlier requests before waiting.
 			c.sender.Flush()
 			c.flushBeforeWait()
 		}
@@ -103,6 +106,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 		select {
 		case <-p.over:
 		case <-expiry.C:
+			// The first client to notice the expiry removes the pause, and wakes the other clients.
 			removed := s.paused.CompareAndSwap(p, nil)
 			if removed {
 				p.end()

@@ -17,23 +17,26 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The requests between the servers of a mesh. These are wire names.
+// The verbs of the requests that RESP servers send each other over the bus. The strings are part of
+// the wire protocol.
 const (
-	verbDrain   = "drain"   // reply when the messages so far have reached all nodes
+	verbDrain   = "drain"   // reply once the messages published so far have reached all nodes
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
 	verbArchive = "archive" // see archive.go
-	verbListing = "listing" // a listingQuery of a spoke; the reply is a listing, both as JSON
-	verbScript  = "script " // followed by a command.ScriptChange; the source
+	verbListing = "listing" // a light peer's listingQuery, answered with a listing; both are JSON
+	// followed by a command.ScriptChange; the request's text is the script's source
+	verbScript = "script "
 )
 
-// peerServer is the server as its peers use it.
+// peerServer handles the messages and requests that arrive from peers over the bus.
 type peerServer struct{ Server *Server }
 
 func (s peerServer) Deliver(t bus.Topic, text string) {
 	if t.Kind != bus.Channel && t.Kind != bus.ShardChannel {
 		return
 	}
-	s.Server.reconcileNotifier() // the next primary may repeat an expiry
+	// Handle a change of primary first, because the new primary may repeat an expiry notification.
+	s.Server.reconcileNotifier()
 	s.Server.broker.mu.Lock()
 	defer s.Server.broker.mu.Unlock()
 	s.Server.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
@@ -41,12 +44,14 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 
 func (s peerServer) Missed(peer string) { s.Server.broker.missed(peer) }
 
-// Skipped disconnects the subscribers of a message, which is how they learn that they have missed one.
+// Skipped disconnects the subscribers of a message that was dropped for lack of memory. That is the
+// only way to tell them that they missed it.
 func (s peerServer) Skipped(t bus.Topic, peer string) {
 	s.Server.log.Warn("this host has no memory for a published message", "from", peer, "channel", wire.Excerpt(t.Name))
 	s.Server.disconnectIf(peer, func(name string) bool { return name == t.Name || command.MatchGlob(name, t.Name) })
 }
 
+// Greet sends a newly connected peer the active CLIENT PAUSE, if any, and the loaded scripts.
 func (s peerServer) Greet(send func(verb, text string)) {
 	if p := s.Server.paused.Load(); p != nil && time.Now().Before(p.until) {
 		args := [][]byte{fmt.Append(nil, time.Until(p.until).Milliseconds())}
@@ -88,11 +93,12 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 }
 
 func clientRequest(name string, args [][]byte) string {
-	request, _ := json.Marshal(append([][]byte{nil, []byte(name)}, args...)) // bytes cannot fail
+	request, _ := json.Marshal(append([][]byte{nil, []byte(name)}, args...)) // cannot fail for byte slices
 	return string(request)
 }
 
-// answerClientRequest carries out a subcommand of CLIENT that another node has checked.
+// answerClientRequest runs this host's part of a CLIENT subcommand that another node received and
+// checked.
 func (s *Server) answerClientRequest(text string) (reply string) {
 	var args [][]byte
 	if err := json.Unmarshal([]byte(text), &args); err != nil || len(args) < 2 {
@@ -104,10 +110,12 @@ func (s *Server) answerClientRequest(text string) (reply string) {
 	return reply
 }
 
-// peerReplyTimeout bounds the wait for the replies to CLIENT. It outlasts the link of a silent peer.
+// peerReplyTimeout limits the wait for peers' replies, such as to CLIENT subcommands. It is longer
+// than it takes to drop the link to an unresponsive peer.
 const peerReplyTimeout = 10 * time.Second
 
-// askPeers has the other nodes carry out a subcommand of CLIENT. A transaction cannot wait, and gets no replies.
+// askPeers runs a CLIENT subcommand on the other nodes, and returns their replies. A transaction
+// cannot wait, so there the request is sent but no replies are returned.
 func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 	peers := c.server.config.Bus
 	request := clientRequest(name, args)
@@ -126,15 +134,18 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 	return replies, nil
 }
 
-// A peerWait is what the replies of a client wait for, so that its next request may go to any node. That also keeps
-// a publisher from outrunning a link.
+// A peerWait collects the confirmations from peers that a client's replies must wait for, so that
+// the client's next request can go to any node and see their effects. The wait also keeps a
+// publisher from sending faster than a link can carry.
 type peerWait struct {
-	receipt   bus.Receipt     // of scripts, requests and the ends of subscriptions
-	sentAt    time.Time       // of the last of those
-	messages  bus.Receipt     // and new subscriptions; only the end of its link ends the wait for a peer
-	held      []*heldMessages // by this node's broker
-	forwarded bool            // messages of the primary's
-	publisher cache.NodeID    // that primary, or 0 if it has not named itself
+	// for scripts, CLIENT requests and unsubscriptions; awaited with receiptTimeout
+	receipt bus.Receipt
+	sentAt  time.Time // when the last request in receipt was sent
+	// for messages and new subscriptions; awaited until the peer confirms or disconnects
+	messages  bus.Receipt
+	held      []*heldMessages // the client's messages that this node's broker is holding for a commit
+	forwarded bool            // the client has published messages through the primary
+	publisher cache.NodeID    // the primary that published them, or 0 if it did not identify itself
 }
 
 func (w *peerWait) note(r bus.Receipt) {
@@ -154,9 +165,11 @@ func (w *peerWait) noteMessage(receipt bus.Receipt, held *heldMessages) {
 	}
 }
 
-// receiptTimeout is how long a silent peer holds up UNSUBSCRIBE or a new script, which it still gets afterwards.
+// receiptTimeout is how long an unresponsive peer can delay UNSUBSCRIBE or the loading of a script.
+// The peer still receives the request later.
 const receiptTimeout = time.Second
 
+// await waits for all collected confirmations, and resets w.
 func (w *peerWait) await(c *client) {
 	s, ctx := c.server, c.session.Context()
 	c.session.MayWait()
@@ -167,19 +180,21 @@ func (w *peerWait) await(c *client) {
 	for _, held := range w.held {
 		w.messages.Add(held.await(ctx))
 	}
+	// If a peer's queue is crowded, no wait may time out, or the queue would keep growing.
 	if w.receipt != (bus.Receipt{}) && s.config.Bus.Crowded() {
 		w.messages.Add(w.receipt)
 	}
 	s.config.Bus.Await(ctx, w.messages)
 	if w.receipt != (bus.Receipt{}) {
-		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTimeout)) // a failover may have taken that time already
+		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTimeout)) // A failover may already have used up the timeout.
 		defer cancel()
 		s.config.Bus.Await(ctx, w.receipt)
 	}
 	*w = peerWait{}
 }
 
-// firstClientID gives the clients of each node a range of their own, within the 53 bits of a double.
+// firstClientID returns a random base for client IDs, so that the nodes' ID ranges are unlikely to
+// overlap. IDs stay within the 53 bits that a float64 represents exactly.
 func firstClientID(peers *bus.Bus) uint64 {
 	if !peers.Attached() {
 		return 0

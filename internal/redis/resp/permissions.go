@@ -11,10 +11,12 @@ import (
 	"lateral/internal/redis/forward"
 )
 
-// How the rules of its user apply to a client. Its own host checks each request, also one that runs elsewhere. Only
-// the commands of a script are checked where that runs (forward/guard.go).
+// This file enforces ACL rules. The client's own host checks each request, even if the request runs
+// on another host. Only the commands of a script are checked where the script runs
+// (forward/guard.go).
 
-// checkACL refuses a request that the user may not make. EXEC is checked with its commands, as the rules may have changed.
+// checkACL returns an error if the client's user may not make a request. For EXEC it checks the
+// queued commands again, because the rules may have changed since they were queued.
 func (c *clientAccess) checkACL(cmd *command.Command, args [][]byte) error {
 	u := c.currentUser()
 	if !u.Restricted {
@@ -36,8 +38,8 @@ func (c *clientAccess) checkACL(cmd *command.Command, args [][]byte) error {
 	return d.Reply()
 }
 
-// recheckACL follows a wait, in which the rules may have changed. After false the request has been answered, or the
-// connection is closing.
+// recheckACL checks a request again after a wait, during which the rules may have changed. If it
+// returns false, the request has been answered or the connection is closing.
 func (c *clientAccess) recheckACL(cmd *command.Command, args [][]byte) bool {
 	if c.client.killed.Load() {
 		c.client.closing = true
@@ -67,7 +69,8 @@ func (c *clientAccess) mayMonitor() bool {
 	return c.currentUser().Check(c.client.server.table.Lookup(request[0]), request) == nil
 }
 
-// scriptGuard is the command.Guard of a client.
+// scriptGuard implements command.Guard. It applies a client's ACL rules and command renames to the
+// commands of its scripts.
 type scriptGuard struct{ c *client }
 
 func (g scriptGuard) Resolve(args [][]byte) *command.Command {
@@ -87,7 +90,9 @@ func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
 	return d.ScriptReply()
 }
 
-// Restrictions leaves out those of the built-in reader, which only has EVAL_RO. So its scripts also run on a host of c582e3b.
+// Restrictions returns the rules that another host must apply to the client's scripts. The built-in
+// reader is reported as unrestricted, since it can only run scripts with EVAL_RO. Its scripts
+// therefore also run on a host with release c582e3b.
 func (f forwardClient) Restrictions() (*acl.User, acl.Renames) {
 	u := f.c.access.currentUser()
 	if u.Restricted && u.Permissions() == builtIn().reader.Permissions() {
@@ -98,12 +103,15 @@ func (f forwardClient) Restrictions() (*acl.User, acl.Renames) {
 
 func (f forwardClient) Denied(d *acl.Denial) { f.c.access.logDenial(d, "lua") }
 
-// noteBlocked records the request for which a client begins to wait, for sweepClients.
+// noteBlocked records the command in which the client is about to block, so that sweepClients can
+// check it against changed rules.
 func (c *clientAccess) noteBlocked(args [][]byte) {
 	c.blockedBy.Store(&command.Request{Command: c.client.server.table.Lookup(args[0]), Args: forward.CloneArgs(args)})
 }
 
-// sweepClients ends what the rules no longer allow: the connections of deleted users, subscriptions, monitors and blocked reads.
+// sweepClients enforces changed ACL rules on connected clients. It closes the connections of
+// deleted users, and of monitors and subscribers that have lost their permission. It fails blocked
+// reads that are no longer allowed.
 func (s *Server) sweepClients() {
 	for _, c := range s.allClients() {
 		if c.access.login.Load().deleted.Load() || (c.monitoring.Load() && !c.access.mayMonitor()) {
@@ -138,7 +146,9 @@ func (s *subscribers) unpermitted() (found []*client) {
 	return found
 }
 
-// logOutStale follows changes of which this host has learned late. It may have let clients in that the cluster would not have.
+// logOutStale disconnects the clients whose password was valid in before, but no longer is. It is
+// called when this host learns of changes late, and so may have accepted logins that the cluster
+// would have refused.
 func (s *Server) logOutStale(before acl.Users) {
 	for _, c := range s.allClients() {
 		l := c.access.login.Load()
@@ -149,7 +159,8 @@ func (s *Server) logOutStale(before acl.Users) {
 	}
 }
 
-// closeRevoked closes a connection. A client that is changing the users itself gets its reply first.
+// closeRevoked closes a connection that has lost its permissions. A client that is making the ACL
+// change itself gets its reply first.
 func (c *clientAccess) closeRevoked() {
 	c.client.killed.Store(true)
 	if !c.editsUsers.Load() {

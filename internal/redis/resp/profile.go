@@ -11,8 +11,8 @@ import (
 	"lateral/internal/transfer/profile"
 )
 
-// backupSnapshot is Snapshot with the cluster's settings and users. It has the hashes of all passwords, so it is for
-// the service's own files and for trusted clients only.
+// backupSnapshot returns a snapshot that includes the cluster's settings and users. It contains all
+// password hashes, so it is only for the service's own files and for trusted clients.
 func (s *Server) backupSnapshot(ctx context.Context) (*backup.Snapshot, error) {
 	snapshot, err := s.Snapshot(ctx)
 	if err == nil {
@@ -21,7 +21,8 @@ func (s *Server) backupSnapshot(ctx context.Context) (*backup.Snapshot, error) {
 	return snapshot, err
 }
 
-// profile has the values in force, also those of flags and defaults, because new machines may have neither.
+// profile returns the cluster settings and users in force. It includes values that come from flags
+// and defaults, because the machine that restores the backup may have different ones.
 func (s *Server) profile() profile.Profile {
 	p := profile.New()
 	for name, inForce := range s.describeSettings() {
@@ -35,13 +36,15 @@ func (s *Server) profile() profile.Profile {
 	return p
 }
 
-// isInProfile leaves out what belongs to one host, and requirepass, which is a part of the user default.
+// isInProfile reports whether backups include a setting. They omit per-host settings, and
+// requirepass, which is stored with the default user.
 func isInProfile(name string) bool {
 	row := setting.Lookup(name)
 	return row != nil && row.Scope == setting.Cluster && row != setting.RequirePass
 }
 
-// checkProfileSetting lets an import find out that a setting would be refused, before it loads the keys.
+// checkProfileSetting returns the error with which a setting from a backup would be refused. An
+// import uses it to check settings before loading any keys.
 func (s *Server) checkProfileSetting(name, value string) error {
 	if !isInProfile(name) {
 		return errors.New("it is no setting of the cluster")

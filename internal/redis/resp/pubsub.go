@@ -34,8 +34,9 @@ func pubsubCommands() []command.Command {
 	}
 }
 
-// A subscriptionKind says what a subscription names. Shard channels are a namespace of their own that
-// patterns do not match; the whole mesh is one shard.
+// A subscriptionKind says whether a subscription is to a channel, a pattern or a shard channel.
+// Shard channels are a separate namespace that patterns do not match; the whole cluster is one
+// shard.
 type subscriptionKind int
 
 const (
@@ -45,7 +46,8 @@ const (
 	subscriptionKinds = byShardChannel + 1
 )
 
-// kindPrefix precedes "subscribe", "unsubscribe" and "message" in replies.
+// kindPrefix holds the prefix of "subscribe", "unsubscribe" and "message" in the replies for each
+// kind.
 var kindPrefix = [subscriptionKinds]string{byPattern: "p", byShardChannel: "s"}
 
 // The limits of one client's subscriptions. One name may be as long as an argument.
@@ -54,15 +56,16 @@ const (
 	maxSubscriptionBytes = 16 << 20
 )
 
-// subscriptions are those of one client. Server.subscribers has the same.
+// subscriptions holds the subscriptions of one client. Server.subscribers indexes the same data by
+// name.
 type subscriptions struct {
 	names [subscriptionKinds]map[string]bool
-	count int // of all names
-	bytes int // of all names
+	count int // the number of names of all kinds
+	bytes int // the total length of the names
 }
 
-// inSubscriberMode reports whether the client reads everything as a message, as one of RESP2 does while
-// it has subscriptions.
+// inSubscriberMode reports whether the client is a RESP2 client with subscriptions. Such a client
+// interprets every reply as a message, and so may send only a few commands.
 func (c *client) inSubscriberMode() bool { return c.subscriptions.count > 0 && !c.out.RESP3 }
 
 func (kind subscriptionKind) subscribe(c *client, args [][]byte) error {
@@ -117,7 +120,8 @@ func (kind subscriptionKind) unsubscribe(c *client, args [][]byte) error {
 	return nil
 }
 
-// confirm answers with the number of the client's subscriptions; shard channels count apart.
+// confirm writes the confirmation of a subscribe or unsubscribe, with the client's number of
+// subscriptions. Shard channels are counted separately.
 func (kind subscriptionKind) confirm(c *client, verb, name string, named bool) {
 	n := len(c.subscriptions.names[byShardChannel])
 	if kind != byShardChannel {
@@ -129,10 +133,10 @@ func (kind subscriptionKind) confirm(c *client, verb, name string, named bool) {
 	c.out.Int(int64(n))
 }
 
-// subscribers has the clients of this node by kind and name of their subscriptions.
+// subscribers indexes this node's subscribed clients by kind and name of subscription.
 type subscribers struct {
 	mu    sync.RWMutex
-	names [subscriptionKinds]map[string]map[*client]bool // no set of clients is empty
+	names [subscriptionKinds]map[string]map[*client]bool // contains no empty sets
 }
 
 func (s *subscribers) init() {
@@ -195,11 +199,12 @@ func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
 	defer s.mu.Unlock()
 	byName := s.names[kind]
 	delete(byName[name], c)
-	c.peers.note(kind.announce(c, strings.Clone(name), len(byName[name]))) // the name may lie in a request
+	// Clone the name, since it may point into a request buffer.
+	c.peers.note(kind.announce(c, strings.Clone(name), len(byName[name])))
 	if len(byName[name]) == 0 {
 		delete(byName, name)
 	}
-	if len(byName) == 0 { // a large map does not shrink otherwise
+	if len(byName) == 0 { // Replace the map, because Go maps never shrink.
 		s.names[kind] = map[string]map[*client]bool{}
 	}
 }
@@ -220,23 +225,27 @@ func (s *subscribers) count() (channels, patterns int) {
 	return len(s.names[byChannel]), len(s.names[byPattern])
 }
 
-// announce sends the other nodes a number of subscribers that a client has changed.
+// announce tells the other nodes that a channel or pattern has n subscribers on this node.
 func (kind subscriptionKind) announce(c *client, name string, n int) bus.Receipt {
 	return c.server.config.Bus.SetSubscribers(bus.Topic{Kind: bus.Kind(kind), Name: name}, n)
 }
 
-// disconnectSubscribers is the only way to let them know that messages of a host may be missing. Invalidations
-// arise on this node, and so do notifications unless it is light. Their subscribers stay.
+// disconnectSubscribers closes the subscribers that may have missed messages from host; RESP has no
+// other way to tell them. Invalidations are generated on this node, and so are keyspace
+// notifications unless the node is light. Subscriptions to those channels are therefore not
+// affected.
 func (s *Server) disconnectSubscribers(host string) {
 	light := s.isLight()
 	s.disconnectIf(host, func(name string) bool { return name != invalidationChannel && (light || !isNotification(name)) })
 }
 
-// notificationPrefix begins the channels of keyspace notifications.
+// notificationPrefix is the prefix of the channels of keyspace notifications.
 const notificationPrefix = "__key"
 
 func isNotification(name string) bool { return strings.HasPrefix(name, notificationPrefix) }
 
+// disconnectIf closes every client that subscribes to a channel or pattern for which missed returns
+// true. source is only logged.
 func (s *Server) disconnectIf(source string, missed func(name string) bool) {
 	affected := map[*client]bool{}
 	s.subscribers.mu.RLock()

@@ -14,21 +14,22 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// PUBSUB reports the subscribers of all linked nodes: libraries use it to count the members of their own cluster.
+// PUBSUB reports the subscribers of all connected nodes, because libraries use it to count the
+// members of their own clusters.
 
-// A listing has what a node knows of its subscribers.
+// A listing is the answer to a PUBSUB query.
 type listing struct {
-	Names    [][]byte // of channels
+	Names    [][]byte // channel names
 	Patterns [][]byte
-	Counts   []int64 // of subscribers, for each channel of the query
-	Long     bool    // there are more than fit into one message
+	Counts   []int64 // the number of subscribers of each channel in listingQuery.Of
+	Long     bool    // the listing was too long for one message
 }
 
 // A listingQuery asks for one of the parts of a listing.
 type listingQuery struct {
 	What    string // channels, numsub, numpat, shardchannels, shardnumsub
-	Pattern []byte // of channels
-	All     bool   // no pattern was given; * alone misses the empty name
+	Pattern []byte // selects the channels to list
+	All     bool   // no pattern was given; unlike "*", this also matches the empty name
 	Of      [][]byte
 }
 
@@ -73,12 +74,13 @@ func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error)
 	return listLinked(peers, q), nil
 }
 
-// listAtHub is for a spoke, which does not know the subscribers of the others.
+// listAtHub sends a PUBSUB query to the hub, the peer through which a light peer reaches the other
+// nodes. A light peer does not know their subscribers itself.
 func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuery) (all listing, err error) {
 	ks.MayWait()
 	ctx, cancel := context.WithTimeout(ks.Context(), peerReplyTimeout)
 	defer cancel()
-	question, _ := json.Marshal(q) // bytes cannot fail
+	question, _ := json.Marshal(q) // cannot fail for these field types
 	replies, _ := s.config.Bus.Ask(ctx, hub, verbListing, string(question))
 	if len(replies) > 0 {
 		err = json.Unmarshal([]byte(replies[0].Text), &all)
@@ -91,13 +93,13 @@ func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuer
 
 const errNoListing = wire.Error("ERR the primary, which knows the subscribers of all hosts, has not answered")
 
-// answerListing is the hub's part.
+// answerListing answers, on the hub, the JSON query that a light peer sent with listAtHub.
 func (s *Server) answerListing(question string) string {
 	var q listingQuery
 	if err := json.Unmarshal([]byte(question), &q); err != nil {
 		return ""
 	}
-	answer, _ := json.Marshal(listLinked(s.config.Bus, q)) // bytes and numbers cannot fail
+	answer, _ := json.Marshal(listLinked(s.config.Bus, q)) // cannot fail for these field types
 	return string(answer)
 }
 

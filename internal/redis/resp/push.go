@@ -13,26 +13,32 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// pushQueue are what a client is sent without a request: messages and invalidations. Adding one
-// does not block; a client that does not read them is disconnected at its limit.
+// A pushQueue holds the data that a client is sent without a request: pub/sub messages and
+// invalidations. Adding to it does not block. A client that does not read is disconnected when the
+// queue reaches its limit.
 //
-// Only the holder of the client's lock writes to the connection. During a turn that is the goroutine that answers, which
-// sends the pushes together with its last replies. A goroutine of the pushes is woken only between turns.
+// Only the holder of the client's lock writes to the connection. During a turn, that is the
+// goroutine answering requests, which sends the pushes together with its last replies. The queue's
+// own writer goroutine is woken only between turns.
 type pushQueue struct {
 	c    *client
 	wake chan struct{}
-	done chan struct{} // closed when the writer has ended; nil: it was never started
+	done chan struct{} // closed when the writer goroutine exits; nil if it was never started
 
-	mu           sync.Mutex // guards the fields below; only the budget's lock is taken under it
-	earlier      [][]byte   // full buffers of queue; one large buffer would be copied whenever it grows
-	size, held   int        // the lengths and the capacities of those
-	largest      int        // of the messages in those and in queue
-	queue        wire.Writer
-	lastSentSize int // the length of the last queue that was sent, up to outputChunk
+	mu sync.Mutex // guards the fields below; only the budget's lock is taken under it
+	// the filled buffers that precede queue; a single buffer would be copied whenever it grew
+	earlier    [][]byte
+	size, held int // the total length and total capacity of earlier
+	largest    int // the size of the largest message in earlier and queue
+	queue      wire.Writer
+	// how much was last taken from the queue, up to outputChunk; sizes the next buffer
+	lastSentSize int
 	ended        bool
-	inTurn       bool // the goroutine that answers will look at the queue
+	// a turn is running and will send the queue, so the writer need not be woken
+	inTurn bool
 
-	overSince int64 // for the housekeeper: the second from which the soft limit is exceeded, or 0
+	// the Server.uptimeSeconds since which the soft limit has been exceeded, or 0
+	overSince int64
 }
 
 func (p *pushQueue) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
@@ -53,7 +59,8 @@ func (p *pushQueue) isRESP3() bool {
 // add queues what f writes.
 func (p *pushQueue) add(f func(w *wire.Writer)) { p.addMessage(0, f) }
 
-// addMessage is add for a message with a text of some size.
+// addMessage queues what f writes. size is the length of the message's text, or 0 if unknown. The
+// client is disconnected if the queue exceeds its limit.
 func (p *pushQueue) addMessage(size int, f func(w *wire.Writer)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,7 +75,7 @@ func (p *pushQueue) addMessage(size int, f func(w *wire.Writer)) {
 	}
 	p.largest = max(p.largest, size)
 	if size >= outputChunk {
-		p.queue.B = slices.Grow(p.queue.B, size+1<<10) // with the channel, so that it is copied once
+		p.queue.B = slices.Grow(p.queue.B, size+1<<10) // leave space for the channel name, so that the text is copied only once
 	}
 	f(&p.queue)
 	if limit := p.limitLocked(); p.size+len(p.queue.B) > limit {
@@ -93,7 +100,8 @@ func (p *pushQueue) wakeLocked() {
 	sleep.Wake(p.wake)
 }
 
-// setInTurn is called under the client's lock, and returns the previous state.
+// setInTurn records whether a turn is running, and returns the previous state. The caller must hold
+// the client's lock.
 func (p *pushQueue) setInTurn(inTurn bool) (was bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,8 +110,9 @@ func (p *pushQueue) setInTurn(inTurn bool) (was bool) {
 	return was
 }
 
-// appendTo moves a short queue to the end of the replies. A client with a cache thus gets the invalidation of its
-// own write in the same packet as the reply, and cannot read the old value in between.
+// appendTo appends the queued pushes to replies, if they are short. A caching client then gets the
+// invalidation for its own write in the same packet as the reply, and cannot read the old value in
+// between.
 func (p *pushQueue) appendTo(replies []byte) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,8 +124,9 @@ func (p *pushQueue) appendTo(replies []byte) []byte {
 	return append(replies, queued...)
 }
 
-// retireLocked empties queue into earlier. A backlog of long messages is copied into chunks, which fit between the
-// values in a full heap; a buffer for each would make it grow. Copying a very long one would hold up the publisher.
+// retireLocked moves the contents of queue to earlier. A long buffer is copied into chunks, which
+// fit into the gaps of a full heap; keeping one large buffer per message would make the heap grow.
+// A very long buffer is not copied, because that would delay the publisher.
 func (p *pushQueue) retireLocked() {
 	const longestCopy = 4 << 20
 	keep := func(b []byte) { p.earlier, p.size, p.held = append(p.earlier, b), p.size+len(b), p.held+cap(b) }
@@ -132,11 +142,13 @@ func (p *pushQueue) retireLocked() {
 	p.queue.B = b[:0]
 }
 
-// write sends what is queued while no request is being answered.
+// write is the writer goroutine. It sends the queue while no turn is running.
 func (p *pushQueue) write(done chan struct{}) {
 	defer close(done)
 	for range p.wake {
-		p.c.output.drain() // what is added meanwhile counts towards the limit
+		// Wait for the socket first, so that new pushes stay in the queue and count towards its
+		// limit.
+		p.c.output.drain()
 		p.c.mu.Lock()
 		ok := p.send()
 		p.c.mu.Unlock()
@@ -153,7 +165,7 @@ func (p *pushQueue) discard() {
 	p.takeLocked()
 }
 
-// takeLocked empties the queue.
+// takeLocked empties the queue, and returns its buffers.
 func (p *pushQueue) takeLocked() (earlier [][]byte, last []byte) {
 	earlier, last = p.earlier, p.queue.B
 	p.lastSentSize = min(p.size+len(last), outputChunk)
@@ -163,21 +175,24 @@ func (p *pushQueue) takeLocked() (earlier [][]byte, last []byte) {
 	return earlier, last
 }
 
+// send moves the queued pushes to the client's output. It returns false if the connection has
+// failed or the queue is closed. The caller must hold the client's lock.
 func (p *pushQueue) send() bool {
 	p.mu.Lock()
-	ended, empty := p.ended, len(p.queue.B) == 0 // earlier is empty then too
+	ended, empty := p.ended, len(p.queue.B) == 0 // if queue is empty, so is earlier
 	p.mu.Unlock()
 	if empty {
 		return !ended
 	}
-	p.c.awaitOutputRoom() // before the buffers are taken, so that they stay charged meanwhile
+	// Wait before taking the buffers, so that they stay charged to the budget.
+	p.c.awaitOutputRoom()
 	p.mu.Lock()
 	earlier, last := p.takeLocked()
 	p.mu.Unlock()
 	for _, b := range earlier {
-		p.c.write(b, true) // the last write fails too
+		p.c.write(b, true) // if this write fails, the last write below fails too
 	}
-	handsOver := len(last) >= outputChunk // the output copies what it keeps of a shorter one
+	handsOver := len(last) >= outputChunk // the output would copy a shorter buffer anyway
 	sent := p.c.write(last, handsOver)
 	if !handsOver {
 		borrow.Return(last)
@@ -185,7 +200,8 @@ func (p *pushQueue) send() bool {
 	return sent && !ended
 }
 
-// close ends the writer and waits for it. The connection is closed by then.
+// close stops the writer goroutine and waits for it. The caller must ensure that the writer cannot
+// block, normally by closing the connection.
 func (p *pushQueue) close() {
 	p.mu.Lock()
 	p.ended = true
@@ -197,13 +213,17 @@ func (p *pushQueue) close() {
 	}
 }
 
+// limitLocked returns the bytes that the queue may hold: the hard pub/sub limit, or the share of
+// the memory limit plus the largest message, whichever is lower.
 func (p *pushQueue) limitLocked() int {
 	s := p.c.server
 	hard := int(min(cmp.Or(s.outputLimits.Load().PubSub.Hard, math.MaxInt), math.MaxInt))
 	return min(hard-p.largest, s.limits.Load().pushes) + p.largest
 }
 
-// exceedsOutputLimit applies client-output-buffer-limit to all that a client has not read. It is called once a second.
+// exceedsOutputLimit reports whether a client's unread replies and pushes together exceed
+// client-output-buffer-limit. It is called once a second, and tracks how long the soft limit has
+// been exceeded.
 func exceedsOutputLimit(c *client, now int64) bool {
 	classes, p := c.server.outputLimits.Load(), &c.pushes
 	limit := classes.Normal

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A readState says whether the running command can be run again.
+// A readState says whether the running command is a read, which can be run again if its reply does
+// not fit, and whether this is its first run.
 type readState byte
 
 const (
@@ -20,8 +21,9 @@ const (
 	repeatedRead
 )
 
-// runRead runs a command that only reads. A long reply is sent in parts if the command allows that. Otherwise it is
-// measured, and the command runs again with a buffer that fits.
+// runRead runs a read-only command, and returns the offset of its reply in c.out. A long reply is
+// streamed if the command supports that. Otherwise the reply is measured, and the command runs
+// again with a large enough buffer.
 func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 	for state := firstRead; ; state = repeatedRead {
 		var size int
@@ -33,6 +35,7 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 			c.streamString(args[1])
 			return from
 		}
+		// Release the command lock while waiting for the memory.
 		c.session.Release()
 		buffer, err := c.awaitReplyBuffer(size)
 		if err != nil {
@@ -45,7 +48,8 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 	}
 }
 
-// attemptRead returns the size of the buffer that the reply has lacked, or 0.
+// attemptRead runs a read once. If the reply did not fit, it writes nothing, and returns the buffer
+// size that is needed as lacked.
 func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readState) (from, lacked int) {
 	from = len(c.out.B)
 	hits, misses := c.session.Hits, c.session.Misses
@@ -56,6 +60,8 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 		lacked = c.out.Wanted
 	}
 	c.out.Wanted = 0
+	// Under the shared lock, a multi-key read may have seen two different points in time. If so,
+	// run it again under the exclusive lock.
 	overtaken := lacked == 0 && cmd.ReadsSeveral(args) && c.session.Sharing() && c.session.Overtaken()
 	if overtaken || lacked > 0 {
 		c.out.Truncate(from)
@@ -68,7 +74,8 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 	return from, lacked
 }
 
-// measureLimit returns up to which size the reply of a read is measured, or 0 if it has the bound of any other.
+// measureLimit returns the size up to which a read's reply may be measured without reserving
+// memory, or 0 if the ordinary reply limit applies.
 func (s *Server) measureLimit(cmd *command.Command) int {
 	if cmd.RepliesWithString {
 		return math.MaxInt / 2
@@ -79,7 +86,7 @@ func (s *Server) measureLimit(cmd *command.Command) int {
 	return s.limits.Load().measured
 }
 
-// streamString answers GET without a copy of the string.
+// streamString answers GET by streaming the stored string, without copying it.
 func (c *client) streamString(key []byte) {
 	v := c.session.Get(key)
 	text, err := v.Text()
@@ -95,13 +102,14 @@ func (c *client) streamString(key []byte) {
 	}
 }
 
-// awaitReplyBuffer returns an empty buffer that is charged to the client.
+// awaitReplyBuffer waits for memory, and returns an empty buffer of the given capacity that is
+// charged to the client.
 func (c *client) awaitReplyBuffer(size int) ([]byte, error) {
 	granted := c.awaitReserved(replyBuffer, min(size, int(c.server.budget.share.Load())))
 	if !granted {
 		return nil, wire.ErrNoRoom
 	}
-	if c.server.isLarge(size) { // the claim may wait for the collector
+	if c.server.isLarge(size) { // The reservation may wait for the garbage collector.
 		c.session.MayWait()
 	}
 	if err := c.session.Reserve(size); err != nil {

@@ -13,21 +13,22 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A requestBatch is requests that are parsed before the first is carried out, so that their keys can be
-// prefetched. They are views of the input buffer.
+// A requestBatch holds requests that are all parsed before the first is executed, so that their
+// keys can be prefetched. The requests point into the input buffer.
 type requestBatch struct {
 	all      [][][]byte
-	pending  [][][]byte         // the end of all, from the current request on
-	commands []*command.Command // of all; nil for an unknown one
-	keys     []string           // to prefetch
-	last     *command.Command   // the last of them that ran under the shared gate
+	pending  [][][]byte         // the tail of all, starting with the current request
+	commands []*command.Command // the command of each request in all; nil if unknown
+	keys     []string           // the keys to prefetch
+	last     *command.Command   // the last command that ran under the shared command lock
 
-	forwardsWrites bool // so their keys are not needed here
+	forwardsWrites bool // writes go to the primary, so their keys need not be prefetched
 }
 
 const maxBatch = keyspace.MaxSeries
 
-// command returns that of the current request, or of one that is ahead of it; nil if there is none.
+// command returns the command of the request that is ahead positions after the current one, or nil
+// if there is none.
 func (b *requestBatch) command(ahead int) *command.Command {
 	if ahead >= len(b.pending) {
 		return nil
@@ -44,12 +45,14 @@ func (b *requestBatch) readKeys(yield func(key []byte) bool) {
 	}
 }
 
-// serveInGoroutine reads requests and answers them until the connection ends, in a goroutine that may block.
-// It returns true if pause does after a turn; that may be nil.
+// serveInGoroutine reads and answers requests with blocking I/O, outside an event loop. It returns
+// false when the connection ends or the server stops. If pause is not nil, it is called after each
+// turn; when it returns true, serveInGoroutine returns true and leaves the connection open.
 func (c *client) serveInGoroutine(pause func() bool) (open bool) {
 	defer c.interruptAtStop()()
 
 	for !c.server.stopping() {
+		// Requests that arrived during a wait come before new input.
 		var from io.Reader = c.conn
 		if c.early.Len() > 0 {
 			from = &c.early
@@ -57,6 +60,7 @@ func (c *client) serveInGoroutine(pause func() bool) (open bool) {
 		c.mayWait = true
 		err := c.in.Fill(from)
 		c.mayWait = false
+		// If the input buffer could not grow, wait for memory and try again.
 		if err == wire.ErrNoRoom {
 			available := c.awaitMemory()
 			if available {
@@ -82,7 +86,8 @@ func (c *client) serveInGoroutine(pause func() bool) (open bool) {
 	return false
 }
 
-// refuseUnreadable answers a request that cannot be read to its end.
+// refuseUnreadable replies with an error to a request that cannot be read completely, and marks the
+// connection for closing.
 func (c *client) refuseUnreadable(why error) {
 	c.mu.Lock()
 	c.fail(why)
@@ -92,13 +97,14 @@ func (c *client) refuseUnreadable(why error) {
 	c.output.drain()
 }
 
-// serveTurn carries out the requests that have arrived, and writes the replies. It returns false when the
-// connection is to be closed.
+// serveTurn executes the requests that have arrived, and writes their replies. It returns false if
+// the connection must be closed.
 func (c *client) serveTurn() (open bool) {
 	c.lastActive.Store(c.server.uptimeSeconds.Load())
 	c.adoptLimits()
 	c.pushes.setInTurn(true)
 	defer c.pushes.setInTurn(false)
+	// Pushes that were queued before these requests are sent before their replies.
 	open = c.pushes.send()
 	if !open {
 		return false
@@ -107,24 +113,30 @@ func (c *client) serveTurn() (open bool) {
 	for more := true; more && !c.closing; {
 		more = c.runBatch()
 	}
+	// If the replies wait for a commit, let the event loop send them later. Otherwise send them
+	// here.
 	deferred := c.commit.leaveToLoop()
 	if !deferred {
 		c.flushLast()
 	}
-	if c.sender.Pending() && !c.session.InLoop() { // a commit has taken it out of the loop that was to send them
+	// Waiting for a commit took the client out of the loop that would have sent its forwarded
+	// commands, so send them here.
+	if c.sender.Pending() && !c.session.InLoop() {
 		c.sender.Flush()
 		c.flushLast()
 	}
 	c.endPipeline()
 	c.settleMemory()
-	if c.closing && !c.output.empty() && !c.server.stopping() { // at the stop, end delivers it
+	// Deliver the last replies before closing. At shutdown, finishConnection does that.
+	if c.closing && !c.output.empty() && !c.server.stopping() {
 		c.session.MayWait()
 		c.output.drain()
 	}
 	return !c.closing
 }
 
-// runBatch reports whether more requests may have arrived.
+// runBatch parses and executes one batch of requests. It reports whether more requests may be
+// buffered.
 func (c *client) runBatch() (more bool) {
 	more, err := c.readBatch()
 	if len(c.batch.all) > 0 {
@@ -136,7 +148,9 @@ func (c *client) runBatch() (more bool) {
 	}
 	b.pending = nil
 	keyspace.EndBatch(c.session)
-	joinsNext := more && err == nil && !c.closing && c.pendingForPrimary() // arguments stay until the next read
+	// Commands pending for the primary can be sent together with the next batch, because their
+	// arguments stay valid until the socket is read again.
+	joinsNext := more && err == nil && !c.closing && c.pendingForPrimary()
 	if c.sender.Pending() && !joinsNext {
 		c.settleForwarded(!more && err == nil)
 	}
@@ -146,10 +160,14 @@ func (c *client) runBatch() (more bool) {
 	if c.session.InLoop() {
 		c.loopHandler.conn.FlushIfMany()
 	}
-	if err != nil && c.restart.state != nil { // its answer would precede those of the postponed requests
+	// Requests were postponed for a restart, but the error's reply would have to follow their
+	// replies. Close the connection instead of parking it.
+	if err != nil && c.restart.state != nil {
 		c.restart.state = nil
 		return false
 	}
+	// A request that was too large has been skipped, and the connection stays usable. Any other
+	// parse error closes it.
 	if _, skipped := err.(wire.LimitError); skipped {
 		c.refuseSkipped(err)
 		return true
@@ -178,17 +196,22 @@ func (c *client) runRequest(args [][]byte) {
 	default:
 		c.dispatch(args)
 	}
+	// In builds that check borrowed memory, mark the arguments as invalid.
 	if borrow.Checked && !c.sender.Pending() && !c.in.Surrendered(args) {
 		for _, arg := range args {
 			borrow.Release(arg)
 		}
 	}
+	// Send replies in the middle of a pipeline if they have grown large, or end in a streamed
+	// reply.
 	if len(c.out.B) >= wire.FlushSize || c.out.Rest.At > 0 {
 		c.stopwatch.pause()
 		c.flush()
 		c.stopwatch.resume()
 	}
 	c.restart.resumedDeadline = 0
+	// At shutdown, leave the remaining requests to the next process, or stop once the time for them
+	// has run out.
 	if c.mustPark() {
 		c.postponeRemaining()
 	}
@@ -215,14 +238,16 @@ func (c *client) readBatch() (more bool, err error) {
 		cmd := c.lookup(args)
 		b.all = append(b.all, args)
 		b.commands = append(b.commands, cmd)
-		if c.in.Unauthenticated { // the next request may be read with other limits
+		if c.in.Unauthenticated { // An AUTH may change the limits with which the next request is parsed.
 			break
 		}
 		c.noteKey(cmd, args)
 	}
-	if len(b.keys) > 1 { // for one key there is nothing to overlap
+	// Warm the keys together so that their memory accesses overlap. A single key gains nothing.
+	if len(b.keys) > 1 {
 		c.session.Database().Base.Warm(b.keys)
 	}
+	// Fetch the batch's keys that are not in memory all at once, rather than per request.
 	if c.authenticated && len(b.all) > 1 && keyspace.MayReadAhead(c.session) {
 		keyspace.WantAhead(c.session, b.readKeys)
 		keyspace.FetchWanted(c.session)
@@ -249,7 +274,7 @@ func (c *client) noteKey(cmd *command.Command, args [][]byte) {
 	c.batch.keys = append(keys, key.Name)
 }
 
-// morePipelined reports whether requests have arrived behind the current one.
+// morePipelined reports whether more requests have arrived after the current one.
 func (c *client) morePipelined() bool {
 	return len(c.batch.pending) > 1 || c.in.Buffered() > 0 || c.early.Len() > 0
 }

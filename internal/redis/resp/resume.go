@@ -18,16 +18,19 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// How a server continues the connections that its predecessor has parked (park.go). The state is checked against
-// the present users, listeners and databases, and a connection that does not pass is closed.
+// This file resumes the connections that the previous process parked at a restart (park.go). Each
+// client's state is checked against the current users, listeners and databases, and a connection
+// that fails the check is closed.
 
-// collectMissedTimeout is how long subscribers wait for the peers to report which messages they have missed.
+// collectMissedTimeout is how long resumed subscribers wait for the peers to report the messages
+// missed during the restart.
 const collectMissedTimeout = 5 * time.Second
 
-// resume serves the clients of Config.Resumed. It precedes the first new connection.
+// resume starts serving the clients of Config.Resumed. It must run before new connections are
+// accepted.
 func (s *Server) resume(ctx context.Context) {
 	h := s.config.Resumed
-	s.config.Resumed = Handover{} // its buffers may be large
+	s.config.Resumed = Handover{} // drop the reference, because the buffers may be large
 	if h.State == nil {
 		return
 	}
@@ -37,6 +40,8 @@ func (s *Server) resume(ctx context.Context) {
 	for _, script := range h.Scripts {
 		s.scripts.Apply(command.ScriptChange(script.Change), string(script.Source))
 	}
+	// Subscribers wait until it is known whether they missed messages. All other clients are served
+	// at once.
 	var subscribers, others []*client
 	for i := range h.Clients {
 		var c *client
@@ -50,7 +55,9 @@ func (s *Server) resume(ctx context.Context) {
 		}
 	}
 	s.log.Info("RESP clients resumed", "clients", len(subscribers)+len(others), "closed", len(h.Clients)-len(subscribers)-len(others))
-	s.tracking.invalidateAll() // with BCAST a client counts on a message for each change
+	// Changes during the restart were not reported, and a BCAST client relies on hearing of each
+	// one.
+	s.tracking.invalidateAll()
 	for _, c := range others {
 		c.serveResumed()
 	}
@@ -59,11 +66,12 @@ func (s *Server) resume(ctx context.Context) {
 	}
 }
 
-// restoreClient returns a client whose lock is held, which keeps messages from being written. It returns nil if it has
-// closed the connection.
+// restoreClient recreates a client from its saved state. It returns with the client's lock held, so
+// that no message is written yet. If the client cannot be restored, it closes the connection and
+// returns nil.
 func (s *Server) restoreClient(ctx context.Context, state *handover.Client, conn net.Conn) *client {
 	addr, listens := s.listenerAddress(state.Listener)
-	abandoned := state.Blocked && rawsock.HungUp(conn) // an item that was taken for it would be lost
+	abandoned := state.Blocked && rawsock.HungUp(conn) // An item popped for a disconnected client would be lost.
 	if !listens || abandoned {
 		closeConnection(conn)
 		return nil
@@ -95,7 +103,8 @@ func (s *Server) listenerAddress(name string) (addr string, found bool) {
 	return "", false
 }
 
-// restoreLogin reports whether the client could log in again as it has, and may go on receiving what it does.
+// restoreLogin logs the client in again. It returns false if the password is no longer valid, or
+// the user may no longer monitor or receive the client's subscriptions.
 func (c *client) restoreLogin(state *handover.Client) bool {
 	if !state.Authenticated {
 		return true
@@ -104,7 +113,8 @@ func (c *client) restoreLogin(state *handover.Client) bool {
 	if l.principal == nil {
 		return false
 	}
-	c.access.login.Store(l) // from here on a change of the user finds the client
+	// Store the login first, so that a concurrent change of the user finds this client.
+	c.access.login.Store(l)
 	u := c.access.currentUser()
 	if !u.Admits(l.password) || c.access.deniedByProtectedMode(u) || (state.Monitors && !c.access.mayMonitor()) {
 		return false
@@ -119,7 +129,8 @@ func (c *client) restoreLogin(state *handover.Client) bool {
 	return true
 }
 
-// restoreSession repeats the commands that have changed the connection, and drops their replies.
+// restoreSession restores the connection's state, such as its database, subscriptions and
+// transaction, and its buffers. It returns false if that fails.
 func (c *client) restoreSession(state *handover.Client) (restored bool) {
 	selected := c.session.TrySelect(int64(state.Database))
 	if !selected {
@@ -131,7 +142,7 @@ func (c *client) restoreSession(state *handover.Client) (restored bool) {
 	c.libVersion.set(string(state.LibVersion))
 	c.replyMode = map[handover.ReplyMode]replyMode{handover.RepliesOff: replyOff, handover.SkipsNext: replySkipNext}[state.Replies]
 	if state.Monitors {
-		runMonitor(c, nil) // it does not fail
+		runMonitor(c, nil) // cannot fail
 	}
 	for kind, names := range state.Subscriptions {
 		if len(names) == 0 {
@@ -141,6 +152,7 @@ func (c *client) restoreSession(state *handover.Client) (restored bool) {
 			return false
 		}
 	}
+	// Drop the replies of MONITOR and SUBSCRIBE above; the client has already received them.
 	c.out.Truncate(0)
 	if err := c.restoreTracking(state.Tracking); err != nil {
 		return false
@@ -164,6 +176,7 @@ func (c *client) restoreTracking(t *handover.Tracking) error {
 }
 
 func (c *client) restoreTransaction(state *handover.Client) {
+	// Watched keys may have changed during the restart, so the next EXEC must fail.
 	if state.Watches {
 		c.tx.watched.Fail(c.session.Key(state.WatchedKey))
 	}
@@ -173,7 +186,8 @@ func (c *client) restoreTransaction(state *handover.Client) {
 	c.tx.open, c.tx.failed = true, state.Transaction.Failed
 	for _, args := range state.Transaction.Queued {
 		cmd := c.server.table.LookupValid(args)
-		if cmd == nil || cmd.Has(command.NoQueue|command.NoMulti) { // another build has queued it
+		// A different release queued a command that this release cannot run in a transaction.
+		if cmd == nil || cmd.Has(command.NoQueue|command.NoMulti) {
 			c.tx.failed = true
 			return
 		}
@@ -195,7 +209,9 @@ func (c *client) serveResumed() {
 		s.serveClient(c)
 		return
 	}
-	s.served.Go(func() { // an event loop would wait for further input
+	// The client has saved requests. An event loop would wait for new input, so run them in a
+	// goroutine first.
+	s.served.Go(func() {
 		open := c.serveInGoroutine(func() bool { return c.socket != nil && c.loopHandler.isIdle() })
 		if !open {
 			c.finishConnection()
@@ -206,7 +222,8 @@ func (c *client) serveResumed() {
 	})
 }
 
-// awaitsMessages reports whether the client subscribes to more than invalidations.
+// awaitsMessages reports whether the client subscribes to anything other than the invalidation
+// channel.
 func (c *client) awaitsMessages() bool {
 	count := c.subscriptions.count
 	if c.subscriptions.names[byChannel][invalidationChannel] {
@@ -215,7 +232,8 @@ func (c *client) awaitsMessages() bool {
 	return count > 0
 }
 
-// resumeSubscribers serves those that have missed no message, and closes the others before they get a later one.
+// resumeSubscribers resumes the subscribers that missed no message during the restart. It closes
+// all other subscribers before they can receive a later message.
 func (s *Server) resumeSubscribers(state *handover.State, subscribers []*client) {
 	var missed []bus.Topic
 	known := state.Recorded
@@ -228,7 +246,7 @@ func (s *Server) resumeSubscribers(state *handover.State, subscribers []*client)
 		missed, known = s.config.Bus.CollectMissed(ctx, cache.NodeID(state.Node), peers)
 		cancel()
 	}
-	notifies := strings.ContainsAny(*s.classes.Load(), "KE") // no process has watched the keys meanwhile
+	notifies := strings.ContainsAny(*s.classes.Load(), "KE") // No process sent keyspace notifications during the restart.
 	closed := 0
 	for _, c := range subscribers {
 		own := &c.subscriptions

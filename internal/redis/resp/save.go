@@ -49,7 +49,7 @@ func backupCommands() []command.Command {
 	}
 }
 
-// dumpFile is Redis's dbfilename. No client can change it, or the directory.
+// dumpFile is Redis's dbfilename. Clients cannot change it or its directory.
 const dumpFile = archive.SaveFile
 
 const (
@@ -57,21 +57,22 @@ const (
 	errSaving    = wire.Error("ERR Background save already in progress")
 )
 
-// A saver writes dumpFile, for one client at a time.
+// A saver implements SAVE and BGSAVE. Only one save runs at a time.
 type saver struct {
 	server     *Server
 	background sync.WaitGroup
 
 	mu        sync.Mutex // guards the fields below; no other lock is taken under it
-	began     time.Time  // of the running save; zero: there is none
-	scheduled bool       // another is to follow it
-	succeeded time.Time  // zero: none has
+	began     time.Time  // the start of the running save; zero if none is running
+	scheduled bool       // another save starts when the running one ends
+	succeeded time.Time  // the end of the last successful save; zero if there was none
 	took      time.Duration
 	saves     int
-	failed    bool // the last one
+	failed    bool // the last save failed
 }
 
-// begin reserves the file. If that is taken, schedule has another save follow the running one.
+// begin reserves the saver for a new save, and returns false if a save is already running. In that
+// case, if schedule is set, another save starts when the running one ends.
 func (v *saver) begin(schedule bool) (reserved bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -83,7 +84,7 @@ func (v *saver) begin(schedule bool) (reserved bool) {
 	return true
 }
 
-// end records the outcome of a save, and starts one that is scheduled.
+// end records the outcome of a save, and starts the scheduled save, if any.
 func (v *saver) end(err error) {
 	if err != nil {
 		v.server.log.Error("databases not saved", "file", v.path(), "error", err)
@@ -104,7 +105,7 @@ func (v *saver) end(err error) {
 
 func (v *saver) path() string { return filepath.Join(v.server.config.SaveDir, dumpFile) }
 
-// save follows begin.
+// save takes a snapshot and writes it to the dump file. begin must have succeeded.
 func (v *saver) save() error {
 	snapshot, err := v.take()
 	if err != nil {
@@ -113,12 +114,12 @@ func (v *saver) save() error {
 	return v.write(snapshot)
 }
 
-// Snapshot returns the databases as they are now. The server need not run.
+// Snapshot returns a snapshot of the databases. The server need not be running.
 func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
 	return backup.Take(ctx, s.space, s.config.Snapshot)
 }
 
-// take is the first half of save.
+// take takes the snapshot for a save. If that fails, it ends the save.
 func (v *saver) take() (*backup.Snapshot, error) {
 	s := v.server
 	snapshot, err := s.backupSnapshot(s.stopped)
@@ -167,7 +168,7 @@ func (v *saver) lastSave() int64 {
 	return v.succeeded.Unix()
 }
 
-// describe writes the fields of INFO.
+// describe writes the rdb_ fields of INFO.
 func (v *saver) describe(line func(string, any)) {
 	line("rdb_last_save_time", v.lastSave())
 	v.mu.Lock()
@@ -190,7 +191,9 @@ func (v *saver) describe(line func(string, any)) {
 	line("rdb_saves", v.saves)
 }
 
-// beginLongCommand sends the replies so far, which also commits the client's writes, and lets it wait until end is called.
+// beginLongCommand prepares the client for a command that takes long. It sends the earlier replies,
+// which also commits the client's writes, and releases the client's locks and event loop. The
+// client counts as waiting until end is called.
 func beginLongCommand(c *client) (end func()) {
 	c.flushBeforeWait()
 	c.session.MayWait()
@@ -202,8 +205,9 @@ func beginLongCommand(c *client) (end func()) {
 	}
 }
 
-// finishLongCommand answers a command that has called beginLongCommand. That has emptied the writer, so the Runner
-// cannot cut an error's reply off it.
+// finishLongCommand writes a status or error reply, and always returns nil. A command that has
+// called beginLongCommand must not return its error: the Runner would truncate the reply buffer to
+// an offset that the flush has made invalid.
 func finishLongCommand(c *client, status string, err error) error {
 	if err != nil {
 		c.fail(err)
@@ -241,12 +245,13 @@ func runBackgroundSave(c *client, args [][]byte) error {
 		return errSaving
 	case !reserved:
 		return finishLongCommand(c, scheduled, nil)
-	case c.session.Transaction().Active(): // the snapshot waits for the gate
+	case c.session.Transaction().Active(): // The snapshot needs the command lock, which the transaction holds.
 		v.background.Go(func() { v.save() })
 		return finishLongCommand(c, scheduled, nil)
 	}
 	defer beginLongCommand(c)()
-	snapshot, err := v.take() // before the reply: what the client writes next is not in the file
+	// Take the snapshot before replying, so that the client's later writes are not in the file.
+	snapshot, err := v.take()
 	if err == nil {
 		v.background.Go(func() { v.write(snapshot) })
 	}

@@ -25,31 +25,36 @@ import (
 	"lateral/internal/transfer/archive"
 )
 
-// A Server serves RESP clients while Run is running. docs/contributing/concurrency.md has the order of its locks.
+// A Server serves RESP clients while Run is running. docs/contributing/concurrency.md gives the
+// order of its locks.
 type Server struct {
-	config         Config
-	log            *slog.Logger
-	space          *keyspace.Keyspace
-	table          *command.Table
-	scripts        command.Scripts
-	router         *forward.Router
-	primary        forward.Target // nil if no region is ordered
-	backlogUntil   time.Time      // the connections that are accepted before it may have waited for the primary
-	primaryChanges atomic.Uint64  // see reconcileNotifier
-	longReply      chan struct{}  // has an item while a relayed read fetches a long reply
+	config  Config
+	log     *slog.Logger
+	space   *keyspace.Keyspace
+	table   *command.Table
+	scripts command.Scripts
+	router  *forward.Router
+	// where to forward commands for the primary; nil without Config.Replicator
+	primary forward.Target
+	// connections accepted before this time may have waited in the backlog during awaitUsers
+	backlogUntil   time.Time
+	primaryChanges atomic.Uint64 // see reconcileNotifier
+	longReply      chan struct{} // a semaphore: one relayed read at a time may fetch a long reply
 	loops          *eventloop.Group
 
-	served  sync.WaitGroup  // the goroutines of clients that no loop has served
-	stopped context.Context // ends when no more requests are to be read
+	served  sync.WaitGroup  // the goroutines of clients that were not added to an event loop
+	stopped context.Context // cancelled when no more requests are to be read
 	stop    context.CancelCauseFunc
-	overdue atomic.Bool // the stop began stopExecuteTimeout ago: no more requests are carried out
+	// shutdown began stopExecuteTimeout ago, so no more requests are executed
+	overdue atomic.Bool
 	parking parking
-	// waitsEnded ends WAIT: with stopped, or at a restart parkedWaitTime later.
+	// waitsEnded interrupts WAIT. It is cancelled together with stopped or, at a restart,
+	// parkedWaitTime later.
 	waitsEnded context.Context
 	endWaits   context.CancelCauseFunc
 
 	started       time.Time
-	uptimeSeconds atomic.Int64 // since the start; saves reading the clock for each command
+	uptimeSeconds atomic.Int64 // updated once a second, so that commands need not read the clock
 
 	mu              sync.Mutex // guards the fields below; no other lock of this package is taken under it
 	clients         map[uint64]*client
@@ -67,32 +72,34 @@ type Server struct {
 	subscribers subscribers
 	users       userTable
 	tracking    tracking
-	reconciling sync.Mutex // held by reconcileEvents; taken under the gate
+	reconciling sync.Mutex // held by reconcileEvents; may be taken under the command lock
 	settings    settings
-	classes     atomic.Pointer[string] // of notifications, as setting.Classes returns them; set by New
-	counts      serverCounters
-	rates       rates
-	slowLog     slowLog
-	latency     latencyMonitor
-	monitors    monitors
-	port        atomic.Int64             // of the first TCP listener; 0: there is none
-	countError  func(text string)        // counts.noteError, bound once for all clients
-	unread      atomic.Int64             // bytes pending for all clients together
-	statsReset  atomic.Pointer[baseline] // nil before the first CONFIG RESETSTAT
-	waiting     atomic.Int64             // clients that are blocked, paused or wait for a load
-	infoCache   infoCache
+	// the keyspace notification classes, as setting.Classes returns them; set by New
+	classes    atomic.Pointer[string]
+	counts     serverCounters
+	rates      rates
+	slowLog    slowLog
+	latency    latencyMonitor
+	monitors   monitors
+	port       atomic.Int64             // the port of the first TCP listener, or 0
+	countError func(text string)        // counts.noteError, stored to avoid an allocation per client
+	unread     atomic.Int64             // bytes pending for all clients together
+	statsReset atomic.Pointer[baseline] // nil before the first CONFIG RESETSTAT
+	waiting    atomic.Int64             // the number of clients that are blocked, paused or waiting for a load
+	infoCache  infoCache
 
-	changedSettings chan struct{} // has room for one
+	changedSettings chan struct{} // wakes reportSettings; has capacity 1
 
 	imports imports
 	saver   saver
 	archive *archive.Archive // nil without Config.Archive
-	sending chan struct{}    // full while a snapshot is sent to a client
+	sending chan struct{}    // a semaphore, held while a snapshot is being sent
 
 	wrongProtocolLog, loadingLog, memoryLog logLimiter
 }
 
-// New makes a Server; it starts nothing. An error says which mapping is wrong.
+// New returns a Server, but does not start it. It returns an error if the mapping of databases to
+// regions, or a setting, is invalid.
 func New(c Config) (*Server, error) {
 	c = c.withDefaults()
 	values, err := localValues(&c)
@@ -111,6 +118,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.settings.Values = values
 	s.saver.server, s.sending = s, make(chan struct{}, 1)
+	// The keyspace uses the limits, so compute them first.
 	s.budget.holders = map[*account]bool{}
 	s.budget.extra = s.extraBuffers
 	s.fitLimits()
@@ -147,6 +155,7 @@ func New(c Config) (*Server, error) {
 	s.openArchive()
 	s.openSettings()
 	s.logFewerClients()
+	// The server is complete, so imports and peers may start calling into it.
 	if c.Bulk != nil {
 		c.Bulk.Holds().SetDrain(s.awaitAdmitted)
 	}
@@ -157,7 +166,8 @@ func New(c Config) (*Server, error) {
 	return s, nil
 }
 
-// openRegion chooses how the commands of a region are carried out, by its mode.
+// openRegion opens a region for the keyspace. The commands of an exact region are marked to be
+// forwarded to its Raft leader.
 func (s *Server) openRegion(name string) (keyspace.Backend, error) {
 	store, err := s.config.Open(name)
 	if err != nil {
@@ -181,8 +191,9 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 	s.notify(r, events)
 }
 
-// Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
-// replies under way, and returns when all connections have ended or are parked. It may be called once.
+// Run serves the clients of the listeners until ctx is cancelled. It then closes the listeners,
+// delivers the outstanding replies, and returns when all connections are closed or parked. It may
+// be called only once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer s.settings.unwatch()
 	if mesh := s.config.Mesh; mesh != nil {
@@ -192,6 +203,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	}
 	stopFollowingUsers := s.config.Shared.Watch(s.users.follow)
 	defer stopFollowingUsers()
+	// Commands and background work must outlive ctx, so that the shutdown can finish them.
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	var background, accepting sync.WaitGroup
@@ -200,6 +212,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.checkLoading) })
 	listeners = s.wrapForEventLoops(listeners)
+	// Learn the cluster's users, and resume the previous process's clients, before accepting new
+	// connections.
 	began := time.Now()
 	s.awaitUsers(ctx)
 	if time.Since(began) > backlogTime {
@@ -216,6 +230,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		accepting.Go(func() { s.accept(ctx, serving, ln) })
 	}
 	<-ctx.Done()
+	// Shut down: stop scripts and imports, stop accepting, finish the clients, and then flush their
+	// messages.
 	s.space.StopScripts()
 	s.imports.close()
 	for _, ln := range listeners {
@@ -223,7 +239,9 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	}
 	accepting.Wait()
 	s.drain(cancel)
-	s.space.Still(func() {}) // a forwarded script gets its reply, or the next primary would run it again
+	// Wait for running commands. A forwarded script must get its reply, or the next primary would
+	// run it again.
+	s.space.Still(func() {})
 	s.broker.drain()
 	s.finishParking()
 	cancel()
@@ -232,7 +250,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	return nil
 }
 
-// Probe returns unless commands hang on the gate.
+// Probe is a liveness check. It blocks while commands are stuck on the command lock, and otherwise
+// returns.
 func (s *Server) Probe() { s.space.Probe() }
 
 // allClients returns the clients, in no order.

@@ -17,17 +17,22 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A setting has the value that the cluster has stored, else that of this host's flags, else its default.
+// A setting takes the value stored in the cluster if there is one, otherwise the value from this
+// host's flags, and otherwise its default.
 
-// settings are the values in force. Code reads them from here, unless takeEffect passes them on.
+// settings holds the values in force. Code reads a setting from here, unless takeEffect passes it
+// to the component that uses it.
 type settings struct {
 	setting.Values
-	changing sync.Mutex        // held while a setting is applied, so that its effect gets the last value last
-	own      map[string]string // the result of reportedOptions at the start, without the cluster's values
-	unwatch  func()
+	// held while a setting is applied, so that concurrent changes take effect in the order they are
+	// stored
+	changing sync.Mutex
+	// the result of reportedOptions at startup, before the cluster's values were applied
+	own     map[string]string
+	unwatch func()
 }
 
-// localValues returns the values of this host's flags, and else the defaults.
+// localValues returns the settings from this host's flags, with defaults for the rest.
 func localValues(c *Config) (setting.Values, error) {
 	values := setting.NewValues()
 	for _, row := range setting.All() {
@@ -47,7 +52,7 @@ func localValues(c *Config) (setting.Values, error) {
 	return values, nil
 }
 
-// openSettings lets this host's values take effect, and from then on those of the cluster.
+// openSettings applies this host's values, and then starts following the cluster's values.
 func (s *Server) openSettings() {
 	for _, row := range setting.All() {
 		if isApplied(row) {
@@ -58,11 +63,14 @@ func (s *Server) openSettings() {
 	s.settings.unwatch = s.config.Shared.Watch(s.followSettings)
 }
 
-// isApplied reports whether the server keeps the value of a row. The users have the password, and the node the memory.
+// isApplied reports whether the server stores and applies a setting's value itself. For example,
+// the password belongs to the user table, and maxmemory to the node.
 func isApplied(row *setting.Setting) bool {
 	return row != nil && row.Scope != setting.Start && !row.Published && row != setting.RequirePass && row != setting.MaxMemory
 }
 
+// followSettings applies a change of the cluster's settings. A setting that was unset returns to
+// this host's value.
 func (s *Server) followSettings(change shared.Change) {
 	defer s.settingsChanged()
 	for _, e := range change.Entries {
@@ -114,7 +122,7 @@ func settingError(name string, err error) error {
 
 func settingName(word []byte) string { return setting.CurrentName(strings.ToLower(string(word))) }
 
-// An assignment is a pair of the arguments of CONFIG SET.
+// An assignment is one parsed name and value of CONFIG SET.
 type assignment struct {
 	name  string
 	row   *setting.Setting
@@ -133,7 +141,7 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 		err = fmt.Errorf("%w%s", errUnchangeable, equivalentOf(name))
 	case ofDatabase && number >= s.countDatabases():
 		err = errors.New("DB index is out of range")
-	case a.row == setting.MaxMemory: // it also takes a share of the machine
+	case a.row == setting.MaxMemory: // The value may also be a share of the machine's memory.
 		a.value.Number, err = s.config.Limit.Parse(text)
 	default:
 		a.value, err = a.row.Parse(text, s.settings.Get(a.row))
@@ -147,7 +155,8 @@ func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
 	return a, nil
 }
 
-// parseAssignments returns the entries for the cluster, and what concerns this host alone.
+// parseAssignments parses the arguments of CONFIG SET. It returns the entries to store in the
+// cluster, and the assignments that apply only to this host.
 func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHost []assignment, _ error) {
 	seen := map[string]bool{}
 	for pair := range slices.Chunk(pairs, 2) {
@@ -170,7 +179,7 @@ func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHos
 	return entries, ofHost, nil
 }
 
-// setOptions changes all options or none.
+// setOptions implements CONFIG SET. It changes all the options or none.
 func (c *client) setOptions(pairs [][]byte) error {
 	if len(pairs)%2 != 0 {
 		return command.ErrSyntax
@@ -182,7 +191,9 @@ func (c *client) setOptions(pairs [][]byte) error {
 	}
 	if len(entries) > 0 {
 		err = c.editUsers(func(*userTable) ([]shared.Entry, error) {
-			entries, _, err := s.parseAssignments(pairs) // a value may amend one that has changed meanwhile
+			// Parse again under the lock, because a value may amend a setting that has changed in
+			// the meantime.
+			entries, _, err := s.parseAssignments(pairs)
 			return entries, err
 		})
 	}
@@ -195,7 +206,8 @@ func (c *client) setOptions(pairs [][]byte) error {
 	return nil
 }
 
-// evictionSettings returns those that have no default.
+// evictionSettings returns the eviction settings that the node applies, which have no defaults. It
+// returns nil without Config.Eviction.
 func (s *Server) evictionSettings() map[string]cache.Setting {
 	if s.config.Eviction == nil {
 		return nil

@@ -13,16 +13,19 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Clients change the cluster's settings and users under the lock of package shared. A transaction cannot wait, so it
-// gets the lock before EXEC.
+// Clients change the cluster's settings and users under the lock of package shared. A transaction
+// cannot wait while it runs, so it takes the lock before EXEC.
 
-// editTimeout bounds the wait for a primary, and for a host whose disk hangs.
+// editTimeout limits how long a change of settings waits for a primary, or for a host with a
+// stalled disk.
 const editTimeout = 10 * time.Second
 
-// An settingsEdit reads the users and settings in force, and returns the entries that change them.
+// A settingsEdit reads the current users and settings, and returns the shared entries that change
+// them.
 type settingsEdit func(*userTable) ([]shared.Entry, error)
 
-// editUsers makes a change, and outside a transaction waits until all hosts have it.
+// editUsers applies a change to the cluster's users or settings. Outside a transaction, it waits
+// until all hosts have the change.
 func (c *client) editUsers(change settingsEdit) error {
 	if c.session.Transaction().Active() {
 		if c.access.execLock == nil {
@@ -37,6 +40,7 @@ func (c *client) editUsers(change settingsEdit) error {
 	defer c.endWait()
 	var refusal error
 	err := c.server.config.Shared.WithLock(ctx, func(l *shared.Lock) error {
+		// The client may have lost its permission while it waited for the lock.
 		refusal = wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 		if !c.killed.Load() && c.access.currentUser().Permissions() == before.Permissions() {
 			refusal = c.access.applyEdit(l, change)
@@ -49,6 +53,8 @@ func (c *client) editUsers(change settingsEdit) error {
 	return err
 }
 
+// applyEdit computes a change and stores it under the lock l. If the change revokes this client's
+// own access, the client is closed only after its reply.
 func (c *clientAccess) applyEdit(l *shared.Lock, change settingsEdit) error {
 	entries, err := change(&c.client.server.users)
 	if err != nil {
@@ -56,19 +62,22 @@ func (c *clientAccess) applyEdit(l *shared.Lock, change settingsEdit) error {
 	}
 	c.editsUsers.Store(true)
 	err = l.Put(entries...)
-	c.editsUsers.Store(c.client.killed.Load()) // a later sweep must not take its reply either
+	// If the client was revoked, keep the flag set, so that a later sweep does not close it before
+	// the reply.
+	c.editsUsers.Store(c.client.killed.Load())
 	c.client.closing = c.client.closing || c.client.killed.Load()
 	return err
 }
 
-// editsSettings reports whether EXEC would carry out a command that calls editUsers.
+// editsSettings reports whether EXEC would run a command that calls editUsers.
 func (tx *transaction) editsSettings() bool {
 	return tx.runnable() && slices.ContainsFunc(tx.queued, func(q command.Request) bool {
 		return q.Command.Has(command.Configures) && isOneOf(q.Args[1], "set setuser deluser")
 	})
 }
 
-// execLocked is route for the EXEC of a transaction that changes settings. Without the lock those changes fail.
+// execLocked runs the EXEC of a transaction that changes settings, while holding the settings lock.
+// If the lock is unavailable, the transaction still runs, but those changes fail.
 func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	if c.sender != nil {
 		c.sender.Flush()
@@ -85,7 +94,8 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// lockSettings returns nil at once on a host that is cut off from the primary.
+// lockSettings takes the cluster's settings lock, or returns nil if it cannot. It does not wait on
+// a host that is partitioned from the primary.
 func (c *client) lockSettings() *shared.Lock {
 	s := c.server
 	if s.space.Regions().AnyOrdered() && !s.config.Replicator.Reads.Current() && !s.relays() {

@@ -13,11 +13,11 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// maxDenials bounds acllog-max-len, as an entry may take 3 KiB.
+// maxDenials caps acllog-max-len, because each entry may take 3 KiB.
 const maxDenials = 4096
 
-// takeEffect passes a new value to a part that cannot read Server.settings, or that has to act on the change. The
-// value has been checked, so parsing it again cannot fail.
+// takeEffect passes a setting's new value to a component that cannot read Server.settings, or that
+// must react to the change. The value has been validated, so parsing it again cannot fail.
 func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 	switch row {
 	case setting.MaxMemory:
@@ -57,7 +57,7 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 
 func (s *Server) configureReplicator(o *replication.Replicator, row *setting.Setting, v setting.Value) {
 	switch row {
-	case setting.AppendFsync: // "no" is taken for "everysec", which costs a client nothing
+	case setting.AppendFsync: // "no" is treated as "everysec", which costs clients nothing.
 		o.Syncs.SyncAlways(v.Text == "always")
 	case setting.LastCopyDelay:
 		o.Lead.SetLastCopyDelay(time.Duration(v.Number) * time.Millisecond)
@@ -66,8 +66,8 @@ func (s *Server) configureReplicator(o *replication.Replicator, row *setting.Set
 	}
 }
 
-// replicasToWrite is 0 if either option is, as in Redis. Beyond that the lag does not matter, because a current copy
-// has every answered write.
+// replicasToWrite returns min-replicas-to-write, or 0 if min-replicas-max-lag is 0, as in Redis.
+// The lag has no other effect, because an in-sync replica has every acknowledged write.
 func (s *Server) replicasToWrite() int {
 	if s.settings.Get(setting.MaxLag).Number == 0 {
 		return 0

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// StoredSettings returns the values that the cluster has chosen, as CONFIG GET shows them.
+// StoredSettings returns the settings stored in the cluster, in the form that CONFIG GET shows.
 func StoredSettings(store *shared.Store) map[string]string {
 	stored := store.All(shared.ConfigPrefix)
 	switch rules, ok := store.Get(passwordSetting); {
@@ -31,7 +31,7 @@ func StoredSettings(store *shared.Store) map[string]string {
 	return stored
 }
 
-// describeSettings returns the values in force with their sources.
+// describeSettings returns each setting's value in force, and where the value comes from.
 func (s *Server) describeSettings() map[string]cache.Setting {
 	all, stored := map[string]cache.Setting{}, StoredSettings(s.config.Shared)
 	for name, value := range s.reportedOptions() {
@@ -57,7 +57,7 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 
 const untilRestart = "CONFIG SET on this host, until it restarts"
 
-// comparedSettings returns what should be equal on all hosts.
+// comparedSettings returns the settings that should be equal on all hosts.
 func (s *Server) comparedSettings() map[string]cache.Setting {
 	access := "open without a password"
 	if digest := s.accessDigest(); digest != "" {
@@ -68,9 +68,9 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 		row := setting.Lookup(name)
 		switch own, hasFlag := s.config.Directives[name]; {
 		case row == nil:
-		case s.isLight() && strings.HasPrefix(name, "maxmemory"): // its memory is meant to differ
+		case s.isLight() && strings.HasPrefix(name, "maxmemory"): // A light host's memory settings are meant to differ.
 		case row.Published && hasFlag && inForce.Where != shared.Source:
-			compared[name] = own // it counts once this host is the primary
+			compared[name] = own // this host's flag takes effect once it becomes the primary
 		case isApplied(row), row == setting.MaxMemory, row == setting.Databases, row == setting.ProtectedMode:
 			inForce.Value = cmp.Or(inForce.Value, `""`)
 			compared[name] = inForce
@@ -81,7 +81,8 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 
 func (s *Server) settingsChanged() { sleep.Wake(s.changedSettings) }
 
-// reportSettings runs until ctx ends.
+// reportSettings calls Config.Report at startup and after each change of settings, until ctx is
+// cancelled.
 func (s *Server) reportSettings(ctx context.Context) {
 	for s.config.Report != nil && !s.isWitness() && ctx.Err() == nil {
 		s.config.Report(s.comparedSettings(), s.users.overridden())
@@ -92,7 +93,8 @@ func (s *Server) reportSettings(ctx context.Context) {
 	}
 }
 
-// checkPersistent is CONFIG REWRITE, which has nothing to write. It fails if a restart would undo a CONFIG SET.
+// checkPersistent implements CONFIG REWRITE, which has nothing to write. It returns an error if a
+// restart would undo a CONFIG SET.
 func (s *Server) checkPersistent() error {
 	if !s.config.Shared.IsKept() {
 		return wire.Error("ERR This host keeps nothing on disk, so settings last only while one host runs")
@@ -106,7 +108,8 @@ func (s *Server) checkPersistent() error {
 	return nil
 }
 
-// runLateralConfig serves lateral config, also where CONFIG is renamed.
+// runLateralConfig implements LATERAL.CONFIG for the "lateral config" tool, which must work even if
+// CONFIG is renamed.
 func runLateralConfig(c *client, args [][]byte) (err error) {
 	switch {
 	case wire.IsWord(args[1], "set"):
@@ -121,12 +124,12 @@ func runLateralConfig(c *client, args [][]byte) (err error) {
 	if err != nil {
 		return err
 	}
-	text, _ := json.Marshal(c.server.describeSettings()) // strings cannot fail
+	text, _ := json.Marshal(c.server.describeSettings()) // cannot fail for strings
 	c.out.Bytes(text)
 	return nil
 }
 
-// unsetOptions lets the flags of the hosts count again.
+// unsetOptions removes settings from the cluster, so that each host's flags apply again.
 func (c *client) unsetOptions(words [][]byte) error {
 	return c.editUsers(func(t *userTable) (entries []shared.Entry, _ error) {
 		for _, word := range words {
@@ -138,6 +141,8 @@ func (c *client) unsetOptions(words [][]byte) error {
 				entries = append(entries, shared.Entry{Name: name, Unset: true})
 			}
 		}
+		// Do not open the server to everyone as a side effect. Only unsetting requirepass itself
+		// may do that.
 		namesPassword := slices.ContainsFunc(entries, func(e shared.Entry) bool { return e.Name == passwordSetting })
 		if !namesPassword && t.opensWhenUnset(entries) {
 			return nil, wire.Error("ERR nothing was changed, because clients would need no login afterwards; set requirepass first, or turn the user default on")
@@ -146,7 +151,8 @@ func (c *client) unsetOptions(words [][]byte) error {
 	})
 }
 
-// storedAs returns the names of the shared settings that hold a setting, or the users.
+// storedAs returns the names of the shared entries that store a setting, or all users if name is
+// "users".
 func (s *Server) storedAs(name string) (names []string, err error) {
 	switch row := setting.Lookup(name); {
 	case row == setting.RequirePass:
@@ -157,7 +163,8 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 		}
 		return names, nil
 	case row == nil:
-	case row.Published: // the host of a flag may be gone
+	// Also remove the value published from a host's flag, since that host may be gone.
+	case row.Published:
 		return []string{shared.ConfigPrefix + name, shared.FlagPrefix + name}, nil
 	case row.Scope == setting.Cluster:
 		return []string{shared.ConfigPrefix + name}, nil

@@ -19,25 +19,25 @@ type SlowCommand struct {
 	At         time.Time
 	Took       time.Duration
 	Words      []string // shortened, and without passwords
-	Addr, Name string   // of the client
+	Addr, Name string   // the client's address and name
 }
 
 // The limits of an entry are those of Redis.
 const (
 	maxSlowWords     = 32
 	maxSlowWordBytes = 128
-	// maxSlowLogBytes bounds the log whatever its length is.
+	// maxSlowLogBytes limits the size of the log, regardless of slowlog-max-len.
 	maxSlowLogBytes = 4 << 20
 )
 
-// A slowLog has the latest commands that took longer than a threshold.
+// A slowLog holds the latest commands that took at least a threshold.
 type slowLog struct {
-	micros atomic.Int64 // the threshold; negative: nothing is logged
+	micros atomic.Int64 // the threshold in microseconds; if negative, nothing is logged
 	length atomic.Int64
 
 	mu      sync.Mutex    // guards the fields below; no lock is taken under it
 	entries []SlowCommand // the oldest first
-	bytes   int           // of entries
+	bytes   int           // the total size of entries
 	nextID  int64
 }
 
@@ -46,7 +46,7 @@ func (l *slowLog) wants(took time.Duration) bool {
 	return micros >= 0 && took.Microseconds() >= micros
 }
 
-// precise reports whether the threshold is so low that requests must not be timed together.
+// precise reports whether the threshold is so low that each request must be timed separately.
 func (l *slowLog) precise() bool { return l.wants(preciseBelow - time.Microsecond) }
 
 func (l *slowLog) add(c *client, cmd *command.Command, args [][]byte, took time.Duration) {
@@ -151,7 +151,7 @@ func writeSlowLog(s *Server, w *wire.Writer, count [][]byte) error {
 		}
 	}
 	if n == -1 || n > maxSlowLogBytes {
-		n = maxSlowLogBytes // more than it can have
+		n = maxSlowLogBytes // more entries than the log can hold
 	}
 	entries := s.SlowCommands(int(n))
 	w.Array(len(entries))

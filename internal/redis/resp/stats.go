@@ -14,17 +14,17 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// serverCounters are the counters of the server. Their names are all known at the start: clients
-// cannot create counters.
+// serverCounters holds the server's counters. The set of counters is fixed at startup, so clients
+// cannot make it grow.
 type serverCounters struct {
 	connections, refused, hits, misses, slow, protocol, over, in, out atomic.Int64
 
-	stats    []commandStats                     // of all commands
-	commands map[*command.Command]*commandStats // nil: unknown ones
+	stats    []commandStats                     // one for each command, and one for unknown commands
+	commands map[*command.Command]*commandStats // points into stats; the nil key counts unknown commands
 	errors   map[string]*atomic.Int64           // by code, and otherError
 }
 
-// errorCodes are the first words of our errors.
+// errorCodes lists the error codes (the first word of an error reply) that have their own counter.
 var errorCodes = []string{"BUSY", "BUSYGROUP", "CLUSTERDOWN", "ERR", "EXECABORT", "INDOUBT", "LOADING", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
 	"NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
@@ -63,15 +63,16 @@ func (n *serverCounters) noteError(text string) {
 	counter.Add(1)
 }
 
-// clientCounters has what a client adds to the server's counters, for several requests at a time.
+// clientCounters accumulates a client's statistics, so that the server's shared counters are
+// updated once for several requests.
 type clientCounters struct {
-	command  *command.Command // of the last request; nil if that is unknown
-	stats    *commandStats    // of that command; nil before the first request
-	repeated int64            // such requests in a row that are not counted yet
-	read     int64            // bytes of requests that are counted
+	command  *command.Command // the command of the last request; nil if it was unknown
+	stats    *commandStats    // the server's counters for command; nil before the first request
+	repeated int64            // consecutive requests of command that are not yet added to stats
+	read     int64            // the input bytes already added to the server's counter
 
-	published atomic.Pointer[command.Command] // command as of the last flush, for CLIENT LIST
-	database  atomic.Int64                    // the selected one, likewise
+	published atomic.Pointer[command.Command] // the value of command at the last flush, for CLIENT LIST
+	database  atomic.Int64                    // the selected database at the last flush, for CLIENT LIST
 }
 
 func (t *clientCounters) request(n *serverCounters, cmd *command.Command) {
@@ -83,7 +84,8 @@ func (t *clientCounters) request(n *serverCounters, cmd *command.Command) {
 	t.repeated++
 }
 
-// statsOf returns the counters of a command, which is mostly that of the last request.
+// statsOf returns the counters of a command. It avoids the map lookup for the command of the last
+// request.
 func (t *clientCounters) statsOf(n *serverCounters, cmd *command.Command) *commandStats {
 	if cmd == t.command {
 		return t.stats
@@ -105,8 +107,8 @@ func (t *clientCounters) flushCommands() {
 	}
 }
 
-// flush adds the tally to the server's counters; read is how many bytes have arrived so far. Counters
-// that do not change are not written, as all loops share them.
+// flush adds the client's statistics to the server's counters. read is the total number of bytes
+// received from the client. Unchanged counters are not written, because all event loops share them.
 func (t *clientCounters) flush(n *serverCounters, session *keyspace.Session, read int64) {
 	t.flushCommands()
 	if t.published.Load() != t.command {
@@ -147,7 +149,8 @@ func (s *Server) Status() *cache.RespStatus {
 	return st
 }
 
-// totals returns the status without its maps, which take a hundred times as long as the rest.
+// totals returns the status without the per-command and per-error maps, which take a hundred times
+// as long to build as the rest.
 func (s *Server) totals() *cache.RespStatus {
 	n := &s.counts
 	load := func(v *atomic.Int64) uint64 { return uint64(v.Load()) }
@@ -171,14 +174,15 @@ func (s *Server) totals() *cache.RespStatus {
 	return st
 }
 
-// A baseline has the counters at the last CONFIG RESETSTAT, which INFO subtracts. Clients cannot reset what
-// monitoring reads.
+// A baseline holds the counters at the last CONFIG RESETSTAT, which INFO subtracts. The counters
+// themselves keep running, so that clients cannot reset what monitoring systems read.
 type baseline struct {
 	cache.RespStatus
 	requests uint64 // the sum of Commands
 }
 
-// baseline is called before the counters are read, so that no difference is negative.
+// baseline returns the counters at the last reset. Call it before reading the current counters, so
+// that no difference is negative.
 func (s *Server) baseline() *baseline { return cmp.Or(s.statsReset.Load(), &noBaseline) }
 
 var noBaseline baseline
@@ -191,7 +195,7 @@ func (s *Server) resetStats() {
 	}
 }
 
-// rates are per second, over the last round of housekeeping.
+// rates holds the per-second rates over the last housekeeping interval.
 type rates struct {
 	commands, in, out rate
 	updated           time.Duration // only housekeeping uses it
@@ -221,7 +225,8 @@ func (r *rate) update(total int64, seconds float64) {
 // CommandRate returns how many requests arrived in the last second.
 func (s *Server) CommandRate() int64 { return s.rates.commands.perSecond.Load() }
 
-// errorsSinceReset returns the counts of the codes that have occurred.
+// errorsSinceReset returns the number of error replies by code since the last CONFIG RESETSTAT,
+// omitting zeros.
 func (s *Server) errorsSinceReset() map[string]uint64 {
 	from, counts := s.baseline(), map[string]uint64{}
 	for code, counter := range s.counts.errors {

@@ -13,34 +13,40 @@ import (
 )
 
 const (
-	// stopExecuteTimeout is how long after the stop the requests that have been read are still carried out.
+	// stopExecuteTimeout is how long after the start of shutdown the requests that were already
+	// read are still executed.
 	stopExecuteTimeout = 2 * time.Second
-	// stopDeliverTimeout is how long after the stop a client may take to read its answers.
+	// stopDeliverTimeout is how long after the start of shutdown a client may take to read its
+	// replies.
 	stopDeliverTimeout = 10 * time.Second
 	// lingerTime is how long a client has to be silent before its socket is closed.
 	lingerTime = 200 * time.Millisecond
-	// maxLinger bounds that wait for a client that keeps sending.
+	// maxLinger limits the wait for silence, for a client that keeps sending.
 	maxLinger = 2 * time.Second
 )
 
 var errStopping = errors.New("the service is stopping")
 
-// longAgo is a deadline that ends a blocked read at once.
+// longAgo is a deadline in the past, used to interrupt a blocked read or write.
 var longAgo = time.Unix(1, 0)
 
-// drain ends or parks all connections, and returns when that is done. No connection is accepted by then.
-// Every command that was carried out is answered, unless its client does not read. cancel cancels
-// the commands of all clients.
+// drain closes or parks all connections, and returns when that is done. The listeners must already
+// be closed. Every command that was executed is answered, unless its client does not read. cancel
+// cancels the commands of all clients.
 func (s *Server) drain(cancel context.CancelFunc) {
 	s.awaitStopGrace()
+	// Set two deadlines: the first stops executing requests, and the second closes the remaining
+	// clients.
 	overdue := time.AfterFunc(stopExecuteTimeout, func() { s.overdue.Store(true) })
 	defer overdue.Stop()
 	cutOff := time.AfterFunc(stopDeliverTimeout, func() {
 		s.log.Warn("RESP clients closed at the stop: output not read, or commands not finished", "clients", len(s.allClients()), "timeout", stopDeliverTimeout)
-		s.closeClients() // first, so that no client is answered with the cancellation
+		s.closeClients() // Close first, so that no client receives the cancellation as a reply.
 		cancel()
 	})
 	defer cutOff.Stop()
+	// Stop reading requests, and interrupt blocked commands. At a restart, WAIT gets a little
+	// longer.
 	s.stop(errStopping)
 	defer s.endWaits(errStopping)
 	if s.parking.enabled.Load() {
@@ -48,6 +54,7 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	} else {
 		s.endWaits(errStopping)
 	}
+	// A client that will be parked need not read its output first; the next process sends it.
 	for _, c := range s.allClients() {
 		if c.mayPark() {
 			c.output.removeLimit()
@@ -58,8 +65,9 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	s.space.SendHeld()
 }
 
-// awaitStopGrace serves on for Config.StopGrace, or until no client is left that would be closed. A client that has
-// just connected has not sent its request yet, and would take a closed connection for a failure.
+// awaitStopGrace keeps serving for Config.StopGrace, or until only clients that will be parked are
+// left. A client that has just connected has not sent its request yet, and would see a closed
+// connection as a failure.
 func (s *Server) awaitStopGrace() {
 	closes := func(c *client) bool { return !c.mayPark() }
 	for end := time.Now().Add(s.config.StopGrace); time.Now().Before(end) && slices.ContainsFunc(s.allClients(), closes); {
@@ -92,12 +100,14 @@ func (c *client) interruptAtStop() (done func()) {
 	}
 }
 
-// untilStop returns a context that also ends when the server stops, with the cause errStopping.
+// untilStop returns a context that is also cancelled when the server stops, with the cause
+// errStopping.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return withStopCause(ctx, s.stopped)
 }
 
-// withStopCause is untilStop for a phase of the stop.
+// withStopCause returns a child of ctx that is also cancelled, with the cause errStopping, when
+// stop is done.
 func withStopCause(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := context.AfterFunc(stop, func() { cancel(errStopping) })
@@ -107,22 +117,24 @@ func withStopCause(ctx, stop context.Context) (context.Context, context.CancelCa
 	}
 }
 
-// linger delivers what is pending and ends the sending side. It then discards requests until the
-// client closes or is silent: closing a socket that has unread bytes resets the connection, which
-// drops the answers that are still under way.
+// linger delivers the pending output, and closes the sending side of the connection. It then
+// discards input until the client closes or falls idle. Closing a socket that has unread input
+// would reset the connection, and drop the replies still in transit.
 func (c *client) linger() {
 	c.mu.Lock()
 	c.pushes.send()
 	c.mu.Unlock()
 	discarding := make(chan struct{})
 	c.conn.SetReadDeadline(time.Time{})
-	go func() { // a client may send its whole pipeline before it reads
+	// Discard input meanwhile, because a client may send its whole pipeline before it reads.
+	go func() {
 		defer close(discarding)
 		io.Copy(io.Discard, c.conn)
 	}()
 	c.output.drain()
 	c.conn.SetReadDeadline(longAgo)
 	<-discarding
+	// All output is written. Signal its end, and wait for the client to close.
 	half, ok := c.conn.(interface{ CloseWrite() error })
 	if !ok {
 		return

@@ -17,12 +17,14 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// Snapshots that are sent to a client: to redis-cli --rdb, and to lateral backup.
+// This file sends snapshots to clients: to "redis-cli --rdb" (SYNC), and to "lateral backup"
+// (LATERAL.BACKUP).
 
-// syncOptions are what a client has said by REPLCONF.
+// syncOptions holds the options that a client has set with REPLCONF.
 type syncOptions struct {
-	acceptsEOFMark bool // the file may end with a mark, in place of beginning with its length
-	replica        bool // it wants the writes after the snapshot; after a refused PSYNC it tries SYNC
+	acceptsEOFMark bool // the file may end with a marker instead of starting with its length
+	// the client is a Redis replica, which falls back to SYNC after PSYNC is refused
+	replica bool
 }
 
 const errReplica = wire.Error("ERR lateral has no replicas, since the hosts of a mesh copy each other: " +
@@ -37,7 +39,7 @@ func runReplicaConfig(c *client, args [][]byte) error {
 		case wire.IsWord(option, "capa"):
 			c.sync.acceptsEOFMark = c.sync.acceptsEOFMark || wire.IsWord(value, "eof")
 		case wire.IsWord(option, "rdb-only"):
-		case wire.IsWord(option, "ack"): // it has no reply
+		case wire.IsWord(option, "ack"): // REPLCONF ACK has no reply.
 			return nil
 		case wire.IsWord(option, "listening-port"), wire.IsWord(option, "ip-address"), wire.IsWord(option, "rdb-filter-only"):
 			c.sync.replica = true
@@ -67,6 +69,8 @@ func runSync(c *client, _ [][]byte) error {
 			_, err := io.WriteString(to, mark)
 			return err
 		}
+		// The client needs the length first, so encode the snapshot twice: once to count, and once
+		// to send.
 		var size byteCounter
 		if err := write(&size); err != nil {
 			return err
@@ -76,7 +80,8 @@ func runSync(c *client, _ [][]byte) error {
 	})
 }
 
-// runBackup takes backup.Options as JSON, and answers with a backup.Summary as JSON, which the file follows.
+// runBackup implements LATERAL.BACKUP. It takes backup.Options as JSON, and replies with a
+// backup.Summary as JSON, followed by the RDB file.
 func runBackup(c *client, args [][]byte) error {
 	var o backup.Options
 	err := json.Unmarshal(args[1], &o)
@@ -91,8 +96,9 @@ func runBackup(c *client, args [][]byte) error {
 	})
 }
 
-// sendSnapshot has frame send a snapshot, and then ends the connection. One is sent at a time, because each
-// keeps the old versions of what is written meanwhile.
+// sendSnapshot takes a snapshot, calls frame to send it in the caller's format, and marks the
+// connection for closing. Only one snapshot is sent at a time, because each retains the old
+// versions of the keys written in the meantime.
 func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup.Summary, write func(io.Writer) error) error) error {
 	s := c.server
 	if s.config.Snapshot == nil {
@@ -106,6 +112,7 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	case <-ctx.Done():
 		return finishLongCommand(c, "", context.Cause(ctx))
 	}
+	// Only trusted clients get the settings and users, which include password hashes.
 	take := s.Snapshot
 	if c.trusted {
 		take = s.backupSnapshot
@@ -119,6 +126,7 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	if err != nil {
 		return finishLongCommand(c, "", err)
 	}
+	// Once the transfer starts, an error can no longer be sent as a reply.
 	c.closing = true
 	err = frame(pacedOutput{c}, plan, func(to io.Writer) error { return snapshot.Write(ctx, to, o, plan) })
 	if err != nil {
@@ -129,7 +137,7 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	return nil
 }
 
-// pacedOutput writes to a client no faster than that reads.
+// pacedOutput writes to a client no faster than the client reads.
 type pacedOutput struct{ c *client }
 
 func (o pacedOutput) Write(b []byte) (int, error) {
@@ -154,14 +162,15 @@ func runLayout(c *client, _ [][]byte) error {
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
-	layout.MaxRequest = min(cmp.Or(c.in.Limit/2, wire.MaxBulk)+c.server.extraRequest()/2, wire.MaxBulk) // RESTORE takes many copies
+	// halved, because RESTORE makes many copies of its argument
+	layout.MaxRequest = min(cmp.Or(c.in.Limit/2, wire.MaxBulk)+c.server.extraRequest()/2, wire.MaxBulk)
 	text, err := json.Marshal(layout)
 	c.out.Bytes(text)
 	return err
 }
 
-// Trusted returns a listener whose clients have all permissions without a password. Only the user of the
-// service may be able to connect to it.
+// Trusted returns a listener whose clients have all permissions without a password. The caller must
+// ensure that only the service's own OS user can connect to it.
 func Trusted(ln net.Listener) net.Listener { return trustedListener{ln} }
 
 type trustedListener struct{ net.Listener }

@@ -20,7 +20,8 @@ func runTier(c *client, args [][]byte) error {
 	return nil
 }
 
-// awaitTier delays the replies until the backing tiers have their writes.
+// awaitTier waits until the backing tiers have stored the client's writes whose acknowledgement was
+// deferred.
 func (c commitWait) awaitTier() {
 	await := keyspace.TakeDeferred(c.client.session)
 	if await == nil {

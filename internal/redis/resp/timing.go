@@ -10,27 +10,29 @@ import (
 
 // A stopwatch measures the commands of one client, for INFO, SLOWLOG and LATENCY.
 //
-// Reading the clock costs a fifth of a pipelined GET, so it is read once for a lap. A lap is one
-// request, or several that share their time equally: the repetitions of a fast command in a pipeline,
-// or requests that another member answers together. Waits for other clients do not count.
+// Reading the clock costs a fifth of a pipelined GET, so the clock is read only once per lap. A lap
+// is one request, or several requests that share the time equally: repetitions of a fast command in
+// a pipeline, or requests that another host answers together. Time spent waiting for other clients
+// is not counted.
 type stopwatch struct {
 	c     *client
-	began time.Duration // of the lap, on the clock of Server.uptime
+	began time.Duration // the start of the lap, as a Server.uptime
 	runs  []commandRun  // the requests of the lap
-	// remote says that the lap has requests which were sent to another member, and ends with their replies.
+	// remote is set if the lap includes requests sent to another host. The lap then ends when their
+	// replies arrive.
 	remote    bool
 	waitBegan time.Duration
 }
 
-// A commandRun is requests in a row that have the same command.
+// A commandRun is a sequence of consecutive requests with the same command.
 type commandRun struct {
 	command *command.Command
 	count   int64
-	args    [][]byte // of the last one
+	args    [][]byte // the arguments of the last request
 }
 
-// preciseBelow is the threshold of the slow log below which each request of this node is a lap.
-// Above it, a full batch of fast commands is far from slow.
+// If the slow log's threshold is below preciseBelow, each local request is timed separately. With a
+// higher threshold, even a full batch of fast commands stays far below it.
 const preciseBelow = time.Millisecond
 
 func (s *Server) uptime() time.Duration { return time.Since(s.started) }
@@ -53,8 +55,8 @@ func (w *stopwatch) add(cmd *command.Command, args [][]byte, count int) {
 	w.runs = append(w.runs, commandRun{cmd, int64(count), args})
 }
 
-// ran adds requests that have been carried out or forwarded. It ends the lap unless the next request,
-// or the replies of another member, belong to it.
+// ran records count requests that were executed or forwarded. It ends the lap, unless the next
+// request can share the lap or replies from another host are outstanding.
 func (w *stopwatch) ran(cmd *command.Command, args [][]byte, count int, next *command.Command) {
 	w.add(cmd, args, count)
 	if w.c.sender.Pending() {
@@ -66,14 +68,14 @@ func (w *stopwatch) ran(cmd *command.Command, args [][]byte, count int, next *co
 	}
 }
 
-// answered ends a lap that has waited for another member, if that has answered.
+// answered ends a lap that includes forwarded requests, once their replies have arrived.
 func (w *stopwatch) answered() {
 	if w.remote && !w.c.sender.Pending() {
 		w.lap()
 	}
 }
 
-// lap records the requests so far, and begins the next lap.
+// lap records the time of the requests so far, and starts the next lap.
 func (w *stopwatch) lap() {
 	if len(w.runs) == 0 {
 		return
@@ -100,8 +102,8 @@ func (w *stopwatch) lap() {
 	w.remote = false
 }
 
-// report records a slow lap under one of its requests: the first that is not fast, or else the last.
-// A transaction is reported by its commands.
+// report logs a slow lap under one of its requests: the first that is not a fast command, or else
+// the last. For a transaction it chooses among the queued commands, never EXEC itself.
 func (w *stopwatch) report(took time.Duration) {
 	var suspect *commandRun
 	for i := range w.runs {
@@ -125,7 +127,8 @@ func (w *stopwatch) pause() { w.waitBegan = w.c.server.uptime() }
 
 func (w *stopwatch) resume() { w.c.session.Waited += w.c.server.uptime() - w.waitBegan }
 
-// forwardsQueued is called before a transaction is sent to another member.
+// forwardsQueued shows a transaction's commands to MONITOR and adds them to the lap. It is called
+// before the transaction is sent to another host.
 func (w *stopwatch) forwardsQueued(queued []command.Request) {
 	for _, q := range queued {
 		w.c.server.monitors.show(w.c, q.Command, q.Args)
@@ -133,14 +136,15 @@ func (w *stopwatch) forwardsQueued(queued []command.Request) {
 	}
 }
 
-// A transactionTimer measures the commands of a transaction that runs on this node.
+// A transactionTimer times, counts and monitors the commands of a transaction that runs on this
+// node.
 type transactionTimer struct {
 	c       *client
-	current command.Request // zero before the first
-	from    int             // where its reply begins
+	current command.Request // zero before the first command
+	from    int             // the offset of the current command's reply in client.out
 }
 
-// next ends the current command, and begins q. After the last one q is zero.
+// next finishes the current command and starts q. After the last command, call it with a zero q.
 func (t *transactionTimer) next(q command.Request) {
 	c := t.c
 	if cmd := t.current.Command; cmd != nil {

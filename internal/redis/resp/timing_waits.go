@@ -11,13 +11,14 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A waitSampler measures how long a client waits for some of its replies, for Config.ObserveWait. Unlike a lap of the
-// stopwatch, that time includes the gate, the earlier requests of a pipeline, the primary and the commit.
+// A waitSampler measures how long a client waits for a sample of its replies, for
+// Config.ObserveWait. Unlike the stopwatch, it measures the whole wait, including the command lock,
+// earlier requests of the pipeline, the primary and the commit.
 type waitSampler struct {
-	arrived time.Duration // of the current requests, on the clock of Server.uptime
-	skip    int           // requests before the next sample
-	blocked bool          // the current request has waited because the client asked for that
-	open    []waitSample  // their replies have not left yet
+	arrived time.Duration // when the current requests arrived, as a Server.uptime
+	skip    int           // the number of requests to skip before the next sample
+	blocked bool          // the current request blocked on purpose, like BLPOP, and is not sampled
+	open    []waitSample  // the samples whose replies have not been sent yet
 }
 
 type waitSample struct {
@@ -26,12 +27,14 @@ type waitSample struct {
 	arrived time.Duration
 }
 
-// drawSkip returns a geometric number, so that short connections are sampled like long ones.
+// drawSkip returns how many requests to skip before the next sample. The number is geometrically
+// distributed, so that short connections are sampled at the same rate as long ones.
 func drawSkip(config *Config) int {
 	return int(rand.ExpFloat64() / -math.Log1p(-1/float64(config.SampleRate)))
 }
 
-// ran follows some requests with the same command, which have been carried out or forwarded.
+// ran records count requests with the same command that were executed or forwarded, and samples
+// some of them.
 func (w *waitSampler) ran(c *client, cmd *command.Command, args [][]byte, count int) {
 	if c.server.config.ObserveWait == nil {
 		return
@@ -52,7 +55,8 @@ func (w *waitSampler) ran(c *client, cmd *command.Command, args [][]byte, count 
 	}
 }
 
-// answered ends the samples, whose replies are about to be written.
+// answered reports the open samples to Config.ObserveWait. It is called just before their replies
+// are written.
 func (w *waitSampler) answered(s *Server) {
 	for _, sample := range w.open {
 		s.config.ObserveWait(sample.region.Name(), sample.wrote, s.started.Add(sample.arrived))

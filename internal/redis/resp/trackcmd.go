@@ -14,10 +14,10 @@ import (
 // The limits of one client's prefixes.
 const (
 	maxPrefixes    = 1 << 10 // each change is compared with all of them
-	maxPrefixBytes = 1 << 20 // one of them may be as long as an argument
+	maxPrefixBytes = 1 << 20 // a single prefix may be as long as an argument
 )
 
-// A trackState is a client's own state of CLIENT TRACKING. All is zero unless on is set.
+// A trackState holds a client's CLIENT TRACKING options. All fields are zero unless on is set.
 type trackState struct {
 	on bool
 	trackMode
@@ -26,10 +26,11 @@ type trackState struct {
 
 	// excepted says that CLIENT CACHING has reversed the default of optIn or optOut for the next command.
 	excepted     bool
-	justExcepted bool // by the current command
+	justExcepted bool // the current command is the CLIENT CACHING that set excepted
 }
 
-// cachesNextRead reports whether the keys of the next command have to be recorded.
+// cachesNextRead reports whether the client may cache the next command's result, so that its keys
+// must be tracked.
 func (s *trackState) cachesNextRead() bool {
 	switch {
 	case s.broadcast:
@@ -77,6 +78,7 @@ func runClientTracking(c *client, args [][]byte) error {
 		return err
 	}
 
+	// BCAST without a prefix covers all keys, which the empty prefix represents.
 	added := next.prefixes
 	if next.broadcast && len(added)+len(c.track.prefixes) == 0 {
 		added = []string{""}
@@ -134,7 +136,8 @@ func (s *trackState) parseRedirect(c *client, arg []byte) error {
 	return nil
 }
 
-// checkChange returns an error if a client in this state cannot be tracked with other options.
+// checkChange returns an error if next is not a valid set of options, or the client cannot switch
+// to it from its current options.
 func (s *trackState) checkChange(next *trackState) error {
 	const first = " before disabling tracking for this client, and then re-enabling it with a different mode."
 	switch {

@@ -14,13 +14,14 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The limits for all clients together, per key that may be tracked (tracking-table-max-keys).
+// Limits for all clients together. Each is multiplied by tracking-table-max-keys.
 const (
-	trackedBytes = 256 // of names
-	trackedPairs = 4   // of a key and a client that has read it
+	trackedBytes = 256 // bytes of key names
+	trackedPairs = 4   // pairs of a key and a client that has read it
 )
 
-// The memory of the table for a key without its name, and for each of its readers.
+// The estimated bytes that the table takes for each key, excluding its name, and for each reader of
+// a key.
 const (
 	trackedKeySize  = 128
 	trackedPairSize = 16
@@ -32,13 +33,14 @@ type tracking struct {
 	server *Server
 
 	mu sync.Mutex // guards the fields below
-	// readers has ids and not clients, so that the keys of a client that has gone do not keep it in memory.
+	// readers maps each tracked key to the clients that have read it. It holds IDs rather than
+	// pointers, so that it does not keep disconnected clients in memory.
 	readers   map[keyspace.Key][]uint64
 	pairs     int                         // the sum of the lengths in readers
-	bytes     int                         // of the names in readers
-	clients   map[uint64]trackedClient    // those that track, by id
-	noLoops   int                         // of these, those with NOLOOP
-	prefixes  map[string]map[*client]bool // of BCAST; "" is every key
+	bytes     int                         // the total length of the key names in readers
+	clients   map[uint64]trackedClient    // the clients with tracking on, by ID
+	noLoops   int                         // how many of the clients use NOLOOP
+	prefixes  map[string]map[*client]bool // the BCAST clients by prefix; "" matches every key
 	announced announcements
 }
 
@@ -47,11 +49,11 @@ type trackedClient struct {
 	mode   trackMode
 }
 
-// A trackMode has the options of invalidations for a client.
+// A trackMode holds the options that determine how a client receives invalidations.
 type trackMode struct {
 	broadcast bool
 	noLoop    bool
-	redirect  uint64 // id of the client that receives them instead, 0: itself
+	redirect  uint64 // the ID of the client that receives the invalidations instead, or 0
 }
 
 func (t *tracking) init(s *Server) {
@@ -69,18 +71,20 @@ func (c *client) trackReads(cmd *command.Command, args [][]byte) {
 }
 
 func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
-	// Of a script, the commands that it calls count.
+	// For a script, the commands that it calls are tracked instead.
 	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) || !c.track.cachesNextRead() {
 		return
 	}
 	for arg := range cmd.Keys.In(args) {
 		key := c.session.Key(arg)
-		t.server.space.Settle(key.Region) // no older change is reported after this read
+		// Handle earlier events first, so that no older change invalidates this read.
+		t.server.space.Settle(key.Region)
 		t.addReader(key, c.id)
 	}
 }
 
-// trackPastRead records a key that the primary has read for the client. A change since then has found no reader.
+// trackPastRead tracks a key that the primary has already read for the client. A change since that
+// read found no reader to notify, so the key is invalidated at once if it has changed.
 func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
 	if !c.client.track.on || !c.client.track.cachesNextRead() {
 		return
@@ -98,8 +102,8 @@ func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
 	}
 }
 
-// invalidateBlockedRead follows the reply to a read that has waited. Invalidations were pushed meanwhile,
-// ahead of that reply, so the client must not go on caching it.
+// invalidateBlockedRead invalidates the keys of a blocking read after its reply. Invalidations
+// pushed during the wait went out ahead of the reply, so the client must not keep the reply cached.
 func (c *client) invalidateBlockedRead(cmd *command.Command, args [][]byte) {
 	if !c.track.on || !cmd.Has(command.ReadOnly) {
 		return
@@ -111,7 +115,7 @@ func (c *client) invalidateBlockedRead(cmd *command.Command, args [][]byte) {
 
 func (t *tracking) addReader(key keyspace.Key, id uint64) {
 	if len(key.Name) > cache.MaxKey {
-		return // there is nothing and never will be
+		return // a key this long can never exist
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,7 +126,7 @@ func (t *tracking) addReaderLocked(key keyspace.Key, id uint64) {
 	if slices.Contains(t.readers[key], id) {
 		return
 	}
-	for victim := range t.readers { // any of them
+	for victim := range t.readers { // Evict arbitrary keys until the new entry fits.
 		if t.hasRoomLocked(key) {
 			break
 		}
@@ -132,7 +136,8 @@ func (t *tracking) addReaderLocked(key keyspace.Key, id uint64) {
 	if len(ids) == 0 {
 		t.bytes += len(key.Name)
 	}
-	t.readers[key.Clone()] = append(ids, id) // an assignment replaces the map's key, too
+	// Clone the key every time, because an assignment also replaces the map's key.
+	t.readers[key.Clone()] = append(ids, id)
 	t.pairs++
 }
 
@@ -152,7 +157,7 @@ func (t *tracking) sizeLocked() int {
 	return t.bytes + trackedKeySize*len(t.readers) + trackedPairSize*t.pairs
 }
 
-// shrink invalidates the keys beyond the limit.
+// shrink invalidates tracked keys until the table is within its limits.
 func (t *tracking) shrink() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -164,7 +169,7 @@ func (t *tracking) shrink() {
 	}
 }
 
-// report fills in the sizes.
+// report fills in the tracking statistics of st.
 func (t *tracking) report(st *cache.RespStatus) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,7 +184,7 @@ func (t *tracking) countPrefixes() int {
 	return len(t.prefixes)
 }
 
-// add sends invalidations to a client from now on.
+// add starts sending invalidations to a client.
 func (t *tracking) add(c *client, mode trackMode, prefixes []string) error {
 	if t.server.isLight() {
 		t.server.config.Replicator.Light.Track(t.announce)
@@ -206,12 +211,12 @@ func (t *tracking) record(c *client, mode trackMode, prefixes []string) {
 	}
 }
 
-// remove ends that. The keys that the client read stay, with its id, until they change, are
-// dropped to make room, or no client tracks any more.
+// remove stops sending invalidations to a client. The keys that it read stay in the table until
+// they change, are evicted, or the last tracking client is removed.
 func (t *tracking) remove(c *client) {
 	if c.track.on {
 		t.forget(c)
-		t.server.reconcileEvents() // it fails only to watch more
+		t.server.reconcileEvents() // can fail only when it has to watch more events
 	}
 }
 
@@ -234,7 +239,7 @@ func (t *tracking) forget(c *client) {
 }
 
 func (t *tracking) forgetReadersLocked() {
-	t.readers = map[keyspace.Key][]uint64{} // a large map does not shrink otherwise
+	t.readers = map[keyspace.Key][]uint64{} // replace the map, because Go maps never shrink
 	t.pairs, t.bytes = 0, 0
 }
 
@@ -251,7 +256,7 @@ func (t *tracking) invalidateChanged(r *keyspace.Region, events []cache.Event) {
 		switch {
 		case e.Kind == cache.Missed, removed && e.Op == cache.RemoveAll, removed && e.Op == cache.RemoveTag:
 			t.invalidateAllLocked()
-		case removed && e.Op == cache.RemoveGroup: // clients cannot name groups
+		case removed && e.Op == cache.RemoveGroup: // RESP clients cannot address groups.
 		case removed && cache.IsPrefix(name):
 			t.invalidatePrefixLocked(r, name)
 		default:
@@ -275,7 +280,7 @@ func (t *tracking) invalidateKeyLocked(k keyspace.Key, caller uint64) {
 		return
 	}
 	for _, id := range ids {
-		if c, tracks := t.clients[id]; tracks && !c.mode.broadcast { // it may have changed its mode since
+		if c, tracks := t.clients[id]; tracks && !c.mode.broadcast { // The client may have switched to BCAST since it read the key.
 			c.invalidate([]string{key}, caller)
 		}
 	}
@@ -291,7 +296,7 @@ func (t *tracking) invalidatePrefixLocked(r *keyspace.Region, removed string) {
 		if !overlap(prefix, removed) {
 			continue
 		}
-		for c := range clients { // which keys were removed is not known
+		for c := range clients { // The removed keys are not known, so invalidate everything.
 			t.clients[c.id].invalidate(nil, 0)
 		}
 	}
@@ -322,7 +327,8 @@ func (t *tracking) invalidateAllLocked() {
 	}
 }
 
-// invalidateRegion has all clients clear their caches, if one may hold a key of a region.
+// invalidateRegion tells all tracking clients to clear their caches, if any of them may have cached
+// a key of the region.
 func (t *tracking) invalidateRegion(r *keyspace.Region) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -341,8 +347,8 @@ func (t *tracking) invalidateRegion(r *keyspace.Region) {
 // invalidationChannel is the channel on which clients of RESP2 receive invalidations.
 const invalidationChannel = "__redis__:invalidate"
 
-// invalidate sends a client, or the one that it redirects to, the invalidation of some keys; nil is all.
-// caller is that of the change, or 0.
+// invalidate sends an invalidation for keys to the client, or to its REDIRECT target. nil means all
+// keys. caller identifies the session that made the change, for NOLOOP, or is 0.
 func (c trackedClient) invalidate(keys []string, caller uint64) {
 	if c.ignores(caller) {
 		return
@@ -366,13 +372,14 @@ func (c trackedClient) invalidate(keys []string, caller uint64) {
 	}
 }
 
-// ignores reports whether NOLOOP hides the changes of a caller. The trackedClient may be zero.
+// ignores reports whether NOLOOP suppresses the invalidation, because the client made the change
+// itself. c may be the zero value.
 func (c trackedClient) ignores(caller uint64) bool {
 	return c.mode.noLoop && caller != 0 && c.client.session.Caused(caller)
 }
 
 func (c trackedClient) reportBrokenRedirect() {
-	if !c.client.pushes.isRESP3() { // it could not distinguish the message from a reply
+	if !c.client.pushes.isRESP3() { // A RESP2 client could not tell the push from a reply.
 		return
 	}
 	c.client.pushes.add(func(w *wire.Writer) {

@@ -11,21 +11,24 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A light host follows no log, so its regions have no events. The primary announces the changed keys instead.
+// A light host does not follow the log, so its regions produce no events. For client-side caching,
+// the primary announces the changed keys to it instead.
 
-// announcements remembers the keys that the primary has announced last. The keys that a script has read are known only from its reply, which the
-// announcement of a later change may overtake.
+// announcements remembers the keys that the primary has most recently announced as changed. The
+// keys that a script read are known only from its reply, and the announcement of a later change may
+// arrive before that reply.
 type announcements struct {
 	count  atomic.Uint64
-	recent []announcement // a ring; nil before the first
+	recent []announcement // a ring buffer indexed by count; nil before the first announcement
 }
 
 type announcement struct {
-	key    uint64 // the hash of its name; 0 for all keys
+	key    uint64 // the hash of the key's name; 0 means all keys
 	caller uint64
 }
 
-// recentAnnouncements is more than the writes during the usual round trip of a script. After more, its keys count as changed.
+// recentAnnouncements is the size of the ring. It exceeds the number of writes during a script's
+// usual round trip. If more writes happen, the script's keys are treated as changed.
 const recentAnnouncements = 1 << 12
 
 func (a *announcements) add(next announcement) {
@@ -35,7 +38,8 @@ func (a *announcements) add(next announcement) {
 	a.recent[a.count.Add(1)%recentAnnouncements] = next
 }
 
-// announce invalidates a key that has changed on the primary, or without a region all keys.
+// announce invalidates a key that has changed on the primary. If region is "", it invalidates all
+// keys.
 func (t *tracking) announce(region, name, note string) {
 	space := t.server.space
 	key, caller := keyspace.Key{Name: name}, space.ReadNote(note)
@@ -52,7 +56,8 @@ func (t *tracking) announce(region, name, note string) {
 		return
 	}
 	t.announced.add(announcement{xxh3.HashString(name), caller})
-	// A client is recorded before its pipeline is sent. It may read the key there after this write of its own.
+	// Keep tracking the key for a NOLOOP client that made this change. Its reads are recorded
+	// before its pipeline is sent, so a read in that pipeline may come after the write.
 	writer := slices.IndexFunc(t.readers[key], func(id uint64) bool { return t.clients[id].ignores(caller) })
 	readers := t.readers[key]
 	t.invalidateKeyLocked(key, caller)
@@ -62,7 +67,8 @@ func (t *tracking) announce(region, name, note string) {
 	t.broadcastLocked(name, caller)
 }
 
-// announcedSince reports whether a client may have missed the change of a key.
+// announcedSince reports whether key may have changed after announcement number count, in a way
+// that client c must be told about.
 func (t *tracking) announcedSince(count uint64, key keyspace.Key, c *client) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -18,24 +18,26 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// Logins are what the flags and files of one host say about users. A user that the cluster has takes the place of the
-// host's own.
+// Logins holds the users and passwords configured in one host's flags and files. A user stored in
+// the cluster overrides the host's user of the same name.
 type Logins struct {
-	Users   acl.Users // of Catalog
-	File    string    // of ACL LOAD and SAVE; may be ""
+	Users   acl.Users // parsed with Catalog
+	File    string    // the aclfile for ACL LOAD and ACL SAVE; may be ""
 	Renames acl.Renames
 	Passwords
-	// Protected keeps clients of other machines from being the user default while that has no password.
+	// Protected refuses remote clients as the default user while that user has no password, like
+	// Redis's protected mode.
 	Protected bool
 }
 
-// Passwords are those of the users default and reader; nil is none.
+// Passwords holds the passwords of the built-in users "default" and "reader". nil means that none
+// is configured.
 type Passwords struct {
 	Default, Reader *acl.Password
-	OfFile          bool // Default is that of a file, which may change
+	OfFile          bool // Default was read from a file, and so may change
 }
 
-// users returns the host's own.
+// users returns the users that this host's configuration defines, including the built-in users.
 func (a *Logins) users() acl.Users {
 	users := acl.Users{acl.Default: builtIn().unrestricted}
 	if a.Reader != nil {
@@ -47,13 +49,16 @@ func (a *Logins) users() acl.Users {
 			users[name] = users[name].WithPasswords(*password)
 		}
 	}
+	// If only the reader has a password, lock the default user, which would otherwise give full
+	// access without a login.
 	if a.Reader != nil && users[acl.Default].NoPassword {
 		users[acl.Default] = users[acl.Default].WithPasswords()
 	}
 	return users
 }
 
-// builtInAccess is the same for all servers.
+// builtInAccess holds the ACL catalog and the built-in users, which all servers of the process
+// share.
 type builtInAccess struct {
 	once                 sync.Once
 	catalog              *acl.Catalog
@@ -71,25 +76,29 @@ func builtIn() *builtInAccess {
 	return b
 }
 
-// Catalog returns the commands as ACL rules name them.
+// Catalog returns the commands and categories that ACL rules can refer to.
 func Catalog() *acl.Catalog { return builtIn().catalog }
 
-// The shared settings of users. Their values are encoded rules, or "" for a user that was deleted. The passwords of
-// default stand apart, so that a rule for that user leaves the password files of the hosts in force.
+// The names of the shared settings that store users. A value holds the encoded rules, or is "" for
+// a deleted user. The default user's passwords are stored separately, so that changing its other
+// rules leaves the hosts' password files in force.
 const (
 	accessPrefix    = shared.AccessPrefix
 	userPrefix      = accessPrefix + "user/"
 	passwordSetting = shared.Password
-	loadedSetting   = userPrefix // after ACL LOAD: of the users in the hosts' files only default counts
+	// present after ACL LOAD; the users in the hosts' files, except default, are then ignored
+	loadedSetting = userPrefix
 )
 
-// noPassword is the value of passwordSetting while any password is accepted.
+// noPassword is the value of passwordSetting when the default user accepts any password.
 const noPassword = shared.NoPassword
 
-// readerFilePrefix begins the value of the user reader while its password is that of each host's file.
+// readerFilePrefix precedes the stored rules of the user "reader" while its password comes from
+// each host's own password file.
 const readerFilePrefix = "file\t"
 
-// A principal is a user through all changes of its rules, which so reach its clients at once.
+// A principal is the stable identity of a user. Clients point to the principal, so a change of its
+// rules applies to them at once.
 type principal struct {
 	user    atomic.Pointer[acl.User]
 	deleted atomic.Bool
@@ -102,11 +111,11 @@ func newPrincipal(u *acl.User) *principal {
 	return p
 }
 
-// userTable has the users that are in force.
+// userTable holds the users in force: the cluster's users, combined with this host's.
 type userTable struct {
 	server     *Server
-	byName     atomic.Pointer[map[string]*principal] // a map never changes
-	owner      *principal                            // of trusted clients, to which no rule applies
+	byName     atomic.Pointer[map[string]*principal] // each map is immutable, and is replaced as a whole
+	owner      *principal                            // the unrestricted identity of trusted clients
 	digest     atomic.Pointer[string]
 	unswept    atomic.Bool // see sweepAgain
 	denials    acl.Log
@@ -114,9 +123,9 @@ type userTable struct {
 
 	saving sync.Mutex // held while the aclfile is written
 
-	mu      sync.Mutex // guards what follows, and is held to replace byName
+	mu      sync.Mutex // guards the fields below, and is held to replace byName
 	own     Logins
-	decoded map[[2]string]*acl.User // by name and shared value
+	decoded map[[2]string]*acl.User // caches parsed users, by name and stored value
 }
 
 func (t *userTable) init(s *Server) {
@@ -147,7 +156,7 @@ func (t *userTable) all() acl.Users {
 	return users
 }
 
-// SetPasswords replaces those of Config.Logins. Clients stay logged in.
+// SetPasswords replaces the passwords of Config.Logins. Connected clients stay logged in.
 func (s *Server) SetPasswords(p Passwords) {
 	t := &s.users
 	t.mu.Lock()
@@ -157,7 +166,8 @@ func (s *Server) SetPasswords(p Passwords) {
 	t.logOverridden()
 }
 
-// follow is a watcher of the shared settings.
+// follow applies a change of the shared settings to the users, and enforces the new rules on
+// connected clients.
 func (t *userTable) follow(c shared.Change) {
 	if !slices.ContainsFunc(c.Entries, func(e shared.Entry) bool { return strings.HasPrefix(e.Name, accessPrefix) }) {
 		return
@@ -172,7 +182,8 @@ func (t *userTable) follow(c shared.Change) {
 	t.unswept.Store(true)
 }
 
-// sweepAgain finds the clients that subscribed or blocked while their rules changed.
+// sweepAgain repeats the sweep once after a change of rules, to catch clients that subscribed or
+// blocked during the first sweep.
 func (t *userTable) sweepAgain() {
 	due := t.unswept.Swap(false)
 	if due {
@@ -180,6 +191,8 @@ func (t *userTable) sweepAgain() {
 	}
 }
 
+// rebuild recomputes the users from the shared settings and this host's configuration. Existing
+// principals are updated in place, and the principals of removed users are marked as deleted.
 func (t *userTable) rebuild() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -203,7 +216,8 @@ func (t *userTable) rebuild() {
 	t.server.settingsChanged()
 }
 
-// combineLocked returns the cluster's users, and the host's own of other names.
+// combineLocked returns the users stored in the cluster's settings, plus this host's users with
+// other names.
 func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 	own := t.own
 	if _, loaded := settings[loadedSetting]; loaded {
@@ -212,6 +226,7 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 	}
 	users := own.users()
 	credentials := users[acl.Default]
+	// Reuse the users parsed last time, and drop the cache entries that are no longer needed.
 	known := t.decoded
 	t.decoded = map[[2]string]*acl.User{}
 	decode := func(name, value string) *acl.User {
@@ -235,6 +250,7 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 			users[name] = decode(name, value)
 		}
 	}
+	// The default user's passwords come from their own setting, or else from this host.
 	users[acl.Default] = users[acl.Default].WithPasswords(credentials.Passwords...)
 	users[acl.Default].NoPassword = credentials.NoPassword
 	return users
@@ -249,7 +265,8 @@ func (t *userTable) decode(name, value string) *acl.User {
 	return u
 }
 
-// opensWhenUnset reports whether clients would no longer have to log in if some shared settings were unset.
+// opensWhenUnset reports whether unsetting the given shared settings would let clients in without a
+// login, which they currently need.
 func (t *userTable) opensWhenUnset(unset []shared.Entry) bool {
 	settings := t.server.config.Shared.All("")
 	for _, e := range unset {
@@ -260,7 +277,8 @@ func (t *userTable) opensWhenUnset(unset []shared.Entry) bool {
 	return !t.named(acl.Default).Open() && t.combineLocked(settings)[acl.Default].Open()
 }
 
-// logOverridden points out flags and files that have no effect.
+// logOverridden logs a warning for each user in this host's flags and files that the cluster has
+// overridden.
 func (t *userTable) logOverridden() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -272,8 +290,9 @@ func (t *userTable) logOverridden() {
 	}
 }
 
-// overridden returns the host's passwords that the cluster refuses, and its lines of users that the cluster has changed. An
-// aclfile is left out, because ACL LOAD and SAVE are meant to part from it.
+// overridden returns this host's configured passwords that the cluster no longer accepts, and its
+// configured users that the cluster has changed. Users from an aclfile are not reported, because
+// with ACL LOAD and ACL SAVE the file is expected to differ.
 func (t *userTable) overridden() (list []cache.Override) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -309,7 +328,8 @@ func hasOnly(u *acl.User, password *acl.Password) bool {
 	return password != nil && len(u.Passwords) == 1 && u.Passwords[0] == *password
 }
 
-// entriesOf returns the shared settings of a user. Of default they are its passwords, and then all else.
+// entriesOf returns the shared settings that store a user. The default user has two: first its
+// passwords, and then its other rules.
 func (t *userTable) entriesOf(u *acl.User) []shared.Entry {
 	if u.Name == acl.Reader && hasOnly(u, t.ownPasswords().Reader) {
 		return []shared.Entry{{Name: userPrefix + u.Name, Value: readerFilePrefix + acl.Encode(u.Rules())}}
@@ -324,7 +344,7 @@ func (t *userTable) entriesOf(u *acl.User) []shared.Entry {
 	return []shared.Entry{{Name: passwordSetting, Value: credentials}, {Name: userPrefix + u.Name, Value: acl.Encode(u.WithPasswords().Rules())}}
 }
 
-// passwordEntries returns the change of CONFIG SET requirepass.
+// passwordEntries returns the shared settings that CONFIG SET requirepass stores.
 func (s *Server) passwordEntries(password string) []shared.Entry {
 	u := builtIn().unrestricted
 	if password != "" {
@@ -333,7 +353,8 @@ func (s *Server) passwordEntries(password string) []shared.Entry {
 	return s.users.entriesOf(u)[:1]
 }
 
-// requirePass is the reply of CONFIG GET. Only the hash of a password is known.
+// requirePass returns the value of requirepass for CONFIG GET. It is redacted, because only the
+// password's hash is known.
 func (s *Server) requirePass() string {
 	if s.users.named(acl.Default).NoPassword {
 		return ""
@@ -341,10 +362,12 @@ func (s *Server) requirePass() string {
 	return "(redacted)"
 }
 
-// accessDigest is equal on hosts with the same users and renamed commands, and "" without any.
+// accessDigest returns a checksum that is equal on hosts with the same users and renamed commands.
+// It is "" if access is unrestricted.
 func (s *Server) accessDigest() string { return *s.users.digest.Load() }
 
-// digestOf is short, so that the status does not identify a password.
+// digestOf computes the checksum for accessDigest. It has only two bytes, so that the status output
+// cannot be used to identify a password.
 func digestOf(users acl.Users, renames acl.Renames) string {
 	if u := users[acl.Default]; len(users) == 1 && u.Open() && !u.Restricted && len(renames) == 0 {
 		return ""

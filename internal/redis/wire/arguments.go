@@ -8,7 +8,7 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// IsWord compares an argument with a word, in any case.
+// IsWord reports whether an argument equals word, ignoring case.
 func IsWord(arg []byte, word string) bool {
 	if len(arg) != len(word) {
 		return false
@@ -16,7 +16,7 @@ func IsWord(arg []byte, word string) bool {
 	return borrow.String(arg) == word || strings.EqualFold(borrow.String(arg), word)
 }
 
-// Size returns the bytes of all arguments together.
+// Size returns the total length of the arguments.
 func Size(args [][]byte) (n int) {
 	for _, arg := range args {
 		n += len(arg)
@@ -24,7 +24,8 @@ func Size(args [][]byte) (n int) {
 	return n
 }
 
-// Excerpt returns the beginning of a client's text, on one line, for an error or the log.
+// Excerpt returns the first 100 bytes of text from a client, with control characters and invalid
+// UTF-8 replaced, for use in an error or log line.
 func Excerpt(s string) string {
 	printable := func(r rune) rune {
 		if r < ' ' {

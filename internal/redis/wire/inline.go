@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// readInline reads an inline request.
+// readInline reads an inline request, which is a line of words instead of a RESP array.
 func (p *Reader) readInline() (args [][]byte, ok bool, err error) {
 	line := p.buf[p.r:p.w]
 	end := bytes.IndexByte(line, '\n')
@@ -49,7 +49,8 @@ func Split(line []byte) (words [][]byte, ok bool) {
 	}
 }
 
-// nextWord removes the first word from a line that does not begin with a space.
+// nextWord parses the first word of a line, and returns the rest of the line. The line must not
+// begin with a space.
 func nextWord(line []byte) (word, rest []byte, ok bool) {
 	word = []byte{}
 	for len(line) > 0 && !isSpace(line[0]) {
@@ -59,6 +60,7 @@ func nextWord(line []byte) (word, rest []byte, ok bool) {
 			word = append(word, c)
 			continue
 		}
+		// Read up to the closing quote, which must be the end of the word.
 		for {
 			if len(line) == 0 {
 				return nil, nil, false
@@ -77,7 +79,8 @@ func nextWord(line []byte) (word, rest []byte, ok bool) {
 	return word, line, true
 }
 
-// nextQuotedByte removes one byte from the text within quotes.
+// nextQuotedByte decodes one byte or escape sequence inside quotes. In single quotes, only \' is an
+// escape.
 func nextQuotedByte(line []byte, quote byte) (b byte, rest []byte) {
 	switch {
 	case quote == '\'' && len(line) > 1 && line[0] == '\\' && line[1] == '\'':

@@ -13,8 +13,8 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// The limits of a request, and of one by an unauthenticated client (Redis:
-// processMultibulkBuffer): a password is short, and any host that can connect may make us
+// The size limits of a request. Unauthenticated clients have lower limits, as in Redis's
+// processMultibulkBuffer: a password is short, and any host that can connect can make the server
 // allocate this much.
 const (
 	MaxInline  = 64 << 10  // bytes of a line: inline requests, lengths (Redis: PROTO_INLINE_MAX_SIZE)
@@ -26,13 +26,14 @@ const (
 	UnauthenticatedBulk    = 16 << 10 // as Redis
 	UnauthenticatedRequest = 32 << 10 // Redis: 10 of 16 KiB
 
-	initialBufferSize = 16 << 10  // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
-	maxKeptSize       = 256 << 10 // of the buffer between requests; a larger one is released
-	maxKeptArgs       = 4 << 10   // arguments for which memory is kept between requests
+	initialBufferSize = 16 << 10  // bytes of a connection's first buffer (Redis: PROTO_IOBUF_LEN)
+	maxKeptSize       = 256 << 10 // the largest buffer that is kept between requests
+	maxKeptArgs       = 4 << 10   // the largest argument list that is kept between requests
 	argumentCost      = 24        // bytes for the slice of an argument
 	minArgumentSize   = len("$0\r\n\r\n")
-	limitedGrowth     = 8                 // of the buffer of a large request under a Limit, where garbage counts
-	unauthenticated   = "unauthenticated" // in error messages, as Redis has it
+	// the growth factor for a large request under a Limit, where garbage counts too
+	limitedGrowth   = 8
+	unauthenticated = "unauthenticated" // the word that Redis uses in these error messages
 )
 
 // ErrProtocol is wrapped by every error about malformed requests. The rest of the error text
@@ -42,38 +43,43 @@ var ErrProtocol = errors.New("protocol error")
 // A Reader reads requests from a stream. The zero Reader is ready to use; it is not safe for
 // concurrent use.
 type Reader struct {
-	// Unauthenticated says that the client is not authenticated.
+	// Unauthenticated applies the lower limits for clients that have not logged in.
 	Unauthenticated bool
 	// Arrived counts the bytes read so far.
 	Arrived int64
-	// Limit bounds the bytes of a request, and those of its slices, below MaxRequest, unless it is 0. Next skips a larger one.
+	// Limit, unless it is 0, limits both the bytes of a request and the memory for its argument
+	// slices, in addition to MaxRequest. Next skips a larger request.
 	Limit int
-	// Extra, if it is not nil, returns by how much a request may exceed Limit at present.
+	// Extra, if it is not nil, returns the bytes by which a request may currently exceed Limit.
 	Extra func() int
 	// Room, if it is not nil, is asked before the buffer grows.
 	Room Room
-	// Admit, if it is not nil, then returns why there is no memory for a large buffer. Next skips its request.
+	// Admit, if it is not nil, is called after Room before a large buffer is allocated. If it
+	// returns an error, Next skips the request and returns that error.
 	Admit func(size int) error
 
 	buf  []byte
 	r, w int // received and not consumed: buf[r:w]
 
-	// Of the request that is being read; offsets are relative to r.
-	argsLeft int // arguments still missing; < 0 before the header is read
-	pos      int // of the next byte to read
-	bulk     int // length of the next argument; < 0: not known yet
-	extra    int // the result of Extra, once it has been needed
-	count    int // of all arguments
+	// The state of the partly parsed request. Offsets are relative to r.
+	argsLeft int // the number of arguments still to read; negative before the header is read
+	pos      int // the offset of the next byte to parse
+	bulk     int // the length of the next argument; negative if not known yet
+	extra    int // the result of Extra, if the request has needed it
+	count    int // the total number of arguments
 
-	refusal error // why the request is being skipped, or nil; pos is 0, and left does not count the current argument
-	toSkip  int   // bytes of that argument that have not arrived
+	// why the request is being skipped, or nil; while skipping, pos is 0 and argsLeft excludes the
+	// current argument
+	refusal error
+	toSkip  int // the bytes of the current argument that remain to be skipped
 
 	args [][]byte
 
 	leading leadingRequest
 }
 
-// Fill reads once from in and returns its error. After ErrNoRoom it may be called again.
+// Fill reads once from in into the buffer, and invalidates the arguments of earlier requests. It
+// returns the read's error if no bytes arrived. After ErrNoRoom it may be called again.
 func (p *Reader) Fill(in io.Reader) error {
 	if p.args = p.args[:0]; cap(p.args) > maxKeptArgs {
 		p.args = nil
@@ -83,7 +89,8 @@ func (p *Reader) Fill(in io.Reader) error {
 	if err := p.makeRoom(); err != nil {
 		return err
 	}
-	if p.refusal != nil && p.Buffered() > 0 && len(p.buf)-p.w < initialBufferSize/4 { // Next makes room, by skipping
+	// The buffer is nearly full, but Next will free it by skipping the refused request.
+	if p.refusal != nil && p.Buffered() > 0 && len(p.buf)-p.w < initialBufferSize/4 {
 		return nil
 	}
 	n, err := in.Read(p.buf[p.w:])
@@ -98,7 +105,8 @@ func (p *Reader) Fill(in io.Reader) error {
 	return err
 }
 
-// firstBuffers has those of streams that have ended. They would be most of the garbage of a short connection.
+// firstBuffers pools the initial buffers of finished streams. They would otherwise be most of the
+// garbage of a short connection.
 var firstBuffers = sync.Pool{New: func() any { return new([initialBufferSize]byte) }}
 
 func newBuffer(size int) []byte {
@@ -108,23 +116,27 @@ func newBuffer(size int) []byte {
 	return make([]byte, size)
 }
 
-// Buffered is the number of bytes that have arrived and are not consumed.
+// Buffered returns the number of bytes that have arrived but are not consumed yet.
 func (p *Reader) Buffered() int { return p.w - p.r }
 
-// AppendBuffered appends those bytes. Another Reader can continue the stream from them, unless Skipping reports true.
+// AppendBuffered appends the unconsumed bytes to b. Another Reader can continue the stream from
+// them, unless Skipping reports true.
 func (p *Reader) AppendBuffered(b []byte) []byte { return append(b, p.buf[p.r:p.w]...) }
 
-// Skipping reports whether the beginning of a request has been dropped, because it is too large.
+// Skipping reports whether the reader is in the middle of discarding a request that is too large.
 func (p *Reader) Skipping() bool { return p.refusal != nil }
 
-// Large reports whether the buffer is released by the next Fill if it is empty by then.
+// Large reports whether the buffer is too large to keep between requests. The next Fill frees a
+// large buffer if it is empty.
 func (p *Reader) Large() bool { return cap(p.buf) > maxKeptSize }
 
-// Size returns the memory that the reader holds, and will need for the arguments that fit its buffer.
+// Size returns the bytes of the buffer, plus the memory that the current request's argument slices
+// will need if there are many.
 func (p *Reader) Size() int { return p.sizeWith(cap(p.buf)) }
 
 func (p *Reader) sizeWith(buffer int) int {
-	if p.pos == 0 || p.count <= maxKeptArgs || (p.Limit > 0 && p.bulk < 0 && p.argsLeft == p.count) { // the last may yet be skipped
+	// In the last case, the request has not been checked against Limit, and may still be skipped.
+	if p.pos == 0 || p.count <= maxKeptArgs || (p.Limit > 0 && p.bulk < 0 && p.argsLeft == p.count) {
 		return buffer
 	}
 	return buffer + min(p.count, buffer/minArgumentSize)*argumentCost
@@ -133,7 +145,7 @@ func (p *Reader) sizeWith(buffer int) int {
 // Shrink frees the buffer if most of it is unused. The arguments of earlier requests stay valid.
 func (p *Reader) Shrink() {
 	have := p.Buffered()
-	if p.r == 0 && have > 0 { // it has grown for this request
+	if p.r == 0 && have > 0 { // The buffer has grown for the request that is still arriving.
 		return
 	}
 	p.endLeading()
@@ -143,13 +155,14 @@ func (p *Reader) Shrink() {
 	}
 }
 
-// makeRoom makes room at the end of the buffer. The buffer is at most twice, or limitedGrowth times, as large as what
-// has arrived, and twice as large as the limit of a request.
+// makeRoom ensures free space at the end of the buffer, by moving its contents or growing it. The
+// buffer grows to at most twice (under a Limit, limitedGrowth times) the bytes that have arrived,
+// and at most twice the limit of a request.
 func (p *Reader) makeRoom() error {
 	have := p.w - p.r
 	switch {
 	case have == 0 && p.Large():
-		p.buf, p.args, p.r, p.w = nil, nil, 0, 0 // the arguments refer to the buffer
+		p.buf, p.args, p.r, p.w = nil, nil, 0, 0 // drop args too, since they point into the buffer
 	case have == 0:
 		p.r, p.w = 0, 0
 	case p.r > 0 && len(p.buf)-p.w < initialBufferSize:
@@ -159,6 +172,8 @@ func (p *Reader) makeRoom() error {
 	if len(p.buf)-p.w >= initialBufferSize/4 {
 		return nil
 	}
+	// The buffer must grow. After a refusal by Room the caller can retry; a refusal by Admit skips
+	// the request.
 	size := p.nextSize()
 	if p.Room != nil {
 		granted := p.Room.Reserve(p.sizeWith(size))
@@ -178,12 +193,14 @@ func (p *Reader) makeRoom() error {
 	return nil
 }
 
-// nextSize doubles the buffer, or takes a step towards the expected end of a large request. It stays within Limit.
+// nextSize returns the next size of the buffer: twice the buffered bytes, or a step towards the
+// expected size of a large request. The size stays within Limit, plus space for one read.
 func (p *Reader) nextSize() int {
 	have := p.Buffered()
 	size := max(initialBufferSize, 2*have)
 	if expected := p.Expected(); expected > maxKeptSize {
-		// Dividing from the end leaves less garbage than multiplying towards it: the last step is a whole one.
+		// Compute the steps by dividing down from the final size. That leaves less garbage than
+		// multiplying up, because the last step is a full one.
 		growth := 2
 		if p.Limit > 0 {
 			growth = limitedGrowth
@@ -199,8 +216,9 @@ func (p *Reader) nextSize() int {
 	return size
 }
 
-// Expected estimates the size of the request that is being read, or returns 0. A few further arguments are options,
-// and many are like those so far.
+// Expected estimates the final size of the request being read, or returns 0. If only a few
+// arguments remain, they are assumed to be short options. If many remain, they are assumed to
+// resemble the arguments so far.
 func (p *Reader) Expected() int {
 	const options = 8
 	if p.pos == 0 || p.Skipping() {
@@ -214,10 +232,9 @@ func (p *Reader) Expected() int {
 	return max(int(expected+expected/64), p.Buffered()+p.Buffered()/4)
 }
 
-// Next returns the next request if all of it has arrived. Its arguments are parts of the
-// buffer and valid until the next Fill, as are those of earlier requests. ok without arguments
-// is an empty line. A LimitError stands for a request that was skipped. After another error the stream
-// cannot be read any further.
+// Next returns the next request if it has arrived completely. The arguments point into the buffer,
+// and stay valid until the next Fill. An empty line yields ok with no arguments. A LimitError
+// reports a request that was skipped. After any other error, the stream cannot be read further.
 func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 	if p.r == p.w {
 		return nil, false, nil
@@ -225,6 +242,7 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 	if p.Skipping() {
 		return nil, false, p.skip()
 	}
+	// At the start of a request, try the inline format and the fast path.
 	if p.pos == 0 {
 		p.argsLeft, p.bulk, p.count = -1, -1, 0
 		if p.buf[p.r] != '*' {
@@ -234,6 +252,8 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 			return args, true, nil
 		}
 	}
+	// Otherwise parse as far as the data allows. The state in p lets the next call continue from
+	// there.
 	if p.argsLeft < 0 {
 		if ok, err := p.readArrayHeader(); !ok || err != nil {
 			return nil, false, err
@@ -247,8 +267,9 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 	return p.takeArguments(), true, nil
 }
 
-// takeArguments reads a request again that has arrived whole. Keeping the places of a million arguments meanwhile would
-// take more memory than their bytes.
+// takeArguments parses a complete request a second time, to build its argument slices. Keeping the
+// slices of a million arguments during the first pass would take more memory than the arguments
+// themselves.
 func (p *Reader) takeArguments() [][]byte {
 	first := len(p.args)
 	p.args = slices.Grow(p.args, p.count)
@@ -266,8 +287,8 @@ func (p *Reader) takeArguments() [][]byte {
 	return p.args[first:len(p.args):len(p.args)]
 }
 
-// readSmallRequest reads a small, well-formed request that has arrived whole, as nearly all do, without
-// the state that continuing later takes. It returns nil for any other.
+// readSmallRequest is the fast path for a small, well-formed request that has arrived completely,
+// as nearly all do. It saves no state for continuing later, and returns nil for any other request.
 func (p *Reader) readSmallRequest() [][]byte {
 	n, b := parseShortLength(p.buf[p.r:p.w], '*')
 	if n <= 0 || n > maxKeptArgs || p.Unauthenticated {
@@ -285,7 +306,8 @@ func (p *Reader) readSmallRequest() [][]byte {
 	return args[len(args)-n : len(args) : len(args)]
 }
 
-// parseShortLength reads a line of a mark and up to four digits; -1 is anything else.
+// parseShortLength parses a line that consists of mark and up to four digits, such as "$12\r\n". It
+// returns -1 for anything else.
 func parseShortLength(b []byte, mark byte) (n int, rest []byte) {
 	if len(b) < 4 || b[0] != mark {
 		return -1, nil
@@ -305,7 +327,7 @@ func (p *Reader) consume(n int) {
 	p.pos = 0
 }
 
-// readArrayHeader reads "*n\r\n".
+// readArrayHeader reads "*n\r\n". ok is false if the line is incomplete.
 func (p *Reader) readArrayHeader() (ok bool, err error) {
 	n, used, err := p.readNumber(1, "multibulk")
 	if used == 0 || err != nil {
@@ -326,7 +348,7 @@ func (p *Reader) readArrayHeader() (ok bool, err error) {
 	return true, nil
 }
 
-// readArgument reads "$n\r\n" and n bytes.
+// readArgument reads "$n\r\n" and the n bytes that follow. ok is false if they are incomplete.
 func (p *Reader) readArgument() (ok bool, err error) {
 	if p.bulk < 0 {
 		n, used, err := p.readBulkHeader()
@@ -350,7 +372,7 @@ func (p *Reader) readArgument() (ok bool, err error) {
 	return true, nil
 }
 
-// withinLimit reports whether the request may grow to a size.
+// withinLimit reports whether the request may grow to size bytes.
 func (p *Reader) withinLimit(size int) bool {
 	if p.Limit == 0 {
 		return true
@@ -361,7 +383,7 @@ func (p *Reader) withinLimit(size int) bool {
 	return size <= p.Limit+p.extra
 }
 
-// readBulkHeader reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
+// readBulkHeader reads "$n\r\n". used is the offset after the line, or 0 if the line is incomplete.
 func (p *Reader) readBulkHeader() (size, used int, err error) {
 	if p.r+p.pos == p.w {
 		return 0, 0, nil
@@ -382,7 +404,7 @@ func (p *Reader) readBulkHeader() (size, used int, err error) {
 	return int(n), used, nil
 }
 
-// refuse begins to skip the request that is being read.
+// refuse starts skipping the request that is being read.
 func (p *Reader) refuse(why error) {
 	p.refusal, p.toSkip, p.pos = why, p.pos, 0
 	if p.bulk >= 0 {
@@ -391,8 +413,9 @@ func (p *Reader) refuse(why error) {
 	}
 }
 
-// skip drops what has arrived of a request that is refused, and reports it at its end. A client that is
-// still sending would not read an error that closes the connection.
+// skip discards the buffered part of a refused request, and returns the refusal once the whole
+// request has been discarded. Closing the connection instead would not work, because a client that
+// is still sending would not read the error.
 func (p *Reader) skip() error {
 	for {
 		n := min(p.toSkip, p.Buffered())
@@ -415,8 +438,8 @@ func (p *Reader) skip() error {
 	}
 }
 
-// readNumber reads a decimal up to CR LF, from the given offset on. used is the offset after it, 0
-// if it has not arrived completely.
+// readNumber reads a decimal number from the offset from up to CR LF. used is the offset after the
+// line, or 0 if the line is incomplete.
 func (p *Reader) readNumber(from int, what string) (n int64, used int, err error) {
 	b := p.buf[p.r+from : p.w]
 	end := bytes.IndexByte(b, '\r')
@@ -433,7 +456,6 @@ func (p *Reader) readNumber(from int, what string) (n int64, used int, err error
 	return n, from + end + 2, nil
 }
 
-// maxLineLength is the maximum length of a line.
 func (p *Reader) maxLineLength() int {
 	if p.Unauthenticated {
 		return UnauthenticatedBulk
@@ -470,12 +492,12 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	}
 	switch {
 	case negative && u <= 1<<63:
-		return -int64(u), true // of 1<<63 too, which negates to itself
+		return -int64(u), true // also correct for 1<<63, which negates to itself
 	case negative || u > 1<<63-1:
 		return 0, false
 	}
 	return int64(u), true
 }
 
-// digitFits reports whether another digit leaves u within 64 bits.
+// digitFits reports whether u still fits in 64 bits after the digit c is appended.
 func digitFits(u uint64, c byte) bool { return u <= (1<<64-1-uint64(c-'0'))/10 }

@@ -8,29 +8,32 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// A Rest is the end of a long reply. It is written in parts as the client reads, from values that never change, so it
-// takes no memory in proportion to its size.
+// A Rest is the streamed remainder of a long reply. It is generated in parts as the client reads,
+// from immutable values, so its memory use does not grow with its size.
 type Rest struct {
-	At   int // its place in Writer.B, behind the reply's first line; 0 if there is none
-	Size int // an estimate
+	// the offset in Writer.B where it belongs, after the reply's first line; 0 if there is no Rest
+	At   int
+	Size int // the estimated size in bytes
 
 	write func(*Writer) error
 	resp3 bool
 }
 
-// longReply is the size from which a Rest pays.
+// longReply is the size above which streaming a reply is worthwhile.
 const longReply = MaxKeptBuffer
 
-// WouldStream reports whether the end of a reply of about so many bytes should be given to Stream.
+// WouldStream reports whether a reply of about size bytes should be written with Stream.
 func (w *Writer) WouldStream(size int) bool { return w.Streams && size > longReply }
 
-// Stream ends a reply whose first line has been written. Any goroutine may call write later. That should return the
-// errors of CheckSize, which then say that the client has gone.
+// Stream completes a reply whose first line has been written, by deferring the remainder to write.
+// Any goroutine may call write later. write should stop and return any error from CheckSize, which
+// then means that the client has disconnected.
 func (w *Writer) Stream(size int, write func(*Writer) error) {
 	w.Rest = Rest{At: len(w.B), Size: size, write: write, resp3: w.RESP3}
 }
 
-// StreamBulk is Bulk for a string that never changes, and is the whole reply.
+// StreamBulk writes a bulk string without copying it. The string must be immutable, and must be the
+// whole reply.
 func (w *Writer) StreamBulk(s string) {
 	w.writeHeader('$', int64(len(s)))
 	w.Stream(len(s), func(w *Writer) error {
@@ -40,16 +43,17 @@ func (w *Writer) StreamBulk(s string) {
 	})
 }
 
-// Send passes the bytes to a function that keeps none, until that returns false.
+// Send generates the reply and passes it to sink in parts, until sink returns false. sink must not
+// retain a part.
 func (r Rest) Send(sink func(part []byte) bool) {
 	w := Writer{B: make([]byte, 0, 2*FlushSize), RESP3: r.resp3, sink: sink}
-	r.write(&w) // it fails only with the sink
+	r.write(&w) // fails only if the sink has failed
 	w.drain()
 }
 
 var errSink = errors.New("the rest of the reply is not wanted")
 
-// drain empties the buffer of a Rest.
+// drain passes the buffered part of a streamed reply to the sink, and empties the buffer.
 func (w *Writer) drain() (ok bool) {
 	w.sendToSink(w.B)
 	w.B = w.B[:0]
@@ -66,8 +70,9 @@ func (w *Writer) sendToSink(part []byte) {
 	}
 }
 
-// bulkInParts is Bulk for a string that exceeds the buffer of a Rest. Passing it on itself would move the strings of
-// all callers to the heap.
+// bulkInParts writes a bulk string that is larger than the buffer of a streamed reply, by copying
+// it in pieces. Passing s to the sink directly would make the argument of every Bulk call escape to
+// the heap.
 func (w *Writer) bulkInParts(s string) {
 	w.writeHeader('$', int64(len(s)))
 	for s != "" && w.refusal == nil {

@@ -4,13 +4,17 @@ package wire
 
 import "bytes"
 
-// Headroom is the number of bytes that precede a request in the result of Surrender.
+// Headroom is the number of free bytes before the request in the buffer that Surrender returns.
 const Headroom = 128
 
-// A leadingRequest is the one for which a large buffer was allocated, and which therefore begins it.
+// A leadingRequest describes the request for which a large buffer was allocated, and which is
+// therefore at the start of that buffer. The caller can take over its memory with Surrender,
+// instead of copying the request.
 type leadingRequest struct {
-	memory      []byte  // the Headroom and the buffer; nil without such a request
-	name        *[]byte // its first argument, once it has arrived whole
+	// the Headroom followed by the buffer; nil if there is no leading request
+	memory []byte
+	// identifies the request by its first argument, once it has arrived completely
+	name        *[]byte
 	size        int
 	surrendered bool
 }
@@ -24,24 +28,28 @@ func (l *leadingRequest) newBuffer(size int) []byte {
 	return l.memory[Headroom:]
 }
 
-// CanSurrender reports whether Surrender may be called for a result of Next.
+// CanSurrender reports whether args, a result of Next, is a large request whose memory Surrender
+// can hand over.
 func (p *Reader) CanSurrender(args [][]byte) bool {
 	return p.leading.memory != nil && p.leading.name == &args[0] && !p.leading.surrendered
 }
 
-// Surrender returns an empty buffer that begins Headroom bytes before that request, and ends with it. The caller may
-// overwrite it and keep it. The arguments of other requests stay valid.
+// Surrender transfers the memory of the request for which CanSurrender was true to the caller,
+// which may overwrite and keep it. The result is an empty slice whose capacity covers Headroom
+// bytes followed by the request. The arguments of other requests stay valid.
 func (p *Reader) Surrender() []byte {
 	p.leading.surrendered = true
 	return p.leading.memory[: 0 : Headroom+p.leading.size]
 }
 
-// Surrendered reports whether the memory of a result of Next has a new owner.
+// Surrendered reports whether the memory of args, a result of Next, has been handed over by
+// Surrender.
 func (p *Reader) Surrendered(args [][]byte) bool {
 	return p.leading.surrendered && len(args) > 0 && p.leading.name == &args[0]
 }
 
-// endLeading precedes the reuse or release of what has been consumed.
+// endLeading forgets the leading request before consumed bytes are reused or freed. If the request
+// was surrendered, the unconsumed bytes move to a new buffer.
 func (p *Reader) endLeading() {
 	if p.r == 0 { // the request is still arriving
 		return

@@ -19,12 +19,15 @@ type Writer struct {
 	RESP3 bool
 	// Failed is called with each error that is written, if it is not nil.
 	Failed func(text string)
-	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
+	// Limit limits the bytes of a reply that consists of many values; 0 means no limit. See
+	// CheckSize.
 	Limit int
-	// Admit, if it is not nil, decides on a reply that exceeds Limit. It returns why there is no memory for a buffer of a size.
+	// Admit, if it is not nil, decides whether a reply may exceed Limit. It returns an error if
+	// there is no memory for a buffer of the given size.
 	Admit func(size int) error
-	// Ceiling is the largest reply that the host of the client can receive, if that is another host; 0: no bound.
-	// Unlike Limit, it also applies to a single value. Set it with SetCeiling.
+	// Ceiling is the largest reply that the client's host can receive, when the command runs on a
+	// different host; 0 means no limit. Unlike Limit, it also applies to a single value. Set it
+	// with SetCeiling.
 	Ceiling int
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
 	Room Room
@@ -32,13 +35,13 @@ type Writer struct {
 	refusable bool  // see BeginReply
 	refusal   error // why the current reply is incomplete; only while refusable
 	admitted  int   // the size that Admit has allowed for the buffer
-	dropped   int   // bytes of the strings that it lacks
+	dropped   int   // the bytes of the current reply that were measured but not written
 	// Refused is the last error of EndReply.
 	Refused error
-	// Wanted is the capacity that would have held the last reply which ended with ErrNoRoom.
+	// Wanted is the buffer capacity that the last reply refused with ErrNoRoom would have needed.
 	Wanted int
 
-	// Streams lets a command end its reply with a Rest.
+	// Streams allows a command to stream the end of its reply as a Rest.
 	Streams bool
 	Rest    Rest
 	sink    func(part []byte) bool // see Rest.Send
@@ -51,7 +54,7 @@ const FlushSize = 64 << 10
 // MaxKeptBuffer is the largest capacity of a buffer that is kept between requests.
 const MaxKeptBuffer = maxKeptSize
 
-// Truncate drops what was written from a byte on.
+// Truncate drops everything that was written from the offset from on.
 func (w *Writer) Truncate(from int) {
 	w.B = w.B[:from]
 	if w.Rest.At > from {
@@ -59,8 +62,9 @@ func (w *Writer) Truncate(from int) {
 	}
 }
 
-// BeginReply lets the writer drop strings that exceed Limit or Room, if refusable. Until EndReply reports
-// that, the buffer then has an incomplete reply. That of a write must not be refusable, or it would be lost.
+// BeginReply starts a reply. If refusable is true, the writer may drop strings that Limit or Room
+// do not allow; the buffer then holds an incomplete reply, which EndReply reports. The reply of a
+// write must not be refusable: the command cannot be repeated, so the reply would be lost.
 func (w *Writer) BeginReply(refusable bool) {
 	w.refusable, w.dropped = refusable, 0
 	w.admitted = min(w.admitted, cap(w.B))
@@ -78,15 +82,18 @@ func (w *Writer) EndReply() error {
 	return err
 }
 
-// CheckSize returns an error if the reply that begins at a byte exceeds Limit.
+// CheckSize returns an error if the reply that starts at the offset from is too large, or has been
+// refused.
 func (w *Writer) CheckSize(from int) error {
-	if w.refusal != nil && w.refusal != ErrNoRoom { // without room the rest is still measured
+	// After ErrNoRoom the command continues, so that the whole reply is measured.
+	if w.refusal != nil && w.refusal != ErrNoRoom {
 		return w.refusal
 	}
 	return w.Allows(len(w.B) - from + w.dropped)
 }
 
-// Allows returns why a reply may not have so many bytes. A write asks before its change, and the answer then holds.
+// Allows returns an error if a reply of size bytes is not allowed. A write command calls it before
+// changing anything, and can then rely on the answer.
 func (w *Writer) Allows(size int) error {
 	if err := w.Deliverable(size); err != nil {
 		return err
@@ -99,12 +106,14 @@ func (w *Writer) Allows(size int) error {
 	}
 	err := w.Admit(size)
 	if err == nil {
-		w.admitted = size + initialBufferSize // so that a reply of many short items does not ask for each
+		// add slack, so that a reply of many short items does not call Admit for each
+		w.admitted = size + initialBufferSize
 	}
 	return err
 }
 
-// AllowsValue is Allows for one value, which may exceed Limit if that is the only bound.
+// AllowsValue returns an error if a reply with a single value of size bytes is not allowed. Without
+// Admit, a single value may exceed Limit.
 func (w *Writer) AllowsValue(size int) error {
 	if w.Admit == nil {
 		return w.Deliverable(size)
@@ -120,8 +129,9 @@ func (w *Writer) SetCeiling(size int) {
 	}
 }
 
-// Deliverable returns why a reply of a size cannot reach its client. A command that pops a single item asks only this,
-// before its change. It is not refused for the memory of this host, so that a full host can still be drained.
+// Deliverable returns an error if a reply of size bytes exceeds Ceiling, and so cannot reach the
+// client. A command that pops a single item makes only this check, before its change. It ignores
+// this host's memory, so that a full host can still be drained.
 func (w *Writer) Deliverable(size int) error {
 	if w.Ceiling > 0 && size > w.Ceiling {
 		return NoRoomToWork(ReplyCopies * min(size, math.MaxInt/ReplyCopies))
@@ -129,31 +139,34 @@ func (w *Writer) Deliverable(size int) error {
 	return nil
 }
 
-// ReplyCopies is how often a reply may exist: its buffer is replaced as it grows, or is copied into a message.
+// ReplyCopies is how many copies of a reply may exist at once: its buffer is replaced as it grows,
+// or is copied into a message.
 const ReplyCopies = 2
 
-// TooLong refuses a reply that exceeds a fixed limit.
+// TooLong returns the error for a reply that exceeds a fixed limit.
 func TooLong(limit int) error {
 	return OverLimit("the answer would have more than %d MiB: ask for less at once", limit>>20)
 }
 
-// bulkFraming is at least what a string takes besides its bytes.
+// bulkFraming is an upper bound on the protocol bytes around a bulk string.
 const bulkFraming = 32
 
-// BulkSize returns at least what a string of n bytes takes in a reply.
+// BulkSize returns an upper bound on the encoded size of a bulk string of n bytes.
 func BulkSize(n int) int {
 	return n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
 }
 
-// maxWithoutRoom bounds a single value beyond Limit, if no Room is asked for it.
+// maxWithoutRoom is the largest single value that may exceed Limit in a Writer without a Room.
 const maxWithoutRoom = 64 << 20
 
-// needsGrow reports whether a string of n bytes needs a larger buffer.
-// After a refusal every string counts as too long, and is only measured.
+// needsGrow reports whether a string of n bytes must go through grow. After a refusal that is true
+// of every string, so that it is only measured.
 func (w *Writer) needsGrow(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) || w.refusal != nil }
 
-// grow makes room for a string of n bytes, or refuses it.
+// grow makes space for a string of n bytes. It returns false if the string is refused and must not
+// be written.
 func (w *Writer) grow(n int) (ok bool) {
+	// A streamed reply empties its buffer instead of growing it.
 	if w.sink != nil {
 		return w.drain()
 	}
@@ -162,7 +175,8 @@ func (w *Writer) grow(n int) (ok bool) {
 	if need <= initialBufferSize && w.refusal == nil {
 		return true
 	}
-	if w.refusal != nil && w.refusal != ErrNoRoom { // only a reply that waits for room is measured
+	// After any refusal other than ErrNoRoom, there is no need to keep measuring.
+	if w.refusal != nil && w.refusal != ErrNoRoom {
 		return false
 	}
 	size, err := w.nextSize(need)
@@ -171,6 +185,7 @@ func (w *Writer) grow(n int) (ok bool) {
 	if err != nil && !exempt && w.refusable {
 		w.refusal = err
 	}
+	// The size is acceptable, or cannot be refused. Reserve it in the shared budget.
 	if w.Room != nil && w.refusal == nil {
 		granted := w.Room.Reserve(size)
 		if !granted && w.refusable {
@@ -185,13 +200,15 @@ func (w *Writer) grow(n int) (ok bool) {
 	return true
 }
 
-// nextSize returns the capacity for a buffer that needs more, and why the reply should be refused instead. A buffer
-// doubles if it may: growing by quarters, as append does, leaves four times its size as garbage.
+// nextSize returns the new capacity for a buffer that must hold need bytes, and an error if the
+// reply should be refused instead. It doubles the buffer if allowed, because growing by quarters,
+// as append does, leaves four times the final size as garbage.
 func (w *Writer) nextSize(need int) (size int, refusal error) {
-	const earlier = FlushSize // the most that precedes the current reply
+	const earlier = FlushSize // the most bytes of earlier replies that can precede the current reply
 	least, doubled := max(need, cap(w.B)+cap(w.B)/4), max(need, 2*cap(w.B))
 	switch {
-	case w.admitted > max(w.Limit, cap(w.B)+earlier) && need <= w.admitted+earlier: // the command has announced its size
+	// The command has announced its reply's size with Allows.
+	case w.admitted > max(w.Limit, cap(w.B)+earlier) && need <= w.admitted+earlier:
 		return max(w.admitted+earlier, least), nil
 	case w.Limit > 0 && need <= w.Limit+earlier:
 		return min(doubled, w.Limit+earlier), nil
@@ -204,11 +221,12 @@ func (w *Writer) nextSize(need int) (size int, refusal error) {
 }
 
 func (w *Writer) writeHeader(c byte, n int64) {
-	if w.refusal != nil { // append would go on to grow the buffer, without asking
+	// Only measure, because append would grow the buffer without checking the limits.
+	if w.refusal != nil {
 		w.dropped += len("*-0\r\n") + bits.Len64(uint64(n))/3
 		return
 	}
-	if 0 <= n && n < 10 { // most lengths and answers
+	if 0 <= n && n < 10 { // fast path for most lengths and integer replies
 		w.B = append(w.B, c, byte('0'+n), '\r', '\n')
 		return
 	}
@@ -282,10 +300,11 @@ func (w *Writer) Bulks(all []string) {
 	}
 }
 
-// Bytes is Bulk of bytes.
+// Bytes writes a byte slice as a bulk string.
 func (w *Writer) Bytes(b []byte) { w.Bulk(borrow.String(b)) }
 
-// BulkOf writes a string of n bytes, which fill appends unless the string is refused.
+// BulkOf writes a bulk string of n bytes, which fill must append. fill is not called if the string
+// is refused.
 func (w *Writer) BulkOf(n int, fill func([]byte) []byte) {
 	if w.needsGrow(n) {
 		grown := w.grow(n)
@@ -389,7 +408,7 @@ func needsExponent(f float64, plain string) bool {
 // Double writes a floating-point number.
 func (w *Writer) Double(f float64) {
 	digits := make([]byte, 0, 32)
-	if f != 0 && math.Abs(f) < 1<<53 && f == float64(int64(f)) { // most scores
+	if f != 0 && math.Abs(f) < 1<<53 && f == float64(int64(f)) { // fast path for integers, which most scores are
 		digits = strconv.AppendInt(digits, int64(f), 10)
 	} else {
 		digits = AppendDouble(digits, f)

@@ -7,35 +7,38 @@ import (
 	"time"
 )
 
-// Waking the goroutines that send to peers costs as much as two SETs, and each frame costs a peer as
-// much as ten. So writes are sent together: those of one poll and, if writes are so
-// frequent that the delay does not matter, all within batchTime.
+// Waking the goroutines that send to peers costs as much as two SETs, and each frame costs a peer
+// as much as ten. Writes are therefore sent in batches. Normally a batch holds the writes of one
+// poll. If writes are so frequent that a short delay does not matter, it holds all writes within
+// batchTime.
 const (
-	// batchTime is how long a write may wait for others.
+	// batchTime is how long a write may wait for more writes to join its batch.
 	batchTime = 500 * time.Microsecond
-	// frequentWrites is the number of writes in that time from which on they wait. A single client
-	// that waits for each answer stays below it, and its writes are sent at once.
+	// frequentWrites is the number of writes per batchTime from which writes are delayed. A single
+	// client that waits for each reply stays below it, so its writes are sent at once.
 	frequentWrites = 16
-	// maxBatchWrites is how many writes are sent together, so that a peer can apply them while the
-	// next are carried out.
+	// maxBatchWrites is the number of writes at which a batch is sent even during a turn, so that a
+	// peer can apply them while the next writes are executed.
 	maxBatchWrites = 512
-	// maxBatchRequests is the same for the clients that wait for another member.
+	// maxBatchRequests is the number of FlushAfterPoll calls at which the requests for other hosts
+	// are sent, without waiting for the end of the poll.
 	maxBatchRequests = 20
 )
 
-// A Flusher sends what it has held back.
+// A Flusher sends the data that it has buffered.
 type Flusher = interface{ Flush() }
 
-// A LoopFlusher is a Flusher with a faster way, which may keep the goroutine. Another goroutine then calls resume to
-// continue the loop, and the result is true; see package watchdog.
+// A LoopFlusher is a Flusher that can flush faster by doing the work on the loop's goroutine, at
+// the risk of blocking it. If the goroutine blocks, another goroutine calls resume to continue the
+// loop, and FlushInLoop returns true. See package watchdog.
 type LoopFlusher interface {
 	FlushInLoop(resume func()) (relieved bool)
 }
 
-// A flushBatch is the Flushers that hold something back.
+// A flushBatch is the set of Flushers that have buffered data.
 type flushBatch struct {
-	flushers []Flusher // each once
-	count    int       // of the calls of add
+	flushers []Flusher // without duplicates
+	count    int       // the number of calls to add since the last flush
 }
 
 func (b *flushBatch) add(f Flusher) {
@@ -53,7 +56,9 @@ func (b *flushBatch) flush() {
 	b.count = 0
 }
 
-// flushBetweenTurns is flush where another goroutine could continue the loop, and so flush the rest.
+// flushBetweenTurns flushes the batch at a point where another goroutine can take over the loop. If
+// relieved is true, a takeover has happened: the new goroutine flushes the rest, and the caller
+// must not use the loop again.
 func (b *flushBatch) flushBetweenTurns(resume func()) (relieved bool) {
 	b.count = 0
 	for !relieved && len(b.flushers) > 0 {
@@ -73,10 +78,10 @@ type writeRate struct {
 	flushed  time.Time // when writes were last sent
 	frequent bool      // the last period had frequentWrites per batchTime, or more
 	since    time.Time // the start of the current period
-	count    int       // of its writes
+	count    int       // the number of writes in the current period
 }
 
-// note records that so many writes were sent.
+// note records that a number of writes were sent.
 func (p *writeRate) note(now time.Time, writes int) {
 	p.flushed = now
 	p.count += writes
@@ -90,7 +95,8 @@ func (p *writeRate) note(now time.Time, writes int) {
 	p.count = 0
 }
 
-// flushWhenDue sends the writes now, or has the next wait end when they are batchTime old.
+// flushWhenDue sends the buffered writes, unless writes are frequent and the last flush was less
+// than batchTime ago. In that case it sets the poller's deadline to the end of that interval.
 func (l *loop) flushWhenDue() {
 	switch {
 	case l.writes.count == 0:

@@ -4,37 +4,38 @@ package eventloop
 
 // A Handler serves one connection.
 type Handler interface {
-	// Turn is called in the loop's goroutine when the socket can be read, and after Wake. It must not
-	// block unless it has called Detach.
+	// Turn is called on the loop's goroutine when the socket is readable, and after Wake. It must
+	// not block unless it has called Detach.
 	Turn()
-	// Dismiss is called, in a goroutine of its own, when the connection has left its loop by
-	// Conn.Dismiss or because the loop has ended.
+	// Dismiss is called, outside the loop's goroutine, when the connection has left its loop
+	// because of Conn.Dismiss or because the loop has stopped.
 	Dismiss()
 }
 
 // A Conn is a socket in a loop. Except for Pause, Resume and Wake, its methods may be called only
-// within a Turn, and none but Rejoin after Detach, Remove or Dismiss.
+// during a Turn. After Detach, Remove or Dismiss, only Rejoin may be called.
 type Conn struct {
 	// FD must stay open until the Conn has left its loop.
 	FD      int
 	Handler Handler
 
 	loop     *loop // set by Group.Add
-	detached bool  // the goroutine of the current Turn is not the loop's any more
+	detached bool  // the goroutine of the current Turn no longer runs the loop
 	rejoins  bool  // see Rejoin
 }
 
-// Detach has another goroutine continue the loop. The caller's stays with the connection, until Turn
-// returns.
+// Detach takes the connection out of its loop, and starts a new goroutine to continue the loop. The
+// calling goroutine may then block; it serves only this connection until Turn returns.
 func (c *Conn) Detach() {
 	l := c.loop
-	l.flush() // the caller may be about to wait for what it has held back
+	l.flush() // the caller may be about to wait for the result of buffered data
 	l.remove(c)
 	c.detached = true
 	l.start()
 }
 
-// Rejoin follows Detach. When Turn returns, the connection goes to a loop again, or is dismissed if they have ended.
+// Rejoin may be called after Detach. When Turn returns, the connection is added to a loop again, or
+// is dismissed if the loops have stopped.
 func (c *Conn) Rejoin() { c.rejoins = true }
 
 func (c *Conn) endDetachedTurn() {
@@ -51,38 +52,43 @@ func (c *Conn) endDetachedTurn() {
 // Remove takes the connection out of its loop.
 func (c *Conn) Remove() { c.loop.remove(c) }
 
-// Dismiss takes the connection out of its loop, and has Handler.Dismiss called.
+// Dismiss takes the connection out of its loop, and calls Handler.Dismiss in a new goroutine.
 func (c *Conn) Dismiss() {
 	c.loop.remove(c)
 	c.loop.group.running.Go(c.Handler.Dismiss)
 }
 
-// Pause stops the turns, but for at most one if the socket is closed.
+// Pause stops the connection's turns until Resume or Wake. If the socket is closed, there may be
+// one more turn.
 func (c *Conn) Pause() { c.loop.poller.modify(c.FD, never) }
 
-// Resume gives the connection a turn whenever it can be read, as at first.
+// Resume restores the default: the connection gets a turn whenever it is readable.
 func (c *Conn) Resume() { c.loop.poller.modify(c.FD, readable) }
 
-// Wake gives the connection turns as soon as it can be written to, until Resume.
+// Wake requests a turn without new input. Until Resume, the connection gets a turn whenever it is
+// writable or readable.
 func (c *Conn) Wake() { c.loop.poller.modify(c.FD, readableOrWritable) }
 
-// Defer records one write that f holds back. f is flushed soon, together with those of other turns.
+// Defer records one write that f has buffered. The loop flushes f soon, together with the writes of
+// other turns.
 func (c *Conn) Defer(f Flusher) { c.loop.writes.add(f) }
 
-// FlushAfterPoll has f flushed when all connections that are ready now have had their turn.
+// FlushAfterPoll makes the loop flush f once the connections that are currently ready have had
+// their turn.
 func (c *Conn) FlushAfterPoll(f Flusher) { c.loop.requests.add(f) }
 
-// Flush flushes all that the loop holds back.
+// Flush immediately flushes everything that the loop has deferred.
 func (c *Conn) Flush() { c.loop.flush() }
 
-// FlushIfMany is Flush if many writes are held back. A long turn calls it now and then.
+// FlushIfMany flushes the loop if at least maxBatchWrites writes are buffered. A long turn should
+// call it periodically.
 func (c *Conn) FlushIfMany() {
 	if c.loop.writes.count >= maxBatchWrites {
 		c.loop.flush()
 	}
 }
 
-// An interest says when a socket is reported.
+// An interest says for which events the poller reports a socket.
 type interest uint8
 
 const (

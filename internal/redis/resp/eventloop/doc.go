@@ -1,19 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package eventloop serves plain sockets by a few goroutines, as Redis does by one thread. It knows
-// no protocol: it calls a connection's Handler when its socket can be read.
+// Package eventloop serves many plain sockets with a few goroutines, as Redis does with one thread.
+// It knows no protocol: it calls a connection's Handler when the socket is readable. Each call is a
+// turn.
 //
-// With a goroutine per connection, clients that send one request and wait for its answer cost twice
-// the CPU: for every request the goroutine is parked, woken, and reads once in vain.
+// With a goroutine per connection, clients that send one request and wait for its reply cost twice
+// the CPU time. For every request the goroutine is parked, is woken, and makes one read that finds
+// nothing.
 //
-// Anything that takes long (a peer's answer, a client that does not read, a large scan) would
-// delay the other connections of a loop. A Handler that begins such work therefore calls
-// Conn.Detach: its goroutine stays with that connection until Conn.Rejoin, and another goroutine continues
-// the loop. This is the leader/followers pattern (Schmidt et al. 2000), except that no goroutine
-// returns.
+// Anything slow, such as waiting for a peer, a client that does not read, or a large scan, would
+// delay the loop's other connections. A Handler therefore calls Conn.Detach before slow work. Its
+// goroutine then stays with that connection until Conn.Rejoin, and a new goroutine continues the
+// loop. This is the leader/followers pattern (Schmidt et al. 2000), except that goroutines are not
+// reused.
 //
-// A loop also batches what its connections hold back for others to send (batch.go). Between two turns it may write files for
-// them, since another goroutine can take over there too.
+// A loop also batches the data that its connections have buffered for other hosts (batch.go).
+// Between two turns it may write files for them, because another goroutine can take over the loop
+// at that point too.
 //
-// Loops need epoll. On other systems Group.Add declines, and each connection has its own goroutine.
+// Loops need epoll. On other systems Group.Add returns false, and each connection needs its own
+// goroutine.
 package eventloop

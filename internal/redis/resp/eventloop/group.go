@@ -9,14 +9,15 @@ import (
 	"sync"
 )
 
-// A Group is the loops of one server. Its methods may be called concurrently.
+// A Group is the set of event loops of one server. Its methods may be called concurrently.
 type Group struct {
-	log     *slog.Logger
-	running sync.WaitGroup // the goroutines of the loops, and those that stayed with a connection
+	log *slog.Logger
+	// the loops' goroutines, and the goroutines of detached or dismissed connections
+	running sync.WaitGroup
 
-	mu     sync.Mutex // guards the fields below; taken before that of a loop
-	opened bool       // loops is final
-	closed bool       // no connection is added
+	mu     sync.Mutex // guards the fields below; taken before loop.mu
+	opened bool       // the loops have been started, and the slice no longer changes
+	closed bool       // no more connections are accepted
 	loops  []*loop
 	next   int
 }
@@ -24,7 +25,8 @@ type Group struct {
 // NewGroup returns a Group. Its loops start with the first connection.
 func NewGroup(log *slog.Logger) *Group { return &Group{log: log} }
 
-// openLocked starts a loop for every second processor: the others are for peers and the collector.
+// openLocked starts one loop for every two processors. The remaining processors are left for peer
+// traffic and the garbage collector.
 func (g *Group) openLocked() {
 	g.opened = true
 	for range (runtime.GOMAXPROCS(0) + 1) / 2 {
@@ -42,7 +44,8 @@ func (g *Group) openLocked() {
 	}
 }
 
-// Add gives a connection to a loop. It returns false if the connection needs its own goroutine.
+// Add assigns a connection to a loop. If it returns false, the caller must serve the connection in
+// its own goroutine.
 func (g *Group) Add(c *Conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -59,7 +62,7 @@ func (g *Group) Add(c *Conn) bool {
 	return g.loops[g.next%len(g.loops)].add(c)
 }
 
-// Close ends the loops, dismisses their connections, and waits for every goroutine of the Group.
+// Close stops the loops, dismisses their connections, and waits for every goroutine of the Group.
 func (g *Group) Close() {
 	for _, l := range g.refuseMore() {
 		l.poller.interrupt()
@@ -77,7 +80,7 @@ func (g *Group) refuseMore() []*loop {
 	return g.loops
 }
 
-// Len counts the connections that the loops serve, and the loops.
+// Len returns the number of connections in the loops, and the number of loops.
 func (g *Group) Len() (conns, loops int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"sync"
 )
 
-// A loop is a poller and the connections that it watches. One goroutine at a time runs it, and only
-// that one uses the fields above mu.
+// A loop is a poller and the connections that it watches. One goroutine at a time runs the loop,
+// and only that goroutine uses the fields above mu.
 type loop struct {
 	group  *Group
 	poller *poller
@@ -20,18 +20,19 @@ type loop struct {
 	writes      flushBatch // see Conn.Defer
 	requests    flushBatch // see Conn.FlushAfterPoll
 	rate        writeRate
-	deadlineSet bool // the poller's wait ends when writes are due
+	deadlineSet bool // the poller has a deadline for flushing the buffered writes
 
 	mu    sync.Mutex    // guards conns
 	conns map[int]*Conn // by descriptor
 }
 
-// yieldEvery is the number of polls without a wait after which a loop yields the processor, so that
-// other goroutines run, such as those that send writes to peers.
+// yieldEvery is the number of consecutive non-empty polls after which a loop yields the processor,
+// so that other goroutines can run, such as the senders to peers.
 const yieldEvery = 16
 
-// start has a new goroutine run the loop. If that is relieved, its successor takes its place in Group.running, so that
-// Close waits for no stalled disk.
+// start runs the loop in a new goroutine. If that goroutine blocks in a LoopFlusher and is
+// replaced, its successor inherits its count in Group.running, so that Close does not wait for a
+// stalled disk.
 func (l *loop) start() {
 	l.group.running.Add(1)
 	go l.resume()
@@ -44,7 +45,8 @@ func (l *loop) resume() {
 	}
 }
 
-// run serves the connections that are ready, until one of them or a flush keeps the goroutine, or the loop ends.
+// run serves ready connections until a connection detaches, the loop stops, or another goroutine
+// takes over during a blocked flush. relieved is true only in the last case.
 func (l *loop) run(resume func()) (relieved bool) {
 	for {
 		more, detached := l.serveReady()
@@ -58,6 +60,8 @@ func (l *loop) run(resume func()) (relieved bool) {
 		if more {
 			continue
 		}
+		// All ready connections have had their turn. Flush the writes if they are due, and poll
+		// again.
 		l.flushWhenDue()
 		if l.poller.busyPolls()%yieldEvery == yieldEvery-1 {
 			runtime.Gosched()
@@ -70,8 +74,9 @@ func (l *loop) run(resume func()) (relieved bool) {
 	}
 }
 
-// serveReady gives turns to what is left of the last poll, until a batch of requests is full. After Detach
-// the loop is another goroutine's.
+// serveReady gives a turn to each remaining connection of the last poll. It returns early with more
+// set if the batch of requests is full. If detached is true, another goroutine has taken over the
+// loop.
 func (l *loop) serveReady() (more, detached bool) {
 	for l.requests.count < maxBatchRequests {
 		fd, ok := l.poller.next()
@@ -79,7 +84,7 @@ func (l *loop) serveReady() (more, detached bool) {
 			return false, false
 		}
 		c := l.conn(fd)
-		if c == nil { // it has left since the poll
+		if c == nil { // The connection has left the loop since the poll.
 			continue
 		}
 		c.Handler.Turn()

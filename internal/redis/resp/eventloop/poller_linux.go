@@ -13,18 +13,19 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// A poller is an epoll instance. Go's own poller watches it, so waiting for it blocks no thread.
+// A poller is an epoll instance. Go's runtime poller watches it, so waiting for it does not block a
+// thread.
 type poller struct {
 	inner int // watches the sockets
 	outer int // watches only inner; see setMuted
 	file  *os.File
-	raw   syscall.RawConn         // of file, which owns outer
-	try   func(uintptr) (ok bool) // p.poll, bound once
+	raw   syscall.RawConn         // the raw connection of file, which owns outer
+	try   func(uintptr) (ok bool) // p.poll, stored to avoid an allocation per wait
 
 	// Used by the goroutine that runs the loop.
 	events  [maxEvents]unix.EpollEvent
-	pending []unix.EpollEvent // of events; not handled yet
-	busy    int               // waits since the last empty poll
+	pending []unix.EpollEvent // the part of events that has not been handled yet
+	busy    int               // the number of waits since the last empty poll
 	muted   bool
 }
 
@@ -40,7 +41,7 @@ func newPoller() (*poller, error) {
 		unix.Close(inner)
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
-	blockErr := unix.SetNonblock(outer, true) // or Go's poller would not take it
+	blockErr := unix.SetNonblock(outer, true) // Go's runtime poller accepts only non-blocking descriptors.
 	addErr := unix.EpollCtl(outer, unix.EPOLL_CTL_ADD, inner, &unix.EpollEvent{Events: unix.EPOLLIN})
 	p := &poller{inner: inner, outer: outer, file: os.NewFile(uintptr(outer), "epoll")}
 	p.raw, err = p.file.SyscallConn()
@@ -56,21 +57,22 @@ func newPoller() (*poller, error) {
 var interests = [...]uint32{
 	readable:           unix.EPOLLIN,
 	readableOrWritable: unix.EPOLLIN | unix.EPOLLOUT,
-	never:              unix.EPOLLONESHOT, // a hang-up cannot be masked otherwise
+	never:              unix.EPOLLONESHOT, // epoll always reports a hang-up, so at least report it only once
 }
 
 func (p *poller) add(fd int) error {
 	return unix.EpollCtl(p.inner, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
 }
 
-// modify fails only for a socket that has left, which needs no more turns.
+// modify changes the events for which a socket is reported. It ignores errors, which occur only for
+// a socket that has already left the loop.
 func (p *poller) modify(fd int, i interest) {
 	unix.EpollCtl(p.inner, unix.EPOLL_CTL_MOD, fd, &unix.EpollEvent{Events: interests[i], Fd: int32(fd)})
 }
 
 func (p *poller) remove(fd int) { unix.EpollCtl(p.inner, unix.EPOLL_CTL_DEL, fd, nil) }
 
-// next takes a socket that the last wait has found ready.
+// next returns the next socket that the last wait found ready.
 func (p *poller) next() (fd int, ok bool) {
 	if len(p.pending) == 0 {
 		return 0, false
@@ -88,11 +90,12 @@ func (p *poller) wait() error {
 
 func (p *poller) busyPolls() int { return p.busy }
 
-// poll asks which sockets are ready; false: wait for one. Spinning for 64 polls before that does not
-// make unpipelined clients faster.
+// poll checks which sockets are ready, without blocking. If it returns false, the runtime parks the
+// goroutine until a socket is ready. Spinning for 64 polls before parking does not make unpipelined
+// clients faster.
 func (p *poller) poll(uintptr) bool {
 	n, err := rawsock.EpollReady(p.inner, p.events[:])
-	if err != nil { // a signal
+	if err != nil { // interrupted by a signal
 		return true
 	}
 	p.pending = p.events[:n]
@@ -105,17 +108,20 @@ func (p *poller) poll(uintptr) bool {
 	p.busy = 0
 	if p.muted {
 		p.setMuted(false)
-		return true // poll again: the kernel need not report what arrived just before
+		// Poll again, because the kernel need not report events that arrived just before the
+		// unmuting.
+		return true
 	}
 	rawsock.BusyPoll(p.inner)
 	return false
 }
 
-// muteFrom is the number of sockets or polls in a row from which muting pays for its two calls.
+// muteFrom is the number of ready sockets or consecutive polls from which muting is worth its two
+// system calls.
 const muteFrom = 8
 
-// setMuted hides a busy loop from Go's poller. Otherwise each request would wake an idle thread that
-// finds nothing to do, which takes a tenth of the CPU time.
+// setMuted hides a busy loop from Go's runtime poller. Otherwise each request would wake an idle
+// thread that finds nothing to do, which takes a tenth of the CPU time.
 func (p *poller) setMuted(muted bool) {
 	if muted == p.muted {
 		return
@@ -125,7 +131,8 @@ func (p *poller) setMuted(muted bool) {
 	if muted {
 		event.Events = 0
 	}
-	unix.EpollCtl(p.outer, unix.EPOLL_CTL_MOD, p.inner, &event) // allocates nothing, and both are open during a poll
+	// cannot fail: it allocates nothing, and both descriptors are open during a poll
+	unix.EpollCtl(p.outer, unix.EPOLL_CTL_MOD, p.inner, &event)
 }
 
 func (p *poller) setDeadline(t time.Time) { p.file.SetReadDeadline(t) }

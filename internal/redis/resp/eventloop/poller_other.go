@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// There is no poller on this system, so none of its methods is called.
+// poller is a stub on systems without epoll. newPoller always fails, so its methods are never
+// called.
 type poller struct{}
 
 func newPoller() (*poller, error) { return nil, errors.ErrUnsupported }

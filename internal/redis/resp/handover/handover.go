@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package handover has the state that a Redis server passes to its successor at a restart, with the sockets
-// of its clients.
+// Package handover defines the state that the RESP server passes to the next process at a restart,
+// along with the sockets of its clients.
 //
-// The encoding is a line with the version, and the State as JSON. Whatever a client has chosen is a []byte, since
-// JSON would replace the bytes of a string that are no UTF-8. A reader ignores the fields that it does not know, so
-// a new field needs a new version if ignoring it is unsafe. The connections of an unknown version are closed.
+// The encoding is a version line, followed by the State as JSON. All data chosen by clients is
+// stored as []byte, because JSON would replace invalid UTF-8 in a string. Readers ignore unknown
+// fields, so a new field needs a new version if ignoring it would be unsafe. If the version is
+// unknown, the connections are closed.
 package handover
 
 import (
@@ -20,41 +21,43 @@ import (
 
 const (
 	firstLine = "lateral clients 1\n"
-	// maxSize bounds an encoded State. A server keeps far less.
+	// maxSize limits the bytes read for an encoded State. A real server writes far less.
 	maxSize = 1 << 30
 )
 
-// ErrVersion is the error for the state of a build with another encoding.
+// ErrVersion is returned for a state that was written in an unknown version of the encoding.
 var ErrVersion = errors.New("the state of the clients has an unknown version")
 
-// A State is what a server knows of its clients.
+// A State holds everything that a server passes on about its clients.
 type State struct {
-	LastID  uint64 // no client has a higher one
+	LastID  uint64 // the highest client ID assigned so far
 	Scripts []Script
 	Clients []Client
 
-	// Node is the process that wrote the state, and Peers are those that record which messages it misses.
-	// Unless Recorded is set, any message may be missed.
+	// Node is the ID of the process that wrote the state. Peers are the nodes that record which
+	// messages the host misses during the restart. If Recorded is false, any message may have been
+	// missed.
 	Node     uint64
 	Peers    []uint64
 	Recorded bool
 }
 
-// A Script is one that EVALSHA finds. Libraries send a script once for each connection.
+// A Script is an entry of the script cache used by EVALSHA. It must survive a restart, because
+// client libraries send a script only once per connection.
 type Script struct {
 	Change string // a command.ScriptChange
 	Source []byte
 }
 
-// A Client is a connection between two requests.
+// A Client is the state of one connection between two requests.
 type Client struct {
 	ID       uint64
-	Listener string // the name of the one that accepted it
+	Listener string // the name of the listener that accepted the connection
 	Age      int64  // in seconds
 
 	Authenticated bool   `json:",omitempty"`
 	User          []byte `json:",omitempty"`
-	Password      []byte // the SHA-256 of the one that it has given, or zeros
+	Password      []byte // the SHA-256 of the password that the client gave, or zeros
 
 	Database   int       `json:",omitempty"`
 	RESP3      bool      `json:",omitempty"`
@@ -68,34 +71,34 @@ type Client struct {
 	Tracking      *Tracking                   `json:",omitempty"`
 	Transaction   *Transaction                `json:",omitempty"`
 	Watches       bool                        `json:",omitempty"`
-	WatchedKey    []byte                      `json:",omitempty"` // one of them, which is enough to make EXEC fail
+	WatchedKey    []byte                      `json:",omitempty"` // one of the watched keys, which is enough to make EXEC fail
 
-	Input  []byte `json:",omitempty"` // requests that have not been carried out; the last may be incomplete
-	Output []byte `json:",omitempty"` // replies and messages that the socket has not taken
-	// Blocked says that the first request of Input has waited for an item. Deadline is when that wait times
-	// out, in ms since 1970, or 0.
+	Input  []byte `json:",omitempty"` // requests that have not been executed; the last may be incomplete
+	Output []byte `json:",omitempty"` // replies and messages that the socket has not accepted yet
+	// Blocked is set if the first request in Input is a blocking command that was waiting. Deadline
+	// is when it times out, in Unix milliseconds, or 0.
 	Blocked  bool  `json:",omitempty"`
 	Deadline int64 `json:",omitempty"`
 }
 
-// SubscriptionKinds counts channels, patterns and shard channels.
+// SubscriptionKinds is the number of kinds of subscription: channels, patterns and shard channels.
 const SubscriptionKinds = 3
 
 // A ReplyMode is the state of CLIENT REPLY.
 type ReplyMode string
 
-// The modes.
+// The values of ReplyMode.
 const (
 	RepliesOn  ReplyMode = ""
 	RepliesOff ReplyMode = "off"
 	SkipsNext  ReplyMode = "skip"
 )
 
-// Tracking has the options of CLIENT TRACKING. The tracked keys are not kept.
+// Tracking holds the options of CLIENT TRACKING. The tracked keys are not passed on.
 type Tracking struct {
 	Broadcast, NoLoop bool
 	OptIn, OptOut     bool
-	Excepted          bool // by CLIENT CACHING, for the next command
+	Excepted          bool // CLIENT CACHING has reversed the default for the next command
 	Redirect          uint64
 	Prefixes          [][]byte
 }
@@ -114,10 +117,10 @@ func Write(w io.Writer, s *State) error {
 	return json.NewEncoder(w).Encode(s)
 }
 
-// Read decodes a state, and checks what a server relies on.
+// Read decodes a state, and validates the fields that a server relies on.
 func Read(r io.Reader) (*State, error) {
 	in := bufio.NewReader(io.LimitReader(r, maxSize))
-	line, _ := in.ReadSlice('\n') // an incomplete line is no known version
+	line, _ := in.ReadSlice('\n') // an incomplete line matches no known version
 	if string(line) != firstLine {
 		return nil, fmt.Errorf("%w: %.40q", ErrVersion, line)
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package outputlimit reads and writes the value of Redis's client-output-buffer-limit.
+// Package outputlimit parses and formats the value of Redis's client-output-buffer-limit setting.
 package outputlimit
 
 import (
@@ -12,10 +12,11 @@ import (
 	"strings"
 )
 
-// A Limit closes a client that has Hard bytes unread, or Soft bytes for more than Seconds. A size of 0 is no limit.
+// A Limit is the output limit of one class of clients. A client is closed if it has Hard bytes
+// unread, or Soft bytes for more than Seconds. A size of 0 means no limit.
 type Limit struct{ Hard, Soft, Seconds int64 }
 
-// Classes has a limit for each class of clients.
+// Classes holds a limit for each class of clients.
 type Classes struct{ Normal, Replica, PubSub Limit }
 
 func (l Limit) String() string { return fmt.Sprint(l.Hard, l.Soft, l.Seconds) }
@@ -24,7 +25,8 @@ func (c Classes) String() string {
 	return fmt.Sprintf("normal %v slave %v pubsub %v", c.Normal, c.Replica, c.PubSub)
 }
 
-// With returns the limits with those that a text names replaced.
+// With returns a copy of c in which the classes listed in text are replaced. An example of text is
+// "pubsub 32mb 8mb 60".
 func (c Classes) With(text string) (*Classes, error) {
 	byName := map[string]*Limit{"normal": &c.Normal, "slave": &c.Replica, "replica": &c.Replica, "pubsub": &c.PubSub}
 	for words := range slices.Chunk(strings.Fields(strings.ToLower(text)), 4) {
@@ -46,7 +48,7 @@ func (c Classes) With(text string) (*Classes, error) {
 
 var units = map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}
 
-// parseSize returns -1 for what is no size.
+// parseSize parses a size such as "32mb" into bytes. It returns -1 if the size is invalid.
 func parseSize(word string) int64 {
 	digits := strings.TrimRight(word, "kmgb")
 	unit := units[word[len(digits):]]
