@@ -31,7 +31,7 @@
 //
 // # How a request is executed
 //
-// An event loop (loop.go), or one goroutine per connection, reads requests, executes them and
+// An event loop (event_loop.go), or one goroutine per connection, reads requests, executes them and
 // replies (requests.go). All requests that have arrived are executed before the replies are
 // written, which makes pipelining cheap. dispatch.go takes each request through the following steps
 // in order, guided by the flags in the command table:
@@ -137,8 +137,8 @@
 // have been read are executed and answered, and blocked clients are released without an item. Each
 // connection is then closed in a way that avoids a TCP reset (stop.go).
 //
-// At a restart, clients are parked instead: their connections stay open (park.go), and the next
-// process resumes them (resume.go). Package handover defines the state that the two processes
+// At a restart, clients are parked instead: their connections stay open (restart_park.go), and the next
+// process resumes them (restart_resume.go). Package handover defines the state that the two processes
 // exchange.
 //
 // # Limits
@@ -147,7 +147,7 @@
 // pending bytes per client (client-output-buffer-limit for messages, OutputLimit for replies; see
 // output.go), tracked keys (tracking-table-max-keys), the commands and bytes of a transaction,
 // channels and prefixes. These limits shrink with the memory limit (limits.go), and a budget bounds
-// the buffers of all clients together (budget.go). A command that needs more memory reserves it
+// the buffers of all clients together (buffer_budget.go). A command that needs more memory reserves it
 // with keyspace.Session.Reserve.
 //
 // # Not protected against

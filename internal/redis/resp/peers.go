@@ -22,7 +22,7 @@ import (
 const (
 	verbDrain   = "drain"   // reply once the messages published so far have reached all nodes
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
-	verbArchive = "archive" // see archive.go
+	verbArchive = "archive" // see backup_archive.go
 	verbListing = "listing" // a light peer's listingQuery, answered with a listing; both are JSON
 	// followed by a command.ScriptChange; the request's text is the script's source
 	verbScript = "script "

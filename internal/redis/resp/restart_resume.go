@@ -18,7 +18,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// This file resumes the connections that the previous process parked at a restart (park.go). Each
+// This file resumes the connections that the previous process parked at a restart (restart_park.go). Each
 // client's state is checked against the current users, listeners and databases, and a connection
 // that fails the check is closed.
 

@@ -20,7 +20,7 @@ import (
 // At a restart, the server parks its clients between two requests instead of closing them. A
 // request that is waiting and has had no effect yet is put back into the client's input, together
 // with the requests after it. A parked client still receives messages until HandOver passes it to
-// the next process. resume.go implements the next process's side.
+// the next process. restart_resume.go implements the next process's side.
 
 // A Handover holds the client state and connections that a server passes to the next process at a
 // restart.
