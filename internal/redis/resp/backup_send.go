@@ -52,7 +52,8 @@ func runReplicaConfig(c *client, args [][]byte) error {
 	return nil
 }
 
-// markSize is the length of the mark that follows a file of unknown length.
+// markSize is the length of the random marker that ends an RDB file whose length is not sent in
+// advance.
 const markSize = 40
 
 func runSync(c *client, _ [][]byte) error {

@@ -37,7 +37,7 @@ type client struct {
 	born    int64              // Server.uptimeSeconds when the client connected
 	cancel  context.CancelFunc // cancels the session's context
 	trusted bool               // the client needs no password, and is never closed as idle; see Trusted
-	renames acl.Renames        // nil for a trusted client
+	renames acl.Renames        // rename-command rules; nil for a trusted client
 	bound   boundPath
 	relay   relayPath
 	partial partialPath
@@ -235,7 +235,7 @@ func (c *client) writeReplies() {
 	if rest.At > 0 {
 		// A streamed reply belongs in the middle of the buffer: send what precedes it, and then
 		// queue the stream.
-		c.write(c.out.B[:rest.At], false) // a failure shows below
+		c.write(c.out.B[:rest.At], false) // if this write fails, the write below fails too
 		c.output.addRest(rest)
 		c.out.B = c.out.B[rest.At:]
 	}

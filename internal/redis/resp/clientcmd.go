@@ -40,7 +40,7 @@ func (part hostAction) runOnAllHosts(c *client, name string, args [][]byte) (sum
 	}
 	replies, err := askPeers(c, name, args)
 	for _, reply := range append(replies, bus.Reply{Text: own}) {
-		n, _ := strconv.ParseInt(reply.Text, 10, 64) // "" is 0
+		n, _ := strconv.ParseInt(reply.Text, 10, 64) // an empty reply counts as 0
 		sum += n
 	}
 	return sum, err
@@ -123,7 +123,7 @@ func runClientSetInfo(c *client, args [][]byte) error {
 	return wire.Error(fmt.Sprintf("ERR Unrecognized option '%.64s'", args[0]))
 }
 
-// ignoreSwitch accepts ON or OFF for a setting that has no counterpart here.
+// ignoreSwitch accepts and ignores ON or OFF, for Redis options that have no effect in Lateral.
 func ignoreSwitch(c *client, args [][]byte) error {
 	if !wire.IsWord(args[0], "on") && !wire.IsWord(args[0], "off") {
 		return command.ErrSyntax

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// CLIENT INFO, LIST and KILL.
+// This file implements CLIENT INFO, CLIENT LIST and CLIENT KILL.
 
 // describeClient returns a client's line in CLIENT LIST. own must be true only on the client's own
 // goroutine. Otherwise the line has only the fields that are safe to read concurrently.
@@ -254,7 +254,8 @@ func killClients(s *Server, caller *client, args [][]byte) (count string, err er
 	return strconv.Itoa(killed), nil
 }
 
-// kill closes a connection; the caller's own is closed after the reply is written.
+// kill closes the connection of other. If other is the caller, the connection is closed after the
+// reply is written. caller may be nil.
 func kill(caller, other *client) {
 	if other == caller {
 		caller.closing = true

@@ -42,7 +42,7 @@ type durationBuckets [(maxExponent + 2) << stepBits]atomic.Int64
 
 const (
 	stepBits    = 3  // each power of two is split into 8 buckets
-	maxExponent = 33 // the last bucket begins at two minutes, and has no end
+	maxExponent = 33 // the last bucket holds everything from two minutes on
 )
 
 func bucketOf(d time.Duration) int {

@@ -56,7 +56,8 @@ type Config struct {
 	// Backing returns a region's backing tier, the remote store that may hold all its keys, or nil.
 	// It is required if a tier can be turned on.
 	Backing func(region string) keyspace.Backing
-	// Atomic is called before and after writes that must reach the disk together. It may be nil.
+	// Atomic is called with true before, and with false after, writes that must reach the disk
+	// together. It may be nil.
 	Atomic func(open bool)
 	// Memory returns the keyspace.Memory of a store that Open returned. Both the function and its
 	// result may be nil.

@@ -255,8 +255,9 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	if !ofPrimary && c.session.WritePermit.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
-	// Wait for the acknowledgements that the regions require. Waits for a backing tier are deferred
-	// to the end of the pipeline, unless too many have accumulated.
+	// Wait for the acknowledgements that the regions require. If only backing tiers must
+	// acknowledge, the wait is deferred so that a pipeline shares one round trip, unless a tier is
+	// backlogged.
 	crowded := keyspace.DeferAcks(c.session)
 	if crowded {
 		c.commit.awaitTier()

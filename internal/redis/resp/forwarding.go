@@ -92,7 +92,7 @@ func (c *client) settleForwarded(lastBatch bool) {
 // mayLeavePending reports whether the client's replies may be completed asynchronously, after its
 // turn.
 func (c *client) mayLeavePending() bool {
-	if c.track.on || c.subscriptions.count > 0 { // a push could overtake the replies
+	if c.track.on || c.subscriptions.count > 0 { // A message or invalidation could overtake the replies.
 		return false
 	}
 	return !c.closing && !c.peers.pending() && !c.in.Large() // a large input buffer is freed at the end of the turn

@@ -121,7 +121,7 @@ var infoSections = []infoSection{
 	{"Cluster", func(s *Server, r *infoReport) { r.line("cluster_enabled", 0) }},
 	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
-			// Exporters drop a line that has other fields than these.
+			// Metrics exporters ignore the line if it has any additional field.
 			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.snapshot().meanTTLs[d.Index]))
 		})
 	}},

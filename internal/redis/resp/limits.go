@@ -133,7 +133,7 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 		bytes, stored = cmd.Work(args)
 	}
 	if c.batch.forwardsWrites {
-		stored = 0 // only the primary knows what it can evict
+		stored = 0 // the primary checks this, since only it knows what can be evicted
 	}
 	if c.batch.forwardsWrites && cmd.Has(command.Write) && !c.sendsInPlace(cmd, args) {
 		// this host keeps the forwarded message while it receives the log records
@@ -163,7 +163,9 @@ func (c *client) sendsInPlace(cmd *command.Command, args [][]byte) bool {
 
 // extraRequest returns the bytes by which a request or transaction may currently exceed its limit.
 func (s *Server) extraRequest() int {
-	const copies = 4 // the buffer, the message to the primary, the log, and the value
+	// A written value exists in the input buffer, the message to the primary, the log and the
+	// store.
+	const copies = 4
 	most := int(min(s.extraBuffers()/copies, wire.MaxRequest))
 	return max(most-s.limits.Load().request, 0)
 }
@@ -282,7 +284,8 @@ func (c *client) headroomFor(kind bufferKind, size int) int {
 	return 0
 }
 
-// isLarge reports whether a buffer is a notable part of the memory limit.
+// isLarge reports whether a buffer of the given size takes a significant part of the clients'
+// memory share. Without a memory limit, no buffer is large.
 func (s *Server) isLarge(size int) bool {
 	share := s.budget.share.Load()
 	return size > noWaitSize && share > 0 && int64(size) > share/largeBufferDivisor

@@ -34,7 +34,7 @@ type pipelineRefusal struct {
 
 func (r *pipelineRefusal) inPipeline() bool { return time.Now().Before(r.until) }
 
-// note records a refusal. pipelined says that more requests are expected to follow it.
+// note records a refusal. pipelined is true if more requests of the same pipeline are expected.
 func (r *pipelineRefusal) note(pipelined bool) {
 	if pipelined {
 		r.until = time.Now().Add(pipelineGap)

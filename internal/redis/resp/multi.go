@@ -43,7 +43,7 @@ const (
 	sliceHeader    = 24 // counted for each argument
 )
 
-// runnable reports whether EXEC would carry out the queued commands.
+// runnable reports whether EXEC would run the queued commands.
 func (tx *transaction) runnable() bool { return tx.open && !tx.failed }
 
 // onlyStores reports whether the transaction only stores strings, as when a cache is filled.
@@ -51,7 +51,7 @@ func (tx *transaction) onlyStores() bool {
 	return !slices.ContainsFunc(tx.queued, func(q command.Request) bool { return !q.Command.Has(command.Stores) })
 }
 
-// needsMemory reports whether EXEC would carry out a command that is refused at the memory limit.
+// needsMemory reports whether EXEC would run a command that is refused at the memory limit.
 func (tx *transaction) needsMemory() bool {
 	return tx.runnable() && slices.ContainsFunc(tx.queued, func(q command.Request) bool { return q.Command.Has(command.DenyOOM) })
 }
@@ -134,7 +134,8 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 	c.acknowledge("QUEUED")
 }
 
-// endTransaction drops a transaction that cannot run. Without one, the watched keys stay.
+// endTransaction discards the open transaction, which cannot run. If no transaction is open, it
+// keeps the watched keys.
 func (c *client) endTransaction() {
 	if c.tx.open {
 		c.tx = transaction{}

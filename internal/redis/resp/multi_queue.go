@@ -29,7 +29,8 @@ const packedChunk = 64 << 10
 
 func (tx *transaction) length() int { return len(tx.queued) + tx.packed.count }
 
-// isLarge reports whether EXEC needs client.checkLarge.
+// isLarge reports whether the transaction is so large that EXEC must first reserve memory with
+// client.checkLarge.
 func (tx *transaction) isLarge() bool {
 	return tx.packed.count > 0 || tx.work > wire.MaxKeptBuffer
 }
@@ -58,7 +59,7 @@ func (tx *transaction) add(cmd *command.Command, args [][]byte) {
 
 func (tx *transaction) addWork(cmd *command.Command, args [][]byte) {
 	size := wire.Size(args)
-	tx.work += size + requestBytes + sliceHeader*len(args) // the message to the primary, and the words
+	tx.work += size + requestBytes + sliceHeader*len(args) // for the message to the primary and the argument slices
 	if cmd.Has(command.Write) {
 		bytes, _ := cmd.Work(args)
 		tx.work += bytes

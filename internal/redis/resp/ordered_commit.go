@@ -27,7 +27,8 @@ func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// beforeNested is called before each command of a transaction or script.
+// beforeNested records the reads of a command inside a transaction or script, for client-side
+// caching and for the commit wait. It is called before the command runs.
 func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 	c.trackReads(cmd, args)
 	if c.session.WritePermit.ReadsMayWait() {

@@ -43,7 +43,7 @@ type pushQueue struct {
 
 func (p *pushQueue) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
 
-// setProtocol sets RESP2 or RESP3 for all that is added from now on.
+// setProtocol selects RESP2 or RESP3 for the pushes that are added later.
 func (p *pushQueue) setProtocol(resp3 bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -255,7 +255,7 @@ func (c *client) readBatch() (more bool, err error) {
 	return more, err
 }
 
-// noteKey adds the first key of a request to those that are prefetched.
+// noteKey adds the first key of a request to the batch's keys to prefetch.
 func (c *client) noteKey(cmd *command.Command, args [][]byte) {
 	if cmd == nil || cmd.FirstKey(args) == nil {
 		return

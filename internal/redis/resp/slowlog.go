@@ -22,7 +22,7 @@ type SlowCommand struct {
 	Addr, Name string   // the client's address and name
 }
 
-// The limits of an entry are those of Redis.
+// The limits of an entry are the same as in Redis.
 const (
 	maxSlowWords     = 32
 	maxSlowWordBytes = 128

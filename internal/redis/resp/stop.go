@@ -19,7 +19,7 @@ const (
 	// stopDeliverTimeout is how long after the start of shutdown a client may take to read its
 	// replies.
 	stopDeliverTimeout = 10 * time.Second
-	// lingerTime is how long a client has to be silent before its socket is closed.
+	// lingerTime is how long a client must send nothing before its socket is closed at shutdown.
 	lingerTime = 200 * time.Millisecond
 	// maxLinger limits the wait for silence, for a client that keeps sending.
 	maxLinger = 2 * time.Second

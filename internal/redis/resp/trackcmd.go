@@ -24,7 +24,8 @@ type trackState struct {
 	prefixes      []string // only with broadcast
 	optIn, optOut bool     // never both, and not with broadcast
 
-	// excepted says that CLIENT CACHING has reversed the default of optIn or optOut for the next command.
+	// excepted is set if CLIENT CACHING has reversed the default of optIn or optOut for the next
+	// command.
 	excepted     bool
 	justExcepted bool // the current command is the CLIENT CACHING that set excepted
 }

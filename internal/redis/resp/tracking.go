@@ -266,7 +266,8 @@ func (t *tracking) invalidateChanged(r *keyspace.Region, events []cache.Event) {
 	}
 }
 
-// invalidateKeyLocked sends the clients that have read a key an invalidation, and forgets the key.
+// invalidateKeyLocked sends an invalidation to every client that has read a key, and removes the
+// key from the table.
 func (t *tracking) invalidateKeyLocked(k keyspace.Key, caller uint64) {
 	ids, tracked := t.readers[k]
 	if !tracked {
