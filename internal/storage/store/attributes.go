@@ -11,15 +11,17 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// maxInterned bounds how many different attributes a region shares between elements. Further ones
-// are held by each element for itself.
+// maxInterned limits how many distinct attribute values a table interns. Beyond the limit, each
+// element gets its own copy of its attributes.
 const maxInterned = 1024
 
-// Attributes makes the attributes that the elements of one table are stored with.
+// Attributes deduplicates the cache.Attributes of a table's elements, so that elements with equal
+// attributes can share one pointer.
 type Attributes struct {
-	Default   *cache.Attributes                // the region's own; elements with equal ones have this pointer
-	Kept      *cache.Attributes                // Default with cache.OwnLife, for a write that keeps the lifetime
-	ttlCaches [16]atomic.Pointer[ttlAttrCache] // filled from the front
+	Default *cache.Attributes // the region's default attributes
+	// Default with LifeFrom set to cache.OwnLife, for a write that keeps the key's TTL
+	Kept      *cache.Attributes
+	ttlCaches [16]atomic.Pointer[ttlAttrCache] // one cache per attribute template, filled from index 0
 
 	mu       sync.RWMutex
 	interned map[cache.Attributes]*cache.Attributes // guarded by mu, at most maxInterned
@@ -32,13 +34,13 @@ func newAttributes(defaults *cache.Attributes) *Attributes {
 	return as
 }
 
-// Of returns the attributes to store for those of a command, where nil means the region's.
-// Equal attributes mostly get one pointer, which saves memory and comparisons.
+// Of returns the attributes to store for a command that specifies a. A nil a means the region's
+// defaults. Equal attributes usually yield the same pointer, which saves memory and comparisons.
 func (as *Attributes) Of(a *cache.Attributes) *cache.Attributes {
 	switch {
 	case a == nil || a == as.Default || *a == *as.Default:
 		return as.Default
-	case a.LifeFrom > cache.OwnLife || !a.Written.IsZero(): // no two elements have the same
+	case a.LifeFrom > cache.OwnLife || !a.Written.IsZero(): // these fields are unique to one element, so interning is pointless
 		return a
 	}
 	if ls := as.ttlCacheFor(a); ls != nil && a.LifeFrom == 0 {
@@ -67,7 +69,8 @@ func (as *Attributes) intern(a *cache.Attributes) *cache.Attributes {
 	return &own
 }
 
-// OwnAttr returns attributes for a write of this node, which is no older than its stamp.
+// OwnAttr returns a with the Written field cleared, copying a if necessary. It is for writes made
+// on this node, which happen at their own stamp and so need no earlier Written stamp.
 func OwnAttr(a *cache.Attributes) *cache.Attributes {
 	if a == nil || a.Written.IsZero() {
 		return a
@@ -77,7 +80,8 @@ func OwnAttr(a *cache.Attributes) *cache.Attributes {
 	return &own
 }
 
-// withDefaultTTL returns a with the region's own lifetime, as one that starts with each write.
+// withDefaultTTL returns a copy of a that has the region's default TTL, counted from the element's
+// latest write.
 func (as *Attributes) withDefaultTTL(a *cache.Attributes) *cache.Attributes {
 	b := *a
 	b.Eternal = as.Default.Eternal
@@ -97,14 +101,17 @@ func SameLife(a, b *cache.Attributes) bool {
 	return max(a.MaxLife, 0) == max(b.MaxLife, 0) && max(a.MaxIdle, 0) == max(b.MaxIdle, 0)
 }
 
-// SameApartFromLife reports whether two attributes have the same tags, size and rights.
+// SameApartFromLife reports whether a and b have the same tags, size and Spool, Lateral and Remote
+// flags. It ignores their TTLs.
 func SameApartFromLife(a, b *cache.Attributes) bool {
 	sameRights := a.Spool == b.Spool && a.Lateral == b.Lateral && a.Remote == b.Remote
 	return sameRights && a.Tags == b.Tags && a.Size == b.Size
 }
 
-// ForCollection returns the attributes of an element with a LifeFrom, since the stamp of a
-// collection moves with every write. The region's own lifetime does start again with a write.
+// ForCollection returns the attributes to store for the collection e, with LifeFrom filled in. A
+// collection's stamp advances with every write, so a TTL that counted from the stamp would keep
+// being extended. The exception is the region's default TTL, which is meant to restart with each
+// write.
 func (as *Attributes) ForCollection(e *cache.Element, written bool) *cache.Attributes {
 	a := e.Attr
 	switch {
@@ -118,12 +125,14 @@ func (as *Attributes) ForCollection(e *cache.Element, written bool) *cache.Attri
 	return a
 }
 
-// LifeIsVoid reports whether a lifetime was set for a predecessor of a collection, or taken back.
+// LifeIsVoid reports whether the TTL in a no longer applies to c, because the TTL was set on an
+// earlier collection under the same key or has since been revoked.
 func LifeIsVoid(a *cache.Attributes, c *collection.Collection) bool {
 	return a.LifeFrom > cache.OwnLife && a.LifeFrom <= c.LifeCutoff()
 }
 
-// ValidLife returns the attributes, with the region's lifetime in place of a void one.
+// ValidLife returns a, with the region's default TTL substituted if LifeIsVoid reports that a's TTL
+// no longer applies to c.
 func (as *Attributes) ValidLife(a *cache.Attributes, c *collection.Collection) *cache.Attributes {
 	if LifeIsVoid(a, c) {
 		return as.withDefaultTTL(a)
@@ -131,8 +140,8 @@ func (as *Attributes) ValidLife(a *cache.Attributes, c *collection.Collection) *
 	return a
 }
 
-// ForTombstone returns the region's attributes with what a tombstone must keep of a removal's or
-// an element's: the tags and Written.
+// ForTombstone returns the attributes for a tombstone: the region's defaults, plus the Tags and
+// Written fields of the removal or removed element.
 func (as *Attributes) ForTombstone(of *cache.Attributes) *cache.Attributes {
 	if of == nil || (of.Tags == "" && of.Written.IsZero()) {
 		return as.Default
@@ -142,7 +151,8 @@ func (as *Attributes) ForTombstone(of *cache.Attributes) *cache.Attributes {
 	return as.Of(&a)
 }
 
-// LifeEnd returns when the life of an element is over (ms), however much it is used.
+// LifeEnd returns the time, in Unix ms, at which e expires even if it is in constant use. It
+// returns math.MaxInt64 if e has no MaxLife.
 func LifeEnd(e *cache.Element) int64 {
 	if a := e.Attr; !a.Eternal && a.MaxLife > 0 {
 		return e.LifeBegan() + a.MaxLife.Milliseconds()

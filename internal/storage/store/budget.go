@@ -7,41 +7,51 @@ import (
 	"sync/atomic"
 )
 
-// A Budget bounds the heap that the tables of a node take together. Whichever goroutine finds it
-// exceeded evicts a step, and all that is beyond the slack, so no writer outruns the eviction. Its methods may be called concurrently, but
-// except for Add not under the lock of a shard.
+// A Budget limits the heap that all tables of a node use together.
 //
-// Four marks apply, in this order:
+// There is no eviction goroutine. The goroutine that finds the limit exceeded evicts one
+// evictionStep, plus everything beyond the slack (1/64 of the limit), so writers cannot outrun
+// eviction.
 //
-//	half of the limit  reads are sent to peers, for the choice of victims (victims.go)
-//	limit              Admit evicts, and refuses if it cannot
-//	limit and slack    any write evicts, a peer's too; below it, the writer's evictions are on their way
-//	ceilings           peers' writes are refused (OverCeiling)
+// Four thresholds apply as usage grows:
+//
+//   - Above half of the limit, nodes report their reads to each other, so that recently read keys
+//     are not evicted (victims.go).
+//   - Above the limit, Admit evicts, and refuses the write if nothing can be evicted.
+//   - Above the limit plus the slack, every write evicts, including a write received from a peer.
+//     Below this threshold the node relies on the evictions that the writing peer will send.
+//   - Above the ceilings, writes from peers are refused (see OverCeiling).
+//
+// The methods are safe for concurrent use. Unless documented otherwise, only Add may be called
+// under a shard's lock.
 type Budget struct {
-	// Every write reads these, and few change them.
-	limit              atomic.Int64             // 0 is none
-	reportThreshold    atomic.Int64             // by how much a shard's weight may change before it is added to used
-	sendsReads         atomic.Bool              // see SendReads
-	overLimit          atomic.Bool              // used exceeds the limit; only a hint
-	noVictim           atomic.Bool              // the last attempt to evict found no victim
-	noVictimForReplica atomic.Bool              // nor did that for replicaCapacity
-	usedAtLimitChange  atomic.Int64             // what remained above a limit when that was set; the ceilings count from it
-	replicaCapacity    atomic.Int64             // see SetCopyRoom
-	backlog            atomic.Pointer[Snapshot] // see throttleForSnapshot
-	pins               atomic.Int32             // see Pin
-	paced              atomic.Bool              // like sendsReads, but also while the files are read
-	heap               Heap                     // may be nil
-	tolerance          atomic.Int64             // what is allowed above the limit; see reconcileTolerance
-	_                  [64]byte
-	used               atomic.Int64
-	stored             atomic.Int64 // see Stored
-	unpaced            atomic.Int64 // bytes since the last call of the brake
-	replicatedUsed     atomic.Int64 // the part of used that is in tables with an Order
-	_                  [64]byte
+	// Every write reads the fields in this group, but they rarely change. The padding keeps them
+	// out of the cache line of the counters.
+	limit              atomic.Int64 // in bytes; 0 means unlimited
+	reportThreshold    atomic.Int64 // bytes by which a shard's weight may change before it is reported
+	sendsReads         atomic.Bool  // see SendReads
+	overLimit          atomic.Bool  // a hint that eviction is needed
+	noVictim           atomic.Bool  // the last attempt to get below limit failed
+	noVictimForReplica atomic.Bool  // the last attempt to get below replicaCapacity failed
+	// used after SetLimit; raises the ceilings until usage is within the limit
+	usedAtLimitChange atomic.Int64
+	replicaCapacity   atomic.Int64             // see SetCopyRoom
+	backlog           atomic.Pointer[Snapshot] // see throttleForSnapshot
+	pins              atomic.Int32             // number of Pin calls without a matching Unpin
+	// pace may throttle; set with sendsReads, and also while files are loaded
+	paced          atomic.Bool
+	heap           Heap         // may be nil
+	tolerance      atomic.Int64 // bytes allowed above the limit; see reconcileTolerance
+	_              [64]byte
+	used           atomic.Int64
+	stored         atomic.Int64 // see Stored
+	unpaced        atomic.Int64 // bytes of garbage since pace last called Heap.Throttle
+	replicatedUsed atomic.Int64 // the part of used that belongs to tables with a Config.Order
+	_              [64]byte
 
 	now      func() int64
-	changed  chan struct{} // has room for one
-	reported chan struct{} // likewise
+	changed  chan struct{} // capacity 1; see Changed
+	reported chan struct{} // capacity 1; see Reported
 	tables   atomic.Pointer[[]*Table]
 
 	evictions, sessionEvictions atomic.Uint64
@@ -52,19 +62,22 @@ type Budget struct {
 
 	readsWanted int64 // when SendReads was last called with true (ms)
 
-	mu           sync.Mutex // held to evict, and to add a table; taken before a shard's lock
+	// held while evicting or registering a table; taken before a shard's lock
+	mu           sync.Mutex
 	pools        [numClasses]victimPool
 	samplesTaken int
-	sources      []victimSource // the memory of sourcesOf
+	sources      []victimSource // buffer reused by sourcesOf
 }
 
-// unlimitedReportThreshold is the grain without a limit, where nothing depends on the sum.
+// unlimitedReportThreshold is the reportThreshold of a Budget without a limit, where the total need
+// not be accurate.
 const unlimitedReportThreshold = 1 << 20
 
-// NoBudget is that of a table that is given none. It never has a limit.
+// NoBudget is the Budget of tables whose Config specifies none. It never has a limit.
 var NoBudget = NewBudget(func() int64 { return 0 })
 
-// NewBudget returns a Budget without a limit. now is the clock of the tables, in ms.
+// NewBudget returns a Budget without a limit. now returns the current time in Unix ms, and serves
+// as the clock for all of the Budget's tables.
 func NewBudget(now func() int64) *Budget {
 	b := &Budget{now: now, changed: make(chan struct{}, 1), reported: make(chan struct{}, 1)}
 	b.reportThreshold.Store(unlimitedReportThreshold)
@@ -75,14 +88,15 @@ func NewBudget(now func() int64) *Budget {
 func (b *Budget) register(t *Table) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	all := append(*b.tables.Load(), t) // readers of the former list do not see the new place
+	all := append(*b.tables.Load(), t) // safe: readers of the old slice never see the appended element
 	b.tables.Store(&all)
 }
 
-// evictionStep is how much is evicted before other writers are let in.
+// evictionStep is how many bytes are evicted at a time before other writers get a chance to run.
 const evictionStep = 256 << 10
 
-// SetLimit changes the limit, and evicts what exceeds it. One caller at a time.
+// SetLimit changes the limit and evicts whatever exceeds it. A limit of 0 or less means unlimited.
+// Calls must not overlap.
 func (b *Budget) SetLimit(limit int64) {
 	b.usedAtLimitChange.Store(0)
 	if limit <= 0 {
@@ -93,6 +107,8 @@ func (b *Budget) SetLimit(limit int64) {
 	}
 	b.setReportThreshold(limit)
 	b.reweigh()
+	// Lower the limit one step at a time, so that concurrent writers never have to wait for the
+	// whole difference to be evicted.
 	for step := b.used.Load() - evictionStep; step > limit; step -= evictionStep {
 		b.limit.Store(step)
 		fits := b.evictAll()
@@ -100,12 +116,14 @@ func (b *Budget) SetLimit(limit int64) {
 			break
 		}
 	}
+	// If the data could not be evicted down to the limit, let the ceilings count from the current
+	// usage.
 	b.usedAtLimitChange.Store(b.used.Load())
 	b.limit.Store(limit)
 	b.Reconcile()
 }
 
-// Add counts memory, or with a negative number releases it.
+// Add adds bytes to the memory in use. A negative value releases memory.
 func (b *Budget) Add(bytes int64) {
 	used, limit := b.used.Add(bytes), b.limit.Load()
 	if limit == 0 {
@@ -120,7 +138,7 @@ func (b *Budget) Add(bytes int64) {
 	}
 }
 
-// Changed receives when Pressure may have risen.
+// Changed returns a channel that receives a value when Pressure may have risen.
 func (b *Budget) Changed() <-chan struct{} { return b.changed }
 
 func (b *Budget) signal() {
@@ -130,13 +148,16 @@ func (b *Budget) signal() {
 	}
 }
 
-// recordsReads is true far below the limit, too: a flood fills memory sooner than the keys in use are read again.
+// recordsReads reports whether tables should record the time of reads. It is true whenever there is
+// a limit, even if usage is far below it, because a burst of writes can fill memory before the keys
+// in use are read again.
 func (b *Budget) recordsReads() bool {
 	return b.limit.Load() > 0 || b.replicaCapacity.Load() > 0 || b.sendsReads.Load()
 }
 
-// SendReads says whether the peers need this node's reads. They are then sent the recent ones at once.
-// That takes a pass over all elements, so sending goes on for a while after the need. One caller at a time.
+// SendReads sets whether this node reports its reads to its peers. When reporting starts, all
+// recent reads are sent at once. That requires a pass over all elements, so reporting continues for
+// readBonus ms after it was last wanted. Calls must not overlap.
 func (b *Budget) SendReads(wanted bool) {
 	now := b.now()
 	if !wanted {
@@ -157,16 +178,17 @@ func (b *Budget) SendReads(wanted bool) {
 	}
 }
 
-// Admit reports whether a write that needs memory may be carried out, and makes room for it. Within
-// the limit it costs one load.
+// Admit reports whether a write that needs memory may proceed, and evicts first if the limit is
+// exceeded. Below the limit it costs one atomic load.
 func (b *Budget) Admit() bool { return !b.overLimit.Load() || b.evict() }
 
-// AdmitCopy is Admit for the bound of SetCopyRoom, and follows it.
+// AdmitCopy reports whether a write may proceed given the capacity of the smallest replica (see
+// SetCopyRoom). Call it after Admit, which does the evicting.
 func (b *Budget) AdmitCopy() bool { return !b.noVictimForReplica.Load() || !b.ExceedsCopyRoom() }
 
 func slack(limit int64) int64 { return limit / 64 }
 
-// afterWrite evicts if a write has gone beyond the slack.
+// afterWrite evicts if usage exceeds the limit or the replica capacity by more than the slack.
 func (b *Budget) afterWrite() {
 	if !b.overLimit.Load() {
 		return
@@ -176,13 +198,14 @@ func (b *Budget) afterWrite() {
 	}
 }
 
-// Reconcile corrects the sum, and evicts what exceeds the limit. It is for housekeeping.
+// Reconcile is the Budget's periodic maintenance. It recomputes the memory in use and evicts
+// whatever exceeds the limit.
 func (b *Budget) Reconcile() {
 	if b.limit.Load() > 0 || b.replicaCapacity.Load() > 0 {
 		b.reweigh()
 	}
 	for _, t := range *b.tables.Load() {
-		t.Admit() // its rule may have changed
+		t.Admit() // the table's eviction rule may have changed
 	}
 	b.reconcileTolerance()
 	b.spares.drop()
@@ -198,16 +221,19 @@ func (b *Budget) reweigh() {
 	}
 }
 
-// exceeded reports whether more is used than the limit, less a margin.
+// exceeded reports whether usage is above the limit plus the tolerance, minus margin. A negative
+// margin raises the threshold.
 func (b *Budget) exceeded(margin int64) bool {
 	limit := b.limit.Load()
 	return limit > 0 && b.used.Load() > limit+b.tolerance.Load()-margin
 }
 
-// maxMargin bounds how far below the limit caches are evicted, so that not every write has to.
+// maxMargin limits how far below the limit caches are evicted. The margin exists so that not every
+// write has to evict.
 const maxMargin = 64 << 10
 
-// evictAll is evict up to the limit.
+// evictAll evicts step by step until usage is within the limit, without stopping at the slack. It
+// returns the result of the last call to evict.
 func (b *Budget) evictAll() (fits bool) {
 	fits = b.evict()
 	for steps := slack(max(b.limit.Load(), b.replicaCapacity.Load())) / evictionStep; steps > 0 && fits && b.overLimit.Load(); steps-- {
@@ -216,18 +242,21 @@ func (b *Budget) evictAll() (fits bool) {
 	return fits
 }
 
-// evict evicts one step, and all that is beyond the slack. It reports whether the tables are within the limit
-// afterwards, or can be expected to be after further steps or the end of a freeze.
+// evict evicts one evictionStep, plus everything beyond the slack. It reports whether usage is now
+// within the limit, or is expected to be after further steps or after the current freeze ends.
 func (b *Budget) evict() (fits bool) {
 	allowed := b.freeze.beginEviction()
 	if !allowed {
+		// Nothing may be evicted during a freeze. Thaw will catch up; until then, go by the outcome
+		// of the last attempt.
 		b.freeze.overBudget.Store(true)
 		return !b.noVictim.Load() || !b.exceeded(0)
 	}
 	defer b.freeze.endEviction()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.overLimit.Store(false) // first, so that no concurrent Add is missed
+	// Clear the hint before checking usage, so that a concurrent Add that sets it is not lost.
+	b.overLimit.Store(false)
 	fits = true
 	if b.exceeded(0) {
 		b.reconcileTolerance()
@@ -238,6 +267,7 @@ func (b *Budget) evict() (fits bool) {
 	if b.exceeded(0) || b.ExceedsCopyRoom() {
 		b.overLimit.Store(true)
 	}
+	// If the outcome differs from the last attempt, Pressure has changed.
 	if b.noVictim.Load() == fits {
 		b.noVictim.Store(!fits)
 		b.signal()
@@ -245,11 +275,15 @@ func (b *Budget) evict() (fits bool) {
 	return fits
 }
 
+// evictLocked evicts for the node's own limit: from cache tables first, and from session tables
+// only when the caches offer no victim. It reports whether usage is within the limit, or will be
+// after further steps. The caller must hold b.mu.
 func (b *Budget) evictLocked(now int64) (fits bool) {
 	first, second := caches, sessions
 	margin := min(b.limit.Load()/1024, maxMargin)
 	end := b.used.Load() - evictionStep
 	for more := true; more && b.exceeded(margin); {
+		// Stop after one step if usage is within the slack, to let other writers run.
 		if b.used.Load() < end && !b.exceeded(-slack(b.limit.Load())) {
 			return true
 		}
@@ -261,19 +295,20 @@ func (b *Budget) evictLocked(now int64) (fits bool) {
 	return !b.exceeded(0)
 }
 
-// A Pressure says how close a node is to its limit. Wire numbers: only append to this list.
+// Pressure says how close a node is to its memory limit. The values are sent over the network, so
+// new ones must be appended.
 type Pressure uint8
 
 // The levels of pressure.
 const (
 	Relaxed  Pressure = iota
-	HalfFull          // reads are to be sent, by all members
-	Full              // writes evict
-	Refusing          // nothing can be evicted
-	Overfull          // nothing can be evicted, and the slack is used up, too
+	HalfFull          // all members should report their reads
+	Full              // writes cause evictions
+	Refusing          // over the limit, and nothing can be evicted
+	Overfull          // over the limit plus the slack, and nothing can be evicted
 )
 
-// Pressure returns the present level.
+// Pressure returns the current memory pressure.
 func (b *Budget) Pressure() Pressure {
 	used, limit := b.used.Load(), b.limit.Load()
 	stuck := b.noVictim.Load()
@@ -290,14 +325,16 @@ func (b *Budget) Pressure() Pressure {
 	return Overfull
 }
 
-// Evictions counts the elements that were evicted for the limit, and those of session tables among them.
+// Evictions returns how many elements the Budget has evicted in total, and how many of them were in
+// session tables.
 func (b *Budget) Evictions() (all, sessions uint64) {
 	return b.evictions.Load(), b.sessionEvictions.Load()
 }
 
-// A node that can evict nothing has its peers refuse writes. What comes nevertheless is refused
-// beyond these parts of the limit, and stays with the sender. The log gets further than a sync: it
-// brings what was on its way, and the removals that make room.
+// A node that cannot evict asks its peers to refuse writes. Writes that arrive anyway are refused
+// above a ceiling, and remain with the sender. A ceiling is the limit plus a fraction of it
+// (limit/...Part), with a minimum headroom. The log has a higher ceiling than a sync, because the
+// log carries writes that were already in flight, as well as the removals that free memory.
 const (
 	syncCeilingPart = 8
 	minSyncHeadroom = 1 << 20
@@ -307,7 +344,8 @@ const (
 
 func syncHeadroom(limit int64) int64 { return max(limit/syncCeilingPart, minSyncHeadroom) }
 
-// MakeRoom evicts for memory that is not counted yet, and reports whether that stays below the ceiling of a sync.
+// MakeRoom evicts to free memory for bytes that are not counted yet. It reports whether usage would
+// stay below the sync ceiling with those bytes added.
 func (b *Budget) MakeRoom(bytes int64) bool {
 	limit := b.limit.Load()
 	if limit == 0 || bytes <= 0 {
@@ -318,22 +356,24 @@ func (b *Budget) MakeRoom(bytes int64) bool {
 	return b.Admit() || b.used.Load() <= max(limit, b.usedAtLimitChange.Load())+syncHeadroom(limit)
 }
 
-// Used returns the sum.
+// Used returns the memory in use, in bytes.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// Stored returns about how many bytes writes have added since the start, whatever has been removed.
+// Stored returns roughly how many bytes writes have added since startup. Removals do not reduce it.
 func (b *Budget) Stored() int64 { return b.stored.Load() }
 
 // Limited reports whether there is a limit.
 func (b *Budget) Limited() bool { return b.limit.Load() > 0 }
 
-// FarOverLimit reports whether the limit is exceeded by more than a sync may add.
+// FarOverLimit reports whether usage exceeds the limit by more than the headroom that a sync is
+// allowed.
 func (b *Budget) FarOverLimit() bool {
 	limit := b.limit.Load()
 	return limit > 0 && b.used.Load() > limit+syncHeadroom(limit)
 }
 
-// OverCeiling reports whether nothing can be evicted, and the ceiling of a sync, or else that of the log, is passed.
+// OverCeiling reports whether nothing can be evicted and usage is above a ceiling: the sync ceiling
+// if sync is true, otherwise the log ceiling.
 func (b *Budget) OverCeiling(sync bool) bool {
 	return b.noVictim.Load() && b.used.Load() > b.ceiling(sync)
 }

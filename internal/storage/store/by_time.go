@@ -11,18 +11,19 @@ import (
 	"lateral/cache"
 )
 
-// A timeIndex has the keys of a table's elements in the order of their stamps, which is the one
-// order that memory and disks have in common. It exists only while a region with disks is scanned:
-// the first call of Since builds it, writes keep it current, and Shrink drops it when it is unused.
+// A timeIndex holds the keys of a table's elements sorted by stamp, which is the only order that
+// memory and disk stores have in common. It is needed only to scan a region that has disk stores.
+// The first call to Since builds the index, writes keep it up to date, and DropIdleTimeIndex frees
+// it.
 type timeIndex struct {
 	use      sync.Mutex // held by Since and DropIdleTimeIndex; taken before a shard's lock
 	lastUsed int64      // ms; guarded by use
 
 	mu   sync.Mutex                   // taken under a shard's lock
-	keys *btree.BTreeG[timeIndexItem] // of the shards with byTime set; nil if there are none
+	keys *btree.BTreeG[timeIndexItem] // covers the shards whose byTime is set; nil if there is no index
 }
 
-// A timeIndexItem is a key with the time of its version, in ms since 1970.
+// A timeIndexItem is a key together with the time of its stamp, in Unix ms.
 type timeIndexItem struct {
 	at  int64
 	key string
@@ -34,16 +35,18 @@ func (a timeIndexItem) before(b timeIndexItem) bool {
 
 func (e *Entry) timeIndexKey() timeIndexItem { return timeIndexItem{e.Stamp().UnixMilli(), e.Key()} }
 
-// timeIndexIdle is for how many ms an unused index is kept.
+// timeIndexIdle is how long an unused time index is kept, in ms.
 const timeIndexIdle = 60_000
 
-// Since calls yield with live keys that have versions of a time or later (ms since 1970): about the n
-// oldest, and all others of the last one's millisecond. It returns the time to go on from,
-// math.MaxInt64 at the end. Only the first call of a scan costs by the size of the region.
+// Since calls yield with the live keys whose stamps are at or after from (Unix ms), oldest first.
+// It stops after about n keys, but never in the middle of a millisecond. It returns the time to
+// resume from, or math.MaxInt64 at the end. Only the first call of a scan, which builds the index,
+// takes time proportional to the size of the table.
 func (t *Table) Since(now, from int64, n int, yield func(at int64, key string)) (next int64) {
 	found, next := t.since(now, from, max(n, 1))
 	for _, d := range found {
-		if !t.expiredInMemory(now, d.key) { // one that has left memory since may not be on a disk yet
+		// still yield a key that has just left memory, as it may not be on disk yet
+		if !t.expiredInMemory(now, d.key) {
 			yield(d.at, d.key)
 		}
 	}
@@ -86,7 +89,8 @@ func (t *Table) indexByTime() {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
-		s.byTime = &t.byTime // from here on writers index their entries, also during a pause
+		// from here on writers update the index, even while the lock is released below
+		s.byTime = &t.byTime
 		s.activePasses.Add(1)
 		for slot := uint32(0); slot < s.used; slot++ {
 			if e := s.at(slot); !e.free() {
@@ -119,7 +123,7 @@ func (t *Table) DropIdleTimeIndex(now int64) {
 	x.keys = nil
 }
 
-// add indexes an entry if that is live. x may be nil.
+// add indexes e if e is live. It does nothing if x is nil.
 func (x *timeIndex) add(e *Entry) {
 	if x != nil && e.state == cache.Live {
 		x.mu.Lock()
@@ -128,7 +132,7 @@ func (x *timeIndex) add(e *Entry) {
 	}
 }
 
-// remove undoes add, before an entry is changed or freed.
+// remove takes e out of the index. It must be called before e is changed or freed.
 func (x *timeIndex) remove(e *Entry) {
 	if x != nil && e.state == cache.Live {
 		x.mu.Lock()

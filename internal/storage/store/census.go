@@ -4,13 +4,17 @@ package store
 
 import "unsafe"
 
-// A heapSpan is identified by its first page and its size class.
+// A heapSpan identifies a span of the Go heap, that is, a run of pages holding objects of one size
+// class. The upper bits are the number of the first page, and the lower 16 bits are the size class
+// in bytes.
 type heapSpan uint64
 
 func (s heapSpan) class() uint16    { return uint16(s) }
 func (s heapSpan) address() uintptr { return uintptr(s>>16) * pageSize }
 
-// spanOf returns the span of an object. Only the first object begins at a page.
+// spanOf returns the span that contains object, whose size class is given in bytes, or 0 if it
+// finds none. It searches backwards for a page boundary that is a whole number of objects away,
+// because only the first object of a span starts at a page boundary.
 func spanOf(object unsafe.Pointer, class int64) heapSpan {
 	const longest = 10 * pageSize
 	address, size := uintptr(object), uintptr(class)
@@ -26,23 +30,26 @@ func spanOfBytes(memory []byte) heapSpan {
 	return spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory)))
 }
 
-// A heapCensus is what a defragmentation knows of the heap's pages, by address / arenaSize. It is consulted for every
-// value, so it is dense enough to stay in the processor's cache. And only the first value of a page has to be loaded.
+// A heapCensus records what a defragmentation has learned about the heap's pages. The map key is
+// address / arenaSize. It is consulted for every value, so it is kept dense enough to stay in the
+// CPU cache. It also means that only the first value found in each page has to be loaded from
+// memory.
 type heapCensus map[uintptr]*[arenaSize / pageSize]heapPage
 
 const arenaSize = 64 << 20
 
-// A heapPage is the first of a span, or refers to that. Its class is 0 while none of its values is known.
+// A heapPage describes one page of the heap. Its class is 0 until a value has been found in the
+// page.
 type heapPage struct {
 	class          uint16
-	pagesFromStart uint8 // pages since the first
+	pagesFromStart uint8 // distance to the first page of the span
 
-	// Of the span, in its first page.
-	sparse bool // it is to be emptied
+	// The following fields describe the whole span, and are valid only in its first page.
+	sparse bool // the span was chosen to be emptied
 	values int32
 }
 
-// at returns nil for an address far from any that was entered.
+// at returns the page that contains address, or nil if no page of the same arena has been recorded.
 func (c heapCensus) at(address uintptr) *heapPage {
 	arena := c[address/arenaSize]
 	if arena == nil {
@@ -58,7 +65,9 @@ func (c heapCensus) set(address uintptr, p heapPage) {
 	*c.at(address) = p
 }
 
-// addSpan notes a span, and that an address belongs to it. The runtime may have given these pages to another class since they were entered.
+// addSpan records the span s, and that the page containing address belongs to s. It overwrites
+// earlier records, because the runtime may have reassigned the pages to another size class in the
+// meantime.
 func (c heapCensus) addSpan(s heapSpan, address uintptr) {
 	if c.find(s) == nil {
 		c.set(s.address(), heapPage{class: s.class()})
@@ -68,7 +77,7 @@ func (c heapCensus) addSpan(s heapSpan, address uintptr) {
 	}
 }
 
-// find returns the first page of a span, or nil if that has not been entered.
+// find returns the first page of s, or nil if s has not been recorded.
 func (c heapCensus) find(s heapSpan) *heapPage {
 	first := c.at(s.address())
 	if first == nil || first.class != s.class() || first.pagesFromStart > 0 {
@@ -77,7 +86,8 @@ func (c heapCensus) find(s heapSpan) *heapPage {
 	return first
 }
 
-// locate returns the first page of the span that has an address, or nil, and the offset of the address in it.
+// locate returns the first page of the span that contains address, and the offset of address within
+// the span. The page is nil if the span is unknown.
 func (c heapCensus) locate(address uintptr) (first *heapPage, offset uintptr) {
 	p := c.at(address)
 	if p == nil || p.class == 0 {

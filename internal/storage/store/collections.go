@@ -10,23 +10,26 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// An entry holds a small collection as bytes (collection.Packable), and a large one as extra.object. Outside this
-// package both are objects.
+// An entry stores a small collection packed into bytes (see collection.Collection.Packable), and a
+// large collection as a Go object in extra.object. Callers outside this package see both as a
+// *collection.Collection.
 
-// unpackers serve the reads and writes in place of all tables.
+// unpackers pools the buffers with which all tables read and modify packed collections.
 var unpackers = sync.Pool{New: func() any { return new(collection.Unpacker) }}
 
-// holdsPackedCollection reports whether the bytes of the entry are a collection.
+// holdsPackedCollection reports whether the entry's value is a collection packed into bytes.
 func (e *Entry) holdsPackedCollection() bool {
 	return e.form == cache.FormCollection && e.Bytes() != ""
 }
 
-// unpacked returns the value of a packed collection whose bytes no longer change.
+// unpacked decodes a packed collection. The result refers to bytes, which must not change
+// afterwards.
 func unpacked(bytes string, s cache.Stamp) cache.Value {
 	return new(collection.Unpacker).Read(bytes, s).Value()
 }
 
-// fill is Entry.fill, with the packed form of a collection that has one.
+// fill stores rec in e. If rec holds a collection that is small enough, fill packs the collection
+// first.
 func (t *Table) fill(e *Entry, rec *Record) {
 	if c := rec.Collection(); c != nil && c.Packable() && rec.Hidden == nil {
 		u := unpackers.Get().(*collection.Unpacker)
@@ -39,8 +42,10 @@ func (t *Table) fill(e *Entry, rec *Record) {
 	e.fill(rec, &t.traits, &t.budget.spares)
 }
 
-// Build makes a plain collection in reused memory. Unless add fails or leaves it empty, it is passed to store, of whose
-// callees only the table may keep it.
+// Build creates a plain collection in a pooled buffer, calls add to fill it, and passes it to
+// store. If add fails or leaves the collection empty, Build skips store and returns false. The
+// buffer is reused afterwards, so store may put the collection into a Table but must not keep it
+// anywhere else.
 func Build(kind collection.Kind, add func(*collection.Collection) error, store func(*collection.Collection)) (stored bool) {
 	u := unpackers.Get().(*collection.Unpacker)
 	defer unpackers.Put(u)
@@ -56,17 +61,20 @@ func Build(kind collection.Kind, add func(*collection.Collection) error, store f
 	return true
 }
 
-// Collection returns that of an entry which holds one as objects, and else nil. It is for reading under the lock.
+// Collection returns the entry's collection for reading under the shard's lock. It returns nil if
+// the value is not a collection, or is a packed collection.
 func (c *Cursor) Collection() *collection.Collection { return c.Entry.boxedCollection() }
 
-// HoldsPlain reports whether the entry is a plain collection.
+// HoldsPlain reports whether the entry is a plain collection, that is, one without per-member
+// stamps.
 func (c *Cursor) HoldsPlain() bool {
 	members := c.Entry.boxedCollection()
 	return c.Entry.holdsPackedCollection() || (members != nil && members.IsPlain())
 }
 
-// OwnCollection returns the collection for a change in place: a fork, if a reader may have it.
-// CollectionChanged must follow.
+// OwnCollection returns the entry's collection for modification in place. If a reader may still
+// hold the collection, the entry first gets a fork of it. The caller must call CollectionChanged
+// afterwards.
 func (c *Cursor) OwnCollection() *collection.Collection {
 	e := c.Entry
 	if e.holdsPackedCollection() {
@@ -79,14 +87,16 @@ func (c *Cursor) OwnCollection() *collection.Collection {
 	return c.editing
 }
 
-// CollectionChanged stores the changes since OwnCollection, and accounts for them.
+// CollectionChanged stores the changes made since OwnCollection, and updates the table's sizes,
+// weights and field deadlines.
 func (c *Cursor) CollectionChanged() {
 	t, e, own := c.table, c.Entry, c.editing
 	grown, deadline := own.Size()-c.size, own.NextDeadline()
+	// Choose the representation. c.unpacker is set if the collection was packed before the change.
 	switch packable := own.Packable() && e.Hidden() == nil; {
 	case packable && c.unpacker != nil:
 		e.setValue(c.unpacker.Pack(own), "", nil, t)
-	case packable && own.PackedLen() < collection.MaxPacked/2: // so one at the bound keeps its form
+	case packable && own.PackedLen() < collection.MaxPacked/2: // repack only well below the limit, to avoid flipping between forms
 		e.setValue(borrow.String(own.AppendPacked(nil)), "", nil, t)
 	case c.unpacker != nil:
 		e.setValue("", "", c.unpacker.Detach(), t)

@@ -13,11 +13,12 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// ImportMarker is the key of the element that a region has while an import rewrites it (package bulk). It is
-// cache.GroupKey("lateral", "import").
+// ImportMarker is the key of an element that exists in a region while an import is rewriting the
+// region (see package bulk). It equals cache.GroupKey("lateral", "import").
 const ImportMarker = "\x00g\x07lateralimport"
 
-// Check tests a command against the limits, and decodes its collection. It needs no lock.
+// Check validates a command's key, value and tags against the size limits and naming rules. If the
+// value is a collection, Check also decodes it in place. No lock is needed.
 func Check(c *cache.Command) error {
 	switch {
 	case len(c.Key) > cache.MaxKey:
@@ -34,6 +35,7 @@ func Check(c *cache.Command) error {
 			return err
 		}
 	}
+	// The remaining rules depend on what the operation uses the key for.
 	switch c.Op {
 	case cache.Put, cache.PutIfAbsent, cache.Update:
 		if cache.IsPrefix(c.Key) {
@@ -41,7 +43,8 @@ func Check(c *cache.Command) error {
 		}
 		return checkKeyAndTags(c)
 	case cache.Remove:
-		// The removal of a prefix becomes a range tombstone, which has to travel as a key.
+		// Removing a prefix creates a range tombstone. Its key is longer than the prefix, and must
+		// also fit in MaxKey to be sent to peers.
 		if n := len(cache.FloorKey(cache.Remove, c.Key)); cache.IsPrefix(c.Key) && n > cache.MaxKey {
 			return TooLarge("prefix", len(c.Key), cache.MaxKey-(n-len(c.Key)))
 		}
@@ -57,9 +60,9 @@ func Check(c *cache.Command) error {
 	return nil
 }
 
-// decodeCollection brings a command's collection into the shape that it is applied in, before
-// any lock is taken: an Edit for a write of this node, a Delta for a foreign one, and a
-// Collection for Expire.
+// decodeCollection converts a command's collection to the type in which it will be applied, so that
+// the work is done before any lock is taken. The type is an Edit for a local write, a Delta for a
+// write from another node, and a Collection for cache.Expire.
 func decodeCollection(c *cache.Command) error {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return edit.Check()
@@ -74,6 +77,7 @@ func decodeCollection(c *cache.Command) error {
 	case c.Op == cache.Expire:
 		c.Value = d.Collect().Value()
 	case c.Stamp.IsZero():
+		// A command without a stamp is a local write.
 		edit := d.CollectInOrder().Copy()
 		c.Value = edit.Value()
 		return edit.Check()
@@ -85,7 +89,8 @@ func decodeCollection(c *cache.Command) error {
 	return nil
 }
 
-// TooLarge returns the error for a part of a command that exceeds its limit.
+// TooLarge returns the error for a part of a command, named by what, whose size has exceeds the
+// limit may.
 func TooLarge(what string, has, may int) error {
 	return fmt.Errorf("%w: a %s of %d bytes, at most %d are allowed", cache.ErrTooLarge, what, has, may)
 }
@@ -113,7 +118,8 @@ func IsOrdinaryKey(key string) bool {
 	return len(key) <= cache.MaxKey && !cache.IsPrefix(key) && checkKey(key) == nil
 }
 
-// InRange reports whether a removal of many includes an element. a may be nil if that has no tags.
+// InRange reports whether the bulk removal op, whose group, prefix or tag is name, covers the
+// element with the given key and attributes. a may be nil if the element has no tags.
 func InRange(op cache.Op, name, key string, a *cache.Attributes) bool {
 	switch op {
 	case cache.RemoveGroup:
@@ -136,7 +142,7 @@ func Successor(s cache.Stamp) cache.Stamp {
 	return s
 }
 
-// TagsOf returns the tags that a command's element has, or had.
+// TagsOf returns the tags in a command's attributes, or "" if the command has no attributes.
 func TagsOf(c *cache.Command) string {
 	if c.Attr == nil {
 		return ""
@@ -144,7 +150,9 @@ func TagsOf(c *cache.Command) string {
 	return c.Attr.Tags
 }
 
-// Shortened returns attributes with a lifetime that began so many ms before its write.
+// Shortened returns a with MaxLife reduced by ms milliseconds, to no less than 1 ms. It is for a
+// TTL that started ms before the element's write. It returns a unchanged if a has no TTL, or has an
+// explicit LifeFrom.
 func Shortened(a *cache.Attributes, ms int64) *cache.Attributes {
 	if a == nil || a.Eternal || a.MaxLife <= 0 || a.LifeFrom != 0 {
 		return a

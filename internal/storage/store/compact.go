@@ -4,27 +4,32 @@ package store
 
 import "slices"
 
-// A shard keeps the slots of removed entries for new ones. Where few large elements replace many small
-// ones, those slots would take most of the memory limit for good, so a Budget has the shard compacted.
+// A shard keeps the slots of removed entries for reuse. If a few large elements replace many small
+// ones, the free slots would occupy most of the memory limit forever, so the Budget compacts such
+// shards.
 
-// minSparse is the number of free slots from which compaction gains anything.
+// minSparse is the minimum number of free slots that makes a compaction worthwhile.
 const minSparse = 2 * chunkSize
 
-// sparse reports whether so many slots are free that their removals have paid for a compaction.
+// sparse reports whether enough slots are free that the cost of a compaction is amortized over the
+// removals that freed them.
 func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) > int(s.used)/8 }
 
-// compact moves the entries down into the free slots, in the same order. It works in place, because all shards become
-// sparse together, and memory is full then. It needs the write lock, and does nothing during an image, or a pass
-// that has paused, which would miss entries.
+// compact moves the entries down into the free slots, preserving their order, and releases the
+// unused chunks. It works in place, because all shards become sparse at the same time, when memory
+// is already full. It does nothing while a snapshot or a pass over the slots is in progress, since
+// these would miss moved entries. The caller must hold the write lock.
 func (s *shard) compact() {
 	if s.activePasses.Load() > 0 || len(s.snapshots) > 0 {
 		return
 	}
+	// Translate the stored slot numbers first, while the entries are still in their old slots.
 	slices.Sort(s.free)
 	s.renumberPurgeQueue()
 	if s.ranked {
 		s.renumberHeaps()
 	}
+	// Move the entries, and rebuild the hash index along the way.
 	clear(s.index)
 	var next uint32
 	for slot := range s.used {
@@ -42,13 +47,15 @@ func (s *shard) compact() {
 	s.publishLayout()
 }
 
-// slotAfterCompaction returns the slot that an entry moves to. The free slots are sorted.
+// slotAfterCompaction returns the slot to which compact will move the entry in slot. s.free must be
+// sorted.
 func (s *shard) slotAfterCompaction(slot uint32) uint32 {
 	freeBelow, _ := slices.BinarySearch(s.free, slot)
 	return slot - uint32(freeBelow)
 }
 
-// renumberPurgeQueue needs the entries in their old slots.
+// renumberPurgeQueue updates the slot numbers in the purge queue, and drops stale references. It
+// must run before compact moves the entries.
 func (s *shard) renumberPurgeQueue() {
 	var kept []purgeRef
 	for _, x := range s.purgeQueue.list[s.purgeQueue.next:] {
@@ -63,17 +70,18 @@ func (s *shard) renumberPurgeQueue() {
 func (s *shard) renumberHeaps() {
 	s.pos = slices.Repeat([]uint32{unranked}, s.count())
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
-		h.slots, h.ranks = slices.Clone(h.slots), slices.Clone(h.ranks) // without the spare capacity
+		h.slots, h.ranks = slices.Clone(h.slots), slices.Clone(h.ranks) // cloning releases the spare capacity
 		for i, slot := range h.slots {
 			s.setHeapSlot(h, i, s.slotAfterCompaction(slot), h.ranks[i])
 		}
 	}
 }
 
-// Shrink follows the undo of a transaction that has written so many keys. Their slots and their part of the index
-// would count against the limit, and so a command that was refused would evict.
+// Shrink releases slots and index space after a transaction that wrote undone keys has been rolled
+// back. Otherwise that memory would count against the limit, and a refused command would cause
+// evictions.
 func (t *Table) Shrink(undone int) {
-	const notablePart = 256 // of the keys; fewer are not worth a pass over all
+	const notablePart = 256 // less than 1/256 of the keys is not worth a pass over all of them
 	if undone < max(t.Len()/notablePart, minSparse) {
 		return
 	}

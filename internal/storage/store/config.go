@@ -4,52 +4,60 @@ package store
 
 import "lateral/cache"
 
-// A Config is what a Table is made from.
+// Config holds the parameters for New.
 type Config struct {
 	Policy        Policy
-	MaxObjects    int              // 0 keeps none, < 0 is unbounded
-	MaxBytes      int64            // of keys and values; ≤ 0 is unbounded
-	MaxTombstones int64            // 0 is the default
-	Shards        int              // a power of two up to MaxShards; 0 chooses by MaxObjects
-	Seed          uint64           // of the hashes of keys
-	Attr          cache.Attributes // of an element that is given none
+	MaxObjects    int              // maximum number of elements; 0 keeps none, < 0 is unbounded
+	MaxBytes      int64            // maximum total size of keys and values; ≤ 0 is unbounded
+	MaxTombstones int64            // 0 selects the default
+	Shards        int              // a power of two up to MaxShards; 0 derives it from MaxObjects
+	Seed          uint64           // seed for hashing keys
+	Attr          cache.Attributes // default attributes, for elements stored without any
 
-	Budget    *Budget // may be nil
-	Order     Order   // may be nil
-	Session   bool    // the Budget evicts from other tables first
-	HasCopies bool    // an eviction loses nothing, so it may take elements without a lifetime
-	Marker    string  // the key that Marked reports
+	Budget  *Budget // may be nil
+	Order   Order   // the table's replication log; may be nil
+	Session bool    // the table holds sessions, so the Budget evicts from other tables first
+	// evicted elements survive elsewhere, so elements without a TTL may be evicted too
+	HasCopies bool
+	Marker    string // the key whose presence Table.Marked reports
 
 	Hooks Hooks
 }
 
-// Hooks report to the owner of a table what happens to elements without a write. They run under the
-// lock of the element's shard. Expire and Evicted are required.
+// Hooks tell the table's owner about expiry, eviction and other events that are not caused by a
+// write. They run under the lock of the element's shard. Expire and Evicted are required.
 type Hooks struct {
-	// Expire must remove the element of a key, or up to so many of its fields, as far as they are due at a time.
+	// Expire must remove the element under key if it has expired at time now. If only fields of a
+	// hash have expired, it must remove those, up to the given number.
 	Expire func(now int64, key string, hash uint64, fields int)
 
-	// Evicted gets every element or tombstone that leaves memory, or never gets in, because there is no
-	// room. It reports whether to leave a marker for EvictedNewer.
+	// Evicted is called for every element or tombstone that is evicted, or that is too large to be
+	// stored at all. It reports whether the table should keep an eviction marker for the key (see
+	// Table.EvictedNewer).
 	Evicted func(rec Record) (leavesMarker bool)
 
-	// Lost, if set, takes the place of Evicted while the table has a role in a log. No older version can follow there,
-	// so no marker is left. The record may lack its value; version is the SharedVersion that it has with it. Its key is lent.
+	// Lost, if set, is called instead of Evicted while the table's Role is Primary or Replica. No
+	// marker is kept, because the replication log cannot deliver an older version of the key
+	// afterwards. rec may come without its value, so version gives the SharedVersion of the
+	// complete record. rec.Key is valid only during the call.
 	Lost func(rec Record, version cache.Stamp)
 
-	// Chosen precedes Evicted for a shared element that the Budget has chosen, by that heat.
+	// Chosen, if set, is called just before the eviction of a shared element that was picked by
+	// sampling. heat is the element's eviction rank, for peers to pass to Table.EvictOlder.
 	Chosen func(key string, stamp cache.Stamp, heat int64)
 
-	// Pinned, if set, is asked in a table with copies. It reports whether an element has to stay, since it would get none.
+	// Pinned, if set, is consulted when HasCopies is true. It reports whether an element must not
+	// be evicted, because no copy of it would be kept elsewhere.
 	Pinned func(key string, attr *cache.Attributes) bool
 
-	// Spared is called if EvictOlder keeps an element.
+	// Spared, if set, is called when Table.EvictOlder declines to evict an element.
 	Spared func()
 
-	// Touched gets a few of the reads of a shared element (touch.go).
+	// Touched, if set, is called for some of the reads of a shared element, so that the owner can
+	// report them to peers (touch.go).
 	Touched func(key string, at int64)
 
-	// LogTime returns the time before which no write is still to come. nil is always now. It also runs
-	// under no lock.
+	// LogTime returns a time such that no write with an earlier time can still arrive. If the hook
+	// is nil, that time is now. Unlike the other hooks, LogTime may also be called without a lock.
 	LogTime func(now int64) int64
 }

@@ -9,19 +9,21 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Cursor changes the entry of one key in place: with one lookup, and no copy of an element. It keeps
-// the counters, the weights and the order of eviction true. It is valid while the key is locked.
+// A Cursor changes the entry of one key in place, with a single lookup and without copying the
+// element. It keeps the table's counters, weights and eviction order up to date. A Cursor is valid
+// only while the key's shard is locked.
 type Cursor struct {
-	Entry *Entry // nil if the key has none
+	Entry *Entry // nil if the key has no entry
 
 	table *Table
 	shard *shard
 	slot  uint32
 	hash  uint64
 
-	// Of the collection, as of OwnCollection.
+	// The collection returned by OwnCollection, and its measurements at that time.
+	// CollectionChanged uses them to account for the difference.
 	editing  *collection.Collection
-	unpacker *collection.Unpacker // if it is inline
+	unpacker *collection.Unpacker // set if the collection was packed
 	size     int
 	weight   int64
 	deadline int64
@@ -36,19 +38,21 @@ func (c *Cursor) Seek(t *Table, key string, hash uint64) {
 	}
 }
 
-// Absent reports whether the key has no version. An eviction marker is none.
+// Absent reports whether the key has neither a value nor a tombstone. An eviction marker counts as
+// absent.
 func (c *Cursor) Absent() bool { return c.Entry == nil || c.Entry.state == evictedMarker }
 
-// MayHaveNoRoom reports whether the writer of a new element has to ask Table.NoRoomFor, which needs other
-// locks than that of this key.
+// MayHaveNoRoom reports whether the caller must check Table.NoRoomFor before storing a new element.
+// It is a cheap first test, since NoRoomFor needs the locks of other shards.
 func (c *Cursor) MayHaveNoRoom(size int, attr *cache.Attributes) bool {
 	return c.shard.tally.volatile == 0 && c.table.displaces(size, attr)
 }
 
-// Touch notes an access that has changed nothing.
+// Touch records an access that did not change the entry.
 func (c *Cursor) Touch(now int64) { c.table.touch(c.shard, c.Entry, now) }
 
-// CountEdits counts writes that have read the value. They are accesses, but no hits.
+// CountEdits counts n writes that also read the value. They count as accesses for eviction, but not
+// as cache hits.
 func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
 
 // CountPut counts a write of the entry.
@@ -62,12 +66,12 @@ func (c *Cursor) CountPut() {
 // Live reports whether the key has a value, which may have expired.
 func (c *Cursor) Live() bool { return c.Entry != nil && c.Entry.HasValue() }
 
-// Put makes the key hold a record. It copies a short value, and may reuse the memory of the old one for that.
+// Put stores rec under the key. A short value is copied, possibly into the memory of the old value.
 func (c *Cursor) Put(rec *Record, now int64) {
 	c.Entry, c.slot = c.table.storeAt(c.shard, c.Entry, c.slot, rec, c.hash, now)
 }
 
-// Drop makes the key hold nothing.
+// Drop removes the key's entry without leaving a tombstone.
 func (c *Cursor) Drop() {
 	if c.Entry != nil {
 		c.table.remove(c.shard, c.Entry, c.slot)
@@ -75,7 +79,8 @@ func (c *Cursor) Drop() {
 	}
 }
 
-// EvictIfOversized evicts an element that exceeds the table's bounds by itself, rather than everything else first.
+// EvictIfOversized evicts the element if it alone exceeds the table's MaxBytes. Otherwise the table
+// would evict all other elements first.
 func (c *Cursor) EvictIfOversized() {
 	if t := c.table; t.maxBytes > 0 && c.Live() && t.neverFits(c.Entry.Size(), c.Entry.attr) {
 		t.hooks.Evicted(c.Entry.Record())
@@ -83,7 +88,8 @@ func (c *Cursor) EvictIfOversized() {
 	}
 }
 
-// SetBytes replaces a value that is no collection. whole is that of cache.Command, object the Go value.
+// SetBytes replaces a value that is not a collection. whole is as in cache.Command.Whole, and
+// object is the decoded Go value, if any.
 func (c *Cursor) SetBytes(value, whole string, object any) {
 	e := c.Entry
 	size, weight := e.dataLen(), e.payloadWeight()
@@ -92,13 +98,15 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 	c.resized(e.dataLen()-size, e.payloadWeight()-weight)
 }
 
-// Moves reports whether PatchBytes has to copy a long value for a length.
+// Moves reports whether patching the value to length bytes would make PatchBytes copy a long value
+// into a new allocation.
 func (c *Cursor) Moves(length int) bool {
 	whole := len(c.Entry.LentKey()) + length
 	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchCapacity(c.Entry.dataLen()))
 }
 
-// PatchCost returns the bytes that PatchBytes allocates for a long value of a length. The key may be absent.
+// PatchCost returns how many bytes PatchBytes would allocate to patch a long value to length bytes.
+// The key need not exist.
 func (c *Cursor) PatchCost(length int) int {
 	if c.Live() && !c.Moves(length) {
 		return 0
@@ -106,7 +114,8 @@ func (c *Cursor) PatchCost(length int) int {
 	return patchCapacity(length)
 }
 
-// PatchBytes pads the value with zeros to a length, and has write change it. It reports whether either has.
+// PatchBytes pads the value with zeros to length bytes, and calls write to modify it in place. It
+// reports whether the padding or write changed the value.
 func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
@@ -119,13 +128,14 @@ func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (chan
 		changed = true
 	}
 	if changed && e.extra != nil {
-		e.extra.object = nil // the Go value was made from the old bytes
+		e.extra.object = nil // the Go value was decoded from the old bytes
 	}
 	return changed
 }
 
-// Truncate takes back the padding of PatchBytes. It copies a long value only when that needs a smaller allocation, so
-// a series of calls costs as little as the appends did.
+// Truncate shortens the value to length bytes, to undo the padding added by PatchBytes. A long
+// value is copied only if it is shared or now fits a smaller allocation, so undoing a series of
+// appends costs no more than the appends did.
 func (c *Cursor) Truncate(length int) {
 	e := c.Entry
 	data, keyLen := e.data()
@@ -134,13 +144,13 @@ func (c *Cursor) Truncate(length int) {
 		c.SetBytes(data[keyLen:whole], "", nil)
 		return
 	}
-	clear(borrow.Bytes(data[whole:])) // mutableBytes expects zeros there
+	clear(borrow.Bytes(data[whole:])) // mutableBytes expects the spare capacity to be zeroed
 	e.extra.data = data[:whole]
 	c.resized(whole-len(data), 0)
 }
 
 func (c *Cursor) resized(bytes int, weight int64) {
-	if bytes != 0 { // the counter is shared by all shards
+	if bytes != 0 { // avoid needless writes to a counter that all shards share
 		c.table.bytes.Add(int64(bytes))
 	}
 	if weight != 0 {
@@ -148,8 +158,9 @@ func (c *Cursor) resized(bytes int, weight int64) {
 	}
 }
 
-// SetAttr gives the entry a result of Attributes.Of. It follows Restamp, since a lifetime may count from the stamp.
-// Key and value may move, so an earlier result of Entry.Bytes is invalid afterwards.
+// SetAttr sets the entry's attributes, which must come from Attributes.Of. Call it after Restamp,
+// because the TTL may count from the stamp. The key and value may move, which invalidates earlier
+// results of Entry.Bytes.
 func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	t, s, e := c.table, c.shard, c.Entry
 	s.noteExpiry(&cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
@@ -166,7 +177,7 @@ func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	c.reorder(e.writer)
 }
 
-// Restamp gives the entry the stamp of its new value, and counts that write as an access.
+// Restamp sets the entry's stamp after its value has changed, and records the write as an access.
 func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 	t, s, e := c.table, c.shard, c.Entry
 	if invariant.Enabled {
@@ -181,6 +192,8 @@ func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 	s.newest = max(s.newest, stamp.Time)
 	t.recordWrite(s, e, accessed, now)
 	writer := e.writer
+	// The writer is stored in the traits. Under MRU, a write also clears the mark that says the
+	// entry has been read.
 	if stamp.Node != writer || (e.mark && t.policy == ByMRU) {
 		next := *e.traits
 		next.writer, next.mark = stamp.Node, e.mark && t.policy != ByMRU
@@ -189,12 +202,14 @@ func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 	c.reorder(writer)
 }
 
-// reorder keeps the order of eviction true after a change of an entry that had a writer.
+// reorder updates the entry's position in the eviction heap after a change. writer is the node in
+// the entry's stamp before the change.
 func (c *Cursor) reorder(writer cache.NodeID) {
 	if c.table.needsRerank(c.shard, c.Entry, c.slot, cache.Live, writer) {
 		c.shard.rerank(c.table.policy, c.Entry, c.slot, cache.Live)
 	}
 }
 
-// A Span is some bytes of a string that is patched. A negative offset counts from the end.
+// A Span is a range of bytes in a string value that is being patched. A negative Offset counts from
+// the end.
 type Span struct{ Offset, Length int }

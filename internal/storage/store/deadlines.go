@@ -4,9 +4,9 @@ package store
 
 import "github.com/tidwall/btree"
 
-// A fieldDeadline is the place of a hash in the index of its shard.
+// A fieldDeadline is an item of shard.deadlines, the index of hashes that have fields with a TTL.
 type fieldDeadline struct {
-	at  int64 // when its first field expires
+	at  int64 // when the hash's next field expires, in Unix ms
 	key string
 }
 
@@ -20,7 +20,8 @@ func (e *Entry) FieldsDue(now int64) bool {
 	return c != nil && c.Due(now)
 }
 
-// moveDeadline keeps the index true when the next deadline of a live hash changes; 0 is none.
+// moveDeadline updates the shard's deadline index when the next field deadline of a live hash
+// changes. A deadline of 0 means that no field has a TTL.
 func (t *Table) moveDeadline(s *shard, key string, from, to int64) {
 	if from == to {
 		return
@@ -40,7 +41,7 @@ func (t *Table) moveDeadline(s *shard, key string, from, to int64) {
 	}
 }
 
-// indexDeadline adds an entry to the index, or with the sign -1 takes it out.
+// indexDeadline adds e to the shard's deadline index if sign is 1, and removes e if sign is -1.
 func (t *Table) indexDeadline(s *shard, e *Entry, sign int) {
 	c := e.boxedCollection()
 	switch {
@@ -52,17 +53,18 @@ func (t *Table) indexDeadline(s *shard, e *Entry, sign int) {
 	}
 }
 
-// FieldStats counts the hashes in memory with a field that expires, and the fields that have expired
-// since the start.
+// FieldStats returns the number of hashes in memory that have a field with a TTL, and the number of
+// fields that have expired since startup.
 func (t *Table) FieldStats() (hashes int, expired uint64) {
 	return int(t.timedHashes.Load()), t.expiredFields.Load()
 }
 
-// fieldsPerLock bounds for how long ExpireFields keeps the clients of a shard waiting.
+// fieldsPerLock is how many fields ExpireFields removes per lock acquisition. It limits how long
+// clients of the shard have to wait.
 const fieldsPerLock = 512
 
-// ExpireFields removes the expired fields of about so many hashes; with a negative number, of all.
-// It reports whether any field has a lifetime.
+// ExpireFields removes the expired fields of roughly the given number of hashes, or of all hashes
+// if the number is negative. It reports whether any field had a TTL.
 func (t *Table) ExpireFields(now int64, hashes int) (timed bool) {
 	if t.timedHashes.Load() == 0 {
 		return false
@@ -77,11 +79,12 @@ func (t *Table) ExpireFields(now int64, hashes int) (timed bool) {
 			}
 		}
 	}
-	t.Evict() // of tombstones
+	t.Evict() // expiry may have created too many tombstones
 	return true
 }
 
-// expireEarliest passes the first hash in the index to expire, if that is due.
+// expireEarliest calls expire for the hash with the earliest field deadline, if that deadline has
+// passed, and reports whether it did.
 func (s *shard) expireEarliest(now int64, expire func(now int64, key string)) (due bool) {
 	s.lock()
 	defer s.unlock()
@@ -96,5 +99,5 @@ func (s *shard) expireEarliest(now int64, expire func(now int64, key string)) (d
 	return true
 }
 
-// CountExpiredFields adds to the count of FieldStats.
+// CountExpiredFields adds n to the number of expired fields that FieldStats reports.
 func (t *Table) CountExpiredFields(n int) { t.expiredFields.Add(uint64(n)) }

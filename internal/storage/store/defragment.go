@@ -11,16 +11,19 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// Go never moves an object, and a span of pages serves one size class until its last object is gone. So when
-// the sizes of values change, the old ones leave gaps that the new ones cannot use. A defragmentation finds
-// the sparse spans by the addresses of the values, and copies these into the gaps of denser ones.
+// Go never moves heap objects, and a span of pages holds objects of one size class until its last
+// object is freed. So when value sizes change, the old values leave gaps that the new values cannot
+// use. Defragmentation finds sparsely used spans from the addresses of the values, and copies their
+// values into the gaps of denser spans.
 //
-// It only allocates and copies. If the runtime lays its heap out differently, it gains less and harms nothing.
+// Defragmentation only allocates and copies. If a future runtime lays out its heap differently, it
+// will be less effective but still safe.
 
-// tinySize is the size up to which the runtime combines objects.
+// tinySize is the size up to which the runtime packs several objects into one allocation.
 const tinySize = 8
 
-// movable returns the memory of key and value, or nil if that is not worth moving.
+// movable returns the memory that holds the entry's key and value, or nil if moving it would not
+// help.
 func (e *Entry) movable() []byte {
 	switch {
 	case e.extra == nil && packedSize(e.head.Load()) > tinySize:
@@ -31,30 +34,37 @@ func (e *Entry) movable() []byte {
 	return nil
 }
 
+// A defragmentation holds the state of one call to Defragment.
 type defragmentation struct {
-	census     heapCensus
-	capacity   [len(sizeClasses)]int32 // of a span, by class / 8
-	gapFillers []*byte                 // keep the allocator from offering their gaps again
-	growth     int64                   // bytes that may still go to new spans; no span is freed before the end
+	census   heapCensus
+	capacity [len(sizeClasses)]int32 // objects per span, indexed by size class / 8
+	// allocations that block gaps in sparse spans, so the allocator does not offer them again
+	gapFillers []*byte
+	// bytes that may still be copied into new spans; no span is freed until the run ends
+	growth int64
 }
 
-// Defragment moves values so that the next collection frees spans, and returns the bytes of these. It makes
-// two passes over all keys, and lets writers in often. Unless thorough, it leaves the gaps that writes will fill.
+// Defragment moves values so that the next garbage collection can free whole spans, and returns the
+// size of those spans in bytes. It makes two passes over all keys, releasing the locks often.
+// Unless thorough is set, it leaves some gaps for future writes to fill.
 func (b *Budget) Defragment(thorough bool) (freed int64) {
 	if b.Limited() {
-		b.reweigh() // it compacts the shards, also before housekeeping has begun
+		b.reweigh() // compacts the shards, even if periodic maintenance has not started yet
 	}
-	b.spares.drop() // each would keep its span in use
+	b.spares.drop() // each spare allocation would keep its span in use
+	// First pass: count the values in each span.
 	d := defragmentation{census: heapCensus{}}
 	b.eachMovable(valueVisitor{d.countKnown, d.count})
 	const bytesPerPlug, growthPart = 1 << 10, 64
 	size := max(b.used.Load(), b.limit.Load(), 64<<20)
 	d.growth = size / growthPart
-	density := 17.0 / 16 // a class that is in use needs some gaps for the garbage between two collections
+	// a size class in active use needs some gaps for garbage between collections
+	density := 17.0 / 16
 	if thorough {
 		density = 257.0 / 256
 	}
 	freed = d.chooseSparseSpans(size/bytesPerPlug, density)
+	// Second pass: move the values out of the chosen spans.
 	if freed > 0 {
 		b.eachMovable(valueVisitor{d.stays, d.move})
 	}
@@ -62,11 +72,12 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 	return freed
 }
 
-// A valueVisitor is one pass over the values.
+// A valueVisitor holds the callbacks for one pass over all values.
 type valueVisitor struct {
-	// skipByAddress reports whether it is done with a packed value by its address. Loading each would take most of the time.
+	// skipByAddress reports whether a packed value has been dealt with from its address alone. This
+	// avoids loading each value, which would dominate the running time.
 	skipByAddress func(address uintptr) bool
-	// replace returns a copy that is to replace some memory, or nil.
+	// replace returns a copy to use instead of memory, or nil to leave the value where it is.
 	replace func(memory []byte) (to []byte)
 }
 
@@ -83,11 +94,12 @@ func (b *Budget) eachMovableIn(s *shard, visit valueVisitor) {
 	defer s.mu.Unlock()
 	var slot uint32
 	var leaf int
-	for steps := 1; slot < s.used && s.byTime == nil; steps++ { // that index would keep the old memory
+	// stop if there is a time index, since it would keep the old memory alive
+	for steps := 1; slot < s.used && s.byTime == nil; steps++ {
 		switch e := s.at(slot); {
 		case e.free(), e.extra == nil && visit.skipByAddress(uintptr(unsafe.Pointer(e.head))):
 			leaf = 0
-		case e.boxedCollection() == nil || b.pins.Load() > 0: // a pinned leaf would exist twice
+		case e.boxedCollection() == nil || b.pins.Load() > 0: // moving a leaf of a pinned collection would duplicate it
 			e.visitBytes(visit)
 			leaf = 0
 		default:
@@ -117,7 +129,8 @@ func (e *Entry) visitBytes(visit valueVisitor) {
 	}
 }
 
-// visitLeaf returns the position of the next one, or 0.
+// visitLeaf visits the leaf at position in the entry's collection. It returns the position of the
+// next leaf, or 0 after the last leaf.
 func (b *Budget) visitLeaf(e *Entry, position int, visit valueVisitor) (next int) {
 	memory, next := e.boxedCollection().Leaf(position)
 	if len(memory) <= tinySize || len(memory) > largestClass {
@@ -127,7 +140,8 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit valueVisitor) (next int
 	if to == nil {
 		return next
 	}
-	thawed := b.freeze.evictions.TryRLock() // a transaction reads collections without the shard's lock
+	// skip during a freeze: transactions read collections without the shard's lock
+	thawed := b.freeze.evictions.TryRLock()
 	if thawed {
 		e.privateCollection().MoveLeaf(position, to)
 		b.freeze.evictions.RUnlock()
@@ -135,6 +149,8 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit valueVisitor) (next int
 	return next
 }
 
+// countKnown counts the value at address if its span is already in the census, and reports whether
+// it is.
 func (d *defragmentation) countKnown(address uintptr) (known bool) {
 	first, offset := d.census.locate(address)
 	if first == nil {
@@ -157,11 +173,12 @@ func (d *defragmentation) count(memory []byte) []byte {
 	return nil
 }
 
-// chooseSparseSpans takes the sparsest spans whose values fit into the others of their class, up to a number of gaps. It leaves
-// density places for each value.
+// chooseSparseSpans marks the sparsest spans whose values fit into the other spans of the same size
+// class, and returns their total size in bytes. It stops once the marked spans have mostGaps gaps.
+// density is the number of object slots to keep per value.
 func (d *defragmentation) chooseSparseSpans(mostGaps int64, density float64) (bytes int64) {
 	capacity := func(p *heapPage) int32 { return d.capacity[p.class/8] }
-	var surplus [len(sizeClasses)]float64 // objects, by class / 8
+	var surplus [len(sizeClasses)]float64 // unneeded object slots, indexed by size class / 8
 	for p := range d.census.spans {
 		surplus[p.class/8] += float64(capacity(p)) - float64(p.values)*density
 	}
@@ -171,6 +188,7 @@ func (d *defragmentation) chooseSparseSpans(mostGaps int64, density float64) (by
 			candidates = append(candidates, p)
 		}
 	}
+	// Sort by the fraction of slots in use, emptiest first.
 	slices.SortFunc(candidates, func(a, b *heapPage) int { return cmp.Compare(a.values*capacity(b), b.values*capacity(a)) })
 	var gaps int64
 	for _, p := range candidates {
@@ -194,15 +212,19 @@ func (d *defragmentation) isSparse(s heapSpan) bool {
 	return first != nil && first.sparse
 }
 
+// move returns a copy of memory outside the sparse spans. It returns nil if the value is not in a
+// sparse span or cannot be moved.
 func (d *defragmentation) move(memory []byte) []byte {
 	if d.growth <= 0 || !d.isSparse(spanOfBytes(memory)) {
 		return nil
 	}
-	const mostTries = 4096 // bounds the time under the lock
+	const mostTries = 4096 // limits the time spent under the shard's lock
 	for range mostTries {
 		to := make([]byte, len(memory), allocated(len(memory)))
 		target := spanOfBytes(to)
 		if d.isSparse(target) {
+			// The allocator returned a gap in a span that is being emptied. Keep the gap occupied
+			// and try again.
 			d.gapFillers = append(d.gapFillers, &to[0])
 			continue
 		}

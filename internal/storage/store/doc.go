@@ -1,40 +1,65 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package store is the memory of a database or a cache region: a sharded table with lifetimes, bounds and
-// eviction, and the Budget that the tables of a node share. It has no socket, file or clock, and never decides between
-// two versions of a key. Its owner says what a key holds, and learns through Hooks what expires or is evicted.
+// Package store holds the keys of a database or cache region in memory. A Table is a sharded hash
+// table with TTLs, size bounds and eviction. A Budget enforces one memory limit across all tables
+// of a node.
 //
-// A read (read.go, scan.go, keys.go) takes its own lock. A write locks its key, takes one of two paths, unlocks, and
-// calls Evict:
+// The package uses no sockets, files or clock, and never decides which of two versions of a key
+// wins. The table's owner (a database or a region) decides what a key holds, and learns through
+// Hooks when a key expires or is evicted.
 //
-//   - Peek copies the entry into a Record, and Store or Drop replaces it. The value of a record is immutable.
-//   - A Cursor changes the entry in place. That reuses the memory of a value which no reader has kept.
+// Read methods take their own lock. A writer locks the key's shard, changes the key, unlocks the
+// shard, and then calls Table.Evict. There are two ways to change a key:
 //
-// Before a write its owner tests the command against the limits (command.go), and after it notifies the Watchers
-// (watch.go). Each watcher has an Interest, and no event is built that none wants.
+//   - Table.Peek copies the entry into a Record, whose value is immutable. Table.Store or
+//     Table.Drop then replaces the entry.
+//   - A Cursor changes the entry in place, and reuses the memory of the value if no reader has kept
+//     a reference to it.
 //
-// For an owner that merges, the table also keeps tombstones, under a bound of their own, and three notes
-// with each record (Shared, Hidden, ShortensLife). An owner that sets none of them pays nothing for them.
+// Before a write, the owner validates the command with Check. After the write, the owner notifies
+// the Watchers. Each watcher declares an Interest, so that events that no watcher wants are never
+// built.
+//
+// For owners that merge concurrent writes, the table also keeps tombstones, which have a separate
+// bound, and three extra fields per record (Shared, Hidden and ShortensLife). These cost nothing if
+// the owner does not set them.
+//
+// # Reading order
+//
+//   - table.go: the Table, and how a write updates its counters.
+//   - shard.go: the hash index and the slots that hold the entries.
+//   - entry.go and payload.go: how a key and its value are laid out in memory.
+//   - read.go and cursor.go: reads, and writes in place.
+//   - budget.go and victims.go: the memory limit, and how keys are chosen for eviction.
 //
 // # Memory
 //
-// Each shard keeps the weight of its entries (weight.go), and adds it to the Budget (budget.go). That
-// chooses victims among all tables (victims.go). At a table's own bounds volatile.go puts the elements
-// with a lifetime first. The Budget also bounds the work of large commands (work.go), and keeps the allocations of
-// evicted entries, which new ones take (spares.go).
+// An entry's weight is an estimate of the heap that the entry uses (weight.go). Each shard sums the
+// weights of its entries and reports the sum to the Budget, which chooses victims among all tables.
+// When a table reaches its own bounds, it evicts elements with a TTL first (volatile.go). The
+// Budget also limits the working memory of large commands (work.go), and keeps the allocations of
+// evicted entries for reuse by new entries (spares.go).
 //
-// The victim is the least recently used of a sample, and a key that was read counts as a minute younger
-// than one that was only written. Keys read in the last 30 s go only if their kind holds more than a
-// sixteenth (caches) or half (sessions) of the space and little else. The smallest regions are spared
-// while together they hold up to an eighth of the space, until the larger ones have only a few keys in
-// use left. A service gives data up to half less while the heap is fragmented, as when large values
-// replace small ones.
+// By default the Budget evicts the least recently used keys of a random sample, with these
+// adjustments:
+//
+//   - A key that has been read counts as one minute more recent than a key that was only written.
+//   - Keys read in the last 30 s are evicted only if the sample has nothing colder, and their class
+//     of tables uses more than a sixteenth (caches) or half (sessions) of the limit.
+//   - The smallest regions, up to an eighth of the limit together, are left alone as long as the
+//     larger regions offer victims.
+//
+// A service lowers the limit for data by up to half while the heap is fragmented, for example after
+// large values have replaced small ones.
 //
 // # Lock order
 //
-//  1. The freeze, and then Budget.mu, Table.evicting, Image.copying, or timeIndex.use.
-//  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
-//  3. timeIndex.mu, Image.mu, Attributes.mu, Watcher.mu, spares.mu, and whatever the hooks lock.
+//  1. The freeze, and then Budget.mu, Table.evicting, Snapshot.copying, or timeIndex.use.
+//  2. A shard's entryLock, then its mu (spin.go). Only the holder of Table.evicting may lock two
+//     shards.
+//  3. timeIndex.mu, Snapshot.mu, Attributes.mu, Watcher.mu, spares.mu, and any locks that the hooks
+//     take.
 //
-// A checking build tests each write, and each shard after a sweep (invariants.go).
+// Builds with invariant checks enabled verify each write, and each shard after a sweep
+// (invariants.go).
 package store

@@ -9,16 +9,19 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// An Entry is an element as memory holds it, in 32 bytes. It is written under the write lock of its
-// shard, but for accessed and the header, which readers write atomically under the read lock.
+// An Entry is the in-memory form of an element or tombstone, and takes 32 bytes. It is modified
+// under its shard's write lock. The exceptions are accessed and the flags in head, which readers
+// update atomically under the read lock.
 type Entry struct {
-	head     *header // leads to key and value (payload.go)
-	*traits          // nil exactly in a free slot
-	time     uint64  // of its stamp; the writer is in traits
-	accessed uint64  // ms << tickBits, and bits of the policy; readers write it
+	head    *header // start of the allocation with the key and value (payload.go)
+	*traits         // nil if and only if the slot is free
+	time    uint64  // the stamp's time; the stamp's node is traits.writer
+	// last access in Unix ms << tickBits; the eviction policy uses the low bits
+	accessed uint64
 }
 
-// tickBits order accesses within one millisecond.
+// tickBits is the number of low bits in Entry.accessed that are not part of the time. LRU-style
+// policies use them to order accesses within one millisecond.
 const tickBits = 16
 
 func isLive(s cache.State) bool { return s == cache.Live }
@@ -28,22 +31,24 @@ func (e *Entry) free() bool { return e.traits == nil }
 // hasVersion reports whether the entry is an element or a tombstone.
 func (e *Entry) hasVersion() bool { return !e.free() && e.state != evictedMarker }
 
-// Form returns that of the value.
+// Form returns the form of the entry's value.
 func (e *Entry) Form() cache.Form { return e.form }
 
-// State returns that of an entry with a version.
+// State returns the entry's state. The entry must not be an eviction marker.
 func (e *Entry) State() cache.State { return e.state }
 
-// HasValue reports whether the entry is an element, which may have expired, and no tombstone.
+// HasValue reports whether the entry holds a value, as opposed to a tombstone. The value may have
+// expired.
 func (e *Entry) HasValue() bool { return isLive(e.state) }
 
-// IsShared returns Record.Shared.
+// IsShared reports whether peers hold the same version; see Record.Shared.
 func (e *Entry) IsShared() bool { return e.shared }
 
 // Stamp returns the version.
 func (e *Entry) Stamp() cache.Stamp { return cache.Stamp{Time: e.time, Node: e.writer} }
 
-// share makes the value immutable, for use outside the shard's lock, and returns the Go value.
+// share marks the value as immutable, so that it can be used outside the shard's lock. It returns
+// the entry's Go value, if any.
 func (e *Entry) share() any {
 	if e.Private() {
 		e.head.And(^uint32(privateBit))
@@ -54,7 +59,7 @@ func (e *Entry) share() any {
 	return e.extra.object
 }
 
-// Hidden returns the version that the entry hides, or nil.
+// Hidden returns the peers' version that this local entry hides, or nil; see Record.Hidden.
 func (e *Entry) Hidden() *HiddenVersion {
 	if e.extra == nil {
 		return nil
@@ -68,7 +73,8 @@ func (e *Entry) HasRemovedMembers() bool {
 	return c != nil && c.RemovedBytes() > 0
 }
 
-// OrderStamp is that of record.
+// OrderStamp returns the stamp by which replicas order the entry for eviction: the hidden version's
+// stamp if there is one, otherwise the entry's own.
 func (e *Entry) OrderStamp() cache.Stamp {
 	if hidden := e.Hidden(); hidden != nil {
 		return hidden.Stamp
@@ -76,10 +82,10 @@ func (e *Entry) OrderStamp() cache.Stamp {
 	return e.Stamp()
 }
 
-// LastAccess returns its time in ms.
+// LastAccess returns the time of the last recorded access, in Unix ms.
 func (e *Entry) LastAccess() int64 { return int64(atomic.LoadUint64(&e.accessed) >> tickBits) }
 
-// Expired reports whether the lifetime is over at a time.
+// Expired reports whether the entry's TTL or idle time has run out at time now.
 func (e *Entry) Expired(now int64) bool {
 	if e.ttlAttrs != nil {
 		return now > e.ttl().end(e.time)
@@ -87,8 +93,8 @@ func (e *Entry) Expired(now int64) bool {
 	return e.attr.Expired(e.Stamp().UnixMilli(), e.LastAccess(), now)
 }
 
-// load fills in an element, and shares its value. Returning one would copy its 96 bytes at every
-// level of the call.
+// load copies the entry into el, and marks the value as shared. It takes a pointer because
+// returning an Element would copy 96 bytes at every level of the call stack.
 func (e *Entry) load(el *cache.Element) {
 	data, keyLen := e.data()
 	el.Key, el.Value.Bytes = data[:keyLen], data[keyLen:]
@@ -103,14 +109,15 @@ func (e *Entry) load(el *cache.Element) {
 	}
 }
 
-// Record returns a copy that stays valid outside the lock.
+// Record returns a copy of the entry that stays valid after the shard is unlocked.
 func (e *Entry) Record() (rec Record) {
 	e.loadRecord(&rec)
 	return rec
 }
 
-// recordWithoutValue is Record without the value, which a packed collection would have to be unpacked for. Its key is lent, and
-// its attributes may be in the buffer.
+// recordWithoutValue returns the entry as a Record with an empty value, which avoids unpacking a
+// packed collection. The key is valid only until the entry changes, and the attributes may point to
+// buffer.
 func (e *Entry) recordWithoutValue(buffer *cache.Attributes) Record {
 	el := cache.Element{Key: e.LentKey(), Attr: e.AttrIn(buffer), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
 	return Record{Element: el, Shared: e.shared, Hidden: e.Hidden()}
@@ -123,7 +130,7 @@ func (e *Entry) loadRecord(rec *Record) {
 	rec.ShortensLife = e.mark
 }
 
-// Size counts the bytes of key and value.
+// Size returns the combined length of the key and the value, in bytes.
 func (e *Entry) Size() int64 {
 	if e.holdsPackedCollection() {
 		return int64(len(e.LentKey()) + collection.PackedSize(e.Bytes()))
@@ -135,7 +142,8 @@ func (e *Entry) Size() int64 {
 	return int64(len(e.LentKey()) + v.Size())
 }
 
-// fill makes the entry hold rec, except for its access and rank.
+// fill stores rec in the entry. It does not update the access time or the position in the eviction
+// heap.
 func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 	e.time = rec.Stamp.Time
 	t := traits{attr: rec.Attr, writer: rec.Stamp.Node, flags: flags{rec.State, rec.Value.Form, rec.Shared, rec.ShortensLife}}
@@ -144,7 +152,8 @@ func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 		return
 	}
 	whole, roomy := rec.Whole, uint32(0)
-	if !e.free() && e.extra != nil && isJoined(e.extra.data, rec.Key, rec.Value.Bytes) { // a new lifetime copies no value
+	// if only the attributes change, keep the allocation
+	if !e.free() && e.extra != nil && isJoined(e.extra.data, rec.Key, rec.Value.Bytes) {
 		whole, roomy = e.extra.data, e.head.Load()&extraCapacityBit
 	}
 	e.box(joined(rec.Key, rec.Value.Bytes, whole), len(rec.Key), t)
@@ -152,7 +161,8 @@ func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 	e.extra.object, e.extra.hidden = rec.Value.Held, rec.Hidden
 }
 
-// boxedCollection returns the collection of an entry, or nil if it has none or an inline one. It must not leave the shard's lock.
+// boxedCollection returns the entry's collection, or nil if the value is packed or is not a
+// collection. The result must not be used after the shard is unlocked.
 func (e *Entry) boxedCollection() *collection.Collection {
 	if e.form != cache.FormCollection || e.extra == nil {
 		return nil
@@ -161,7 +171,8 @@ func (e *Entry) boxedCollection() *collection.Collection {
 	return c
 }
 
-// SharedVersion is that of the entry's Record, but leaves the value private. A nil entry has none.
+// SharedVersion returns the same result as Record.SharedVersion, but without marking the value as
+// shared. It returns the zero stamp if e is nil.
 func (e *Entry) SharedVersion() (version cache.Stamp) {
 	switch {
 	case e == nil:

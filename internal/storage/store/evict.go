@@ -9,8 +9,8 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Evict evicts until the table is within its bounds, and the node within its Budget.
-// The caller must hold no lock of a shard.
+// Evict evicts until the table is within its bounds and the node is within its Budget. The caller
+// must not hold a shard's lock.
 func (t *Table) Evict() {
 	if t.full() || t.exceedsRule() || t.tooManyTombstones() {
 		t.evictToBounds()
@@ -40,8 +40,11 @@ func (t *Table) evictToBounds() {
 	}
 }
 
-// evictTombstone is false if there is none. Copies that follow one log need not agree on the oldest, so they
-// take it from the purge queues. Building the heaps would hold up a write for a time that grows with all keys.
+// evictTombstone evicts one tombstone, and returns false if none can be evicted.
+//
+// Tables that follow a replication log need not agree on which tombstone is oldest, so they take
+// the next one from the purge queues. Building the eviction heaps instead would delay a write for a
+// time proportional to the number of keys.
 func (t *Table) evictTombstone() bool {
 	var s *shard
 	if t.hooks.LogTime != nil {
@@ -55,6 +58,7 @@ func (t *Table) evictTombstone() bool {
 	if g := &s.purgeQueue; g.next < len(g.list) {
 		x := g.list[g.next]
 		g.next++
+		// A tombstone has to stay until the backing tier has the removal.
 		postponed := t.postponePurge(s, x, x.until)
 		if postponed {
 			return false
@@ -66,7 +70,8 @@ func (t *Table) evictTombstone() bool {
 	return true
 }
 
-// evictFrom evicts an element or a tombstone; false if there is none.
+// evictFrom evicts one element or one tombstone, depending on state. It returns false if none can
+// be evicted.
 func (t *Table) evictFrom(state cache.State) bool {
 	if t.policy == ByFrequency && isLive(state) {
 		return t.evictCold()
@@ -81,13 +86,15 @@ func (t *Table) evictFrom(state cache.State) bool {
 		t.evictForBounds(s, slot)
 	}
 	s.mu.Unlock()
-	if unwritten && isLive(state) { // an old value may get a new lifetime again and again
+	// fall back to sampling: repeated TTL changes can keep the oldest value unwritten
+	if unwritten && isLive(state) {
 		return t.evictSampled()
 	}
 	return !unwritten
 }
 
-// evictForBounds is evictSlot for the table's own bounds, which may take any element.
+// evictForBounds evicts the entry in slot to enforce the table's own bounds. The victim may be an
+// element without a TTL or a copy elsewhere, in which case the table is marked as overflowed.
 func (t *Table) evictForBounds(s *shard, slot uint32) {
 	e := s.at(slot)
 	if isLive(e.state) && !t.overflowed.Load() && !t.hasCopies.Load() && !IsVolatile(e.attr) {
@@ -98,6 +105,8 @@ func (t *Table) evictForBounds(s *shard, slot uint32) {
 
 func (t *Table) evictsInLog() bool { return t.hooks.Lost != nil && t.Role() != Independent }
 
+// evictSlot evicts the entry in slot and calls the Lost or Evicted hook. The caller must hold the
+// shard's write lock.
 func (t *Table) evictSlot(s *shard, slot uint32) {
 	e := s.at(slot)
 	if isLive(e.state) {
@@ -112,6 +121,8 @@ func (t *Table) evictSlot(s *shard, slot uint32) {
 		t.recycle(s, e, slot)
 		return
 	}
+	// The owner may ask for a marker, which keeps an older version of the key from being stored
+	// later.
 	wantsMarker := t.hooks.Evicted(e.Record())
 	hasRoom := t.dead.Load() < t.tombstoneLimit/2 // markers must not displace tombstones
 	if !wantsMarker || !hasRoom || !isLive(e.state) {
@@ -123,7 +134,8 @@ func (t *Table) evictSlot(s *shard, slot uint32) {
 	s.indexTombstone(e.time, e.time, slot)
 }
 
-// Reap drops the tombstones up to a time, and reports each.
+// Reap removes the tombstones whose purge time is at most upTo, calls dropped for each, and returns
+// their number.
 func (t *Table) Reap(upTo uint64, dropped func(rec *Record)) (n int) {
 	if t.dead.Load() == 0 {
 		return 0
@@ -159,10 +171,14 @@ func (t *Table) reapShard(s *shard, upTo uint64, dropped func(rec *Record)) (n i
 	return n
 }
 
-// lockSmallest returns the shard whose first in the heap of a state is the
-// smallest of all, locked; nil if all are empty. Only evict ever holds two
-// shards, one at a time, so their order does not matter.
+// lockSmallest finds the shard that holds the next entry to evict among all entries in the given
+// state, and returns that shard locked. It returns nil if there is no such entry.
+//
+// It locks two shards at a time, in no particular order. This cannot deadlock, because only the
+// holder of Table.evicting locks more than one shard.
 func (t *Table) lockSmallest(state cache.State) *shard {
+	// Without locking, find the shard with the smallest published rank, and the second smallest
+	// rank.
 	first := 0
 	least, second := uint64(math.MaxUint64), uint64(math.MaxUint64)
 	for i := range t.shards {
@@ -172,6 +188,7 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 			first, least = i, bound
 		}
 	}
+	// Refresh that shard's rank. If it is still below the runner-up, no other shard can win.
 	s := &t.shards[first]
 	s.mu.Lock()
 	h := s.heapOf(state)
@@ -180,7 +197,8 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 		return s
 	}
 	for i := range t.shards {
-		// What a shard says is a lower bound. Ties matter between replicas only.
+		// A published rank is only a lower bound, so lock and refresh each shard that might win.
+		// Ties matter only under ByStamp, where all replicas must choose the same victim.
 		u, least := &t.shards[i], h.least.Load()
 		v := u.heapOf(state)
 		bound := v.least.Load()
@@ -203,9 +221,10 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 	return s
 }
 
-// EvictedForBounds reports whether MaxObjects or MaxBytes has evicted an element.
+// EvictedForBounds reports whether an element has ever been evicted because of MaxObjects or
+// MaxBytes.
 func (t *Table) EvictedForBounds() bool {
-	all := t.evictions.Load() // first, as budgetEvictions is counted first
+	all := t.evictions.Load() // load this first, because writers increment budgetEvictions first
 	return all > t.budgetEvictions.Load()
 }
 
@@ -217,8 +236,9 @@ func (t *Table) evictForBudget(s *shard, slot uint32) {
 	t.evictSlot(s, slot)
 }
 
-// EvictOlder repeats an eviction that another Budget has chosen by a heat (Hooks.Chosen). It spares an
-// element that is not older than the stamp, or has been used since. During a freeze it is postponed.
+// EvictOlder repeats an eviction that a peer's Budget has chosen (see Hooks.Chosen). It keeps the
+// element if its version is not older than stamp, or if it has been used more recently than the
+// peer's heat reflects. During a freeze the eviction is postponed.
 func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64) {
 	allowed := t.budget.freeze.beginOrPostpone(t, key, stamp, heat)
 	if !allowed {
@@ -241,9 +261,9 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 	}
 }
 
-// hasUnreportedUse reports whether an element has had a use that the heat of another copy does not reflect.
-// It becomes false in time, or once that copy has the time of the use; else the element would be
-// evicted there and brought back for ever.
+// hasUnreportedUse reports whether e has been used more recently than a peer's heat for it
+// reflects. The result becomes false as time passes, or once the peer knows the time of the use.
+// Otherwise the peer would evict the element and receive it again forever.
 func (t *Table) hasUnreportedUse(e *Entry, now, theirHeat int64) bool {
 	heat := t.heat(e)
 	if heat <= theirHeat+readPeriod {

@@ -10,11 +10,12 @@ import (
 	"lateral/cache"
 )
 
-// An element that is due is hidden from each reader by that reader's time. It is removed only by the
-// horizon, since a write that has found it live may still be on its way: in a log, or in a
-// transaction.
+// Expiry has two stages. Each reader hides an expired element based on the reader's own time. The
+// element is physically removed only once the horizon has passed its expiry time, because a write
+// that saw the element alive may still be in flight, in a replication log or in a transaction.
 
-// Horizon returns the time by which elements and fields may be removed.
+// Horizon returns the time up to which expired elements and fields may be removed. It lags behind
+// now during a freeze, or while earlier writes may still arrive.
 func (t *Table) Horizon(now int64) int64 {
 	if at := t.budget.freeze.at.Load(); at != 0 {
 		now = min(now, at)
@@ -22,7 +23,7 @@ func (t *Table) Horizon(now int64) int64 {
 	return t.LogTime(now)
 }
 
-// LogTime is that of Hooks.
+// LogTime returns the result of Hooks.LogTime, or now if that hook is not set.
 func (t *Table) LogTime(now int64) int64 {
 	if t.hooks.LogTime == nil {
 		return now
@@ -30,33 +31,38 @@ func (t *Table) LogTime(now int64) int64 {
 	return t.hooks.LogTime(now)
 }
 
-// NoteExpiry precedes the removal of something that is due at a time.
+// NoteExpiry records that an element or field that is expired at time at is about to be removed.
+// See ExpiredAfter.
 func (t *Table) NoteExpiry(at int64) { t.expiredAt.Raise(uint64(at)) }
 
-// MayExpire reports whether an element or a field has had a lifetime.
+// MayExpire reports whether any element has ever had a TTL, or any hash currently has a field with
+// a TTL.
 func (t *Table) MayExpire() bool { return t.hadVolatile.Load() || t.timedHashes.Load() > 0 }
 
-// ExpiredAfter reports whether something may have been removed that was still live at a time.
+// ExpiredAfter reports whether expiry may have removed an element or field that was still live at
+// time at.
 func (t *Table) ExpiredAfter(at int64) bool { return int64(t.expiredAt.Load()) > at }
 
-// Expire drops the elements of some keys, or their fields, as far as they are over their lifetime.
+// Expire removes those of the given keys that have expired, and any expired fields of the others.
 func (t *Table) Expire(now int64, keys ...string) {
 	for _, key := range keys {
 		t.expire(now, key, t.Hash(key))
 	}
 	if len(keys) > 0 {
-		t.Evict() // of tombstones
+		t.Evict() // expiry may have created too many tombstones
 	}
 }
 
-// expire drops an element that a read found over its lifetime, unless a writer was faster.
+// expire locks the key and removes it if it is still expired. A writer may have replaced the
+// element since the caller looked.
 func (t *Table) expire(now int64, key string, hash uint64) {
 	t.Lock(hash)
 	defer t.Unlock(hash)
 	t.hooks.Expire(t.Horizon(now), key, hash, math.MaxInt)
 }
 
-// ExpireDue is Expire for all elements that are due, which it counts. It skips shards that can have none.
+// ExpireDue removes all expired elements, and returns how many it found. It skips shards in which
+// nothing can have expired yet.
 func (t *Table) ExpireDue(now int64) (due int) {
 	horizon := t.Horizon(now)
 	for i := range t.shards {
@@ -69,7 +75,7 @@ func (t *Table) ExpireDue(now int64) (due int) {
 	return due
 }
 
-// noteExpiry keeps shard.earliestExpiry true for an element that is stored.
+// noteExpiry lowers s.earliestExpiry if e, which is being stored, expires earlier.
 func (s *shard) noteExpiry(e *cache.Element) {
 	if s.earliestExpiry == 0 {
 		return
@@ -79,11 +85,15 @@ func (s *shard) noteExpiry(e *cache.Element) {
 	}
 }
 
+// expiredKeys returns the keys of the shard's elements that are expired at time now, and recomputes
+// s.earliestExpiry. The caller must hold Table.expiring.
 func (s *shard) expiredKeys(now int64) (keys []string) {
-	s.rlock() // readers do not use ends, and one pass runs at a time
+	// The read lock is enough to write earliestExpiry: readers do not use the field, and only one
+	// pass runs at a time.
+	s.rlock()
 	none := now < s.earliestExpiry
 	if !none {
-		s.earliestExpiry = math.MaxInt64 // the pass lowers it, as do the writers between its steps
+		s.earliestExpiry = math.MaxInt64 // lowered again by the walk below, and by concurrent writers
 	}
 	s.mu.RUnlock()
 	if none {
@@ -99,14 +109,16 @@ func (s *shard) expiredKeys(now int64) (keys []string) {
 		if ok && at <= now {
 			keys = append(keys, e.Key())
 		}
-		if ok { // also if it is due: a follower keeps an idle key until the primary removes it
+		// even if expired: a replica keeps an idle key until the primary removes it
+		if ok {
 			s.earliestExpiry = min(s.earliestExpiry, at)
 		}
 	}, func() error { return nil })
 	return keys
 }
 
-// ManyExpired reports whether a tenth of a large table may be removed, by a sample. That pays for a pass over it.
+// ManyExpired reports whether a sample suggests that at least a tenth of the table has expired,
+// which makes a full pass worthwhile. It returns false for small tables.
 func (t *Table) ManyExpired(now int64) bool {
 	const draws, fewElements, fewBytes = 100, 4096, 4 << 20
 	if !t.hadVolatile.Load() || (t.Len() < fewElements && t.bytes.Load() < fewBytes) {
@@ -122,10 +134,10 @@ func (t *Table) ManyExpired(now int64) bool {
 	return expired >= draws/10
 }
 
-// A HighWater is a time that concurrent writers raise.
+// A HighWater is a timestamp that only increases. It is safe for concurrent use.
 type HighWater struct{ atomic.Uint64 }
 
-// Raise makes it at least a value.
+// Raise sets h to the larger of its current value and to.
 func (h *HighWater) Raise(to uint64) {
 	for done := false; !done; {
 		old := h.Load()

@@ -9,15 +9,15 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Footprint is the memory that one key takes.
+// A Footprint describes the memory that one key uses.
 type Footprint struct {
 	Key     string
-	Type    string // as the command TYPE has it, or java
-	Bytes   int64  // with the overhead of the entry
+	Type    string // the name that the TYPE command returns, or "java"
+	Bytes   int64  // includes the overhead of the entry
 	Expires bool
 }
 
-// FootprintOf returns that of an element which is held outside a table.
+// FootprintOf returns the Footprint of an element that is not stored in a table.
 func FootprintOf(e *cache.Element) Footprint {
 	_, expires := e.Ends()
 	return Footprint{e.Key, typeName(e.Value.Form, collection.KindOf(&e.Value)), Weight(e.Key, &e.Value), expires}
@@ -34,8 +34,9 @@ func typeName(form cache.Form, kind collection.Kind) string {
 	return kind.String()
 }
 
-// Footprints yields that of each element in memory, and notes no access. No lock is held during yield, so its time
-// delays no writer. A key that is removed and put again meanwhile may come twice.
+// Footprints yields the Footprint of each element in memory, without recording an access. No lock
+// is held during yield, so a slow consumer does not delay writers. A key that is removed and
+// written again during the iteration may be yielded twice.
 func (t *Table) Footprints(yield func(Footprint) bool) {
 	step := make([]Footprint, 0, walkSlots)
 	visit := func(e *Entry) {
@@ -55,7 +56,8 @@ func (t *Table) Footprints(yield func(Footprint) bool) {
 	})
 }
 
-// BytesOf returns the Bytes of a key's Footprint, or 0 if it is not in memory. It notes no access.
+// BytesOf returns the memory that a key uses (Footprint.Bytes), or 0 if the key is not in memory.
+// It does not record an access.
 func (t *Table) BytesOf(key string) (bytes int64) {
 	t.withLive(key, func(e *Entry) { bytes = e.weight() })
 	return bytes

@@ -12,20 +12,22 @@ import (
 	"lateral/cache"
 )
 
-// A freeze keeps the tables of a node from expiring and evicting while a command of several steps runs.
+// A freeze suspends expiry and eviction in all tables of a node while a multi-step command, such as
+// a transaction, runs.
 type freeze struct {
-	evictions  sync.RWMutex // held by the freeze; an eviction tries to share it, and never waits
-	at         atomic.Int64 // the time of the command (ms); 0 without one
-	used       atomic.Int64 // the Budget's sum when the command began; 0 without one
-	postponed  atomic.Bool  // an eviction waits for the end
-	overBudget atomic.Bool  // one of the Budget does
+	evictions  sync.RWMutex // write-locked during a freeze; evictions use TryRLock and never wait
+	at         atomic.Int64 // the command's time in Unix ms; 0 if not frozen
+	used       atomic.Int64 // Budget.used when the freeze began; 0 if not frozen
+	postponed  atomic.Bool  // an eviction was skipped, and Thaw must catch up
+	overBudget atomic.Bool  // a skipped eviction was for the Budget's limit
 
 	mu      sync.Mutex // guards waiting; no other lock is taken under it
 	waiting []postponedEviction
 }
 
-// freezing is the time of a freeze that is about to read the clock. An expiry that does not see it has read
-// the clock earlier.
+// freezing is the value of freeze.at while Freeze reads the clock. An expiry that still sees 0 must
+// have read the clock before Freeze did, so it cannot remove anything that is live at the freeze's
+// time.
 const freezing = 1
 
 // A postponedEviction is a call of EvictOlder that waits for the end of a freeze.
@@ -36,8 +38,9 @@ type postponedEviction struct {
 	heat  int64
 }
 
-// Freeze returns the time. Until Thaw no element is evicted, and none that is live at that time is
-// removed for its lifetime. A second caller waits.
+// Freeze suspends eviction and expiry, and returns the current time. Until Thaw, no element is
+// evicted, and no element that is live at the returned time expires. If the Budget is already
+// frozen, Freeze waits.
 func (b *Budget) Freeze() (now int64) {
 	f := &b.freeze
 	f.evictions.Lock()
@@ -48,7 +51,7 @@ func (b *Budget) Freeze() (now int64) {
 	return now
 }
 
-// Thaw ends Freeze, and makes up for the evictions.
+// Thaw ends a Freeze, and performs the evictions that were postponed.
 func (b *Budget) Thaw() {
 	f := &b.freeze
 	f.at.Store(0)
@@ -74,11 +77,12 @@ func (b *Budget) Thaw() {
 	}
 }
 
-// Withheld returns by how much the sum has fallen during the present Freeze. That memory is not free yet, because a
-// transaction keeps what it removes for its undo. It takes no lock.
+// Withheld returns by how many bytes usage has fallen during the current Freeze. That memory is not
+// free yet, because a transaction keeps removed values for rollback. It takes no lock.
 func (b *Budget) Withheld() int64 { return max(-b.grownInFreeze(), 0) }
 
-// grownInFreeze returns by how much the sum has changed during the present Freeze, or 0 without one.
+// grownInFreeze returns by how many bytes usage has changed during the current Freeze, or 0 if the
+// Budget is not frozen.
 func (b *Budget) grownInFreeze() int64 {
 	before := b.freeze.used.Load()
 	if before == 0 {
@@ -87,7 +91,7 @@ func (b *Budget) grownInFreeze() int64 {
 	return b.used.Load() - before
 }
 
-// Instant returns the time of a Freeze that lasts, or else now.
+// Instant returns the time of the current Freeze, or now if the Budget is not frozen.
 func (b *Budget) Instant(now int64) int64 {
 	if at := b.freeze.at.Load(); at > freezing {
 		return min(at, now)
@@ -95,32 +99,36 @@ func (b *Budget) Instant(now int64) int64 {
 	return now
 }
 
-// FrozenFor returns for how long the present Freeze has lasted, or 0 without one.
+// FrozenFor returns how long the current Freeze has lasted, or 0 if the Budget is not frozen.
 func (b *Budget) FrozenFor() time.Duration {
 	now := b.now()
 	return time.Duration(now-b.Instant(now)) * time.Millisecond
 }
 
-// ReaderInstant is Instant for a caller beside the one that freezes. Unless that is the present, to a tick of the clock,
-// the caller would see elements that have expired on other hosts.
+// ReaderInstant returns the time at which a reader that runs concurrently with a Freeze must
+// evaluate TTLs: the freeze's time, or now if there is no freeze. isPresent reports whether that
+// time is within 1 ms of now. If it is not, the reader would see elements that have already expired
+// on other hosts.
 func (b *Budget) ReaderInstant(now int64) (instant int64, isPresent bool) {
 	instant = min(cmp.Or(b.freeze.at.Load(), now), now)
 	return instant, now-instant <= 1
 }
 
-// beginEviction reports whether the caller may evict, until endEviction. Otherwise Thaw will.
+// beginEviction reports whether eviction is allowed. If so, the caller must call endEviction when
+// done. If not, Thaw will evict instead.
 func (f *freeze) beginEviction() (allowed bool) {
 	allowed = f.evictions.TryRLock()
 	if allowed {
 		return true
 	}
 	f.postponed.Store(true)
-	return f.evictions.TryRLock() // Thaw may have missed the flag
+	return f.evictions.TryRLock() // try again, because Thaw may have run before the flag was set
 }
 
 func (f *freeze) endEviction() { f.evictions.RUnlock() }
 
-// beginOrPostpone is beginEviction for EvictOlder.
+// beginOrPostpone reports whether eviction is allowed, in which case the caller must call
+// endEviction. Otherwise it queues the arguments, and Thaw passes them to EvictOlder.
 func (f *freeze) beginOrPostpone(t *Table, key string, stamp cache.Stamp, heat int64) (allowed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,9 +9,10 @@ import (
 	"lateral/cache"
 )
 
-// An Snapshot copies what a table held at one moment to a Sink, while the table is written. A write of an
-// entry that has not been copied yet first queues its old version. So an image takes one bit for each
-// key, and keeps no value alive for long.
+// A Snapshot copies the contents of a table at one point in time to a Sink, while writes continue.
+// Before a writer changes an entry that has not been copied yet, it queues the old version for the
+// sink. A snapshot therefore needs only one bit per key, and does not keep old values alive for
+// long.
 type Snapshot struct {
 	table      *Table
 	tombstones bool
@@ -26,36 +27,43 @@ type Snapshot struct {
 	queued int64 // bytes
 }
 
-// A Sink gets each element of an Image once, also those that have expired. One goroutine at a time calls it.
+// A Sink receives each element of a Snapshot exactly once, including expired elements. Its methods
+// are called by one goroutine at a time.
 type Sink interface {
-	// Add must copy an element of up to MaxPrivate bytes, and must not wait.
+	// Add receives one element. It must not block. If the key and value take at most MaxPrivate
+	// bytes, their memory is only lent, and Add must copy them.
 	Add(*cache.Element)
-	// Flush is called often, under no lock of the table.
+	// Flush is called often, without any lock of the table held.
 	Flush() error
 }
 
-// An snapshotPart is the slots of a shard at the moment of an image. The shard's lock guards it.
+// A snapshotPart tracks the slots that one shard had when the snapshot was taken. It is guarded by
+// the shard's lock.
 type snapshotPart struct {
 	snapshot *Snapshot
-	chunks   []*chunk // they outlast shard.clear
+	chunks   []*chunk // the shard's chunks, kept even if the shard is cleared
 	copied   []uint64 // a bit for each slot
 }
 
 const (
-	// snapshotStep is for how many slots at a time an image locks a shard. It divides chunkSize.
+	// snapshotStep is how many slots a snapshot copies per lock acquisition. It must divide
+	// chunkSize.
 	snapshotStep = chunkSize / 5
-	// backlogPart is the part of the limit beyond which writers empty the queue of an image themselves.
+	// When a snapshot's queue exceeds 1/backlogPart of the memory limit, plus an eighth of the free
+	// memory, writers flush the queue themselves.
 	backlogPart = 128
-	// queuedWeight is that of an element in the queue, without key and value.
+	// queuedWeight is the overhead in bytes of a queued element, excluding its key and value.
 	queuedWeight = 256
 )
 
-// NewSnapshot returns an image, which may include the tombstones. Close must follow.
+// NewSnapshot returns a Snapshot that copies the table to a sink, including tombstones if
+// requested. The caller must close it.
 func (t *Table) NewSnapshot(to Sink, tombstones bool) *Snapshot {
 	return &Snapshot{table: t, sink: to, tombstones: tombstones}
 }
 
-// Take chooses the moment, and calls also, while no writer changes the table.
+// Take fixes the point in time that the snapshot captures. It calls also while all shards are
+// locked, so that the caller can capture other state at the same instant.
 func (m *Snapshot) Take(also func()) {
 	t := m.table
 	t.lockAll()
@@ -68,7 +76,8 @@ func (m *Snapshot) Take(also func()) {
 	also()
 }
 
-// takeUncopied returns the entry of a slot if the image still needs it, and marks it as copied.
+// takeUncopied marks slot as copied and returns its entry. It returns nil if the slot was already
+// copied, or holds nothing that belongs in the snapshot.
 func (p *snapshotPart) takeUncopied(slot uint32) *Entry {
 	bit := uint64(1) << (slot % 64)
 	if int(slot/chunkSize) >= len(p.chunks) || p.copied[slot/64]&bit != 0 {
@@ -82,7 +91,8 @@ func (p *snapshotPart) takeUncopied(slot uint32) *Entry {
 	return e
 }
 
-// beforeChange precedes every change of what a slot holds.
+// beforeChange preserves the slot's current contents for any snapshots in progress. It must be
+// called before every change to a slot.
 func (s *shard) beforeChange(slot uint32) {
 	for _, p := range s.snapshots {
 		p.preserve(slot)
@@ -108,7 +118,8 @@ func (m *Snapshot) enqueue(e *Entry) (queued int64) {
 	return m.queued
 }
 
-// throttleForSnapshot keeps writers that are faster than an image from filling the memory with old versions.
+// throttleForSnapshot makes the calling writer flush a snapshot's queue if the queue has grown too
+// large. This keeps writers that outpace the snapshot from filling memory with old versions.
 func (b *Budget) throttleForSnapshot() {
 	if m := b.backlog.Load(); m != nil {
 		b.backlog.Store(nil)
@@ -118,7 +129,7 @@ func (b *Budget) throttleForSnapshot() {
 	}
 }
 
-// flushQueue needs copying.
+// flushQueue passes the queued elements to the sink. The caller must hold m.copying.
 func (m *Snapshot) flushQueue() {
 	m.mu.Lock()
 	queue := m.queue
@@ -135,7 +146,7 @@ func (m *Snapshot) flushQueue() {
 	}
 }
 
-// Copy gives the sink all that it lacks, and closes the image.
+// Copy sends all remaining elements to the sink, and closes the snapshot.
 func (m *Snapshot) Copy() error {
 	defer m.Close()
 	for i, p := range m.parts {
@@ -159,22 +170,26 @@ func (m *Snapshot) copyStep(s *shard, p *snapshotPart, from uint32) error {
 		switch e := p.takeUncopied(slot); {
 		case e == nil:
 		case e.extra != nil || e.form == cache.FormCollection:
+			// Boxed values and collections are queued, and reach the sink after the shard is
+			// unlocked.
 			m.enqueue(e)
-		default: // it stays private, so that its next write leaves no garbage
+		// only lend the bytes, so that the next write can still reuse their memory
+		default:
 			lent = cache.Element{Key: e.LentKey(), Value: cache.Value{Bytes: e.Bytes(), Form: e.form}, Attr: e.AttrIn(&attr),
 				Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
 			m.sink.Add(&lent)
 		}
 	}
 	if (from+snapshotStep)%chunkSize == 0 {
-		p.chunks[from/chunkSize] = nil // the table may have been cleared
+		p.chunks[from/chunkSize] = nil // let the chunk be freed if the table has been cleared
 	}
 	s.mu.RUnlock()
 	m.flushQueue()
 	return m.err
 }
 
-// Close ends the calls of the sink. It must not run during Copy.
+// Close ends the snapshot; the sink is not called afterwards. It must not be called concurrently
+// with Copy.
 func (m *Snapshot) Close() {
 	for i, p := range m.parts {
 		s := &m.table.shards[i]

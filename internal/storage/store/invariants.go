@@ -7,7 +7,8 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// Check tests all invariants of a table that is not in use, in any build.
+// Check verifies all invariants of the table, even in builds that have invariant checks disabled.
+// The table must not be in use.
 func (t *Table) Check() {
 	var elements, dead, markers, bytes, deadBytes int64
 	for i := range t.shards {
@@ -36,8 +37,9 @@ func (t *Table) Check() {
 	invariant.Check(!t.tooManyTombstones(), "over the bounds with %d tombstones", dead)
 }
 
-// checkShard compares the index, the heaps and the tally of a locked shard with its entries.
+// checkShard verifies that the index, heaps and tally of a locked shard agree with its entries.
 func (t *Table) checkShard(s *shard) {
+	// Recompute the tally from the entries, and check that each entry can be found.
 	weighed := shardTally{overhead: s.tally.overhead, unreported: s.tally.unreported}
 	var elements, ranked, cells int
 	for slot := range s.used {
@@ -79,7 +81,8 @@ func (t *Table) inHeap(s *shard, slot uint32) bool {
 	return s.ranked && (t.policy != ByFrequency || s.pos[slot] != unranked)
 }
 
-// checkRank is not part of checkShard, since readers that race may set the time of an access back.
+// checkRank verifies the entry's position in its eviction heap. It is separate from checkShard,
+// which also runs on tables in use, where racing readers may move an access time backwards.
 func (t *Table) checkRank(s *shard, e *Entry, slot uint32) {
 	if !t.inHeap(s, slot) {
 		return
@@ -116,7 +119,8 @@ func (y *shardTally) check() {
 	}
 }
 
-// checkVictim leaves out databases, whose rule may change at any time.
+// checkVictim verifies that the memory limit does not evict an element that has neither a TTL nor a
+// copy elsewhere. It skips databases, whose eviction rule can change at any time.
 func (t *Table) checkVictim(e *Entry) {
 	if t.Rule() == (eviction.Rule{}) && !t.hasCopies.Load() && !IsVolatile(e.attr) {
 		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.LentKey())

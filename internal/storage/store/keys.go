@@ -4,16 +4,20 @@ package store
 
 import "slices"
 
-// Keys returns the live keys that match, each once. It allocates nothing for the others. A key that is there during
-// the whole call is among them. match runs under no lock, so a costly pattern holds up no writer.
+// Keys returns the live keys for which match returns true, without duplicates. Every key that
+// exists throughout the call is considered. Keys that do not match cost no allocation. match runs
+// without a lock, so an expensive pattern does not block writers.
 //
-// Keys that were written together are neighbours on the heap, and have about the same slots in different shards.
-// So the shards take turns, and each page of memory is loaded once and not for each shard. The result has that order
-// too, since a reply reads the keys again.
+// Keys that were written at about the same time are adjacent on the heap, and have similar slot
+// numbers in different shards. Keys therefore visits the shards round-robin, a few slots at a time,
+// so that each memory page is loaded once rather than once per shard. The result keeps that order,
+// because writing the reply reads the keys again.
 func (t *Table) Keys(now int64, match func(key string) bool) []string {
-	var found [MaxShards][][]string // in pieces, since appending to one list would leave four times its size as garbage
-	var turns []int                 // the shard of each piece
+	// kept in pieces, since growing one slice would leave four times its size as garbage
+	var found [MaxShards][][]string
+	var turns []int // the shard of each piece
 	var removals [MaxShards]uint32
+	// Block compaction for the duration of the walk, and remember each shard's removal count.
 	for i := range t.shards {
 		t.shards[i].activePasses.Add(1)
 		removals[i] = t.shards[i].removalsSoFar()
@@ -33,11 +37,13 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	seen := map[string]bool{}
 	for i := range t.shards {
 		t.shards[i].activePasses.Add(-1)
-		// A key that was removed and written again may have moved from a slot behind the walk to one ahead of it.
+		// A key that was removed and written again may have moved to a slot that the walk had not
+		// reached yet, and so appear twice.
 		if t.shards[i].removalsSoFar() != removals[i] {
 			dropRepeats(found[i], seen)
 		}
 	}
+	// Join the pieces in the order in which they were found.
 	pieces := make([][]string, len(turns))
 	for at, i := range turns {
 		pieces[at], found[i] = found[i][0], found[i][1:]
@@ -45,7 +51,8 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	return slices.Concat(pieces...)
 }
 
-// appendLive appends the live keys of walkSlots slots. They outlast the lock.
+// appendLive appends the live keys in the walkSlots slots starting at from, and reports whether
+// these were the shard's last slots. The keys stay valid after the shard is unlocked.
 func (s *shard) appendLive(keys []string, now int64, from uint32) (_ []string, last bool) {
 	s.rlock()
 	defer s.mu.RUnlock()
@@ -64,7 +71,8 @@ func (s *shard) removalsSoFar() uint32 {
 	return s.removals
 }
 
-// dropRepeats uses a map of the caller's, so that all shards share its memory.
+// dropRepeats removes duplicate keys from pieces. seen is scratch space, which the caller reuses
+// for all shards.
 func dropRepeats(pieces [][]string, seen map[string]bool) {
 	clear(seen)
 	for i := range pieces {

@@ -10,10 +10,11 @@ import (
 	"lateral/cache"
 )
 
-// Most keys of a Redis client differ from the region's attributes by their TTL alone, and few have the
-// same. A packed entry therefore holds its TTL in one or two words, and shares a template of the rest.
+// Most keys written by Redis clients differ from the region's default attributes only in their TTL,
+// and few keys have the same TTL. A packed entry therefore stores its TTL inline, in one or two
+// words, and points to a shared template for the other attributes.
 
-// A entryTTL is MaxLife and LifeFrom of some attributes.
+// An entryTTL holds the MaxLife and LifeFrom fields of a cache.Attributes.
 type entryTTL struct {
 	length time.Duration
 	from   uint64
@@ -35,7 +36,8 @@ func (l entryTTL) encode(to []byte) {
 	}
 }
 
-// end returns the last ms of the life of an element with a stamp of that time.
+// end returns the last Unix ms at which the element is alive. written is the time of the element's
+// stamp.
 func (l entryTTL) end(written uint64) int64 {
 	if l.from > cache.OwnLife {
 		written = l.from
@@ -43,7 +45,8 @@ func (l entryTTL) end(written uint64) int64 {
 	return cache.Stamp{Time: written}.UnixMilli() + l.length.Milliseconds()
 }
 
-// ttl returns what must not be read from e.attr, which may be the template.
+// ttl returns the entry's TTL. Use it instead of reading MaxLife or LifeFrom from e.attr, which may
+// be a shared template.
 func (e *Entry) ttl() (l entryTTL) {
 	if e.ttlAttrs == nil {
 		return ttlOf(e.attr)
@@ -56,7 +59,8 @@ func (e *Entry) ttl() (l entryTTL) {
 	return l
 }
 
-// Attr returns the attributes. It allocates them for a TTL that has not been asked for lately.
+// Attr returns the entry's attributes. It allocates if the entry stores its TTL inline and that TTL
+// is not in the cache.
 func (e *Entry) Attr() *cache.Attributes {
 	if e.ttlAttrs == nil {
 		return e.attr
@@ -64,8 +68,9 @@ func (e *Entry) Attr() *cache.Attributes {
 	return e.ttlAttrs.attributes(e.ttl())
 }
 
-// AttrOr is Attr for a writer. It returns a guess, which may be nil, if that is equal. A lifetime with its own
-// beginning is not looked up, since no other key has it.
+// AttrOr returns the entry's attributes, for use by a writer. A TTL with its own start time is
+// unique to the key, so AttrOr bypasses the cache for it, and returns guess if guess is equal to
+// the attributes. guess may be nil.
 func (e *Entry) AttrOr(guess *cache.Attributes) *cache.Attributes {
 	if e.ttlAttrs == nil {
 		return e.attr
@@ -80,7 +85,8 @@ func (e *Entry) AttrOr(guess *cache.Attributes) *cache.Attributes {
 	}
 }
 
-// AttrIn is Attr for a pass over many entries. It fills in a buffer where Attr may allocate.
+// AttrIn returns the entry's attributes without allocating; the result may point to buffer. It is
+// meant for passes over many entries.
 func (e *Entry) AttrIn(buffer *cache.Attributes) *cache.Attributes {
 	if e.ttlAttrs == nil {
 		return e.attr
@@ -89,20 +95,23 @@ func (e *Entry) AttrIn(buffer *cache.Attributes) *cache.Attributes {
 	return buffer
 }
 
-// ttlAttrCache makes the attributes that differ from a template by their life.
+// A ttlAttrCache builds attributes that differ from its template only in their TTL, and caches
+// recent results.
 type ttlAttrCache struct {
 	template cache.Attributes
 	recent   [256]atomic.Pointer[cache.Attributes]
 }
 
-// ttlCacheFor returns the maker of some attributes. It is nil for those of the region, those without a TTL,
-// those with an idle time, which life.end ignores, and those that few elements would share a template with.
+// ttlCacheFor returns the cache whose template matches a, or nil if a's TTL should not be stored
+// inline. The result is nil for the region's defaults, for attributes without a TTL, for attributes
+// with an idle time (which entryTTL.end ignores), for attributes that few elements would share, and
+// when all templates are taken.
 func (as *Attributes) ttlCacheFor(a *cache.Attributes) *ttlAttrCache {
 	if a == as.Default || a == as.Kept || a.Eternal || a.MaxLife <= 0 || a.MaxIdle > 0 || isIndividual(a) {
 		return nil
 	}
 	template := *a
-	template.MaxLife, template.LifeFrom = 1, 0 // IsVolatile stays true
+	template.MaxLife, template.LifeFrom = 1, 0 // a positive MaxLife keeps IsVolatile true for the template
 	for i := range as.ttlCaches {
 		if as.ttlCaches[i].Load() == nil {
 			as.ttlCaches[i].CompareAndSwap(nil, &ttlAttrCache{template: template})

@@ -2,57 +2,66 @@
 
 package store
 
-// A program that bounds its heap has to slow down any work that makes garbage faster than it is collected.
+// A process that limits its heap must slow down any work that creates garbage faster than the
+// collector can free it. This file estimates that garbage, and calls Heap.Throttle at intervals.
 
 const (
-	paceEvery    = 256 << 10 // bytes
-	writeWeight  = 4 << 10   // more garbage than most writes leave beside their value
-	pinnedWeight = 16 << 10  // the copies of two leaves and their parents
+	paceEvery    = 256 << 10 // bytes of garbage between calls to Heap.Throttle
+	writeWeight  = 4 << 10   // a generous estimate of a write's garbage, excluding its value
+	pinnedWeight = 16 << 10  // a write's garbage during a Pin: copies of two leaves and their parents
 )
 
-// A Heap keeps the process within its memory. Its methods may be called concurrently. Their waits are bounded, so they
-// may be called under the lock of a shard.
+// A Heap keeps the process within its memory limit. Its methods are safe for concurrent use. They
+// wait only for a bounded time, so they may be called under a shard's lock.
 type Heap interface {
-	// Throttle waits while garbage is made faster than it is collected. The caller is about to allocate size bytes.
+	// Throttle waits while garbage is being created faster than it is collected. The caller is
+	// about to allocate size bytes.
 	Throttle(size int64, by Step)
-	// Fits reports whether the process may grow by size bytes. Before it says no, it frees what it can.
+	// Fits reports whether the process may grow by size bytes. It frees what it can before
+	// returning false.
 	Fits(size int64) bool
 }
 
-// A Step is a kind of work that a Heap slows down.
+// A Step tells Heap.Throttle what kind of work is being slowed down.
 type Step uint8
 
 // The kinds of steps.
 const (
-	LockedStep Step = iota // the caller may hold the lock of a shard, which a defragmentation needs
-	FreeStep               // it holds none
-	PinnedStep             // it holds none, and has written during a Pin
+	LockedStep Step = iota // the caller may hold a shard's lock, which defragmentation needs
+	FreeStep               // the caller holds no shard's lock
+	PinnedStep             // the caller holds no shard's lock, and has written during a Pin
 )
 
-// SetHeap precedes all other use of the Budget.
+// SetHeap sets the Heap that throttles writers. It must be called before any other use of the
+// Budget.
 func (b *Budget) SetHeap(h Heap) { b.heap = h }
 
-// Prepare precedes a large allocation that cannot be refused, such as for a write that the primary has made.
+// Prepare lets the garbage collector catch up before a large allocation that cannot be refused,
+// such as for a write received from the primary.
 func (b *Budget) Prepare(size int) {
 	if size >= LeastWork && b.heap != nil {
 		b.heap.Throttle(int64(size), LockedStep)
 	}
 }
 
-// Pin says that a version of a large value is kept until Unpin. Writes copy what they change of it, and no
-// collection frees the originals.
+// Pin records that an old version of a large value stays referenced until Unpin. Meanwhile writes
+// copy the parts that they change, and the garbage collector cannot free the originals, so writers
+// are throttled more.
 func (b *Budget) Pin() { b.pins.Add(1) }
 
 // Unpin ends a Pin.
 func (b *Budget) Unpin() { b.pins.Add(-1) }
 
-// Pace follows a step of a pass, and calls the brake now and then. The caller has locked no shard.
+// Pace accounts for one step of a long pass, and occasionally waits for the garbage collector. The
+// caller must not hold a shard's lock.
 func (b *Budget) Pace() { b.pace(FreeStep, writeWeight) }
 
-// Throttle follows a step of one long write, under the lock of its shard. It only waits for the collector.
+// Throttle accounts for one step of a long write, and may be called under the shard's lock. It
+// waits only for the garbage collector.
 func (b *Budget) Throttle() { b.pace(LockedStep, writeWeight) }
 
-// paceWrite is Pace for a write.
+// paceWrite accounts for the garbage of one write, and occasionally waits for the garbage
+// collector.
 func (b *Budget) paceWrite() {
 	if b.pins.Load() > 0 {
 		b.pace(PinnedStep, pinnedWeight)
@@ -61,7 +70,8 @@ func (b *Budget) paceWrite() {
 	}
 }
 
-// pace counts the garbage of a step. Reading the state of the heap would cost more than most steps do.
+// pace adds weight bytes to the garbage estimate, and calls Heap.Throttle once per paceEvery bytes.
+// Checking the heap on every step would cost more than most steps do.
 func (b *Budget) pace(step Step, weight int64) {
 	if b.heap == nil || !b.paced.Load() {
 		return
@@ -73,7 +83,8 @@ func (b *Budget) pace(step Step, weight int64) {
 	}
 }
 
-// Allocated counts a value for Pace.
+// Allocated adds a newly allocated value to the garbage estimate that Pace uses. Small values are
+// already covered by writeWeight.
 func (b *Budget) Allocated(bytes int) {
 	if bytes > writeWeight && b.heap != nil {
 		b.unpaced.Add(int64(bytes))

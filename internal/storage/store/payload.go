@@ -11,16 +11,18 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// Key and value of an entry have one of two layouts.
+// An entry stores its key and value in one of two layouts.
 //
-// A packed entry has one allocation without pointers: the header, up to two words of its lifetime (life.go),
-// the key and the value. A boxed entry has a long value, a Go value or a hidden version. Its header and
-// all of these are in an extra.
+// A packed entry uses a single pointer-free allocation that holds the header, up to two words for
+// the TTL (life.go), the key and the value. A boxed entry is used for a long value, a Go value or a
+// hidden version. It keeps these, and its header, in an extra struct.
 //
-// The bytes of a value change only while privateBit is set. Those of a key change only if it has never left the
-// shard's lock: an allocation that its entry leaves then serves another (spares.go).
+// The bytes of a value may be modified only while privateBit is set. The bytes of a key are
+// overwritten only if the key has never been used outside the shard's lock; in that case the
+// allocation can be reused for another entry (spares.go).
 
-// A header has the lengths of key and value together, of the key, and of the lifetime in words; then two flags.
+// A header holds, from the lowest bit up: the combined length of key and value (14 bits), the
+// length of the key (14 bits), the number of TTL words (2 bits), keptKeyBit and privateBit.
 type header = atomic.Uint32
 
 const (
@@ -29,26 +31,29 @@ const (
 	lengthMask = 1<<lengthBits - 1
 	lifeShift  = 2 * lengthBits
 
-	boxed            = 3 << lifeShift // in place of a number of words; it has no lengths
-	extraCapacityBit = 1              // if boxed: the allocation has the patchCapacity of the data
+	boxed            = 3 << lifeShift // in place of the number of TTL words; a boxed header has no lengths
+	extraCapacityBit = 1              // only if boxed: the allocation's capacity is patchCapacity(len(data))
 
-	// keptKeyBit says that the key may be in use outside the shard's lock.
+	// keptKeyBit is set if the key may be referenced outside the shard's lock.
 	keptKeyBit = 1 << 30
 
-	// privateBit says that the value, bytes or a collection, has not left the shard's lock. A write
-	// may then change it in place, and leaves no garbage. Code that takes a value out of the lock must
-	// call share; code that only lends it uses package borrow.
+	// privateBit is set if the value, whether bytes or a collection, is not referenced outside the
+	// shard's lock. A write may then modify the value in place, which leaves no garbage. Code that
+	// keeps a value after unlocking must call Entry.share. Code that only lends a value uses
+	// package borrow.
 	privateBit = 1 << 31
 )
 
-// MaxPrivate is the size of key and value up to which they are packed, and copied under the shard's lock.
+// MaxPrivate is the largest combined size of key and value that is stored in the packed layout.
+// Values up to this size are copied under the shard's lock.
 const MaxPrivate = 8 << 10
 
-// extra has what a packed entry does not need.
+// extra holds the header and data of a boxed entry.
 type extra struct {
 	head   header
 	keyLen uint32
-	data   string         // key and value; while private, in an allocation of their patchCapacity
+	// key followed by value; while private, the allocation has patchCapacity bytes
+	data   string
 	object any            // cache.Value.Held: a Go value, or a collection
 	hidden *HiddenVersion // see Record.Hidden
 }
@@ -73,7 +78,8 @@ func (e *Entry) dataLen() int {
 	return len(data)
 }
 
-// Key returns the key, which stays valid for good. That keeps its memory from being reused.
+// Key returns the key as a string that stays valid forever. This prevents the entry's allocation
+// from being reused.
 func (e *Entry) Key() string {
 	if e.head.Load()&keptKeyBit == 0 {
 		e.head.Or(keptKeyBit)
@@ -81,7 +87,8 @@ func (e *Entry) Key() string {
 	return e.LentKey()
 }
 
-// CopyOfKey is Key for a path that most entries take. A key is less garbage than its entry would be.
+// CopyOfKey returns a copy of the key. Code that runs for most entries should prefer it to Key,
+// because the copy creates less garbage than an entry whose allocation cannot be reused.
 func (e *Entry) CopyOfKey() string { return strings.Clone(e.LentKey()) }
 
 // LentKey returns the key, which is valid only under the shard's lock, and until the entry is changed or removed.
@@ -90,7 +97,7 @@ func (e *Entry) LentKey() string {
 	return data[:keyLen]
 }
 
-// Bytes returns those of the value. They are valid only under the shard's lock.
+// Bytes returns the value's bytes, which are valid only under the shard's lock.
 func (e *Entry) Bytes() string {
 	data, keyLen := e.data()
 	return data[keyLen:]
@@ -104,7 +111,9 @@ func (e *Entry) packed() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), packedSize(e.head.Load()))
 }
 
-// pack gives the entry a copy of key and value, and shared traits. These say whether it stores its life. from may be nil.
+// pack stores a copy of key and value in the packed layout, and sets the entry's traits to t. If
+// t.ttlAttrs is set, the TTL l is stored inline. from supplies recycled allocations, and may be
+// nil.
 func (e *Entry) pack(key, value string, t *traits, l entryTTL, from *spares) {
 	words := 0
 	if t.ttlAttrs != nil {
@@ -121,21 +130,24 @@ func (e *Entry) pack(key, value string, t *traits, l entryTTL, from *spares) {
 	}
 }
 
-// repack is pack for an entry that keeps its key. If that takes another allocation, a full cache reuses the old one.
+// repack stores a new value and traits in the packed layout, keeping the key. If the entry moves to
+// a new allocation while the cache is evicting, the old allocation is offered for reuse.
 func (e *Entry) repack(value string, t *traits, l entryTTL, b *Budget) {
 	old, head := e.unshared(), e.head
 	e.pack(e.LentKey(), value, t, l, &b.spares)
 	if old == nil || e.head == head {
 		return
 	}
-	borrow.Release(old) // also without reuse, so that tests find a caller that still reads it
+	// even if it is not reused, so that tests catch callers that still read it
+	borrow.Release(old)
 	if b.spares.inUse() {
 		b.spares.put(old, b.sparesCapacity())
 	}
 }
 
-// reserve gives the entry a private allocation for a header, its present one if possible, and returns the
-// place of the value.
+// reserve gives the entry a private packed allocation with header h, and returns the part that
+// holds the value. It keeps the current allocation if that is private and has the same layout and
+// size class.
 func (e *Entry) reserve(key string, h uint32, from *spares) (value []byte) {
 	h = h&^keptKeyBit | privateBit
 	room := allocated(packedSize(h))
@@ -150,11 +162,13 @@ func (e *Entry) reserve(key string, h uint32, from *spares) (value []byte) {
 		copy(b[keyOffset(h):], key)
 		e.head = (*header)(unsafe.Pointer(&b[0]))
 	}
-	*(*uint32)(unsafe.Pointer(e.head)) = h // no reader runs, and an atomic store would wait for the copy
+	// not atomic: no reader runs, and an atomic store would wait for the copy
+	*(*uint32)(unsafe.Pointer(e.head)) = h
 	return e.packed()[keyOffset(h)+len(key):]
 }
 
-// unshared returns the whole allocation of a packed entry if nothing else can refer to it, and else nil.
+// unshared returns the entry's whole allocation if the entry is packed and nothing else can refer
+// to the allocation. Otherwise it returns nil.
 func (e *Entry) unshared() []byte {
 	h := e.head.Load()
 	if e.extra != nil || h&(privateBit|keptKeyBit) != privateBit {
@@ -163,7 +177,8 @@ func (e *Entry) unshared() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), allocated(packedSize(h)))
 }
 
-// box gives the entry immutable bytes, and traits of its own.
+// box switches the entry to the boxed layout, with data as its immutable key and value, and a
+// private copy of t as its traits.
 func (e *Entry) box(data string, keyLen int, t traits) {
 	b := &struct {
 		traits traits
@@ -174,7 +189,8 @@ func (e *Entry) box(data string, keyLen int, t traits) {
 	e.traits, e.head = &b.traits, &b.extra.head
 }
 
-// setValue replaces the value of an entry that hides no version. whole is that of cache.Command.
+// setValue replaces the entry's value, choosing the layout by its size. The entry must not have a
+// hidden version. whole is as in cache.Command.Whole.
 func (e *Entry) setValue(value, whole string, object any, t *Table) {
 	key := e.LentKey()
 	packs := object == nil && len(key)+len(value) <= MaxPrivate
@@ -192,21 +208,23 @@ func (e *Entry) setValue(value, whole string, object any, t *Table) {
 	}
 }
 
-// joined returns key and value in one string. A key alone is copied, too: it may be a part of
-// something large that it would keep alive.
+// joined returns key followed by value in one string, reusing whole if possible. The key is copied
+// even if the value is empty, because the key may be a substring of a large buffer that it would
+// keep alive.
 func joined(key, value, whole string) string {
 	switch {
 	case value == "":
 		return strings.Clone(key)
 	case isJoined(whole, key, value):
 		return whole
-	case key == "": // + would return the value itself
+	case key == "": // concatenation would return value without copying it
 		return strings.Clone(value)
 	}
 	return borrow.Join(key, value)
 }
 
-// isJoined reports whether whole is the key and then the very memory of the value.
+// isJoined reports whether whole consists of key followed by value, with value pointing into
+// whole's memory.
 func isJoined(whole, key, value string) bool {
 	if len(whole) != len(key)+len(value) || whole[:len(key)] != key {
 		return false
@@ -214,11 +232,13 @@ func isJoined(whole, key, value string) bool {
 	return unsafe.StringData(whole[len(key):]) == unsafe.StringData(value)
 }
 
-// mutableBytes makes the value private, pads it with zeros to a length, and returns it.
+// mutableBytes makes the value private, pads it with zeros to length bytes, and returns it for
+// modification.
 func (e *Entry) mutableBytes(length int) []byte {
 	data, keyLen := e.data()
 	whole := int(keyLen) + length
 	if e.extra == nil && whole <= MaxPrivate {
+		// The value stays packed. If reserve moved the entry, carry the TTL, key and value over.
 		old := e.packed()
 		value := e.reserve(data[:keyLen], e.head.Load()&^lengthMask|uint32(whole), nil)
 		if next := e.packed(); &next[0] != &old[0] {
@@ -231,6 +251,7 @@ func (e *Entry) mutableBytes(length int) []byte {
 		e.box(data, int(keyLen), e.plainTraits())
 	}
 	var b []byte
+	// Grow within the spare capacity if the value is private, and otherwise copy it.
 	if e.Private() && whole <= patchCapacity(len(data)) {
 		b = unsafe.Slice(unsafe.StringData(data), whole)
 	} else {
@@ -242,7 +263,8 @@ func (e *Entry) mutableBytes(length int) []byte {
 	return b[keyLen:]
 }
 
-// patchCapacity gives a long value up to an eighth more, so that a series of appends copies it a logarithmic
+// patchCapacity returns the capacity to allocate for length bytes that may be appended to. Long
+// values get up to an eighth extra, so that a series of appends copies them only a logarithmic
 // number of times.
 func patchCapacity(length int) int {
 	if length <= largestClass {

@@ -11,57 +11,59 @@ import (
 	"lateral/cache"
 )
 
-// The order of eviction is a min-heap that is kept lazily. What an entry is
-// ordered by (its stamp, its last access) only ever grows, so the rank noted
-// when the heap last looked is a lower bound: an update or a read need not
-// touch the heap at all, unless the writer changes, which decides ties. To find
-// the smallest, the top is brought up to date until it stays on top; then no
-// other entry can be smaller.
+// Each shard keeps its eviction order in a min-heap that is updated lazily. An entry's sort key
+// (its stamp or last access) normally only grows, so the rank stored in the heap is a lower bound
+// of the true key. Reads and updates therefore need not touch the heap, unless the entry's writer
+// changes, because the writer breaks ties. To find the minimum, the top entry's rank is refreshed
+// and sifted down repeatedly until the same entry stays on top. No other entry can be smaller then.
 
-// A Policy is what a table orders eviction by.
+// A Policy determines the order in which a table evicts at its own bounds.
 type Policy uint8
 
 const (
-	ByStamp     Policy = iota // oldest version first: every replicated region
-	ByArrival                 // first in, first out; a put again is an arrival (JCS: FIFO)
-	ByAccess                  // least recently used first (JCS: LRU)
-	ByMRU                     // most recently read first (JCS: MRU)
-	ByFrequency               // see tinylfu.go
+	ByStamp Policy = iota // oldest version first; used by all replicated regions
+	// first in, first out; overwriting a key counts as a new arrival (JCS: FIFO)
+	ByArrival
+	ByAccess    // least recently used first (JCS: LRU)
+	ByMRU       // most recently read first (JCS: MRU)
+	ByFrequency // see tinylfu.go
 )
 
-// order is the present place of an entry; by arrival, that of one just put.
+// order returns the entry's current sort key under the policy; the smallest is evicted first. For
+// ByArrival the result is valid only right after a put.
 func (p Policy) order(e *Entry) uint64 {
 	switch p {
 	case ByArrival, ByAccess:
 		return atomic.LoadUint64(&e.accessed)
 	case ByMRU:
-		// JCS MRUMemoryCache: a put goes to the front of the list, a read
-		// element to its end, eviction takes the end. A read lowers the
-		// order, so Table.touch re-ranks eagerly for this policy.
+		// In JCS's MRUMemoryCache, a put moves an element to the front of a list, a read moves it
+		// to the end, and eviction takes from the end. A read thus lowers the sort key, so
+		// Table.touch updates the heap immediately for this policy.
 		a := atomic.LoadUint64(&e.accessed)
 		if e.mark {
 			return math.MaxInt64 - a
 		}
 		return 1<<63 | a
 	}
-	if from := e.ttl().from; isLive(e.state) && from > cache.OwnLife && e.Hidden() == nil { // what is prolonged is in use
+	if from := e.ttl().from; isLive(e.state) && from > cache.OwnLife && e.Hidden() == nil { // renewing the TTL counts as a use
 		return max(e.time, from)
 	}
 	return e.OrderStamp().Time
 }
 
-// An evictHeap is the order of eviction of a shard's elements, or of its tombstones:
-// each have a bound of their own, so that a removal evicts no element.
+// An evictHeap holds the eviction order of a shard's elements, or of its tombstones. The two have
+// separate heaps and bounds, so that removing a key never evicts an element.
 type evictHeap struct {
-	slots []uint32      // the first is next to be evicted
-	ranks []uint64      // of these: lower bounds of order(), as of when the heap last looked
+	slots []uint32 // slots[0] is evicted next
+	// parallel to slots: each entry's sort key when last computed, a lower bound
+	ranks []uint64
 	least atomic.Uint64 // ranks[0], for choosing among shards; MaxUint64 if empty, 0 before rankAll
 }
 
-// unranked is the place of a slot that is in no heap.
+// unranked is the value of shard.pos for a slot that is in neither heap.
 const unranked = math.MaxUint32
 
-// heapOf returns the heap that an entry of a state belongs to.
+// heapOf returns the heap for entries in the given state.
 func (s *shard) heapOf(state cache.State) *evictHeap {
 	if state == cache.Live {
 		return &s.live
@@ -69,8 +71,9 @@ func (s *shard) heapOf(state cache.State) *evictHeap {
 	return &s.dead
 }
 
-// before orders two slots by rank. Stamps of two writers may have one time:
-// the smaller writer's is first then, so that all replicas evict alike.
+// before reports whether slot a, with the given rank, is evicted before slot b, whose rank is than.
+// Stamps from two writers can have the same time. The smaller writer ID then goes first, so that
+// all replicas evict in the same order.
 func (s *shard) before(a uint32, rank uint64, b uint32, than uint64) bool {
 	return rank < than || (rank == than && s.writerBefore(a, b))
 }
@@ -79,7 +82,7 @@ func (s *shard) writerBefore(a, b uint32) bool {
 	return s.at(a).OrderStamp().Node < s.at(b).OrderStamp().Node
 }
 
-// setHeapSlot puts a slot at a place of the heap.
+// setHeapSlot stores slot and its rank at position i of the heap.
 func (s *shard) setHeapSlot(h *evictHeap, i int, slot uint32, rank uint64) {
 	h.slots[i], h.ranks[i] = slot, rank
 	s.pos[slot] = uint32(i)
@@ -98,14 +101,15 @@ func (s *shard) siftUp(h *evictHeap, i int) {
 	s.setHeapSlot(h, i, slot, rank)
 }
 
-// siftDown moves the hole to a leaf and sifts up from there: the entry is mostly among the newest, so
-// that saves a comparison at each level.
+// siftDown restores the heap order for position i. It moves the hole all the way down to a leaf and
+// then sifts the entry up. The entry is usually among the newest, so this saves one comparison per
+// level.
 func (s *shard) siftDown(h *evictHeap, i int) {
 	slots, ranks := h.slots, h.ranks
 	slot, rank := slots[i], ranks[i]
 	for c := 2*i + 1; c < len(ranks); i, c = c, 2*c+1 {
 		if c+1 < len(ranks) {
-			_, right := bits.Sub64(ranks[c+1], ranks[c], 0) // a branch would be mispredicted
+			_, right := bits.Sub64(ranks[c+1], ranks[c], 0) // branch-free comparison; a branch would often be mispredicted
 			if ranks[c] == ranks[c+1] && s.writerBefore(slots[c+1], slots[c]) {
 				right = 1
 			}
@@ -119,7 +123,8 @@ func (s *shard) siftDown(h *evictHeap, i int) {
 	s.siftUp(h, i)
 }
 
-// rankAll builds the heaps. They take 16 bytes an entry, so they wait for the first eviction.
+// rankAll builds the shard's heaps. They take 16 bytes per entry, so they are normally not built
+// until the first eviction.
 func (s *shard) rankAll(p Policy) {
 	s.ranked, s.pos = true, slices.Repeat([]uint32{unranked}, int(s.used))
 	for slot := range s.used {
@@ -129,8 +134,8 @@ func (s *shard) rankAll(p Policy) {
 	}
 }
 
-// ranksEarly reports whether the heaps are needed before that: entries do not hold their order of
-// arrival, which FIFO and the window of W-TinyLFU go by.
+// ranksEarly reports whether the heaps must be built before the first eviction. FIFO and the
+// W-TinyLFU window depend on arrival order, which cannot be reconstructed from the entries.
 func (t *Table) ranksEarly() bool {
 	if t.policy == ByFrequency {
 		return t.maxObjects >= 0 && t.elements.Load() >= int64(t.maxObjects/8*7)
@@ -174,7 +179,8 @@ func (s *shard) unrank(h *evictHeap, slot uint32) {
 	h.noteLeast()
 }
 
-// rerank moves an entry whose order may have fallen, or whose state was another.
+// rerank repositions an entry whose sort key may have decreased, or moves it to the other heap if
+// its state has changed from was.
 func (s *shard) rerank(p Policy, e *Entry, slot uint32, was cache.State) {
 	if h, old := s.heapOf(e.state), s.heapOf(was); old != h {
 		s.unrank(old, slot)
@@ -186,7 +192,7 @@ func (s *shard) rerank(p Policy, e *Entry, slot uint32, was cache.State) {
 	}
 }
 
-// refreshHeapTop brings the top of a heap up to date.
+// refreshHeapTop updates stale ranks at the top of h until the top entry is the true minimum.
 func (s *shard) refreshHeapTop(p Policy, h *evictHeap) {
 	if !s.ranked {
 		s.rankAll(p)
@@ -212,7 +218,8 @@ func (h *evictHeap) noteLeast() {
 	}
 }
 
-// evictsBefore reports whether the first of a shard's heap goes before that of another.
+// evictsBefore reports whether the top of heap h in shard s should be evicted before the top of
+// heap than in shard u.
 func (s *shard) evictsBefore(h *evictHeap, u *shard, than *evictHeap) bool {
 	if len(h.slots) == 0 || len(than.slots) == 0 {
 		return len(h.slots) > 0

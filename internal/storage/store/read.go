@@ -19,20 +19,22 @@ func (t *Table) Get(now int64, key string) (el cache.Element, ok bool) {
 		t.runlock(s)
 		return el, false
 	}
-	stored := e.Key() // the caller's key would escape to the heap through the hook
+	stored := e.Key() // passing the caller's key to the hook would make it escape to the heap
 	if expired {
 		t.runlock(s)
 		t.expire(now, stored, hash)
 		return el, false
 	}
 	if fieldsDue && e.FieldsDue(t.Horizon(now)) {
+		// Remove the expired hash fields, which needs the write lock, and read again.
 		t.runlock(s)
 		t.Expire(now, stored)
 		return t.Get(now, key)
 	}
 	e.load(&el)
 	t.runlock(s)
-	if fieldsDue { // they may not be removed yet
+	// the fields are expired for this reader, but the horizon has not reached them
+	if fieldsDue {
 		return withoutDueFields(el, now)
 	}
 	return el, true
@@ -46,8 +48,9 @@ func withoutDueFields(el cache.Element, now int64) (cache.Element, bool) {
 	return el, true
 }
 
-// findForRead returns the element of a key, or nil, and counts the access. If the element has expired, the
-// caller drops it. If fields of it have, nothing is counted.
+// findForRead returns the entry that holds key's value, or nil, and counts the read as a hit, a
+// miss or an expiry. If expired is true, the caller must remove the element. If fieldsDue is true,
+// the element is a hash with expired fields, and nothing was counted.
 func (t *Table) findForRead(s *shard, key string, hash uint64, now int64) (e *Entry, expired, fieldsDue bool) {
 	e, _ = s.find(key, uint32(hash))
 	if e == nil || e.state != cache.Live {
@@ -66,8 +69,9 @@ func (t *Table) findForRead(s *shard, key string, hash uint64, now int64) (e *En
 	return e, false, false
 }
 
-// Probe is Get for a caller that is about to write, or reads again what it has counted. It is an access
-// of the element, but neither a hit nor a miss unless something has expired.
+// Probe returns a live element without counting a hit or a miss, though it does record an access.
+// It is for callers that are about to write the key, or that have already counted this read. If the
+// element or one of its fields has expired, Probe falls back to Get, which does count.
 func (t *Table) Probe(now int64, key string) (el cache.Element, ok bool) {
 	hash := t.Hash(key)
 	s := t.shard(hash)
@@ -76,7 +80,7 @@ func (t *Table) Probe(now int64, key string) (el cache.Element, ok bool) {
 	ok = e != nil && e.state == cache.Live
 	if ok && (!e.liveAt(now) || e.FieldsDue(now)) {
 		t.runlock(s)
-		return t.Get(now, key) // which removes what has expired
+		return t.Get(now, key) // Get removes what has expired
 	}
 	if ok {
 		t.touch(s, e, now)
@@ -89,16 +93,17 @@ func (t *Table) Probe(now int64, key string) (el cache.Element, ok bool) {
 // A Lookup is the result of Borrow.
 type Lookup uint8
 
-// The results.
+// The results of Borrow.
 const (
-	UseGet Lookup = iota // nothing was counted
+	UseGet Lookup = iota // nothing was counted; the caller must call Get instead
 	Hit
 	Miss
 )
 
-// Borrow is Get for a value of cache.FormBytes, which it returns in registers if use is nil. Otherwise
-// a Hit passes the bytes to use, perhaps under the shard's lock. That must not keep them, so that a
-// write can still reuse their memory.
+// Borrow is a fast path for reading a value of form cache.FormBytes without building an Element. If
+// use is nil, a Hit returns the bytes and the Go value. Otherwise a Hit passes the bytes to use,
+// possibly under the shard's lock. use must not keep the bytes, so that a later write can still
+// reuse their memory.
 func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, held any, result Lookup) {
 	if t.sampler.active() || t.policy == ByMRU {
 		return "", nil, UseGet
@@ -119,6 +124,7 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 			t.touch(s, e, now)
 		}
 		if use != nil && e.Private() {
+			// Lend the bytes under the lock, so that the value stays private.
 			Lend(use, e.Bytes())
 			s.mu.RUnlock()
 			return "", nil, Hit
@@ -133,7 +139,8 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 	return bytes, held, result
 }
 
-// Lend passes bytes to a function that must not keep them.
+// Lend calls use with bytes, which use must not keep. Builds in which borrow.Checked is set revoke
+// the bytes afterwards to catch violations.
 func Lend(use func(string), bytes string) {
 	if borrow.Checked {
 		bytes = borrow.Lend(bytes)
@@ -142,8 +149,8 @@ func Lend(use func(string), bytes string) {
 	use(bytes)
 }
 
-// Head is Get for a live value of cache.FormBytes, which it leaves out. If ok is false, it has counted
-// nothing.
+// Head reads a live element of form cache.FormBytes and returns it without its value. It counts a
+// hit if ok is true, and counts nothing otherwise.
 func (t *Table) Head(now int64, key string) (head cache.Element, ok bool) {
 	if t.sampler.active() {
 		return head, false
@@ -161,9 +168,10 @@ func (t *Table) Head(now int64, key string) (head cache.Element, ok bool) {
 	return cache.Element{Key: e.Key(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: cache.Live}, true
 }
 
-// View is Get for a short read of a collection, after which writes can still change it in place.
-// f runs under the shard's lock; see collection.Collection.View for what it may keep. If View
-// returns false, it has neither called f nor counted anything.
+// View calls f with the key's collection, under the shard's lock, and counts a hit. It is meant for
+// short reads: unlike Get, it does not share the collection, so later writes can still modify it in
+// place. See collection.Collection.View for what f may keep. If View returns false, it has neither
+// called f nor counted anything.
 func (t *Table) View(now int64, key string, kind collection.Kind, f func(*collection.Collection)) bool {
 	if t.sampler.active() {
 		return false

@@ -9,24 +9,25 @@ import (
 	"lateral/cache"
 )
 
-// purgeRef locates a tombstone, so that purging needs no scan.
+// A purgeRef locates a tombstone, so that it can be purged without scanning the shard.
 type purgeRef struct {
-	time  uint64 // of its stamp
-	until uint64 // what must be stable before it goes
+	time  uint64 // the time of the tombstone's stamp
+	until uint64 // the tombstone may be purged once this time is stable
 	slot  uint32
 }
 
-// purgeQueue has the tombstones of a shard, roughly in the order of purging. A reference is stale
-// if its slot has been reused.
+// A purgeQueue lists a shard's tombstones, roughly in the order in which they will be purged. A
+// reference becomes stale when its slot is reused.
 type purgeQueue struct {
 	list []purgeRef
-	next int // those before it are done with
+	next int // index of the first reference that has not been processed
 }
 
 // minPurgeQueue is the length up to which stale references are not removed.
 const minPurgeQueue = 64
 
-// indexTombstone queues a tombstone. Stale references are bounded by the number of entries.
+// indexTombstone adds a tombstone to the purge queue. When the queue grows beyond twice the number
+// of entries, stale references are removed.
 func (s *shard) indexTombstone(time, until uint64, slot uint32) {
 	g := &s.purgeQueue
 	g.list = append(g.list, purgeRef{time, until, slot})
@@ -42,7 +43,8 @@ func (s *shard) indexTombstone(time, until uint64, slot uint32) {
 	g.list, g.next = kept, 0
 }
 
-// trim drops the references that are done with, once they are half of all. Under steady removals the queue is never empty.
+// trim drops the processed references once they make up half of the queue. It cannot wait for the
+// queue to drain, which never happens under a steady rate of removals.
 func (g *purgeQueue) trim() {
 	if g.next < len(g.list)-g.next {
 		return
@@ -67,7 +69,8 @@ func (t *Table) nextToPurge() (first *shard) {
 	return first
 }
 
-// holdsTombstone reports whether a reference is still valid.
+// holdsTombstone reports whether the slot that x refers to still holds the same tombstone or
+// eviction marker.
 func (s *shard) holdsTombstone(x purgeRef) bool {
 	if x.slot >= s.used {
 		return false

@@ -7,48 +7,50 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Verdict is what becomes of an element.
+// A Verdict tells Table.Sweep what to do with an entry.
 type Verdict uint8
 
 const (
 	Keep      Verdict = iota
-	Drop              // without a trace
-	Tombstone         // leaves a tombstone with the stamp that peers know
-	Uncover           // leaves what it hid (Record.Hidden)
+	Drop              // remove the entry without leaving a tombstone
+	Tombstone         // replace the entry with a tombstone that has the stamp known to peers
+	Uncover           // replace the entry with the version that it hides (Record.Hidden)
 )
 
-// A Record is an element with what this node knows of its peers' copies. It is the form in which
-// the general path reads and stores an entry, and its value is immutable.
+// A Record is an element together with what this node knows about the peers' versions of it.
+// Table.Peek and Table.Store exchange entries in this form. Its value is immutable.
 type Record struct {
 	cache.Element
 
-	// Shared says that peers hold this very version, and the digest counts it. It is never set in
-	// a region that is not replicated.
+	// Shared is true if peers hold this same version, and the digest that replicas compare includes
+	// it. It is never set in a region that is not replicated.
 	Shared bool
 
-	// ShortensLife says that a version which it replaced may live longer; it has
-	// a meaning only in a replicated region.
+	// ShortensLife is true if a version that this record replaced may have had a later expiry time.
+	// It is meaningful only in a replicated region.
 	ShortensLife bool
 
-	// Hidden is the version that peers hold, if this one is local; else nil. The digest counts it
-	// in place of this one.
+	// Hidden is the version that peers hold if this record is local to the node, and nil otherwise.
+	// The digest includes the hidden version instead of this record.
 	Hidden *HiddenVersion
 
-	// These two are arguments of Table.Store, and zero in a record that was read.
-	Whole      string // see cache.Command.Whole
-	PurgeAfter uint64 // of a tombstone: the time that must be stable before it goes, if later than its stamp
+	// Whole and PurgeAfter are inputs to Table.Store. They are zero in a record that was read from
+	// a table.
+	Whole string // see cache.Command.Whole
+	// for a tombstone: the time that must be stable before purging, if later than its stamp
+	PurgeAfter uint64
 }
 
-// A HiddenVersion is the version that peers hold under a key where a caller of this
-// node wrote something that stays here (LocalOnly, IsLateral=false). It keeps
-// its place in the digest, so that the replicas stay comparable.
+// A HiddenVersion is the version that peers hold for a key that this node has overwritten with a
+// local-only write (LocalOnly, IsLateral=false). It stays in the digest, so that the replicas can
+// still be compared.
 type HiddenVersion struct {
 	Stamp cache.Stamp
 	Attr  *cache.Attributes
 	State cache.State // Tombstone, or Forgotten for a value
 }
 
-// SharedStamp returns the version that peers hold too, zero if there is none.
+// SharedStamp returns the stamp of the version that peers hold, or the zero stamp if there is none.
 func (rec *Record) SharedStamp() cache.Stamp {
 	switch {
 	case rec.Hidden != nil:
@@ -59,8 +61,9 @@ func (rec *Record) SharedStamp() cache.Stamp {
 	return cache.Stamp{}
 }
 
-// OrderStamp is the stamp by which replicas evict, and which range tombstones are compared with:
-// that of the version they have in common, if there is one.
+// OrderStamp returns the stamp that determines eviction order and is compared with range
+// tombstones. It is the hidden version's stamp if there is one, so that all replicas use the same
+// stamp.
 func (rec *Record) OrderStamp() cache.Stamp {
 	if rec.Hidden != nil {
 		return rec.Hidden.Stamp
@@ -68,8 +71,8 @@ func (rec *Record) OrderStamp() cache.Stamp {
 	return rec.Stamp
 }
 
-// SharedElement returns the element as replicas compare it: what is hidden rather
-// than what hides it.
+// SharedElement returns the element that replicas compare: the hidden version if there is one,
+// otherwise the record's own element.
 func (rec *Record) SharedElement() cache.Element {
 	if hidden := rec.Hidden; hidden != nil {
 		return cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: hidden.State}
@@ -77,7 +80,7 @@ func (rec *Record) SharedElement() cache.Element {
 	return rec.Element
 }
 
-// IsCollection reports whether a value has members with stamps of their own.
+// IsCollection reports whether v has the form cache.FormCollection.
 func IsCollection(v *cache.Value) bool { return v.Form == cache.FormCollection }
 
 // Collection returns the collection of a live element or a tombstone, nil if it has none.
@@ -86,7 +89,9 @@ func (rec *Record) Collection() *collection.Collection {
 	return c
 }
 
-// EmptyDelta returns what peers need of a shared collection that keeps its members, else nil.
+// EmptyDelta returns a delta that changes no members, for telling peers about a write that leaves
+// the members of a shared collection as they are. It returns nil if the record is not a shared
+// collection.
 func (rec *Record) EmptyDelta() *collection.Delta {
 	if c := rec.Collection(); c != nil && rec.Shared {
 		return c.Unchanged()
@@ -94,7 +99,8 @@ func (rec *Record) EmptyDelta() *collection.Delta {
 	return nil
 }
 
-// Began returns the stamp of the oldest write that the element may have anything of.
+// Began returns the stamp of the oldest write that may have contributed to the element. For a
+// collection, that is the write that created it.
 func (rec *Record) Began() cache.Stamp {
 	if c := rec.Collection(); c != nil {
 		return c.Born()
@@ -107,24 +113,27 @@ func (rec *Record) Live(now int64) bool {
 	return rec.State == cache.Live && !rec.Attr.Expired(rec.Stamp.UnixMilli(), rec.Accessed, now)
 }
 
-// evictedMarker is the state of what remains of an element that was evicted before every node had
-// it. It keeps out the older version that a node which was away may bring when there is room
-// again. It is not in the digest, and no record has this state.
+// evictedMarker is the state of a placeholder for an element that was evicted before all nodes had
+// received it. The marker rejects older versions of the key, which a returning node might otherwise
+// bring back once there is free memory. Markers are not part of the digest, and no Record has this
+// state.
 const evictedMarker cache.State = 255
 
-// A Write is what the steps of one write on the general path share: the time, and what the key held
-// when its shard was locked. It is valid until that is unlocked.
+// A Write holds the context of one write that goes through Table.Peek and Table.Store: the time,
+// and what the key held when its shard was locked. It is valid until the shard is unlocked.
 //
-// The command is not a field: it would escape to the heap together with the strings of prev.
+// The command is deliberately not a field, because it would escape to the heap along with the
+// strings in Prev.
 type Write struct {
-	Now     int64  // ms since 1970
-	LogTime int64  // by which the lifetime of a foreign version is judged
-	Hash    uint64 // of the key
-	Prev    Record // zero unless found
-	Found   bool   // memory has the key, in any state but evictedMarker
-	Live    bool   // found, and prev is a value that has not expired
+	Now int64 // ms since 1970
+	// the time against which the TTL of a version from another node is checked
+	LogTime int64
+	Hash    uint64 // hash of the key
+	Prev    Record // the key's previous record; zero unless Found
+	Found   bool   // the key is in memory, in any state except evictedMarker
+	Live    bool   // Prev is a value that has not expired
 
-	Merged *collection.Delta // what makes the collection of prev into the new one; nil if nothing does
+	Merged *collection.Delta // the change from Prev's collection to the new collection, or nil
 }
 
 // FoundDead reports whether the key has a tombstone, a placeholder or an expired value.
@@ -133,7 +142,8 @@ func (w *Write) FoundDead() bool { return w.Found && !w.Live }
 // LiveShared reports whether the key has a live value that peers hold too.
 func (w *Write) LiveShared() bool { return w.Live && w.Prev.Shared }
 
-// SharedVersion is SharedStamp as a digest counts it: combined with the lifetime and the members.
+// SharedVersion returns the version that the digest includes for this record: SharedStamp, combined
+// with the TTL and the collection's members.
 func (rec *Record) SharedVersion() cache.Stamp {
 	switch {
 	case rec.Hidden != nil:

@@ -4,26 +4,29 @@ package store
 
 import "lateral/cache"
 
-// A Role says which copy removes the elements of a table for room or for idleness. Copies of one log stay equal only
-// if one of them decides that.
+// A Role says which replica decides to remove a table's elements when memory is short or they are
+// idle. Replicas that follow one log stay identical only if a single replica makes these decisions.
 type Role uint8
 
 // The roles.
 const (
-	Independent Role = iota // each copy for itself
-	Primary                 // this copy, for all
-	Replica                 // another copy
+	Independent Role = iota // each replica decides for itself
+	Primary                 // this replica decides for all replicas
+	Replica                 // another replica decides
 )
 
-// An Order is the one log that a table may be a copy of. Its methods may run under the lock of a shard.
+// An Order is the replication log that a table follows or leads. Its methods may be called under a
+// shard's lock.
 type Order interface {
 	Role() Role
-	// Enter reports whether the Primary may append to the log, until Leave. It does not wait.
+	// Enter reports whether the primary may append to the log. If so, the caller must call Leave
+	// when done. Enter does not block.
 	Enter() bool
 	Leave()
 }
 
-// Role returns the present one. While an eviction loses nothing, each copy evicts for itself.
+// Role returns the table's current role. It is Independent if evicted elements survive elsewhere
+// (Config.HasCopies), because each replica can then evict on its own.
 func (t *Table) Role() Role {
 	if t.replicationLog == nil || t.hasCopies.Load() {
 		return Independent
@@ -31,15 +34,16 @@ func (t *Table) Role() Role {
 	return t.replicationLog.Role()
 }
 
-// SetHasCopies changes Config.HasCopies. No eviction by the former value follows its return. The caller sets the rule
-// again, since that depends on it.
+// SetHasCopies changes Config.HasCopies. Once it returns, no eviction uses the old value. The
+// caller must call SetRule again, because the effective rule depends on this setting.
 func (t *Table) SetHasCopies(has bool) {
 	t.lockAll()
 	defer t.unlockAll()
 	t.hasCopies.Store(has)
 }
 
-// Decide calls remove, unless this copy may not remove elements for room or idleness now.
+// Decide calls remove if this replica is currently allowed to evict elements or remove idle ones,
+// and reports whether it did.
 func (t *Table) Decide(remove func()) (allowed bool) {
 	switch t.Role() {
 	case Replica:
@@ -55,7 +59,8 @@ func (t *Table) Decide(remove func()) (allowed bool) {
 	return true
 }
 
-// RepeatEviction repeats an eviction of the Primary. The caller has locked the key.
+// RepeatEviction applies an eviction that the primary has made. The caller must have locked the
+// key.
 func (t *Table) RepeatEviction(key string, hash uint64) {
 	s := t.shard(hash)
 	e, slot := s.find(key, uint32(hash))
@@ -68,7 +73,8 @@ func (t *Table) RepeatEviction(key string, hash uint64) {
 	t.evictSlot(s, slot)
 }
 
-// SetCopyRoom bounds the tables with an Order to what the smallest other copy has room for; 0 is no bound.
+// SetCopyRoom limits the replicated tables (those with a Config.Order) to the capacity of the
+// smallest other replica, in bytes. Zero means no limit.
 func (b *Budget) SetCopyRoom(bytes int64) {
 	b.replicaCapacity.Store(bytes)
 	b.setReportThreshold(b.limit.Load())
@@ -88,7 +94,7 @@ func (b *Budget) setReportThreshold(limit int64) {
 	b.reportThreshold.Store(limit >> 16)
 }
 
-// ExceedsCopyRoom reports whether the bound of SetCopyRoom is exceeded.
+// ExceedsCopyRoom reports whether the replicated tables exceed the capacity set by SetCopyRoom.
 func (b *Budget) ExceedsCopyRoom() bool { return b.exceedsReplicaCapacity(0) }
 
 func (b *Budget) exceedsReplicaCapacity(margin int64) bool {
@@ -103,18 +109,22 @@ func (b *Budget) addReplicated(bytes int64) {
 	}
 }
 
-// Room returns what the limit leaves to the tables with an Order, or 0 without a limit. All else may take half.
+// Room returns how many bytes of the limit are available to the replicated tables, or 0 if there is
+// no limit. Other memory use reduces the result by at most half of the limit.
 func (b *Budget) Room() int64 {
 	limit := b.limit.Load()
 	others := b.used.Load() - b.replicatedUsed.Load()
-	others -= others % max(slack(limit), 1) // so that the result seldom changes
+	others -= others % max(slack(limit), 1) // round down, so that the result rarely changes
 	return limit - min(max(others, 0), limit/2)
 }
 
-// Tolerance returns by how much a Follower exceeds its limit while the Primary makes room.
+// Tolerance returns by how many bytes a replica may exceed its limit while it waits for the primary
+// to evict.
 func Tolerance(limit int64) int64 { return limit / 8 }
 
-// reconcileTolerance keeps a Follower of a full cache from emptying its other tables, and from refusing their writes.
+// reconcileTolerance recomputes b.tolerance from the evictable data in tables with the Replica
+// role. Only the primary can evict that data. Without the tolerance, a replica of a full cache
+// would empty its other tables and refuse writes to them.
 func (b *Budget) reconcileTolerance() {
 	var evictable int64
 	for _, t := range *b.tables.Load() {
@@ -125,7 +135,8 @@ func (b *Budget) reconcileTolerance() {
 	b.tolerance.Store(min(evictable, Tolerance(b.limit.Load())))
 }
 
-// expireReplicas makes room by what the log has ended. The primary may have freed that long ago, and logs no expiry.
+// expireReplicas frees memory by removing expired elements from tables with the Replica role. The
+// primary does not log expiry, and may have freed these elements long ago.
 func (b *Budget) expireReplicas(now int64) {
 	for _, t := range *b.tables.Load() {
 		for freed := t.Role() == Replica; freed && b.exceeded(0); {
@@ -140,7 +151,8 @@ func (b *Budget) expireReplicas(now int64) {
 	}
 }
 
-// evictForReplica evicts a step towards the bound of SetCopyRoom, and all that is beyond its slack. The caller holds mu.
+// evictForReplica evicts one evictionStep towards the capacity set by SetCopyRoom, plus everything
+// beyond the slack. The caller must hold b.mu.
 func (b *Budget) evictForReplica() {
 	more, end := true, b.used.Load()-evictionStep
 	for more && b.ExceedsCopyRoom() && (b.used.Load() >= end || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load()))) {
@@ -149,7 +161,7 @@ func (b *Budget) evictForReplica() {
 	b.noVictimForReplica.Store(!more)
 }
 
-// belongsTo reports whether the table may be evicted from now, as one of a class.
+// belongsTo reports whether the table is in class c and is currently allowed to evict.
 func (t *Table) belongsTo(c evictionClass) bool {
 	if c != t.class && (c != t.class+replicatedCaches || t.replicationLog == nil) {
 		return false
@@ -157,7 +169,8 @@ func (t *Table) belongsTo(c evictionClass) bool {
 	return t.Decide(func() {})
 }
 
-// limitOf returns the bound for which a class is evicted from.
+// limitOf returns the limit that evictions from class c enforce: the replica capacity or the node's
+// own limit.
 func (b *Budget) limitOf(c evictionClass) int64 {
 	if c >= replicatedCaches {
 		return b.replicaCapacity.Load()

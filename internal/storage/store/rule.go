@@ -10,35 +10,41 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A activeRule is an eviction.Rule as a table applies it.
+// An activeRule is an eviction.Rule adapted to one table.
 type activeRule struct {
 	eviction.Rule
-	chosen        eviction.Rule // as SetRule was given it
-	tracksUses    bool          // all uses are recorded and reported (usage.go)
-	governsBounds bool          // it also decides at MaxObjects and MaxBytes, in place of Config.Policy
+	chosen eviction.Rule // the rule as passed to SetRule
+	// every use of a key is recorded, and uses are reported to replicas (usage.go)
+	tracksUses bool
+	// the rule, not Config.Policy, also chooses victims at MaxObjects and MaxBytes
+	governsBounds bool
 }
 
-// SetRule changes what is evicted. It takes no lock, and evicts nothing itself.
+// SetRule changes the table's eviction rule. It takes no lock, and does not evict anything itself.
 func (t *Table) SetRule(r eviction.Rule) {
 	chosen := r
-	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) { // an eviction loses no key
+	// evicted keys survive elsewhere, so use the default policy
+	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) {
 		r.Policy = eviction.Policy{}
 	}
 	byRecency := r.Order == eviction.LRU && (r.AllKeys || r.Limit > 0)
 	t.rule.Store(&activeRule{Rule: r, chosen: chosen, tracksUses: byRecency || r.Order == eviction.LFU, governsBounds: r.AllKeys || (r.Database && !r.IsDefault())})
 }
 
-// Rule returns the one in force.
+// Rule returns the eviction rule in effect.
 func (t *Table) Rule() eviction.Rule { return t.rule.Load().Rule }
 
-// ChosenRule returns the last one that was set. In a table with copies it says which keys a tier may drop.
+// ChosenRule returns the rule last passed to SetRule. In a table with Config.HasCopies it may
+// differ from Rule, and determines which keys a tier may drop.
 func (t *Table) ChosenRule() eviction.Rule { return t.rule.Load().chosen }
 
-// KeyOverhead is what a key counts against Rule.Limit beside its name and value. Unlike a weight, that sum is exact at
-// all times, and equal on all hosts.
+// KeyOverhead is the number of bytes that each key counts against eviction.Rule.Limit in addition
+// to its name and value. Unlike a weight, the resulting total is always exact, and is the same on
+// all hosts.
 const KeyOverhead = 48
 
-// Counted returns what counts against Rule.Limit. The marker does not, since it would displace a key of a full cache.
+// Counted returns the bytes that count against eviction.Rule.Limit. The Config.Marker key is
+// excluded, so that it does not displace a key from a full cache.
 func (t *Table) Counted() int64 {
 	counted := t.bytes.Load() + t.elements.Load()*KeyOverhead
 	if t.Marked() {
@@ -49,32 +55,36 @@ func (t *Table) Counted() int64 {
 
 func (t *Table) exceedsRule() bool {
 	r := t.rule.Load()
-	if r.Limit > 0 && max(t.Counted(), KeyOverhead) > r.Limit { // a lower limit has no room for the first key either
+	if r.Limit > 0 && max(t.Counted(), KeyOverhead) > r.Limit { // a limit below KeyOverhead cannot hold even the first key
 		return true
 	}
 	return r.governsBounds && t.full()
 }
 
-// Admit is Budget.Admit for the table's own limit.
+// Admit reports whether a write that needs memory may proceed under the table's own limit, and
+// evicts first if that limit is exceeded.
 func (t *Table) Admit() bool {
 	if !t.exceedsRule() {
 		return true
 	}
 	t.evictToBounds()
-	return !t.Refuses() // the Primary evicts for a Follower, and a freeze postpones that
+	// may still be over the limit: on a replica the primary evicts, and a freeze postpones eviction
+	return !t.Refuses()
 }
 
 // Refuses reports whether the table is over the limit of its rule, and has nothing to evict.
 func (t *Table) Refuses() bool { return t.exceedsRule() && t.evictableBytes() <= 0 }
 
-// evictByRule is called with evicting held.
+// evictByRule evicts until the table is within the limit of its rule, or no victim is left. The
+// caller must hold t.evicting.
 func (t *Table) evictByRule() {
 	for more := true; more && t.exceedsRule(); {
 		more = t.evictSampled()
 	}
 }
 
-// evictSampled tries the coldest element of a sample, and reports whether there was one.
+// evictSampled tries to evict the coldest element of a random sample, and reports whether it found
+// a candidate.
 func (t *Table) evictSampled() (found bool) {
 	if t.Role() == Replica {
 		return false
@@ -90,7 +100,8 @@ func (t *Table) evictSampled() (found bool) {
 	return true
 }
 
-// victimOrder is positive, and the smallest is evicted first. It compares among tables with one policy.
+// victimOrder returns a positive sort key for e under the table's rule; the smallest is evicted
+// first. Keys are comparable only among tables with the same eviction policy.
 func (t *Table) victimOrder(e *Entry, now int64) int64 {
 	const timeBits = 44
 	r := t.rule.Load()
@@ -109,12 +120,14 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 		at, _ := head.Ends()
 		return at
 	case atomic.LoadUint64(&e.accessed)&wasRead != 0:
-		return (e.lastUse() + now) / 2 // it ages half as fast, because most keys that were never read never will be
+		// a key that was read ages half as fast, since most unread keys will never be read
+		return (e.lastUse() + now) / 2
 	}
 	return e.lastUse()
 }
 
-// mayDrop reports whether MaxObjects and MaxBytes may take an element.
+// mayDrop reports whether an element with the given attributes may be evicted to enforce MaxObjects
+// and MaxBytes.
 func (t *Table) mayDrop(attr *cache.Attributes) bool {
 	r := t.rule.Load()
 	return !r.governsBounds || t.hasCopies.Load() || r.Takes(IsVolatile(attr))

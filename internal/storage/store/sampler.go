@@ -16,8 +16,8 @@ const (
 	maxSampledBytes = 256 << 10
 )
 
-// A keySample keeps a uniform sample of the keys that are noted. Whenever it is full it
-// drops half of them and halves its rate, so its cost hardly grows with the load.
+// A keySample keeps a uniform random sample of the keys passed to note. Whenever it fills up, it
+// drops half of the keys and halves its sampling rate, so its cost barely grows with the load.
 type keySample struct {
 	mask atomic.Uint32 // one key in mask+1 is kept
 
@@ -47,13 +47,14 @@ func (s *keySample) note(key string) {
 	})
 }
 
-// A Sampler samples the keys of reads or of writes. The zero value is idle, and then costs each of them one load.
+// A Sampler samples the keys of reads or writes. The zero value is idle, and an idle Sampler costs
+// one atomic load per access.
 type Sampler struct {
 	current atomic.Pointer[keySample] // nil unless a sample is being taken
 }
 
-// Start samples keys until stop is called, which returns the sample and the number of
-// accesses that each of its keys stands for. A second call ends the first sample.
+// Start begins sampling. The returned stop function ends it, and returns the sampled keys and the
+// number of accesses that each key represents. Calling Start again ends the previous sample.
 func (s *Sampler) Start() (stop func() (keys []string, weight int)) {
 	sample := new(keySample)
 	s.current.Store(sample)
@@ -67,13 +68,13 @@ func (s *Sampler) Start() (stop func() (keys []string, weight int)) {
 
 func (s *Sampler) active() bool { return s.current.Load() != nil }
 
-// Sampler returns that of the table's reads.
+// Sampler returns the sampler for the table's reads.
 func (t *Table) Sampler() *Sampler { return &t.sampler }
 
-// WriteSampler returns that of the puts and removals which this node carries out.
+// WriteSampler returns the sampler for the puts and removals that this node performs.
 func (t *Table) WriteSampler() *Sampler { return &t.writeSampler }
 
-// Note counts an access of a key, which it does not keep.
+// Note records an access to key if a sample is being taken. It does not retain key's memory.
 func (s *Sampler) Note(key string) {
 	if current := s.current.Load(); current != nil {
 		current.note(key)

@@ -10,20 +10,21 @@ import (
 	"lateral/cache"
 )
 
-// A scan goes through the shards in turn, and through each in the order of the keys' hashes with
-// their bits reversed. The keys of one bucket of an index are neighbours in that order, whatever the
-// length of the index, so a position keeps its meaning when the index grows or shrinks. A position
-// has the number of the shard in its highest bits, and the 32 reversed bits below them.
+// A scan visits the shards one after another, and visits the keys of each shard in the order of
+// their bit-reversed hashes, like Redis's SCAN. In that order the keys of one bucket are adjacent
+// for any index size, so a scan position stays valid when the index grows or shrinks. A position
+// holds the shard number in its highest bits, followed by the 32 reversed hash bits.
 
 const (
 	// shardEnd is the number of positions in a shard.
 	shardEnd = 1 << 32
-	// bucketsPerLock bounds for how long a scan keeps the writers of a shard waiting.
+	// bucketsPerLock is how many buckets a scan visits per lock acquisition. It limits how long the
+	// shard's writers have to wait.
 	bucketsPerLock = 1024
-	// bucketsAtOnce is for how many buckets a scan overlaps the cache misses.
+	// bucketsAtOnce is how many buckets a scan prefetches together, to overlap their cache misses.
 	bucketsAtOnce = 32
-	// A call ends when it has passed over so many tombstones and expired elements for each key that
-	// it was asked for, and minSkips more.
+	// A call to Scan returns early once it has skipped skipsPerKey tombstones or expired elements
+	// per requested key, plus minSkips.
 	skipsPerKey = 10
 	minSkips    = 256
 )
@@ -40,21 +41,22 @@ func (sc *scan) done() bool {
 	return len(sc.keys) >= sc.want || (sc.skipped-minSkips)/skipsPerKey >= sc.want
 }
 
-// Scan returns about n live keys from a position on, and the next position, 0 at the end. The lower
-// 19 bits of positions are zero. A key that is there from the first call to the last is returned
-// once. A call costs by n, so it may return fewer keys, or none, where most entries are not live.
+// Scan returns about n live keys starting at position from, and the position to continue at, which
+// is 0 at the end. The low 19 bits of a position are always zero. A key that exists from the first
+// call to the last is returned exactly once. The work per call is proportional to n, so a call may
+// return fewer keys, or none, if most entries are not live.
 func (t *Table) Scan(now int64, from uint64, n int) (keys []string, next uint64) {
 	sc := scan{now: now, want: max(n, 1)}
-	sc.keys = make([]string, 0, min(sc.want, t.Len())+4) // the last bucket may have a few too many
+	sc.keys = make([]string, 0, min(sc.want, t.Len())+4) // the last bucket may add a few keys more than wanted
 	shift := 32 - bits.TrailingZeros(uint(len(t.shards)))
 	at, end := from>>shift, uint64(len(t.shards))<<32
 	for at < end && !sc.done() {
 		at += t.shards[at>>32].scan(&sc, uint32(at))
 	}
-	return sc.keys, at << shift // end is shifted out
+	return sc.keys, at << shift // at the end, the shift overflows to 0
 }
 
-// scan continues a scan at a position in the shard, and returns by how much that has advanced.
+// scan continues sc at position from within the shard, and returns how many positions it advanced.
 func (s *shard) scan(sc *scan, from uint32) (advanced uint64) {
 	s.rlock()
 	defer s.mu.RUnlock()
@@ -71,17 +73,19 @@ func (s *shard) scan(sc *scan, from uint32) (advanced uint64) {
 	return at - uint64(from)
 }
 
-// A probedEntry is an entry that may belong to the bucket of a position.
+// A probedEntry is an entry that may belong to the bucket at a scan position.
 type probedEntry struct{ slot, position uint32 }
 
-// scanBuckets adds the keys of a few buckets from a position on, and returns the position after them. Neighbours in
-// the order of a scan are far apart in memory, so it prefetches all entries, and then all keys, before it reads one.
+// scanBuckets adds the keys of a few buckets to sc, starting at position at, and returns the
+// position after them. Buckets that are adjacent in scan order are far apart in memory, so it
+// prefetches all entries, then all keys, before it reads any.
 func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
 	mask := uint32(len(s.index) - 1)
-	width := shardEnd / uint64(len(s.index))          // of a bucket, in positions
-	bucketTag := tagOf(1<<bucketBits-1) &^ s.slotMask // an index has at least so many buckets
+	width := shardEnd / uint64(len(s.index))          // scan positions per bucket
+	bucketTag := tagOf(1<<bucketBits-1) &^ s.slotMask // every index has at least 1<<bucketBits buckets
 	probed := make([]probedEntry, 0, 2*bucketsAtOnce)
-	// A bucket has less than one key on average, so these seldom have more than are wanted.
+	// Collect the entries that may belong to each bucket. A bucket holds less than one key on
+	// average, so this rarely yields more keys than wanted.
 	for n := min(sc.want-len(sc.keys), bucketsAtOnce); n > 0 && at < shardEnd; n-- {
 		bucket := bits.Reverse32(uint32(at)) & mask
 		for i := bucket; s.index[i] != 0; i = (i + 1) & mask {
@@ -100,8 +104,8 @@ func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
 	for _, c := range probed {
 		e := s.at(c.slot)
 		switch hash := s.hashOf(e); {
-		case (hash^bits.Reverse32(c.position))&mask != 0: // probing has put it here
-		case bits.Reverse32(hash) < c.position: // it was returned while the index was longer
+		case (hash^bits.Reverse32(c.position))&mask != 0: // belongs to another bucket, and was displaced by probing
+		case bits.Reverse32(hash) < c.position: // already returned while the index was larger
 		case e.liveAt(sc.now):
 			sc.keys = append(sc.keys, e.Key())
 		default:
@@ -119,8 +123,8 @@ func (e *Entry) liveAt(now int64) bool {
 	return c == nil || !c.Over(now)
 }
 
-// RandomKey returns the key of a live element, each with the same probability. It draws a few times,
-// so it may find none where most elements have expired.
+// RandomKey returns the key of a live element, chosen uniformly at random. It makes a limited
+// number of attempts, so it may fail if most elements have expired.
 func (t *Table) RandomKey(now int64) (key string, found bool) {
 	const draws = 16
 	t.sample(draws, rand.Uint64, func(e *Entry) (more bool) {
@@ -132,10 +136,10 @@ func (t *Table) RandomKey(now int64) (key string, found bool) {
 	return key, found
 }
 
-// sample draws up to n elements at random, with replacement, and costs by n. They may have expired.
-// yield runs under the read lock of the element's shard.
+// sample calls yield with up to n random elements, drawn with replacement, in time proportional to
+// n. The elements may have expired. yield runs under the read lock of the element's shard.
 func (t *Table) sample(n int, random func() uint64, yield func(e *Entry) (more bool)) {
-	var upTo [MaxShards]uint64 // elements of each shard and of those before it
+	var upTo [MaxShards]uint64 // cumulative element counts, by shard
 	var total uint64
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -148,6 +152,7 @@ func (t *Table) sample(n int, random func() uint64, yield func(e *Entry) (more b
 		return
 	}
 	for range n {
+		// Pick a shard with a probability proportional to its number of elements.
 		drawn, i := random()%total, 0
 		for upTo[i] <= drawn {
 			i++
@@ -169,8 +174,9 @@ func (s *shard) randomElement(random func() uint64) *Entry {
 	if s.elements() == 0 {
 		return nil
 	}
-	// Random cells give each element the same chance. Where nearly all entries are tombstones, the
-	// search goes on from the last of these cells, which ends within one turn.
+	// Probing random cells gives each element the same chance. If that keeps failing because nearly
+	// all entries are tombstones, continue linearly from the last cell, which finds an element
+	// within one pass over the index.
 	const randomCells = 256
 	mask := uint32(len(s.index) - 1)
 	var i uint32

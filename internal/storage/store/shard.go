@@ -14,8 +14,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A chunk is the entries that are allocated at once, so that growth never copies. With the
-// runtime's header of 8 bytes it fills the size class of 8 KiB.
+// A chunk is a block of entries that are allocated together, so that a shard can grow without
+// copying entries. With the runtime's 8-byte header, a chunk exactly fills the 8 KiB size class.
 type chunk struct {
 	_       [24]byte // aligns the entries, so that none spans two cache lines
 	entries [chunkSize]Entry
@@ -23,81 +23,91 @@ type chunk struct {
 
 const chunkSize = 255
 
-// A shard is a part of a table under one lock: an open-addressing index over entries in chunks, and
-// two heaps of them in the order of eviction. mu guards the entries and all fields that are not
-// atomic.
+// A shard is an independently locked part of a table. It stores entries in numbered slots, which
+// are grouped into chunks, and finds them through an open-addressing hash index. Two heaps hold the
+// eviction order. mu guards the entries and all non-atomic fields.
 type shard struct {
 	entryLock    sync.Mutex // see spin.go; taken before mu
 	mu           sync.RWMutex
-	hits, misses atomic.Uint64 // in the cache line that the lock has made exclusive
+	hits, misses atomic.Uint64 // placed in the cache line that locking mu has already made exclusive
 	tick         atomic.Uint64 // last access time handed out
 	puts         uint64
-	edits        uint64   // writes in place that have read the value; they are accesses, but no hits
+	edits        uint64   // in-place writes that read the value; accesses, but not hits
 	_            [64]byte // every read writes the fields above, and only reads those below
 
-	seed       uint64                      // the table's
-	number     int                         // among the table's shards
-	index      []uint32                    // a cell for each entry; linear probing; a power of two long, 1/16 to 3/4 full
-	slotMask   uint32                      // the bits of a cell that hold the slot; the longest index so far, less one
-	chunks     []*chunk                    // an entry keeps its slot, and so its address, until it is removed or compact runs
-	layout     atomic.Pointer[shardLayout] // index and chunks for Warm, which takes no lock
-	free       []uint32                    // the slots below used that have no entry
-	used       uint32                      // slots ever taken
-	removals   uint32                      // rises whenever a slot is freed, and may wrap around
-	valueless  int                         // entries that are not live
-	ranked     bool                        // pos and the heaps are built; until then they are empty
-	pos        []uint32                    // by slot: its place in a heap; apart from the entries, which sifting would load
-	live       evictHeap                   // of elements; with ByFrequency, of those in the window
-	dead       evictHeap                   // of tombstones, and of what else has no value
+	seed   uint64 // the table's hash seed
+	number int    // index in Table.shards
+	// one cell per entry; linear probing; length a power of two; 1/16 to 3/4 full
+	index []uint32
+	// the bits of a cell that hold the slot: the largest index length so far, minus 1
+	slotMask  uint32
+	chunks    []*chunk                    // an entry keeps its slot, and so its address, until it is removed or compact runs
+	layout    atomic.Pointer[shardLayout] // index and chunks for Warm, which takes no lock
+	free      []uint32                    // the empty slots below used
+	used      uint32                      // number of slots handed out, including those in free
+	removals  uint32                      // incremented whenever a slot is freed; may wrap around
+	valueless int                         // number of entries that are not live
+	ranked    bool                        // pos and the heaps are built; until then they are empty
+	// heap position by slot; kept outside the entries so that sifting need not load them
+	pos        []uint32
+	live       evictHeap // elements; with ByFrequency, only those in the admission window
+	dead       evictHeap // tombstones and other entries without a value
 	purgeQueue purgeQueue
 	lfu        lfuState   // used only with ByFrequency
-	byTime     *timeIndex // the table's, while that exists; else nil
+	byTime     *timeIndex // the table's time index, or nil if there is none
 
-	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
+	deadlines *btree.BTreeG[fieldDeadline] // live hashes that have a field with a TTL; created on first use
 
-	snapshots []*snapshotPart // of the images that are being copied
-	newest    uint64          // no entry has a stamp of a later time
+	snapshots []*snapshotPart // the snapshots in progress
+	newest    uint64          // upper bound on the stamp times of all entries
 
-	activePasses    atomic.Int32 // over the slots, that let go of the lock on their way
+	// passes over the slots that release the lock midway; they block compaction
+	activePasses    atomic.Int32
 	reports         useReports
 	tally           shardTally
-	sparesPermanent bool // see volatile.go; changed under Table.evicting, too
+	sparesPermanent bool // see volatile.go; changed only with Table.evicting held as well
 
-	evictable  atomic.Int64     // the weight that Budget.evictableLately has last found; it needs no lock
-	victimAttr cache.Attributes // a buffer, so that the eviction of a key with its own TTL leaves no garbage
+	evictable atomic.Int64 // evictable weight last seen by Budget.evictableLately; needs no lock
+	// buffer that lets a key with an inline TTL be evicted without allocating
+	victimAttr cache.Attributes
 
-	// earliestExpiry is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
-	// due, of which one call runs at a time, sets it under the read lock.
+	// earliestExpiry is a time (Unix ms) before which no element of the shard expires, or 0 if
+	// unknown. Writers lower it. expiredKeys recomputes it under the read lock, which is safe
+	// because only one such call runs at a time.
 	earliestExpiry int64
 	expired        atomic.Uint64 // reads that found an expired element
 	_              [64]byte
 }
 
-// at computes the address itself, because the compiler's test for nil would load another cache line of the chunk.
+// at returns the entry in slot. It uses pointer arithmetic, because the compiler's nil check would
+// load an extra cache line of the chunk.
 func (s *shard) at(slot uint32) *Entry {
 	offset := unsafe.Offsetof(chunk{}.entries) + uintptr(slot%chunkSize)*unsafe.Sizeof(Entry{})
 	return (*Entry)(unsafe.Add(unsafe.Pointer(s.chunks[slot/chunkSize]), offset))
 }
 
-// hashOf returns the lower half of the hash of an entry's key. Lookups do not need it, so it is not stored.
+// hashOf returns the low 32 bits of the hash of e's key. The hash is not stored, because lookups do
+// not need it.
 func (s *shard) hashOf(e *Entry) uint32 { return uint32(xxh3.HashStringSeed(e.LentKey(), s.seed)) }
 
-// prefetchAhead overlaps the cache misses of a pass that reads the key or the life of each entry.
+// prefetchAhead prefetches the key and TTL of the entry 16 slots ahead, so that the cache misses of
+// a sequential pass overlap.
 func (s *shard) prefetchAhead(slot uint32) {
 	if ahead := slot + 16; ahead < s.used {
 		prefetch(uintptr(unsafe.Pointer(s.at(ahead).head)))
 	}
 }
 
-// cell is what the index holds: slot+1 in the bits of slotMask, and above them a part of the tag,
-// so that probing hardly ever loads a wrong entry. An empty cell is 0.
+// cell returns the index value for an entry. The bits in slotMask hold slot+1, and the bits above
+// hold part of the hash tag, so that probing rarely has to load a wrong entry. An empty cell is 0.
 func (s *shard) cell(hash, slot uint32) uint32 { return tagOf(hash)&^s.slotMask | (slot + 1) }
 
-// bucketBits is how many of the lowest bits of its bucket a cell has. They tell a scan the neighbouring
-// buckets apart, without a cache miss for the key.
+// bucketBits is how many low bits of the bucket number a cell stores. They let a scan distinguish
+// neighbouring buckets without loading the key.
 const bucketBits = 3
 
-// tagOf puts those bits highest, and below them the highest of the hash, which choose no bucket.
+// tagOf rotates hash so that the low bucketBits bits come first, followed by the hash's highest
+// bits, which play no part in choosing the bucket.
 func tagOf(hash uint32) uint32 { return bits.RotateLeft32(hash, -bucketBits) }
 
 func (s *shard) slotIn(cell uint32) uint32 { return cell&s.slotMask - 1 }
@@ -122,7 +132,8 @@ func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
 	}
 }
 
-// insert takes a slot for a key that is not there yet. The caller fills it.
+// insert allocates a slot for a key that is not in the shard yet, and adds the slot to the index.
+// The caller must fill in the entry.
 func (s *shard) insert(hash uint32) (*Entry, uint32) {
 	if s.count()+1 > s.indexCapacity() {
 		s.resize(max(8, 2*len(s.index)))
@@ -148,8 +159,9 @@ func (s *shard) insert(hash uint32) (*Entry, uint32) {
 // largeIndex is the length from which rebuilding an index takes milliseconds.
 const largeIndex = 1 << 15
 
-// indexCapacity is how many entries the index takes before it doubles. Shards fill at the same pace, so large
-// ones have different bounds: otherwise one pipeline would wait for several of them.
+// indexCapacity returns how many entries the index holds before it doubles. All shards fill at the
+// same rate, so large indexes get a slightly different threshold per shard. Otherwise one client
+// pipeline would have to wait for several resizes in a row.
 func (s *shard) indexCapacity() int {
 	room := len(s.index) * 11 / 16
 	if len(s.index) >= largeIndex {
@@ -158,8 +170,9 @@ func (s *shard) indexCapacity() int {
 	return room
 }
 
-// addChunks gives a large shard several chunks at once. Chunks outlive the values that are allocated
-// between them, so single ones would cut that part of the heap into pieces too short for a large value.
+// addChunks grows the shard, by several chunks at once if the shard is large. Chunks outlive the
+// values allocated between them, so allocating chunks one at a time would fragment the heap into
+// pieces too small for a large value.
 func (s *shard) addChunks() {
 	const part, most = 32, 16
 	for range min(1+len(s.chunks)/part, most) {
@@ -177,16 +190,16 @@ func (s *shard) addToIndex(slot, hash uint32) {
 	s.index[i] = s.cell(hash, slot)
 }
 
-// smallIndex is the length up to which an index does not shrink. A longer one does, because a scan
-// and a sample cost by its empty cells, too.
+// smallIndex is the index length at or below which an index is not shrunk. Larger indexes do
+// shrink, because scans and samples also pay for empty cells.
 const smallIndex = 256
 
-// resize builds an index of another length.
+// resize rebuilds the index with the given number of cells.
 func (s *shard) resize(cells int) {
 	old, oldMask := s.index, s.slotMask
 	s.index = make([]uint32, cells)
 	s.slotMask = max(s.slotMask, uint32(cells-1))
-	if int(s.used) <= len(old) { // the order of memory is the faster one, unless most slots are free
+	if int(s.used) <= len(old) { // visiting entries in slot order is faster, unless most slots are free
 		for slot := range s.used {
 			if e := s.at(slot); !e.free() {
 				s.prefetchAhead(slot)
@@ -211,7 +224,8 @@ func (s *shard) count() int { return int(s.used) - len(s.free) }
 
 func (s *shard) elements() int { return s.count() - s.valueless }
 
-// nextAccessTime returns a time of access larger than those before it.
+// nextAccessTime returns a value for Entry.accessed that is based on now and larger than the values
+// returned before.
 func (s *shard) nextAccessTime(now int64) uint64 {
 	t := uint64(now) << tickBits
 	if last := s.tick.Load(); t > last {
@@ -221,20 +235,23 @@ func (s *shard) nextAccessTime(now int64) uint64 {
 	return s.tick.Add(1)
 }
 
-// remove takes an entry out of index and heap and gives its slot back.
+// remove takes the entry in slot out of the hash index, the eviction heap and the time index, and
+// frees the slot.
 func (s *shard) remove(slot uint32) {
 	e := s.at(slot)
+	// Find the entry's cell.
 	mask := uint32(len(s.index) - 1)
 	hash := s.hashOf(e)
 	i := hash & mask
 	for s.index[i] != s.cell(hash, slot) {
 		i = (i + 1) & mask
 	}
-	run := i // the first of the cells in use around it
+	run := i // will be the first cell of the run of occupied cells that contains i
 	for s.index[(run-1)&mask] != 0 {
 		run = (run - 1) & mask
 	}
-	// Backward shift: move up whatever probing would no longer reach.
+	// Backward-shift deletion: move up each later cell that probing could no longer reach across
+	// the hole.
 	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
 		if s.displacement(j, run) >= (j-i)&mask {
 			s.index[i] = s.index[j]
@@ -252,8 +269,10 @@ func (s *shard) remove(slot uint32) {
 	}
 }
 
-// displacement returns how far a cell is behind its bucket, which is not before the first cell of its run. Within a short
-// run the bucket bits of the cell tell that, which saves the cache misses for its entry and its key.
+// displacement returns how far the cell at position at is from its home bucket. run is the first
+// cell of the surrounding run of occupied cells, and the home bucket cannot lie before it. In a
+// short run the cell's bucket bits are enough to compute the distance, which avoids the cache
+// misses for loading the entry and its key.
 func (s *shard) displacement(at, run uint32) uint32 {
 	const period, shift = 1 << bucketBits, 32 - bucketBits
 	cell, mask := s.index[at], uint32(len(s.index)-1)
@@ -264,7 +283,7 @@ func (s *shard) displacement(at, run uint32) uint32 {
 	return (at - s.hashOf(s.at(s.slotIn(cell)))) & mask
 }
 
-// clear empties the shard and gives its memory back.
+// clear empties the shard and releases its memory.
 func (s *shard) clear() {
 	s.index, s.slotMask = nil, 0
 	s.chunks, s.snapshots = nil, nil

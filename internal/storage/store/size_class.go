@@ -4,16 +4,18 @@ package store
 
 import "runtime/metrics"
 
-// The runtime rounds an object up to a size class, and a larger one up to pages.
+// The Go runtime rounds allocations of up to largestClass bytes up to a size class, and larger
+// allocations up to whole pages.
 const (
 	pageSize     = 8 << 10
 	largestClass = 32 << 10
 )
 
-// sizeClasses has the class for each multiple of 8 bytes.
+// sizeClasses[i] is the size class, in bytes, of an allocation of 8*i bytes.
 var sizeClasses = readSizeClasses()
 
-// readSizeClasses takes them from a histogram of the runtime, whose buckets end one byte above a class.
+// readSizeClasses derives the size classes from the runtime's allocation histogram, in which each
+// bucket ends one byte above a size class.
 func readSizeClasses() (classes [largestClass/8 + 1]uint16) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs-by-size:bytes"}}
 	metrics.Read(sample)
@@ -27,7 +29,8 @@ func readSizeClasses() (classes [largestClass/8 + 1]uint16) {
 	return classes
 }
 
-// allocated returns how many bytes the runtime takes for an object without pointers.
+// allocated returns how many bytes the runtime allocates for a pointer-free object of the given
+// size.
 func allocated(size int) int64 {
 	if size <= largestClass {
 		return int64(sizeClasses[(size+7)/8])

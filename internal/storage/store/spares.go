@@ -10,27 +10,32 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// In a full cache each new key evicts an old one. Left to the collector, every evicted entry would be garbage, and each
-// tenth of the cache would cost a collection that visits all keys. So a new entry takes the allocation of an evicted one.
-// Many keys reach their size in steps, as by HSET and EXPIRE, so an entry that changes its size takes one too.
+// In a full cache each new key evicts an old one. If evicted entries were left to the garbage
+// collector, replacing a tenth of the cache would trigger a collection that visits all keys.
+// Instead, new entries reuse the allocations of evicted entries. So do entries that change size,
+// because many keys reach their final size in steps, such as HSET followed by EXPIRE.
 
-// spares are such allocations. Each keeps a span of the heap in use, so they are dropped unless they are soon taken.
-// Their lock is the last of all.
+// spares is a free list of allocations from evicted entries. Each allocation keeps a heap span in
+// use, so allocations that are not reused soon are dropped. No other lock is taken while mu is
+// held.
 type spares struct {
-	// These are changed under mu. A cache that is not full reads only them.
+	// bytes and unwanted are written under mu. They are atomic so that a cache that is not full can
+	// check them without locking.
 	bytes    atomic.Int64
-	unwanted atomic.Bool // they have overflowed, and no new entry has come since
+	unwanted atomic.Bool // the list overflowed, and no allocation has been requested since
 
 	mu      sync.Mutex
-	byClass [][]*byte // by size / 8
+	byClass [][]*byte // free allocations, indexed by size / 8
 }
 
-// The spares take up to a part of the limit. That holds a step of evictions, unless the limit is tiny.
+// The spares may use 1/sparesPart of the limit, up to maxSpares bytes. That is enough for one
+// evictionStep, unless the limit is very small.
 const sparesPart, maxSpares = 128, 4 * evictionStep
 
-// recycle is Table.remove for an entry whose memory the caller does not use afterwards.
+// recycle removes an entry and offers its allocation for reuse. The caller must not use the entry's
+// key or value afterwards.
 func (t *Table) recycle(s *shard, e *Entry, slot uint32) {
-	s.beforeChange(slot) // an image may share it
+	s.beforeChange(slot) // first, because a snapshot may take a reference to the memory
 	memory := e.unshared()
 	t.remove(s, e, slot)
 	if memory != nil {
@@ -39,10 +44,12 @@ func (t *Table) recycle(s *shard, e *Entry, slot uint32) {
 	}
 }
 
-// inUse reports whether entries have been evicted lately. Otherwise no writer should pay for the lock.
+// inUse reports whether there are spare allocations, which means that entries were evicted
+// recently. If not, writers should skip the lock.
 func (p *spares) inUse() bool { return p.bytes.Load() > 0 }
 
-// sparesCapacity also serves a table that is only bounded by its own rule.
+// sparesCapacity returns how many bytes the spares may hold. It is positive even without a limit,
+// because a table can also evict under its own rule.
 func (b *Budget) sparesCapacity() int64 {
 	if bound := b.Bound(); bound > 0 {
 		return min(bound/sparesPart, maxSpares)
@@ -50,7 +57,8 @@ func (b *Budget) sparesCapacity() int64 {
 	return maxSpares
 }
 
-// put drops them all if there is no room, since their sizes are then not in demand.
+// put adds memory to the free list. If the list would exceed room bytes, put drops all spares,
+// because their sizes are evidently not in demand.
 func (p *spares) put(memory []byte, room int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,7 +77,8 @@ func (p *spares) put(memory []byte, room int64) {
 	p.bytes.Add(int64(len(memory)))
 }
 
-// take returns memory of a size class, with any content. p may be nil.
+// take returns size bytes of memory, which is not necessarily zeroed. size must be a size class. p
+// may be nil.
 func (p *spares) take(size int64) []byte {
 	if p == nil || (p.bytes.Load() == 0 && !p.unwanted.Load()) {
 		return make([]byte, size)

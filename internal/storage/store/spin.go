@@ -2,16 +2,19 @@
 
 package store
 
-// A shard is locked for some hundred nanoseconds at a time. sync.RWMutex parks a blocked
-// goroutine at once and hands the lock over when it wakes it; on a busy machine that goroutine
-// owns the lock for tens of µs before it is scheduled, and a waiting writer blocks new readers
-// (a lock convoy). So a goroutine that finds a shard locked tries a little longer than it is
-// locked for, and then waits at the gate, a sync.Mutex, which is owned only by running
-// goroutines. Writers of one key at a time hold it with the lock. Passes over a whole shard
-// need not.
+// A shard is typically locked for a few hundred nanoseconds. sync.RWMutex parks a blocked goroutine
+// immediately, and hands it the lock when waking it. On a busy machine that goroutine then owns the
+// lock for tens of microseconds before it is scheduled, and a waiting writer also blocks new
+// readers. The result is a lock convoy.
+//
+// To avoid this, a goroutine that finds a shard locked spins for a little longer than the typical
+// hold time. After that it queues on entryLock, a sync.Mutex, which is normally acquired only by
+// running goroutines. Single-key writers hold entryLock together with mu. Passes over a whole shard
+// need not hold it.
 const (
-	spinTries  = 100 // a put of a large region waits for memory some five times while it has the lock
-	pauseTurns = 40  // turns of a loop between two tries, some 20 ns
+	// a put into a large region has about five cache misses while it holds the lock
+	spinTries  = 100
+	pauseTurns = 40 // loop iterations between two tries, about 20 ns
 )
 
 func (s *shard) rlock() {
@@ -37,7 +40,7 @@ func (s *shard) unlock() {
 	s.entryLock.Unlock()
 }
 
-// spin calls try until that has the lock, and reports whether it has.
+// spin calls try up to spinTries times, and reports whether a call acquired the lock.
 func spin(try func() bool) bool {
 	for range spinTries {
 		spinPause()

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Each yields every element. Writers of one shard at a time wait.
+// Each calls yield with every element and tombstone, under the read lock of one shard at a time.
 func (t *Table) Each(yield func(rec Record) bool) {
 	for i := range t.shards {
 		if !t.eachIn(&t.shards[i], yield) {
@@ -20,8 +20,9 @@ func (t *Table) Each(yield func(rec Record) bool) {
 	}
 }
 
-// yieldLockPeriodically lets others have the lock during a long pass. A key that is removed and put again meanwhile
-// may come twice, which the comparison of replicas could not bear.
+// yieldLockPeriodically briefly releases lock every 1024 slots, so that a long pass does not starve
+// other goroutines. A key that is removed and written again meanwhile may be visited twice. That
+// would break the comparison of replicas, so ByStamp tables keep the lock.
 func (t *Table) yieldLockPeriodically(lock sync.Locker, slot uint32) {
 	if slot%1024 == 1023 && t.policy != ByStamp {
 		lock.Unlock()
@@ -34,7 +35,7 @@ func (t *Table) eachIn(s *shard, yield func(rec Record) bool) bool {
 	defer s.mu.RUnlock()
 	s.activePasses.Add(1)
 	defer s.activePasses.Add(-1)
-	for slot := range s.used { // in the order of memory, not of the heap
+	for slot := range s.used { // in slot order, not eviction order
 		t.yieldLockPeriodically(s.mu.RLocker(), slot)
 		if slot >= s.used { // the shard was cleared meanwhile
 			break
@@ -50,12 +51,15 @@ func (t *Table) eachIn(s *shard, yield func(rec Record) bool) bool {
 	return true
 }
 
-// Sweep applies the verdict of judge to every element, under its lock, and counts the dropped
-// ones. judge may clear rec.hidden of an element that it keeps.
+// Sweep calls judge for every element and tombstone under the shard's write lock, and applies the
+// returned Verdict. It returns the number of dropped entries. When judge returns Keep, it may set
+// rec.Hidden to nil to discard the hidden version.
 func (t *Table) Sweep(judge func(rec *Record) Verdict) int { return t.SweepSome(nil, judge) }
 
-// SweepSome is Sweep of the entries that a filter chooses; the others stay private. It lets writers in
-// often, so a key that is removed and put again meanwhile may come twice.
+// SweepSome calls judge for the entries that filter selects, applies each Verdict, and returns the
+// number of dropped entries. The values of the other entries are not marked as shared. A nil filter
+// selects all entries. The lock is released periodically, so a key that is removed and written
+// again meanwhile may be visited twice.
 func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {
 	for i := range t.shards {
 		n += t.sweepShard(&t.shards[i], filter, judge)
@@ -63,10 +67,11 @@ func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verd
 	return n
 }
 
-// yield hands the write lock of a pass to waiting goroutines.
+// yield releases and reacquires the write lock during a long pass, so that waiting goroutines can
+// run.
 func (s *shard) yield() {
 	s.mu.Unlock()
-	s.entryLock.Lock() // they hold it until they have had their turn
+	s.entryLock.Lock() // waiting goroutines hold entryLock until they have had their turn
 	s.mu.Lock()
 	s.entryLock.Unlock()
 }
@@ -76,7 +81,7 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 	defer s.mu.Unlock()
 	s.activePasses.Add(1)
 	defer s.activePasses.Add(-1)
-	var rec Record // here, since judge makes it escape
+	var rec Record // declared once, because passing it to judge moves it to the heap
 	for slot := range s.used {
 		if filter == nil {
 			t.yieldLockPeriodically(&s.mu, slot)
@@ -106,6 +111,8 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 				s.indexTombstone(e.time, e.time, slot)
 			}
 		case Keep:
+			// Discard the hidden version if judge has cleared it. This may change the entry's
+			// eviction order.
 			if e.Hidden() != nil && rec.Hidden == nil {
 				e.extra.hidden = nil
 				s.rerank(t.policy, e, slot, e.state)
@@ -121,8 +128,8 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 	return n
 }
 
-// stripValue leaves of an entry what peers know, without a value: the tombstone of
-// that, or, if the entry hides it, its place in the digest.
+// stripValue turns an entry into one without a value, in the given state. The entry keeps the stamp
+// that peers know, which is the hidden version's stamp if there is one.
 func (t *Table) stripValue(s *shard, e *Entry, slot uint32, state cache.State) {
 	s.beforeChange(slot)
 	was := e.state
@@ -141,7 +148,7 @@ func (t *Table) stripValue(s *shard, e *Entry, slot uint32, state cache.State) {
 	s.rerank(t.policy, e, slot, was)
 }
 
-// Clear drops all entries, and reports each.
+// Clear removes all entries, and calls dropped for each.
 func (t *Table) Clear(dropped func(rec *Record)) {
 	t.Sweep(func(rec *Record) Verdict {
 		dropped(rec)
@@ -149,9 +156,10 @@ func (t *Table) Clear(dropped func(rec *Record)) {
 	})
 }
 
-// Reset drops all entries without visiting them, and counts the elements. It calls also, while the table
-// is empty and locked. The records of dropped are the entries, for a caller that has to put them back.
-// If an entry may have a stamp of a time or later, Reset does nothing, and dropped is nil.
+// Reset removes all entries without visiting them, and returns the number of elements removed. It
+// calls also while the table is empty and still locked. dropped iterates over the removed entries,
+// for callers that may have to restore them. If any entry may have a stamp time at or after before,
+// Reset does nothing and dropped is nil.
 func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Seq[Record]) {
 	t.lockAll()
 	defer t.unlockAll()
@@ -164,10 +172,12 @@ func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Se
 	var chunks []*chunk
 	for i := range t.shards {
 		s := &t.shards[i]
+		// Keep the chunks for the dropped iterator.
 		chunks = append(chunks, s.chunks...)
 		s.clear()
 		s.byTime.clear()
 		s.valueless, s.deadlines = 0, nil
+		// Return the shard's whole weight to the Budget.
 		s.tally = shardTally{unreported: s.tally.unreported - s.tally.live - s.tally.dead - s.tally.overhead}
 		t.reportWeight(s)
 	}
@@ -187,7 +197,8 @@ func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Se
 	}
 }
 
-// EachShard calls visit with all records of each shard in turn, while no writer changes that.
+// EachShard calls visit with the records of each shard in turn. The shard is read-locked during the
+// call.
 func (t *Table) EachShard(visit func(shard int, records iter.Seq[Record])) {
 	for i := range t.shards {
 		t.shards[i].withRecords(func(records iter.Seq[Record]) { visit(i, records) })
@@ -206,11 +217,12 @@ func (s *shard) withRecords(use func(iter.Seq[Record])) {
 	})
 }
 
-// walkSlots is for how many slots at a time Walk locks a shard.
+// walkSlots is how many slots a pass visits per lock acquisition.
 const walkSlots = 256
 
-// Walk calls visit with every entry, under a read lock, and shares no value. It calls pause often, while
-// it holds no lock, and ends at its first error. pause calls PaceWalk.
+// Walk calls visit with every element and tombstone, under the shard's read lock, without marking
+// values as shared. Between batches it calls pause with no lock held, and stops if pause returns an
+// error. pause should call PaceWalk.
 func (t *Table) Walk(visit func(*Entry), pause func() error) error {
 	for i := range t.shards {
 		if err := t.shards[i].walk(visit, pause); err != nil {
@@ -220,7 +232,7 @@ func (t *Table) Walk(visit func(*Entry), pause func() error) error {
 	return nil
 }
 
-// PaceWalk lets the collector keep up with a Walk.
+// PaceWalk slows a Walk down if necessary, so that the garbage collector can keep up.
 func (t *Table) PaceWalk() {
 	t.budget.Allocated(paceEvery)
 	t.budget.Pace()

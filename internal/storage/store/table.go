@@ -14,44 +14,51 @@ import (
 )
 
 const (
-	// MaxShards is the largest number of shards, for state that an owner keeps by ShardOf.
+	// MaxShards is the maximum number of shards. An owner can use it to size arrays indexed by
+	// Table.ShardOf.
 	MaxShards = 32
 
-	// fewObjects is the bound up to which a table keeps one shard, and so the
-	// exact order of a JCS policy even within one millisecond. Beyond it the
-	// order between shards is exact to the millisecond.
+	// fewObjects is the largest MaxObjects for which a table uses a single shard. A single shard
+	// follows a JCS eviction policy exactly, even within one millisecond. With several shards, the
+	// order across shards is accurate only to the millisecond.
 	fewObjects = 4096
 )
 
-// A Table is the memory of a region: sharded, and bounded by number and bytes. A writer holds the
-// lock of its key from Peek to Store or Drop, and calls Evict after unlocking: until then the table
-// may be over its bounds. Methods that are given a shard need its lock.
+// A Table is the in-memory store of one database or region. It is sharded, and can be bounded by
+// element count and by size.
+//
+// A writer holds its key's lock from Peek until Store or Drop, and calls Evict after unlocking. The
+// table may exceed its bounds until then. Unexported methods that take a shard generally require
+// the caller to hold that shard's lock.
 type Table struct {
 	policy         Policy
 	maxObjects     int   // < 0: unbounded
 	maxBytes       int64 // ≤ 0: unbounded
-	tombstoneLimit int64 // tombstones
+	tombstoneLimit int64 // maximum number of entries that are not live
 	seed           uint64
 	hooks          Hooks
 	replicationLog Order // may be nil
 	attrs          *Attributes
 	class          evictionClass
 	marker         string
-	sampler        Sampler // beside the fields that Get reads anyway
+	sampler        Sampler // placed next to the fields that Get reads anyway
 	writeSampler   Sampler
 	budget         *Budget                    // never nil
-	hasCopies      atomic.Bool                // what is evicted is still on a disk, in a remote tier, or at its source
+	hasCopies      atomic.Bool                // evicted elements survive on disk, in a remote tier, or at their source
 	rule           atomic.Pointer[activeRule] // never nil
 	tierPosition   atomic.Pointer[Position]   // nil without a backing tier
-	hadVolatile    atomic.Bool                // an element has had a lifetime
+	hadVolatile    atomic.Bool                // some element has had a TTL
 	marked         atomic.Bool                // see Marked
-	shards         []shard                    // a power of two of them
-	traits         traitCache                 // also keeps what every read needs out of the cache line of the counters
+	shards         []shard                    // the length is a power of two
+	traits         traitCache                 // also pads the fields that reads use away from the counters' cache line
 
-	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
-	nextShard int        // of evictCold; guarded by evicting
+	// serializes evictions, so that two writers do not both evict for one excess; taken before a
+	// shard's lock
+	evicting sync.Mutex
+	// round-robin position of evictCold and evictVolatile; guarded by evicting
+	nextShard int
 
-	pool       victimPool  // of evictByRule; guarded by evicting
+	pool       victimPool  // victims for evictSampled; guarded by evicting
 	hasReports atomic.Bool // see TakeUses
 
 	byTime             timeIndex
@@ -60,25 +67,25 @@ type Table struct {
 	forgot             HighWater // see Forgot
 	removals, received atomic.Uint64
 
-	// The counters change under the lock of the entry that they count.
+	// These counters are updated under the lock of the affected entry's shard.
 	elements  atomic.Int64 // live entries
 	dead      atomic.Int64 // entries in any other state
-	markers   atomic.Int64 // of these, those in the state evictedMarker
-	bytes     atomic.Int64 // of live entries
+	markers   atomic.Int64 // the dead entries that are eviction markers
+	bytes     atomic.Int64 // size of the live entries
 	deadBytes atomic.Int64
-	evictions atomic.Uint64 // of live entries
+	evictions atomic.Uint64 // number of live entries evicted
 	expiredAt HighWater     // see ExpiredAfter
 
-	restoring bool // the records of a journal say what was evicted; set only before the region is used
+	restoring bool // see SetRestoring
 
-	timedHashes   atomic.Int64 // those in shard.deadlines
+	timedHashes   atomic.Int64 // total number of hashes in the shards' deadline indexes
 	expiredFields atomic.Uint64
 
-	budgetEvictions atomic.Uint64 // of evictions, those for a Budget, and by EvictOlder
+	budgetEvictions atomic.Uint64 // the evictions that were not caused by MaxObjects or MaxBytes
 	overflowed      atomic.Bool   // see Overflowed
 }
 
-// New makes a table, and adds it to its Budget.
+// New creates a table and registers it with its Budget.
 func New(c Config) *Table {
 	t := &Table{
 		policy: c.Policy, maxObjects: c.MaxObjects, maxBytes: c.MaxBytes, tombstoneLimit: cmp.Or(c.MaxTombstones, maxTombstones),
@@ -101,14 +108,15 @@ func New(c Config) *Table {
 	return t
 }
 
-// Attributes returns the maker of the attributes of the table's elements.
+// Attributes returns the table's pool of shared element attributes.
 func (t *Table) Attributes() *Attributes { return t.attrs }
 
-// Budget returns the one that the table counts against. It is never nil.
+// Budget returns the Budget that the table's memory counts against. It is never nil.
 func (t *Table) Budget() *Budget { return t.budget }
 
-// SetRestoring says whether files are being read, whose records say themselves what was evicted. It
-// must not be called while the table is in use.
+// SetRestoring sets whether the table is being loaded from files. The files record their own
+// evictions, so the table does not evict on insertion meanwhile. SetRestoring must not be called
+// while the table is in use.
 func (t *Table) SetRestoring(restoring bool) { t.restoring = restoring }
 
 func shardsFor(maxObjects int) int {
@@ -118,10 +126,11 @@ func shardsFor(maxObjects int) int {
 	return MaxShards
 }
 
-// Hash returns the hash of a key, which the methods that take one expect.
+// Hash returns the hash of key, for methods that take a hash argument.
 func (t *Table) Hash(key string) uint64 { return xxh3.HashStringSeed(key, t.seed) }
 
-// ShardOf returns the number of a key's shard. That goes by the upper bits, the index by the lower ones.
+// ShardOf returns the shard number for a key's hash. It uses the upper 32 bits of the hash; the
+// shard's index uses the lower 32.
 func (t *Table) ShardOf(hash uint64) int { return int(hash>>32) & (len(t.shards) - 1) }
 
 func (t *Table) shard(hash uint64) *shard { return &t.shards[t.ShardOf(hash)] }
@@ -129,10 +138,10 @@ func (t *Table) shard(hash uint64) *shard { return &t.shards[t.ShardOf(hash)] }
 // Lock locks the shard of a key for writing.
 func (t *Table) Lock(hash uint64) { t.shard(hash).lock() }
 
-// Unlock ends Lock.
+// Unlock releases the lock taken by Lock.
 func (t *Table) Unlock(hash uint64) { t.shard(hash).unlock() }
 
-// LockEach calls f with the number of each shard in turn, under its lock.
+// LockEach locks each shard in turn, and calls f with the shard's number while holding its lock.
 func (t *Table) LockEach(f func(shard int)) {
 	for i := range t.shards {
 		t.shards[i].lock()
@@ -156,7 +165,8 @@ func (t *Table) unlockAll() {
 	t.evicting.Unlock()
 }
 
-// rlock locks a shard for hit. With ByMRU a read changes the heap.
+// rlock locks a shard for a read. Under ByMRU it takes the write lock, because a read changes the
+// eviction heap.
 func (t *Table) rlock(s *shard) {
 	if t.policy == ByMRU {
 		s.lock()
@@ -176,7 +186,8 @@ func (t *Table) runlock(s *shard) {
 	}
 }
 
-// recordWrite records a write as an access. Replicas share the time of the last one.
+// recordWrite records a write as an access to e. Where replicas have to agree on the access time,
+// it stores accessed, the time that came with the write, rather than now.
 func (t *Table) recordWrite(s *shard, e *Entry, accessed, now int64) {
 	if r := t.rule.Load(); r.tracksUses {
 		r.trackWrite(e, accessed)
@@ -192,7 +203,7 @@ func (t *Table) recordWrite(s *shard, e *Entry, accessed, now int64) {
 	}
 }
 
-// touch notes an access, where anything depends on it.
+// touch records a read of e, if the eviction policy, an idle timeout or OBJECT IDLETIME needs it.
 func (t *Table) touch(s *shard, e *Entry, now int64) {
 	switch r := t.rule.Load(); {
 	case r.tracksUses:
@@ -200,6 +211,8 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	case t.policy == ByFrequency:
 		e.use(now)
 	case t.policy == ByMRU:
+		// A read moves the entry towards the front of the eviction order, so the heap cannot be
+		// updated lazily.
 		_, slot := s.find(e.LentKey(), s.hashOf(e))
 		read := *e.traits
 		read.mark = true
@@ -211,7 +224,8 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	case t.policy == ByStamp && t.budget.recordsReads() && IsVolatile(e.attr):
 		t.recordRead(e, now)
 	case !e.attr.Eternal && e.attr.MaxIdle > 0:
-		// Readers may race: the larger of two times within a tick is not worth a loop.
+		// Only the idle timeout needs this read. If readers race, their times are nearly equal, so
+		// a failed swap is not retried.
 		old := atomic.LoadUint64(&e.accessed)
 		accessed := uint64(now) << tickBits
 		if accessed <= old {
@@ -221,6 +235,7 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 		if !swapped || t.hooks.Touched == nil || !e.shared {
 			return
 		}
+		// Tell the peers once per period, so that they do not expire the element as idle.
 		if e.touchPeriod(old) != e.touchPeriod(accessed) {
 			t.hooks.Touched(e.CopyOfKey(), now)
 		}
@@ -229,13 +244,15 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	}
 }
 
-// Peek returns what is held, in any state, without counting an access. It shares the value.
+// Peek returns the key's record, which may be a tombstone or expired, without recording an access.
+// It marks the value as shared. The caller must have locked the key.
 func (t *Table) Peek(key string, hash uint64) (rec Record, found bool) {
 	found = t.PeekInto(&rec, key, hash)
 	return rec, found
 }
 
-// Lookup is Peek for a caller that has not locked the key.
+// Lookup locks the key and returns its record, which may be a tombstone or expired. It does not
+// record an access.
 func (t *Table) Lookup(key string) (rec Record, found bool) {
 	hash := t.Hash(key)
 	t.Lock(hash)
@@ -243,7 +260,8 @@ func (t *Table) Lookup(key string) (rec Record, found bool) {
 	return t.Peek(key, hash)
 }
 
-// PeekInto is Peek into a zero record.
+// PeekInto loads the key's record into rec, which must be zero, without recording an access. The
+// caller must have locked the key.
 func (t *Table) PeekInto(rec *Record, key string, hash uint64) (found bool) {
 	e, _ := t.shard(hash).find(key, uint32(hash))
 	if e == nil || e.state == evictedMarker {
@@ -262,10 +280,11 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 	return e != nil && e.state == evictedMarker && s.Before(e.Stamp())
 }
 
-// Store makes a key hold rec. An element that would never fit is evicted at once.
+// Store stores rec under its key, which the caller must have locked. An element that could never
+// fit in the table is evicted immediately.
 func (t *Table) Store(rec Record, hash uint64, now int64) {
 	if isLive(rec.State) && t.neverFits(int64(len(rec.Key)+rec.Value.Size()), rec.Attr) {
-		t.Drop(rec.Key, hash) // rather than everything else first
+		t.Drop(rec.Key, hash) // otherwise all other elements would be evicted first
 		if t.evictsInLog() {
 			t.hooks.Lost(rec, rec.SharedVersion())
 		} else {
@@ -283,7 +302,8 @@ func (t *Table) neverFits(size int64, attr *cache.Attributes) bool {
 	return exceeds && t.Role() != Replica && t.mayDrop(attr) && t.Stored() == nil
 }
 
-// storeAt is Store for an element that fits, with the result of find.
+// storeAt stores rec, which must fit in the table, and returns its entry and slot. e and slot are
+// the result of shard.find for the key.
 func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint64, now int64) (*Entry, uint32) {
 	if invariant.Enabled {
 		s.checkWrite(rec)
@@ -301,6 +321,8 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	s.beforeChange(slot)
 	s.newest = max(s.newest, rec.Stamp.Time, rec.OrderStamp().Time)
 	was, writer := cache.Live, cache.NodeID(0)
+	// Take the old version out of the time index and the weights, and then account for the new
+	// version.
 	if !fresh {
 		was, writer = e.state, e.OrderStamp().Node
 		s.byTime.remove(e)
@@ -317,6 +339,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	if rec.State == cache.Tombstone && rec.Shared {
 		s.indexTombstone(rec.Stamp.Time, max(rec.PurgeAfter, rec.Stamp.Time), slot)
 	}
+	// Update the eviction order. An overwritten entry can usually keep its rank.
 	if fresh {
 		s.rank(t.policy, e, slot)
 	} else if t.needsRerank(s, e, slot, was, writer) {
@@ -325,23 +348,24 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	return e, slot
 }
 
-// needsRerank reports whether an entry that was stored over one with the given state and writer
-// cannot keep its rank, which must be a lower bound of its order (see rank.go).
+// needsRerank reports whether an overwritten entry must be repositioned in the eviction heaps. was
+// and writer are its previous state and writer. An entry can keep its rank as long as the rank is a
+// lower bound of its sort key (see rank.go).
 func (t *Table) needsRerank(s *shard, e *Entry, slot uint32, was cache.State, writer cache.NodeID) bool {
 	switch {
 	case isLive(was) != isLive(e.state):
 		return true // it belongs to the other heap
 	case !s.ranked, t.policy == ByFrequency:
-		return false // it has no rank, or one that no write changes
+		return false // the entry has no rank, or writes do not affect it
 	case t.policy == ByArrival:
-		return true // a put is an arrival, and this heap is not kept lazily
+		return true // a put is a new arrival, and the FIFO heap is not updated lazily
 	case e.OrderStamp().Node != writer:
-		return true // the writer decides ties
+		return true // the writer breaks ties
 	}
 	return s.order(t.policy, e) < s.heapOf(e.state).ranks[s.pos[slot]]
 }
 
-// countersFor returns the counters of a state.
+// countersFor returns the entry counter and byte counter for entries in state s.
 func (t *Table) countersFor(s cache.State) (n, bytes *atomic.Int64) {
 	if s == cache.Live {
 		return &t.elements, &t.bytes
@@ -349,11 +373,12 @@ func (t *Table) countersFor(s cache.State) (n, bytes *atomic.Int64) {
 	return &t.dead, &t.deadBytes
 }
 
-// recount notes that an entry is about to hold so many bytes in a state.
+// recount updates the table's counters for an entry that is about to have the given state and size.
+// fresh is true if the entry is new.
 func (t *Table) recount(e *Entry, fresh bool, state cache.State, size int64) {
 	n, bytes := t.countersFor(state)
 	if !fresh && isLive(e.state) == isLive(state) {
-		if d := size - e.Size(); d != 0 { // the counters are shared by all shards
+		if d := size - e.Size(); d != 0 { // avoid needless writes to a counter that all shards share
 			bytes.Add(d)
 		}
 		if e.state == evictedMarker {
@@ -368,7 +393,7 @@ func (t *Table) recount(e *Entry, fresh bool, state cache.State, size int64) {
 	bytes.Add(size)
 }
 
-// Drop makes a key hold nothing.
+// Drop removes the key's entry without leaving a tombstone. The caller must have locked the key.
 func (t *Table) Drop(key string, hash uint64) {
 	s := t.shard(hash)
 	if e, slot := s.find(key, uint32(hash)); e != nil {
@@ -392,7 +417,8 @@ func (t *Table) uncount(e *Entry) {
 	bytes.Add(-e.Size())
 }
 
-// Tombstones that are not purged are kept up to these bounds. 64 Ki take 10 MiB with keys of 40 bytes.
+// Default limits on the tombstones that have not been purged yet. With 40-byte keys, 64 Ki
+// tombstones take 10 MiB.
 const (
 	maxTombstones     = 64 << 10
 	maxTombstoneBytes = 16 << 20
@@ -402,7 +428,7 @@ func (t *Table) tooManyTombstones() bool {
 	return t.dead.Load() > t.tombstoneLimit || t.deadBytes.Load() > maxTombstoneBytes
 }
 
-// full reports whether there are more elements than allowed.
+// full reports whether the table exceeds MaxObjects or MaxBytes.
 func (t *Table) full() bool {
 	n := t.elements.Load()
 	if t.maxObjects >= 0 && n > int64(t.maxObjects) {
@@ -414,7 +440,8 @@ func (t *Table) full() bool {
 // BoundsBytes reports whether the table has a Config.MaxBytes.
 func (t *Table) BoundsBytes() bool { return t.maxBytes > 0 }
 
-// Counts returns the numbers of elements and of tombstones, and the bytes of the former.
+// Counts returns the number of elements, the number of tombstones, and the total size of the
+// elements in bytes.
 func (t *Table) Counts() (live, dead int, bytes int64) {
 	return int(t.elements.Load()), int(t.dead.Load() - t.markers.Load()), t.bytes.Load()
 }
@@ -437,13 +464,15 @@ func (t *Table) CountRangeRemoval() { t.removals.Add(1) }
 // CountReceived counts a change by another node.
 func (t *Table) CountReceived() { t.received.Add(1) }
 
-// Watchers returns the receivers of the table's events. Its owner notifies them.
+// Watchers returns the subscribers to the table's events. The table's owner is responsible for
+// notifying them.
 func (t *Table) Watchers() *Watchers { return &t.watchers }
 
-// Forgot has the version time of the newest removal that has left no tombstone, or none any more.
+// Forgot returns the stamp time of the newest removal for which the table has no tombstone, either
+// because none was created or because it has been dropped.
 func (t *Table) Forgot() *HighWater { return &t.forgot }
 
-// AddStats adds the counters that the table keeps.
+// AddStats adds the table's counters to st.
 func (t *Table) AddStats(st *cache.Stats) {
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -457,20 +486,20 @@ func (t *Table) AddStats(st *cache.Stats) {
 	st.Evictions, st.Removes, st.Received = t.evictions.Load(), t.removals.Load(), t.received.Load()
 }
 
-// Len counts the live elements in memory, those over their lifetime among them that has not
-// been noticed yet.
+// Len returns the number of elements in memory, including expired elements that have not been
+// removed yet.
 func (t *Table) Len() int {
 	live, _, _ := t.Counts()
 	return live
 }
 
-// Size is the number of elements in memory, in any state.
+// Size returns the number of elements and tombstones in memory.
 func (t *Table) Size() int {
 	live, dead, _ := t.Counts()
 	return live + dead
 }
 
-// WouldEvict reports whether an element more, of that many bytes, would push out another.
+// WouldEvict reports whether adding one element of more bytes would exceed the table's bounds.
 func (t *Table) WouldEvict(more int64) bool {
 	live, _, bytes := t.Counts()
 	if t.maxObjects >= 0 && live >= t.maxObjects {

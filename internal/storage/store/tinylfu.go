@@ -8,43 +8,46 @@ import (
 	"lateral/cache"
 )
 
-// The policy ByFrequency is a variant of W-TinyLFU (Einziger, Friedman and Manes, 2017). A new
-// element enters a window, which is the shard's heap. When it drops out of that, it stays only if
-// it was used more often than the coldest element outside, so a scan displaces nothing.
+// The ByFrequency policy is a variant of W-TinyLFU (Einziger, Friedman and Manes, 2017). A new
+// element enters an admission window, which is the shard's live heap. When the element leaves the
+// window, it is kept only if it has been used more often than the coldest element outside the
+// window. A one-time scan therefore cannot displace frequently used elements.
 //
-// Unlike in the paper, a read moves nothing and writes only to its entry: an element has its own
-// counter, only evicted keys are in a sketch, and the coldest element is found by a clock hand.
-// benchmarks/trace compares the hit ratio with that of otter.
+// Unlike in the paper, a read moves nothing and writes only to its own entry. Each element has its
+// own counter, only evicted keys are tracked in a sketch, and a clock hand finds the coldest
+// element. benchmarks/trace compares the hit ratio with that of the otter library.
 
-// The lower bits of Entry.accessed.
+// Under ByFrequency, the low bits of Entry.accessed hold a use counter and a "used recently" flag.
 const (
 	maxUses      = 15
 	usedRecently = 16
 	usageBits    = usedRecently | maxUses
 )
 
-// Doubling or halving one of these changes the mean hit ratio of public traces by about 0.1 points.
+// Tuning parameters. Doubling or halving any one of them changes the mean hit ratio on public
+// traces by about 0.1 percentage points.
 const (
 	agingPeriod    = 30 // accesses per element, after which all counters are halved
 	ghostsPerEntry = 3
 	handSteps      = 3  // elements that one eviction inspects
-	epochs         = 16 // in as many evictions as the shard has elements
+	epochs         = 16 // epochs that pass while a shard evicts as many elements as it holds
 )
 
-// lfuState is the state of the policy in a shard.
+// lfuState is a shard's state for the ByFrequency policy.
 type lfuState struct {
-	window        int // wanted size, beyond the minimum
+	window        int // adaptive part of the window size; see windowSize
 	hand, coldest uint32
 	arrivals      uint64
-	aged          uint64    // accesses at the last halving
-	ghosts        []ghost   // direct-mapped; made when the shard is first full
-	evicted       [2]uint64 // from outside the window, and from the window
+	aged          uint64    // number of accesses when the counters were last halved
+	ghosts        []ghost   // direct-mapped by hash; allocated when the shard first fills up
+	evicted       [2]uint64 // evictions by side: [0] from outside the window, [1] from the window
 }
 
 // A ghost remembers an evicted key.
 type ghost struct {
-	check uint16 // bits of its hash
-	uses  uint8  // << 1, | 1 if it was evicted from the window
+	check uint16 // low bits of the key's hash
+	// use count << 1; the low bit is set if the key was evicted from the window
+	uses  uint8
 	epoch uint8
 }
 
@@ -62,15 +65,16 @@ func (f *lfuState) ghost(hash uint32) *ghost {
 	return &f.ghosts[uint64(hash)*uint64(len(f.ghosts))>>32]
 }
 
-// epoch advances whenever one side has evicted a part of the shard's capacity.
+// epoch returns a coarse clock for one side (0 outside the window, 1 inside). It advances each time
+// that side has evicted 1/epochs of the shard's capacity.
 func (f *lfuState) epoch(side uint8) uint8 {
 	return uint8(f.evicted[side] * epochs * ghostsPerEntry / uint64(len(f.ghosts)))
 }
 
 func (s *shard) windowSize() int { return 1 + s.count()/100 + s.lfu.window }
 
-// admit puts a new entry into the window. If its key was evicted a moment ago, the side that
-// evicted it grows.
+// admit adds a new entry to the window. If the key was evicted very recently, the side that evicted
+// it was too small, so admit grows that side.
 func (s *shard) admit(e *Entry, slot uint32) {
 	f, uses := &s.lfu, uint8(0)
 	if f.ghosts != nil {
@@ -93,7 +97,8 @@ func (s *shard) admit(e *Entry, slot uint32) {
 	}
 }
 
-// chooseLFUVictim chooses the element to evict, and remembers its key. The shard must have one.
+// chooseLFUVictim returns the slot of the element to evict, and records its key as a ghost. The
+// shard must have at least one element.
 func (s *shard) chooseLFUVictim() uint32 {
 	f, side := &s.lfu, uint8(0)
 	if !s.ranked {
@@ -103,12 +108,14 @@ func (s *shard) chooseLFUVictim() uint32 {
 		f.ghosts = make([]ghost, ghostsPerEntry*s.count())
 	}
 	s.ageFrequencies()
+	// If the window is full, its oldest element competes with the coldest element outside the
+	// window. The less used of the two is the victim.
 	slot, found := s.findColdest()
 	for !found || len(s.live.slots) >= s.windowSize() {
 		oldest := s.live.slots[0]
 		e := s.at(oldest)
 		s.unrank(&s.live, oldest)
-		if e.accessed&usedRecently != 0 { // a second chance, which approximates LRU
+		if e.accessed&usedRecently != 0 { // give it a second chance, which approximates LRU
 			e.accessed &^= usedRecently
 			f.arrivals++
 			s.push(&s.live, oldest, f.arrivals)
@@ -126,8 +133,8 @@ func (s *shard) chooseLFUVictim() uint32 {
 	return slot
 }
 
-// findColdest returns the least used element outside the window, among its last result and the
-// next few at the hand.
+// findColdest returns a rarely used element outside the window: the least used among its previous
+// result and the next handSteps elements under the clock hand.
 func (s *shard) findColdest() (slot uint32, found bool) {
 	f := &s.lfu
 	outside := func(slot uint32) bool { return s.pos[slot] == unranked && !s.at(slot).free() }
@@ -147,7 +154,8 @@ func (s *shard) findColdest() (slot uint32, found bool) {
 	return f.coldest, found
 }
 
-// ageFrequencies halves all counters if that is due, so that what was popular long ago can be displaced.
+// ageFrequencies halves all use counters once per agingPeriod, so that elements that were popular
+// long ago can be displaced.
 func (s *shard) ageFrequencies() {
 	f := &s.lfu
 	accesses := s.hits.Load() + s.edits + f.evicted[0] + f.evicted[1]
@@ -164,8 +172,9 @@ func (s *shard) ageFrequencies() {
 	}
 }
 
-// evictBeforeInsert evicts from a locked shard that is about to get an element, if the table is full and the
-// shard has its share. Writers of different shards then do not wait for each other in evict.
+// evictBeforeInsert evicts from the locked shard s before an element is inserted, if the table is
+// full and s holds at least its share of the elements. Writers to different shards then need not
+// wait for each other in Table.Evict.
 func (t *Table) evictBeforeInsert(s *shard, arriving *cache.Attributes) {
 	full := t.elements.Load() >= int64(t.maxObjects) && s.elements() >= max(t.maxObjects/len(t.shards), 1)
 	frozen := t.budget.freeze.at.Load() != 0
@@ -174,7 +183,9 @@ func (t *Table) evictBeforeInsert(s *shard, arriving *cache.Attributes) {
 	}
 }
 
-// evictCold evicts from the next shard that has more than its share.
+// evictCold evicts one element under ByFrequency, preferring elements with a TTL, and otherwise
+// using the next shard that holds more than its share. It reports whether the caller should keep
+// evicting.
 func (t *Table) evictCold() bool {
 	if t.holdsBothKinds() {
 		evicted := t.evictVolatile()
@@ -195,5 +206,5 @@ func (t *Table) evictCold() bool {
 			return true
 		}
 	}
-	return t.elements.Load() > int64(t.maxObjects) && t.maxObjects >= 0 // a shard has grown behind the search
+	return t.elements.Load() > int64(t.maxObjects) && t.maxObjects >= 0 // a shard may have grown after the loop passed it
 }

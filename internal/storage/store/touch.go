@@ -8,20 +8,22 @@ import (
 	"lateral/cache"
 )
 
-// touchesPerIdle is how often per idle time peers are sent an access to an element in constant use.
-// They overestimate its idleness by an eighth at most.
+// touchesPerIdle is how many times per idle timeout the peers are told about reads of an element in
+// constant use. Peers therefore overestimate an element's idle time by at most an eighth of the
+// timeout.
 const touchesPerIdle = 8
 
-// touchPeriod numbers the eighths of an entry's idle time, and returns that of an access. They count
-// from its write: alike on every node, and differently for each element, so that accesses to all of
-// them are not sent at once.
+// touchPeriod divides time into periods of an eighth of the entry's idle timeout, and returns the
+// number of the period that contains access. Periods count from the entry's write. They are thus
+// the same on every node but differ between elements, so that reports for different elements are
+// spread out.
 func (e *Entry) touchPeriod(access uint64) int64 {
 	period := max(e.attr.MaxIdle.Milliseconds()/touchesPerIdle, 1)
 	return (int64(access>>tickBits) - e.Stamp().UnixMilli()) / period
 }
 
-// RecordAccess records a read of a shared element that happened elsewhere, and reports whether it is later
-// than the known one.
+// RecordAccess records that a shared element was read on another node at time at. It reports
+// whether that is later than the last known access.
 func (t *Table) RecordAccess(now int64, key string, at int64) (later bool) {
 	hash := t.Hash(key)
 	s := t.shard(hash)
@@ -32,7 +34,7 @@ func (t *Table) RecordAccess(now int64, key string, at int64) (later bool) {
 		return false
 	}
 	accessed := uint64(max(min(at, now), 0)) << tickBits
-	for { // readers may write it at the same time
+	for { // retry, because readers may update accessed concurrently
 		old := atomic.LoadUint64(&e.accessed)
 		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, max(accessed|old&frequencyBits, old)|readBits)
 		if swapped {
@@ -41,28 +43,34 @@ func (t *Table) RecordAccess(now int64, key string, at int64) (later bool) {
 	}
 }
 
-// Bits of Entry.accessed with the policy ByStamp. They outlast writes.
+// Flags in the low bits of Entry.accessed under the ByStamp policy. Writes preserve them.
 const (
-	wasRead  = 1 << iota
-	wasSent  // the recorded read was sent to the peers as it happened, or came from one
+	wasRead = 1 << iota
+	// the recorded read was reported to the peers when it happened, or came from a peer
+	wasSent
 	readBits = wasRead | wasSent
 )
 
-// readPeriod (ms) is how often the reads of an element are recorded, and sent to peers.
+// readPeriod is the interval, in ms, at which reads of an element are recorded and reported to
+// peers.
 const readPeriod = 10_000
 
-// readPeriod numbers the periods as touchPeriod does.
+// readPeriod returns the number of the readPeriod-long interval, counted from the entry's write,
+// that contains access.
 func (e *Entry) readPeriod(access uint64) int64 {
 	return (int64(access>>tickBits) - e.Stamp().UnixMilli()) / readPeriod
 }
 
-// recordRead is Table.touch for a replicated element while a Budget records reads.
+// recordRead records a read of a replicated element while the Budget needs read times to choose
+// victims. It reports the read to the peers if a report is due.
 func (t *Table) recordRead(e *Entry, now int64) {
 	old := atomic.LoadUint64(&e.accessed)
 	bits := uint64(wasRead)
 	if t.budget.sendsReads.Load() {
 		bits = readBits
 	}
+	// To limit writes to the entry, record only the first read of each period, unless an idle
+	// timeout needs every read.
 	accessed := max(uint64(now)<<tickBits, old&^readBits) | bits
 	due := old&bits != bits || e.readPeriod(old) != e.readPeriod(accessed)
 	idles := e.attr.MaxIdle > 0
@@ -76,13 +84,16 @@ func (t *Table) recordRead(e *Entry, now int64) {
 	if !swapped || !e.shared || t.hooks.Touched == nil {
 		return
 	}
+	// Peers need to hear of the read either for their choice of victims or to reset the idle
+	// timeout.
 	forEviction := due && bits == readBits
 	if forEviction || (idles && e.touchPeriod(old) != e.touchPeriod(accessed)) {
 		t.hooks.Touched(e.CopyOfKey(), now)
 	}
 }
 
-// sendRecentReads sends the peers the reads that still count for the choice of victims, and that they lack.
+// sendRecentReads reports to the peers all reads that have not been reported yet and are recent
+// enough to affect the choice of victims.
 func (t *Table) sendRecentReads(now int64) {
 	if t.hooks.Touched == nil || t.policy != ByStamp || !t.hadVolatile.Load() {
 		return

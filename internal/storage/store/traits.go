@@ -9,41 +9,46 @@ import (
 	"lateral/cache"
 )
 
-// traits are the parts of an entry that most entries have in common, so they are stored once.
-// They are immutable, unless they have an extra: then they belong to one entry.
+// traits holds the fields that are the same for most entries, so that those entries can share one
+// copy. Shared traits are immutable. Traits with a non-nil extra belong to a single entry, and may
+// be modified.
 type traits struct {
-	attr     *cache.Attributes // with lives, their template: see Entry.ttl
-	ttlAttrs *ttlAttrCache     // set if the entry holds its life
-	writer   cache.NodeID      // of the entry's stamp
+	attr     *cache.Attributes // only a template if ttlAttrs is set; see Entry.ttl
+	ttlAttrs *ttlAttrCache     // set if the entry stores its TTL inline
+	writer   cache.NodeID      // the node in the entry's stamp
 	extra    *extra            // set if the entry is boxed
 	flags
 }
 
 type flags struct {
-	state  cache.State // or evictedMarker; Table.recount precedes a change
+	state  cache.State // may also be evictedMarker; call Table.recount before changing it
 	form   cache.Form
 	shared bool // see Record.Shared
-	mark   bool // ByMRU: read since it was put; else Record.ShortensLife
+	// under ByMRU, whether the entry was read since its last put; otherwise Record.ShortensLife
+	mark bool
 }
 
-// plainTraits returns the traits without what depends on the layout.
+// plainTraits returns a copy of the entry's traits with full attributes, and without the fields
+// that depend on the layout.
 func (e *Entry) plainTraits() traits { return traits{attr: e.Attr(), writer: e.writer, flags: e.flags} }
 
-// goldenRatio is 2^64 divided by it, a multiplier that spreads values over the upper bits.
+// goldenRatio is 2^64 divided by the golden ratio. Multiplying by it spreads a value over the upper
+// bits (Fibonacci hashing).
 const goldenRatio = 0x9e3779b97f4a7c15
 
-// A traitCache has the traits that were used lately, in sets of four. A miss costs 48 bytes.
+// A traitCache is a four-way set-associative cache of recently used traits. A miss allocates 48
+// bytes.
 type traitCache struct {
 	attrs *Attributes
 	sets  [64][4]atomic.Pointer[traits]
 }
 
-// get returns traits for a packed entry.
+// get returns traits equivalent to want for a packed entry, shared with other entries if possible.
 func (c *traitCache) get(want traits) *traits {
 	if ls := c.attrs.ttlCacheFor(want.attr); ls != nil {
 		want.attr, want.ttlAttrs = &ls.template, ls
 	}
-	if want.attr.LifeFrom > cache.OwnLife { // no two elements have the same
+	if want.attr.LifeFrom > cache.OwnLife { // unique to one element, so not worth caching
 		return new(want)
 	}
 	hash := uint64(uintptr(unsafe.Pointer(want.attr))) ^ uint64(want.writer) ^ uint64(want.state)<<8 ^ uint64(want.form)
@@ -54,15 +59,15 @@ func (c *traitCache) get(want traits) *traits {
 		}
 	}
 	t := new(want)
-	// First in, first out. Misses depend on addresses, so a random choice would change what a
-	// seeded simulation draws next.
+	// Replace in FIFO order. Cache misses depend on memory addresses, so drawing a random number
+	// here would make seeded simulations nondeterministic.
 	for i, older := 0, t; i < len(set) && older != nil; i++ {
 		older = set[i].Swap(older)
 	}
 	return t
 }
 
-// change gives an entry a changed copy of its traits, which must need no other layout.
+// change sets e's traits to a modified copy. The new traits must not require a different layout.
 func (c *traitCache) change(e *Entry, to traits) {
 	if e.extra == nil {
 		e.traits = c.get(to)

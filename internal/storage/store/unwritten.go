@@ -4,22 +4,26 @@ package store
 
 import "github.com/zeebo/xxh3"
 
-// A Position says which changes of a table its backing tier has. The table keeps every other entry, a tombstone too,
-// whatever its bounds. A Position never changes.
+// A Position says which of a table's changes have been written to its backing tier. The table does
+// not evict an element or tombstone that the tier may be missing, even if that leaves it over its
+// bounds. A Position is immutable.
 type Position struct {
-	Time   uint64          // the tier has the changes up to this version time
-	Except map[uint32]bool // but for the keys with these values of ExceptionOf
+	Time   uint64          // the tier has all changes up to this stamp time
+	Except map[uint32]bool // except changes to keys whose ExceptionOf is in this set
 }
 
-// ExceptionOf is equal on all hosts, and is stored.
+// ExceptionOf returns the hash under which key is listed in Position.Except. The hash is the same
+// on all hosts and is persisted, so it must not change.
 func ExceptionOf(key string) uint32 { return uint32(xxh3.HashString(key)) }
 
-// Lacks reports whether the tier may lack a change of a key. A nil Position stands for no tier, and lacks nothing.
+// Lacks reports whether the tier may be missing the change made to key at the given stamp time. A
+// nil Position means that there is no tier, and returns false.
 func (p *Position) Lacks(key string, time uint64) bool {
 	return p != nil && (time > p.Time || (len(p.Except) > 0 && p.Except[ExceptionOf(key)]))
 }
 
-// MoveStored changes the Position, unless the tier has ended. The caller evicts afterwards.
+// MoveStored updates the backing tier's Position, unless the tier has been detached. The caller
+// should call Evict afterwards.
 func (t *Table) MoveStored(p *Position) {
 	if last := t.tierPosition.Load(); last != nil {
 		t.tierPosition.CompareAndSwap(last, p)
@@ -29,22 +33,24 @@ func (t *Table) MoveStored(p *Position) {
 // Overfull reports whether the table exceeds MaxObjects or MaxBytes.
 func (t *Table) Overfull() bool { return t.full() }
 
-// SetStored begins a backing tier, or with nil ends it.
+// SetStored attaches a backing tier at position p, or detaches the tier if p is nil.
 func (t *Table) SetStored(p *Position) { t.tierPosition.Store(p) }
 
-// Stored returns the Position, or nil without a backing tier.
+// Stored returns the backing tier's Position, or nil if there is no backing tier.
 func (t *Table) Stored() *Position { return t.tierPosition.Load() }
 
-// ChangedAt returns the version time of the value, or of its lifetime if that is later.
+// ChangedAt returns the stamp time of the last change to the entry's value or TTL.
 func (e *Entry) ChangedAt() uint64 { return max(e.time, e.ttl().from) }
 
-// Unwritten reports whether an entry has to stay, since the backing tier may lack it.
+// Unwritten reports whether e must stay in memory because the backing tier may not have its latest
+// change.
 func (t *Table) Unwritten(e *Entry) bool {
 	p := t.tierPosition.Load()
 	return p != nil && e.shared && p.Lacks(e.LentKey(), e.ChangedAt())
 }
 
-// postponePurge queues a tombstone again if it is Unwritten, behind the tombstones up to a time.
+// postponePurge requeues a tombstone that the backing tier may not have yet, with a purge time just
+// past after. It reports whether it did.
 func (t *Table) postponePurge(s *shard, x purgeRef, after uint64) (postponed bool) {
 	postponed = s.holdsTombstone(x) && t.Unwritten(s.at(x.slot))
 	if postponed {

@@ -12,17 +12,21 @@ import (
 	"sync/atomic"
 )
 
-// While a rule tracks uses, Entry.accessed has the time of the last one, and Redis's logarithmic counter. Each copy
-// counts its own reads and all writes, and reports a read if it has raised the counter or is the first of its period.
-// The receiver takes the larger counter, so a lost report is made up for by the next.
+// While the eviction rule tracks uses, Entry.accessed holds the time of the last use and a
+// logarithmic frequency counter like Redis's. Each replica counts its own reads and all writes. It
+// reports a read to the other replicas if the read raised the counter or is the first in its
+// reporting period. The receiver keeps the larger counter, so the next report makes up for a lost
+// one.
 const (
-	frequencyShift = 2 // above readBits
+	frequencyShift = 2 // the counter is stored above readBits
 	maxFrequency   = 255
 	frequencyBits  = maxFrequency << frequencyShift
-	newFrequency   = 5 // the bits are stored XOR this, so that an entry without a count has it
+	// initial count; counters are stored XORed with it, so that zero bits decode to it
+	newFrequency = 5
 )
 
-// frequency returns the counter, less one for each period of decay since the last use.
+// frequency returns the counter stored in accessed, minus one for each decay period since the last
+// use.
 func (r *activeRule) frequency(accessed uint64, now int64) uint8 {
 	const minute = 60_000
 	count := int64(accessed&frequencyBits>>frequencyShift) ^ newFrequency
@@ -36,7 +40,8 @@ func withUsage(accessed uint64, at int64, frequency uint8) uint64 {
 	return uint64(at)<<tickBits | uint64(frequency^newFrequency)<<frequencyShift | accessed&readBits
 }
 
-// count returns the counter after one more use.
+// count returns the counter after one more use. As in Redis, the higher the counter is, the less
+// likely a use is to increment it.
 func (r *activeRule) count(accessed uint64, now int64) (frequency uint8, raised bool) {
 	if r.Order != eviction.LFU {
 		return newFrequency, false
@@ -52,7 +57,7 @@ func (r *activeRule) count(accessed uint64, now int64) (frequency uint8, raised 
 func (r *activeRule) trackWrite(e *Entry, at int64) {
 	switch {
 	case !isLive(e.state):
-		e.accessed = withUsage(0, at, newFrequency-1) // the write that revives the key adds one
+		e.accessed = withUsage(0, at, newFrequency-1) // the write that recreates the key will add one
 	case e.LastAccess() == 0:
 		e.accessed = withUsage(0, at, newFrequency)
 	default:
@@ -77,9 +82,11 @@ func (t *Table) trackRead(s *shard, e *Entry, now int64) {
 	if !swapped || !e.shared || t.hooks.Touched == nil {
 		return
 	}
+	// Report the read if the peers need it to reset the idle timeout.
 	if e.attr.MaxIdle > 0 && e.touchPeriod(old) != e.touchPeriod(next) {
 		t.hooks.Touched(e.CopyOfKey(), now)
 	}
+	// Report the use for eviction if it raised the counter, or is the first of its period.
 	written := e.Stamp().UnixMilli()
 	period := t.reportPeriod(now - written)
 	if raised || old&wasSent == 0 || (last-written)>>period != (now-written)>>period {
@@ -87,8 +94,9 @@ func (t *Table) trackRead(s *shard, e *Entry, now int64) {
 	}
 }
 
-// reportPeriod returns the logarithm of a period in ms. It grows with the age of a value, so that it is
-// short beside the time for which the cache keeps a key.
+// reportPeriod returns the base-2 logarithm of the interval, in ms, at which reads of a value of
+// the given age are reported. The interval grows with the age, so that it stays short compared with
+// how long the cache keeps the key.
 func (t *Table) reportPeriod(age int64) int {
 	const shortest, whileEvicting, longest = 3, 9, 13
 	period := max(bits.Len64(uint64(max(age, 0))/16), shortest)
@@ -99,20 +107,22 @@ func (t *Table) reportPeriod(age int64) int {
 	return min(period, longest)
 }
 
-// noteRead records the second of a read that no policy depends on, for OBJECT IDLETIME.
+// noteRead records a read for OBJECT IDLETIME only, when no eviction policy needs it. It updates
+// the entry at most twice per second.
 func (e *Entry) noteRead(now int64) {
 	if old := atomic.LoadUint64(&e.accessed); now >= int64(old>>tickBits)+500 {
 		atomic.CompareAndSwapUint64(&e.accessed, old, uint64(now)<<tickBits|old&readBits)
 	}
 }
 
-// useReports are those of a shard that have not been sent: a text with the key, and a byte with the counter.
+// useReports buffers a shard's unsent reports of reads. Each report is a key encoded by
+// valuecodec.AppendText, followed by one byte with the frequency counter.
 type useReports struct {
 	mu      sync.Mutex
 	encoded []byte
 }
 
-// maxUseReports is the size from which further ones are dropped.
+// maxUseReports is the buffer size, in bytes, at which a shard drops further reports.
 const maxUseReports = 32 << 10
 
 func (t *Table) reportUse(s *shard, key string, frequency uint8) {
@@ -131,10 +141,11 @@ func (t *Table) reportUse(s *shard, key string, frequency uint8) {
 	}
 }
 
-// Reported receives when a table may have something for TakeUses.
+// Reported returns a channel that receives a value when a table may have reports for TakeUses.
 func (b *Budget) Reported() <-chan struct{} { return b.reported }
 
-// TakeUses appends the reads that the other copies lack.
+// TakeUses appends the buffered reports of reads to to, for sending to the other replicas, and
+// clears the buffers.
 func (t *Table) TakeUses(to []byte) []byte {
 	has := t.hasReports.Swap(false)
 	if !has {
@@ -153,7 +164,7 @@ func (t *Table) TakeUses(to []byte) []byte {
 	return to
 }
 
-// MergeUse records a read on another copy.
+// MergeUse records a read that another replica has reported.
 func (t *Table) MergeUse(now int64, key string, frequency uint8) {
 	r := t.rule.Load()
 	t.withLive(key, func(e *Entry) {
@@ -163,7 +174,8 @@ func (t *Table) MergeUse(now int64, key string, frequency uint8) {
 	})
 }
 
-// Usage returns when an element was last used, and its counter. It is no use itself.
+// Usage returns when an element was last used, and its frequency counter. The call does not count
+// as a use.
 func (t *Table) Usage(now int64, key string) (last int64, frequency uint8) {
 	frequency = newFrequency
 	t.withLive(key, func(e *Entry) {
@@ -172,7 +184,9 @@ func (t *Table) Usage(now int64, key string) (last int64, frequency uint8) {
 	return last, frequency
 }
 
-// Glance is Head for a value of any form. It is no use, unless that prolongs the element.
+// Glance returns a live element and counts a hit, without recording a use for eviction. A value of
+// form cache.FormBytes is left out of the result. ok is false if the element has expired fields, or
+// has an idle timeout that the read would have to reset.
 func (t *Table) Glance(now int64, key string) (head cache.Element, ok bool) {
 	t.withLive(key, func(e *Entry) {
 		ok = e.liveAt(now) && !e.FieldsDue(now) && e.attr.MaxIdle <= 0

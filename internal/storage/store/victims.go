@@ -14,47 +14,52 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A Budget chooses its victims by sampling, as Redis does: of some random elements that may be
-// evicted it takes the coldest eighth. So reads and writes keep no list in order.
+// Like Redis, a Budget chooses victims by sampling: it picks random evictable elements and evicts
+// the coldest eighth of them. Reads and writes therefore do not have to maintain an LRU list.
 
-// A evictionClass is a group of tables that are evicted from together.
+// An evictionClass is a group of tables from which victims are sampled together.
 type evictionClass uint8
 
 const (
 	caches evictionClass = iota
 	sessions
-	replicatedCaches // those of the two that have an Order, for the bound of SetCopyRoom
+	// this and the next class hold the tables with a Config.Order, for SetCopyRoom
+	replicatedCaches
 	replicatedSessions
-	numClasses // their number
+	numClasses
 )
 
-// hotReserve says for each class up to which part of the limit its hot elements are never evicted.
-// Beyond that they give way like others: a class that is all hot must not keep the node full.
+// hotReserve protects hot elements from eviction while their class uses at most 1/hotReserve of the
+// limit. Above that share they can be evicted too, so that a class in which everything is hot
+// cannot keep the node full.
 var hotReserve = [numClasses]int64{caches: 16, sessions: 2, replicatedCaches: 16, replicatedSessions: 2}
 
-// sparedPart is the part of the limit up to which the smallest tables of a class, taken together, are
-// not sampled. Evicting from them gains little, and a flood into another table would empty them
-// within seconds, before their keys are even read: sessions in a database of their own, for example.
+// The smallest tables of a class are not sampled as long as they use at most 1/sparedPart of the
+// limit together. Evicting from them gains little, and a burst of writes to another table would
+// empty them within seconds, before their keys are even read. An example is a separate database for
+// sessions.
 const sparedPart = 8
 
 const (
 	sampleSize     = 128
 	samplePerShard = 8
-	victimsPart    = 8    // one in so many of a sample is evicted
-	maxSampleSteps = 8192 // slots that a sample inspects, once it has a candidate
-	reweighEvery   = 256  // samples
+	victimsPart    = 8    // the coldest 1/victimsPart of a sample is evicted
+	maxSampleSteps = 8192 // slots after which sampling stops, provided it has found a candidate
+	reweighEvery   = 256  // number of samples between calls to reweigh
 
-	// readBonus (ms) is by how much an element that has been read counts as more recent. It keeps a
-	// flood of writes from displacing what is in use.
+	// readBonus is how much more recent, in ms, an element counts once it has been read. It keeps a
+	// burst of writes from displacing keys that are in use.
 	readBonus = 60_000
 )
 
-// lastUse returns when an element was last written, prolonged or read (ms).
+// lastUse returns when the element was last written, read or given a new TTL, in Unix ms.
 func (e *Entry) lastUse() int64 {
 	return max(e.LastAccess(), e.Stamp().UnixMilli(), cache.Stamp{Time: e.ttl().from}.UnixMilli())
 }
 
-// heat is the order of eviction. An element is hot while its heat is later than the present.
+// heat returns e's sort key for the default eviction policy: the time of its last use, plus
+// readBonus if it has been read or used since its write. The element with the lowest heat is
+// evicted first.
 func (t *Table) heat(e *Entry) int64 {
 	last := e.lastUse()
 	marked := t.policy == ByStamp && atomic.LoadUint64(&e.accessed)&wasRead != 0
@@ -64,7 +69,8 @@ func (t *Table) heat(e *Entry) int64 {
 	return last
 }
 
-// isHot leaves half of the bonus as a margin for writers with clocks that are ahead.
+// isHot reports whether heat belongs to an element that was read within the last half of readBonus.
+// The other half is a margin, so that keys from writers whose clocks are ahead do not look hot.
 func isHot(heat, now int64) bool { return heat > now+readBonus/2 }
 
 // evictable reports whether a Budget may evict an entry.
@@ -92,24 +98,25 @@ func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
 	return s.tally.volatile, s.tally.volatileBytes
 }
 
-// A evictionCandidate locates an element without keeping its memory alive. It is stale if the slot has
-// another version or heat.
+// An evictionCandidate locates a sampled element without keeping its memory alive. It is stale if
+// the slot's stamp time or heat has changed.
 type evictionCandidate struct {
 	table *Table
 	shard *shard
 	slot  uint32
 	time  uint64
 	heat  int64
-	order int64 // victimOrder, or 0 if it has expired
+	order int64 // result of victimOrder, or 0 if the element has expired
 }
 
-// A victimPool has the victims that remain of the last sample of a class, the coldest last.
+// A victimPool holds the remaining victims from the latest sample, with the coldest last.
 type victimPool struct {
 	victims []evictionCandidate
 	at      int64 // when the sample was taken
 }
 
-// fill keeps the coldest part of a sample. Only that part is sorted.
+// fill replaces the pool's victims with the coldest 1/victimsPart of sample. To save time, it sorts
+// only that part.
 func (p *victimPool) fill(sample []evictionCandidate, now int64) {
 	wanted := max(len(sample)/victimsPart, 1)
 	warmest := nthOrder(sample, wanted)
@@ -119,7 +126,8 @@ func (p *victimPool) fill(sample []evictionCandidate, now int64) {
 	slices.Reverse(p.victims)
 }
 
-// nthOrder returns the order of the nth coldest of a sample, or the largest int64 if that has fewer.
+// nthOrder returns the order field of the nth coldest candidate, or math.MaxInt64 if the sample has
+// fewer than n candidates.
 func nthOrder(sample []evictionCandidate, n int) int64 {
 	least := make([]int64, 0, 2*sampleSize/victimsPart) // ascending
 	for range n {
@@ -144,16 +152,19 @@ func (p *victimPool) take() evictionCandidate {
 	return victim
 }
 
-// maxPoolAge (ms) is the age from which a pool is replaced: colder elements may have come.
+// maxPoolAge is the age, in ms, after which a pool is discarded, because colder elements may have
+// appeared since the sample.
 const maxPoolAge = 1000
 
-// evictOne evicts an element of a class, and returns false if there is none to evict.
+// evictOne tries to evict one element from class c. It returns false if the class has no victim.
 func (b *Budget) evictOne(now int64, c evictionClass) bool {
 	p := &b.pools[c]
 	if now-p.at > maxPoolAge {
 		p.victims = p.victims[:0]
 	}
-	for range sampleSize { // bounded, though readers may outdate one sample after the other
+	// A candidate is skipped if it has been used since the sample. Limit the attempts, because
+	// readers could invalidate one sample after another.
+	for range sampleSize {
 		if len(p.victims) == 0 {
 			b.resample(now, c)
 		}
@@ -176,15 +187,16 @@ func (b *Budget) evictOne(now int64, c evictionClass) bool {
 	return true
 }
 
-// A victimSource is a table with the weight of its evictable elements.
+// A victimSource is a table together with the weight of its evictable elements.
 type victimSource struct {
 	table  *Table
 	bytes  int64
 	policy eviction.Policy
 }
 
-// resample replaces the victims of a class. The orders of two policies cannot be compared, so it takes
-// those tables that have the policy of the largest.
+// resample refills the victim pool of class c. Sort keys from different eviction policies are not
+// comparable, so it samples only the tables that have the same policy as the largest table. If
+// these yield no victim, it tries the remaining tables in the same way.
 func (b *Budget) resample(now int64, c evictionClass) {
 	for rest := b.sourcesOf(c); len(rest) > 0 && len(b.pools[c].victims) == 0; {
 		policy := rest[len(rest)-1].policy
@@ -193,6 +205,8 @@ func (b *Budget) resample(now int64, c evictionClass) {
 	}
 }
 
+// resampleFrom fills the victim pool of class c from sources. It leaves out the smallest tables,
+// unless the others yield no victim.
 func (b *Budget) resampleFrom(now int64, c evictionClass, sources []victimSource) {
 	spared := countSpared(sources, b.limitOf(c))
 	b.chooseVictims(now, c, sources[spared:])
@@ -220,7 +234,8 @@ func (b *Budget) sourcesOf(c evictionClass) []victimSource {
 	return b.sources
 }
 
-// countSpared returns how many of the first sources fit into sparedPart. The largest is never among them.
+// countSpared returns how many of the smallest sources fit into 1/sparedPart of limit together. The
+// largest source is never counted.
 func countSpared(sources []victimSource, limit int64) (n int) {
 	room := limit / sparedPart
 	for ; n < len(sources)-1 && sources[n].bytes <= room; n++ {
@@ -229,8 +244,9 @@ func countSpared(sources []victimSource, limit int64) (n int) {
 	return n
 }
 
-// chooseVictims samples each source in proportion to its weight. By their number, many small elements
-// would fill the sample, and be evicted in place of a few large ones that are colder.
+// chooseVictims fills the victim pool of class c, sampling each source in proportion to its weight.
+// Sampling by element count would fill the sample with small elements, which would be evicted
+// instead of a few large, colder ones.
 func (b *Budget) chooseVictims(now int64, c evictionClass, sources []victimSource) {
 	var total int64
 	for _, from := range sources {
@@ -245,7 +261,8 @@ func (b *Budget) chooseVictims(now int64, c evictionClass, sources []victimSourc
 	if len(p.victims) == 0 || !sources[0].policy.IsDefault() {
 		return
 	}
-	// A hot element goes only if the sample has nothing colder, and the sources are large.
+	// Keep hot elements as victims only if the sample has nothing colder and the sources exceed
+	// their hotReserve.
 	hot := func(x evictionCandidate) bool { return isHot(x.order, now) }
 	if !hot(p.victims[len(p.victims)-1]) || total <= b.limitOf(c)/hotReserve[c] {
 		p.victims = slices.DeleteFunc(p.victims, hot)
@@ -270,7 +287,8 @@ func (t *Table) mayEvict() bool {
 	return t.hasCopies.Load() || t.rule.Load().Takes(t.hadVolatile.Load())
 }
 
-// candidates appends about n evictable elements. It appends one at least, if there is any.
+// candidates appends about n randomly chosen evictable elements to to. It appends at least one if
+// the table has any.
 func (t *Table) candidates(to []evictionCandidate, now int64, n int) []evictionCandidate {
 	from, steps := len(to), 0
 	perShard := max(samplePerShard, n/len(t.shards))
@@ -295,14 +313,16 @@ func (t *Table) candidates(to []evictionCandidate, now int64, n int) []evictionC
 }
 
 // walkEvictable calls visit with up to n evictable entries of a locked shard, and returns how many
-// slots it has inspected. Neighbouring slots have entries of the same age, so it takes long steps.
+// slots it inspected. It starts at a random slot and uses a large stride, because neighbouring
+// slots hold entries of similar age.
 func (t *Table) walkEvictable(s *shard, n int, visit func(e *Entry, slot uint32)) (steps int) {
 	there, _ := t.evictableIn(s)
 	n = min(n, there)
 	if n == 0 {
 		return 0
 	}
-	const prime = 2654435761 // larger than any number of slots, so the walk visits each once
+	// larger than any slot count and so coprime to it: the walk visits each slot once
+	const prime = 2654435761
 	used := uint64(s.used)
 	slot, stride := rand.Uint64N(used), prime%used
 	s.prefetchSample(slot, stride, n)
@@ -319,7 +339,8 @@ func (t *Table) walkEvictable(s *shard, n int, visit func(e *Entry, slot uint32)
 	return steps
 }
 
-// prefetchSample overlaps the cache misses of the first steps of such a walk: the entries, then their lives.
+// prefetchSample prefetches the first entries that walkEvictable will visit, and then their TTLs,
+// so that the cache misses overlap.
 func (s *shard) prefetchSample(slot, stride uint64, n int) {
 	var entries [2 * samplePerShard]*Entry
 	n = min(n, len(entries))
@@ -333,13 +354,14 @@ func (s *shard) prefetchSample(slot, stride uint64, n int) {
 	}
 }
 
-// evictCandidate evicts an element, unless it has been used since the sample.
-// One that has expired is gone, but not evicted.
+// evictCandidate evicts x, unless it has changed or been used since the sample. If x has expired,
+// it is removed through Hooks.Expire instead, and the result is gone but not evicted.
 func (t *Table) evictCandidate(now int64, x evictionCandidate) (gone, evicted bool) {
 	s := x.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer t.reportWeight(s)
+	// The shard was unlocked after the sample, so check that the slot still holds the same element.
 	if x.slot >= s.used {
 		return false, false
 	}
@@ -352,6 +374,7 @@ func (t *Table) evictCandidate(now int64, x evictionCandidate) (gone, evicted bo
 		t.hooks.Expire(now, e.Key(), t.Hash(e.Key()), math.MaxInt)
 		return true, false
 	}
+	// A replica may remove expired elements, but leaves evictions to the primary.
 	if t.Role() == Replica {
 		return false, false
 	}

@@ -8,18 +8,21 @@ import (
 	"lateral/cache"
 )
 
-// At its own bounds a region evicts the elements with a lifetime first, each group in the order of
-// the policy. Waiting jobs and the sets of tags have none, and must outlast cache entries. The
-// exceptions are a region with copies of what it evicts, and the policy MRU.
+// When a region reaches its own bounds, it evicts elements with a TTL ("volatile") before elements
+// without one ("permanent"), each group in the order of the policy. Queued jobs and tag sets have
+// no TTL, and must outlast cache entries. This preference does not apply under the MRU policy, or
+// if evicted elements survive elsewhere.
 //
-// A region that overflows with elements without a lifetime alone is a cache of those, and would never
-// again have room for a lock or a session. So it evicts all elements alike from then on, until it
-// is half empty.
+// If a region overflows with permanent elements alone, it is evidently used as a cache of such
+// elements, and would never again have space for a lock or a session. From then on it treats all
+// elements alike, until it is half empty.
 
-// permanentRank is set in the rank of an element without a lifetime.
+// permanentRank is set in the rank of an element without a TTL, so that the element sorts after all
+// elements with a TTL.
 const permanentRank = 1 << 62
 
-// sparesPermanent reports whether the elements with a lifetime go first.
+// sparesPermanent reports whether elements with a TTL are currently evicted before elements without
+// one.
 func (t *Table) sparesPermanent() bool {
 	if t.hasCopies.Load() || t.policy == ByMRU {
 		return false
@@ -27,7 +30,8 @@ func (t *Table) sparesPermanent() bool {
 	return !t.overflowed.Load()
 }
 
-// reorder brings the heaps into line with sparesPermanent. The caller holds evicting.
+// reorder rebuilds the shards' heaps if the result of sparesPermanent has changed. The caller must
+// hold t.evicting.
 func (t *Table) reorder() {
 	spares := t.sparesPermanent()
 	if t.shards[0].sparesPermanent == spares {
@@ -56,7 +60,7 @@ func (s *shard) reorder() {
 	h.noteLeast()
 }
 
-// order is the place of an entry in its heap.
+// order returns e's sort key in the eviction heap, including permanentRank if that applies.
 func (s *shard) order(p Policy, e *Entry) uint64 {
 	if s.sparesPermanent && isLive(e.state) && !IsVolatile(e.attr) {
 		return p.order(e) | permanentRank
@@ -64,7 +68,7 @@ func (s *shard) order(p Policy, e *Entry) uint64 {
 	return p.order(e)
 }
 
-// countVolatile counts the elements with a lifetime. The caller must hold no lock of a shard.
+// countVolatile returns the number of elements with a TTL. The caller must not hold a shard's lock.
 func (t *Table) countVolatile() (n int64) {
 	if !t.hadVolatile.Load() {
 		return 0
@@ -78,7 +82,8 @@ func (t *Table) countVolatile() (n int64) {
 	return n
 }
 
-// holdsBothKinds reports whether there are elements to spare, and others to evict in their place.
+// holdsBothKinds reports whether the table prefers to evict elements with a TTL, and holds elements
+// both with and without a TTL.
 func (t *Table) holdsBothKinds() bool {
 	if !t.sparesPermanent() {
 		return false
@@ -87,8 +92,9 @@ func (t *Table) holdsBothKinds() bool {
 	return n > 0 && n < t.elements.Load()
 }
 
-// isMixed reports whether the policy ByFrequency may have to spare a shard's next victim when an
-// element arrives.
+// isMixed reports whether the shard's next ByFrequency victim might be an element without a TTL
+// that has to be kept in favour of one with a TTL. arriving holds the attributes of the element
+// being inserted.
 func (t *Table) isMixed(s *shard, arriving *cache.Attributes) bool {
 	if !t.sparesPermanent() || s.tally.volatile == s.elements() {
 		return false
@@ -96,8 +102,8 @@ func (t *Table) isMixed(s *shard, arriving *cache.Attributes) bool {
 	return t.hadVolatile.Load() || IsVolatile(arriving)
 }
 
-// evictVolatile evicts the least used of a few elements with a lifetime; false if there is none.
-// The caller holds evicting.
+// evictVolatile evicts the least used of a few sampled elements with a TTL, and returns false if it
+// finds none. The caller must hold t.evicting.
 func (t *Table) evictVolatile() bool {
 	for range t.shards {
 		t.nextShard++
@@ -121,8 +127,8 @@ func (t *Table) evictVolatile() bool {
 	return false
 }
 
-// NoRoomFor reports whether a new element would be evicted at once, because it has a lifetime and
-// the region is full of elements without one. attr is nil for the region's own.
+// NoRoomFor reports whether a new element would be evicted immediately, because it has a TTL and
+// the region is full of elements without one. A nil attr means the region's defaults.
 func (t *Table) NoRoomFor(key string, size int, attr *cache.Attributes) bool {
 	if !t.displaces(size, attr) || t.countVolatile() > 0 {
 		return false
@@ -131,17 +137,18 @@ func (t *Table) NoRoomFor(key string, size int, attr *cache.Attributes) bool {
 	return e.Attr == nil || e.State != cache.Live
 }
 
-// displaces reports whether a new element with a lifetime would exceed the bounds of a region that
-// spares the elements without one.
+// displaces reports whether a new element has a TTL and would exceed the bounds of a table that
+// prefers to evict elements with a TTL.
 func (t *Table) displaces(size int, attr *cache.Attributes) bool {
 	return IsVolatile(cmp.Or(attr, t.attrs.Default)) && t.WouldEvict(int64(size)) && t.sparesPermanent() && t.Len() > 0 && !t.rule.Load().governsBounds
 }
 
-// Overflowed reports whether the region evicts elements without a lifetime that are held nowhere else.
+// Overflowed reports whether the region has started to evict elements that have no TTL and no copy
+// elsewhere.
 func (t *Table) Overflowed() bool { return t.overflowed.Load() }
 
-// ReconcileOverflow ends an overflow if the region is half empty. Otherwise it joins that of a peer, so
-// that the replicas evict in the same order.
+// ReconcileOverflow clears the overflowed state if the region is less than half full. Otherwise it
+// sets the state if a peer has overflowed (atPeer), so that all replicas evict in the same order.
 func (t *Table) ReconcileOverflow(atPeer bool) {
 	if !atPeer && !t.overflowed.Load() {
 		return

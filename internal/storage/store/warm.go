@@ -8,25 +8,28 @@ import (
 	"lateral/cache"
 )
 
-// WarmAtOnce is how many keys Warm prefetches, at most.
+// WarmAtOnce is the maximum number of keys that one call to Warm prefetches.
 const WarmAtOnce = 32
 
-// warmBytes is how much of key and value is prefetched. Their length is not known before they are loaded.
+// warmBytes is how many bytes of key and value are prefetched. Their real length is unknown until
+// they are loaded.
 const warmBytes = 128
 
-// A shardLayout is the arrays of a shard, published whenever one of them is replaced.
+// A shardLayout lets Warm read a shard's arrays without a lock. A new one is published whenever the
+// index or the chunk list is replaced.
 type shardLayout struct {
 	index    []uint32
 	chunks   []*chunk
 	slotMask uint32
 }
 
-// Warm prefetches what lookups of some keys need. A key's cell in the index, its entry and its
-// bytes are three dependent cache misses, which are most of a lookup; here those of all keys
-// overlap.
+// Warm prefetches the memory that lookups of keys will need. Most of a lookup's time goes to three
+// dependent cache misses: the index cell, the entry, and the entry's bytes. Warm overlaps these
+// misses across all the keys.
 //
-// It takes no locks, which would cost as much as it saves. Its racy reads are of single words,
-// for which the memory model promises some written value, and only choose what to prefetch.
+// It takes no locks, which would cost as much as prefetching saves. Its racy reads are single
+// words, for which the memory model guarantees some previously written value, and they only
+// determine what to prefetch.
 //
 //go:norace
 func (t *Table) Warm(keys []string) {
@@ -35,6 +38,7 @@ func (t *Table) Warm(keys []string) {
 		e    *Entry
 		hash uint32
 	}
+	// Stage 1: the index cells.
 	n := 0
 	for _, key := range keys[:min(len(keys), WarmAtOnce)] {
 		hash := t.Hash(key)
@@ -44,6 +48,7 @@ func (t *Table) Warm(keys []string) {
 			n++
 		}
 	}
+	// Stage 2: the entries.
 	for i := range n {
 		all[i].e = all[i].l.firstCandidate(all[i].hash)
 		if all[i].e != nil {
@@ -51,6 +56,7 @@ func (t *Table) Warm(keys []string) {
 		}
 	}
 
+	// Stage 3: the keys and values, and the traits of boxed collections.
 	for i := range n {
 		if e := all[i].e; e != nil {
 			for at := uintptr(0); at < warmBytes; at += 64 {

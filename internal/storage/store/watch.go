@@ -14,28 +14,29 @@ import (
 	"lateral/internal/base/burst"
 )
 
-// An Interest says which events a watcher gets. Each includes those before it.
+// An Interest selects the events that a watcher receives. Each level includes the levels before it.
 type Interest uint32
 
 // The interests.
 const (
 	None   Interest = iota
 	Losses          // keys that expire or are evicted
-	Keys            // every change; of a value it may get only the type
-	Values          // with the value, which the next write then has to copy
+	Keys            // every change, but a written value may be reduced to its type
+	Values          // every change with its value, which the next write then has to copy
 )
 
-// Watchers receive the events of a table, or of a region that holds its elements outside this package.
-// A writer pays one load for events that no watcher wants. The zero value has no watcher.
+// Watchers is the set of subscribers to the events of a table, or of a region that stores its
+// elements outside this package. An event that no watcher wants costs the writer one atomic load.
+// The zero value is an empty set.
 type Watchers struct {
-	interest atomic.Uint32 // the highest among all
+	interest atomic.Uint32 // the highest Interest of any watcher
 
-	expired, evicted atomic.Uint64 // values that left memory unasked, since the start
+	expired, evicted atomic.Uint64 // number of values that have expired or been evicted since startup
 
-	mu  sync.Mutex                 // held to change all
-	all atomic.Pointer[[]*Watcher] // nil before the first; the list is immutable
+	mu  sync.Mutex                 // serializes changes to the list of watchers
+	all atomic.Pointer[[]*Watcher] // nil until the first Watch; the slice is copied on write
 
-	// These are changed under mu as well.
+	// The callbacks registered by OnWrite and OnRemoval. They are also changed under mu.
 	onWrite   atomic.Pointer[func(key string)]
 	onRemoval atomic.Pointer[func(key string, many bool)]
 }
@@ -47,20 +48,21 @@ type Watcher struct {
 
 	owner    *Watchers
 	capacity int
-	wake     chan struct{} // has one when there is something
-	spare    []cache.Event // of Take: what it returned last
+	wake     chan struct{} // capacity 1; signalled when an event is queued
+	spare    []cache.Event // the slice that Take returned last, reused as the next queue
 
-	spareTrimmer, queueTrimmer burst.Trimmer[cache.Event] // only Take uses them
+	spareTrimmer, queueTrimmer burst.Trimmer[cache.Event] // used only by Take
 
-	mu    sync.Mutex // guards what follows; nothing else is locked under it
+	mu    sync.Mutex // guards queue; no other lock is taken under it
 	queue []cache.Event
 }
 
-// MaxWatch is the most events that a watcher may ask to be held for it: each
+// MaxWatch is the maximum length of a watcher's queue. It is limited because each queued event
 // keeps its value in memory.
 const MaxWatch = 1 << 20
 
-// Watch opens a queue of at most room events, with their values. Close it.
+// Watch returns a new Watcher that queues up to room events, with the interest Values. The caller
+// must close it.
 func (ws *Watchers) Watch(room int) *Watcher {
 	w := &Watcher{owner: ws, capacity: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
@@ -76,7 +78,7 @@ func (ws *Watchers) Watch(room int) *Watcher {
 	return w
 }
 
-// SetInterest chooses the events of all changes that begin later.
+// SetInterest selects the events that w receives for changes that begin after the call.
 func (w *Watcher) SetInterest(i Interest) {
 	ws := w.owner
 	ws.mu.Lock()
@@ -89,7 +91,8 @@ func (w *Watcher) SetInterest(i Interest) {
 	ws.interest.Store(highest)
 }
 
-// Close ends the queue. A Next that waits goes on waiting for its context.
+// Close unsubscribes w. It does not wake a blocked call to Next, which keeps waiting until its
+// context is done.
 func (w *Watcher) Close() {
 	w.SetInterest(None)
 	ws := w.owner
@@ -98,8 +101,8 @@ func (w *Watcher) Close() {
 	ws.all.Store(new(slices.DeleteFunc(slices.Clone(*ws.all.Load()), func(o *Watcher) bool { return o == w })))
 }
 
-// Wait returns when there may be events, or ctx ends; then its error. Others may
-// call Take meanwhile, one at a time.
+// Wait blocks until events may be available, or returns ctx's error when ctx is done. Other
+// goroutines may call Take meanwhile, one at a time.
 func (w *Watcher) Wait(ctx context.Context) error {
 	select {
 	case <-w.wake:
@@ -109,7 +112,7 @@ func (w *Watcher) Wait(ctx context.Context) error {
 	}
 }
 
-// Take returns the events that are queued. They are valid until the next call.
+// Take returns the queued events and empties the queue. The result is valid until the next call.
 func (w *Watcher) Take() []cache.Event {
 	const keptEvents = 256
 	clear(w.spare)
@@ -121,7 +124,7 @@ func (w *Watcher) Take() []cache.Event {
 	return w.spare
 }
 
-// Next is that of cache.Watcher.
+// Next waits for events and returns them. It implements cache.Watcher.
 func (w *Watcher) Next(ctx context.Context) (events []cache.Event, err error) {
 	for err == nil {
 		events = w.Take()
@@ -133,8 +136,8 @@ func (w *Watcher) Next(ctx context.Context) (events []cache.Event, err error) {
 	return nil, err
 }
 
-// add queues an event. When there is no room, all that is queued goes: after a
-// Missed the watcher knows nothing for certain anyway.
+// add queues an event. If the queue is full, add replaces its contents with a single Missed event,
+// after which the watcher could not rely on the earlier events anyway.
 func (w *Watcher) add(e *cache.Event) {
 	w.mu.Lock()
 	if e.Kind == cache.Missed || len(w.queue) >= w.capacity {
@@ -151,16 +154,17 @@ func (w *Watcher) add(e *cache.Event) {
 	}
 }
 
-// Gone returns how many values have left memory since the start because they were over their
-// lifetime, and because there was no room or they were not used.
+// Gone returns how many values have expired, and how many have been evicted for lack of memory or
+// lack of use, since startup.
 func (ws *Watchers) Gone() (expired, evicted uint64) {
 	return ws.expired.Load(), ws.evicted.Load()
 }
 
-// Doubt notifies the watchers that what they know of the region may be wrong.
+// Doubt sends a Missed event, which tells the watchers that what they know about the region may be
+// wrong.
 func (ws *Watchers) Doubt() { ws.Send(&cache.Event{Kind: cache.Missed}) }
 
-// Notify passes on an event of elements that are held outside this package.
+// Notify sends the watchers an event about an element that is stored outside this package.
 func (ws *Watchers) Notify(e cache.Event) {
 	if e.Kind == cache.Expired && e.Op != cache.Expire {
 		ws.expired.Add(1)
@@ -168,8 +172,8 @@ func (ws *Watchers) Notify(e cache.Event) {
 	ws.Send(&e)
 }
 
-// OnWrite has f called with the key of every later put, under its lock. f must not keep the key.
-// Unlike a watcher it needs no queue.
+// OnWrite registers f to be called with the key of every later put, under the key's lock. f must
+// not keep the key. Unlike a Watcher, a callback needs no queue.
 func (ws *Watchers) OnWrite(f func(key string)) {
 	if borrow.Checked {
 		unchecked := f
@@ -184,7 +188,8 @@ func (ws *Watchers) OnWrite(f func(key string)) {
 	ws.onWrite.Store(&all)
 }
 
-// OnRemoval is OnWrite for removals, expiries and evictions. With many, any key may be gone.
+// OnRemoval registers f to be called for every later removal, expiry and eviction. If many is true,
+// any key may have been removed. f runs synchronously, and must not keep the key.
 func (ws *Watchers) OnRemoval(f func(key string, many bool)) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -195,21 +200,23 @@ func (ws *Watchers) OnRemoval(f func(key string, many bool)) {
 	ws.onRemoval.Store(&all)
 }
 
-// NotifyKey calls the functions of OnWrite.
+// NotifyKey calls the functions registered with OnWrite.
 func (ws *Watchers) NotifyKey(key string) {
 	if f := ws.onWrite.Load(); f != nil {
 		(*f)(key)
 	}
 }
 
-// Want reports whether a watcher has an interest, so that no event is built in vain.
+// Want reports whether any watcher has at least the interest i. Writers check it to avoid building
+// unwanted events.
 func (ws *Watchers) Want(i Interest) bool { return Interest(ws.interest.Load()) >= i }
 
 // Send queues an event for the watchers that want it.
 func (ws *Watchers) Send(e *cache.Event) { ws.SendUpTo(Values, e) }
 
-// SendUpTo is Send for an event that was built for an interest. A watcher that has come to want more since then gets
-// Missed, because it would take the lack of a value for an empty one.
+// SendUpTo queues an event that was built with the detail needed for the interest offered. A
+// watcher that has raised its interest since then receives Missed instead, because it would mistake
+// the omitted value for an empty one.
 func (ws *Watchers) SendUpTo(offered Interest, e *cache.Event) {
 	needed := Losses
 	if e.Kind == cache.Written || e.Kind == cache.Removed {
@@ -228,7 +235,8 @@ func (ws *Watchers) SendUpTo(offered Interest, e *cache.Event) {
 	}
 }
 
-// NotifyRemoved reports the removal of a key, or of many, by the origin and the caller of a command.
+// NotifyRemoved reports the removal of one key, or of many keys, to the watchers. The event's
+// origin and caller are taken from c.
 func (ws *Watchers) NotifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
 	if f := ws.onRemoval.Load(); f != nil && found {
 		(*f)(key, op != cache.Remove || cache.IsPrefix(key))

@@ -15,15 +15,15 @@ import (
 // The weight of an entry is an estimate of the heap that it takes. TestWeightFollowsHeap compares
 // these constants with the runtime's figures.
 const (
-	slotWeight      = 32 + 8 // the entry, and its cells in the index
-	rankWeight      = 20     // of a slot, once the heaps are built
+	slotWeight      = 32 + 8 // the entry, and its share of the index
+	rankWeight      = 20     // extra bytes per slot once the eviction heaps are built
 	ownAttrWeight   = 80     // attributes that no other entry shares
 	ownTraitsWeight = 48
 	boxWeight       = 96 // traits and extra
 )
 
-// Weight estimates the heap that a key and a value take, without the structure that indexes them.
-// A Go value counts by its bytes, if it has been encoded.
+// Weight estimates the heap used by a key and a value, excluding the entry and the index. A Go
+// value counts only by its encoded bytes, if it has been encoded.
 func Weight(key string, v *cache.Value) int64 {
 	weight := allocated(len(key) + len(v.Bytes))
 	if c, ok := v.Held.(*collection.Collection); ok {
@@ -32,7 +32,7 @@ func Weight(key string, v *cache.Value) int64 {
 	return weight
 }
 
-// payloadWeight is that of key, bytes and attributes.
+// payloadWeight estimates the heap used by the entry's key, value bytes and attributes.
 func (e *Entry) payloadWeight() int64 {
 	if e.extra != nil {
 		size := len(e.extra.data)
@@ -66,20 +66,23 @@ func (e *Entry) weight() int64 {
 	return weight
 }
 
-// IsVolatile reports whether an element has a lifetime.
+// IsVolatile reports whether an element with attributes a can expire, through either a TTL or an
+// idle timeout.
 func IsVolatile(a *cache.Attributes) bool { return !a.Eternal && (a.MaxLife > 0 || a.MaxIdle > 0) }
 
-// A shardTally has the weights of a shard, under its lock.
+// A shardTally holds the running totals of a shard. It is guarded by the shard's lock.
 type shardTally struct {
-	stampSum      uint64 // the sum of the stamps of the live entries that are shared; see Fingerprint
+	stampSum uint64 // sum of the stamp times of the shared live entries; see Fingerprint
+	// Total weight of the live entries, and of all other entries, in bytes.
 	live, dead    int64
-	volatile      int   // live entries with a lifetime
-	volatileBytes int64 // their part of live
-	overhead      int64 // what no entry accounts for, as of the last call of reweigh
-	unreported    int64 // the sum of the changes that the Budget does not have yet
+	volatile      int   // number of live entries with a TTL
+	volatileBytes int64 // weight of the live entries with a TTL
+	// weight of free slots, heaps and spare index space, as of the last reweigh
+	overhead   int64
+	unreported int64 // net change in weight that has not been added to the Budget yet
 }
 
-// weigh adds an entry to the tally and the index of deadlines, or with the sign -1 takes it out.
+// weigh adds e to the shard's tally and deadline index if sign is 1, and removes e if sign is -1.
 func (t *Table) weigh(s *shard, e *Entry, sign int) {
 	if e.LentKey() == t.marker {
 		t.marked.Store(sign > 0 && e.state == cache.Live)
@@ -92,7 +95,7 @@ func (t *Table) weigh(s *shard, e *Entry, sign int) {
 	}
 	if isLive(e.state) && IsVolatile(e.attr) {
 		s.tally.volatile += sign
-		if !t.hadVolatile.Load() { // the load keeps the cache line shared
+		if !t.hadVolatile.Load() { // check first, so that the cache line is not written every time
 			t.hadVolatile.Store(true)
 		}
 	}
@@ -111,7 +114,8 @@ func (y *shardTally) add(e *Entry, weight int64) {
 	}
 }
 
-// addWeight notes that an entry has become heavier or lighter.
+// addWeight records that e's weight has changed by delta, and updates the Budget once the shard's
+// unreported change exceeds the threshold.
 func (t *Table) addWeight(s *shard, e *Entry, delta int64) {
 	s.tally.add(e, delta)
 	if invariant.Enabled {
@@ -134,14 +138,16 @@ func (t *Table) reportWeight(s *shard) {
 	s.tally.unreported = 0
 }
 
-// reweigh brings the Budget up to date, and adds what belongs to no entry.
+// reweigh recomputes each shard's overhead (memory that belongs to no entry), and reports the
+// shard's weight to the Budget. If memory is more than half full, it also compacts sparse shards.
 func (t *Table) reweigh() {
 	limit := t.budget.limit.Load()
 	tight := t.budget.exceeded(limit / 2)
 	if room := t.budget.replicaCapacity.Load(); t.replicationLog != nil && t.budget.exceedsReplicaCapacity(room/2) {
 		limit, tight = min(room, cmp.Or(limit, room)), true
 	}
-	// Small shards are not compacted, so with more than this their free slots could fill a small limit for good.
+	// Small shards are never compacted, so cap the weight of their free slots. Otherwise those
+	// slots could fill a small limit permanently.
 	mostUnused := limit / 4 / int64(len(t.shards))
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -151,6 +157,7 @@ func (t *Table) reweigh() {
 		} else if tight && s.sparse() {
 			s.compact()
 		}
+		// The overhead consists of the eviction heaps, the free slots and unused index space.
 		perSlot := int64(slotWeight)
 		var spare int64
 		if s.ranked {
@@ -166,7 +173,8 @@ func (t *Table) reweigh() {
 	}
 }
 
-// spareIndex returns what a long index takes beyond slotWeight, as it does after it has doubled.
+// spareIndex returns the bytes that a large index uses beyond what slotWeight covers, as happens
+// right after the index has doubled.
 func (s *shard) spareIndex() int64 {
 	const long = 1 << 15
 	if len(s.index) < long {
@@ -175,7 +183,7 @@ func (s *shard) spareIndex() int64 {
 	return max(4*int64(len(s.index))-8*int64(s.used), 0)
 }
 
-// Memory returns the heap that the elements and the tombstones take.
+// Memory returns the estimated heap use of the table's elements and of its tombstones, in bytes.
 func (t *Table) Memory() (data, tombstones int64) {
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -187,7 +195,7 @@ func (t *Table) Memory() (data, tombstones int64) {
 	return data, tombstones
 }
 
-// Expiring counts the elements in memory that have a lifetime.
+// Expiring returns the number of elements in memory that have a TTL.
 func (t *Table) Expiring() (n int) {
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -198,8 +206,8 @@ func (t *Table) Expiring() (n int) {
 	return n
 }
 
-// Fingerprint is equal for tables that hold the same writes. It costs a write one addition, and so covers neither
-// values nor lifetimes.
+// Fingerprint returns a checksum that is equal for tables that hold the same writes. It is the sum
+// of the stamp times, which costs one addition per write, so it does not cover values or TTLs.
 func (t *Table) Fingerprint() (sum uint64) {
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -210,7 +218,8 @@ func (t *Table) Fingerprint() (sum uint64) {
 	return sum
 }
 
-// Marked reports whether the table has an element with the key Config.Marker. It costs one load.
+// Marked reports whether the table has an element with the key Config.Marker. It costs one atomic
+// load.
 func (t *Table) Marked() bool { return t.marked.Load() }
 
 // Evictable returns the part of Memory that the Budget may evict.
@@ -232,7 +241,8 @@ func (t *Table) Evictable() (bytes int64) {
 	return bytes
 }
 
-// Stored returns a value as a region holds it after a put at a time. It uses up the edit of a collection.
+// Stored returns the value that a region would hold after v is put at time now. If v is a
+// collection.Edit, the edit is consumed.
 func Stored(v cache.Value, now int64) cache.Value {
 	edit, isEdit := v.Held.(*collection.Edit)
 	if !isEdit {
@@ -248,8 +258,8 @@ func Stored(v cache.Value, now int64) cache.Value {
 	return edit.Commit(edit.Base(), stamp, 0).Collect().Value()
 }
 
-// EntryWeight returns what a stored value counts against the Budget. ownLife says that the element shares
-// its lifetime with no other.
+// EntryWeight returns how many bytes a value would count against the Budget once stored under key.
+// ownLife is true if the element has its own TTL rather than the region's.
 func EntryWeight(key string, v *cache.Value, ownLife bool) int64 {
 	rec := Record{Element: cache.Element{Value: *v}}
 	if c := rec.Collection(); c != nil && c.Packable() {
@@ -262,7 +272,7 @@ func EntryWeight(key string, v *cache.Value, ownLife bool) int64 {
 		return slotWeight + Weight(key, v) + boxedWeight(0, ownLife)
 	case ownLife && v.Form == cache.FormBytes:
 		size += 8
-	case ownLife: // it has a LifeFrom
+	case ownLife: // a collection's TTL also stores LifeFrom
 		size += 16
 	}
 	return slotWeight + allocated(headerSize+size)

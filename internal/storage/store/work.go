@@ -8,35 +8,39 @@ import (
 	"sync/atomic"
 )
 
-// The limit of a Budget bounds what is stored. A command works beside that, in the headroom between the limit and the
-// most that the process may take. A command that does not fit there is refused: no key is evicted for work.
+// A Budget's limit applies to stored data. The temporary working memory of a command comes on top
+// of that, from the headroom between the limit and the maximum size of the process. A command that
+// does not fit in the headroom is refused. Keys are never evicted to provide working memory.
 
-// LeastWork is what a command may always take, so ordinary commands are never checked.
+// LeastWork is the working memory, in bytes, that a command may always use. Ordinary commands stay
+// below it, and are never checked.
 const LeastWork = 1 << 20
 
-// workMemory is the state of a Budget that concerns the work of commands.
+// workMemory is the part of a Budget's state that limits the working memory of commands.
 type workMemory struct {
 	headroom atomic.Int64             // see SetHeadroom
-	peers    atomic.Pointer[PeerRoom] // nil if no other copy has a limit
-	reserved atomic.Int64             // the sum of the claims that have not been released
+	peers    atomic.Pointer[PeerRoom] // nil if no other replica has a limit
+	reserved atomic.Int64             // bytes granted by Reserve and not yet released
 }
 
-// PeerRoom is the memory of the other copies of the tables with an Order. A large write takes memory on each of them.
-// Both fields are the least value of any copy.
+// PeerRoom describes the memory of the other replicas, because a large write needs memory on each
+// of them. Each field is the minimum over those replicas.
 type PeerRoom struct {
 	Limit    int64 // the result of Budget.Room
 	Headroom int64
 }
 
-// SetHeadroom says by how much commands may take the heap past the limit while they run.
+// SetHeadroom sets how many bytes running commands may use beyond the limit.
 func (b *Budget) SetHeadroom(bytes int64) { b.work.headroom.Store(max(bytes, 1)) }
 
-// Headroom returns the value of SetHeadroom. Until that is called, it is twice the limit.
+// Headroom returns the value given to SetHeadroom, or twice the limit if none was given. It is at
+// least 2*LeastWork.
 func (b *Budget) Headroom() int64 {
 	return max(cmp.Or(b.work.headroom.Load(), 2*b.limit.Load()), 2*LeastWork)
 }
 
-// SetPeerRoom bounds the work of commands by the memory of other hosts. The zero PeerRoom is no bound.
+// SetPeerRoom limits the working memory of commands to what the other hosts can provide. The zero
+// PeerRoom removes that limit.
 func (b *Budget) SetPeerRoom(room PeerRoom) {
 	if room.Headroom == 0 {
 		b.work.peers.Store(nil)
@@ -45,7 +49,8 @@ func (b *Budget) SetPeerRoom(room PeerRoom) {
 	b.work.peers.Store(&room)
 }
 
-// Bound returns the data's limit on the smallest host that this one evicts for; 0 is none.
+// Bound returns the effective limit on data: the smaller of this host's limit and the capacity of
+// the smallest replica that it evicts for. Zero means unlimited.
 func (b *Budget) Bound() int64 {
 	limit, room := b.limit.Load(), b.replicaCapacity.Load()
 	if room > 0 && (limit == 0 || room < limit) {
@@ -54,10 +59,11 @@ func (b *Budget) Bound() int64 {
 	return limit
 }
 
-// Unused returns the bytes that the data may still take, if there is a Bound.
+// Unused returns how many more bytes of data fit within Bound. The result is meaningful only if
+// Bound is not 0.
 func (b *Budget) Unused() int64 { return max(b.belowBound(), 0) }
 
-// belowBound is negative if the data exceeds the Bound.
+// belowBound returns how far usage is below Bound, in bytes. It is negative if usage exceeds Bound.
 func (b *Budget) belowBound() int64 {
 	unused := b.limit.Load() - b.used.Load()
 	if room := b.replicaCapacity.Load(); room > 0 && (!b.Limited() || room-b.replicatedUsed.Load() < unused) {
@@ -66,10 +72,11 @@ func (b *Budget) belowBound() int64 {
 	return unused
 }
 
-// WorkRoom returns what one command may take on every host, or math.MaxInt64 if none has a limit. It takes no lock.
+// WorkRoom returns how much working memory one command may use, taking all hosts into account, or
+// math.MaxInt64 if no host has a limit. It takes no lock.
 //
-// The writes of a transaction do not change the result: what it stores is a part of its work, and what it removes is
-// kept for its undo.
+// A transaction's own writes do not change the result. What the transaction stores counts as part
+// of its working memory, and what it removes is kept for rollback.
 func (b *Budget) WorkRoom() int64 {
 	room := cmp.Or(b.OwnWorkRoom(), math.MaxInt64)
 	if peers := b.work.peers.Load(); peers != nil {
@@ -78,7 +85,8 @@ func (b *Budget) WorkRoom() int64 {
 	return room
 }
 
-// OwnWorkRoom returns what one command may take on this host, or 0 if the host has no limit. It takes no lock.
+// OwnWorkRoom returns how much working memory one command may use on this host, or 0 if the host
+// has no limit. It takes no lock.
 func (b *Budget) OwnWorkRoom() int64 {
 	limit := b.limit.Load()
 	if limit <= 0 {
@@ -87,9 +95,9 @@ func (b *Budget) OwnWorkRoom() int64 {
 	return b.Headroom() + max(limit-b.used.Load()+b.grownInFreeze(), 0)
 }
 
-// CanReceive reports whether this host has the memory for bytes that another host is about to send. The limits of other
-// hosts do not matter here. Refusing costs more than waiting, so it first gives the collector, and replies that are
-// still being sent, a moment to free memory.
+// CanReceive reports whether this host has enough memory for bytes that another host is about to
+// send. The limits of other hosts are ignored. Refusing is more expensive than waiting, so it first
+// gives the garbage collector, and replies that are still being sent, a moment to free memory.
 func (b *Budget) CanReceive(bytes int64) bool {
 	if !b.Limited() {
 		return true
@@ -101,13 +109,15 @@ func (b *Budget) CanReceive(bytes int64) bool {
 	return b.heap.Fits(bytes + b.work.reserved.Load())
 }
 
-// Outgrown reports whether the data has grown so far beyond the limit that this host must not take any more of it.
+// Outgrown reports whether the data exceeds the limit by so much that this host must not accept any
+// more.
 func (b *Budget) Outgrown() bool {
 	return b.exceeded(0) && (b.OverCeiling(false) || !b.CanReceive(LeastWork))
 }
 
-// Reserve reports whether the heap has room for bytes that a command is about to allocate, beside the claims of other
-// commands. It may wait for the collector. Release must follow if it reports true.
+// Reserve tries to reserve bytes of heap that a command is about to allocate, in addition to the
+// reservations of other commands. It may wait for the garbage collector. If it returns true, the
+// caller must call Release.
 func (b *Budget) Reserve(bytes int64) (granted bool) {
 	all := b.work.reserved.Add(bytes)
 	granted = b.heap == nil || b.heap.Fits(all)
@@ -117,22 +127,25 @@ func (b *Budget) Reserve(bytes int64) (granted bool) {
 	return granted
 }
 
-// Release ends a Claim. Whatever the command has allocated and kept shows in the heap itself from then on.
+// Release cancels a reservation made by Reserve. From then on, whatever the command has allocated
+// and kept is counted as part of the measured heap.
 func (b *Budget) Release(bytes int64) { b.work.reserved.Add(-bytes) }
 
-// Measured reports whether Claim goes by the size of the heap.
+// Measured reports whether Reserve checks reservations against the actual size of the heap.
 func (b *Budget) Measured() bool { return b.heap != nil && b.Limited() }
 
-// CanStore reports whether evictions can make room for more data. As in Redis, one write may leave the data above the
-// limit, but only as far as a host can still read it from its files.
+// CanStore reports whether bytes more data fit, possibly after evictions. As in Redis, one write
+// may take usage above the limit, but only so far that a host could still load the data from its
+// files.
 func (b *Budget) CanStore(bytes int64) bool {
 	bound := b.Bound()
 	lacking := bytes - b.belowBound()
 	return bound == 0 || lacking <= syncHeadroom(bound) || lacking <= b.evictableLately()
 }
 
-// evictableLately returns the bytes that may be evicted, here or by a Primary. The caller may have locked a shard, so
-// a shard that is locked counts with its last known share.
+// evictableLately estimates how many bytes could be evicted, by this host or by the primary. The
+// caller may hold a shard's lock, so locked shards are not waited for, and count with their last
+// known value.
 func (b *Budget) evictableLately() (bytes int64) {
 	for _, t := range *b.tables.Load() {
 		for i := 0; i < len(t.shards) && t.mayEvict(); i++ {
