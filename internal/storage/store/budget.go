@@ -16,7 +16,7 @@ import (
 // Four thresholds apply as usage grows:
 //
 //   - Above half of the limit, nodes report their reads to each other, so that recently read keys
-//     are not evicted (victims.go).
+//     are not evicted (evict_victims.go).
 //   - Above the limit, Admit evicts, and refuses the write if nothing can be evicted.
 //   - Above the limit plus the slack, every write evicts, including a write received from a peer.
 //     Below this threshold the node relies on the evictions that the writing peer will send.

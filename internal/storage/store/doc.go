@@ -28,16 +28,16 @@
 //
 //   - table.go: the Table, and how a write updates its counters.
 //   - shard.go: the hash index and the slots that hold the entries.
-//   - entry.go and payload.go: how a key and its value are laid out in memory.
+//   - entry.go and entry_layout.go: how a key and its value are laid out in memory.
 //   - read.go and cursor.go: reads, and writes in place.
-//   - budget.go and victims.go: the memory limit, and how keys are chosen for eviction.
+//   - budget.go and evict_victims.go: the memory limit, and how keys are chosen for eviction.
 //
 // # Memory
 //
 // An entry's weight is an estimate of the heap that the entry uses (weight.go). Each shard sums the
 // weights of its entries and reports the sum to the Budget, which chooses victims among all tables.
-// When a table reaches its own bounds, it evicts elements with a TTL first (volatile.go). The
-// Budget also limits the working memory of large commands (work.go), and keeps the allocations of
+// When a table reaches its own bounds, it evicts elements with a TTL first (evict_volatile.go). The
+// Budget also limits the working memory of large commands (budget_work.go), and keeps the allocations of
 // evicted entries for reuse by new entries (spares.go).
 //
 // By default the Budget evicts the least recently used keys of a random sample, with these
@@ -55,7 +55,7 @@
 // # Lock order
 //
 //  1. The freeze, and then Budget.mu, Table.evicting, Snapshot.copying, or timeIndex.use.
-//  2. A shard's entryLock, then its mu (spin.go). Only the holder of Table.evicting may lock two
+//  2. A shard's entryLock, then its mu (shard_lock.go). Only the holder of Table.evicting may lock two
 //     shards.
 //  3. timeIndex.mu, Snapshot.mu, Attributes.mu, Watcher.mu, spares.mu, and any locks that the hooks
 //     take.

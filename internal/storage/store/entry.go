@@ -13,7 +13,7 @@ import (
 // under its shard's write lock. The exceptions are accessed and the flags in head, which readers
 // update atomically under the read lock.
 type Entry struct {
-	head    *header // start of the allocation with the key and value (payload.go)
+	head    *header // start of the allocation with the key and value (entry_layout.go)
 	*traits         // nil if and only if the slot is free
 	time    uint64  // the stamp's time; the stamp's node is traits.writer
 	// last access in Unix ms << tickBits; the eviction policy uses the low bits

@@ -27,7 +27,7 @@ const chunkSize = 255
 // are grouped into chunks, and finds them through an open-addressing hash index. Two heaps hold the
 // eviction order. mu guards the entries and all non-atomic fields.
 type shard struct {
-	entryLock    sync.Mutex // see spin.go; taken before mu
+	entryLock    sync.Mutex // see shard_lock.go; taken before mu
 	mu           sync.RWMutex
 	hits, misses atomic.Uint64 // placed in the cache line that locking mu has already made exclusive
 	tick         atomic.Uint64 // last access time handed out
@@ -65,7 +65,7 @@ type shard struct {
 	activePasses    atomic.Int32
 	reports         useReports
 	tally           shardTally
-	sparesPermanent bool // see volatile.go; changed only with Table.evicting held as well
+	sparesPermanent bool // see evict_volatile.go; changed only with Table.evicting held as well
 
 	evictable atomic.Int64 // evictable weight last seen by Budget.evictableLately; needs no lock
 	// buffer that lets a key with an inline TTL be evicted without allocating

@@ -350,7 +350,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 
 // needsRerank reports whether an overwritten entry must be repositioned in the eviction heaps. was
 // and writer are its previous state and writer. An entry can keep its rank as long as the rank is a
-// lower bound of its sort key (see rank.go).
+// lower bound of its sort key (see evict_heap.go).
 func (t *Table) needsRerank(s *shard, e *Entry, slot uint32, was cache.State, writer cache.NodeID) bool {
 	switch {
 	case isLive(was) != isLive(e.state):

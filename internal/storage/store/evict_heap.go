@@ -26,7 +26,7 @@ const (
 	ByArrival
 	ByAccess    // least recently used first (JCS: LRU)
 	ByMRU       // most recently read first (JCS: MRU)
-	ByFrequency // see tinylfu.go
+	ByFrequency // see evict_tinylfu.go
 )
 
 // order returns the entry's current sort key under the policy; the smallest is evicted first. For

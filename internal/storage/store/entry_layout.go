@@ -14,7 +14,7 @@ import (
 // An entry stores its key and value in one of two layouts.
 //
 // A packed entry uses a single pointer-free allocation that holds the header, up to two words for
-// the TTL (life.go), the key and the value. A boxed entry is used for a long value, a Go value or a
+// the TTL (entry_ttl.go), the key and the value. A boxed entry is used for a long value, a Go value or a
 // hidden version. It keeps these, and its header, in an extra struct.
 //
 // The bytes of a value may be modified only while privateBit is set. The bytes of a key are
