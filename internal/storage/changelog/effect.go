@@ -95,17 +95,17 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 	return whole, nil
 }
 
-// gathered is the Value.Held of a first part after Gather: the key, with room for all parts.
-type gathered []byte
+// gatheredBuffer is the Value.Held of a first part after Gather: the key, with room for all parts.
+type gatheredBuffer []byte
 
 // IsGathered reports whether the memory for all parts comes with a first one.
 func IsGathered(v *cache.Value) bool {
-	_, found := v.Held.(gathered)
+	_, found := v.Held.(gatheredBuffer)
 	return found
 }
 
 func (j *Joiner) begin(e *cache.Element, size uint64) {
-	room, found := e.Value.Held.(gathered)
+	room, found := e.Value.Held.(gatheredBuffer)
 	if !found {
 		room = append(make([]byte, 0, size), e.Key...)
 	}
@@ -121,7 +121,7 @@ func (j *Joiner) Gather(e *cache.Element, hash uint64) {
 		return
 	}
 	if _, first := FirstPart(hash); first && sofar == "" {
-		e.Value.Held = gathered(j.joined[:len(e.Key)])
+		e.Value.Held = gatheredBuffer(j.joined[:len(e.Key)])
 	}
 	if sofar == "" {
 		sofar = borrow.String(j.joined)

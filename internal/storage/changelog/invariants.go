@@ -21,8 +21,8 @@ func (l *Log) checkChunks() {
 	if next != l.next {
 		invariant.Fail("the next change gets number %d in place of %d", l.next, next)
 	}
-	if bytes != l.bytes || room != l.room {
-		invariant.Fail("the log counts %d bytes in %d, and has %d in %d", l.bytes, l.room, bytes, room)
+	if bytes != l.bytes || room != l.allocated {
+		invariant.Fail("the log counts %d bytes in %d, and has %d in %d", l.bytes, l.allocated, bytes, room)
 	}
 }
 

@@ -17,7 +17,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	var held []chunk // a copy: Append changes the ends of the originals
 	for i, k := range l.chunks {
 		if i+1 == len(l.chunks) || l.chunks[i+1].first > acked+1 {
-			k.lent++ // for good
+			k.readers++ // for good
 			held = append(held, *k)
 		}
 	}
@@ -42,7 +42,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 func addLag(lag *cache.Lag, rec []byte, size uint64, names []string, nowMs int64) {
 	written, region := scanRecord(rec)
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
-	if isNotice(rec) || written == 0 { // the second is a mark
+	if isEvictionNotice(rec) || written == 0 { // the second is a mark
 		age = 0
 	}
 	lag.Bytes += size
@@ -56,9 +56,9 @@ func addLag(lag *cache.Lag, rec []byte, size uint64, names []string, nowMs int64
 	}
 }
 
-// isNotice reports whether a record is the notice of an eviction: the only removal with a hash and
+// isEvictionNotice reports whether a record is the notice of an eviction: the only removal with a hash and
 // another writer's stamp. That stamp follows the evicted version, and says nothing of the record's age.
-func isNotice(rec []byte) bool {
+func isEvictionNotice(rec []byte) bool {
 	const both = flagHash | flagForeign
 	return cache.Op(rec[0]&opMask) == cache.Remove && rec[1]&both == both
 }

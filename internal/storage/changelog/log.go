@@ -25,9 +25,9 @@ const DefaultLimit = 64 << 20
 // the memory that a stalled cursor may keep alive beyond the log's limit. Small logs have
 // smaller chunks: the log drops whole chunks.
 const (
-	chunkSize = 256 << 10
-	minChunk  = 4 << 10
-	pieces    = 8 // minimum number of chunks, unless they would be smaller than minChunk
+	chunkSize     = 256 << 10
+	minChunk      = 4 << 10
+	minChunkCount = 8 // minimum number of chunks, unless they would be smaller than minChunk
 )
 
 // ErrGap is returned when changes that a cursor has not read are no longer in the log.
@@ -36,44 +36,44 @@ var ErrGap = errors.New("changes fell off the tail of the log")
 // A Log is the bounded log of one endpoint. Its methods may be called concurrently; Run must
 // be running to wake waiting cursors.
 type Log struct {
-	owner cache.NodeID
-	piece int // size of a chunk
+	owner      cache.NodeID
+	chunkBytes int // size of a chunk
 
-	mu       sync.Mutex // guards the fields below
-	limit    int
-	chunks   []*chunk // oldest first
-	spare    [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
-	newest   uint64   // see Newest
-	reserved []byte   // see Reserve; or nil
-	next     uint64   // number of the next change; the first is 1
-	bytes    int      // of records
-	room     int      // bytes allocated for chunks, which the limit applies to
-	grouping bool     // see Group
-	group    int      // of room, the bytes that the open group has allocated
-	excess   int      // by which room may exceed the limit, for a large group
-	retained uint64   // see Retain
-	loan     int
-	numbers  map[string]uint64
-	names    []string
-	last     uint64        // the region of the last change, which mostly is that of the next
-	wake     chan struct{} // closed and replaced when there are new changes for waiting cursors
-	waiting  int           // cursors that wait on wake
-	quiet    bool          // changes were appended without waking them
+	mu          sync.Mutex // guards the fields below
+	limit       int
+	chunks      []*chunk // oldest first
+	spare       [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
+	newest      uint64   // see Newest
+	reserved    []byte   // see Reserve; or nil
+	next        uint64   // number of the next change; the first is 1
+	bytes       int      // of records
+	allocated   int      // bytes allocated for chunks, which the limit applies to
+	grouping    bool     // see Group
+	groupBytes  int      // of room, the bytes that the open group has allocated
+	excess      int      // by which room may exceed the limit, for a large group
+	retained    uint64   // see Retain
+	retainBytes int
+	numbers     map[string]uint64
+	names       []string
+	lastRegion  uint64        // the region of the last change, which mostly is that of the next
+	wake        chan struct{} // closed and replaced when there are new changes for waiting cursors
+	waiting     int           // cursors that wait on wake
+	wakePending bool          // changes were appended without waking them
 
-	pinned atomic.Uint64 // see Pin; 0 before its first call
-	poked  atomic.Bool
-	poke   chan struct{}
-	long   chan struct{} // has room for one: see Long
+	pinned    atomic.Uint64 // see Pin; 0 before its first call
+	poked     atomic.Bool
+	poke      chan struct{}
+	needsTrim chan struct{} // has room for one: see Long
 }
 
 // A chunk is only appended to; its bytes do not change while a reader has them.
 type chunk struct {
-	first uint64 // number of its first change
-	count uint64
-	buf   []byte
-	lent  int    // readers that may still use buf
-	value string // if it is not empty, buf is only the head of one record; see SharesValue
-	later bool   // that value is a part, and not the first
+	first       uint64 // number of its first change
+	count       uint64
+	buf         []byte
+	readers     int    // readers that may still use buf
+	value       string // if it is not empty, buf is only the head of one record; see SharesValue
+	isLaterPart bool   // that value is a part, and not the first
 }
 
 func (k *chunk) size() int   { return len(k.buf) + len(k.value) }
@@ -85,8 +85,8 @@ func New(owner cache.NodeID, limit int) *Log {
 	if limit <= 0 {
 		limit = DefaultLimit
 	}
-	return &Log{owner: owner, limit: limit, piece: min(chunkSize, max(minChunk, limit/pieces)), next: 1, numbers: map[string]uint64{},
-		wake: make(chan struct{}), poke: make(chan struct{}, 1), long: make(chan struct{}, 1)}
+	return &Log{owner: owner, limit: limit, chunkBytes: min(chunkSize, max(minChunk, limit/minChunkCount)), next: 1, numbers: map[string]uint64{},
+		wake: make(chan struct{}), poke: make(chan struct{}, 1), needsTrim: make(chan struct{}, 1)}
 }
 
 // SetLimit changes the limit, and drops the oldest changes beyond it.
@@ -102,7 +102,7 @@ func (l *Log) SetLimit(limit int) {
 func (l *Log) Retain(from uint64, bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.retained, l.loan = from, bytes
+	l.retained, l.retainBytes = from, bytes
 	if !l.grouping {
 		l.excess = min(l.excess, l.limit+bytes)
 	}
@@ -126,9 +126,9 @@ func (l *Log) BytesFrom(from uint64) (bytes int) {
 func (l *Log) mustDrop(oldest *chunk, bytes int) bool {
 	beyond := l.excess
 	if oldest.first+oldest.count > l.retained {
-		beyond = max(beyond, l.loan)
+		beyond = max(beyond, l.retainBytes)
 	}
-	return l.room+bytes > l.limit+beyond && !l.isPinned(oldest)
+	return l.allocated+bytes > l.limit+beyond && !l.isPinned(oldest)
 }
 
 func (l *Log) fitLocked() {
@@ -149,7 +149,7 @@ func (l *Log) fitLocked() {
 func (l *Log) Memory() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.room + len(l.spare)*l.piece
+	return l.allocated + len(l.spare)*l.chunkBytes
 }
 
 // Owner returns the writer of this log's changes.
@@ -171,26 +171,26 @@ func (l *Log) AppendEncoded(c *cache.Change, head string) uint64 {
 	l.newest = max(l.newest, c.Element.Stamp.Time, c.Element.LifeTime())
 	seq := l.next
 	l.next++
-	if l.quiet = l.quiet || c.More; c.More {
+	if l.wakePending = l.wakePending || c.More; c.More {
 		l.mu.Unlock()
 		return seq
 	}
-	l.tell()
+	l.wakeAndUnlock()
 	return seq
 }
 
 func (l *Log) appendCopy(c *cache.Change, head string) {
-	k := l.chunk(len(c.Element.Key) + len(c.Element.Value.Bytes) + len(tagsOf(c)) + fixed)
+	k := l.chunkWithSpace(len(c.Element.Key) + len(c.Element.Value.Bytes) + len(tagsOf(c)) + recordOverhead)
 	before := len(k.buf)
-	k.buf = AppendOrCopy(k.buf, c, head, l.number(c.Region), l.owner)
+	k.buf = AppendOrCopy(k.buf, c, head, l.regionNumber(c.Region), l.owner)
 	k.count++
 	l.bytes += len(k.buf) - before
 }
 
 func (l *Log) appendShared(c *cache.Change, head string) {
-	k := &chunk{first: l.next, count: 1, buf: slices.Clip(CopyHead(nil, head, l.number(c.Region))), value: c.Element.Value.Bytes}
+	k := &chunk{first: l.next, count: 1, buf: slices.Clip(CopyHead(nil, head, l.regionNumber(c.Region))), value: c.Element.Value.Bytes}
 	_, first := FirstPart(c.Hash)
-	k.later = !first
+	k.isLaterPart = !first
 	l.push(k, l.dropFor(k.memory()))
 	l.bytes += k.size()
 }
@@ -207,40 +207,40 @@ func (l *Log) Newest() uint64 {
 // megabytes may have to help the garbage collector for tens of milliseconds.
 func (l *Log) Reserve(bytes int) {
 	var buf []byte
-	if bytes > l.piece {
-		buf = make([]byte, 0, bytes+fixed)
+	if bytes > l.chunkBytes {
+		buf = make([]byte, 0, bytes+recordOverhead)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.reserved = buf
 }
 
-// number returns the number of a region, and gives it one if it is new.
-func (l *Log) number(region string) uint64 {
-	if len(l.names) > 0 && l.names[l.last] == region {
-		return l.last
+// regionNumber returns the number of a region, and gives it one if it is new.
+func (l *Log) regionNumber(region string) uint64 {
+	if len(l.names) > 0 && l.names[l.lastRegion] == region {
+		return l.lastRegion
 	}
 	var known bool
-	if l.last, known = l.numbers[region]; !known {
-		l.last = uint64(len(l.names))
-		l.names, l.numbers[region] = append(l.names, region), l.last
+	if l.lastRegion, known = l.numbers[region]; !known {
+		l.lastRegion = uint64(len(l.names))
+		l.names, l.numbers[region] = append(l.names, region), l.lastRegion
 	}
-	return l.last
+	return l.lastRegion
 }
 
 // Tell wakes the readers of changes that were to be followed by more.
 func (l *Log) Tell() {
 	l.mu.Lock()
-	if !l.quiet {
+	if !l.wakePending {
 		l.mu.Unlock()
 		return
 	}
-	l.tell()
+	l.wakeAndUnlock()
 }
 
-// tell wakes waiting cursors, and unlocks mu.
-func (l *Log) tell() {
-	l.quiet = false
+// wakeAndUnlock wakes waiting cursors, and unlocks mu.
+func (l *Log) wakeAndUnlock() {
+	l.wakePending = false
 	many := l.waiting > fewWaiting
 	if !many {
 		l.wakeLocked()
@@ -263,17 +263,17 @@ func (l *Log) wakeLocked() {
 	}
 }
 
-// chunk returns the last chunk with room for n bytes. If necessary it begins a new one and
+// chunkWithSpace returns the last chunk with room for n bytes. If necessary it begins a new one and
 // drops old ones.
-func (l *Log) chunk(n int) *chunk {
+func (l *Log) chunkWithSpace(n int) *chunk {
 	if len(l.chunks) > 0 {
 		if k := l.chunks[len(l.chunks)-1]; cap(k.buf)-len(k.buf) >= n {
 			return k
 		}
 	}
-	size := max(l.piece, n)
+	size := max(l.chunkBytes, n)
 	var reserved []byte
-	if n > l.piece && n <= cap(l.reserved) && n > cap(l.reserved)/2 {
+	if n > l.chunkBytes && n <= cap(l.reserved) && n > cap(l.reserved)/2 {
 		reserved, l.reserved = l.reserved, nil
 		size = cap(reserved)
 	}
@@ -281,7 +281,7 @@ func (l *Log) chunk(n int) *chunk {
 	k := &chunk{first: l.next}
 	if reserved != nil {
 		k.buf = reserved
-	} else if len(l.spare) > 0 && size == l.piece {
+	} else if len(l.spare) > 0 && size == l.chunkBytes {
 		k.buf = l.takeSpare()
 	} else {
 		k.buf = make([]byte, 0, size)
@@ -298,7 +298,7 @@ func (l *Log) chunk(n int) *chunk {
 func (l *Log) takeSpare() []byte {
 	kept := len(l.spare) - 1
 	taken := l.spare[kept]
-	excessive := l.room < l.limit && l.room+len(l.spare)*l.piece > l.limit
+	excessive := l.allocated < l.limit && l.allocated+len(l.spare)*l.chunkBytes > l.limit
 	if kept > 0 && excessive {
 		kept--
 	}
@@ -308,15 +308,15 @@ func (l *Log) takeSpare() []byte {
 
 // dropFor releases the oldest chunks to make room for a new one, and returns how many. push must follow.
 func (l *Log) dropFor(size int) int {
-	l.allowFor(size)
+	l.adjustExcess(size)
 	drop := 0
 	for drop < len(l.chunks) && l.mustDrop(l.chunks[drop], size) {
 		l.release(l.chunks[drop])
 		drop++
 	}
-	if l.room > l.keep() {
+	if l.allocated > l.keepBytes() {
 		select {
-		case l.long <- struct{}{}:
+		case l.needsTrim <- struct{}{}:
 		default:
 		}
 	}
@@ -324,7 +324,7 @@ func (l *Log) dropFor(size int) int {
 }
 
 func (l *Log) push(k *chunk, dropped int) {
-	l.room += k.memory()
+	l.allocated += k.memory()
 	if dropped > 0 {
 		l.chunks = slices.Clone(l.chunks[dropped:])
 	}
@@ -339,7 +339,7 @@ func (l *Log) Group(open bool) {
 	if invariant.Enabled {
 		l.checkGroup(open)
 	}
-	l.grouping, l.group = open, 0
+	l.grouping, l.groupBytes = open, 0
 }
 
 // Pin is for a log whose gaps are costly. It keeps the changes from a number on beyond the limit, and treats a
@@ -351,12 +351,12 @@ func (l *Log) isPinned(k *chunk) bool {
 	return from != 0 && k.first+k.count > from
 }
 
-// allowFor adjusts the excess before a chunk is added.
-func (l *Log) allowFor(size int) {
+// adjustExcess adjusts the excess before a chunk is added.
+func (l *Log) adjustExcess(size int) {
 	if l.grouping {
-		l.group += size
+		l.groupBytes += size
 	}
-	l.excess = max(l.excess-size, l.group-l.piece, 0)
+	l.excess = max(l.excess-size, l.groupBytes-l.chunkBytes, 0)
 	if l.pinned.Load() != 0 && size > l.limit/2 {
 		l.excess = max(l.excess, size)
 	}
@@ -364,8 +364,8 @@ func (l *Log) allowFor(size int) {
 
 // release accounts for a chunk that is dropped.
 func (l *Log) release(k *chunk) {
-	l.bytes, l.room = l.bytes-k.size(), l.room-k.memory()
-	if k.lent == 0 && k.value == "" && cap(k.buf) == l.piece && len(l.spare)*l.piece < l.keep() {
+	l.bytes, l.allocated = l.bytes-k.size(), l.allocated-k.memory()
+	if k.readers == 0 && k.value == "" && cap(k.buf) == l.chunkBytes && len(l.spare)*l.chunkBytes < l.keepBytes() {
 		l.spare = append(l.spare, k.buf[:0])
 	}
 }
@@ -412,19 +412,19 @@ func (l *Log) Drop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.newest = 0
-	l.chunks, l.bytes, l.room = nil, 0, 0
+	l.chunks, l.bytes, l.allocated = nil, 0, 0
 }
 
 // minKeep is how many bytes a log keeps at least, if its limit allows, for readers that are
 // not known yet.
 const minKeep = 1 << 20
 
-// keep is how many bytes the log keeps though all readers have read them.
-func (l *Log) keep() int { return max(minKeep, l.limit/16) }
+// keepBytes is how many bytes the log keeps though all readers have read them.
+func (l *Log) keepBytes() int { return max(minKeep, l.limit/16) }
 
 // Long is ready when the log holds more than keep, and Trim should be called. This is checked
 // when a chunk is full, so that the cost of Append stays constant.
-func (l *Log) Long() <-chan struct{} { return l.long }
+func (l *Log) Long() <-chan struct{} { return l.needsTrim }
 
 // Trim drops changes up to a number, which all readers have read, until only keep bytes are
 // left. The last parts of a value go with its first, since they would keep all of it in memory. It reports
@@ -433,7 +433,7 @@ func (l *Log) Trim(read uint64) (long bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	drop := 0
-	for drop < len(l.chunks)-1 && (l.room > l.keep() || l.chunks[drop].later) && l.chunks[drop+1].first <= read+1 {
+	for drop < len(l.chunks)-1 && (l.allocated > l.keepBytes() || l.chunks[drop].isLaterPart) && l.chunks[drop+1].first <= read+1 {
 		l.release(l.chunks[drop])
 		drop++
 	}
@@ -443,7 +443,7 @@ func (l *Log) Trim(read uint64) (long bool) {
 	if invariant.Enabled {
 		l.checkChunks()
 	}
-	return l.room > l.keep()
+	return l.allocated > l.keepBytes()
 }
 
 func (l *Log) firstLocked() uint64 {
@@ -490,7 +490,7 @@ func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, 
 	c.log.mu.Lock()
 	defer c.log.mu.Unlock()
 	if c.borrowed != nil {
-		c.borrowed.lent--
+		c.borrowed.readers--
 		c.borrowed = nil
 	}
 	if c.seq == c.log.next {
@@ -510,7 +510,7 @@ func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, 
 	}
 	c.off, c.nth, c.seq = c.off+len(records), c.nth+count, c.seq+count
 	c.borrowed = c.at
-	c.at.lent++
+	c.at.readers++
 	if invariant.Enabled {
 		c.checkRead(records, count)
 	}

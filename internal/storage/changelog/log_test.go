@@ -80,8 +80,8 @@ func TestGapAndMemory(t *testing.T) {
 		for _, k := range l.chunks {
 			held += cap(k.buf)
 		}
-		if st := l.Status(); held > limit || st.Bytes > held || l.room != held {
-			t.Fatalf("%d bytes are held, %d counted, limit %d: %+v", held, l.room, limit, st)
+		if st := l.Status(); held > limit || st.Bytes > held || l.allocated != held {
+			t.Fatalf("%d bytes are held, %d counted, limit %d: %+v", held, l.allocated, limit, st)
 		}
 	}
 	st := l.Status()
@@ -135,15 +135,15 @@ func TestTrim(t *testing.T) {
 	if _, first, _, err := behind.Read(); first != 500 || err != nil {
 		t.Errorf("a slow reader reads change %d, %v", first, err)
 	}
-	if long := l.Trim(before.Next - 1); long || l.Status().Bytes > l.keep() || l.Status().Bytes < l.keep()/2 {
+	if long := l.Trim(before.Next - 1); long || l.Status().Bytes > l.keepBytes() || l.Status().Bytes < l.keepBytes()/2 {
 		t.Errorf("all is read, and the log has %+v", l.Status())
 	}
 	held := 0
 	for _, k := range l.chunks {
 		held += cap(k.buf)
 	}
-	if held != l.room || l.chunks[0].first != l.Status().First {
-		t.Errorf("%d bytes are held, %d counted", held, l.room)
+	if held != l.allocated || l.chunks[0].first != l.Status().First {
+		t.Errorf("%d bytes are held, %d counted", held, l.allocated)
 	}
 	if seq := l.Append(put("r", "k", value, 1)); seq != before.Next {
 		t.Errorf("change %d after %d", seq, before.Next-1)
@@ -303,8 +303,8 @@ func TestRace(t *testing.T) {
 	if _, _, _, err := slow.Read(); !errors.Is(err, ErrGap) {
 		t.Error(err)
 	}
-	if l.room > limit {
-		t.Errorf("%d bytes", l.room)
+	if l.allocated > limit {
+		t.Errorf("%d bytes", l.allocated)
 	}
 	runtime.KeepAlive(held)
 }

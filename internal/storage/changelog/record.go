@@ -50,8 +50,8 @@ const lifeWritten = 1 << 63
 // ErrRecord is wrapped by every error of Decode.
 var ErrRecord = errors.New("bad record")
 
-// fixed is the maximum length of a record without key, value and tags.
-const fixed = binary.MaxVarintLen32 + 2 + 8 + 8 + 8 + 8 + 8 + 8 + 8 + binary.MaxVarintLen64 + 1 + 8 + 4*binary.MaxVarintLen64 + binary.MaxVarintLen32 + binary.MaxVarintLen16
+// recordOverhead is the maximum length of a record without key, value and tags.
+const recordOverhead = binary.MaxVarintLen32 + 2 + 8 + 8 + 8 + 8 + 8 + 8 + 8 + binary.MaxVarintLen64 + 1 + 8 + 4*binary.MaxVarintLen64 + binary.MaxVarintLen32 + binary.MaxVarintLen16
 
 // Append appends a change to b as a record. The region is given by its number; owner is the
 // writer whose id is omitted from stamps.
@@ -78,7 +78,7 @@ func AppendHead(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []
 	if tags != "" {
 		op |= opTags
 	}
-	life := lifeOf(c)
+	life := ttlStartOf(c)
 	if life != 0 {
 		op |= opLife
 	}
@@ -154,9 +154,9 @@ func tagsOf(c *cache.Change) string {
 	return ""
 }
 
-// lifeOf returns the time at which the element's lifetime was set, 0 if it was set with the
+// ttlStartOf returns the time at which the element's lifetime was set, 0 if it was set with the
 // value; with the bit lifeWritten if Attributes.Written follows.
-func lifeOf(c *cache.Change) (life uint64) {
+func ttlStartOf(c *cache.Change) (life uint64) {
 	a := c.Element.Attr
 	if a == nil {
 		return 0

@@ -108,7 +108,7 @@ func TestRoundTrip(t *testing.T) {
 		if err != nil || n != region || rest != "after" || !equal(got, *c) {
 			t.Fatalf("%+v became %+v in region %d (%d), rest %q, %v", c, got, n, region, rest, err)
 		}
-		if len(b)-len("before") > len(c.Element.Key)+len(c.Element.Value.Bytes)+len(tagsOf(c))+fixed {
+		if len(b)-len("before") > len(c.Element.Key)+len(c.Element.Value.Bytes)+len(tagsOf(c))+recordOverhead {
 			t.Fatalf("%d bytes are more than a chunk reckons with", len(b))
 		}
 		// A truncated record is refused.

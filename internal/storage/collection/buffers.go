@@ -74,7 +74,7 @@ func (c *spareClass) take() (b []byte) {
 
 // recyclable returns the buffer of the cursor's leaf, or nil. No reader has seen it, since the leaf is owned. The leaves
 // of a queue are allocated whole, and a root may be in the memory of its key.
-func (c *cursor) recyclable(t *tree) []byte {
+func (c *treeCursor) recyclable(t *tree) []byte {
 	if c.depth == 0 || c.leaf.reused || t.order.numbered() {
 		return nil
 	}
@@ -82,7 +82,7 @@ func (c *cursor) recyclable(t *tree) []byte {
 }
 
 // recycle allows the reuse of a result of recyclable, if a change has moved the leaf out of it.
-func (c *cursor) recycle(b []byte) {
+func (c *treeCursor) recycle(b []byte) {
 	class := spareClassOf(cap(b))
 	if class == nil || cap(b) != class.capacity || cap(c.leaf.data) == cap(b) {
 		return

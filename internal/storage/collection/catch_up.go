@@ -11,17 +11,17 @@ const maxCompared = maxLeafMembers * ManyChanges
 
 // catchUp merges what c has beyond the snapshot into the planned result, and reports whether it could.
 // now is that of Apply.
-func (p *plan) catchUp(c *Collection, now uint64) bool {
+func (p *mergePlan) catchUp(c *Collection, now uint64) bool {
 	if now == 0 || c.cleared != p.before.cleared {
 		return false
 	}
 	since := &Delta{header: c.header}
-	compare := comparison{left: maxCompared}
+	compare := treeDiff{remaining: maxCompared}
 	since.written = compare.appendNew(nil, c.members, p.before.members, tree{})
 	for _, g := range c.removed {
 		since.removed = compare.appendNew(since.removed, g.members, p.before.removed[0].members, p.before.removed[1].members)
 	}
-	if compare.left < 0 || since.Large() {
+	if compare.remaining < 0 || since.Large() {
 		return false
 	}
 	// The difference lacks a removal if its tombstone has been purged already.
@@ -33,21 +33,21 @@ func (p *plan) catchUp(c *Collection, now uint64) bool {
 	return true
 }
 
-// A comparison finds the members of a tree that others lack. Its result is incomplete if left is negative.
-type comparison struct{ left int }
+// A treeDiff finds the members of a tree that others lack. Its result is incomplete if left is negative.
+type treeDiff struct{ remaining int }
 
 // appendNew appends the members of a tree that are in neither of two older ones.
-func (c *comparison) appendNew(found []Member, t, old, older tree) []Member {
-	if t.root == nil || c.left < 0 || old.hasPart(t) || older.hasPart(t) {
+func (c *treeDiff) appendNew(found []Member, t, old, older tree) []Member {
+	if t.root == nil || c.remaining < 0 || old.sharesSubtree(t) || older.sharesSubtree(t) {
 		return found
 	}
 	for _, below := range t.root.children {
-		found = c.appendNew(found, t.below(below.node), old, older)
+		found = c.appendNew(found, t.subtree(below.node), old, older)
 	}
 	if t.root.children != nil {
 		return found
 	}
-	c.left -= t.len()
+	c.remaining -= t.len()
 	for m := range t.all {
 		if !old.hasVersion(&m) && !older.hasVersion(&m) {
 			found = append(found, m)
@@ -58,11 +58,11 @@ func (c *comparison) appendNew(found []Member, t, old, older tree) []Member {
 
 func (t tree) hasVersion(m *Member) bool {
 	own, found := t.find(m)
-	return found && own.stamp == m.stamp && own.life == m.life
+	return found && own.stamp == m.stamp && own.expiry == m.expiry
 }
 
-// hasPart reports whether the tree shares the root of another.
-func (t tree) hasPart(part tree) bool {
+// sharesSubtree reports whether the tree shares the root of another.
+func (t tree) sharesSubtree(part tree) bool {
 	n, first := t.root, part.at(0)
 	for n != nil && n != part.root && n.children != nil {
 		n = n.children[n.childFor(t.order.key(&first), first.Name)].node

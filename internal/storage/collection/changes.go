@@ -12,12 +12,12 @@ import (
 
 // Changes are those of an edit without its base and its stamps, to be made again on another collection.
 type Changes struct {
-	list    []change
-	spans   []span
-	counted uint32
-	kind    Kind
-	depends cache.Dependency
-	large   bool // the first edit exceeds mostBytes
+	list          []memberChange
+	spans         []rangeRemoval
+	incrementedID uint32
+	kind          Kind
+	depends       cache.Dependency
+	large         bool // the first edit exceeds mostBytes
 }
 
 // The bounds of Extend: of all changes, and of each edit.
@@ -28,7 +28,7 @@ const (
 
 // Changes returns those of an edit that is not in place.
 func (e *Edit) Changes() Changes {
-	return Changes{list: slices.Clone(e.changes), spans: e.spans, counted: e.counted, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
+	return Changes{list: slices.Clone(e.changes), spans: e.spans, incrementedID: e.incrementedID, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
 }
 
 // Extend adds the changes of the next edit while they are few and small, and reports whether it has. The
@@ -70,8 +70,8 @@ func (e *Edit) Repeat(c *Changes) {
 		default:
 			e.SetUntil(ch.Name, ch.Value, ch.Deadline())
 		}
-		if c.depends == cache.Increments && MemberID(ch.Name) == c.counted {
-			e.counted, e.read = c.counted, e.baseStamp(ch.Name)
+		if c.depends == cache.Increments && MemberID(ch.Name) == c.incrementedID {
+			e.incrementedID, e.incrementedFrom = c.incrementedID, e.baseStamp(ch.Name)
 		}
 	}
 	e.depends = c.depends

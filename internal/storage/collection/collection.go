@@ -15,21 +15,21 @@ import (
 type Collection struct {
 	loans loans // active only in the copy that View or Edit.Base lends
 	header
-	members  tree          // by rank, each newer than header.cleared
-	index    tree          // a sorted set by name, if it has several leaves; the timed fields of a hash; the pending entries of a stream
-	bytes    int           // the sum of their sizes
-	checksum uint64        // the sum of their checksums
-	newest   uint64        // no member has a later stamp or lifetime (Member.changed)
-	removed  [2]generation // tombstones, the young ones first
-	purged   uint64        // see Purged
-	owner    owner         // the nodes that have it are in no other collection
+	members  tree                   // by rank, each newer than header.cleared
+	index    tree                   // a sorted set by name, if it has several leaves; the timed fields of a hash; the pending entries of a stream
+	bytes    int                    // the sum of their sizes
+	checksum uint64                 // the sum of their checksums
+	newest   uint64                 // no member has a later stamp or lifetime (Member.changedAt)
+	removed  [2]tombstoneGeneration // tombstones, the young ones first
+	purged   uint64                 // see Purged
+	owner    owner                  // the nodes that have it are in no other collection
 
 	plain        bool // see plain.go
 	stateWritten bool // by the last change of a plain stream
 }
 
-// A generation is a group of tombstones that are purged together.
-type generation struct {
+// A tombstoneGeneration is a group of tombstones that are purged together.
+type tombstoneGeneration struct {
 	members tree
 	bytes   int
 	newest  uint64 // the largest time of their stamps
@@ -56,7 +56,7 @@ func (c *Collection) Get(name string) (value string, ok bool) {
 }
 
 // Has reports whether a name is a member.
-func (c *Collection) Has(name string) bool { return c.lookup(name, new(record)) != nil }
+func (c *Collection) Has(name string) bool { return c.lookup(name, new(leafRecord)) != nil }
 
 // SameMembers reports in constant time whether two snapshots are known to have the same members.
 func (c *Collection) SameMembers(other *Collection) bool { return c.members == other.members }

@@ -49,10 +49,10 @@ func balanced(t tree) bool {
 	t.measure(&measured)
 	if n.children == nil {
 		last := n.spotOf(n.size - 1)
-		return n.size > 0 && n.size <= maxLeafMembers && n.after(last.offset) == len(n.data) && n.spotOf(n.size).offset == len(n.data)
+		return n.size > 0 && n.size <= maxLeafMembers && n.nextOffset(last.offset) == len(n.data) && n.spotOf(n.size).offset == len(n.data)
 	}
 	for i, c := range n.children {
-		below := t.below(c.node)
+		below := t.subtree(c.node)
 		for _, m := range []Member{below.at(0), below.at(c.size - 1)} {
 			if n.childFor(t.order.key(&m), m.Name) != i {
 				return false
@@ -68,7 +68,7 @@ func balanced(t tree) bool {
 // A tree grows to three levels and shrinks to nothing, in place between snapshots.
 func TestTreeAgainstASlice(t *testing.T) {
 	text := strings.Repeat("0123456789", 500)
-	for _, order := range []order{byHash, byPosition, byScore} {
+	for _, order := range []sortOrder{byHash, byPosition, byScore} {
 		rnd, o := rand.New(rand.NewPCG(3, 4)), newOwner()
 		live, snapshot := tree{order: order}, tree{}
 		var model, snapped []Member

@@ -14,7 +14,7 @@ type owner uint64
 
 func newOwner() owner { return owner(rand.Uint64() | 1) }
 
-func (t *tree) own(o owner, n *node) *node {
+func (t *tree) own(o owner, n *treeNode) *treeNode {
 	if n.owner == o {
 		return n
 	}
@@ -29,24 +29,24 @@ const (
 	// maxDepth is never reached: each level takes sixteen times as many insertions as the one before.
 	maxDepth = 14
 	// nodeWeight is a node with its place in a parent that is half full.
-	nodeWeight = int(unsafe.Sizeof(node{})+8) + 2*int(unsafe.Sizeof(child{}))
+	nodeWeight = int(unsafe.Sizeof(treeNode{})+8) + 2*int(unsafe.Sizeof(childRef{}))
 )
 
-// A cursor is a place in a tree, for one change. All nodes on the way to it are owned.
-type cursor struct {
+// A treeCursor is a place in a tree, for one change. All nodes on the way to it are owned.
+type treeCursor struct {
 	owner   owner
-	parents [maxDepth]*node
+	parents [maxDepth]*treeNode
 	indexes [maxDepth]uint8
 	depth   int
-	leaf    *node
-	at      spot
+	leaf    *treeNode
+	at      recordPos
 	found   bool // a member is at the spot
 }
 
 // descend goes to a leaf, through the children that choose names.
-func (c *cursor) descend(t *tree, o owner, choose func(*node) int) {
+func (c *treeCursor) descend(t *tree, o owner, choose func(*treeNode) int) {
 	if t.root == nil {
-		t.root = &node{owner: o, data: allocate(int(t.expected))}
+		t.root = &treeNode{owner: o, data: allocate(int(t.expected))}
 	}
 	t.root = t.own(o, t.root)
 	n := t.root
@@ -63,22 +63,22 @@ func (c *cursor) descend(t *tree, o owner, choose func(*node) int) {
 }
 
 // seek goes to the key and the name of a member. In an empty tree, put must follow.
-func (c *cursor) seek(t *tree, o owner, like *Member) {
+func (c *treeCursor) seek(t *tree, o owner, like *Member) {
 	key := t.order.key(like)
-	c.descend(t, o, func(n *node) int { return n.childFor(key, like.Name) })
+	c.descend(t, o, func(n *treeNode) int { return n.childFor(key, like.Name) })
 	if !t.order.numbered() {
-		c.leaf.load()
+		c.leaf.prefetch()
 	}
 	if t.isUnsorted() {
-		c.at, c.found = c.leaf.scan(like.Name, new(record))
+		c.at, c.found = c.leaf.scan(like.Name, new(leafRecord))
 	} else {
 		c.at, c.found = c.leaf.seek(t.order, key, like.Name)
 	}
 }
 
 // seekRank goes to a rank that exists.
-func (c *cursor) seekRank(t *tree, o owner, rank int) {
-	c.descend(t, o, func(n *node) (i int) {
+func (c *treeCursor) seekRank(t *tree, o owner, rank int) {
+	c.descend(t, o, func(n *treeNode) (i int) {
 		i, rank = n.childAt(rank)
 		return i
 	})
@@ -86,8 +86,8 @@ func (c *cursor) seekRank(t *tree, o owner, rank int) {
 }
 
 // member returns the one that was found, which has a name. Its value is valid until the change.
-func (c *cursor) member(t *tree, name string) Member {
-	var r record
+func (c *treeCursor) member(t *tree, name string) Member {
+	var r leafRecord
 	c.leaf.parse(t.order, c.at.offset, &r)
 	r.nameLen = 0 // so that it is not made again
 	m := c.leaf.member(t.order, &r, new(arena))
@@ -96,16 +96,16 @@ func (c *cursor) member(t *tree, name string) Member {
 }
 
 // put stores a member at the place that was sought for it.
-func (c *cursor) put(t *tree, m *Member) {
+func (c *treeCursor) put(t *tree, m *Member) {
 	n := c.leaf
 	size, weight := n.size, n.weight
-	var right *node
+	var right *treeNode
 	switch buffer := c.recyclable(t); {
 	case c.found:
 		n.replace(t.order, c.at, m)
 		c.recycle(buffer)
 	case !t.isUnsorted() && c.overfull(t, n.size+1, len(n.data)+len(n.data)/max(n.size, 1)) && c.atEdge():
-		right = c.extend(t, m)
+		right = c.splitAtEdge(t, m)
 	default:
 		n.insert(t.order, c.at, m)
 		c.recycle(buffer)
@@ -115,20 +115,20 @@ func (c *cursor) put(t *tree, m *Member) {
 		right = t.splitLeaf(n)
 		c.recycle(buffer)
 	}
-	c.ascend(t, size, weight, right)
+	c.updateParents(t, size, weight, right)
 }
 
 // cut removes so many members of the leaf.
-func (c *cursor) cut(t *tree, count int) {
+func (c *treeCursor) cut(t *tree, count int) {
 	size, weight := c.leaf.size, c.leaf.weight
 	buffer := c.recyclable(t)
 	c.leaf.cut(t.order, c.at, count)
 	c.recycle(buffer)
-	c.ascend(t, size, weight, nil)
+	c.updateParents(t, size, weight, nil)
 }
 
 // overfull reports whether a leaf at the cursor's depth may not have so many members and bytes.
-func (c *cursor) overfull(t *tree, members, bytes int) bool {
+func (c *treeCursor) overfull(t *tree, members, bytes int) bool {
 	share := 1
 	if c.depth > 0 && !t.order.numbered() {
 		share = 2
@@ -137,7 +137,7 @@ func (c *cursor) overfull(t *tree, members, bytes int) bool {
 }
 
 // atEdge reports whether the place is before or after all members.
-func (c *cursor) atEdge() bool {
+func (c *treeCursor) atEdge() bool {
 	first, last := c.at.index == 0, c.at.index == c.leaf.size
 	for d, i := range c.indexes[:c.depth] {
 		first, last = first && i == 0, last && int(i) == len(c.parents[d].children)-1
@@ -145,39 +145,39 @@ func (c *cursor) atEdge() bool {
 	return first || last
 }
 
-// extend begins a leaf at an edge, and returns the right one of the two. Halving would leave all leaves of a
+// splitAtEdge begins a leaf at an edge, and returns the right one of the two. Halving would leave all leaves of a
 // queue half empty.
-func (c *cursor) extend(t *tree, m *Member) (right *node) {
+func (c *treeCursor) splitAtEdge(t *tree, m *Member) (right *treeNode) {
 	const manyLeaves = 8 * maxLeafBytes
 	full := c.leaf
-	full.fit(cap(full.data) / 6) // the widest step between size classes; less could be a copy for nothing
-	right = &node{owner: c.owner}
+	full.shrinkBuffer(cap(full.data) / 6) // the widest step between size classes; less could be a copy for nothing
+	right = &treeNode{owner: c.owner}
 	if t.root.weight > manyLeaves { // growing step by step makes garbage
 		right.data = allocate(min(len(full.data), maxLeafBytes))
 	}
-	right.insert(t.order, spot{}, m)
+	right.insert(t.order, recordPos{}, m)
 	if c.at.index == 0 {
 		*full, *right = *right, *full
 	}
 	return right
 }
 
-func (t *tree) splitLeaf(n *node) (right *node) {
+func (t *tree) splitLeaf(n *treeNode) (right *treeNode) {
 	if t.isUnsorted() {
 		n.sortByHash()
 	}
 	whole := *n
-	*n, right = node{owner: n.owner}, &node{owner: n.owner}
+	*n, right = treeNode{owner: n.owner}, &treeNode{owner: n.owner}
 	n.appendLeaf(t.order, &whole, 0, whole.size/2)
 	right.appendLeaf(t.order, &whole, whole.size/2, whole.size)
 	return right
 }
 
-// ascend brings the parents up to date with a leaf that had a size and a weight, and may have been split.
-func (c *cursor) ascend(t *tree, size, weight int, right *node) {
+// updateParents brings the parents up to date with a leaf that had a size and a weight, and may have been split.
+func (c *treeCursor) updateParents(t *tree, size, weight int, right *treeNode) {
 	n := c.leaf
 	t.measure(n)
-	var added child
+	var added childRef
 	if right != nil {
 		t.measure(right)
 		added = t.boundary(n, right)
@@ -189,14 +189,14 @@ func (c *cursor) ascend(t *tree, size, weight int, right *node) {
 		parent.children[i].size = n.size
 		parent.size, parent.weight = size+grown, weight+heavier
 		if added.node != nil {
-			added = t.adopt(parent, i+1, added)
+			added = t.insertChild(parent, i+1, added)
 		} else if grown < 0 {
 			c.shrink(t, parent, i)
 		}
 		n = parent
 	}
 	if added.node != nil {
-		n = &node{children: []child{{node: n, size: n.size}, added}, owner: c.owner}
+		n = &treeNode{children: []childRef{{node: n, size: n.size}, added}, owner: c.owner}
 		t.measure(n)
 	}
 	for len(n.children) == 1 {
@@ -209,7 +209,7 @@ func (c *cursor) ascend(t *tree, size, weight int, right *node) {
 }
 
 // measure computes the weight of a node, and the size of one with children.
-func (t *tree) measure(n *node) {
+func (t *tree) measure(n *treeNode) {
 	n.weight = nodeWeight + cap(n.data) + cap(n.long)*int(unsafe.Sizeof("")) + len(n.fields)
 	if !t.isIndex {
 		n.weight += n.longWeight
@@ -224,20 +224,20 @@ func (t *tree) measure(n *node) {
 }
 
 // boundary returns the right one of two leaves as a child. It has a name only if their keys meet.
-func (t *tree) boundary(left, right *node) child {
-	c := child{key: t.below(right).keyAt(0), node: right, size: right.size}
-	if t.below(left).keyAt(left.size-1) == c.key {
-		c.name = t.below(right).at(0).lasting().Name
+func (t *tree) boundary(left, right *treeNode) childRef {
+	c := childRef{key: t.subtree(right).keyAt(0), node: right, size: right.size}
+	if t.subtree(left).keyAt(left.size-1) == c.key {
+		c.name = t.subtree(right).at(0).stableCopy().Name
 	}
 	return c
 }
 
-// adopt inserts a child. If that makes too many, it returns a node with the upper half.
-func (t *tree) adopt(parent *node, i int, added child) (upper child) {
+// insertChild inserts a child. If that makes too many, it returns a node with the upper half.
+func (t *tree) insertChild(parent *treeNode, i int, added childRef) (upper childRef) {
 	parent.children = slices.Insert(parent.children, i, added)
 	if len(parent.children) >= maxChildren {
 		upper = parent.children[maxChildren/2]
-		upper.node = &node{children: slices.Clone(parent.children[maxChildren/2:]), owner: parent.owner}
+		upper.node = &treeNode{children: slices.Clone(parent.children[maxChildren/2:]), owner: parent.owner}
 		parent.children = slices.Clone(parent.children[:maxChildren/2])
 		t.measure(upper.node)
 		upper.size = upper.node.size
@@ -247,7 +247,7 @@ func (t *tree) adopt(parent *node, i int, added child) (upper child) {
 }
 
 // shrink drops a child that is empty, or joins a small one with a neighbour.
-func (c *cursor) shrink(t *tree, parent *node, i int) {
+func (c *treeCursor) shrink(t *tree, parent *treeNode, i int) {
 	n := parent.children[i].node
 	switch {
 	case n.size == 0:
@@ -266,14 +266,14 @@ func (c *cursor) shrink(t *tree, parent *node, i int) {
 }
 
 // fitTogether reports whether two nodes fill at most three quarters of one.
-func (c *cursor) fitTogether(t *tree, a, b *node) bool {
+func (c *treeCursor) fitTogether(t *tree, a, b *treeNode) bool {
 	if a.children != nil {
 		return len(a.children)+len(b.children) <= maxChildren*3/4
 	}
 	return !c.overfull(t, (a.size+b.size)*4/3, (len(a.data)+len(b.data))*4/3)
 }
 
-func (c *cursor) join(t *tree, left *child, right child) {
+func (c *treeCursor) join(t *tree, left *childRef, right childRef) {
 	n := t.own(c.owner, left.node)
 	if first := len(n.children); first > 0 {
 		n.children = append(n.children, right.node.children...)
@@ -287,7 +287,7 @@ func (c *cursor) join(t *tree, left *child, right child) {
 
 // put adds a member, or replaces the one with its key and name.
 func (t *tree) put(o owner, m *Member) {
-	var c cursor
+	var c treeCursor
 	c.seek(t, o, m)
 	c.put(t, m)
 }
@@ -297,7 +297,7 @@ func (t *tree) remove(o owner, like *Member) {
 	if t.root == nil {
 		return
 	}
-	var c cursor
+	var c treeCursor
 	c.seek(t, o, like)
 	if c.found {
 		c.cut(t, 1)

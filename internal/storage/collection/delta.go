@@ -42,10 +42,10 @@ func (h *header) LifeCutoff() uint64 { return max(h.lifeCutoff, h.cleared.Time) 
 type Delta struct {
 	header
 	written, removed []Member
-	expiry           bool   // it removes expired fields, and so leaves a plain collection plain
-	plan             *plan  // or nil
-	encoded          string // by Edit.Plan; else empty
-	whole            bool   // see IsWhole
+	isExpiry         bool       // it removes expired fields, and so leaves a plain collection plain
+	plan             *mergePlan // or nil
+	encoded          string     // by Edit.Plan; else empty
+	whole            bool       // see IsWhole
 }
 
 func (d *Delta) begin(h header) {
@@ -66,8 +66,8 @@ func (d *Delta) Newest() cache.Stamp {
 		if newest.Before(m.stamp) {
 			newest = m.stamp
 		}
-		if newest.Time < m.changed() {
-			newest = cache.Stamp{Time: m.changed()}
+		if newest.Time < m.changedAt() {
+			newest = cache.Stamp{Time: m.changedAt()}
 		}
 	}
 	return newest
@@ -179,7 +179,7 @@ func (d *Delta) Append(b []byte) []byte {
 		}
 		last = m.stamp
 		if m.timed() {
-			b = m.life.append(b, last)
+			b = m.expiry.append(b, last)
 		}
 		b = valuecodec.AppendText(b, m.Name)
 		switch {

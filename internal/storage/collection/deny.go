@@ -14,9 +14,9 @@ func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint
 	var kept []Member
 	for _, m := range d.written {
 		stamp, held := m.stamp, replica.Has(m.Name)
-		forgotten := had(stamp) && m.changed() <= max(known, stamp.Time)
+		forgotten := had(stamp) && m.changedAt() <= max(known, stamp.Time)
 		// A tombstone is no protection: the merge of this delta may purge it first.
-		if held || (!forgotten && !replica.outdates(&m, false)) {
+		if held || (!forgotten && !replica.hasSameOrNewer(&m, false)) {
 			kept = append(kept, m)
 			continue
 		}

@@ -25,14 +25,16 @@ type Dependency struct {
 func MemberID(name string) uint32 { return uint32(xxh3.HashString(name)) | 1 }
 
 // Dependency returns that of the last Increment, pop or push.
-func (e *Edit) Dependency() Dependency { return Dependency{e.depends, e.counted, e.read} }
+func (e *Edit) Dependency() Dependency {
+	return Dependency{e.depends, e.incrementedID, e.incrementedFrom}
+}
 
 // Increment is Set for a value that was computed from the member's. A field keeps its lifetime.
 func (e *Edit) Increment(name, value string) {
 	e.Rewrite(name, value)
 	e.depends = cache.Increments
 	if !e.plain {
-		e.counted, e.read = MemberID(name), e.baseStamp(name)
+		e.incrementedID, e.incrementedFrom = MemberID(name), e.baseStamp(name)
 	}
 }
 
@@ -57,7 +59,7 @@ func (e *Edit) Pop(name string) {
 func (e *Edit) PopMember(m Member) Member {
 	e.RemoveMember(m)
 	e.depends = cache.Pops
-	return m.lasting()
+	return m.stableCopy()
 }
 
 // Written yields the names and versions of the members of a delta or a flat hash. s is the stamp of
@@ -80,7 +82,7 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.Stamp) {
 	for _, m := range d.written {
 		inRange := max(after, missed.Time) < m.stamp.Time && m.stamp.Time <= before
-		if inRange && m.Name != "" && !c.outdates(&m, false) {
+		if inRange && m.Name != "" && !c.hasSameOrNewer(&m, false) {
 			missed = m.stamp
 		}
 	}

@@ -18,34 +18,34 @@ const MaxBytes = cache.MaxValue - headerSize
 // An Edit is the changes that one command makes. It is the Value of a Put, and is used once,
 // except with Begin. It copies the names and values that it is given.
 type Edit struct {
-	loans    loans            // active during Run
-	base     *Collection      // an empty hash if flat is set
-	flat     *fields.Hash     // the base, if that is a hash in flat form
-	arena    arena            // has the texts of the changes
-	plain    bool             // see SetPlain
-	spans    []span           // the highest ranks first; they precede the changes
-	result   *Collection      // see PlanPlain
-	folded   *Collection      // see Fold; its members precede the changes
-	replaces bool             // then the base is empty
-	hurried  bool             // see Hurry
-	deferred bool             // see Defer
-	inPlace  bool             // see Begin
-	declined bool             // it has to be made from a snapshot; see Run
-	timed    bool             // a change has a lifetime
-	depends  cache.Dependency // with the next two the Dependency, apart so that they fill padding
-	counted  uint32
-	read     cache.Stamp
-	planned  cache.Stamp    // see Plan
-	changes  []change       // at most one for each name
-	index    map[string]int // by name, into the first len(index) changes; nil while there are few
-	len      int            // members of the base, with the changes
-	bytes    int            // their size, with the members of spans
-	ends     [2]uint64      // of a list: the last positions given out, zero before the first Push
-	delta    Delta          // the result of Commit
-	first    [2]change      // saves most edits an allocation
+	loans           loans            // active during Run
+	base            *Collection      // an empty hash if flat is set
+	flat            *fields.Hash     // the base, if that is a hash in flat form
+	arena           arena            // has the texts of the changes
+	plain           bool             // see SetPlain
+	spans           []rangeRemoval   // the highest ranks first; they precede the changes
+	result          *Collection      // see PlanPlain
+	folded          *Collection      // see Fold; its members precede the changes
+	replaces        bool             // then the base is empty
+	clientsWaiting  bool             // see Hurry
+	deferred        bool             // see Defer
+	inPlace         bool             // see Begin
+	declined        bool             // it has to be made from a snapshot; see Run
+	timed           bool             // a change has a lifetime
+	depends         cache.Dependency // with the next two the Dependency, apart so that they fill padding
+	incrementedID   uint32
+	incrementedFrom cache.Stamp
+	planned         cache.Stamp     // see Plan
+	changes         []memberChange  // at most one for each name
+	index           map[string]int  // by name, into the first len(index) changes; nil while there are few
+	len             int             // members of the base, with the changes
+	bytes           int             // their size, with the members of spans
+	ends            [2]uint64       // of a list: the last positions given out, zero before the first Push
+	delta           Delta           // the result of Commit
+	first           [2]memberChange // saves most edits an allocation
 }
 
-type change struct {
+type memberChange struct {
 	Member
 	removed    bool
 	keepsStamp bool // only the lifetime is new
@@ -71,7 +71,7 @@ func (e *Edit) Begin(c *Collection) {
 
 // End releases what a reused edit refers to. It keeps the room for a few changes.
 func (e *Edit) End() {
-	var kept []change
+	var kept []memberChange
 	if cap(e.changes) <= 2*fewChanges {
 		clear(e.changes)
 		kept = e.changes[:0]
@@ -155,8 +155,8 @@ func (e *Edit) Check() error {
 // fewChanges is the number up to which a linear search beats a map.
 const fewChanges = 24
 
-// pending returns the index of a member's change, or -1.
-func (e *Edit) pending(name string) int {
+// changeIndex returns the index of a member's change, or -1.
+func (e *Edit) changeIndex(name string) int {
 	if len(e.changes) <= fewChanges {
 		for i := range e.changes {
 			if e.changes[i].Name == name {
@@ -187,7 +187,7 @@ func (e *Edit) Get(name string) (value string, ok bool) {
 }
 
 func (e *Edit) get(name string) (value string, ok bool) {
-	i := e.pending(name)
+	i := e.changeIndex(name)
 	switch {
 	case i >= 0:
 		return e.changes[i].Value, !e.changes[i].removed
@@ -215,7 +215,7 @@ func (e *Edit) Overwrite(name, old, value string) {
 func (e *Edit) Put(name, value string) {
 	m := e.arena.member(name, value)
 	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
-	e.record(change{Member: m})
+	e.record(memberChange{Member: m})
 }
 
 // Add is Set for a name that neither the base nor the edit has. It searches for nothing.
@@ -224,14 +224,14 @@ func (e *Edit) Add(name, value string) { e.addKept(e.arena.member(name, value)) 
 // addKept is Add for a member whose texts are in the arena.
 func (e *Edit) addKept(m Member) {
 	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
-	e.changes = append(e.changes, change{Member: m})
+	e.changes = append(e.changes, memberChange{Member: m})
 }
 
 // Remove removes a member and reports whether it was there.
 func (e *Edit) Remove(name string) (found bool) {
 	found = e.uncount(name)
 	if found {
-		e.record(change{Member: e.arena.member(name, ""), removed: true})
+		e.record(memberChange{Member: e.arena.member(name, ""), removed: true})
 	}
 	return found
 }
@@ -245,7 +245,7 @@ func (e *Edit) RemoveAt(rank int) Member {
 // searches for nothing.
 func (e *Edit) RemoveMember(m Member) {
 	e.len, e.bytes = e.len-1, e.bytes-e.Kind().size(&m)
-	e.changes = append(e.changes, change{Member: e.arena.member(m.Name, ""), removed: true})
+	e.changes = append(e.changes, memberChange{Member: e.arena.member(m.Name, ""), removed: true})
 }
 
 // uncount takes a member out of len and bytes, and reports whether it is there.
@@ -264,8 +264,8 @@ func (e *Edit) uncountFound(name, value string) {
 	}
 }
 
-func (e *Edit) record(ch change) {
-	if i := e.pending(ch.Name); i >= 0 {
+func (e *Edit) record(ch memberChange) {
+	if i := e.changeIndex(ch.Name); i >= 0 {
 		e.changes[i] = ch
 	} else {
 		e.changes = append(e.changes, ch)
@@ -296,7 +296,7 @@ func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta
 			ch.setStamp(s)
 		}
 		if ch.timed() {
-			ch.life.set = s.Time
+			ch.expiry.set = s.Time
 		}
 		d.add(ch.Member, ch.removed)
 	}

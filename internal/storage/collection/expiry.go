@@ -16,7 +16,7 @@ func (c *Collection) NextDeadline() int64 {
 	if !c.HasTTLs() {
 		return 0
 	}
-	return int64(c.index.keyAt(0)) % never
+	return int64(c.index.keyAt(0)) % noDeadline
 }
 
 // Due reports whether a field has expired at a time, in ms since 1970.
@@ -31,15 +31,15 @@ func (c *Collection) Over(now int64) bool {
 
 // Expiry returns the delta that removes the expired fields: up to limit, the earliest first.
 func (c *Collection) Expiry(now int64, limit int) *Delta {
-	d := &Delta{header: c.header, expiry: true}
+	d := &Delta{header: c.header, isExpiry: true}
 	if !c.Due(now) {
 		return d
 	}
 	c.index.walk(0, limit, func(m Member) bool {
-		due := m.life.deadline <= now
+		due := m.expiry.deadline <= now
 		if due {
 			field, _ := c.find(m.Name)
-			d.removed = append(d.removed, Member{strings.Clone(m.Name), "", field.stamp, field.life})
+			d.removed = append(d.removed, Member{strings.Clone(m.Name), "", field.stamp, field.expiry})
 		}
 		return due
 	})
@@ -87,14 +87,14 @@ func Over(v *cache.Value, now int64) bool {
 // one counts as never.
 func deadlinesIn(encoded string) (first, last int64) {
 	if encoded == "" || Kind(encoded[0]) != Hash {
-		return never, never
+		return noDeadline, noDeadline
 	}
-	first = never
+	first = noDeadline
 	for m := range encodedMembers(encoded) {
 		switch {
 		case m.flags&flagRemoved != 0:
 		case m.flags&flagTimed == 0:
-			last = never
+			last = noDeadline
 		default:
 			first, last = min(first, m.ttl.deadline), max(last, m.ttl.deadline)
 		}
@@ -107,7 +107,7 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	d := c.Whole()
 	for i, m := range d.written {
 		if m.Deadline() != 0 {
-			d.written[i].life.deadline = validDeadline(m.Deadline() + ms)
+			d.written[i].expiry.deadline = validDeadline(m.Deadline() + ms)
 		}
 	}
 	return d.Collect()

@@ -25,9 +25,9 @@ func (e *Edit) Unfold() {
 	if e.folded == nil {
 		return
 	}
-	changes := make([]change, 0, e.len)
+	changes := make([]memberChange, 0, e.len)
 	for m := range e.folded.members.all {
-		changes = append(changes, change{Member: e.arena.member(m.Name, m.Value)})
+		changes = append(changes, memberChange{Member: e.arena.member(m.Name, m.Value)})
 	}
 	e.changes, e.folded = append(changes, e.changes...), nil
 }

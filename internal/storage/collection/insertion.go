@@ -25,13 +25,13 @@ func (c *Collection) KeepsOrder() bool { return c.members.keepsOrder }
 func (t *tree) isUnsorted() bool { return t.keepsOrder && t.root != nil && t.root.children == nil }
 
 // sortByHash brings an unsorted leaf into the order of its tree.
-func (n *node) sortByHash() {
+func (n *treeNode) sortByHash() {
 	type sortable struct {
 		key         uint64
 		name, bytes string
 	}
 	records := make([]sortable, 0, maxLeafMembers+1)
-	var r record
+	var r leafRecord
 	for at := 0; at < len(n.data); {
 		next := n.parse(byHash, at, &r)
 		records = append(records, sortable{hashKey(r.name), r.name, view(n.data[at:next])})
@@ -97,12 +97,12 @@ func (e *Edit) maySort(added int) bool {
 // appendMoves ends the inverse of an edit of an unsorted leaf. The fields that the edit removes have been added again
 // at the end, and go back to their ranks, the lowest first.
 func (e *Edit) appendMoves(b []byte) []byte {
-	if !slices.ContainsFunc(e.changes, func(ch change) bool { return ch.removed }) {
+	if !slices.ContainsFunc(e.changes, func(ch memberChange) bool { return ch.removed }) {
 		return b
 	}
 	var rank uint64
 	for m := range e.base.members.all {
-		if i := e.pending(m.Name); i >= 0 && e.changes[i].removed {
+		if i := e.changeIndex(m.Name); i >= 0 && e.changes[i].removed {
 			b = binary.AppendUvarint(valuecodec.AppendText(append(b, opMove), m.Name), rank)
 		}
 		rank++
@@ -115,14 +115,14 @@ func (c *Collection) moveForward(name string, rank uint64) {
 	if !c.members.isUnsorted() {
 		return
 	}
-	var at cursor
+	var at treeCursor
 	c.seek(&at, name)
 	if !at.found || rank >= uint64(at.at.index) {
 		return
 	}
 	n := at.leaf
 	to, from := n.spotOf(int(rank)).offset, at.at.offset
-	moved := slices.Clone(n.data[from:n.after(from)])
+	moved := slices.Clone(n.data[from:n.nextOffset(from)])
 	copy(n.data[to+len(moved):], n.data[to:from])
 	copy(n.data[to:], moved)
 	n.findLast()

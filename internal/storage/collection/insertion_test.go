@@ -30,7 +30,7 @@ func editFields(e *Edit, rnd *rand.Rand, order []string) []string {
 			order = slices.DeleteFunc(order, func(other string) bool { return other == name })
 			continue
 		}
-		added := e.SetUntil(name, strings.Repeat("v", []int{0, 3, 60, 5000}[rnd.IntN(4)]), int64(rnd.IntN(2))*(never-1))
+		added := e.SetUntil(name, strings.Repeat("v", []int{0, 3, 60, 5000}[rnd.IntN(4)]), int64(rnd.IntN(2))*(noDeadline-1))
 		if added {
 			order = append(order, name)
 		}

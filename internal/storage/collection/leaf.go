@@ -15,8 +15,8 @@ const (
 	maxLeafBytes   = 8 << 10
 )
 
-// A spot is the place of a record in a leaf.
-type spot struct{ offset, index int }
+// A recordPos is the place of a record in a leaf.
+type recordPos struct{ offset, index int }
 
 // unknownOffset is node.last until the next write at the end.
 const unknownOffset = -1
@@ -24,28 +24,28 @@ const unknownOffset = -1
 // offsets has those of all records of a leaf, which may be one over its bound, and their end.
 type offsets [maxLeafMembers + 2]int32
 
-func (n *node) list(all *offsets) {
+func (n *treeNode) fillOffsets(all *offsets) {
 	at := 0
 	for i := range n.size {
-		at = n.after(at)
+		at = n.nextOffset(at)
 		all[i+1] = int32(at)
 	}
 }
 
 // spotOf returns the place of an index from 0 to n.size.
-func (n *node) spotOf(index int) spot {
+func (n *treeNode) spotOf(index int) recordPos {
 	if index == n.size-1 && n.last != unknownOffset {
-		return spot{int(n.last), index}
+		return recordPos{int(n.last), index}
 	}
 	at := 0
 	for range index {
-		at = n.after(at)
+		at = n.nextOffset(at)
 	}
-	return spot{at, index}
+	return recordPos{at, index}
 }
 
 // findLast renews n.last, so that the next pop walks the leaf once and not for each step.
-func (n *node) findLast() {
+func (n *treeNode) findLast() {
 	n.last = unknownOffset
 	if n.size > 0 {
 		n.last = int32(n.spotOf(n.size - 1).offset)
@@ -53,26 +53,26 @@ func (n *node) findLast() {
 }
 
 // seek returns where a member is, or belongs.
-func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
+func (n *treeNode) seek(o sortOrder, key uint64, name string) (at recordPos, found bool) {
 	if o == byScore {
 		return n.seekScore(key, name)
 	}
 	if o != byHash && n.size > 0 { // queues and time series are used at their ends
 		if c := n.compareAt(o, 0, key, name); c >= 0 {
-			return spot{}, c == 0
+			return recordPos{}, c == 0
 		}
 	}
 	if o != byHash && n.size > 0 && n.last != unknownOffset {
 		last := n.spotOf(n.size - 1)
 		switch c := n.compareAt(o, last.offset, key, name); {
 		case c < 0:
-			return spot{len(n.data), n.size}, false
+			return recordPos{len(n.data), n.size}, false
 		case c == 0:
 			return last, true
 		}
 	}
 	var all offsets
-	n.list(&all)
+	n.fillOffsets(&all)
 	low, high := 0, n.size
 	for low < high {
 		i := (low + high) / 2
@@ -82,14 +82,14 @@ func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
 		case c > 0:
 			high = i
 		default:
-			return spot{int(all[i]), i}, true
+			return recordPos{int(all[i]), i}, true
 		}
 	}
-	return spot{int(all[low]), low}, false
+	return recordPos{int(all[low]), low}, false
 }
 
 // seekScore is seek in one pass, since a score is cheaper to read than the offsets that a binary search needs.
-func (n *node) seekScore(key uint64, name string) (at spot, found bool) {
+func (n *treeNode) seekScore(key uint64, name string) (at recordPos, found bool) {
 	for data := view(n.data); at.offset < len(data); at.index++ {
 		size, body := uvarint(data, at.offset)
 		head, text := uvarint(data, body)
@@ -110,7 +110,7 @@ func prefixAt(data string, from, to int) uint64 {
 }
 
 // scan finds a name that is not numbered without the help of the order. The spot of a missing one is the end.
-func (n *node) scan(name string, r *record) (at spot, found bool) {
+func (n *treeNode) scan(name string, r *leafRecord) (at recordPos, found bool) {
 	for data := view(n.data); at.offset < len(data); at.index++ {
 		size, body := uvarint(data, at.offset)
 		head, text := uvarint(data, body)
@@ -125,8 +125,8 @@ func (n *node) scan(name string, r *record) (at spot, found bool) {
 	return at, false
 }
 
-// load reads each cache line of a leaf. These misses overlap, and those of a walk over its records do not.
-func (n *node) load() {
+// prefetch reads each cache line of a leaf. These misses overlap, and those of a walk over its records do not.
+func (n *treeNode) prefetch() {
 	var sum byte
 	for at := 0; at < len(n.data); at += 64 {
 		sum += n.data[at]
@@ -135,7 +135,7 @@ func (n *node) load() {
 }
 
 // insert adds a member before a spot.
-func (n *node) insert(o order, at spot, m *Member) {
+func (n *treeNode) insert(o sortOrder, at recordPos, m *Member) {
 	if n.size == 0 {
 		n.base = prefix(m.Name)
 	}
@@ -147,16 +147,16 @@ func (n *node) insert(o order, at spot, m *Member) {
 }
 
 // replace overwrites the member at a spot.
-func (n *node) replace(o order, at spot, m *Member) {
-	n.write(o, at.offset, n.release(o, at.offset), m)
-	n.fit(cap(n.data) / 4)
+func (n *treeNode) replace(o sortOrder, at recordPos, m *Member) {
+	n.write(o, at.offset, n.releaseLong(o, at.offset), m)
+	n.shrinkBuffer(cap(n.data) / 4)
 }
 
 // cut removes so many members from a spot on.
-func (n *node) cut(o order, at spot, count int) {
+func (n *treeNode) cut(o sortOrder, at recordPos, count int) {
 	end := at.offset
 	for range count {
-		end = n.release(o, end)
+		end = n.releaseLong(o, end)
 	}
 	n.resize(at.offset, end, 0)
 	n.size -= count
@@ -164,14 +164,14 @@ func (n *node) cut(o order, at spot, count int) {
 		n.findLast()
 	}
 	if o.numbered() { // the leaf of a queue is soon gone
-		n.fit(cap(n.data) / 2)
+		n.shrinkBuffer(cap(n.data) / 2)
 	} else {
-		n.fit(cap(n.data) / 4)
+		n.shrinkBuffer(cap(n.data) / 4)
 	}
 }
 
 // resize makes room for so many bytes in place of those in [from, to).
-func (n *node) resize(from, to, size int) {
+func (n *treeNode) resize(from, to, size int) {
 	old, grown := n.data, size-(to-from)
 	if grown == 0 {
 		return
@@ -186,16 +186,16 @@ func (n *node) resize(from, to, size int) {
 	}
 }
 
-// fit moves the data to a smaller buffer if more than so many bytes are unused.
-func (n *node) fit(unused int) {
+// shrinkBuffer moves the data to a smaller buffer if more than so many bytes are unused.
+func (n *treeNode) shrinkBuffer(unused int) {
 	const negligible = 64
 	if cap(n.data)-len(n.data) > max(unused, negligible) && !n.reused {
 		n.data = append(allocate(len(n.data)), n.data...)
 	}
 }
 
-// keep stores a long text, and returns its index.
-func (n *node) keep(text string) [slotSize]byte {
+// storeLong stores a long text, and returns its index.
+func (n *treeNode) storeLong(text string) [slotSize]byte {
 	i := slices.Index(n.long, "")
 	if i < 0 {
 		i, n.long = len(n.long), append(n.long, "")
@@ -205,12 +205,12 @@ func (n *node) keep(text string) [slotSize]byte {
 	return [slotSize]byte{byte(i >> 8), byte(i)}
 }
 
-// release drops the long texts of the record at an offset, and returns the next offset.
-func (n *node) release(o order, at int) (next int) {
+// releaseLong drops the long texts of the record at an offset, and returns the next offset.
+func (n *treeNode) releaseLong(o sortOrder, at int) (next int) {
 	if n.long == nil {
-		return n.after(at)
+		return n.nextOffset(at)
 	}
-	var r record
+	var r leafRecord
 	next = n.parse(o, at, &r)
 	for i, flag := range [...]byte{hasLongName, hasLongValue} {
 		if r.flags&flag != 0 {
@@ -228,7 +228,7 @@ func (n *node) release(o order, at int) (next int) {
 func textWeight(text string) int { return len(text) + min(len(text)/16, 4<<10) }
 
 // appendLeaf adds the members of the indexes [from, to) of another leaf.
-func (n *node) appendLeaf(o order, other *node, from, to int) {
+func (n *treeNode) appendLeaf(o sortOrder, other *treeNode, from, to int) {
 	at, end := other.spotOf(from).offset, other.spotOf(to).offset
 	n.data = append(allocate(len(n.data)+end-at), n.data...)
 	if n.size == 0 {
@@ -239,11 +239,11 @@ func (n *node) appendLeaf(o order, other *node, from, to int) {
 		n.findLast()
 		return
 	}
-	var r record
+	var r leafRecord
 	var room arena
 	for at < end {
 		at = other.parse(o, at, &r)
 		m := other.member(o, &r, &room)
-		n.insert(o, spot{len(n.data), n.size}, &m)
+		n.insert(o, recordPos{len(n.data), n.size}, &m)
 	}
 }

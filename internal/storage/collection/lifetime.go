@@ -25,30 +25,30 @@ type ttl struct {
 	set      uint64 // the time (cache.Stamp.Time) of the change; not before the member's stamp
 }
 
-// never is the deadline of a lifetime that was taken back.
+// noDeadline is the deadline of a lifetime that was taken back.
 // It is later than any that Redis takes.
-const never = 1<<47 - 1
+const noDeadline = 1<<47 - 1
 
 // validDeadline returns the nearest deadline that is one.
-func validDeadline(deadline int64) int64 { return min(max(deadline, 1), never-1) }
+func validDeadline(deadline int64) int64 { return min(max(deadline, 1), noDeadline-1) }
 
 // ttlOverhead is the most that the encoding adds for a lifetime.
 const ttlOverhead = 9 + 9
 
-func (m *Member) timed() bool { return m.life.deadline != 0 }
+func (m *Member) timed() bool { return m.expiry.deadline != 0 }
 
 // Deadline returns when a field expires, in ms since 1970, or 0 if it does not.
 func (m Member) Deadline() int64 {
-	if !m.timed() || m.life.deadline == never {
+	if !m.timed() || m.expiry.deadline == noDeadline {
 		return 0
 	}
-	return m.life.deadline
+	return m.expiry.deadline
 }
 
-// changed returns the time of the last change of the value or the lifetime.
-func (m *Member) changed() uint64 {
+// changedAt returns the time of the last change of the value or the lifetime.
+func (m *Member) changedAt() uint64 {
 	if m.timed() {
-		return m.life.set
+		return m.expiry.set
 	}
 	return m.stamp.Time
 }
@@ -61,7 +61,7 @@ func (m *Member) supersedes(old *Member, ends bool) bool {
 	if !m.timed() || !old.timed() {
 		return m.timed()
 	}
-	ours, theirs := m.life, old.life
+	ours, theirs := m.expiry, old.expiry
 	order := cmp.Or(cmp.Compare(ours.set, theirs.set), cmp.Compare(ours.deadline, theirs.deadline))
 	return order > 0 || (order == 0 && ends)
 }
@@ -69,12 +69,12 @@ func (m *Member) supersedes(old *Member, ends bool) bool {
 // append appends the encoding; s is the stamp of the member.
 func (l *ttl) append(b []byte, s cache.Stamp) []byte {
 	b = binary.AppendUvarint(b, l.set-s.Time)
-	return binary.AppendUvarint(b, uint64(l.deadline%never))
+	return binary.AppendUvarint(b, uint64(l.deadline%noDeadline))
 }
 
 func readTTL(r *valuecodec.Reader, s cache.Stamp) ttl {
-	l := ttl{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), never)}
-	if max(s.Time, l.set) > math.MaxInt64 || l.deadline > never {
+	l := ttl{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), noDeadline)}
+	if max(s.Time, l.set) > math.MaxInt64 || l.deadline > noDeadline {
 		r.Fail("a lifetime with a time out of range")
 	}
 	return l
@@ -104,7 +104,7 @@ func (e *Edit) HasTTLs() bool { return e.timed }
 
 // Deadline returns that of a field, with the changes so far; 0 if it has none or does not exist.
 func (e *Edit) Deadline(name string) int64 {
-	return e.ttl(name).deadline % never
+	return e.ttl(name).deadline % noDeadline
 }
 
 // ttl returns that of a member, with the changes so far; zero if it has none.
@@ -112,11 +112,11 @@ func (e *Edit) ttl(name string) ttl {
 	if !e.timed && !e.base.HasTTLs() {
 		return ttl{}
 	}
-	if i := e.pending(name); i >= 0 {
-		return e.changes[i].life
+	if i := e.changeIndex(name); i >= 0 {
+		return e.changes[i].expiry
 	}
 	m, _ := e.base.find(name)
-	return m.life
+	return m.expiry
 }
 
 // SetUntil is Set for a field of a hash that expires at a deadline, in ms since 1970. 0 is none.
@@ -125,13 +125,13 @@ func (e *Edit) SetUntil(name, value string, deadline int64) (added bool) {
 		return e.Set(name, value)
 	}
 	added = !e.uncount(name)
-	e.record(change{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
+	e.record(memberChange{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
 	return added
 }
 
 // AddUntil is SetUntil with the conditions of Add, for a deadline other than 0.
 func (e *Edit) AddUntil(name, value string, deadline int64) {
-	e.changes = append(e.changes, change{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
+	e.changes = append(e.changes, memberChange{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
 }
 
 // Rewrite is Set, but a field keeps its lifetime.
@@ -145,22 +145,22 @@ func (e *Edit) SetDeadline(name string, deadline int64) (found bool) {
 	if !found {
 		return false
 	}
-	i := e.pending(name)
+	i := e.changeIndex(name)
 	keepsStamp := i < 0 || e.changes[i].keepsStamp
 	e.uncountFound(name, value)
 	if deadline == 0 {
-		deadline = never
+		deadline = noDeadline
 	} else {
 		deadline = validDeadline(deadline)
 	}
-	e.record(change{Member: e.countTimed(name, value, e.baseStamp(name), deadline), keepsStamp: keepsStamp})
+	e.record(memberChange{Member: e.countTimed(name, value, e.baseStamp(name), deadline), keepsStamp: keepsStamp})
 	return true
 }
 
 // countTimed makes a timed member, and adds it to len and bytes.
 func (e *Edit) countTimed(name, value string, s cache.Stamp, deadline int64) Member {
 	m := e.arena.member(name, value)
-	m.stamp, m.life.deadline = s, deadline
+	m.stamp, m.expiry.deadline = s, deadline
 	e.len, e.bytes = e.len+1, e.bytes+Hash.size(&m)
 	e.timed = true
 	return m

@@ -34,7 +34,7 @@ func checkDeadlines(t testing.TB, c *Collection) {
 			continue
 		}
 		timed++
-		if indexed, _ := c.index.find(&m); indexed.life != m.life {
+		if indexed, _ := c.index.find(&m); indexed.expiry != m.expiry {
 			t.Fatalf("%q is not under its deadline", m.Name)
 		}
 		if m.Deadline() != 0 && (next == 0 || m.Deadline() < next) {
@@ -199,7 +199,7 @@ func FuzzTTLs(f *testing.F) {
 	f.Add(c.Encode(), int64(10))
 	f.Add(expire(c, 10).Encode(), int64(1))
 	f.Fuzz(func(t *testing.T, encoded string, now int64) {
-		now &= never >> 1
+		now &= noDeadline >> 1
 		e := cache.Element{Value: cache.Value{Bytes: encoded, Form: cache.FormCollection}}
 		over := Over(&e.Value, now)
 		exists := DropExpired(&e, now)

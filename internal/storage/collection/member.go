@@ -35,15 +35,15 @@ func (k Kind) String() string {
 type Member struct {
 	Name, Value string
 	stamp       cache.Stamp // the version of the value
-	life        ttl         // zero if it has none
+	expiry      ttl         // zero if it has none
 }
 
 func newMember(name, value string, s cache.Stamp) Member {
 	return Member{Name: name, Value: value, stamp: s}
 }
 
-// lasting returns the member with texts that no write changes.
-func (m Member) lasting() Member {
+// stableCopy returns the member with texts that no write changes.
+func (m Member) stableCopy() Member {
 	if len(m.Value) > MaxMutable {
 		m.Name = strings.Clone(m.Name)
 		return m
@@ -57,7 +57,7 @@ func (m Member) lasting() Member {
 func (m *Member) setStamp(s cache.Stamp) {
 	m.stamp = s
 	if m.timed() {
-		m.life.set = s.Time
+		m.expiry.set = s.Time
 	}
 }
 
@@ -81,7 +81,7 @@ func (m *Member) checksum() uint64 {
 	const odd, timedBit = 0x9e3779b97f4a7c15, 1 << 63
 	version := m.stamp.Time
 	if m.timed() {
-		version += timedBit + (m.life.set*odd+uint64(m.life.deadline))*odd
+		version += timedBit + (m.expiry.set*odd+uint64(m.expiry.deadline))*odd
 	}
 	hi, lo := bits.Mul64(xxh3.HashString(m.Name)^version*odd, (uint64(m.stamp.Node)<<1|1)*odd)
 	return hi ^ lo

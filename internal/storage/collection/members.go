@@ -10,7 +10,7 @@ import "strings"
 const minIndexed = maxLeafMembers / 4
 
 // lookup reads a record that has the value of a member, and returns its leaf; nil if there is none.
-func (c *Collection) lookup(name string, r *record) *node {
+func (c *Collection) lookup(name string, r *leafRecord) *treeNode {
 	switch {
 	case c.kind != SortedSet || c.Len() == 0:
 		return c.members.lookup(&Member{Name: name}, r)
@@ -35,7 +35,7 @@ func (c *Collection) find(name string) (m Member, found bool) {
 }
 
 func (c *Collection) get(name string) (value string, found bool) {
-	var r record
+	var r leafRecord
 	leaf := c.lookup(name, &r)
 	if leaf == nil {
 		return "", false
@@ -60,14 +60,14 @@ func (c *Collection) putOwned(m Member) {
 		c.putScored(&m)
 		return
 	}
-	var at cursor
+	var at treeCursor
 	at.seek(&c.members, c.owner, &m)
 	if at.found {
 		c.unindex(at.member(&c.members, m.Name))
 	}
 	at.put(&c.members, &m)
-	c.count(m, 1)
-	c.newest = max(c.newest, m.changed())
+	c.account(m, 1)
+	c.newest = max(c.newest, m.changedAt())
 	if entry, indexed := c.indexEntry(m); indexed {
 		c.index.put(c.owner, &entry)
 	}
@@ -75,7 +75,7 @@ func (c *Collection) putOwned(m Member) {
 
 // putScored is put for a sorted set, in which the place of a member changes, and that in the index does not.
 func (c *Collection) putScored(m *Member) {
-	var at, named cursor
+	var at, named treeCursor
 	indexed := c.index.root != nil
 	if indexed {
 		named.seek(&c.index, c.owner, m)
@@ -87,12 +87,12 @@ func (c *Collection) putScored(m *Member) {
 		at.seek(&c.members, c.owner, &old)
 	}
 	if at.found {
-		c.count(at.member(&c.members, m.Name), -1)
+		c.account(at.member(&c.members, m.Name), -1)
 		at.cut(&c.members, 1)
 	}
 	c.members.put(c.owner, m)
-	c.count(*m, 1)
-	c.newest = max(c.newest, m.changed())
+	c.account(*m, 1)
+	c.newest = max(c.newest, m.changedAt())
 	if indexed {
 		named.put(&c.index, &Member{Name: m.Name, Value: m.Value})
 	}
@@ -100,7 +100,7 @@ func (c *Collection) putScored(m *Member) {
 }
 
 // seek moves a new cursor to a member, if there is one with the name.
-func (c *Collection) seek(at *cursor, name string) {
+func (c *Collection) seek(at *treeCursor, name string) {
 	like, possible := Member{Name: name}, c.Len() > 0
 	if c.kind == SortedSet {
 		like.Value, possible = c.get(name)
@@ -111,7 +111,7 @@ func (c *Collection) seek(at *cursor, name string) {
 }
 
 func (c *Collection) remove(name string) {
-	var at cursor
+	var at treeCursor
 	c.seek(&at, name)
 	if at.found {
 		c.unindex(at.member(&c.members, name))
@@ -123,10 +123,10 @@ func (c *Collection) remove(name string) {
 // removeRanks removes the members of the ranks [from, to), which exist, a leaf at a time.
 func (c *Collection) removeRanks(from, to int) {
 	for from < to {
-		var at cursor
+		var at treeCursor
 		at.seekRank(&c.members, c.owner, from)
 		count := min(to-from, at.leaf.size-at.at.index)
-		c.members.below(at.leaf).walk(at.at.index, at.at.index+count, func(m Member) bool {
+		c.members.subtree(at.leaf).walk(at.at.index, at.at.index+count, func(m Member) bool {
 			c.unindex(m)
 			return true
 		})
@@ -136,7 +136,7 @@ func (c *Collection) removeRanks(from, to int) {
 	c.reconcileIndex()
 }
 
-func (c *Collection) count(m Member, sign int) {
+func (c *Collection) account(m Member, sign int) {
 	c.bytes += sign * c.kind.size(&m)
 	if !c.plain {
 		c.checksum += uint64(sign) * m.checksum()
@@ -145,7 +145,7 @@ func (c *Collection) count(m Member, sign int) {
 
 // unindex takes a member out of everything but the tree of members.
 func (c *Collection) unindex(old Member) {
-	c.count(old, -1)
+	c.account(old, -1)
 	if entry, indexed := c.indexEntry(old); indexed {
 		c.index.remove(c.owner, &entry)
 	}
@@ -155,7 +155,7 @@ func (c *Collection) unindex(old Member) {
 func (c *Collection) indexEntry(m Member) (entry Member, indexed bool) {
 	switch c.kind {
 	case Hash:
-		return Member{Name: m.Name, life: m.life}, m.timed()
+		return Member{Name: m.Name, expiry: m.expiry}, m.timed()
 	case SortedSet:
 		indexed = c.index.root != nil
 	case Stream:

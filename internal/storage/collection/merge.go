@@ -22,7 +22,7 @@ func (c *Collection) Fork() *Collection {
 
 // Apply is Merge in place, for a result of Fork that no reader has seen.
 func (c *Collection) Apply(d *Delta, now uint64) {
-	if c.plain && d.expiry {
+	if c.plain && d.isExpiry {
 		for _, m := range d.removed {
 			c.remove(m.Name)
 		}
@@ -34,7 +34,7 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	}
 	if p := d.plan; p != nil && (p.fits(c) || p.catchUp(c, now)) {
 		d.plan = nil // its nodes can have only one owner
-		c.adopt(p, now)
+		c.adoptPlan(p, now)
 		return
 	}
 	c.applyMembers(d, now)
@@ -51,7 +51,7 @@ func (c *Collection) applyHeader(d *Delta) (hasMembers bool) {
 		c.owner = o
 	}
 	c.lifeCutoff = max(c.lifeCutoff, d.lifeCutoff)
-	if d.endedBy(c.cleared) {
+	if d.fullyRemovedBy(c.cleared) {
 		return false
 	}
 	if c.Len() == 0 || (len(d.written) > 0 && d.born.Before(c.born)) {
@@ -63,7 +63,7 @@ func (c *Collection) applyHeader(d *Delta) (hasMembers bool) {
 func (c *Collection) applyMembers(d *Delta, now uint64) {
 	for m, removed := range d.members {
 		switch {
-		case c.outdates(&m, removed):
+		case c.hasSameOrNewer(&m, removed):
 		case !removed:
 			c.put(m)
 		default:
@@ -75,11 +75,13 @@ func (c *Collection) applyMembers(d *Delta, now uint64) {
 	}
 }
 
-// endedBy reports whether a removal of the key takes all members, whatever their stamps.
-func (h *header) endedBy(removal cache.Stamp) bool { return h.kind == Hash && !removal.Before(h.born) }
+// fullyRemovedBy reports whether a removal of the key takes all members, whatever their stamps.
+func (h *header) fullyRemovedBy(removal cache.Stamp) bool {
+	return h.kind == Hash && !removal.Before(h.born)
+}
 
-// outdates reports whether the collection has this version of a member or tombstone, or a newer one.
-func (c *Collection) outdates(m *Member, removed bool) bool {
+// hasSameOrNewer reports whether the collection has this version of a member or tombstone, or a newer one.
+func (c *Collection) hasSameOrNewer(m *Member, removed bool) bool {
 	if m.stamp.Time <= c.newest { // most writes are newer than all members, and need no lookup
 		if old, found := c.find(m.Name); found {
 			return !m.supersedes(&old, removed)
@@ -96,13 +98,13 @@ func (c *Collection) outdates(m *Member, removed bool) bool {
 	return !c.cleared.Before(m.stamp)
 }
 
-func (g *generation) add(o owner, kind Kind, m *Member, now uint64) {
-	tombstone := Member{Name: m.Name, stamp: m.stamp, life: m.life}
+func (g *tombstoneGeneration) add(o owner, kind Kind, m *Member, now uint64) {
+	tombstone := Member{Name: m.Name, stamp: m.stamp, expiry: m.expiry}
 	if len(m.Name) > maxShortName {
-		tombstone = tombstone.lasting()
+		tombstone = tombstone.stableCopy()
 	}
 	g.members.order = orders[kind].removed
-	var at cursor
+	var at treeCursor
 	at.seek(&g.members, o, m)
 	if at.found {
 		g.bytes -= kind.size(new(at.member(&g.members, m.Name)))
@@ -122,7 +124,7 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 	switch {
 	case removal.Before(c.born):
 		*next = *c
-	case c.endedBy(removal):
+	case c.fullyRemovedBy(removal):
 	case !removal.Before(cache.Stamp{Time: c.newest, Node: 1<<64 - 1}): // it takes every member
 		next.removed = c.removed
 	default:
@@ -146,9 +148,9 @@ func (c *Collection) Purge(stable uint64, keep int) {
 	if old.until > stable && young.bytes <= keep {
 		return
 	}
-	c.removed, c.purged = [2]generation{1: young}, max(c.purged, old.until)
+	c.removed, c.purged = [2]tombstoneGeneration{1: young}, max(c.purged, old.until)
 	if young.until <= stable {
-		c.removed[1], c.purged = generation{}, max(c.purged, young.until)
+		c.removed[1], c.purged = tombstoneGeneration{}, max(c.purged, young.until)
 	}
 }
 

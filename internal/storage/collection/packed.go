@@ -56,7 +56,7 @@ func PackedSize(packed string) int {
 // An Unpacker has the objects of one packed collection at a time.
 type Unpacker struct {
 	collection Collection
-	leaf       node
+	leaf       treeNode
 	buffer     []byte
 }
 
@@ -68,7 +68,7 @@ func (u *Unpacker) Read(packed string, s cache.Stamp) *Collection {
 	c.Restamp(s)
 	r := valuecodec.Reader{Rest: packed[2:]}
 	c.bytes = int(r.Uvarint())
-	u.leaf = node{size: int(packed[1]), last: unknownOffset}
+	u.leaf = treeNode{size: int(packed[1]), last: unknownOffset}
 	if c.kind == List {
 		u.leaf.base = middle + uint64(r.Varint())
 	}
@@ -83,7 +83,7 @@ func (u *Unpacker) Open(packed string, s cache.Stamp) *Collection {
 	c := u.Read(packed, s)
 	c.owner = newOwner()
 	u.leaf.owner, u.leaf.reused = c.owner, true
-	u.leaf.data = append(u.room()[:0:MaxPacked], u.leaf.data...)
+	u.leaf.data = append(u.scratch()[:0:MaxPacked], u.leaf.data...)
 	return c
 }
 
@@ -93,17 +93,17 @@ func (u *Unpacker) Create(kind Kind) *Collection {
 	*c = empty[kind]
 	c.makePlain()
 	c.owner = newOwner()
-	u.leaf = node{owner: c.owner, reused: true, data: u.room()[:0:MaxPacked]}
+	u.leaf = treeNode{owner: c.owner, reused: true, data: u.scratch()[:0:MaxPacked]}
 	c.members.root = &u.leaf
 	return c
 }
 
 // Pack returns the packed form of a collection, which is valid until the next call.
 func (u *Unpacker) Pack(c *Collection) string {
-	return view(c.AppendPacked(u.room()[MaxPacked:MaxPacked]))
+	return view(c.AppendPacked(u.scratch()[MaxPacked:MaxPacked]))
 }
 
-func (u *Unpacker) room() []byte {
+func (u *Unpacker) scratch() []byte {
 	if u.buffer == nil {
 		u.buffer = make([]byte, 2*MaxPacked)
 	}
@@ -120,7 +120,7 @@ func (u *Unpacker) Detach() *Collection {
 	return c
 }
 
-func (t *tree) detach(n *node) *node {
+func (t *tree) detach(n *treeNode) *treeNode {
 	own := new(*n)
 	if n.reused {
 		own.data, own.reused = slices.Clone(n.data), false

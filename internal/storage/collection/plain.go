@@ -58,7 +58,7 @@ func (c *Collection) ForkPlain() *Collection {
 	plain := Empty(c.kind).Fork()
 	plain.makePlain()
 	for m := range c.members.all {
-		plain.put(Member{Name: m.Name, Value: m.Value, life: ttl{deadline: m.Deadline()}})
+		plain.put(Member{Name: m.Name, Value: m.Value, expiry: ttl{deadline: m.Deadline()}})
 	}
 	return plain
 }
@@ -187,14 +187,14 @@ func (c *Collection) replayWrite(op byte, r *valuecodec.Reader) {
 	m, found := Member{Name: r.Text()}, true
 	if op == opRetime {
 		m.Value, found = c.get(m.Name)
-		m = m.lasting()
+		m = m.stableCopy()
 	} else {
 		m.Value = r.Text()
 	}
 	if op != opSet {
-		m.life.deadline = int64(r.Uvarint())
+		m.expiry.deadline = int64(r.Uvarint())
 	}
-	if !c.kind.allows(m.Value) || m.life.deadline >= never || (op != opSet && c.kind != Hash) {
+	if !c.kind.allows(m.Value) || m.expiry.deadline >= noDeadline || (op != opSet && c.kind != Hash) {
 		r.Fail("an invalid member")
 	}
 	if !found {
@@ -221,7 +221,7 @@ func (c *Collection) Perform(e *Edit) {
 			c.remove(ch.Name)
 			continue
 		}
-		c.putOwned(Member{Name: ch.Name, Value: ch.Value, life: ttl{deadline: ch.Deadline()}})
+		c.putOwned(Member{Name: ch.Name, Value: ch.Value, expiry: ttl{deadline: ch.Deadline()}})
 		c.stateWritten = c.stateWritten || ch.Name == ""
 	}
 }

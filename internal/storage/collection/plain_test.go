@@ -86,7 +86,7 @@ func visible(c *Collection) (all []Member) {
 		} else if c.kind == Stream && m.ID() != (ID{}) {
 			m.Name = m.ID().String()
 		}
-		all = append(all, Member{Name: m.Name, Value: m.Value, life: ttl{deadline: m.Deadline()}})
+		all = append(all, Member{Name: m.Name, Value: m.Value, expiry: ttl{deadline: m.Deadline()}})
 	}
 	return append(all, Member{Value: fmt.Sprint(c.NextDeadline(), c.AllPending())})
 }

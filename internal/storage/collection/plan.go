@@ -12,8 +12,8 @@ import "lateral/cache"
 // ManyChanges is the number of changed members above which a delta is worth a plan.
 const ManyChanges = 4096
 
-// A plan is the merge of the members of a delta, done in advance.
-type plan struct {
+// A mergePlan is the merge of the members of a delta, done in advance.
+type mergePlan struct {
 	before Collection // the snapshot, with the header of the delta applied
 	after  *Collection
 	oldest cache.Stamp // among the members of the delta
@@ -25,7 +25,7 @@ func (d *Delta) Large() bool { return len(d.written)+len(d.removed) > ManyChange
 // Plan merges the delta into a snapshot of its kind, for the next Apply. now is as there. The delta
 // must not be used concurrently.
 func (d *Delta) Plan(snapshot *Collection, now uint64) {
-	p := &plan{after: snapshot.Fork(), oldest: d.Newest()}
+	p := &mergePlan{after: snapshot.Fork(), oldest: d.Newest()}
 	hasMembers := p.after.applyHeader(d)
 	if !hasMembers {
 		return
@@ -43,7 +43,7 @@ func (d *Delta) Plan(snapshot *Collection, now uint64) {
 
 // fits reports whether merging the members into c has the planned result. No node of a snapshot is
 // changed in place, so trees with the same root are equal.
-func (p *plan) fits(c *Collection) bool {
+func (p *mergePlan) fits(c *Collection) bool {
 	if c.members != p.before.members {
 		return false
 	}
@@ -61,12 +61,12 @@ func (p *plan) fits(c *Collection) bool {
 	return !p.addsTombstones() || young.root == nil || young == p.before.removed[0].members
 }
 
-func (p *plan) addsTombstones() bool {
+func (p *mergePlan) addsTombstones() bool {
 	return p.after.removed[0].members != p.before.removed[0].members
 }
 
-// adopt takes over the result of a plan that fits.
-func (c *Collection) adopt(p *plan, now uint64) {
+// adoptPlan takes over the result of a plan that fits.
+func (c *Collection) adoptPlan(p *mergePlan, now uint64) {
 	c.members, c.index = p.after.members, p.after.index
 	c.bytes, c.checksum = p.after.bytes, p.after.checksum
 	c.newest = max(c.newest, p.after.newest)
@@ -123,12 +123,12 @@ func (e *Edit) Whole() *Delta {
 func (d *Delta) IsWhole() bool { return d.whole }
 
 // Hurry records that other clients wait for the edit, so that it defers a large change.
-func (e *Edit) Hurry() { e.hurried = true }
+func (e *Edit) Hurry() { e.clientsWaiting = true }
 
 // Defer reports whether a change of so many members is to be left out, because the edit is hurried.
 // The caller of Hurry then discards the edit, and repeats it where it holds up no one.
 func (e *Edit) Defer(members int) bool {
-	if e.hurried && members > ManyChanges {
+	if e.clientsWaiting && members > ManyChanges {
 		e.deferred = true
 	}
 	return e.deferred

@@ -54,7 +54,7 @@ func difference(got, want *Collection) string {
 // lostTombstone names a removal that want would hold against an older write, and got would not.
 func lostTombstone(got, want *Collection) string {
 	for m := range want.removed[0].members.all {
-		if !got.outdates(&m, false) {
+		if !got.hasSameOrNewer(&m, false) {
 			return "the tombstone of " + m.Name + " is lost"
 		}
 	}

@@ -38,8 +38,8 @@ const (
 	slotSize    = 2
 )
 
-// A record is one of a leaf, taken apart. Its texts are parts of the leaf.
-type record struct {
+// A leafRecord is one of a leaf, taken apart. Its texts are parts of the leaf.
+type leafRecord struct {
 	name, value string
 	version     string // stamp and lifetime
 	high, low   uint64 // of a numbered name
@@ -63,14 +63,14 @@ func uvarint(s string, at int) (n uint64, next int) {
 	}
 }
 
-// after returns the offset of the record that follows the one at an offset.
-func (n *node) after(at int) int {
+// nextOffset returns the offset of the record that follows the one at an offset.
+func (n *treeNode) nextOffset(at int) int {
 	size, body := uvarint(view(n.data), at)
 	return body + int(size)
 }
 
 // parse reads the record at an offset, and returns the next offset.
-func (n *node) parse(o order, at int, r *record) (next int) {
+func (n *treeNode) parse(o sortOrder, at int, r *leafRecord) (next int) {
 	data := view(n.data)
 	size, at := uvarint(data, at)
 	next = at + int(size)
@@ -102,7 +102,7 @@ func (n *node) parse(o order, at int, r *record) (next int) {
 
 func slotOf(s string) int { return int(s[0])<<8 | int(s[1]) }
 
-func (r *record) ttl() (l ttl) {
+func (r *leafRecord) ttl() (l ttl) {
 	if r.flags&hasTTL != 0 {
 		both := r.version[len(r.version)-16:]
 		l = ttl{int64(prefix(both)), prefix(both[8:])}
@@ -110,7 +110,7 @@ func (r *record) ttl() (l ttl) {
 	return l
 }
 
-func (r *record) key(o order) uint64 {
+func (r *leafRecord) key(o sortOrder) uint64 {
 	switch {
 	case o.numbered():
 		return r.high
@@ -119,11 +119,11 @@ func (r *record) key(o order) uint64 {
 	case o == byScore:
 		return prefix(r.value)
 	}
-	return o.key(&Member{Name: r.name, Value: r.value, life: r.ttl()})
+	return o.key(&Member{Name: r.name, Value: r.value, expiry: r.ttl()})
 }
 
 // compare orders the record against a key and a name.
-func (r *record) compare(o order, key uint64, name string) int {
+func (r *leafRecord) compare(o sortOrder, key uint64, name string) int {
 	if own := r.key(o); own != key {
 		return cmp.Compare(own, key)
 	}
@@ -137,8 +137,8 @@ func (r *record) compare(o order, key uint64, name string) int {
 }
 
 // compareAt is record.compare for the record at an offset.
-func (n *node) compareAt(o order, at int, key uint64, name string) int {
-	var r record
+func (n *treeNode) compareAt(o sortOrder, at int, key uint64, name string) int {
+	var r leafRecord
 	n.parse(o, at, &r)
 	return r.compare(o, key, name)
 }
@@ -155,8 +155,8 @@ func compareTexts(a, b string) int {
 }
 
 // member returns that of a record. Texts that the leaf does not hold in one piece are made in room.
-func (n *node) member(o order, r *record, room *arena) Member {
-	m := Member{Name: r.name, Value: n.valueOf(r, room), life: r.ttl()}
+func (n *treeNode) member(o sortOrder, r *leafRecord, room *arena) Member {
+	m := Member{Name: r.name, Value: n.valueOf(r, room), expiry: r.ttl()}
 	if r.flags&hasStamp != 0 {
 		m.stamp = cache.Stamp{Time: prefix(r.version), Node: cache.NodeID(prefix(r.version[8:]))}
 	}
@@ -167,7 +167,7 @@ func (n *node) member(o order, r *record, room *arena) Member {
 	return m
 }
 
-func (n *node) valueOf(r *record, room *arena) string {
+func (n *treeNode) valueOf(r *leafRecord, room *arena) string {
 	if r.flags&sharesFields == 0 {
 		return r.value
 	}
@@ -201,9 +201,9 @@ func appendEverySecond(b []byte, entry string) []byte {
 }
 
 // shareFields reports whether an entry has the field names of the leaf, which are those of its first entry.
-func (n *node) shareFields(entry string) bool {
+func (n *treeNode) shareFields(entry string) bool {
 	if n.fields == "" {
-		n.fields = string(appendEverySecond(make([]byte, 0, nameRoom), entry))
+		n.fields = string(appendEverySecond(make([]byte, 0, nameBufferSize), entry))
 	}
 	fields := n.fields
 	for fields != "" && entry != "" {
@@ -217,7 +217,7 @@ func (n *node) shareFields(entry string) bool {
 	return fields == "" && entry == ""
 }
 
-func (n *node) flagsOf(o order, m *Member) (flags byte) {
+func (n *treeNode) flagsOf(o sortOrder, m *Member) (flags byte) {
 	if !m.stamp.IsZero() {
 		flags |= hasStamp
 	}
@@ -239,15 +239,15 @@ func (n *node) flagsOf(o order, m *Member) (flags byte) {
 
 // write puts the record of a member in place of the bytes [from, to). It keeps long texts, and no text of
 // the member may be a part of this leaf's data.
-func (n *node) write(o order, from, to int, m *Member) {
+func (n *treeNode) write(o sortOrder, from, to int, m *Member) {
 	flags, name, value := n.flagsOf(o, m), m.Name, m.Value
 	var slots [2][slotSize]byte
 	if flags&hasLongName != 0 {
-		slots[0] = n.keep(m.Name)
+		slots[0] = n.storeLong(m.Name)
 		name = view(slots[0][:])
 	}
 	if flags&hasLongValue != 0 {
-		slots[1] = n.keep(m.Value)
+		slots[1] = n.storeLong(m.Value)
 		value = view(slots[1][:])
 	}
 	head := appendHead(make([]byte, 0, 64), flags, len(name), m)
@@ -278,7 +278,7 @@ func appendHead(b []byte, flags byte, nameLen int, m *Member) []byte {
 		b = valuecodec.AppendStamp(b, m.stamp)
 	}
 	if flags&hasTTL != 0 {
-		b = appendInts(b, m.life.deadline, int64(m.life.set))
+		b = appendInts(b, m.expiry.deadline, int64(m.expiry.set))
 	}
 	return b
 }

@@ -15,10 +15,10 @@ func (c *Collection) LastRemoval() uint64 {
 func LosesLaterChanges(v *cache.Value, removal cache.Stamp) bool {
 	switch held := v.Held.(type) {
 	case *Delta:
-		return held.endedBy(removal) && removal.Before(held.Newest())
+		return held.fullyRemovedBy(removal) && removal.Before(held.Newest())
 	case *Collection:
 		newest := max(held.newest, held.removed[0].newest, held.removed[1].newest)
-		return held.cleared.Before(removal) && held.endedBy(removal) && removal.Time <= newest
+		return held.cleared.Before(removal) && held.fullyRemovedBy(removal) && removal.Time <= newest
 	}
 	return false
 }

@@ -12,16 +12,16 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A span is the removal of the ranks [from, to) of an edit's base, in one operation. With onlyEqual it takes
+// A rangeRemoval is the removal of the ranks [from, to) of an edit's base, in one operation. With onlyEqual it takes
 // only the items of a list that have a value, or the pending entries of a stream that have a consumer.
-type span struct {
+type rangeRemoval struct {
 	from, to  int
 	onlyEqual bool
 	text      string
 	count     int // the members that it takes; not encoded
 }
 
-func (s span) append(b []byte) []byte {
+func (s rangeRemoval) append(b []byte) []byte {
 	op := byte(opRemoveRanks)
 	if s.onlyEqual {
 		op = opRemoveEqual
@@ -33,28 +33,28 @@ func (s span) append(b []byte) []byte {
 	return b
 }
 
-func readSpan(op byte, r *valuecodec.Reader, members int) span {
+func readSpan(op byte, r *valuecodec.Reader, members int) rangeRemoval {
 	from, to := r.Uvarint(), r.Uvarint()
-	s := span{from: int(from), to: int(to), onlyEqual: op == opRemoveEqual}
+	s := rangeRemoval{from: int(from), to: int(to), onlyEqual: op == opRemoveEqual}
 	if s.onlyEqual {
 		s.text = r.Text()
 	}
 	if from > to || to > uint64(members) || r.Bad != "" {
 		r.Fail("ranks that the collection lacks")
-		return span{}
+		return rangeRemoval{}
 	}
 	return s
 }
 
-func (s span) takes(kind Kind, m *Member) bool {
+func (s rangeRemoval) matches(kind Kind, m *Member) bool {
 	if kind == Stream {
-		return !s.onlyEqual || ownerOf(m.Value) == s.text
+		return !s.onlyEqual || pendingConsumer(m.Value) == s.text
 	}
 	return !s.onlyEqual || m.Value == s.text
 }
 
 // removeSpan works from the end, where a removal moves no rank that is still to come.
-func (c *Collection) removeSpan(s span) {
+func (c *Collection) removeSpan(s rangeRemoval) {
 	if !s.onlyEqual {
 		c.removeRanks(s.from, min(s.to, c.Len()))
 		return
@@ -62,7 +62,7 @@ func (c *Collection) removeSpan(s span) {
 	for end := min(s.to, c.Len()); end > s.from; {
 		start := end // of the last run of members that it takes
 		c.members.walkBack(s.from, end, func(m Member) bool {
-			taken := s.takes(c.kind, &m)
+			taken := s.matches(c.kind, &m)
 			if !taken && start < end {
 				return false
 			}
@@ -79,14 +79,16 @@ func (c *Collection) removeSpan(s span) {
 
 // RemoveRange removes the ranks [from, to) of the base, unless it defers them. The edit must neither have
 // changed these members, nor use them afterwards.
-func (e *Edit) RemoveRange(from, to int) { e.removeSpan(span{from: from, to: to, count: to - from}) }
+func (e *Edit) RemoveRange(from, to int) {
+	e.removeSpan(rangeRemoval{from: from, to: to, count: to - from})
+}
 
 // RemoveEqual is RemoveRange for those items of a list that have a value, which are so many.
 func (e *Edit) RemoveEqual(from, to int, value string, count int) {
-	e.removeSpan(span{from: from, to: to, onlyEqual: count < to-from, text: strings.Clone(value), count: count})
+	e.removeSpan(rangeRemoval{from: from, to: to, onlyEqual: count < to-from, text: strings.Clone(value), count: count})
 }
 
-func (e *Edit) removeSpan(s span) {
+func (e *Edit) removeSpan(s rangeRemoval) {
 	if s.count <= 0 || e.Defer(s.count) {
 		return
 	}
@@ -94,15 +96,15 @@ func (e *Edit) removeSpan(s span) {
 		e.removeEach(s)
 		return
 	}
-	later, _ := slices.BinarySearchFunc(e.spans, s, func(a, b span) int { return b.from - a.from })
+	later, _ := slices.BinarySearchFunc(e.spans, s, func(a, b rangeRemoval) int { return b.from - a.from })
 	e.spans = slices.Insert(e.spans, later, s)
 	e.len -= s.count
 }
 
-func (e *Edit) removeEach(s span) {
+func (e *Edit) removeEach(s rangeRemoval) {
 	e.changes = slices.Grow(e.changes, s.count)
 	for m := range e.baseCollection().Range(s.from, s.to, false) {
-		if s.takes(e.Kind(), &m) {
+		if s.matches(e.Kind(), &m) {
 			e.RemoveMember(m)
 		}
 	}
@@ -140,7 +142,7 @@ func (e *Edit) PopMany(end End, count int) iter.Seq[Member] {
 func copyOf(members iter.Seq[Member], count int) iter.Seq[Member] {
 	copies := make([]Member, 0, count)
 	for m := range members {
-		copies = append(copies, m.lasting())
+		copies = append(copies, m.stableCopy())
 	}
 	return slices.Values(copies)
 }

@@ -95,11 +95,11 @@ func (c *Collection) Seek(id ID, after bool) int {
 }
 
 // EntryAt returns the entry of a rank. It is a copy, so even a callback may keep it.
-func (c *Collection) EntryAt(rank int) *Member { return new(c.members.at(rank).lasting()) }
+func (c *Collection) EntryAt(rank int) *Member { return new(c.members.at(rank).stableCopy()) }
 
 // IDAt returns the ID of the entry of a rank.
 func (c *Collection) IDAt(rank int) ID {
-	var r record
+	var r leafRecord
 	c.members.recordAt(rank, &r)
 	return ID{r.high, r.low}
 }
@@ -108,7 +108,7 @@ func (c *Collection) IDAt(rank int) ID {
 func (c *Collection) AppendEntries(entries []*Member, from, to int) []*Member {
 	entries = slices.Grow(entries, to-from)
 	c.members.walk(from, to, func(m Member) bool {
-		entries = append(entries, new(m.lasting()))
+		entries = append(entries, new(m.stableCopy()))
 		return true
 	})
 	return entries

@@ -33,8 +33,8 @@ const (
 	pendingPrefix  = zeroID + "p"
 	afterGroups    = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01" // the least ID of an entry
 
-	// nameRoom is the stack space for a name; one that needs more is allocated.
-	nameRoom = 128
+	// nameBufferSize is the stack space for a name; one that needs more is allocated.
+	nameBufferSize = 128
 )
 
 // Unknown is Group.EntriesRead if that is not known, and Consumer.Active before the first delivery.
@@ -92,16 +92,16 @@ func parseConsumer(name, value string) Consumer {
 
 func parsePending(id ID, value string) Pending {
 	delivered, deliveries := parseInts(value)
-	return Pending{id, ownerOf(value), delivered, deliveries}
+	return Pending{id, pendingConsumer(value), delivered, deliveries}
 }
 
-func ownerOf(pendingValue string) string { return skip(pendingValue, 16) }
+func pendingConsumer(pendingValue string) string { return skip(pendingValue, 16) }
 
 func pendingID(name string) ID { return parseID(name[len(name)-idSize:]) }
 
-// ownerKey places the pending entries of a consumer in the second tree, where their names order them by
+// consumerKey places the pending entries of a consumer in the second tree, where their names order them by
 // group and ID.
-func ownerKey(consumer string) uint64 { return xxh3.HashString(consumer) }
+func consumerKey(consumer string) uint64 { return xxh3.HashString(consumer) }
 
 // withPrefix returns the ranks [from, to) of the members that have a key, and names that begin with some
 // bytes. It overwrites these, of which the first is not 0xff.
@@ -132,7 +132,7 @@ func (c *Collection) AllPending() int {
 
 // Group returns a consumer group of a stream.
 func (c *Collection) Group(name string) (g Group, found bool) {
-	value, found := c.Get(view(groupName(make([]byte, 0, nameRoom), name)))
+	value, found := c.Get(view(groupName(make([]byte, 0, nameBufferSize), name)))
 	return parseGroup(name, value), found
 }
 
@@ -147,7 +147,7 @@ func (c *Collection) Groups() (groups []Group) {
 
 // ConsumerCount counts the consumers of a group, but for those that a merge has removed.
 func (c *Collection) ConsumerCount(group string) int {
-	from, to := c.members.withPrefix(0, consumerName(make([]byte, 0, nameRoom), group, ""))
+	from, to := c.members.withPrefix(0, consumerName(make([]byte, 0, nameBufferSize), group, ""))
 	return to - from
 }
 
@@ -188,13 +188,13 @@ type PendingList struct {
 
 // Pending returns the pending entries of a group.
 func (c *Collection) Pending(group string) PendingList {
-	from, to := c.members.withPrefix(0, pendingNames(make([]byte, 0, nameRoom), group))
+	from, to := c.members.withPrefix(0, pendingNames(make([]byte, 0, nameBufferSize), group))
 	return PendingList{c, c.members, from, to}
 }
 
 // PendingOf returns those of one consumer.
 func (c *Collection) PendingOf(group, consumer string) PendingList {
-	from, to := c.index.withPrefix(ownerKey(consumer), pendingNames(make([]byte, 0, nameRoom), group))
+	from, to := c.index.withPrefix(consumerKey(consumer), pendingNames(make([]byte, 0, nameBufferSize), group))
 	return PendingList{c, c.index, from, to}
 }
 
@@ -215,7 +215,7 @@ func (l PendingList) From(id ID, after bool) PendingList {
 	}
 	first := l.tree.at(l.from)
 	key := l.tree.order.key(&first)
-	name := append(make([]byte, 0, nameRoom), first.Name[:len(first.Name)-idSize]...)
+	name := append(make([]byte, 0, nameBufferSize), first.Name[:len(first.Name)-idSize]...)
 	name = id.appendBinary(name)
 	if after {
 		name = append(name, 0)
@@ -240,7 +240,7 @@ func (l PendingList) All() iter.Seq[Pending] {
 // SetGroup writes a consumer group, and leaves its consumers and pending entries as they are.
 func (e *Edit) SetGroup(g Group) {
 	value := binary.BigEndian.AppendUint64(g.LastDelivered.appendBinary(make([]byte, 0, idSize+8)), uint64(g.EntriesRead))
-	e.Set(view(groupName(make([]byte, 0, nameRoom), g.Name)), view(value))
+	e.Set(view(groupName(make([]byte, 0, nameBufferSize), g.Name)), view(value))
 }
 
 // ClearGroup removes the consumers and pending entries of a group, which the edit must not have changed.
@@ -259,13 +259,13 @@ func (e *Edit) RemoveGroup(name string) (found bool) {
 
 // Consumer returns a consumer of a group, with the changes so far.
 func (e *Edit) Consumer(group, name string) (c Consumer, found bool) {
-	value, found := e.get(view(consumerName(make([]byte, 0, nameRoom), group, name)))
+	value, found := e.get(view(consumerName(make([]byte, 0, nameBufferSize), group, name)))
 	return parseConsumer(name, value), found
 }
 
 // SetConsumer writes a consumer of a group.
 func (e *Edit) SetConsumer(group string, c Consumer) {
-	e.Set(view(consumerName(make([]byte, 0, nameRoom), group, c.Name)), view(appendInts(make([]byte, 0, 16), c.Seen, c.Active)))
+	e.Set(view(consumerName(make([]byte, 0, nameBufferSize), group, c.Name)), view(appendInts(make([]byte, 0, 16), c.Seen, c.Active)))
 }
 
 // RemoveConsumer removes a consumer and its pending entries, which the edit must not have changed, and
@@ -291,19 +291,19 @@ func (e *Edit) RemoveConsumer(group, name string) (pending int) {
 
 // Pending returns a pending entry of a group, with the changes so far.
 func (e *Edit) Pending(group string, id ID) (p Pending, found bool) {
-	value, found := e.Get(view(id.appendBinary(pendingNames(make([]byte, 0, nameRoom), group))))
+	value, found := e.Get(view(id.appendBinary(pendingNames(make([]byte, 0, nameBufferSize), group))))
 	return parsePending(id, value), found
 }
 
 // SetPending writes a pending entry of a group.
 func (e *Edit) SetPending(group string, p Pending) {
-	value := append(appendInts(make([]byte, 0, nameRoom), p.Delivered, p.Deliveries), p.Consumer...)
-	e.Set(view(p.ID.appendBinary(pendingNames(make([]byte, 0, nameRoom), group))), view(value))
+	value := append(appendInts(make([]byte, 0, nameBufferSize), p.Delivered, p.Deliveries), p.Consumer...)
+	e.Set(view(p.ID.appendBinary(pendingNames(make([]byte, 0, nameBufferSize), group))), view(value))
 }
 
 // RemovePending removes a pending entry of a group, and reports whether it was there.
 func (e *Edit) RemovePending(group string, id ID) (found bool) {
-	return e.Remove(view(id.appendBinary(pendingNames(make([]byte, 0, nameRoom), group))))
+	return e.Remove(view(id.appendBinary(pendingNames(make([]byte, 0, nameBufferSize), group))))
 }
 
 // Room returns by how many bytes the collection could still grow after the edit.

@@ -6,17 +6,17 @@ import "sort"
 
 // A tree is a copy-on-write B+ tree of members. The sizes of subtrees give ranks.
 type tree struct {
-	root    *node // nil if it is empty; no node is
-	order   order
+	root    *treeNode // nil if it is empty; no node is
+	order   sortOrder
 	isIndex bool // its long texts are those of another tree, and weigh nothing here
 
 	keepsOrder bool   // see insertion.go
 	expected   uint16 // see Collection.expect
 }
 
-// A node has children, or is a leaf.
-type node struct {
-	children []child
+// A treeNode has children, or is a leaf.
+type treeNode struct {
+	children []childRef
 	size     int // members below it
 	weight   int // the heap that it takes, with all below it
 	owner    owner
@@ -30,11 +30,11 @@ type node struct {
 	reused     bool   // data is the buffer of an Unpacker
 }
 
-// A child has no member before its key and name. These mean nothing for the first child of a node.
-type child struct {
+// A childRef has no member before its key and name. These mean nothing for the first child of a node.
+type childRef struct {
 	key  uint64
 	name string
-	node *node
+	node *treeNode
 	size int // that of the node, whose load would be a cache miss
 }
 
@@ -54,7 +54,7 @@ func (t tree) weight() int {
 
 // childFor returns the index of the child that a member belongs in. A binary search would wait for a cache miss and
 // a mispredicted branch at each step.
-func (n *node) childFor(key uint64, name string) int {
+func (n *treeNode) childFor(key uint64, name string) int {
 	children, i := n.children, 1
 	for i < len(children) && children[i].key < key {
 		i++
@@ -66,7 +66,7 @@ func (n *node) childFor(key uint64, name string) int {
 }
 
 // childAt returns the index of the child that has a rank, and the rank in it.
-func (n *node) childAt(rank int) (i, inner int) {
+func (n *treeNode) childAt(rank int) (i, inner int) {
 	last := len(n.children) - 1
 	if before := n.size - n.children[last].size; rank >= before {
 		return last, rank - before
@@ -77,7 +77,7 @@ func (n *node) childAt(rank int) (i, inner int) {
 	return i, rank
 }
 
-func sizeOf(children []child) (size int) {
+func sizeOf(children []childRef) (size int) {
 	for i := range children {
 		size += children[i].size
 	}
@@ -85,7 +85,7 @@ func sizeOf(children []child) (size int) {
 }
 
 // lookup reads the record with the key and the name of a member, and returns its leaf; nil if there is none.
-func (t tree) lookup(like *Member, r *record) *node {
+func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
 	n := t.root
 	if n == nil {
 		return nil
@@ -96,10 +96,10 @@ func (t tree) lookup(like *Member, r *record) *node {
 	}
 	var found bool
 	if t.isUnsorted() || (t.order == byHash && len(like.Name) <= maxShortName) {
-		n.load()
+		n.prefetch()
 		_, found = n.scan(like.Name, r)
 	} else {
-		var at spot
+		var at recordPos
 		at, found = n.seek(t.order, key, like.Name)
 		if found {
 			n.parse(t.order, at.offset, r)
@@ -113,7 +113,7 @@ func (t tree) lookup(like *Member, r *record) *node {
 
 // find returns the member with the key and the name of another.
 func (t tree) find(like *Member) (m Member, found bool) {
-	var r record
+	var r leafRecord
 	leaf := t.lookup(like, &r)
 	if leaf == nil {
 		return m, false
@@ -136,7 +136,7 @@ func (t tree) rank(key uint64, name string) (rank int) {
 }
 
 // leafAt returns the leaf that has a rank, and the index in it.
-func (n *node) leafAt(rank int) (leaf *node, index int) {
+func (n *treeNode) leafAt(rank int) (leaf *treeNode, index int) {
 	for n.children != nil {
 		i, inner := n.childAt(rank)
 		n, rank = n.children[i].node, inner
@@ -145,25 +145,25 @@ func (n *node) leafAt(rank int) (leaf *node, index int) {
 }
 
 // recordAt reads the record of a rank, which must exist, and returns its leaf.
-func (t tree) recordAt(rank int, r *record) *node {
+func (t tree) recordAt(rank int, r *leafRecord) *treeNode {
 	leaf, index := t.root.leafAt(rank)
 	leaf.parse(t.order, leaf.spotOf(index).offset, r)
 	return leaf
 }
 
 func (t tree) at(rank int) Member {
-	var r record
+	var r leafRecord
 	return t.recordAt(rank, &r).member(t.order, &r, new(arena))
 }
 
 func (t tree) keyAt(rank int) uint64 {
-	var r record
+	var r leafRecord
 	t.recordAt(rank, &r)
 	return r.key(t.order)
 }
 
-// below returns the subtree of a node.
-func (t tree) below(n *node) tree { return tree{root: n, order: t.order} }
+// subtree returns the subtree of a node.
+func (t tree) subtree(n *treeNode) tree { return tree{root: n, order: t.order} }
 
 // search returns the rank of the first member for which reached is true, as sort.Search does.
 func (t tree) search(reached func(Member) bool) (rank int) {
@@ -172,13 +172,13 @@ func (t tree) search(reached func(Member) bool) (rank int) {
 		return 0
 	}
 	for n.children != nil {
-		i := sort.Search(len(n.children)-1, func(i int) bool { return reached(t.below(n.children[i+1].node).at(0)) })
+		i := sort.Search(len(n.children)-1, func(i int) bool { return reached(t.subtree(n.children[i+1].node).at(0)) })
 		rank, n = rank+sizeOf(n.children[:i]), n.children[i].node
 	}
 	var all offsets
-	var r record
+	var r leafRecord
 	var room arena
-	n.list(&all)
+	n.fillOffsets(&all)
 	return rank + sort.Search(n.size, func(i int) bool {
 		n.parse(t.order, int(all[i]), &r)
 		return reached(n.member(t.order, &r, &room))
@@ -187,7 +187,7 @@ func (t tree) search(reached func(Member) bool) (rank int) {
 
 // walk yields the members of the ranks [from, to).
 func (t tree) walk(from, to int, yield func(Member) bool) {
-	var r record
+	var r leafRecord
 	var room arena
 	for from, to = max(from, 0), min(to, t.len()); from < to; {
 		leaf, index := t.root.leafAt(from)
@@ -203,11 +203,11 @@ func (t tree) walk(from, to int, yield func(Member) bool) {
 // walkBack is walk with the last member first.
 func (t tree) walkBack(from, to int, yield func(Member) bool) {
 	var all offsets
-	var r record
+	var r leafRecord
 	var room arena
 	for from, to = max(from, 0), min(to, t.len()); from < to; {
 		leaf, index := t.root.leafAt(to - 1)
-		leaf.list(&all)
+		leaf.fillOffsets(&all)
 		for ; index >= 0 && from < to; index, to = index-1, to-1 {
 			leaf.parse(t.order, int(all[index]), &r)
 			if !yield(leaf.member(t.order, &r, &room)) {

@@ -84,7 +84,7 @@ func (v Version) Join(other Version) *Collection {
 func (v Version) without(other Version) *Delta {
 	d := v.whole.Whole()
 	d.written = slices.DeleteFunc(d.written, func(m Member) bool {
-		inRange := m.changed() <= other.horizon && !m.stamp.Before(other.whole.born)
+		inRange := m.changedAt() <= other.horizon && !m.stamp.Before(other.whole.born)
 		return inRange && !other.whole.Has(m.Name)
 	})
 	return d

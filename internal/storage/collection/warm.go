@@ -18,7 +18,7 @@ func (c *Collection) Warm(names []string) {
 		root = c.index.root
 	}
 	var keys [WarmAtOnce]uint64
-	var nodes [WarmAtOnce]*node
+	var nodes [WarmAtOnce]*treeNode
 	for i, name := range names {
 		keys[i], nodes[i] = hashKey(name), root
 	}
@@ -28,7 +28,7 @@ func (c *Collection) Warm(names []string) {
 		}
 	}
 	for _, leaf := range nodes[:len(names)] {
-		leaf.load()
+		leaf.prefetch()
 	}
 }
 

@@ -26,8 +26,8 @@ type SmallestCopy struct {
 
 // LimitCopy bounds the ordered regions to the room of the smallest copy, unless each host evicts from all of them by itself.
 func (l *Limiter) LimitCopy() {
-	l.copyRoom.Lock()
-	defer l.copyRoom.Unlock()
+	l.replicaLimitMu.Lock()
+	defer l.replicaLimitMu.Unlock()
 	if l.AllBacked.Load() {
 		l.Budget.SetCopyRoom(0)
 	} else {

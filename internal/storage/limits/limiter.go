@@ -51,8 +51,8 @@ type Limiter struct {
 
 	AllBacked atomic.Bool // each host evicts from all ordered regions by itself
 
-	Setting  sync.Mutex // held to change the limit
-	copyRoom sync.Mutex // held by LimitCopy
+	Setting        sync.Mutex // held to change the limit
+	replicaLimitMu sync.Mutex // held by LimitCopy
 }
 
 func (l *Limiter) Open(now func() int64) {
