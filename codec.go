@@ -23,35 +23,35 @@ type Codec[V any] interface {
 // Text is the codec of strings: their bytes. Nothing is ever decoded, and what
 // Java nodes and clients of the Redis protocol write is read, too: of Java's
 // other types their texts (jcs.Text).
-var Text Codec[string] = text{}
+var Text Codec[string] = textCodec{}
 
-type text struct{}
+type textCodec struct{}
 
-func (text) Append(b []byte, v string) ([]byte, error) { return append(b, v...), nil }
-func (text) Decode(s string) (string, error)           { return s, nil }
+func (textCodec) Append(b []byte, v string) ([]byte, error) { return append(b, v...), nil }
+func (textCodec) Decode(s string) (string, error)           { return s, nil }
 
 // Bytes is the codec of byte slices: what they hold. nil comes back as nil or
 // as an empty slice.
-var Bytes Codec[[]byte] = raw{}
+var Bytes Codec[[]byte] = bytesCodec{}
 
-type raw struct{}
+type bytesCodec struct{}
 
-func (raw) Append(b []byte, v []byte) ([]byte, error) { return append(b, v...), nil }
-func (raw) Decode(s string) ([]byte, error)           { return []byte(s), nil }
+func (bytesCodec) Append(b []byte, v []byte) ([]byte, error) { return append(b, v...), nil }
+func (bytesCodec) Decode(s string) ([]byte, error)           { return []byte(s), nil }
 
 // JSON returns the codec of values as encoding/json writes and reads them:
 // what other programs of the cluster can read, and versions of this one that
 // have fields more or less.
-func JSON[V any]() Codec[V] { return jsonOf[V]{} }
+func JSON[V any]() Codec[V] { return jsonCodec[V]{} }
 
-type jsonOf[V any] struct{}
+type jsonCodec[V any] struct{}
 
-func (jsonOf[V]) Append(b []byte, v V) ([]byte, error) {
+func (jsonCodec[V]) Append(b []byte, v V) ([]byte, error) {
 	j, err := json.Marshal(v)
 	return append(b, j...), err
 }
 
-func (jsonOf[V]) Decode(s string) (v V, err error) {
+func (jsonCodec[V]) Decode(s string) (v V, err error) {
 	err = json.Unmarshal([]byte(s), &v)
 	return v, err
 }
@@ -65,16 +65,16 @@ func Binary[V any, P interface {
 	encoding.BinaryMarshaler
 	encoding.BinaryUnmarshaler
 }]() Codec[V] {
-	return binaryOf[V, P]{}
+	return binaryCodec[V, P]{}
 }
 
-type binaryOf[V any, P interface {
+type binaryCodec[V any, P interface {
 	*V
 	encoding.BinaryMarshaler
 	encoding.BinaryUnmarshaler
 }] struct{}
 
-func (binaryOf[V, P]) Append(b []byte, v V) ([]byte, error) {
+func (binaryCodec[V, P]) Append(b []byte, v V) ([]byte, error) {
 	if a, ok := any(P(&v)).(encoding.BinaryAppender); ok {
 		return a.AppendBinary(b)
 	}
@@ -85,7 +85,7 @@ func (binaryOf[V, P]) Append(b []byte, v V) ([]byte, error) {
 	return append(b, own...), nil
 }
 
-func (binaryOf[V, P]) Decode(s string) (v V, err error) {
+func (binaryCodec[V, P]) Decode(s string) (v V, err error) {
 	err = P(&v).UnmarshalBinary([]byte(s))
 	return v, err
 }

@@ -20,21 +20,21 @@ import (
 // Character. Get returns the same types, a javaser.Map of each map of Java's
 // and a []any of each list. The error of an object that only Java knows wraps
 // ErrJava.
-var Java Codec[any] = &javaTypes{}
+var Java Codec[any] = &javaCodec{}
 
 // ErrJava says that a value is an object that only Java knows.
 var ErrJava = errors.New("an object of a class that does not come with Java")
 
-type javaTypes struct{}
+type javaCodec struct{}
 
-func (*javaTypes) Append(b []byte, v any) ([]byte, error) {
+func (*javaCodec) Append(b []byte, v any) ([]byte, error) {
 	val, err := jcs.Make(v)
 	return append(b, val.Bytes...), err
 }
 
-func (j *javaTypes) Decode(s string) (any, error) { return j.read(cache.Value{Bytes: s}) }
+func (j *javaCodec) Decode(s string) (any, error) { return j.read(cache.Value{Bytes: s}) }
 
-func (*javaTypes) read(v cache.Value) (any, error) {
+func (*javaCodec) read(v cache.Value) (any, error) {
 	switch {
 	case collection.KindOf(&v) != collection.None:
 		return nil, fmt.Errorf("a %s of a client of the Redis protocol has no counterpart in Java", collection.KindOf(&v))

@@ -26,7 +26,7 @@ type Lock struct {
 	stamp cache.Stamp
 }
 
-func lockLife(b *node.Region, ttl time.Duration) (*cache.Attributes, error) {
+func lockAttributes(b *node.Region, ttl time.Duration) (*cache.Attributes, error) {
 	if ttl < time.Millisecond {
 		return nil, fmt.Errorf("region %s: a lock lasts at least 1ms, not %v", b.Name(), ttl)
 	}
@@ -36,7 +36,7 @@ func lockLife(b *node.Region, ttl time.Duration) (*cache.Attributes, error) {
 // TryLock takes a lock unless the key exists. The lock lasts for at least ttl from the start of
 // the call. After cache.ErrInDoubt the key may stay locked for that long.
 func (r *Region[V]) TryLock(ctx context.Context, key string, ttl time.Duration) (l *Lock, ok bool, err error) {
-	attr, err := lockLife(r.b, ttl)
+	attr, err := lockAttributes(r.b, ttl)
 	if err != nil {
 		return nil, false, err
 	}
@@ -73,7 +73,7 @@ func (l *Lock) Fence() int64 { return exact.Fence(l.stamp) }
 
 // Extend makes the lock last for ttl from now. Its token stays.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
-	attr, err := lockLife(l.b, ttl)
+	attr, err := lockAttributes(l.b, ttl)
 	if err != nil {
 		return err
 	}

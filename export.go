@@ -12,7 +12,7 @@ import (
 
 // Inside a node a collection is a tree. Programs get bytes, as for every other value.
 
-func exported(rep cache.Reply, err error) (cache.Reply, error) {
+func encodeCollections(rep cache.Reply, err error) (cache.Reply, error) {
 	if v := &rep.Element.Value; v.Form == cache.FormCollection && collection.IsOversized(v) {
 		return cache.Reply{}, collection.ErrOversized
 	}
@@ -23,16 +23,16 @@ func exported(rep cache.Reply, err error) (cache.Reply, error) {
 	return rep, err
 }
 
-type exportingWatcher struct{ *store.Watcher }
+type encodingWatcher struct{ *store.Watcher }
 
-func exporting(w *store.Watcher, err error) (cache.Watcher, error) {
+func newEncodingWatcher(w *store.Watcher, err error) (cache.Watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	return exportingWatcher{w}, nil
+	return encodingWatcher{w}, nil
 }
 
-func (w exportingWatcher) Next(ctx context.Context) ([]cache.Event, error) {
+func (w encodingWatcher) Next(ctx context.Context) ([]cache.Event, error) {
 	events, err := w.Watcher.Next(ctx)
 	for i := range events {
 		events[i].Element.Value = collection.Export(events[i].Element.Value)

@@ -123,13 +123,13 @@ func (n *Node) Attributes(region string) (cache.Attributes, error) { return n.n.
 // Do carries out a command; it is what fronts are handed. A Get or a Touch that
 // memory cannot answer asks the region's auxiliaries.
 func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	return exported(n.n.Do(ctx, c))
+	return encodeCollections(n.n.Do(ctx, c))
 }
 
 // WatchRegion opens a queue of at most room events of a region, by name; it is
 // what fronts are handed.
 func (n *Node) WatchRegion(name string, room int) (cache.Watcher, error) {
-	return exporting(n.n.WatchRegion(name, room))
+	return newEncodingWatcher(n.n.WatchRegion(name, room))
 }
 
 // Verify compares the replicas of a region, or with "" of every replicated

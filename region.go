@@ -41,7 +41,7 @@ type Region[V any] struct {
 	b     *node.Region
 	codec Codec[V]
 	text  bool       // V is string and its bytes are itself
-	java  *javaTypes // the codec, if it is Java
+	java  *javaCodec // the codec, if it is Java
 	base  time.Time
 	ms    int64
 
@@ -55,8 +55,8 @@ func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 	if err != nil {
 		return nil, err
 	}
-	_, isText := any(codec).(text)
-	java, _ := any(codec).(*javaTypes)
+	_, isText := any(codec).(textCodec)
+	java, _ := any(codec).(*javaCodec)
 	return &Region[V]{n: n.n, b: b, codec: codec, text: isText, java: java, base: time.Now(), ms: n.n.Now(), timeless: b.Timeless()}, nil
 }
 

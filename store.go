@@ -130,7 +130,7 @@ func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	if s.unencoded {
 		return s.b.DoLoaded(ctx, &c)
 	}
-	return exported(s.b.Do(ctx, &c))
+	return encodeCollections(s.b.Do(ctx, &c))
 }
 
 // Put stores a value under a key that it follows in one string, which is kept, with the
@@ -179,7 +179,7 @@ func (s *Store) Watch(room int) (cache.Watcher, error) {
 	if s.unencoded && err == nil {
 		return w, nil
 	}
-	return exporting(w, err)
+	return newEncodingWatcher(w, err)
 }
 
 // Await waits until what was written on this node before is acknowledged as

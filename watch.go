@@ -21,8 +21,8 @@ type Event[V any] struct {
 	Stamp cache.Stamp
 }
 
-// watchRoom is how many events a loop over Watch may be behind.
-const watchRoom = 4096
+// watchBufferSize is how many events a loop over Watch may be behind.
+const watchBufferSize = 4096
 
 // Watch returns an iterator over what happens in the region on this node, by
 // its own callers and by peers whose changes arrive, in the order in which it
@@ -37,7 +37,7 @@ const watchRoom = 4096
 // ends when ctx does, or the node.
 func (r *Region[V]) Watch(ctx context.Context) iter.Seq2[Event[V], error] {
 	return func(yield func(Event[V], error) bool) {
-		w := r.b.Watch(watchRoom)
+		w := r.b.Watch(watchBufferSize)
 		defer w.Close()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()

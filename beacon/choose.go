@@ -44,7 +44,7 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 			add(n, "", "")
 			continue
 		}
-		found := every(all, sends)
+		found := usableInterfaces(all, sends)
 		if len(found) == 0 {
 			found = loopbacks(all)
 		}
@@ -57,13 +57,13 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 		if err == nil && name != "" {
 			add(name, "", "")
 		} else {
-			how := remedy(group, "IFACE")
-			if group.Is4() && forbidden(err) {
+			how := routeCommand(group, "IFACE")
+			if group.Is4() && isRouteBlocked(err) {
 				how = fmt.Sprintf("ip route add %v dev IFACE", group) // because the usual route may be the very one that refuses
 			}
-			usable := every(all, sends)
-			if group.Is4() && len(usable) == 0 && len(every(all, func(*net.Interface) bool { return true })) > 0 {
-				how = sixGroup // there is no address to which a route could lead
+			usable := usableInterfaces(all, sends)
+			if group.Is4() && len(usable) == 0 && len(usableInterfaces(all, func(*net.Interface) bool { return true })) > 0 {
+				how = ipv6GroupAdvice // there is no address to which a route could lead
 			}
 			for _, f := range loopbacks(all) {
 				add(f, noRoute(group, err, how), how)
@@ -85,10 +85,10 @@ func withInterface(command string, usable []string) string {
 	return strings.Replace(command, "IFACE", usable[0], 1)
 }
 
-// every returns the interfaces that are up and support multicast, without loopback, and that
+// usableInterfaces returns the interfaces that are up and support multicast, without loopback, and that
 // can send. The others are not joined, because a socket can join on only 20 interfaces
 // (net.ipv4.igmp_max_memberships), and container hosts have many bridges without an address.
-func every(all []net.Interface, sends func(*net.Interface) bool) (names []string) {
+func usableInterfaces(all []net.Interface, sends func(*net.Interface) bool) (names []string) {
 	for _, i := range all {
 		if i.Flags&net.FlagUp != 0 && i.Flags&net.FlagMulticast != 0 && i.Flags&net.FlagLoopback == 0 && sends(&i) {
 			names = append(names, i.Name)
@@ -115,12 +115,12 @@ func noRoute(group netip.Addr, err error, remedy string) string {
 	return fmt.Sprintf("%s, so only services of this host are found: %s, or name an interface", text, remedy)
 }
 
-// sixGroup is the remedy for a host without an IPv4 address.
-const sixGroup = "no interface has an IPv4 address: give all hosts an IPv6 group, such as UdpDiscoveryAddr=ff02::4:77"
+// ipv6GroupAdvice is the remedy for a host without an IPv4 address.
+const ipv6GroupAdvice = "no interface has an IPv4 address: give all hosts an IPv6 group, such as UdpDiscoveryAddr=ff02::4:77"
 
-// remedy returns the command that adds a route for the group: for 224.x the usual one, for
+// routeCommand returns the command that adds a route for the group: for 224.x the usual one, for
 // others the smallest well-known range that contains it.
-func remedy(group netip.Addr, ifname string) string {
+func routeCommand(group netip.Addr, ifname string) string {
 	switch {
 	case !group.Is4():
 		return "ip -6 route add multicast ff00::/8 dev " + ifname
@@ -131,9 +131,9 @@ func remedy(group netip.Addr, ifname string) string {
 	}
 }
 
-// forbidden reports whether a route refuses packets to the group (ip route add prohibit,
+// isRouteBlocked reports whether a route refuses packets to the group (ip route add prohibit,
 // unreachable or blackhole).
-func forbidden(err error) bool {
+func isRouteBlocked(err error) bool {
 	return errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.EINVAL)
 }
 

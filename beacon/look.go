@@ -14,38 +14,38 @@ import (
 )
 
 const (
-	// lookEvery is how long a change of the interfaces may go unnoticed. A check costs one
+	// pollInterval is how long a change of the interfaces may go unnoticed. A check costs one
 	// netlink dump of the links and one of the addresses for each chosen interface.
-	lookEvery = time.Second
-	// complainEvery is how often a missing route is logged.
-	complainEvery = 5 * time.Minute
+	pollInterval = time.Second
+	// missingRouteLogInterval is how often a missing route is logged.
+	missingRouteLogInterval = 5 * time.Minute
 )
 
-// A life distinguishes an interface from an earlier one of the same name or index, and from
+// A linkState distinguishes an interface from an earlier one of the same name or index, and from
 // itself before it went down: in each case the kernel or the switch may have dropped the group
 // membership.
-type life struct {
+type linkState struct {
 	index   int
 	mac     string
 	up      bool
 	carrier bool
 }
 
-func lifeOf(i *net.Interface) life {
+func linkStateOf(i *net.Interface) linkState {
 	if i == nil {
-		return life{}
+		return linkState{}
 	}
-	return life{i.Index, string(i.HardwareAddr), i.Flags&net.FlagUp != 0, i.Flags&net.FlagRunning != 0}
+	return linkState{i.Index, string(i.HardwareAddr), i.Flags&net.FlagUp != 0, i.Flags&net.FlagRunning != 0}
 }
 
-// look compares the interfaces of the host with the ports and updates the ports.
-func (b *Beacon) look(now time.Time) {
+// updatePorts compares the interfaces of the host with the ports and updates the ports.
+func (b *Beacon) updatePorts(now time.Time) {
 	all, err := net.Interfaces()
 	if err != nil {
 		b.cfg.Log.Warn("beacon: can't list the interfaces; keeping the previous ones", "error", err)
 		return
 	}
-	list := choose(b.cfg.Group.Addr(), b.cfg.Interfaces, all, b.cfg.RouteTo, b.sends)
+	list := choose(b.cfg.Group.Addr(), b.cfg.Interfaces, all, b.cfg.RouteTo, b.canSend)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -60,7 +60,7 @@ func (b *Beacon) look(now time.Time) {
 	for _, p := range b.ports {
 		if !slices.Contains(ports, p) {
 			b.leaveLocked(p)
-			p.mute("")
+			p.closeSender("")
 			b.cfg.Log.Info("beacon: no longer used", "interface", p.status.Interface, "group", b.cfg.Group)
 		}
 	}
@@ -71,10 +71,10 @@ func (b *Beacon) look(now time.Time) {
 	b.reportLocked(now, list)
 }
 
-// sends reports whether an interface has a source address and is not a port of a bridge:
+// canSend reports whether an interface has a source address and is not a port of a bridge:
 // packets on such a port reach only the one container behind it, and the bridge has the
 // network's address.
-func (b *Beacon) sends(i *net.Interface) bool {
+func (b *Beacon) canSend(i *net.Interface) bool {
 	addr, _ := pickSource(b.cfg.Group.Addr(), b.cfg.Source, false, addrsOf(i))
 	if !addr.IsValid() {
 		return false
@@ -86,32 +86,32 @@ func (b *Beacon) sends(i *net.Interface) bool {
 // adjustLocked brings a port into the best state that its interface allows.
 func (b *Beacon) adjustLocked(p *port, c choice) {
 	s := &p.status
-	if l := lifeOf(c.ifi); l != p.life {
+	if l := linkStateOf(c.ifi); l != p.link {
 		b.leaveLocked(p)
-		p.mute("")
-		p.life = l
+		p.closeSender("")
+		p.link = l
 	}
-	s.Index, s.MTU, s.MissingRoute = p.life.index, 0, c.missingRoute
+	s.Index, s.MTU, s.MissingRoute = p.link.index, 0, c.missingRoute
 	if c.ifi != nil {
 		s.MTU = c.ifi.MTU
 	}
 	switch {
 	case c.ifi == nil:
-		p.mute("there is no such interface")
+		p.closeSender("there is no such interface")
 		return
-	case !p.life.up:
-		p.mute("the interface is down")
+	case !p.link.up:
+		p.closeSender("the interface is down")
 		return
 	}
 	s.Loopback = c.ifi.Flags&net.FlagLoopback != 0
 	if !s.Joined {
 		if err := b.joinLocked(p, c.ifi); err != nil {
-			p.mute(fmt.Sprintf("can't join %v: %v", b.cfg.Group.Addr(), err))
+			p.closeSender(fmt.Sprintf("can't join %v: %v", b.cfg.Group.Addr(), err))
 			return
 		}
 		s.Joined = true
 	}
-	b.tuneLocked(p, c)
+	b.updateSenderLocked(p, c)
 }
 
 // joinLocked joins the group on an interface. A socket can join on a limited number of them
@@ -133,31 +133,31 @@ func (b *Beacon) joinLocked(p *port, i *net.Interface) error {
 	for _, o := range slices.Backward(b.ports) {
 		if o != p && o.status.Joined {
 			b.leaveLocked(o)
-			o.mute(fmt.Sprintf("can't join %v: %v", b.cfg.Group.Addr(), full))
+			o.closeSender(fmt.Sprintf("can't join %v: %v", b.cfg.Group.Addr(), full))
 			return b.recv.join(i)
 		}
 	}
 	return full
 }
 
-// tuneLocked gives the port a sender with the right source address.
-func (b *Beacon) tuneLocked(p *port, c choice) {
+// updateSenderLocked gives the port a sender with the right source address.
+func (b *Beacon) updateSenderLocked(p *port, c choice) {
 	addr, why := pickSource(b.cfg.Group.Addr(), b.cfg.Source, p.status.Loopback, addrsOf(c.ifi))
 	if !addr.IsValid() {
-		p.mute(why)
+		p.closeSender(why)
 		return
 	}
 	if p.send == nil || p.status.Addr != addr {
-		p.mute("")
+		p.closeSender("")
 		conn, err := dial(c.ifi, addr, b.cfg.TTL)
 		if err != nil {
-			p.mute(fmt.Sprintf("can't send from %v: %v", addr, err))
+			p.closeSender(fmt.Sprintf("can't send from %v: %v", addr, err))
 			return
 		}
 		p.send, p.status.Addr = conn, addr
 	}
 	p.status.Reason = c.reason
-	if p.status.Reason == "" && !p.life.carrier {
+	if p.status.Reason == "" && !p.link.carrier {
 		p.status.Reason = "no carrier: only services of this host are heard"
 	}
 }
@@ -166,7 +166,7 @@ func (b *Beacon) leaveLocked(p *port) {
 	if p.status.Joined {
 		// the kernel drops the membership of a deleted interface itself; if the leave failed
 		// on an existing one, the join that follows fails
-		b.recv.leave(p.life.index)
+		b.recv.leave(p.link.index)
 		p.status.Joined = false
 	}
 }
@@ -190,9 +190,9 @@ func (b *Beacon) reportLocked(now time.Time, list []choice) {
 		return
 	}
 	if i := slices.IndexFunc(list, func(c choice) bool { return c.reason != "" }); i < 0 {
-		b.complained = time.Time{}
-	} else if b.complained.IsZero() || now.Sub(b.complained) >= complainEvery {
-		b.complained = now
+		b.routeLoggedAt = time.Time{}
+	} else if b.routeLoggedAt.IsZero() || now.Sub(b.routeLoggedAt) >= missingRouteLogInterval {
+		b.routeLoggedAt = now
 		b.cfg.Log.Error("beacon: "+list[i].reason, "group", b.cfg.Group, "remedy", list[i].remedy)
 	}
 }

@@ -242,11 +242,11 @@ func TestRoute(t *testing.T) {
 		t.Fatalf("without a route: status %+v, want lo with the remedy", st)
 	}
 	now := time.Now()
-	b.look(now)
+	b.updatePorts(now)
 	if n := log.count("level=ERROR"); n != 1 {
 		t.Errorf("%d loud lines at once, want 1", n)
 	}
-	b.look(now.Add(complainEvery + time.Second))
+	b.updatePorts(now.Add(missingRouteLogInterval + time.Second))
 	if n := log.count("level=ERROR"); n != 2 || log.count(remedy) < n {
 		t.Errorf("%d loud lines after a while, want 2, each with the remedy", n)
 	}
@@ -257,7 +257,7 @@ func TestRoute(t *testing.T) {
 	}
 
 	ip(t, "route add 224.0.0.0/8 dev near")
-	b.look(now)
+	b.updatePorts(now)
 	st = b.Status()
 	if len(st) != 1 || st[0].Interface != "near" || st[0].Addr != netip.MustParseAddr("10.9.0.1") || st[0].Reason != "" {
 		t.Fatalf("with the route: status %+v, want near", st)
@@ -267,7 +267,7 @@ func TestRoute(t *testing.T) {
 		t.Fatalf("heard %q from %+v", text, from)
 	}
 	ip(t, "route del 224.0.0.0/8 dev near")
-	b.look(now)
+	b.updatePorts(now)
 	if st = b.Status(); len(st) != 1 || st[0].Interface != "lo" {
 		t.Fatalf("without the route again: status %+v, want lo", st)
 	}
@@ -315,19 +315,19 @@ func TestMoreInterfacesThanMemberships(t *testing.T) {
 		t.Fatalf("heard %q from %+v", text, from)
 	}
 	b.leaveLocked(b.ports[3]) // as for an interface that is down for a moment
-	b.look(time.Now())
+	b.updatePorts(time.Now())
 	joined("br-a", "near")
 	ip(t, "link set near down")
-	b.look(time.Now())
+	b.updatePorts(time.Now())
 	joined("br-a", "br-b")
 	ip(t, "link set near up")
 	ip(t, "route add default via 10.9.0.2")
-	b.look(time.Now())
+	b.updatePorts(time.Now())
 	joined("br-a", "near")
 	if err := os.WriteFile(limit, []byte("8"), 0); err != nil {
 		t.Fatal(err)
 	}
-	b.look(time.Now())
+	b.updatePorts(time.Now())
 	joined("br-a", "br-b", "br-c", "near")
 }
 
@@ -338,7 +338,7 @@ func TestInterfaceComesAndGoes(t *testing.T) {
 	s := startSpeaker(t)
 	b := open(t, Config{Group: group6780, Interfaces: []string{"near"}})
 	six := open(t, Config{Group: group("ff02::6780", 6780), Interfaces: []string{"near"}})
-	look := func() { b.look(time.Now()); six.look(time.Now()) }
+	look := func() { b.updatePorts(time.Now()); six.updatePorts(time.Now()) }
 	heard := func(when string) {
 		t.Helper()
 		s.settle()
@@ -512,7 +512,7 @@ func TestOneFailingInterfaceDoesNotStopTheOther(t *testing.T) {
 	if text, from := hear(t, b); text != "on" || from.Interface != "lo" {
 		t.Errorf("heard %q from %+v", text, from)
 	}
-	b.look(time.Now())
+	b.updatePorts(time.Now())
 	if err := b.Send([]byte("again")); err != nil {
 		t.Errorf("Send after a look: %v", err)
 	}

@@ -19,18 +19,18 @@ type Beacon struct {
 	recv *groupSocket
 	poke chan struct{} // capacity 1: makes Run check the interfaces now
 	done chan struct{} // closed by Close
-	tick time.Duration // time between two checks: lookEvery
+	tick time.Duration // time between two checks: pollInterval
 
-	mu         sync.Mutex // guards what follows; held during system calls that don't block
-	ports      []*port    // sorted by name
-	closed     bool
-	complained time.Time // when the missing route was last logged
+	mu            sync.Mutex // guards what follows; held during system calls that don't block
+	ports         []*port    // sorted by name
+	closed        bool
+	routeLoggedAt time.Time // when the missing route was last logged
 }
 
 // A port is one chosen interface, whether it exists or not.
 type port struct {
 	status InterfaceStatus
-	life   life         // of the interface when the group was joined
+	link   linkState    // of the interface when the group was joined
 	send   *net.UDPConn // nil while it can't send
 	logged string       // the state last logged
 }
@@ -65,8 +65,8 @@ func Open(c Config) (*Beacon, error) {
 	if err != nil {
 		return nil, fmt.Errorf("beacon: UDP port %d: %w (a program that does not share the port may hold it: see ss -lunp)", c.Group.Port(), err)
 	}
-	b := &Beacon{cfg: c, recv: recv, poke: make(chan struct{}, 1), done: make(chan struct{}), tick: lookEvery}
-	b.look(time.Now())
+	b := &Beacon{cfg: c, recv: recv, poke: make(chan struct{}, 1), done: make(chan struct{}), tick: pollInterval}
+	b.updatePorts(time.Now())
 	return b, nil
 }
 
@@ -84,7 +84,7 @@ func (b *Beacon) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-b.poke:
 		}
-		b.look(time.Now())
+		b.updatePorts(time.Now())
 	}
 }
 
@@ -117,7 +117,7 @@ func (b *Beacon) Close() error {
 	b.closed = true
 	close(b.done)
 	for _, p := range b.ports {
-		p.mute("closed")
+		p.closeSender("closed")
 		p.status.Joined = false
 	}
 	return b.recv.Close()
@@ -132,8 +132,8 @@ func (b *Beacon) portLocked(name string) *port {
 	return b.ports[i]
 }
 
-// mute closes the sender and sets the reason.
-func (p *port) mute(reason string) {
+// closeSender closes the sender and sets the reason.
+func (p *port) closeSender(reason string) {
 	if p.send != nil {
 		p.send.Close()
 		p.send = nil

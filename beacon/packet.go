@@ -96,5 +96,5 @@ func (b *Beacon) hint(err error, s InterfaceStatus) string {
 	case s.Loopback && b.recv.p6 != nil:
 		return ": Linux carries no IPv6 multicast on loopback; use an IPv4 group, or another interface"
 	}
-	return ": " + remedy(b.cfg.Group.Addr(), s.Interface)
+	return ": " + routeCommand(b.cfg.Group.Addr(), s.Interface)
 }

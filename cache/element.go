@@ -189,12 +189,12 @@ func VersionOf(s Stamp, a *Attributes, state State) Stamp {
 		return s
 	}
 	const spread = 0x9e3779b97f4a7c15 // 2^64 / golden ratio
-	return Stamp{Time: s.Time, Node: s.Node ^ NodeID((a.LifeFrom*spread+a.longest())*spread|1)}
+	return Stamp{Time: s.Time, Node: s.Node ^ NodeID((a.LifeFrom*spread+a.ttlMillis())*spread|1)}
 }
 
-// longest returns the lifetime in milliseconds, which decides between two that were set at the
+// ttlMillis returns the lifetime in milliseconds, which decides between two that were set at the
 // same time.
-func (a *Attributes) longest() uint64 {
+func (a *Attributes) ttlMillis() uint64 {
 	if a.Eternal || a.MaxLife <= 0 {
 		return 1<<64 - 1
 	}
@@ -214,7 +214,7 @@ func (e *Element) LaterLife(o *Element) bool {
 	if order == 0 && e.Attr.LifeFrom == 0 && o.Attr.LifeFrom == 0 {
 		order = e.Stamp.Compare(o.Stamp) // two writes of the same instant: each lifetime stays with its value
 	}
-	return cmp.Or(order, cmp.Compare(e.Attr.longest(), o.Attr.longest())) > 0
+	return cmp.Or(order, cmp.Compare(e.Attr.ttlMillis(), o.Attr.ttlMillis())) > 0
 }
 
 // WithLife returns the attributes with the lifetime of another element, and the time at which

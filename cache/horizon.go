@@ -7,15 +7,15 @@ import (
 	"sync/atomic"
 )
 
-// writes tracks stamps that were taken from the clock and are not in the log yet. Two writers
+// inflightWrites tracks stamps that were taken from the clock and are not in the log yet. Two writers
 // may take stamps in one order and log them in the other, so the last stamp that was taken
 // does not tell which ones are logged. Instead of holding a lock around both steps, writers
 // are counted by turns: a turn that begins after a time was noted only gets larger stamps, and
 // once no writer of the previous turn is left, everything up to that time is logged
 // (read-copy-update: McKenney and Slingwine, PDCS 1998).
-type writes struct {
-	turn   atomic.Uint64
-	active [2]atomic.Int64 // writers in even and odd turns
+type inflightWrites struct {
+	generation atomic.Uint64
+	active     [2]atomic.Int64 // writers in even and odd turns
 
 	mu      sync.Mutex // guards the fields below, and ending a turn
 	waiting bool       // for the writers of the previous turn
@@ -27,9 +27,9 @@ type writes struct {
 // logged. Its result must be passed to End after that.
 func (c *Clock) Begin() (turn uint64) {
 	for {
-		turn = c.writes.turn.Load()
+		turn = c.writes.generation.Load()
 		c.writes.active[turn&1].Add(1)
-		if c.writes.turn.Load() == turn {
+		if c.writes.generation.Load() == turn {
 			return turn
 		}
 		c.writes.active[turn&1].Add(-1) // the turn has ended: Settled may no longer wait for it
@@ -46,18 +46,18 @@ func (c *Clock) Settled(nowMs int64) uint64 {
 	w := &c.writes
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.see()
+	w.updateSettled()
 	if !w.waiting {
 		w.noted, w.waiting = c.advance(nowMs), true
-		w.turn.Add(1)
-		w.see()
+		w.generation.Add(1)
+		w.updateSettled()
 	}
 	return w.settled
 }
 
-// see updates settled if no writer of the previous turn is left.
-func (w *writes) see() {
-	if w.waiting && w.active[(w.turn.Load()-1)&1].Load() == 0 {
+// updateSettled updates settled if no writer of the previous turn is left.
+func (w *inflightWrites) updateSettled() {
+	if w.waiting && w.active[(w.generation.Load()-1)&1].Load() == 0 {
 		w.settled, w.waiting = w.noted, false
 	}
 }

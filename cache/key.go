@@ -19,7 +19,7 @@ const (
 	MaxGroup  = 32 << 10 // bytes of a group name
 	MaxValue  = 64 << 20 // bytes of a value: one frame must hold it
 
-	maxReadings = 64 // keys that may have the same text: each of its slashes may end a group
+	maxKeysPerText = 64 // keys that may have the same text: each of its slashes may end a group
 )
 
 // Separator ends a prefix: the removal of a key that ends in it removes every key that begins
@@ -141,7 +141,7 @@ func KeysOfText(text string) (keys []string) {
 			continue
 		}
 		names := KeysOfText(text[i+1:])
-		if names == nil || len(keys)+len(names) > maxReadings {
+		if names == nil || len(keys)+len(names) > maxKeysPerText {
 			return nil
 		}
 		for _, name := range names {

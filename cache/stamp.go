@@ -71,7 +71,7 @@ type Clock struct {
 
 	last   atomic.Uint64
 	skewed atomic.Uint64
-	writes writes
+	writes inflightWrites
 }
 
 // DefaultMaxAhead is the clock difference beyond which a peer's stamp is not followed:

@@ -15,10 +15,10 @@ import (
 // readAuxiliaries reads the definitions, and holds every name that a region
 // uses against them.
 func (r *reader) readAuxiliaries() {
-	used := r.used()
+	used := r.usedAuxiliaries()
 	defined := map[string]entry{}
 	var names []string
-	for i, e := range r.sheet.entries {
+	for i, e := range r.files.entries {
 		if p := r.paths[i]; p.part == partAuxiliary {
 			defined[p.name] = e
 			names = append(names, p.name)
@@ -40,28 +40,28 @@ func (r *reader) readAuxiliaries() {
 	for _, name := range names {
 		e := defined[name]
 		if read == maxAuxiliaries {
-			r.say(Error, e, fmt.Sprintf("more than %d auxiliaries", maxAuxiliaries), "each has its own listener and links", "let regions share one")
+			r.report(Error, e, fmt.Sprintf("more than %d auxiliaries", maxAuxiliaries), "each has its own listener and links", "let regions share one")
 			break
 		}
 		if _, ok := used[name]; ok {
 			read++
-			r.auxiliary(name, e)
+			r.readAuxiliary(name, e)
 			continue
 		}
 		base, rest, _ := strings.Cut(name, ".")
 		if _, ok := defined[base]; ok && rest != "" {
-			r.say(Warning, e, "not a line of "+printable(base)+"'s attributes", "nothing reads it",
+			r.report(Warning, e, "not a line of "+printable(base)+"'s attributes", "nothing reads it",
 				"did you mean jcs.auxiliary."+printable(base)+".attributes."+printable(rest[strings.LastIndexByte(rest, '.')+1:])+"?")
 			continue
 		}
-		r.say(Note, e, "no region uses this auxiliary", "it is not started", "name it in jcs.default or jcs.region.NAME, or remove it")
+		r.report(Note, e, "no region uses this auxiliary", "it is not started", "name it in jcs.default or jcs.region.NAME, or remove it")
 	}
 	for _, name := range slices.Sorted(maps.Keys(used)) {
 		if _, ok := defined[name]; !ok {
-			r.undefined(name, used[name], names)
+			r.reportUndefinedAuxiliary(name, used[name], names)
 		}
 	}
-	for i, e := range r.sheet.entries {
+	for i, e := range r.files.entries {
 		p := r.paths[i]
 		if p.part < partAttributes || p.part > partMatcher || r.fs.full() {
 			continue
@@ -70,24 +70,24 @@ func (r *reader) readAuxiliaries() {
 		if _, ok := defined[p.name]; ok || reported {
 			continue
 		}
-		if r.modes && p.name == builtinName && len(r.laterals) == 0 {
+		if r.anyMode && p.name == builtinName && len(r.laterals) == 0 {
 			continue // the built-in endpoint, while all regions are local
 		}
-		r.fs.warnOnce("auxiliary "+p.name, e, "auxiliary "+printable(p.name)+" is not defined", "nothing reads the line", meant(p.name, names, "remove the line"))
+		r.fs.warnOnce("auxiliary "+p.name, e, "auxiliary "+printable(p.name)+" is not defined", "nothing reads the line", didYouMean(p.name, names, "remove the line"))
 	}
 	r.pruneLists(r.shareListeners())
 	r.checkRemotes()
 	r.checkObserved()
 }
 
-// undefined reports a name in a region's list that no line defines. The advice
+// reportUndefinedAuxiliary reports a name in a region's list that no line defines. The advice
 // names no factory: a guess could turn a local cache into a network listener.
-func (r *reader) undefined(name string, e entry, defined []string) {
+func (r *reader) reportUndefinedAuxiliary(name string, e entry, defined []string) {
 	if r.fs.full() {
 		return
 	}
-	do := meant(name, defined, "remove "+printable(name)+" from the list, or restore its jcs.auxiliary."+printable(name)+" line")
-	if name == builtinDiskName && !r.modes {
+	do := didYouMean(name, defined, "remove "+printable(name)+" from the list, or restore its jcs.auxiliary."+printable(name)+" line")
+	if name == builtinDiskName && !r.anyMode {
 		do += "; in a file with a Mode its DiskPath is enough"
 	}
 	if len(splitList(name)) > 1 {
@@ -125,8 +125,8 @@ func (r *reader) pruneLists(merged map[string]string) {
 	}
 }
 
-// used returns the declaration of the first region that uses each auxiliary.
-func (r *reader) used() map[string]entry {
+// usedAuxiliaries returns the declaration of the first region that uses each auxiliary.
+func (r *reader) usedAuxiliaries() map[string]entry {
 	used := map[string]entry{}
 	for _, b := range r.c.blocks {
 		for _, name := range readList(b.value) {
@@ -138,17 +138,17 @@ func (r *reader) used() map[string]entry {
 	return used
 }
 
-// auxiliary reads one definition with its attributes and its serializer.
-func (r *reader) auxiliary(name string, e entry) {
+// readAuxiliary reads one definition with its attributes and its serializer.
+func (r *reader) readAuxiliary(name string, e entry) {
 	class := javaTrim(e.value)
 	g, below := genOf(class)
-	m := findMaker(g, below)
+	m := findFactory(g, below)
 	if class == valkeyFactory {
-		m, g = &valkeyMaker, r.gen
+		m, g = &valkeyTierFactory, r.gen
 	}
 	if m == nil {
 		do := "remove " + printable(name) + " from the regions that name it"
-		if near := Nearest(class, factories(g)); near != "" && distance(class, near) <= 3 {
+		if near := Nearest(class, factoryClasses(g)); near != "" && distance(class, near) <= 3 {
 			do = "did you mean " + near + "?"
 		}
 		r.badValue(e, problem{quote(class) + " is not the factory of an auxiliary that Lateral knows", "its regions run without it", do, Warning})
@@ -156,26 +156,26 @@ func (r *reader) auxiliary(name string, e entry) {
 	}
 	a := Auxiliary{Name: name, Kind: m.kind, Factory: class, Generation: g.String(), Where: e.pos}
 	l := r.groups[e.key+".attributes"]
-	if m != &valkeyMaker && !r.checkAttributesClass(e, l, g, m) {
+	if m != &valkeyTierFactory && !r.checkAttributesClass(e, l, g, m) {
 		return
 	}
-	b := &block{prefix: e.key + ".attributes", scopes: m.scopes, gen: g, quiet: m.kind != cache.Lateral && !m.kept() && m != &valkeyMaker, set: map[*key]setting{},
-		native: m == &valkeyMaker, head: e.key, value: class, pos: e.pos, doc: must(scopeTop, "jcs.auxiliary.NAME").doc}
+	b := &block{prefix: e.key + ".attributes", scopes: m.scopes, gen: g, quiet: m.kind != cache.Lateral && !m.isSupportedDisk() && m != &valkeyTierFactory, set: map[*key]setting{},
+		native: m == &valkeyTierFactory, head: e.key, value: class, pos: e.pos, doc: must(scopeTop, "jcs.auxiliary.NAME").doc}
 	r.fill(b, l)
 	switch {
 	case b.dropped:
 	case m.kind == cache.Lateral:
-		a.Lateral = r.lateral(b)
-	case m.kept():
-		a.Disk = r.disk(b)
-	case m == &valkeyMaker:
-		a.Remote = r.remote(b)
+		a.Lateral = r.readEndpoint(b)
+	case m.isSupportedDisk():
+		a.Disk = r.readDisk(b)
+	case m == &valkeyTierFactory:
+		a.Remote = r.readRemote(b)
 	default:
 		reason, do := otherDiskReason, "use the indexed disk cache (docs/jcs/disk.md), or remove it"
 		if m.kind == cache.RemoteTier {
 			reason, do = remoteReason, "use a Valkey or Redis server (docs/jcs/disk.md), or remove it"
 		}
-		r.say(Warning, e, "a "+strings.SplitN(below, ".", 3)[1]+" auxiliary", reason, do)
+		r.report(Warning, e, "a "+strings.SplitN(below, ".", 3)[1]+" auxiliary", reason, do)
 		a.Other = map[string]string{}
 		for k, st := range b.set {
 			a.Other[k.name()] = st.text
@@ -185,31 +185,31 @@ func (r *reader) auxiliary(name string, e entry) {
 		return
 	}
 	r.c.blocks = append(r.c.blocks, b)
-	r.serializer(&a, e, g)
+	r.readSerializer(&a, e, g)
 	for part, name := range map[string]string{"cacheeventlogger": "jcs.auxiliary.NAME.cacheeventlogger", "keymatcher": "jcs.auxiliary.NAME.keymatcher"} {
 		if l := r.groups[e.key+"."+part]; l != nil && l.class != nil {
-			r.say(Note, *l.class, "accepted, not needed", must(scopeTop, name).idle, "leave it for JCS, or remove it")
+			r.report(Note, *l.class, "accepted, not needed", must(scopeTop, name).unneededReason, "leave it for JCS, or remove it")
 		}
 	}
 	r.c.Auxiliaries = append(r.c.Auxiliaries, a)
 }
 
-func findMaker(g gen, below string) *maker {
-	for i := range makers {
-		if makers[i].gens&g != 0 && below == "auxiliary."+makers[i].class {
-			return &makers[i]
+func findFactory(g gen, below string) *factory {
+	for i := range jcsFactories {
+		if jcsFactories[i].gens&g != 0 && below == "auxiliary."+jcsFactories[i].class {
+			return &jcsFactories[i]
 		}
 	}
 	return nil
 }
 
-func factories(g gen) []string {
+func factoryClasses(g gen) []string {
 	if g == 0 {
 		g = gAll
 	}
 	var list []string
 	for _, v := range generations {
-		for _, m := range makers {
+		for _, m := range jcsFactories {
 			if g&v.gen&m.gens != 0 {
 				list = append(list, v.root+"auxiliary."+m.class)
 			}
@@ -222,7 +222,7 @@ func factories(g gen) []string {
 // checkAttributesClass reports whether the auxiliary is usable. JCS 1.3 to 3
 // skip one without the right attributes class; JCS 4 needs
 // no such line.
-func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *maker) bool {
+func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *factory) bool {
 	want := g.root() + "auxiliary." + m.attrs
 	why := "JCS " + g.String() + " leaves the auxiliary out, and so does Lateral: its regions run without it"
 	if g == g4 {
@@ -233,7 +233,7 @@ func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *maker) bo
 		if g == g4 {
 			return true
 		}
-		r.say(Warning, entry{e.key + ".attributes", "", e.pos}, "missing", why, "if the auxiliary is wanted, add "+printable(e.key)+".attributes="+want)
+		r.report(Warning, entry{e.key + ".attributes", "", e.pos}, "missing", why, "if the auxiliary is wanted, add "+printable(e.key)+".attributes="+want)
 	case javaTrim(l.class.value) != want:
 		r.badValue(*l.class, problem{quote(l.class.value) + " is not the class of these attributes", why, "if the auxiliary is wanted, write " + want, Warning})
 	default:
@@ -242,12 +242,12 @@ func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *maker) bo
 	return g == g4
 }
 
-// serializer reads the serializer of an auxiliary, if it has one.
-func (r *reader) serializer(a *Auxiliary, e entry, g gen) {
+// readSerializer reads the serializer of an auxiliary, if it has one.
+func (r *reader) readSerializer(a *Auxiliary, e entry, g gen) {
 	l := r.groups[e.key+".serializer"]
 	if l == nil || l.class == nil {
 		if l != nil {
-			r.say(Warning, l.lines[0], "attributes of a serializer without its class", "nothing reads the line", "add "+e.key+".serializer="+g.root()+"utils.serialization.StandardSerializer")
+			r.report(Warning, l.lines[0], "attributes of a serializer without its class", "nothing reads the line", "add "+e.key+".serializer="+g.root()+"utils.serialization.StandardSerializer")
 		}
 		return
 	}
@@ -258,20 +258,20 @@ func (r *reader) serializer(a *Auxiliary, e entry, g gen) {
 	case "utils.serialization.StandardSerializer", "utils.serialization.CompressingSerializer", "utils.serialization.JSONSerializer":
 		b.scopes = nil
 		for _, line := range l.lines {
-			r.say(Warning, line, "this serializer has no attributes", "nothing reads the line", "remove it")
+			r.report(Warning, line, "this serializer has no attributes", "nothing reads the line", "remove it")
 		}
 	case "utils.serialization.EncryptingSerializer":
 		r.fill(b, l)
 		if !b.written(scopeSerializer, "PreSharedKey") {
-			r.say(Error, *l.class, "an EncryptingSerializer without a PreSharedKey", "JCS cannot instantiate it", "add "+b.prefix+".PreSharedKey=…")
+			r.report(Error, *l.class, "an EncryptingSerializer without a PreSharedKey", "JCS cannot instantiate it", "add "+b.prefix+".PreSharedKey=…")
 		}
 		a.Key, a.Cipher = b.text(scopeSerializer, "PreSharedKey"), b.text(scopeSerializer, "AesCipherTransformation")
 		r.c.blocks = append(r.c.blocks, b)
 	default:
-		r.say(Warning, *l.class, fmt.Sprintf("%s is not a serializer of JCS", quote(class)), serializerReason, "write "+g.root()+"utils.serialization.StandardSerializer")
+		r.report(Warning, *l.class, fmt.Sprintf("%s is not a serializer of JCS", quote(class)), serializerReason, "write "+g.root()+"utils.serialization.StandardSerializer")
 	}
 	if a.Kind == cache.Lateral && g&g13to2 != 0 {
-		r.say(Note, *l.class, "a serializer for LTCP", "JCS "+g.String()+" does not use it there", "")
+		r.report(Note, *l.class, "a serializer for LTCP", "JCS "+g.String()+" does not use it there", "")
 	}
 	a.Serializer = class
 }
@@ -289,15 +289,15 @@ func (r *reader) shareListeners() map[string]string {
 			continue
 		}
 		b := kept[i]
-		e := entry{key: a.key("TcpListenerPort"), pos: a.at("TcpListenerPort")}
-		saw := fmt.Sprintf("port %d, which %s has too, at %s", a.Lateral.TcpListenerPort, printable(b.Name), b.at("TcpListenerPort"))
-		if x, y := a.Lateral, b.Lateral; x.Secured() || y.Secured() || x.ListenOnly != y.ListenOnly || x.meets() != y.meets() ||
+		e := entry{key: a.key("TcpListenerPort"), pos: a.posOf("TcpListenerPort")}
+		saw := fmt.Sprintf("port %d, which %s has too, at %s", a.Lateral.TcpListenerPort, printable(b.Name), b.posOf("TcpListenerPort"))
+		if x, y := a.Lateral, b.Lateral; x.Secured() || y.Secured() || x.ListenOnly != y.ListenOnly || x.meetingPoint() != y.meetingPoint() ||
 			x.TcpListenerHost != y.TcpListenerHost || a.Key != b.Key {
-			r.say(Error, e, saw, "they differ in group, address or security, so they cannot share a listener", "give each auxiliary its own port")
+			r.report(Error, e, saw, "they differ in group, address or security, so they cannot share a listener", "give each auxiliary its own port")
 			kept = append(kept, a)
 			continue
 		}
-		r.say(Warning, e, saw, "its regions use "+printable(b.Name)+", with the peers and settings of that", "name "+printable(b.Name)+" in those regions, and set their Mode where it differs")
+		r.report(Warning, e, saw, "its regions use "+printable(b.Name)+", with the peers and settings of that", "name "+printable(b.Name)+" in those regions, and set their Mode where it differs")
 		merged[a.Name] = b.Name
 		r.c.blocks = slices.DeleteFunc(r.c.blocks, func(k *block) bool { return k.head == "jcs.auxiliary."+a.Name })
 	}

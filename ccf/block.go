@@ -79,25 +79,25 @@ func (r *reader) fill(b *block, l *lineGroup) {
 	exact := strict || b.gen == g13 && slices.Contains(b.scopes, scopePool)
 	before := map[*key]entry{}
 	for _, e := range l.lines {
-		attr := place(e.key).attr
-		k, sp := r.find(b, e, attr, exact)
+		attr := classifyKey(e.key).attr
+		k, sp := r.findKey(b, e, attr, exact)
 		if k == nil {
 			continue
 		}
 		if first, twice := before[k]; twice {
-			r.sheet.ignored = append(r.sheet.ignored, first)
-			r.say(Warning, e, fmt.Sprintf("the same attribute as %s at %s", printable(first.key), first.pos),
+			r.files.ignored = append(r.files.ignored, first)
+			r.report(Warning, e, fmt.Sprintf("the same attribute as %s at %s", printable(first.key), first.pos),
 				"JCS uses either of them; here the last one applies", "remove one of the two lines")
 		}
 		before[k] = e
-		r.store(b, k, sp, strict, e)
+		r.storeValue(b, k, sp, strict, e)
 	}
 }
 
-// store reads the value of one line and reports its problems.
-func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
-	if k.idle != "" && !b.quiet {
-		r.say(Note, e, "accepted, not needed", k.idle, "leave it for JCS, or remove it")
+// storeValue reads the value of one line and reports its problems.
+func (r *reader) storeValue(b *block, k *key, sp *spelling, strict bool, e entry) {
+	if k.unneededReason != "" && !b.quiet {
+		r.report(Note, e, "accepted, not needed", k.unneededReason, "leave it for JCS, or remove it")
 	}
 	r.stored[e.key] = true
 	guarded := k.scope == scopeLateral && guardOf(k.name()) != nil
@@ -105,21 +105,21 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 		r.guarded = append(r.guarded, e)
 	}
 	own := b.native || sp.gens == 0 || k.own&b.gen != 0 && sp.typ == tList
-	if own && r.sheet.incomplete[e.key] && (e.pos.Line > 0 || guarded) {
+	if own && r.files.incomplete[e.key] && (e.pos.Line > 0 || guarded) {
 		// An empty ClusterSecretFile, for one, would turn authentication off.
-		r.say(Error, e, "part of the value is missing", notGuessed, "write the whole value in this line")
+		r.report(Error, e, "part of the value is missing", notGuessed, "write the whole value in this line")
 	}
-	if guarded && r.sheet.origins[e.pos].short && javaTrim(r.sheet.raw[e.key]) == "" {
-		r.say(Error, e, "the value is missing", notGuessed, "write it in this line, or remove the line")
+	if guarded && r.files.origins[e.pos].short && javaTrim(r.files.raw[e.key]) == "" {
+		r.report(Error, e, "the value is missing", notGuessed, "write it in this line, or remove the line")
 	}
 	var v any
 	var bad *problem
 	switch {
 	case sp.typ == tServers:
-		v = r.servers(b, k, e)
+		v = r.readPeerList(b, k, e)
 	case own:
 		if v, bad = readOwn(k, sp, e.value); bad != nil {
-			r.say(bad.severity, e, bad.saw, bad.why, bad.do)
+			r.report(bad.severity, e, bad.saw, bad.why, bad.do)
 		}
 	default:
 		if v, bad = readValue(k, sp, b.gen, strict, e.value); bad == nil {
@@ -140,7 +140,7 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 		b.failed = append(b.failed, k)
 		return
 	}
-	if text, ok := v.(string); ok && sp.typ == tString && !k.secret && k.idle == "" {
+	if text, ok := v.(string); ok && sp.typ == tString && !k.secret && k.unneededReason == "" {
 		if saw, _ := typingError(text); saw != "" {
 			r.badValue(e, problem{why: "it is read as " + quote(text), severity: Warning})
 		}
@@ -148,11 +148,11 @@ func (r *reader) store(b *block, k *key, sp *spelling, strict bool, e entry) {
 	b.set[k] = setting{v, e.value, e.pos}
 }
 
-// find returns the key that a line of the block sets, or says why it sets none.
-func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelling) {
+// findKey returns the key that a line of the block sets, or says why it sets none.
+func (r *reader) findKey(b *block, e entry, attr string, exact bool) (*key, *spelling) {
 	if strings.Contains(attr, ".") && !slices.Contains(b.scopes, scopeServer) {
-		r.say(Warning, e, "a dot within the attribute's name", "JCS silently ignores the line",
-			meant(attr[strings.LastIndexByte(attr, '.')+1:], b.names(), "remove the line"))
+		r.report(Warning, e, "a dot within the attribute's name", "JCS silently ignores the line",
+			didYouMean(attr[strings.LastIndexByte(attr, '.')+1:], b.names(), "remove the line"))
 		return nil, nil
 	}
 	if k, sp := b.findOwn(attr); k != nil {
@@ -167,7 +167,7 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 		for _, k := range byScope[s] {
 			if sp := k.spelled(b.gen); sp != nil && same(sp.name) {
 				if k.own&b.gen != 0 && sp.gens != 0 {
-					r.say(Note, e, fmt.Sprintf("JCS %s does not know it", b.gen), "Lateral honours it; JCS nodes with this file ignore it", "")
+					r.report(Note, e, fmt.Sprintf("JCS %s does not know it", b.gen), "Lateral honours it; JCS nodes with this file ignore it", "")
 				}
 				return k, sp
 			}
@@ -196,7 +196,7 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 	case isMaxMemory(attr):
 		r.fs.warnOnce("attribute "+attr, e, "unknown attribute", ignored, maxMemoryHint)
 	case elsewhere == nil:
-		r.fs.warnOnce("attribute "+attr, e, "unknown attribute", ignored, meant(attr, b.names(), "remove the line, or see lateral config reference"))
+		r.fs.warnOnce("attribute "+attr, e, "unknown attribute", ignored, didYouMean(attr, b.names(), "remove the line, or see lateral config reference"))
 	case elsewhere.spelled(b.gen) == nil:
 		r.fs.warnOnce("attribute "+attr, e, "an attribute of JCS "+theirs.gens.String(), ignored, "remove the line")
 	default:
@@ -261,9 +261,9 @@ func (b *block) names() []string {
 	return names
 }
 
-// look returns the value of a key by its name in the table: what is written,
+// valueOf returns the value of a key by its name in the table: what is written,
 // or else the default of the block's generation.
-func look[T any](b *block, s scope, name string) T {
+func valueOf[T any](b *block, s scope, name string) T {
 	k := must(s, name)
 	if st, ok := b.get(k); ok {
 		return st.v.(T)
@@ -286,12 +286,12 @@ func look[T any](b *block, s scope, name string) T {
 
 func (b *block) written(s scope, name string) bool { _, ok := b.set[must(s, name)]; return ok }
 
-func (b *block) num(s scope, name string) int            { return int(look[int64](b, s, name)) }
-func (b *block) bool(s scope, name string) bool          { return look[bool](b, s, name) }
-func (b *block) time(s scope, name string) time.Duration { return look[time.Duration](b, s, name) }
-func (b *block) text(s scope, name string) string        { return look[string](b, s, name) }
-func (b *block) list(s scope, name string) []string      { return look[[]string](b, s, name) }
-func (b *block) addr(s scope, name string) netip.Addr    { return look[netip.Addr](b, s, name) }
+func (b *block) num(s scope, name string) int            { return int(valueOf[int64](b, s, name)) }
+func (b *block) bool(s scope, name string) bool          { return valueOf[bool](b, s, name) }
+func (b *block) time(s scope, name string) time.Duration { return valueOf[time.Duration](b, s, name) }
+func (b *block) text(s scope, name string) string        { return valueOf[string](b, s, name) }
+func (b *block) list(s scope, name string) []string      { return valueOf[[]string](b, s, name) }
+func (b *block) addr(s scope, name string) netip.Addr    { return valueOf[netip.Addr](b, s, name) }
 
 // builtinBlock reads the attributes of an auxiliary that needs no class.
 func (r *reader) builtinBlock(name string, pos Pos, scopes ...scope) *block {

@@ -15,7 +15,7 @@ type Source struct {
 	Name string // the file name in findings
 	Data []byte
 
-	lost bool // Load could not read it, and has reported that
+	unreadable bool // Load could not read it, and has reported that
 }
 
 // A Pos is a place in a file. The zero Pos means: not written anywhere.
@@ -111,9 +111,9 @@ type Region struct {
 	RespNotify   string        `json:"resp_notify,omitempty"`
 
 	// Persist keeps the region in the state directory, unless it is invalidated.
-	Persist       bool          `json:"persist,omitempty"`
-	PersistWait   time.Duration `json:"persist_wait_ns"` // for the other nodes' files, after all have stopped
-	statesPersist bool          // a file has the key
+	Persist         bool          `json:"persist,omitempty"`
+	PersistWait     time.Duration `json:"persist_wait_ns"` // for the other nodes' files, after all have stopped
+	persistExplicit bool          // a file has the key
 
 	Founders   int  `json:"founders,omitempty"` // of an exact region; 0: automatic
 	LocalReads bool `json:"local_reads,omitempty"`

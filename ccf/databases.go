@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// databaseObjects is the least MaxObjects that a database takes from jcs.default, unless the files are known to mean it.
-const databaseObjects = 1_000_000
+// minInheritedMaxObjects is the least MaxObjects that a database takes from jcs.default, unless the files are known to mean it.
+const minInheritedMaxObjects = 1_000_000
 
 // DatabaseRegion returns the settings, without a name, of a Redis database that is neither mapped
 // to a region nor declared. mapped are the regions of the other databases and of key prefixes.
@@ -25,13 +25,13 @@ func (c *Config) DatabaseRegion(mapped ...string) Region { return c.inherit(mapp
 
 // An inheritance is the region of a database while it is derived from jcs.default.
 type inheritance struct {
-	c      *Config
-	region Region
-	left   []leftLine // in the order of the keys' table
+	c       *Config
+	region  Region
+	skipped []skippedLine // in the order of the keys' table
 }
 
-// A leftLine is a line of jcs.default that databases do not take.
-type leftLine struct {
+// A skippedLine is a line of jcs.default that databases do not take.
+type skippedLine struct {
 	entry
 	limit bool // a bound on bytes or a lifetime
 }
@@ -43,15 +43,15 @@ func (c *Config) inherit(mapped []string) *inheritance {
 		AckTimeout: d.AckTimeout, Persist: d.Persist, PersistWait: d.PersistWait, RespNotify: d.RespNotify,
 		UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true}, Where: d.Where,
 	}}
-	h.takeMode(mapped)
-	h.takeCapacity()
-	h.takeTTL()
-	h.takeTiers()
+	h.inheritMode(mapped)
+	h.inheritCapacity()
+	h.inheritTTL()
+	h.inheritTiers()
 	return h
 }
 
-// stated returns the line of jcs.default that sets an attribute.
-func (h *inheritance) stated(s scope, name string) (e entry, short, ok bool) {
+// defaultLine returns the line of jcs.default that sets an attribute.
+func (h *inheritance) defaultLine(s scope, name string) (e entry, short, ok bool) {
 	k := must(s, name)
 	for _, b := range h.c.blocks {
 		if b.prefix+"." != scopeTexts[s].prefix {
@@ -66,31 +66,31 @@ func (h *inheritance) stated(s scope, name string) (e entry, short, ok bool) {
 	return entry{}, false, false
 }
 
-// takes reports whether an attribute that restricts a database is stated and applies to it.
-func (h *inheritance) takes(s scope, name string) bool {
-	e, short, ok := h.stated(s, name)
+// inherits reports whether an attribute that restricts a database is stated and applies to it.
+func (h *inheritance) inherits(s scope, name string) bool {
+	e, short, ok := h.defaultLine(s, name)
 	if !ok {
 		return false
 	}
 	if short || h.c.Default.Mode == ModeOrdered {
 		return true
 	}
-	h.left = append(h.left, leftLine{e, name == "MaxBytes" || s == scopeElement})
+	h.skipped = append(h.skipped, skippedLine{e, name == "MaxBytes" || s == scopeElement})
 	return false
 }
 
-// leave notes an attribute that no database takes.
-func (h *inheritance) leave(s scope, name string) {
-	if e, _, ok := h.stated(s, name); ok {
-		h.left = append(h.left, leftLine{entry: e})
+// skip notes an attribute that no database takes.
+func (h *inheritance) skip(s scope, name string) {
+	if e, _, ok := h.defaultLine(s, name); ok {
+		h.skipped = append(h.skipped, skippedLine{entry: e})
 	}
 }
 
-// takeMode never makes a database invalidated: Redis clients have no source to read again.
-func (h *inheritance) takeMode(mapped []string) {
+// inheritMode never makes a database invalidated: Redis clients have no source to read again.
+func (h *inheritance) inheritMode(mapped []string) {
 	r, d := &h.region, &h.c.Default
 	a, linked := h.c.databaseEndpoint(mapped)
-	if !linked || (d.Mode == ModeLocal && h.takes(scopeCache, "Mode")) {
+	if !linked || (d.Mode == ModeLocal && h.inherits(scopeCache, "Mode")) {
 		return
 	}
 	r.Mode, r.Auxiliaries = ModeOrdered, []string{a.Name}
@@ -99,16 +99,16 @@ func (h *inheritance) takeMode(mapped []string) {
 	}
 	switch {
 	case d.Mode == ModeInvalidate:
-		h.leave(scopeCache, "Mode")
+		h.skip(scopeCache, "Mode")
 	case d.Mode == "" && !d.Attr.Lateral:
-		h.leave(scopeElement, "IsLateral")
+		h.skip(scopeElement, "IsLateral")
 	}
 	switch {
 	case d.Acks == 0:
 	case d.Mode == ModeReplicate:
 		r.Acks = d.Acks
 	default:
-		h.leave(scopeCache, "Acks")
+		h.skip(scopeCache, "Acks")
 	}
 }
 
@@ -131,38 +131,38 @@ func (c *Config) databaseEndpoint(mapped []string) (_ Auxiliary, ok bool) {
 	return Auxiliary{}, false
 }
 
-func (h *inheritance) takeCapacity() {
+func (h *inheritance) inheritCapacity() {
 	r, d := &h.region, &h.c.Default
-	if d.MaxObjects >= databaseObjects || h.takes(scopeCache, "MaxObjects") {
+	if d.MaxObjects >= minInheritedMaxObjects || h.inherits(scopeCache, "MaxObjects") {
 		r.MaxObjects = d.MaxObjects
 	}
-	if d.MaxBytes > 0 && h.takes(scopeCache, "MaxBytes") {
+	if d.MaxBytes > 0 && h.inherits(scopeCache, "MaxBytes") {
 		r.MaxBytes = d.MaxBytes
 	}
-	if d.Policy != "" && h.takes(scopeCache, "MemoryCacheName") {
+	if d.Policy != "" && h.inherits(scopeCache, "MemoryCacheName") {
 		r.Policy = d.Policy
 	}
-	if d.UseShrinker && h.takes(scopeCache, "UseMemoryShrinker") {
+	if d.UseShrinker && h.inherits(scopeCache, "UseMemoryShrinker") {
 		r.UseShrinker, r.ShrinkerInterval = true, d.ShrinkerInterval
 		r.MaxMemoryIdle, r.MaxSpoolPerRun = d.MaxMemoryIdle, d.MaxSpoolPerRun
 	}
 }
 
-func (h *inheritance) takeTTL() {
+func (h *inheritance) inheritTTL() {
 	to, from := &h.region.Attr, &h.c.Default.Attr
 	if from.Eternal {
 		return
 	}
-	if from.MaxLife > 0 && h.takes(scopeElement, "MaxLifeSeconds") {
+	if from.MaxLife > 0 && h.inherits(scopeElement, "MaxLifeSeconds") {
 		to.Eternal, to.MaxLife = false, from.MaxLife
 	}
-	if from.MaxIdle > 0 && h.takes(scopeElement, "IdleTime") {
+	if from.MaxIdle > 0 && h.inherits(scopeElement, "IdleTime") {
 		to.Eternal, to.MaxIdle = false, from.MaxIdle
 	}
 }
 
-// takeTiers keeps the order of jcs.default's list. A remote tier can be shared with other clusters.
-func (h *inheritance) takeTiers() {
+// inheritTiers keeps the order of jcs.default's list. A remote tier can be shared with other clusters.
+func (h *inheritance) inheritTiers() {
 	r, d := &h.region, &h.c.Default
 	var list []string
 	for _, name := range d.Auxiliaries {
@@ -172,7 +172,7 @@ func (h *inheritance) takeTiers() {
 		case a.Remote != nil && d.Mode == ModeOrdered:
 			r.UseRemote, r.Attr.Remote = d.UseRemote, d.Attr.Remote
 		case a.Remote != nil:
-			h.left = append(h.left, leftLine{entry: entry{"jcs.default", name, d.Where}})
+			h.skipped = append(h.skipped, skippedLine{entry: entry{"jcs.default", name, d.Where}})
 			continue
 		case !slices.Contains(r.Auxiliaries, name):
 			continue
@@ -196,7 +196,7 @@ func (c *Config) DatabaseFindings() []Finding {
 	for _, d := range c.databaseMap() {
 		mapped = append(mapped, d.Region)
 		r, _ := c.Region(d.Region)
-		if _, err := strconv.Atoi(d.Name); err != nil || c.sharing(r) != ModeInvalidate {
+		if _, err := strconv.Atoi(d.Name); err != nil || c.effectiveMode(r) != ModeInvalidate {
 			continue
 		}
 		list = append(list, Finding{File: r.Where.File, Line: r.Where.Line, Key: regionKey(r), Severity: Warning,
@@ -204,7 +204,7 @@ func (c *Config) DatabaseFindings() []Finding {
 			Why: "a value that is set on one node is missing or stale on the others",
 			Do:  "give the region Mode=ordered, or map only a key prefix to it"})
 	}
-	if left := c.inherit(mapped).left; len(left) > 0 {
+	if left := c.inherit(mapped).skipped; len(left) > 0 {
 		list = append(list, c.notInherited(left))
 	}
 	return list
@@ -226,12 +226,12 @@ func (c *Config) databaseMap() []Database {
 
 // notInherited is a warning if the file is written for Lateral and states a limit, which its author
 // then probably means for all keys.
-func (c *Config) notInherited(left []leftLine) Finding {
+func (c *Config) notInherited(left []skippedLine) Finding {
 	first := left[0]
 	severity := Note
 	var lines, short []string
 	for _, l := range left {
-		name := strings.TrimPrefix(l.key, place(l.key).prefix+".")
+		name := strings.TrimPrefix(l.key, classifyKey(l.key).prefix+".")
 		lines = append(lines, printable(name+"="+l.value))
 		if l.limit && c.Default.Mode == ModeReplicate && severity == Note {
 			first, severity = l, Warning

@@ -18,23 +18,23 @@ const builtinDiskName = "DC"
 func (r *reader) findBuiltinDisk() {
 	const head = "jcs.auxiliary." + builtinDiskName
 	l := r.groups[head+".attributes"]
-	if l == nil || l.class != nil || r.sheet.has(head) {
+	if l == nil || l.class != nil || r.files.has(head) {
 		return
 	}
-	at := slices.IndexFunc(l.lines, func(e entry) bool { return strings.EqualFold(place(e.key).attr, "DiskPath") })
+	at := slices.IndexFunc(l.lines, func(e entry) bool { return strings.EqualFold(classifyKey(e.key).attr, "DiskPath") })
 	listed, classes := r.isListed(builtinDiskName), false
-	for _, e := range r.sheet.entries {
+	for _, e := range r.files.entries {
 		g, _ := genOf(javaTrim(e.value))
 		classes = classes || g != 0
 	}
-	if at >= 0 && (r.modes || (!listed && !classes)) {
+	if at >= 0 && (r.anyMode || (!listed && !classes)) {
 		r.diskLine, r.diskAll = l.lines[at], !listed
 	}
 }
 
 // isListed reports whether the list of a region names an auxiliary.
 func (r *reader) isListed(name string) bool {
-	for i, e := range r.sheet.entries {
+	for i, e := range r.files.entries {
 		isList := r.paths[i].part == partDefault || r.paths[i].part == partRegion
 		if isList && slices.Contains(splitList(e.value), name) {
 			return true
@@ -46,7 +46,7 @@ func (r *reader) isListed(name string) bool {
 // withBuiltinDisk adds the built-in disk tier to jcs.default and to the regions that have its list.
 // An exact region can have no tier.
 func (r *reader) withBuiltinDisk(prefix string, b *block, auxiliaries []string) []string {
-	ownList := prefix != "jcs.default" && r.sheet.has(prefix)
+	ownList := prefix != "jcs.default" && r.files.has(prefix)
 	if !r.diskAll || ownList || b.text(scopeCache, "Mode") == ModeExact {
 		return auxiliaries
 	}
@@ -57,7 +57,7 @@ func (r *reader) withBuiltinDisk(prefix string, b *block, auxiliaries []string) 
 func (r *reader) builtinDisk() {
 	b := r.builtinBlock(builtinDiskName, r.diskLine.pos, scopeDisk, scopeIndexed)
 	b.byDefault(scopeIndexed, "MaxKeySize", int64(-1))
-	d := r.disk(b)
+	d := r.readDisk(b)
 	if b.dropped {
 		return
 	}
@@ -66,16 +66,16 @@ func (r *reader) builtinDisk() {
 		Factory: r.gen.root() + "auxiliary.disk.indexed.IndexedDiskCacheFactory", Where: b.pos, Disk: d})
 }
 
-// kept reports whether a kind of disk cache is what the disk tier keeps.
-func (m *maker) kept() bool {
+// isSupportedDisk reports whether a kind of disk cache is what the disk tier keeps.
+func (m *factory) isSupportedDisk() bool {
 	return m.kind == cache.Disk && (slices.Contains(m.scopes, scopeIndexed) || slices.Contains(m.scopes, scopeBlock))
 }
 
-// disk makes a Disk of its attributes and checks them.
-func (r *reader) disk(b *block) *Disk {
+// readDisk makes a Disk of its attributes and checks them.
+func (r *reader) readDisk(b *block) *Disk {
 	const s = scopeDisk
 	own := b.scopes[1] // of the kind
-	d := &Disk{Path: r.path(b, s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: look[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
+	d := &Disk{Path: r.path(b, s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: valueOf[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
 		ShutdownSpoolTimeLimit: b.time(s, "ShutdownSpoolTimeLimit"), OptimizeAtRemoveCount: -1, OptimizeOnShutdown: true, Restore: b.text(s, "Restore")}
 	if own == scopeIndexed {
 		d.OptimizeAtRemoveCount, d.OptimizeOnShutdown = b.num(own, "OptimizeAtRemoveCount"), b.bool(own, "OptimizeOnShutdown")

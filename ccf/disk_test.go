@@ -34,7 +34,7 @@ func TestDisk(t *testing.T) {
 				key := diskAttr + sp.name
 				c := parse(diskFile(v.gen, kind, diskAttr+"DiskPath=/d\n"+key+"="+other(k, *sp, v.gen)+"\n"))
 				changed := !reflect.DeepEqual(*c.Auxiliaries[0].Disk, *plain.Auxiliaries[0].Disk)
-				if told := said(c, key); k.name() != "DiskPath" && (changed != (k.idle == "") || k.idle != "" && (len(told) != 1 || !strings.HasPrefix(told[0], "note: "))) {
+				if told := said(c, key); k.name() != "DiskPath" && (changed != (k.unneededReason == "") || k.unneededReason != "" && (len(told) != 1 || !strings.HasPrefix(told[0], "note: "))) {
 					t.Errorf("JCS %s %s: changed %t, said %q", v.text, key, changed, told)
 				}
 			}

@@ -53,7 +53,7 @@ func (b *block) effective(s scope) []Setting {
 		if sp == nil && written { // came from jcs.default of another generation
 			sp = &k.spell[0]
 		}
-		if sp == nil || k.idle != "" && !written {
+		if sp == nil || k.unneededReason != "" && !written {
 			continue
 		}
 		e := Setting{Key: sp.name, Value: sp.def, Source: b.source(st.pos), Doc: k.doc}
@@ -61,22 +61,22 @@ func (b *block) effective(s scope) []Setting {
 			e.Key = b.prefix + "." + sp.name
 		}
 		if written {
-			e.Value = format(sp.typ, st.v)
+			e.Value = formatValue(sp.typ, st.v)
 		}
 		if k.secret && e.Value != "" {
 			e.Value = notShown
 		}
-		if k.idle != "" {
-			e.Doc += " Accepted, not needed: " + k.idle + "."
+		if k.unneededReason != "" {
+			e.Doc += " Accepted, not needed: " + k.unneededReason + "."
 		}
 		list = append(list, e)
 	}
 	return list
 }
 
-// format writes a value in the one form that its type has, which is also that
+// formatValue writes a value in the one form that its type has, which is also that
 // of the defaults in the table.
-func format(t typ, v any) string {
+func formatValue(t valueType, v any) string {
 	switch v := v.(type) {
 	case []string:
 		return strings.Join(v, ",")
@@ -95,7 +95,7 @@ func format(t typ, v any) string {
 	return fmt.Sprint(v)
 }
 
-func formatDuration(t typ, d time.Duration) string {
+func formatDuration(t valueType, d time.Duration) string {
 	seconds := strconv.FormatFloat(d.Seconds(), 'f', -1, 64)
 	switch {
 	case d < 0 && t == tTime:

@@ -14,13 +14,13 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A sheet is the keys of all files of a service, merged: each key once, in
+// A mergedFiles is the keys of all files of a service, merged: each key once, in
 // the order of the files.
-type sheet struct {
-	fs      *findings
-	entries []entry
-	index   map[string]int  // key → place in entries
-	named   map[string]bool // keys that some ${} names
+type mergedFiles struct {
+	fs            *findings
+	entries       []entry
+	index         map[string]int  // key → place in entries
+	usedVariables map[string]bool // keys that some ${} names
 
 	raw        map[string]string // key → value before ${} is replaced
 	undefined  map[string]string // key → its first ${} without a value
@@ -28,9 +28,9 @@ type sheet struct {
 	origins    map[Pos]origin
 	ignored    []entry // lines and overrides that are not in entries
 
-	headless  bool // the first file could not be read
-	shortKeys bool // some short key applies
-	shortOnly bool // the files have short keys, and none of JCS
+	firstUnreadable bool // the first file could not be read
+	shortKeys       bool // some short key applies
+	shortOnly       bool // the files have short keys, and none of JCS
 }
 
 // An origin is how a line came by its key and value.
@@ -40,24 +40,24 @@ type origin struct {
 }
 
 // read merges the files of a service and expands ${}.
-func (o Options) read(fs *findings, files []Source) *sheet {
-	s := &sheet{fs: fs, index: map[string]int{}, named: map[string]bool{}, raw: map[string]string{},
+func (o Options) read(fs *findings, files []Source) *mergedFiles {
+	s := &mergedFiles{fs: fs, index: map[string]int{}, usedVariables: map[string]bool{}, raw: map[string]string{},
 		undefined: map[string]string{}, incomplete: map[string]bool{}, origins: map[Pos]origin{}}
 	lists := make([][]entry, len(files))
 	for i, f := range files {
 		list, ok := s.decode(f, i == 0)
 		lists[i] = list
-		s.headless = s.headless || (i == 0 && !ok)
+		s.firstUnreadable = s.firstUnreadable || (i == 0 && !ok)
 	}
 	var overrides []entry
 	for _, k := range slices.Sorted(maps.Keys(o.Overrides)) {
 		overrides = append(overrides, entry{k, o.Overrides[k], Pos{File: "override"}})
 	}
-	v := takeSurvey(lists, overrides)
+	v := prescanFiles(lists, overrides)
 	allowed := len(lists) > 0 && v.allowsShortKeys(lists[0])
 	for i, list := range lists {
 		if allowed {
-			list = s.lengthen(list, v)
+			list = s.expandShortKeys(list, v)
 		}
 		if i > 0 {
 			s.addLater(s.lastOfEach(list))
@@ -73,7 +73,7 @@ func (o Options) read(fs *findings, files []Source) *sheet {
 		s.override(e, v)
 	}
 	if s.shortOnly {
-		s.complete(files[0].Name)
+		s.addShortKeyDefaults(files[0].Name)
 	}
 	for _, e := range s.entries {
 		s.raw[e.key] = e.value
@@ -83,7 +83,7 @@ func (o Options) read(fs *findings, files []Source) *sheet {
 }
 
 // override applies a system property. One that is no key of JCS only defines a variable.
-func (s *sheet) override(e entry, v *survey) {
+func (s *mergedFiles) override(e entry, v *prescan) {
 	switch _, full := v.short(e); {
 	case strings.HasPrefix(e.key, "jcs"):
 		s.put(e)
@@ -93,7 +93,7 @@ func (s *sheet) override(e entry, v *survey) {
 	}
 }
 
-func (s *sheet) put(e entry) {
+func (s *mergedFiles) put(e entry) {
 	if i, ok := s.index[e.key]; ok {
 		s.entries[i] = e
 		return
@@ -102,9 +102,9 @@ func (s *sheet) put(e entry) {
 	s.entries = append(s.entries, e)
 }
 
-func (s *sheet) has(key string) bool { _, ok := s.index[key]; return ok }
+func (s *mergedFiles) has(key string) bool { _, ok := s.index[key]; return ok }
 
-func (s *sheet) get(key string) (entry, bool) {
+func (s *mergedFiles) get(key string) (entry, bool) {
 	i, ok := s.index[key]
 	if !ok {
 		return entry{}, false
@@ -120,15 +120,15 @@ var modeKey = regexp.MustCompile(`(?i)(^|[\r\n])[^#!\r\n]*\.cacheattributes\.mod
 var shortModeKey = regexp.MustCompile(`(?i)(^|[\r\n])[\s\pZ]*mode[\s\pZ=:]+\W?(ordered|replicate|invalidate|local|\{)`)
 
 // decode reads the lines of one file.
-func (s *sheet) decode(f Source, first bool) ([]entry, bool) {
-	data, isUTF8, ok := s.text(f, first)
+func (s *mergedFiles) decode(f Source, first bool) ([]entry, bool) {
+	data, isUTF8, ok := s.readText(f, first)
 	if !ok {
 		return nil, false
 	}
 	lines := s.lex(f.Name, data)
 	var list []entry
 	for _, e := range lines {
-		if clean := textfmt.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pasted(e.key) != "" && isOwnKey(clean)) {
+		if clean := textfmt.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pastedCharacter(e.key) != "" && isOwnKey(clean)) {
 			e.key = clean
 		}
 		if isUTF8 {
@@ -144,7 +144,7 @@ func (s *sheet) decode(f Source, first bool) ([]entry, bool) {
 }
 
 // lastOfEach keeps the last line of a key that is written twice in a file.
-func (s *sheet) lastOfEach(lines []entry) []entry {
+func (s *mergedFiles) lastOfEach(lines []entry) []entry {
 	var list []entry
 	at := map[string]int{}
 	for _, e := range lines {
@@ -162,7 +162,7 @@ func (s *sheet) lastOfEach(lines []entry) []entry {
 
 // lex returns the entries of a file. A value that stands alone on the line
 // after its key is reported and, as in JCS, not used.
-func (s *sheet) lex(name string, data []byte) []entry {
+func (s *mergedFiles) lex(name string, data []byte) []entry {
 	l := lexer{data: data, line: 1, bad: func(line int, saw, why, do string) {
 		s.fs.add(Error, Pos{name, line}, "", saw, why, do)
 	}}
@@ -178,7 +178,7 @@ func (s *sheet) lex(name string, data []byte) []entry {
 			return list
 		}
 		e.pos.File = name
-		bare := bytes.IndexByte(l.text, '=') <= 0 && !strings.Contains(e.key, "jcs.region") && place(e.key).part == partOther &&
+		bare := bytes.IndexByte(l.text, '=') <= 0 && !strings.Contains(e.key, "jcs.region") && classifyKey(e.key).part == partOther &&
 			textfmt.Trim(asUTF8(e.key+e.value)) != "" && !variables[e.key]
 		if bare && e.pos.Line == last.pos.Line+1 && isValueOf(last, e) {
 			_, full := lookUpShort(last.key)
@@ -201,12 +201,12 @@ func isValueOf(before, e entry) bool {
 		return false
 	}
 	k, _ := lookUpShort(before.key)
-	return k != nil || place(before.key).part != partOther
+	return k != nil || classifyKey(before.key).part != partOther
 }
 
-// text decodes a file, and refuses what cannot be a properties file.
-func (s *sheet) text(f Source, first bool) (data []byte, isUTF8, ok bool) {
-	if f.lost {
+// readText decodes a file, and refuses what cannot be a properties file.
+func (s *mergedFiles) readText(f Source, first bool) (data []byte, isUTF8, ok bool) {
+	if f.unreadable {
 		return nil, false, false
 	}
 	if len(f.Data) > maxFile {
@@ -241,7 +241,7 @@ var jcsKey = regexp.MustCompile(`(^|[\r\n])[^#!\r\n]*jcs\.`)
 
 // isOwnKey reports whether a key sets an attribute that only Lateral has.
 func isOwnKey(text string) bool {
-	attr := place(text).attr
+	attr := classifyKey(text).attr
 	return slices.ContainsFunc(keys, func(k *key) bool { return k.spell[0].gens == 0 && strings.EqualFold(k.name(), attr) })
 }
 
@@ -252,13 +252,13 @@ func lineAt(b []byte) int {
 }
 
 // checkText reports characters that are not read as they look.
-func (s *sheet) checkText(e entry) {
+func (s *mergedFiles) checkText(e entry) {
 	const why = "Java properties are ISO-8859-1"
 	switch key, value := asUTF8(e.key), asUTF8(e.value); {
 	case strings.Trim(key, " ") == "":
 		s.fs.add(Warning, e.pos, "", "a value without a key", "nothing reads it", "write key=value, or start the line with #")
-	case pasted(key) != "":
-		s.fs.explain(e.pos, s.fs.warnOnce(pasted(key), entry{key: key, pos: e.pos}, pasted(key)+" in the key", "it is part of the key, which is not the intended one", "type the key again"))
+	case pastedCharacter(key) != "":
+		s.fs.explain(e.pos, s.fs.warnOnce(pastedCharacter(key), entry{key: key, pos: e.pos}, pastedCharacter(key)+" in the key", "it is part of the key, which is not the intended one", "type the key again"))
 	case key != e.key:
 		s.fs.warnOnce(javaEscapes(key), entry{key: key, pos: e.pos}, "UTF-8 text, read as "+quote(e.key), why, "write "+javaEscapes(key))
 	case value != e.value:
@@ -270,15 +270,15 @@ func (s *sheet) checkText(e entry) {
 
 // addLater adds the keys of a second or later file, of which what the files
 // before already say is ignored (Open-Xchange: JCSCacheServiceInit).
-func (s *sheet) addLater(list []entry) {
+func (s *mergedFiles) addLater(list []entry) {
 	regions := map[string]entry{}
 	for _, e := range s.entries {
-		if p := place(e.key); p.part == partRegion {
+		if p := classifyKey(e.key); p.part == partRegion {
 			regions[p.name] = e
 		}
 	}
 	for _, e := range list {
-		p := place(e.key)
+		p := classifyKey(e.key)
 		known, twice := s.get(e.key)
 		declared, exists := regions[p.name]
 		var saw string

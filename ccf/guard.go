@@ -63,13 +63,13 @@ func guardOf(key string) *guard {
 
 // checkGuards refuses the lines that try to set a guard and have no effect.
 func (r *reader) checkGuards() {
-	for _, e := range r.sheet.ignored {
+	for _, e := range r.files.ignored {
 		r.checkGuard(e, true)
 	}
-	for i, e := range r.sheet.entries {
+	for i, e := range r.files.entries {
 		switch {
 		case r.stored[e.key], r.declares(e, r.paths[i]):
-		case r.paths[i].part == partOther && r.sheet.named[e.key]:
+		case r.paths[i].part == partOther && r.files.usedVariables[e.key]:
 			r.checkGuardVariable(e)
 		default:
 			r.checkGuard(e, false)
@@ -84,7 +84,7 @@ func (r *reader) declares(e entry, p keyPath) bool {
 		return strings.HasSuffix(javaTrim(e.value), "Factory")
 	case partRegion:
 		return !slices.ContainsFunc(readList(e.value), func(name string) bool {
-			return !r.sheet.has("jcs.auxiliary."+name) && name != builtinName && name != builtinDiskName && name != builtinRemoteName
+			return !r.files.has("jcs.auxiliary."+name) && name != builtinName && name != builtinDiskName && name != builtinRemoteName
 		})
 	}
 	return false
@@ -93,11 +93,11 @@ func (r *reader) declares(e entry, p keyPath) bool {
 // checkGuard refuses one line that has no effect. With superseded, another line takes its place.
 func (r *reader) checkGuard(e entry, superseded bool) {
 	g := guardOf(e.key)
-	if g == nil || (javaTrim(e.value) == "" && !r.sheet.incomplete[e.key]) {
+	if g == nil || (javaTrim(e.value) == "" && !r.files.incomplete[e.key]) {
 		return
 	}
-	p := place(e.key)
-	definition, defined := r.sheet.get("jcs.auxiliary." + p.name)
+	p := classifyKey(e.key)
+	definition, defined := r.files.get("jcs.auxiliary." + p.name)
 	wellPlaced := p.part == partAttributes && p.attr == g.name
 	isRemote := (defined && javaTrim(definition.value) == valkeyFactory) || (p.name == builtinRemoteName && r.remoteLine.key != "")
 	if wellPlaced && isRemote && byName(scopeValkey, g.name) != nil {
@@ -105,7 +105,7 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	}
 	ofOtherEndpoint := wellPlaced && !superseded && r.isLateral(p.name)
 	spare := ofOtherEndpoint && (g.name != "ClusterSecret" || len(r.guarded) > 0) // an invitation is meant to apply
-	if r.closed(g) && (spare || r.repeats(e, g) || r.replacedInFile(e)) {
+	if r.allProtected(g) && (spare || r.repeatsGuard(e, g) || r.replacedInFile(e)) {
 		return
 	}
 	saw, do := "this line has no effect", "write "+r.endpointPrefix()+g.name
@@ -121,8 +121,8 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	r.fs.refuse(e, saw, "the service does not start without a protection that its files ask for", do)
 }
 
-// closed reports whether every endpoint has the protection of a guard.
-func (r *reader) closed(g *guard) bool {
+// allProtected reports whether every endpoint has the protection of a guard.
+func (r *reader) allProtected(g *guard) bool {
 	return !slices.ContainsFunc(r.c.Auxiliaries, func(a Auxiliary) bool {
 		if a.Lateral == nil || a.Lateral.Secured() {
 			return false
@@ -131,11 +131,11 @@ func (r *reader) closed(g *guard) bool {
 	})
 }
 
-// repeats reports whether a line that applies gives a guard the same value, as the original of a
+// repeatsGuard reports whether a line that applies gives a guard the same value, as the original of a
 // backup does.
-func (r *reader) repeats(e entry, g *guard) bool {
+func (r *reader) repeatsGuard(e entry, g *guard) bool {
 	return slices.ContainsFunc(r.guarded, func(other entry) bool {
-		return guardOf(other.key) == g && (javaTrim(other.value) == javaTrim(e.value) || r.sheet.raw[other.key] == e.value)
+		return guardOf(other.key) == g && (javaTrim(other.value) == javaTrim(e.value) || r.files.raw[other.key] == e.value)
 	})
 }
 
@@ -150,8 +150,8 @@ func (r *reader) replacedInFile(e entry) bool {
 func (r *reader) checkGuardVariable(e entry) {
 	k, _ := lookUpShort(e.key)
 	g := guardOf(e.key)
-	if k != nil && g != nil && strings.HasPrefix(g.name, "Cluster") && !r.closed(g) {
-		r.say(Warning, e, "a variable, as another line has ${"+printable(e.key)+"}", "it does not set "+g.name,
+	if k != nil && g != nil && strings.HasPrefix(g.name, "Cluster") && !r.allProtected(g) {
+		r.report(Warning, e, "a variable, as another line has ${"+printable(e.key)+"}", "it does not set "+g.name,
 			"if it should, add "+r.endpointPrefix()+g.name+"=${"+printable(e.key)+"}")
 	}
 }

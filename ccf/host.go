@@ -27,7 +27,7 @@ func CheckHost(services ...Service) []Finding {
 	services = slices.DeleteFunc(slices.Clone(services), func(s Service) bool { return s.Config == nil })
 	for i, s := range services {
 		files = append(files, s.Config.Files...)
-		for _, f := range slices.Concat(s.Config.errs, s.Config.Findings, s.Config.remarks()) {
+		for _, f := range slices.Concat(s.Config.errs, s.Config.Findings, s.Config.usageFindings()) {
 			fs.add(f.Severity, Pos{f.File, f.Line}, f.Key, f.Saw, f.Why, f.Do)
 		}
 		for _, other := range services[:i] {
@@ -41,8 +41,8 @@ func CheckHost(services ...Service) []Finding {
 	return all
 }
 
-// remarks are the findings that depend on how a Config is used, as far as Findings lacks them.
-func (c *Config) remarks() []Finding {
+// usageFindings are the findings that depend on how a Config is used, as far as Findings lacks them.
+func (c *Config) usageFindings() []Finding {
 	if len(c.errs) > 0 {
 		return nil
 	}
@@ -58,8 +58,8 @@ func (s Service) laterals() []Auxiliary {
 	return slices.DeleteFunc(slices.Clone(s.Config.Auxiliaries), func(a Auxiliary) bool { return a.Lateral == nil })
 }
 
-// at is where an auxiliary's key is written, or the auxiliary itself.
-func (a Auxiliary) at(name string) Pos {
+// posOf is where an auxiliary's key is written, or the auxiliary itself.
+func (a Auxiliary) posOf(name string) Pos {
 	if p, ok := a.Lateral.Where[name]; ok {
 		return p
 	}
@@ -74,16 +74,16 @@ func checkSockets(fs *findings, x, y Service) {
 		for _, b := range y.laterals() {
 			l, m := a.Lateral, b.Lateral
 			if sameListener(l, m) {
-				fs.add(Error, b.at("TcpListenerPort"), b.key("TcpListenerPort"),
-					fmt.Sprintf("port %d, which service %s has too, at %s", m.TcpListenerPort, x.Name, a.at("TcpListenerPort")),
+				fs.add(Error, b.posOf("TcpListenerPort"), b.key("TcpListenerPort"),
+					fmt.Sprintf("port %d, which service %s has too, at %s", m.TcpListenerPort, x.Name, a.posOf("TcpListenerPort")),
 					"on one host the second of the two cannot start", "give each service its own port")
 			}
 			if !l.UdpDiscoveryEnabled || !m.UdpDiscoveryEnabled || l.UdpDiscoveryPort != m.UdpDiscoveryPort {
 				continue
 			}
 			if l.UdpDiscoveryAddr != m.UdpDiscoveryAddr {
-				fs.add(Warning, b.at("UdpDiscoveryAddr"), b.key("UdpDiscoveryAddr"),
-					fmt.Sprintf("group %s on UDP port %d; service %s has group %s on that port, at %s", m.UdpDiscoveryAddr, m.UdpDiscoveryPort, x.Name, l.UdpDiscoveryAddr, a.at("UdpDiscoveryAddr")),
+				fs.add(Warning, b.posOf("UdpDiscoveryAddr"), b.key("UdpDiscoveryAddr"),
+					fmt.Sprintf("group %s on UDP port %d; service %s has group %s on that port, at %s", m.UdpDiscoveryAddr, m.UdpDiscoveryPort, x.Name, l.UdpDiscoveryAddr, a.posOf("UdpDiscoveryAddr")),
 					"JCS nodes on this host would hear the other group's announcements", "give each group its own port, or both services the same group")
 			}
 		}
@@ -128,7 +128,7 @@ func checkWiring(fs *findings, x, y Service) {
 			differs(fmt.Sprintf("IssueRemoveOnPut of its auxiliary is %t here and %t there", here, there),
 				"a put invalidates in one direction and replicates in the other")
 		}
-		if g, h := a.Lateral.meets(), b.Lateral.meets(); g != h {
+		if g, h := a.Lateral.meetingPoint(), b.Lateral.meetingPoint(); g != h {
 			differs(fmt.Sprintf("its peers meet at %s here and at %s there", g, h), "the two services never find each other for this region")
 		}
 	}
@@ -144,8 +144,8 @@ func (c *Config) lateralOf(r Region) (Auxiliary, bool) {
 	return Auxiliary{}, false
 }
 
-// meets says where the members of an endpoint's cluster find each other.
-func (l *Lateral) meets() string {
+// meetingPoint says where the members of an endpoint's cluster find each other.
+func (l *Lateral) meetingPoint() string {
 	name := ""
 	if l.ClusterName != "" && l.ClusterName != "default" {
 		name = " as " + l.ClusterName

@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// lateral makes a Lateral of its attributes and checks them together.
-func (r *reader) lateral(b *block) *Lateral {
+// readEndpoint makes a Lateral of its attributes and checks them together.
+func (r *reader) readEndpoint(b *block) *Lateral {
 	const s = scopeLateral
-	r.precedence(b)
+	r.resolveDiscovery(b)
 	l := &Lateral{
 		TcpServers:             b.list(s, "TcpServers"),
 		TcpListenerPort:        b.num(s, "TcpListenerPort"),
@@ -38,7 +38,7 @@ func (r *reader) lateral(b *block) *Lateral {
 		InvitedBy:              b.list(s, "InvitedBy"),
 		FoundingHosts:          b.num(s, "FoundingHosts"),
 		Standalone:             b.bool(s, "Standalone"),
-		LogBytes:               look[int64](b, s, "LogBytes"),
+		LogBytes:               valueOf[int64](b, s, "LogBytes"),
 		Bridge:                 b.bool(s, "Bridge"),
 		ListenOnly:             b.bool(s, "ListenOnly"),
 		HeartbeatInterval:      b.time(s, "HeartbeatInterval"),
@@ -58,7 +58,7 @@ func (r *reader) lateral(b *block) *Lateral {
 	}
 	if only := b.list(s, "UdpDiscoveryInterface"); len(only) > 0 {
 		if len(l.Interface) > 0 && !slices.Equal(l.Interface, only) {
-			r.tell(b, Warning, "UdpDiscoveryInterface", "Interface says something else, at "+l.Where["Interface"].String(), "Interface takes precedence", "remove one of the two lines")
+			r.reportKey(b, Warning, "UdpDiscoveryInterface", "Interface says something else, at "+l.Where["Interface"].String(), "Interface takes precedence", "remove one of the two lines")
 		} else {
 			l.Interface, l.Where["Interface"] = only, l.Where["UdpDiscoveryInterface"]
 		}
@@ -66,16 +66,16 @@ func (r *reader) lateral(b *block) *Lateral {
 	r.checkStandalone(b, l)
 	r.checkNames(b, l)
 	r.checkGroup(b, l)
-	r.security(b, l)
+	r.readSecurity(b, l)
 	r.checkPeers(b, l)
 	r.checkObserver(b, l)
 	r.checkTimes(b, l)
 	return l
 }
 
-// tell reports a finding at the line of a key, or at the block's declaration
+// reportKey reports a finding at the line of a key, or at the block's declaration
 // if the key is not written.
-func (r *reader) tell(b *block, sev Severity, name, saw, why, do string) {
+func (r *reader) reportKey(b *block, sev Severity, name, saw, why, do string) {
 	k := must(scopeLateral, name)
 	if sev != Error && slices.Contains(b.failed, k) {
 		return
@@ -88,10 +88,10 @@ func (r *reader) tell(b *block, sev Severity, name, saw, why, do string) {
 	r.fs.add(sev, pos, b.prefix+"."+written, saw, why, do)
 }
 
-// precedence settles TcpServers beside discovery. Both are used when the file
+// resolveDiscovery settles TcpServers beside discovery. Both are used when the file
 // asks for both. When it does not mention discovery, a list of peers alone
 // sends no datagram, although JCS's default would have it on.
-func (r *reader) precedence(b *block) {
+func (r *reader) resolveDiscovery(b *block) {
 	servers := b.set[must(scopeLateral, "TcpServers")]
 	if javaTrim(servers.text) == "" {
 		return
@@ -99,14 +99,14 @@ func (r *reader) precedence(b *block) {
 	k := must(scopeLateral, "UdpDiscoveryEnabled")
 	if !b.written(scopeLateral, "UdpDiscoveryEnabled") {
 		if !b.native {
-			r.tell(b, Note, "TcpServers", "peers are listed, and UdpDiscoveryEnabled is not written", "discovery is off here, while JCS's default is on",
+			r.reportKey(b, Note, "TcpServers", "peers are listed, and UdpDiscoveryEnabled is not written", "discovery is off here, while JCS's default is on",
 				"write "+b.prefix+".UdpDiscoveryEnabled=false to have JCS nodes do the same, or =true for both")
 		}
 		b.set[k] = setting{false, "false", servers.pos}
 		return
 	}
 	if b.bool(scopeLateral, "UdpDiscoveryEnabled") {
-		r.tell(b, Warning, "TcpServers", fmt.Sprintf("TcpServers beside UdpDiscoveryEnabled=true at %s", b.set[k].pos),
+		r.reportKey(b, Warning, "TcpServers", fmt.Sprintf("TcpServers beside UdpDiscoveryEnabled=true at %s", b.set[k].pos),
 			"both are used: the peers listed here and those that discovery finds", "comment out TcpServers to rely on discovery alone")
 	}
 }
@@ -115,37 +115,37 @@ func (r *reader) precedence(b *block) {
 func (r *reader) checkPeers(b *block, l *Lateral) {
 	if l.UdpDiscoveryEnabled {
 		if l.UdpDiscoveryAddr.IsLinkLocalMulticast() {
-			r.tell(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: hosts must be on one network segment",
+			r.reportKey(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: hosts must be on one network segment",
 				"choose a 239.x.x.x address and UdpTTL to reach further")
 		}
 	} else if !l.listsPeers() && !l.Standalone && len(b.failed) == 0 {
-		r.tell(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this host finds no peer; one that knows it may still connect",
+		r.reportKey(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this host finds no peer; one that knows it may still connect",
 			"enable discovery or list peers")
 	}
 	if l.Receive && l.TcpListenerPort == 0 {
-		r.tell(b, Warning, "TcpListenerPort", "port 0", "any free port is taken: peers that list this host cannot reach it, and firewalls cannot let it through",
+		r.reportKey(b, Warning, "TcpListenerPort", "port 0", "any free port is taken: peers that list this host cannot reach it, and firewalls cannot let it through",
 			"write "+b.prefix+".TcpListenerPort=… with a port of this service's own")
 	}
 	if l.UdpTTL < 0 || l.UdpTTL > 255 {
-		r.tell(b, Error, "UdpTTL", fmt.Sprint(l.UdpTTL), "a TTL is 0 to 255", "write 1 for one network segment")
+		r.reportKey(b, Error, "UdpTTL", fmt.Sprint(l.UdpTTL), "a TTL is 0 to 255", "write 1 for one network segment")
 	}
 	if k := must(scopeLateral, "AllowGet"); l.PutOnlyMode && l.AllowGet && b.set[k].v != nil {
-		r.tell(b, Note, "AllowGet", "AllowGet=true with PutOnlyMode=true", "peers are not asked: PutOnlyMode forbids it", "add "+b.prefix+".PutOnlyMode=false to ask them")
+		r.reportKey(b, Note, "AllowGet", "AllowGet=true with PutOnlyMode=true", "peers are not asked: PutOnlyMode forbids it", "add "+b.prefix+".PutOnlyMode=false to ask them")
 	}
 	if w := b.text(scopeLateral, "TransmissionTypeName"); w != "TCP" && b.written(scopeLateral, "TransmissionTypeName") {
-		r.tell(b, Note, "TransmissionTypeName", w, "this factory always uses TCP", "write TCP")
+		r.reportKey(b, Note, "TransmissionTypeName", w, "this factory always uses TCP", "write TCP")
 	}
 	if slices.Contains(l.Interface, "*") && len(l.Interface) > 1 {
-		r.tell(b, Warning, "Interface", strings.Join(l.Interface, ","), "* is every interface already", "write * alone, or the names alone")
+		r.reportKey(b, Warning, "Interface", strings.Join(l.Interface, ","), "* is every interface already", "write * alone, or the names alone")
 	}
 	for _, p := range l.InvitedBy {
 		if _, bad := readServer(g4, p); bad != nil {
-			r.tell(b, Error, "InvitedBy", quote(p), "it is not host:port", "write the address as the invitation has it, such as 10.0.0.1:7462")
+			r.reportKey(b, Error, "InvitedBy", quote(p), "it is not host:port", "write the address as the invitation has it, such as 10.0.0.1:7462")
 		}
 	}
 	for _, p := range l.DnsPeers {
 		if _, bad := readServer(g4, p); bad != nil && !strings.HasPrefix(p, "_") {
-			r.tell(b, Error, "DnsPeers", quote(p), "it is neither name:port nor an SRV record", "write name:port, or _lateral._tcp.name")
+			r.reportKey(b, Error, "DnsPeers", quote(p), "it is neither name:port nor an SRV record", "write name:port, or _lateral._tcp.name")
 		}
 	}
 }
@@ -155,23 +155,23 @@ func (l *Lateral) listsPeers() bool { return len(l.TcpServers)+len(l.DnsPeers)+l
 // checkStandalone turns discovery off, and refuses lines that ask for peers.
 func (r *reader) checkStandalone(b *block, l *Lateral) {
 	if l.Light && l.Witness {
-		r.tell(b, Error, "Light", "Light=true beside Witness=true", "a witness has a vote and no clients, and a light host the reverse", "remove one of the lines")
+		r.reportKey(b, Error, "Light", "Light=true beside Witness=true", "a witness has a vote and no clients, and a light host the reverse", "remove one of the lines")
 	}
 	if !l.Standalone {
 		return
 	}
 	discovers := l.UdpDiscoveryEnabled && b.written(scopeLateral, "UdpDiscoveryEnabled")
 	if l.listsPeers() || discovers || l.ListenOnly {
-		r.tell(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone host links with no other", "remove one of the lines")
+		r.reportKey(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone host links with no other", "remove one of the lines")
 	}
 	if l.Witness {
-		r.tell(b, Error, "Witness", "Witness=true on a standalone host", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
+		r.reportKey(b, Error, "Witness", "Witness=true on a standalone host", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
 	}
 	if l.Light {
-		r.tell(b, Error, "Light", "Light=true on a standalone host", "a light host gets its keys from other hosts", "give it the cluster's invitation: lateral join --light")
+		r.reportKey(b, Error, "Light", "Light=true on a standalone host", "a light host gets its keys from other hosts", "give it the cluster's invitation: lateral join --light")
 	}
 	if l.FoundingHosts > 1 {
-		r.tell(b, Error, "FoundingHosts", "several founding hosts on a standalone host", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")
+		r.reportKey(b, Error, "FoundingHosts", "several founding hosts on a standalone host", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")
 	}
 	l.UdpDiscoveryEnabled = false
 	b.imply(must(scopeLateral, "UdpDiscoveryEnabled"), false, l.Where["Standalone"])
@@ -180,21 +180,21 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 // checkTimes checks that timeouts are positive and consistent.
 func (r *reader) checkTimes(b *block, l *Lateral) {
 	if l.LinkTimeout <= l.HeartbeatInterval {
-		r.tell(b, Error, "LinkTimeout", fmt.Sprintf("%s, with a heartbeat every %s", l.LinkTimeout, l.HeartbeatInterval),
+		r.reportKey(b, Error, "LinkTimeout", fmt.Sprintf("%s, with a heartbeat every %s", l.LinkTimeout, l.HeartbeatInterval),
 			"healthy links would be cut", "make LinkTimeout several times HeartbeatInterval")
 	}
 	if l.MemberTimeout <= l.AnnounceInterval {
-		r.tell(b, Error, "MemberTimeout", fmt.Sprintf("%s, with an announcement every %s", l.MemberTimeout, l.AnnounceInterval),
+		r.reportKey(b, Error, "MemberTimeout", fmt.Sprintf("%s, with an announcement every %s", l.MemberTimeout, l.AnnounceInterval),
 			"peers would be forgotten between two announcements", "make MemberTimeout several times AnnounceInterval")
 	}
 	if l.SocketTimeOut <= 0 {
-		r.tell(b, Warning, "SocketTimeOut", "no timeout", "a get would wait forever on a silent peer", "write 1000, or what a caller can wait")
+		r.reportKey(b, Warning, "SocketTimeOut", "no timeout", "a get would wait forever on a silent peer", "write 1000, or what a caller can wait")
 	}
 	if l.OpenTimeOut <= 0 {
-		r.tell(b, Warning, "OpenTimeOut", "no timeout", "a dial would wait forever on a silent host", "write 2000")
+		r.reportKey(b, Warning, "OpenTimeOut", "no timeout", "a dial would wait forever on a silent host", "write 2000")
 	}
 	if l.ZombieQueueMaxSize < 0 {
-		r.tell(b, Warning, "ZombieQueueMaxSize", fmt.Sprint(l.ZombieQueueMaxSize), "it counts as 0: a JCS peer that is down gets nothing afterwards", "write 0 or more")
+		r.reportKey(b, Warning, "ZombieQueueMaxSize", fmt.Sprint(l.ZombieQueueMaxSize), "it counts as 0: a JCS peer that is down gets nothing afterwards", "write 0 or more")
 		l.ZombieQueueMaxSize = 0
 		b.adjust(scopeLateral, "ZombieQueueMaxSize", int64(0))
 	}
@@ -221,10 +221,10 @@ func (r *reader) checkGroup(b *block, l *Lateral) {
 		return
 	case slices.Contains(b.failed, addr):
 	case !l.UdpDiscoveryAddr.IsMulticast():
-		r.tell(b, severity, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String()+" is not a multicast address", b.withoutGroup(),
+		r.reportKey(b, severity, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String()+" is not a multicast address", b.withoutGroup(),
 			"choose one from 224.0.0.0 to 239.255.255.255, such as 239.1.2.3, or ff02::/16")
 	case l.UdpDiscoveryPort == 0:
-		r.tell(b, severity, "UdpDiscoveryPort", "port 0", b.withoutGroup(), "write the port that all services of the cluster share")
+		r.reportKey(b, severity, "UdpDiscoveryPort", "port 0", b.withoutGroup(), "write the port that all services of the cluster share")
 	default:
 		return
 	}
@@ -242,14 +242,14 @@ func (r *reader) checkNames(b *block, l *Lateral) {
 	l.TcpListenerHost = javaTrim(l.TcpListenerHost)
 	b.adjust(scopeLateral, "TcpListenerHost", l.TcpListenerHost)
 	if p := hostProblem(l.TcpListenerHost); p != "" {
-		r.tell(b, Error, "TcpListenerHost", quote(l.TcpListenerHost)+" "+p, "the listener cannot be opened", do)
+		r.reportKey(b, Error, "TcpListenerHost", quote(l.TcpListenerHost)+" "+p, "the listener cannot be opened", do)
 	}
 	if p := hostProblem(l.AdvertiseHost); p != "" {
-		r.tell(b, Error, "AdvertiseHost", quote(l.AdvertiseHost)+" "+p, "peers cannot dial it", do)
+		r.reportKey(b, Error, "AdvertiseHost", quote(l.AdvertiseHost)+" "+p, "peers cannot dial it", do)
 	} else if a, _ := netip.ParseAddr(l.AdvertiseHost); a.IsUnspecified() || a.IsMulticast() {
-		r.tell(b, Error, "AdvertiseHost", a.String()+" is not the address of a host", "peers cannot dial it", "remove the line, or write the address at which peers reach this host")
+		r.reportKey(b, Error, "AdvertiseHost", a.String()+" is not the address of a host", "peers cannot dial it", "remove the line, or write the address at which peers reach this host")
 	}
 	if len(l.ClusterName) > maxClusterName {
-		r.tell(b, Error, "ClusterName", fmt.Sprintf("a name of %d bytes", len(l.ClusterName)), "it cannot be announced", fmt.Sprintf("use at most %d bytes", maxClusterName))
+		r.reportKey(b, Error, "ClusterName", fmt.Sprintf("a name of %d bytes", len(l.ClusterName)), "it cannot be announced", fmt.Sprintf("use at most %d bytes", maxClusterName))
 	}
 }

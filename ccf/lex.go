@@ -32,7 +32,7 @@ func isEOL(c byte) bool   { return c == '\n' || c == '\r' }
 // next returns the next entry that can be read; false at the end.
 func (l *lexer) next() (entry, bool) {
 	for {
-		text, line, ok := l.logical()
+		text, line, ok := l.logicalLine()
 		if !ok {
 			return entry{}, false
 		}
@@ -42,7 +42,7 @@ func (l *lexer) next() (entry, bool) {
 			continue
 		}
 		l.text = text
-		key, value := split(text)
+		key, value := splitKeyValue(text)
 		k, kok := unescape(key)
 		v, vok := unescape(value)
 		if kok && vok {
@@ -53,10 +53,10 @@ func (l *lexer) next() (entry, bool) {
 	}
 }
 
-// logical returns the next logical line, joined from the natural lines that
+// logicalLine returns the next logical line, joined from the natural lines that
 // end in a backslash, without comments and blank lines, and where it starts.
 // Of a line that is too long it keeps one byte over the limit.
-func (l *lexer) logical() (text []byte, start int, ok bool) {
+func (l *lexer) logicalLine() (text []byte, start int, ok bool) {
 	for {
 		for l.pos < len(l.data) && isBlank(l.data[l.pos]) {
 			l.pos++
@@ -72,12 +72,12 @@ func (l *lexer) logical() (text []byte, start int, ok bool) {
 			l.eol()
 			continue
 		case len(text) == 0 && (c == '#' || c == '!'):
-			l.natural()
+			l.restOfLine()
 			continue
 		case len(text) == 0:
 			start = l.line
 		}
-		natural := l.natural()
+		natural := l.restOfLine()
 		slashes := 0
 		for slashes < len(natural) && natural[len(natural)-1-slashes] == '\\' {
 			slashes++
@@ -94,8 +94,8 @@ func (l *lexer) logical() (text []byte, start int, ok bool) {
 	}
 }
 
-// natural returns the rest of the line, without its end.
-func (l *lexer) natural() []byte {
+// restOfLine returns the rest of the line, without its end.
+func (l *lexer) restOfLine() []byte {
 	from := l.pos
 	for l.pos < len(l.data) && !isEOL(l.data[l.pos]) {
 		l.pos++
@@ -117,10 +117,10 @@ func (l *lexer) eol() int {
 	return l.pos - from
 }
 
-// split parts key and value at the first blank, = or : that is not escaped.
+// splitKeyValue parts key and value at the first blank, = or : that is not escaped.
 // Blanks after it go, and so does one = or : among them; those at the end of
 // the line are the value's.
-func split(text []byte) (key, value []byte) {
+func splitKeyValue(text []byte) (key, value []byte) {
 	end := 0
 	for end < len(text) && !isBlank(text[end]) && text[end] != '=' && text[end] != ':' {
 		if text[end] == '\\' {

@@ -37,7 +37,7 @@ const (
 func (r *reader) modeLine(prefix string) (entry, bool) {
 	if l := r.groups[prefix+".cacheattributes"]; l != nil {
 		for _, e := range l.lines {
-			if strings.EqualFold(place(e.key).attr, "Mode") {
+			if strings.EqualFold(classifyKey(e.key).attr, "Mode") {
 				return e, true
 			}
 		}
@@ -49,15 +49,15 @@ func (r *reader) modeLine(prefix string) (entry, bool) {
 // implies. With a Mode, its own or that of jcs.default, a region needs no
 // jcs.region.NAME line, and has the auxiliaries of jcs.default.
 func (r *reader) declaration(i int) (entry, bool) {
-	e, p := r.sheet.entries[i], r.paths[i]
+	e, p := r.files.entries[i], r.paths[i]
 	if p.part == partRegion || !p.ofRegion() {
 		return e, p.part == partRegion
 	}
 	key := p.prefix[:strings.LastIndexByte(p.prefix, '.')]
-	if r.sheet.has(key) || !strings.EqualFold(p.attr, "Mode") && r.c.Default.Mode == "" {
+	if r.files.has(key) || !strings.EqualFold(p.attr, "Mode") && r.c.Default.Mode == "" {
 		return entry{}, false
 	}
-	def, _ := r.sheet.get("jcs.default")
+	def, _ := r.files.get("jcs.default")
 	return entry{key, def.value, e.pos}, true
 }
 
@@ -68,12 +68,12 @@ func (r *reader) hasMode(prefix string, declared entry) bool {
 	if _, own := r.modeLine(prefix); own || r.c.Default.Mode == "" {
 		return own
 	}
-	if r.sheet.has(prefix) && slices.ContainsFunc(readList(declared.value), r.isLateral) == (r.c.Default.Mode == ModeLocal) {
+	if r.files.has(prefix) && slices.ContainsFunc(readList(declared.value), r.isLateral) == (r.c.Default.Mode == ModeLocal) {
 		return false
 	}
 	for _, group := range []string{".cacheattributes", ".elementattributes"} {
 		if l := r.groups[prefix+group]; l != nil && slices.ContainsFunc(l.lines, func(e entry) bool {
-			attr := place(e.key).attr
+			attr := classifyKey(e.key).attr
 			return strings.EqualFold(attr, "IsLateral") || strings.EqualFold(attr, "UseLateral")
 		}) {
 			return false
@@ -85,11 +85,11 @@ func (r *reader) hasMode(prefix string, declared entry) bool {
 // isLateral reports whether a name is that of a lateral auxiliary, the
 // built-in one included.
 func (r *reader) isLateral(name string) bool {
-	e, defined := r.sheet.get("jcs.auxiliary." + name)
+	e, defined := r.files.get("jcs.auxiliary." + name)
 	if !defined {
 		return name == builtinName
 	}
-	m := findMaker(genOf(javaTrim(e.value)))
+	m := findFactory(genOf(javaTrim(e.value)))
 	return m != nil && m.kind == cache.Lateral
 }
 
@@ -111,13 +111,13 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	r.override(line, b, must(scopeCache, "UseLateral"), true)
 	r.override(line, el, must(scopeElement, "IsLateral"), mode != ModeInvalidate)
 	if coherence.Mode(mode).Replicated() && b.bool(scopeCache, "Strict") {
-		r.say(Error, line, "Mode="+mode+" with Strict=true", "only an invalidated region can be strict",
+		r.report(Error, line, "Mode="+mode+" with Strict=true", "only an invalidated region can be strict",
 			"write Mode=invalidate, or remove Strict")
 	}
 	if !slices.ContainsFunc(auxiliaries, r.isLateral) {
 		auxiliaries = append(auxiliaries, r.modeEndpoint(line)...)
 	}
-	if slices.Contains(auxiliaries, builtinName) && !r.sheet.has("jcs.auxiliary."+builtinName) && r.builtin == (Pos{}) {
+	if slices.Contains(auxiliaries, builtinName) && !r.files.has("jcs.auxiliary."+builtinName) && r.builtin == (Pos{}) {
 		r.builtin = st.pos
 	}
 	return auxiliaries
@@ -130,7 +130,7 @@ func (r *reader) checkModeKeys(g *Region, b *block) {
 	}
 	for _, k := range byScope[scopeCache] {
 		st, ok := b.set[k]
-		if !ok || !r.isHere(b, st) || k.appliesTo(coherence.Mode(g.Mode)) {
+		if !ok || !r.isWrittenIn(b, st) || k.appliesTo(coherence.Mode(g.Mode)) {
 			continue
 		}
 		r.fs.add(Warning, st.pos, b.prefix+"."+k.name(), k.name()+" does not apply to this region's Mode", "nothing reads the line",
@@ -158,7 +158,7 @@ func describeModeKeys(m coherence.Mode) string {
 
 // override gives a key the value that a Mode requires.
 func (r *reader) override(mode entry, b *block, k *key, value bool) {
-	if st, ok := b.set[k]; ok && st.v != value && r.isHere(b, st) {
+	if st, ok := b.set[k]; ok && st.v != value && r.isWrittenIn(b, st) {
 		r.fs.add(Warning, st.pos, b.prefix+"."+k.name(), fmt.Sprintf("%v contradicts Mode=%s at %s", st.v, mode.value, mode.pos), "Mode takes precedence", "remove one of the two lines")
 	}
 	b.imply(k, value, mode.pos)
@@ -168,21 +168,21 @@ func (r *reader) override(mode entry, b *block, k *key, value bool) {
 // out one that comes from a jcs.default written for other regions.
 func (r *reader) modeTTL(mode entry, el *block) {
 	eternal := must(scopeElement, "IsEternal")
-	if st, ok := el.set[eternal]; ok && r.isHere(el, st) {
+	if st, ok := el.set[eternal]; ok && r.isWrittenIn(el, st) {
 		return
 	}
 	var inherited []string
 	for _, name := range []string{"MaxLifeSeconds", "IdleTime"} {
 		switch st, ok := el.set[must(scopeElement, name)]; {
 		case !ok || st.v.(time.Duration) <= 0:
-		case r.isHere(el, st):
+		case r.isWrittenIn(el, st):
 			el.set[eternal] = setting{false, "false", st.pos}
 		default:
 			inherited = append(inherited, fmt.Sprintf("%s at %s", r.ttl(el, name), st.pos))
 		}
 	}
 	if len(inherited) > 0 && !el.bool(scopeElement, "IsEternal") && r.c.Default.Mode == "" {
-		r.say(Warning, mode, "the region inherits a lifetime from jcs.default: "+strings.Join(inherited, ", "), "its elements expire after that time",
+		r.report(Warning, mode, "the region inherits a lifetime from jcs.default: "+strings.Join(inherited, ", "), "its elements expire after that time",
 			"add "+el.prefix+".IsEternal=true to keep them, or =false to confirm it")
 	}
 }
@@ -190,7 +190,7 @@ func (r *reader) modeTTL(mode entry, el *block) {
 // modeEndpoint chooses the lateral auxiliary for a region that names none:
 // that of jcs.default, else the only one defined, else the built-in one.
 func (r *reader) modeEndpoint(mode entry) []string {
-	def, _ := r.sheet.get("jcs.default")
+	def, _ := r.files.get("jcs.default")
 	for _, name := range readList(def.value) {
 		if r.isLateral(name) {
 			return []string{name}
@@ -200,12 +200,12 @@ func (r *reader) modeEndpoint(mode entry) []string {
 	case len(r.laterals) == 1:
 		return r.laterals
 	case len(r.laterals) > 1:
-		r.say(Error, mode, "several lateral auxiliaries are defined: "+printable(strings.Join(r.laterals, ", ")), "it is unclear which one the region uses",
+		r.report(Error, mode, "several lateral auxiliaries are defined: "+printable(strings.Join(r.laterals, ", ")), "it is unclear which one the region uses",
 			"name it, as in "+printable(strings.TrimSuffix(mode.key, ".cacheattributes.Mode")+"="+r.laterals[0]))
 	case r.isLateral(builtinName):
 		return []string{builtinName}
 	default:
-		r.say(Error, mode, builtinName+" is defined, but not as a lateral auxiliary", "the region has no endpoint", "correct or rename jcs.auxiliary."+builtinName)
+		r.report(Error, mode, builtinName+" is defined, but not as a lateral auxiliary", "the region has no endpoint", "correct or rename jcs.auxiliary."+builtinName)
 	}
 	return nil
 }
@@ -217,9 +217,9 @@ func (r *reader) builtinEndpoint() {
 	b := r.builtinBlock(builtinName, r.builtin, scopeLateral)
 	r.checkUnusedEndpoint()
 	b.byDefault(scopeLateral, "TcpListenerPort", int64(builtinPort))
-	a := Auxiliary{Name: builtinName, Kind: cache.Lateral, Factory: class, Generation: r.gen.String(), Where: r.builtin, Lateral: r.lateral(b)}
+	a := Auxiliary{Name: builtinName, Kind: cache.Lateral, Factory: class, Generation: r.gen.String(), Where: r.builtin, Lateral: r.readEndpoint(b)}
 	r.c.blocks = append(r.c.blocks, b)
-	r.serializer(&a, entry{key: head}, r.gen)
+	r.readSerializer(&a, entry{key: head}, r.gen)
 	r.c.Auxiliaries = append(r.c.Auxiliaries, a)
 }
 
@@ -229,7 +229,7 @@ func (r *reader) checkUnusedEndpoint() {
 	for i, p := range r.paths {
 		attr := strings.ToLower(p.attr)
 		if p.part == partAttributes && p.name != builtinName && !r.isLateral(p.name) && (strings.HasPrefix(attr, "tcp") || strings.HasPrefix(attr, "cluster")) {
-			e := r.sheet.entries[i]
+			e := r.files.entries[i]
 			r.fs.explain(e.pos, r.fs.add(Error, e.pos, e.key, printable(p.name)+" is not a lateral auxiliary",
 				"regions with a Mode would use the built-in endpoint without this setting", "write jcs.auxiliary."+builtinName+".attributes."+printable(p.attr)))
 			return

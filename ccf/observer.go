@@ -14,30 +14,30 @@ func (r *reader) checkObserver(b *block, l *Lateral) {
 		return
 	}
 	if l.Bridge {
-		r.tell(b, Error, "ListenOnly", "ListenOnly=true with Bridge=true", "a bridge sends changes to Java nodes, and an observer sends none",
+		r.reportKey(b, Error, "ListenOnly", "ListenOnly=true with Bridge=true", "a bridge sends changes to Java nodes, and an observer sends none",
 			"remove one of the two lines: let another node be the bridge")
 	}
 	if !l.Receive {
-		r.tell(b, Error, "ListenOnly", "ListenOnly=true with Receive=false", "an observer needs a listener to receive changes",
+		r.reportKey(b, Error, "ListenOnly", "ListenOnly=true with Receive=false", "an observer needs a listener to receive changes",
 			"remove "+b.prefix+".Receive=false")
 	}
 	if l.Secured() && !l.AllowUnauthenticatedJCS {
-		r.tell(b, Error, "ListenOnly", "ListenOnly=true with a cluster secret", "Java nodes cannot authenticate, so all would be refused",
+		r.reportKey(b, Error, "ListenOnly", "ListenOnly=true with a cluster secret", "Java nodes cannot authenticate, so all would be refused",
 			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the secret from this endpoint, which sends no changes")
 	}
 	if l.IssueRemoveOnPut {
-		r.tell(b, Note, "IssueRemoveOnPut", "IssueRemoveOnPut=true beside ListenOnly=true", "an observer puts nothing", "leave it as the Java nodes have it, or remove it")
+		r.reportKey(b, Note, "IssueRemoveOnPut", "IssueRemoveOnPut=true beside ListenOnly=true", "an observer puts nothing", "leave it as the Java nodes have it, or remove it")
 	}
 	if n := len(l.TcpServers) + len(l.DnsPeers); n > 0 {
 		name := "TcpServers"
 		if len(l.TcpServers) == 0 {
 			name = "DnsPeers"
 		}
-		r.tell(b, Warning, name, "peers are listed beside ListenOnly=true", "an observer only accepts connections",
+		r.reportKey(b, Warning, name, "peers are listed beside ListenOnly=true", "an observer only accepts connections",
 			"list this node in the TcpServers of the Java nodes, or enable discovery; and remove the line here")
 	}
 	if !l.UdpDiscoveryEnabled {
-		r.tell(b, Warning, "ListenOnly", "ListenOnly=true without discovery", "only nodes that list this one in TcpServers send to it",
+		r.reportKey(b, Warning, "ListenOnly", "ListenOnly=true without discovery", "only nodes that list this one in TcpServers send to it",
 			"list it there, or write "+b.prefix+".UdpDiscoveryEnabled=true")
 	}
 }
@@ -60,7 +60,7 @@ func (r *reader) checkObserved() {
 		if observer == "" || len(others) == 0 {
 			continue
 		}
-		r.say(Error, entry{key: regionKey(g), pos: g.Where}, fmt.Sprintf("%s, which only listens, beside %s", printable(observer), strings.Join(others, ", ")),
+		r.report(Error, entry{key: regionKey(g), pos: g.Where}, fmt.Sprintf("%s, which only listens, beside %s", printable(observer), strings.Join(others, ", ")),
 			"changes from other peers would mix with the observed cluster's data", "name one of them, or declare the region in another service")
 	}
 }

@@ -164,11 +164,11 @@ func parseDuration(text string) (time.Duration, bool) {
 	return time.Duration(math.Round(total)), text != ""
 }
 
-// size allows two decimals at most: 1.024M might have a thousands separator.
-var size = regexp.MustCompile(`^\+?(\d+(\.\d\d?)?)[\s\pZ]*(?:([KMGT])I?)?(B|BYTES?)?$`)
+// sizePattern allows two decimals at most: 1.024M might have a thousands separator.
+var sizePattern = regexp.MustCompile(`^\+?(\d+(\.\d\d?)?)[\s\pZ]*(?:([KMGT])I?)?(B|BYTES?)?$`)
 
 func readSize(k *key, text string) (any, *problem) {
-	m := size.FindStringSubmatch(strings.ToUpper(text))
+	m := sizePattern.FindStringSubmatch(strings.ToUpper(text))
 	if m == nil || m[2] != "" && m[3] == "" {
 		return refuse(text, "is not a size", "write it as 512K, 64M or 1.5G, without thousands separators")
 	}

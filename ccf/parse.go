@@ -13,13 +13,13 @@ import (
 // A reader makes a Config of a sheet. It reports findings through say.
 type reader struct {
 	fs     *findings
-	sheet  *sheet
+	files  *mergedFiles
 	c      *Config
 	gen    gen                   // of the files as a whole
 	groups map[string]*lineGroup // by prefix
 	paths  []keyPath             // of the sheet's entries
 
-	modes      bool              // some line sets a Mode
+	anyMode    bool              // some line sets a Mode
 	mapped     map[string]string // RespMap item → region
 	laterals   []string          // names of the lateral auxiliaries that the files define
 	builtin    Pos               // the first Mode that needs the built-in endpoint
@@ -30,20 +30,20 @@ type reader struct {
 	stored  map[string]bool // keys that set an attribute
 	guarded []entry         // the lines among them that set a guard of an endpoint
 
-	automatic []exactLine // of the exact regions without Founders
+	exactWithoutFounders []exactLine // of the exact regions without Founders
 }
 
-func (r *reader) say(s Severity, e entry, saw, why, do string) {
+func (r *reader) report(s Severity, e entry, saw, why, do string) {
 	r.fs.add(s, e.pos, e.key, saw, why, do)
 }
 
 func (o Options) parse(fs *findings, files []Source) (*Config, error) {
-	r := &reader{fs: fs, sheet: o.read(fs, files), c: &Config{}, groups: map[string]*lineGroup{}, mapped: map[string]string{},
+	r := &reader{fs: fs, files: o.read(fs, files), c: &Config{}, groups: map[string]*lineGroup{}, mapped: map[string]string{},
 		stored: map[string]bool{}}
 	for _, f := range files {
 		r.c.Files = append(r.c.Files, f.Name)
 	}
-	r.sort()
+	r.groupLines()
 	r.gen = r.generation()
 	r.findBuiltinDisk()
 	r.findBuiltinRemote()
@@ -60,11 +60,11 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readProcess()
 	r.readPools()
 	if r.checkSkeleton() {
-		r.strays()
+		r.reportUnusedLines()
 		r.checkGuards()
 	}
 	for _, b := range r.c.blocks {
-		b.origins = r.sheet.origins
+		b.origins = r.files.origins
 	}
 	r.c.errs, r.c.Findings = fs.split(r.c.Files)
 	if len(r.c.errs) > 0 {
@@ -73,13 +73,13 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	return r.c, nil
 }
 
-// sort puts each line of attributes into the lineGroup it belongs to.
-func (r *reader) sort() {
-	r.paths = make([]keyPath, len(r.sheet.entries))
-	for i, e := range r.sheet.entries {
-		p := place(e.key)
+// groupLines puts each line of attributes into the lineGroup it belongs to.
+func (r *reader) groupLines() {
+	r.paths = make([]keyPath, len(r.files.entries))
+	for i, e := range r.files.entries {
+		p := classifyKey(e.key)
 		r.paths[i] = p
-		r.modes = r.modes || p.part == partCache && strings.EqualFold(p.attr, "Mode")
+		r.anyMode = r.anyMode || p.part == partCache && strings.EqualFold(p.attr, "Mode")
 		if p.part == partAuxiliary && r.isLateral(p.name) {
 			r.laterals = append(r.laterals, p.name)
 		}
@@ -93,7 +93,7 @@ func (r *reader) sort() {
 			r.groups[p.prefix] = l
 		}
 		if p.attr == "" {
-			l.class = &r.sheet.entries[i]
+			l.class = &r.files.entries[i]
 		} else {
 			l.lines = append(l.lines, e)
 		}
@@ -106,7 +106,7 @@ func (r *reader) generation() gen {
 	var found gen
 	var first entry
 	for _, parts := range [][]part{{partAuxiliary}, {partAttributes}, {partCache, partElement}} {
-		for i, e := range r.sheet.entries {
+		for i, e := range r.files.entries {
 			p := r.paths[i]
 			class := p.attr == "" || p.attr == "MemoryCacheName"
 			if !class || !slices.Contains(parts, p.part) {
@@ -118,7 +118,7 @@ func (r *reader) generation() gen {
 			case found == 0:
 				found, first = g, e
 			default:
-				r.say(Warning, e, fmt.Sprintf("a class of JCS %s beside one of JCS %s at %s", g, found, first.pos),
+				r.report(Warning, e, fmt.Sprintf("a class of JCS %s beside one of JCS %s at %s", g, found, first.pos),
 					"no JVM has both: JCS skips what it cannot load", "write "+found.root()+" throughout")
 			}
 		}
@@ -132,7 +132,7 @@ func (r *reader) generation() gen {
 // generationBySpelling returns, for files without class names, the oldest
 // generation that understands most of the region attributes.
 func (r *reader) generationBySpelling() gen {
-	if r.modes {
+	if r.anyMode {
 		return g13 // regions with a Mode accept every spelling
 	}
 	best, most := g13, 0
@@ -142,7 +142,7 @@ func (r *reader) generationBySpelling() gen {
 			if p.part != partCache && p.part != partElement {
 				continue
 			}
-			_, isISO := parseISO(javaTrim(r.sheet.entries[i].value))
+			_, isISO := parseISO(javaTrim(r.files.entries[i].value))
 			for _, k := range slices.Concat(cacheKeys, elementKeys) {
 				matches := func(sp spelling) bool {
 					return sp.gens&v.gen != 0 && strings.EqualFold(sp.name, p.attr) && isISO == (sp.typ == tISO)
@@ -162,7 +162,7 @@ func (r *reader) generationBySpelling() gen {
 // checkSkeleton reports files without settings or without jcs.default. It
 // returns false if they are no cache configuration at all.
 func (r *reader) checkSkeleton() bool {
-	if len(r.c.Files) == 0 || r.sheet.headless {
+	if len(r.c.Files) == 0 || r.files.firstUnreadable {
 		return true
 	}
 	whole := Pos{File: r.c.Files[0]}
@@ -170,11 +170,11 @@ func (r *reader) checkSkeleton() bool {
 	case len(r.paths) == 0:
 		r.fs.add(Warning, whole, "", "nothing is set in this file", "all regions are memory only, with 100 elements", "check that it is the right file, and that its lines are not commented out")
 	case !slices.ContainsFunc(r.paths, func(p keyPath) bool { return p.part != partOther }):
-		first := r.sheet.entries[0]
-		r.say(Error, first, "no key in this file is a short key or starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf",
+		first := r.files.entries[0]
+		r.report(Error, first, "no key in this file is a short key or starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf",
 			cmp.Or(shortAdvice(first.key), "name the right file; keys are case-sensitive and have no quotes"))
 		return false
-	case !r.sheet.has("jcs.default") && !r.modes && !r.diskAll:
+	case !r.files.has("jcs.default") && !r.anyMode && !r.diskAll:
 		r.fs.add(Warning, whole, "jcs.default", "missing", "regions that are not declared are memory only", "add the line jcs.default= to confirm that")
 	}
 	return true
@@ -182,8 +182,8 @@ func (r *reader) checkSkeleton() bool {
 
 // unknownKey reports a key outside JCS's namespaces, once for each prefix.
 func (r *reader) unknownKey(e entry) {
-	start := head(e.key)
-	do := meant(start, heads, "remove the line, or see lateral config reference")
+	start := keyPrefix(e.key)
+	do := didYouMean(start, knownPrefixes, "remove the line, or see lateral config reference")
 	name, inJCS := strings.CutPrefix(start, "jcs.")
 	switch {
 	case strings.HasPrefix(e.key, "//") || strings.HasPrefix(e.key, ";"):
@@ -192,14 +192,14 @@ func (r *reader) unknownKey(e entry) {
 		start, do = e.key, maxMemoryHint
 	case !inJCS && shortAdvice(e.key) != "":
 		do = shortAdvice(e.key)
-	case !inJCS || slices.Contains(heads, start) || Nearest(start, heads) != "":
+	case !inJCS || slices.Contains(knownPrefixes, start) || Nearest(start, knownPrefixes) != "":
 	case strings.HasSuffix(javaTrim(e.value), "Factory") || segment(e.key, 2) == "attributes":
 		do = "did you mean jcs.auxiliary." + printable(name) + "?"
 	case e.key == start || strings.HasSuffix(segment(e.key, 2), "attributes"):
 		start, do = "region", "did you mean jcs.region."+printable(name)+"?"
 	}
-	if r.sheet.shortOnly && start != "comment" { // it may be another program's file, with lines about security
-		r.say(Error, e, "unknown key", "nothing reads it", do)
+	if r.files.shortOnly && start != "comment" { // it may be another program's file, with lines about security
+		r.report(Error, e, "unknown key", "nothing reads it", do)
 		return
 	}
 	r.fs.warnOnce("key "+start, e, "unknown key", "nothing reads it", do)
@@ -235,7 +235,7 @@ func (r *reader) readPools() {
 			continue
 		}
 		if b.doc != "" && len(l.lines) > 0 {
-			r.say(Note, entry{key: prefix, pos: l.lines[0].pos}, "accepted, not needed", b.doc, "leave it for JCS, or remove it")
+			r.report(Note, entry{key: prefix, pos: l.lines[0].pos}, "accepted, not needed", b.doc, "leave it for JCS, or remove it")
 		}
 		r.fill(b, l)
 		r.checkPool(b)
@@ -254,9 +254,9 @@ func (r *reader) checkPool(b *block) {
 	}
 }
 
-// strays reports lines that nothing reads.
-func (r *reader) strays() {
-	for i, e := range r.sheet.entries {
+// reportUnusedLines reports lines that nothing reads.
+func (r *reader) reportUnusedLines() {
+	for i, e := range r.files.entries {
 		p := r.paths[i]
 		if r.fs.full() {
 			r.fs.dropped++
@@ -264,19 +264,19 @@ func (r *reader) strays() {
 		}
 		switch {
 		case p.part == partHidden && p.prefix == "jcs.default":
-			r.say(Warning, e, "neither cacheattributes nor elementattributes", "nothing reads the line",
-				meant("jcs.default."+segment(e.key, 2), []string{"jcs.default.cacheattributes", "jcs.default.elementattributes"}, "write jcs.default.cacheattributes.X or jcs.default.elementattributes.X"))
+			r.report(Warning, e, "neither cacheattributes nor elementattributes", "nothing reads the line",
+				didYouMean("jcs.default."+segment(e.key, 2), []string{"jcs.default.cacheattributes", "jcs.default.elementattributes"}, "write jcs.default.cacheattributes.X or jcs.default.elementattributes.X"))
 		case p.part == partHidden:
-			r.say(Warning, e, `a region's key with "attributes" in it`, "JCS does not see a region there, and reads no attribute from it",
+			r.report(Warning, e, `a region's key with "attributes" in it`, "JCS does not see a region there, and reads no attribute from it",
 				"choose another name, or write .cacheattributes.X or .elementattributes.X")
-		case p.part == partOther && !r.sheet.named[e.key] && strings.Trim(e.key, " ") != "":
+		case p.part == partOther && !r.files.usedVariables[e.key] && strings.Trim(e.key, " ") != "":
 			r.unknownKey(e)
 		}
 	}
 }
 
-// heads are the ways a key can start.
-var heads = []string{"jcs.default", "jcs.region", "jcs.system", "jcs.auxiliary", "thread_pool", "scheduler_pool"}
+// knownPrefixes are the ways a key can start.
+var knownPrefixes = []string{"jcs.default", "jcs.region", "jcs.system", "jcs.auxiliary", "thread_pool", "scheduler_pool"}
 
 // segment returns the n-th part of a key between dots, or "".
 func segment(key string, n int) string {
@@ -286,8 +286,8 @@ func segment(key string, n int) string {
 	return ""
 }
 
-// head returns as much of a key as heads have.
-func head(key string) string {
+// keyPrefix returns as much of a key as heads have.
+func keyPrefix(key string) string {
 	parts := strings.SplitN(key, ".", 3)
 	if len(parts) > 1 && !strings.Contains(parts[0], "pool") {
 		return parts[0] + "." + parts[1]

@@ -26,11 +26,11 @@ func (r *reader) path(b *block, s scope, name string) string {
 	b.adjust(s, name, abs)
 	switch why := "it is read as " + quote(abs); {
 	case windowsPath.MatchString(text):
-		r.say(Warning, e, "a Windows path", why, "write a path of this system")
+		r.report(Warning, e, "a Windows path", why, "write a path of this system")
 	case strings.HasPrefix(text, "~"):
-		r.say(Warning, e, "~ is not expanded", why, "write ${user.home} or an absolute path")
+		r.report(Warning, e, "~ is not expanded", why, "write ${user.home} or an absolute path")
 	case strings.ContainsAny(text[:1], "$%@"):
-		r.say(Warning, e, "the variable is not expanded", why, "write an absolute path, or ${name} with -D name=value")
+		r.report(Warning, e, "the variable is not expanded", why, "write an absolute path, or ${name} with -D name=value")
 	}
 	return path
 }

@@ -8,28 +8,28 @@ import "slices"
 func (r *reader) readPersist(g *Region, b *block) {
 	g.Persist = b.bool(scopeCache, "Persist")
 	g.PersistWait = b.time(scopeCache, "PersistWait")
-	g.statesPersist = b.written(scopeCache, "Persist")
+	g.persistExplicit = b.written(scopeCache, "Persist")
 }
 
 // PersistByDefault sets Persist in all regions for which the files do not state it.
 func (c *Config) PersistByDefault() {
-	c.Default.Persist = c.Default.Persist || !c.Default.statesPersist
+	c.Default.Persist = c.Default.Persist || !c.Default.persistExplicit
 	for i := range c.Regions {
 		r := &c.Regions[i]
-		r.Persist = r.Persist || !r.statesPersist
+		r.Persist = r.Persist || !r.persistExplicit
 	}
 }
 
 // PersistDatabases is PersistByDefault for the regions of Databases alone.
 func (c *Config) PersistDatabases() {
-	if c.Default.statesPersist {
+	if c.Default.persistExplicit {
 		return
 	}
 	for _, list := range [][]Region{c.Regions, c.OnDemand} {
 		for i := range list {
 			r := &list[i]
 			isDatabase := slices.ContainsFunc(c.Databases, func(d Database) bool { return d.Region == r.Name })
-			r.Persist = r.Persist || (isDatabase && !r.statesPersist)
+			r.Persist = r.Persist || (isDatabase && !r.persistExplicit)
 		}
 	}
 }
@@ -40,10 +40,10 @@ func (c *Config) keepLightInMemory() {
 	if !slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil && a.Lateral.Light }) {
 		return
 	}
-	c.Default.Persist, c.Default.statesPersist = false, true
+	c.Default.Persist, c.Default.persistExplicit = false, true
 	for i := range c.Regions {
 		if r := &c.Regions[i]; r.Mode != ModeExact {
-			r.Persist, r.statesPersist = false, true
+			r.Persist, r.persistExplicit = false, true
 		}
 	}
 }

@@ -51,10 +51,10 @@ var auxParts = []struct {
 	{".cacheeventlogger", partLogger}, {".keymatcher", partMatcher},
 }
 
-// place says where a key belongs, going by its text alone, as JCS does: in
+// classifyKey says where a key belongs, going by its text alone, as JCS does: in
 // JCS 1.3 to 4 every jcs.region.… without "attributes" declares a region,
 // whatever dots it has (CompositeCacheConfigurator.parseRegions).
-func place(key string) keyPath {
+func classifyKey(key string) keyPath {
 	if rest, ok := strings.CutPrefix(key, "jcs.default"); ok && (rest == "" || rest[0] == '.') {
 		if rest == "" {
 			return keyPath{part: partDefault, prefix: key}

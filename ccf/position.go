@@ -35,7 +35,7 @@ func (c *Config) Position(region, attribute string) Pos {
 // databasePosition returns the line of jcs.default that databases take for an attribute.
 func (c *Config) databasePosition(attribute string) Pos {
 	at := c.Position("", attribute)
-	if slices.ContainsFunc(c.inherit(nil).left, func(l leftLine) bool { return l.pos == at }) {
+	if slices.ContainsFunc(c.inherit(nil).skipped, func(l skippedLine) bool { return l.pos == at }) {
 		return Pos{}
 	}
 	return at

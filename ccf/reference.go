@@ -41,8 +41,8 @@ func Reference() []KeyDoc {
 		first := k.spell[0]
 		d := KeyDoc{Scope: scopeTexts[k.scope].title, Key: scopeTexts[k.scope].prefix + first.name, Name: first.name,
 			Type: first.typ.String(), Words: k.words, Default: first.def, Doc: k.doc, Status: honoured, Own: first.gens == 0}
-		if k.idle != "" {
-			d.Status = "accepted, not needed: " + k.idle
+		if k.unneededReason != "" {
+			d.Status = "accepted, not needed: " + k.unneededReason
 		}
 		for _, sp := range k.spell {
 			if sp.gens != 0 {
@@ -104,7 +104,7 @@ func writeScope(w *bufio.Writer, s scope) {
 		for _, text := range k.remarks(idle) {
 			comment(w, text)
 		}
-		value := k.like
+		value := k.example
 		if value == "" {
 			value = k.spell[0].def
 		}
@@ -114,9 +114,9 @@ func writeScope(w *bufio.Writer, s scope) {
 
 // sharedReason is why no key of a scope is needed; "" if some are.
 func sharedReason(s scope) string {
-	reason := byScope[s][0].idle
+	reason := byScope[s][0].unneededReason
 	for _, k := range byScope[s] {
-		if k.idle != reason {
+		if k.unneededReason != reason {
 			return ""
 		}
 	}
@@ -127,7 +127,7 @@ func sharedReason(s scope) string {
 // set by default or nothing comes of it.
 func (k *key) line() string {
 	full := scopeTexts[k.scope].prefix + strings.Replace(k.name(), "auxiliary.NAME", "auxiliary.LTCP", 1)
-	if k.idle != "" || k.spelled(g13) == nil || k.spell[0].def == "" && (k.scope != scopeTop || k.like == "") {
+	if k.unneededReason != "" || k.spelled(g13) == nil || k.spell[0].def == "" && (k.scope != scopeTop || k.example == "") {
 		return "#" + full
 	}
 	return full
@@ -157,8 +157,8 @@ func (k *key) remarks(told string) []string {
 			list = append(list, fmt.Sprintf("JCS %s: %s, as %s, default %s.", sp.gens, sp.name, sp.typ, cmp.Or(sp.def, "none")))
 		}
 	}
-	if k.idle != told {
-		list = append(list, "Accepted, not needed: "+k.idle+".")
+	if k.unneededReason != told {
+		list = append(list, "Accepted, not needed: "+k.unneededReason+".")
 	}
 	return list
 }

@@ -14,8 +14,8 @@ import (
 
 // readDefault reads jcs.default and its attributes.
 func (r *reader) readDefault() {
-	e, _ := r.sheet.get("jcs.default")
-	r.c.Default = r.region("jcs.default", "", e, nil, nil)
+	e, _ := r.files.get("jcs.default")
+	r.c.Default = r.readRegion("jcs.default", "", e, nil, nil)
 }
 
 // readRegions reads the declared regions, those of jcs.system first.
@@ -30,39 +30,39 @@ func (r *reader) readRegions() {
 			}
 			if first, twice := declared[p.name]; twice {
 				if p.part == partRegion {
-					r.say(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one applies", "remove one of the two lines")
+					r.report(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one applies", "remove one of the two lines")
 				}
 				continue
 			}
 			declared[p.name] = e
 			if len(r.c.Regions) == maxRegions {
-				r.say(Error, e, fmt.Sprintf("more than %d regions", maxRegions), "that is the limit", "use fewer regions")
+				r.report(Error, e, fmt.Sprintf("more than %d regions", maxRegions), "that is the limit", "use fewer regions")
 				return
 			}
-			r.c.Regions = append(r.c.Regions, r.region(e.key, p.name, e, base[0], base[1]))
+			r.c.Regions = append(r.c.Regions, r.readRegion(e.key, p.name, e, base[0], base[1]))
 		}
 	}
-	r.dotted(declared)
+	r.checkDottedRegions(declared)
 	names := slices.Sorted(maps.Keys(declared))
-	for i, e := range r.sheet.entries {
+	for i, e := range r.files.entries {
 		p := r.paths[i]
 		if !p.ofRegion() || p.part == partRegion || r.fs.full() {
 			continue
 		}
 		if d, ok := declared[p.name]; ok {
 			if !strings.HasPrefix(p.prefix, d.key+".") {
-				r.say(Warning, e, "the region is declared as "+d.key+" at "+d.pos.String(), "nothing reads the line", "write "+d.key+" here too")
+				r.report(Warning, e, "the region is declared as "+d.key+" at "+d.pos.String(), "nothing reads the line", "write "+d.key+" here too")
 			}
 			continue
 		}
 		r.fs.warnOnce("region "+p.name, e, fmt.Sprintf("region %s is not declared", printable(p.name)), "nothing reads the line",
-			meant(p.name, names, "declare it with jcs.region."+printable(p.name)+"=…, or remove the line"))
+			didYouMean(p.name, names, "declare it with jcs.region."+printable(p.name)+"=…, or remove the line"))
 	}
 }
 
-// dotted warns of regions that are probably attributes: in JCS every
+// checkDottedRegions warns of regions that are probably attributes: in JCS every
 // jcs.region.X.something is a region called X.something.
-func (r *reader) dotted(declared map[string]entry) {
+func (r *reader) checkDottedRegions(declared map[string]entry) {
 	for _, g := range r.c.Regions {
 		i := strings.LastIndexByte(g.Name, '.')
 		if i < 0 || r.fs.full() {
@@ -98,12 +98,12 @@ func isDatabase(name string, b *block) bool {
 	return strings.HasPrefix(name, DatabasePrefix) || b.text(scopeCache, "RespMap") != ""
 }
 
-// region reads one region, or jcs.default if base and elements are nil, and
+// readRegion reads one region, or jcs.default if base and elements are nil, and
 // leaves its blocks.
-func (r *reader) region(prefix, name string, e entry, base, elements *block) Region {
+func (r *reader) readRegion(prefix, name string, e entry, base, elements *block) Region {
 	native := r.hasMode(prefix, e)
-	b := r.attributes(prefix+".cacheattributes", scopeCache, base, native)
-	el := r.attributes(prefix+".elementattributes", scopeElement, elements, native)
+	b := r.readAttributes(prefix+".cacheattributes", scopeCache, base, native)
+	el := r.readAttributes(prefix+".elementattributes", scopeElement, elements, native)
 	if !native {
 		delete(b.set, must(scopeCache, "Mode"))
 	}
@@ -124,7 +124,7 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 		Name: name, Auxiliaries: auxiliaries, Where: e.pos,
 		Mode:             b.text(scopeCache, "Mode"),
 		MaxObjects:       b.num(scopeCache, "MaxObjects"),
-		MaxBytes:         look[int64](b, scopeCache, "MaxBytes"),
+		MaxBytes:         valueOf[int64](b, scopeCache, "MaxBytes"),
 		Acks:             b.num(scopeCache, "Acks"),
 		AckTimeout:       b.time(scopeCache, "AckTimeout"),
 		WhenLinkDown:     b.text(scopeCache, "WhenLinkDown"),
@@ -164,9 +164,9 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	return g
 }
 
-// attributes reads one lineGroup of a region on top of those of jcs.default. With a
+// readAttributes reads one lineGroup of a region on top of those of jcs.default. With a
 // class line JCS 1.3 to 3 start from a fresh object instead.
-func (r *reader) attributes(prefix string, s scope, base *block, native bool) *block {
+func (r *reader) readAttributes(prefix string, s scope, base *block, native bool) *block {
 	l := r.groups[prefix]
 	b := &block{prefix: prefix, scopes: []scope{s}, gen: r.classGen(l), native: native, set: map[*key]setting{}}
 	fresh := l != nil && l.class != nil && r.checkClass(*l.class, s) && b.gen != g4
@@ -186,13 +186,13 @@ func (r *reader) attributes(prefix string, s scope, base *block, native bool) *b
 	}
 	var lost []string
 	for k := range base.set {
-		if _, ok := b.set[k]; !ok && k.idle == "" {
+		if _, ok := b.set[k]; !ok && k.unneededReason == "" {
 			lost = append(lost, k.name())
 		}
 	}
 	if len(lost) > 0 {
 		slices.Sort(lost)
-		r.say(Note, *l.class, "with this class line the region does not start from jcs.default", "not taken from there: "+strings.Join(lost, ", "),
+		r.report(Note, *l.class, "with this class line the region does not start from jcs.default", "not taken from there: "+strings.Join(lost, ", "),
 			"remove the class line if they should be")
 	}
 	return b
@@ -218,7 +218,7 @@ func (r *reader) checkClass(e entry, s scope) bool {
 // ttl reads a time to live in the unit of the region's own.
 func (r *reader) ttl(el *block, name string) time.Duration {
 	d := el.time(scopeElement, name)
-	factor := look[int64](el, scopeElement, "TimeFactorForMilliseconds")
+	factor := valueOf[int64](el, scopeElement, "TimeFactorForMilliseconds")
 	if el.gen&g2to3 == 0 || factor == 1000 || d < 0 {
 		return d
 	}
@@ -229,14 +229,14 @@ func (r *reader) ttl(el *block, name string) time.Duration {
 func (r *reader) policy(b *block, st setting) string {
 	name := st.v.(string)
 	e := entry{b.prefix + ".MemoryCacheName", st.text, st.pos}
-	inherited := !r.isHere(b, st)
+	inherited := !r.isWrittenIn(b, st)
 	g, below := genOf(name)
 	for _, m := range memoryPolicies {
 		if below != "engine.memory."+m.class || g&m.gens == 0 {
 			continue
 		}
 		if m.policy == "soft" && !inherited {
-			r.say(Note, e, "SoftReferenceMemoryCache", "Go has no soft references: Lateral evicts the least recently used", "bound it by MaxObjects or MaxBytes")
+			r.report(Note, e, "SoftReferenceMemoryCache", "Go has no soft references: Lateral evicts the least recently used", "bound it by MaxObjects or MaxBytes")
 		}
 		return m.policy
 	}
@@ -248,9 +248,9 @@ func (r *reader) policy(b *block, st setting) string {
 	return "lru"
 }
 
-// isHere reports whether a setting is written in the block itself rather than
+// isWrittenIn reports whether a setting is written in the block itself rather than
 // in jcs.default: problems there are reported once, there.
-func (r *reader) isHere(b *block, st setting) bool {
+func (r *reader) isWrittenIn(b *block, st setting) bool {
 	l := r.groups[b.prefix]
 	return l != nil && slices.ContainsFunc(l.lines, func(e entry) bool { return e.pos == st.pos })
 }
@@ -262,7 +262,7 @@ const maxLease = time.Minute
 func (r *reader) checkRegion(g *Region, b, el *block) {
 	if g.Attr.Eternal {
 		for _, name := range []string{"MaxLifeSeconds", "IdleTime"} {
-			if st, ok := el.set[must(scopeElement, name)]; ok && st.v.(time.Duration) > 0 && r.isHere(el, st) {
+			if st, ok := el.set[must(scopeElement, name)]; ok && st.v.(time.Duration) > 0 && r.isWrittenIn(el, st) {
 				sp := must(scopeElement, name).spelled(el.gen)
 				r.fs.add(Warning, st.pos, el.prefix+"."+sp.name, "a lifetime, while IsEternal is true", "nothing expires", "add "+el.prefix+".IsEternal=false")
 			}
@@ -277,7 +277,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 		name string
 		low  int
 	}{{g.MaxObjects, "MaxObjects", leastObjects}, {g.SpoolChunk, "SpoolChunkSize", 1}} {
-		if st, ok := b.set[must(scopeCache, c.name)]; ok && c.n < c.low && r.isHere(b, st) {
+		if st, ok := b.set[must(scopeCache, c.name)]; ok && c.n < c.low && r.isWrittenIn(b, st) {
 			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d is invalid and counts as %d", c.low, c.low), "write a positive number")
 		}
 	}
@@ -286,13 +286,13 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 	b.adjust(scopeCache, "SpoolChunkSize", int64(g.SpoolChunk))
 	r.checkRespMap(g, b)
 	if st, ok := b.set[must(scopeCache, "Lease")]; ok && g.Lease > maxLease {
-		if r.isHere(b, st) {
+		if r.isWrittenIn(b, st) {
 			r.fs.add(Warning, st.pos, b.prefix+".Lease", st.text, "a removal would wait that long for a member that has died; it counts as "+maxLease.String(), "write less")
 		}
 		g.Lease = maxLease
 		b.adjust(scopeCache, "Lease", maxLease)
 	}
-	if st, ok := b.set[must(scopeCache, "ShrinkerIntervalSeconds")]; ok && g.UseShrinker && g.ShrinkerInterval <= 0 && r.isHere(b, st) {
+	if st, ok := b.set[must(scopeCache, "ShrinkerIntervalSeconds")]; ok && g.UseShrinker && g.ShrinkerInterval <= 0 && r.isWrittenIn(b, st) {
 		r.fs.add(Error, st.pos, b.prefix, fmt.Sprintf("the shrinker runs every %s", quote(st.text)), "it would run continuously", "write at least 1 second")
 	}
 }

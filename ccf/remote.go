@@ -16,12 +16,12 @@ import (
 // maxRemotes bounds the servers that a remote tier lists.
 const maxRemotes = 100
 
-// remote makes a Remote of its attributes and checks them.
-func (r *reader) remote(b *block) *Remote {
+// readRemote makes a Remote of its attributes and checks them.
+func (r *reader) readRemote(b *block) *Remote {
 	const s = scopeValkey
 	c := &Remote{MasterName: b.text(s, "MasterName"), GetOnly: b.bool(s, "GetOnly"), WriteThrough: b.bool(s, "WriteThrough"), GetTimeout: b.time(s, "GetTimeoutMillis"),
 		ZombieQueueMaxSize: b.num(s, "ZombieQueueMaxSize"), UserName: b.text(s, "UserName"), UseTLS: b.bool(s, "UseTLS"), Database: b.num(s, "Database"), KeyPrefix: b.text(s, "KeyPrefix"),
-		MaxValueBytes: look[int64](b, s, "MaxValueBytes"), MaxQueuedBytes: look[int64](b, s, "MaxQueuedBytes"),
+		MaxValueBytes: valueOf[int64](b, s, "MaxValueBytes"), MaxQueuedBytes: valueOf[int64](b, s, "MaxQueuedBytes"),
 		HeartbeatInterval: b.time(s, "HeartbeatInterval"), LinkTimeout: b.time(s, "LinkTimeout"), DrainTimeout: b.time(s, "DrainTimeout"), Where: map[string]Pos{}}
 	for k, st := range b.set {
 		c.Where[k.name()] = st.pos
@@ -126,11 +126,11 @@ const builtinRemoteName = "VC"
 func (r *reader) findBuiltinRemote() {
 	const head = "jcs.auxiliary." + builtinRemoteName
 	l := r.groups[head+".attributes"]
-	if l == nil || l.class != nil || r.sheet.has(head) || !r.modes {
+	if l == nil || l.class != nil || r.files.has(head) || !r.anyMode {
 		return
 	}
 	for _, e := range l.lines {
-		if strings.EqualFold(place(e.key).attr, "FailoverServers") {
+		if strings.EqualFold(classifyKey(e.key).attr, "FailoverServers") {
 			r.remoteLine = e
 		}
 	}
@@ -149,10 +149,10 @@ const backingTimeout = 5 * time.Second
 
 // builtinRemote reads the attributes of that tier.
 func (r *reader) builtinRemote() {
-	b := r.builtinBlock(builtinRemoteName, r.remoteLine.pos, valkeyMaker.scopes...)
+	b := r.builtinBlock(builtinRemoteName, r.remoteLine.pos, valkeyTierFactory.scopes...)
 	b.byDefault(scopeValkey, "Backing", true)
 	b.byDefault(scopeValkey, "GetTimeoutMillis", backingTimeout)
 	r.c.blocks = append(r.c.blocks, b)
 	r.c.Auxiliaries = append(r.c.Auxiliaries, Auxiliary{Name: builtinRemoteName, Kind: cache.RemoteTier, Generation: r.gen.String(),
-		Factory: valkeyFactory, Where: b.pos, Remote: r.remote(b)})
+		Factory: valkeyFactory, Where: b.pos, Remote: r.readRemote(b)})
 }

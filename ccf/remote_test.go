@@ -14,7 +14,7 @@ const valkeyAttr = "jcs.auxiliary.A.attributes."
 // valkeyFile is the file of a generation with a remote tier.
 func valkeyFile(g gen, more ...string) string {
 	text := "jcs.default=A,B\njcs.auxiliary.A=" + valkeyFactory + "\njcs.auxiliary.B=" + g.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory\n" +
-		"jcs.auxiliary.B.attributes=" + g.root() + "auxiliary." + findMaker(g, "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory").attrs +
+		"jcs.auxiliary.B.attributes=" + g.root() + "auxiliary." + findFactory(g, "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory").attrs +
 		"\njcs.auxiliary.B.attributes.TcpListenerPort=5\njcs.auxiliary.B.attributes.TcpServers=127.0.0.1:6\njcs.auxiliary.B.attributes.UdpDiscoveryEnabled=false\n"
 	for _, line := range more {
 		text += valkeyAttr + line + "\n"

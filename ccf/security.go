@@ -10,8 +10,8 @@ import (
 	"lateral/secret"
 )
 
-// security reads which nodes may join in an endpoint.
-func (r *reader) security(b *block, l *Lateral) {
+// readSecurity reads which nodes may join in an endpoint.
+func (r *reader) readSecurity(b *block, l *Lateral) {
 	const s = scopeLateral
 	var have, lack []string
 	for _, f := range [...]struct {
@@ -28,17 +28,17 @@ func (r *reader) security(b *block, l *Lateral) {
 		}
 	}
 	if len(have) > 0 && len(lack) > 0 {
-		r.tell(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "certificate authentication needs all three",
+		r.reportKey(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "certificate authentication needs all three",
 			"write the missing ones, or rely on ClusterSecretFile alone")
 	}
 	r.readSecret(b, l)
 	l.AllowUnauthenticatedPeers = b.bool(s, "AllowUnauthenticatedPeers")
 	switch {
 	case l.AllowUnauthenticatedPeers && l.Secured():
-		r.tell(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers=true", "anyone can still join without the secret",
+		r.reportKey(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers=true", "anyone can still join without the secret",
 			"remove the line when all nodes run with the secret")
 	case l.AllowUnauthenticatedPeers:
-		r.tell(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
+		r.reportKey(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
 	}
 	l.AllowUnauthenticatedJCS = b.bool(s, "AllowUnauthenticatedJCS")
 	for _, text := range b.list(s, "AllowJCSFrom") {
@@ -47,18 +47,18 @@ func (r *reader) security(b *block, l *Lateral) {
 			p, err = a.Prefix(a.BitLen())
 		}
 		if err != nil {
-			r.tell(b, Error, "AllowJCSFrom", fmt.Sprintf("%s is neither an address nor a network", quote(text)), "host names can be spoofed",
+			r.reportKey(b, Error, "AllowJCSFrom", fmt.Sprintf("%s is neither an address nor a network", quote(text)), "host names can be spoofed",
 				"write addresses such as 127.0.0.1, or networks such as 10.0.0.0/24")
 			continue
 		}
 		l.AllowJCSFrom = append(l.AllowJCSFrom, p.Masked())
 	}
 	if len(l.AllowJCSFrom) > 0 && !l.AllowUnauthenticatedJCS {
-		r.tell(b, Warning, "AllowJCSFrom", "AllowJCSFrom without AllowUnauthenticatedJCS=true", "with a cluster secret all Java nodes are refused",
+		r.reportKey(b, Warning, "AllowJCSFrom", "AllowJCSFrom without AllowUnauthenticatedJCS=true", "with a cluster secret all Java nodes are refused",
 			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the line")
 	}
 	if l.AllowUnauthenticatedJCS && !l.Secured() {
-		r.tell(b, Note, "AllowUnauthenticatedJCS", "AllowUnauthenticatedJCS without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
+		r.reportKey(b, Note, "AllowUnauthenticatedJCS", "AllowUnauthenticatedJCS without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
 	}
 }
 
@@ -74,11 +74,11 @@ func (r *reader) readSecret(b *block, l *Lateral) {
 	}
 	l.ClusterSecret = b.text(scopeLateral, "ClusterSecret")
 	if _, err := secret.Parse([]byte(l.ClusterSecret)); err != nil {
-		r.tell(b, Error, "ClusterSecret", strings.TrimPrefix(err.Error(), "line 1: "), "the node does not start without a usable secret",
+		r.reportKey(b, Error, "ClusterSecret", strings.TrimPrefix(err.Error(), "line 1: "), "the node does not start without a usable secret",
 			"use the secret that lateral keygen wrote; to name its file, write ClusterSecretFile")
 	}
 	if l.ClusterSecretFile != "" {
-		r.tell(b, Error, "ClusterSecret", "a secret beside ClusterSecretFile at "+l.Where["ClusterSecretFile"].String(),
+		r.reportKey(b, Error, "ClusterSecret", "a secret beside ClusterSecretFile at "+l.Where["ClusterSecretFile"].String(),
 			"it is unclear which one the cluster has", "remove one of the two")
 	}
 }

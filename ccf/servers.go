@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// servers reads TcpServers. A list that makes JCS give up the auxiliary drops
+// readPeerList reads TcpServers. A list that makes JCS give up the auxiliary drops
 // it here too, with a warning.
-func (r *reader) servers(b *block, k *key, e entry) []string {
+func (r *reader) readPeerList(b *block, k *key, e entry) []string {
 	g, raw := b.gen, e.value
 	if b.native {
 		g, raw = g4, strings.Join(withPort(splitList(raw), r.listenerPort(b)), ",")
@@ -24,7 +24,7 @@ func (r *reader) servers(b *block, k *key, e entry) []string {
 		b.failed = append(b.failed, k)
 		switch {
 		case b.native || strings.Count(raw, ",") >= maxServers:
-			r.say(Error, e, t.saw, "", t.do)
+			r.report(Error, e, t.saw, "", t.do)
 			continue
 		case t.severity == Error:
 			t.why += "; its regions run without this auxiliary, as in JCS " + g.String()
@@ -43,7 +43,7 @@ func (r *reader) servers(b *block, k *key, e entry) []string {
 func (r *reader) listenerPort(b *block) string {
 	k := must(scopeLateral, "TcpListenerPort")
 	for _, e := range slices.Backward(r.groups[b.prefix].lines) {
-		if !strings.EqualFold(place(e.key).attr, k.name()) {
+		if !strings.EqualFold(classifyKey(e.key).attr, k.name()) {
 			continue
 		}
 		if port, bad := readOwn(k, &k.spell[0], e.value); bad == nil {

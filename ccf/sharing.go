@@ -11,8 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// sharing returns the Mode of a region, or what JCS's keys amount to.
-func (c *Config) sharing(r Region) string {
+// effectiveMode returns the Mode of a region, or what JCS's keys amount to.
+func (c *Config) effectiveMode(r Region) string {
 	if r.Mode != "" {
 		return r.Mode
 	}
@@ -64,7 +64,7 @@ func (r *reader) ownLine(g Region, name string) (entry, bool) {
 			continue
 		}
 		for _, e := range slices.Backward(l.lines) {
-			if r.stored[e.key] && strings.EqualFold(place(e.key).attr, name) {
+			if r.stored[e.key] && strings.EqualFold(classifyKey(e.key).attr, name) {
 				return e, true
 			}
 		}
@@ -77,10 +77,10 @@ func (r *reader) checkSharing() {
 	all := slices.Concat([]Region{r.c.Default}, r.c.Regions)
 	// A release starts with Acks that it ignores, so only files that none of them reads are refused.
 	severity := Warning
-	if r.sheet.shortKeys || slices.ContainsFunc(all, func(g Region) bool { return g.Mode == ModeOrdered }) {
+	if r.files.shortKeys || slices.ContainsFunc(all, func(g Region) bool { return g.Mode == ModeOrdered }) {
 		severity = Error
 	}
-	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool { return g.Acks != 0 && r.c.sharing(g) == ModeReplicate })
+	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool { return g.Acks != 0 && r.c.effectiveMode(g) == ModeReplicate })
 	for _, g := range all {
 		r.checkKeepsNothing(g)
 		if g.Name != "" || !inherited {
@@ -100,12 +100,12 @@ func (r *reader) checkAcks(g Region, severity Severity) {
 		return
 	}
 	demanded := acks != int64(cache.LinkedAcks)
-	switch mode := r.c.sharing(g); {
+	switch mode := r.c.effectiveMode(g); {
 	case mode == ModeOrdered && demanded:
-		r.say(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and succeeds if there is no other",
+		r.report(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and succeeds if there is no other",
 			"remove the line, or write Mode=replicate to refuse writes without a peer")
 	case mode == ModeInvalidate, mode == ModeLocal && demanded:
-		r.say(severity, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
+		r.report(severity, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
 			"remove the line, or write Mode=replicate")
 	}
 }
@@ -121,7 +121,7 @@ func (r *reader) checkKeepsNothing(g Region) {
 		return a.Disk != nil || a.Remote != nil
 	})
 	if !tiered {
-		r.say(Warning, e, "MaxObjects=0 without a disk or remote tier", "the region keeps nothing: 0 does not mean unlimited",
+		r.report(Warning, e, "MaxObjects=0 without a disk or remote tier", "the region keeps nothing: 0 does not mean unlimited",
 			"write how many elements it may hold")
 	}
 }

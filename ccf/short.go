@@ -25,7 +25,7 @@ func lookUpShort(text string) (k *key, full string) {
 		return nil, ""
 	}
 	k, sp := (&block{scopes: shortScopes, native: true}).findOwn(name)
-	if k == nil || k.idle != "" || k.name() == "Size" || k.name() == "RespMap" { // of no use in jcs.default
+	if k == nil || k.unneededReason != "" || k.name() == "Size" || k.name() == "RespMap" { // of no use in jcs.default
 		return nil, ""
 	}
 	if k.name() == "Witness" { // the region's key is for exact regions, and jcs.default is none
@@ -34,8 +34,8 @@ func lookUpShort(text string) (k *key, full string) {
 	return k, scopeTexts[k.scope].prefix + sp.name
 }
 
-// A survey is what decides on short keys. It is taken of all files before they are merged.
-type survey struct {
+// A prescan is what decides on short keys. It is taken of all files before they are merged.
+type prescan struct {
 	variables map[string]bool // names in the ${} of other lines
 	written   map[*key]entry  // the full keys for which there is a short one
 
@@ -45,25 +45,25 @@ type survey struct {
 	mode        bool // some full key sets a Mode
 }
 
-func takeSurvey(files [][]entry, overrides []entry) *survey {
-	v := &survey{variables: map[string]bool{}, written: map[*key]entry{}}
+func prescanFiles(files [][]entry, overrides []entry) *prescan {
+	v := &prescan{variables: map[string]bool{}, written: map[*key]entry{}}
 	for _, e := range append(slices.Concat(files...), overrides...) {
 		for _, m := range variable.FindAllStringSubmatch(e.value, -1) {
 			if m[1] != e.key {
 				v.variables[m[1]] = true
 			}
 		}
-		p := place(e.key)
+		p := classifyKey(e.key)
 		if p.part == partOther || e.pos.Line == 0 { // an override replaces a short key, and changes no other line
 			continue
 		}
 		g, below := genOf(javaTrim(e.value))
-		m := findMaker(g, below)
+		m := findFactory(g, below)
 		v.jcsKeys = v.jcsKeys || p.part != partProcess
 		v.classes = v.classes || g != 0
 		v.jcsEndpoint = v.jcsEndpoint || (m != nil && m.kind == cache.Lateral)
 		v.mode = v.mode || (p.part == partCache && strings.EqualFold(p.attr, "Mode"))
-		if k, full := lookUpShort(p.attr); k != nil && place(full).prefix == p.prefix {
+		if k, full := lookUpShort(p.attr); k != nil && classifyKey(full).prefix == p.prefix {
 			v.written[k] = e
 		}
 	}
@@ -71,7 +71,7 @@ func takeSurvey(files [][]entry, overrides []entry) *survey {
 }
 
 // short is lookUpShort for a line that is no variable.
-func (v *survey) short(e entry) (k *key, full string) {
+func (v *prescan) short(e entry) (k *key, full string) {
 	if v.variables[e.key] {
 		return nil, ""
 	}
@@ -80,7 +80,7 @@ func (v *survey) short(e entry) (k *key, full string) {
 
 // allowsShortKeys reports whether the files are written for Lateral. Beside keys of JCS, a line such
 // as mode=production is a variable that nothing uses.
-func (v *survey) allowsShortKeys(first []entry) bool {
+func (v *prescan) allowsShortKeys(first []entry) bool {
 	switch {
 	case v.jcsEndpoint:
 		return false
@@ -99,8 +99,8 @@ func isMode(value string) bool {
 	return bad == nil || strings.Contains(value, "${")
 }
 
-// lengthen gives the short keys of a file their prefix. A full key takes precedence.
-func (s *sheet) lengthen(list []entry, v *survey) []entry {
+// expandShortKeys gives the short keys of a file their prefix. A full key takes precedence.
+func (s *mergedFiles) expandShortKeys(list []entry, v *prescan) []entry {
 	var kept []entry
 	for _, e := range list {
 		k, full := v.short(e)
@@ -121,13 +121,13 @@ func (s *sheet) lengthen(list []entry, v *survey) []entry {
 	return kept
 }
 
-// complete makes a configuration of files that have short keys only. Their regions are ordered.
+// addShortKeyDefaults makes a configuration of files that have short keys only. Their regions are ordered.
 // Unless they name a Mode or a key of the endpoint, the node stays alone: a line about memory or
 // lifetimes must not open a port.
-func (s *sheet) complete(file string) {
+func (s *mergedFiles) addShortKeyDefaults(file string) {
 	mode, endpoint := false, false
 	for _, e := range s.entries {
-		p := place(e.key)
+		p := classifyKey(e.key)
 		mode = mode || (p.isDefault() && p.attr == "Mode")
 		endpoint = endpoint || (p.part == partAttributes && p.name == builtinName)
 	}

@@ -20,7 +20,7 @@ func Nearest(word string, among []string) string {
 		if d < bestAt {
 			best, bestAt = w, d
 		}
-		if partOf(strings.ToLower(word), strings.ToLower(w)) {
+		if isPrefixOrSuffix(strings.ToLower(word), strings.ToLower(w)) {
 			longer, howMany = w, howMany+1
 		}
 	}
@@ -30,13 +30,13 @@ func Nearest(word string, among []string) string {
 	return best
 }
 
-// partOf reports whether a word of some length begins or ends the other one.
-func partOf(word, w string) bool {
+// isPrefixOrSuffix reports whether a word of some length begins or ends the other one.
+func isPrefixOrSuffix(word, w string) bool {
 	return len(word) >= 4 && (strings.HasPrefix(w, word) || strings.HasSuffix(w, word))
 }
 
-// meant is Nearest as a sentence, or otherwise if nothing is near.
-func meant(word string, among []string, otherwise string) string {
+// didYouMean is Nearest as a sentence, or otherwise if nothing is near.
+func didYouMean(word string, among []string, otherwise string) string {
 	if w := Nearest(word, among); w != "" {
 		return "did you mean " + printable(w) + "?"
 	}

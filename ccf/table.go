@@ -69,12 +69,12 @@ func genOf(class string) (g gen, below string) {
 	return 0, class
 }
 
-// A typ says what a value looks like.
-type typ uint8
+// A valueType says what a value looks like.
+type valueType uint8
 
 const (
-	tString typ = iota
-	tInt        // 32 bits, as Java's
+	tString valueType = iota
+	tInt              // 32 bits, as Java's
 	tLong
 	tBool
 	tClass
@@ -95,7 +95,7 @@ const (
 var typTexts = [...]string{"text", "number", "number", "true or false", "class", "word", "port", "IP address", "list",
 	"host:port list", "seconds", "milliseconds", "ISO-8601 duration", "duration", "size", "number of peers", "list"}
 
-func (t typ) String() string { return typTexts[t] }
+func (t valueType) String() string { return typTexts[t] }
 
 // A scope is the kind of block a key belongs in.
 type scope uint8
@@ -150,23 +150,23 @@ var scopeTexts = [...]struct{ prefix, title string }{
 type spelling struct {
 	gens gen
 	name string
-	typ  typ
+	typ  valueType
 	def  string // "" is empty, or none
 }
 
 // A key is one row of the table: the definition of one setting.
 type key struct {
-	scope   scope
-	spell   []spelling // the first gives the key its name
-	own     gen        // generations of which the key is not, but where Lateral honours the first spelling
-	aliases []spelling // further setters of JCS for the same attribute
-	doc     string
-	idle    string   // why the key is accepted and not needed; "" if it is honoured
-	words   []string // of tWord; of tTime, never
-	secret  bool     // never shown
-	like    string   // what the reference shows in place of an empty default
-	low     int64    // tTime (ms) and tSize (bytes): the minimum
-	zeroOff bool     // tSize: 0 is valid in spite of low
+	scope          scope
+	spell          []spelling // the first gives the key its name
+	own            gen        // generations of which the key is not, but where Lateral honours the first spelling
+	aliases        []spelling // further setters of JCS for the same attribute
+	doc            string
+	unneededReason string   // why the key is accepted and not needed; "" if it is honoured
+	words          []string // of tWord; of tTime, never
+	secret         bool     // never shown
+	example        string   // what the reference shows in place of an empty default
+	low            int64    // tTime (ms) and tSize (bytes): the minimum
+	zeroOff        bool     // tSize: 0 is valid in spite of low
 
 	// A region's key is read in every mode, unless one of these is set.
 	onlyMode   coherence.Mode // no other mode reads it
@@ -189,19 +189,19 @@ func (k *key) spelled(g gen) *spelling {
 }
 
 // row starts a row of the table.
-func row(s scope, gens gen, name string, t typ, def, doc string) *key {
+func row(s scope, gens gen, name string, t valueType, def, doc string) *key {
 	return &key{scope: s, spell: []spelling{{gens, name, t, def}}, doc: doc}
 }
 
 // mine starts the row of a key that only Lateral has.
-func mine(s scope, name string, t typ, def, doc string) *key {
+func mine(s scope, name string, t valueType, def, doc string) *key {
 	k := row(s, 0, name, t, def, doc)
 	k.own = gAll
 	return k
 }
 
 // or adds how other generations write the key.
-func (k *key) or(gens gen, name string, t typ, def string) *key {
+func (k *key) or(gens gen, name string, t valueType, def string) *key {
 	k.spell = append(k.spell, spelling{gens, name, t, def})
 	return k
 }
@@ -222,8 +222,8 @@ func (k *key) lateral() *key {
 }
 
 func (k *key) of(words ...string) *key     { k.words = words; return k }
-func (k *key) unneeded(reason string) *key { k.idle = reason; return k }
-func (k *key) shown(like string) *key      { k.like = like; return k }
+func (k *key) unneeded(reason string) *key { k.unneededReason = reason; return k }
+func (k *key) shown(like string) *key      { k.example = like; return k }
 func (k *key) hidden() *key                { k.secret = true; return k }
 func (k *key) orZero() *key                { k.zeroOff = true; return k }
 func (k *key) least(n int64) *key          { k.low = n; return k }

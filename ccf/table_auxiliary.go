@@ -4,8 +4,8 @@ package ccf
 
 import "lateral/cache"
 
-// A maker is one factory class that auxiliaries are defined by.
-type maker struct {
+// A factory is one factory class that auxiliaries are defined by.
+type factory struct {
 	class  string // below P.auxiliary
 	attrs  string // its attributes class, below P.auxiliary
 	gens   gen
@@ -13,9 +13,9 @@ type maker struct {
 	scopes []scope
 }
 
-// makers are the factories of JCS. The attributes class of LTCP lost its
+// jcsFactories are the factories of JCS. The attributes class of LTCP lost its
 // "TCP" prefix for "LateralTCP" in JCS 4.
-var makers = []maker{
+var jcsFactories = []factory{
 	{"lateral.socket.tcp.LateralTCPCacheFactory", "lateral.socket.tcp.TCPLateralCacheAttributes", g13to3, cache.Lateral, []scope{scopeLateral}},
 	{"lateral.socket.tcp.LateralTCPCacheFactory", "lateral.socket.tcp.LateralTCPCacheAttributes", g4, cache.Lateral, []scope{scopeLateral}},
 	{"disk.indexed.IndexedDiskCacheFactory", "disk.indexed.IndexedDiskCacheAttributes", gAll, cache.Disk, []scope{scopeDisk, scopeIndexed}},
@@ -129,7 +129,7 @@ var diskKeys = []*key{
 }
 
 // otherDiskKeys: disk caches of JCS that are not supported.
-var otherDiskKeys = idle(otherDiskReason,
+var otherDiskKeys = markUnneeded(otherDiskReason,
 	row(scopeFile, g13, "MaxNumberOfFiles", tInt, "-1", "Elements on disk; -1 is no limit."),
 	row(scopeFile, g13, "MaxRetriesOnDelete", tInt, "10", "Attempts to delete a file."),
 	row(scopeFile, g13, "MaxRetriesOnTouch", tInt, "10", "Attempts to touch a file."),
@@ -157,10 +157,10 @@ const remoteReason = "Lateral's remote tier is a Valkey or Redis server (" + val
 // it, runs its regions without.
 const valkeyFactory = "lateral.remote.ValkeyCacheFactory"
 
-var valkeyMaker = maker{class: valkeyFactory, gens: gAll, kind: cache.RemoteTier, scopes: []scope{scopeValkey}}
+var valkeyTierFactory = factory{class: valkeyFactory, gens: gAll, kind: cache.RemoteTier, scopes: []scope{scopeValkey}}
 
 // remoteKeys: JCS auxiliary.remote.RemoteCacheAttributes and RemoteHttpCacheAttributes.
-var remoteKeys = idle(remoteReason,
+var remoteKeys = markUnneeded(remoteReason,
 	row(scopeRemote, g13, "RemoteHost", tString, "", "Host of the remote cache server."),
 	row(scopeRemote, g13, "RemotePort", tPort, "0", "Port of its registry."),
 	row(scopeRemote, gAll, "FailoverServers", tList, "", "Servers as host:port,host:port; the first is the primary."),
@@ -197,9 +197,9 @@ var serializerKeys = []*key{
 	row(scopeSerializer, g3to4, "AesCipherTransformation", tString, "AES/ECB/PKCS5Padding", "AES/GCM/NoPadding is the better one."),
 }
 
-func idle(reason string, list ...*key) []*key {
+func markUnneeded(reason string, list ...*key) []*key {
 	for _, k := range list {
-		k.idle = reason
+		k.unneededReason = reason
 	}
 	return list
 }

@@ -121,7 +121,7 @@ func checkAttribute(t *testing.T, g gen, k *key, sp spelling, plain, c *Config, 
 			t.Errorf("JCS %s, %q: %q does not name %s", g, text, told, known.name)
 		}
 	case known.typ != sp.typ: // same name, another unit
-	case k.idle != "":
+	case k.unneededReason != "":
 		if changed || len(told) != 1 || !strings.HasPrefix(told[0], "note: f:6: ") {
 			t.Errorf("JCS %s, %q: changed %t, said %q; want a note only", g, text, changed, told)
 		}
@@ -148,8 +148,8 @@ func values(c *Config) []any {
 func TestOtherScopes(t *testing.T) {
 	for _, v := range generations {
 		p := v.root
-		for _, m := range makers {
-			if m.gens&v.gen == 0 || m.scopes[0] == scopeLateral || m.kept() { // TestDisk
+		for _, m := range jcsFactories {
+			if m.gens&v.gen == 0 || m.scopes[0] == scopeLateral || m.isSupportedDisk() { // TestDisk
 				continue
 			}
 			head := "jcs.default=A\njcs.auxiliary.A=" + p + "auxiliary." + m.class + "\njcs.auxiliary.A.attributes=" + p + "auxiliary." + m.attrs + "\n"
@@ -286,7 +286,7 @@ func TestTable(t *testing.T) {
 				if sp.gens&v.gen == 0 && k.own&v.gen == 0 {
 					continue
 				}
-				if got, bad := readValue(k, &sp, v.gen, false, sp.def); got == nil || bad != nil || format(sp.typ, got) != sp.def {
+				if got, bad := readValue(k, &sp, v.gen, false, sp.def); got == nil || bad != nil || formatValue(sp.typ, got) != sp.def {
 					t.Errorf("%s: default %q of JCS %s: %+v", k.name(), sp.def, v.text, bad)
 				}
 			}
@@ -295,7 +295,7 @@ func TestTable(t *testing.T) {
 			t.Errorf("%s: its doc is not a sentence in ASCII", k.name())
 		}
 		if k.scope == scopeTop {
-			if p := place(strings.ReplaceAll(k.name(), "NAME", "x")).part; p == partOther || p == partHidden {
+			if p := classifyKey(strings.ReplaceAll(k.name(), "NAME", "x")).part; p == partOther || p == partHidden {
 				t.Errorf("place does not know %s", k.name())
 			}
 		}

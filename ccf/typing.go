@@ -54,9 +54,9 @@ func javaEscapes(s string) string {
 	return strings.Join(list, ", ")
 }
 
-// pasted names a character that word processors and web pages put in place of
+// pastedCharacter names a character that word processors and web pages put in place of
 // an ASCII one, or returns "".
-func pasted(s string) string {
+func pastedCharacter(s string) string {
 	for _, r := range asUTF8(s) {
 		switch {
 		case r <= unicode.MaxASCII:
@@ -80,8 +80,8 @@ func typingError(value string) (saw, do string) {
 	switch {
 	case inlineComment.MatchString(" "+text) && !strings.HasPrefix(text, "//"):
 		return "a comment after the value is part of the value", "put the comment on a line of its own"
-	case pasted(text) != "":
-		return pasted(text) + " in the value", "type the value again in plain ASCII, without quotes"
+	case pastedCharacter(text) != "":
+		return pastedCharacter(text) + " in the value", "type the value again in plain ASCII, without quotes"
 	case strings.Trim(text, quotes) != text:
 		return "the quotes are part of the value", "remove the quotes"
 	case strings.ContainsAny(text, "\t\n\r\f"):
@@ -97,11 +97,11 @@ func typingError(value string) (saw, do string) {
 func (r *reader) badValue(e entry, t problem) {
 	saw, do := typingError(e.value)
 	if saw == "" {
-		r.say(t.severity, e, t.saw, t.why, t.do)
+		r.report(t.severity, e, t.saw, t.why, t.do)
 		return
 	}
 	r.fs.explain(e.pos, r.fs.warnOnce(saw+t.why+t.severity.String(), e, saw, t.why, do))
 	if t.severity == Error {
-		r.say(Error, e, saw, t.why, do)
+		r.report(Error, e, saw, t.why, do)
 	}
 }

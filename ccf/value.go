@@ -79,7 +79,7 @@ func times(n int64, unit time.Duration) time.Duration {
 	return time.Duration(n) * unit
 }
 
-func readNumber(t typ, strict bool, text string) (any, *problem) {
+func readNumber(t valueType, strict bool, text string) (any, *problem) {
 	bits := 32
 	if t == tLong {
 		bits = 64
@@ -133,7 +133,7 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *problem) {
 	exact := g != g13 && !(sp.name == "whenBlockedPolicy" && g == g2) || sp.name == "whenBlockedPolicy" && g == g13
 	for _, w := range words {
 		if raw == w || !exact && upper == w {
-			return w, blocked(sp, g, w)
+			return w, checkBlockedPolicy(sp, g, w)
 		}
 	}
 	do := "write " + strings.Join(words, " or ")
@@ -149,8 +149,8 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *problem) {
 	return nil, &problem{quote(raw), why, do, Warning}
 }
 
-// blocked reports the two policies of JCS 2 and 3 that are not what they say.
-func blocked(sp *spelling, g gen, word string) *problem {
+// checkBlockedPolicy reports the two policies of JCS 2 and 3 that are not what they say.
+func checkBlockedPolicy(sp *spelling, g gen, word string) *problem {
 	switch {
 	case sp.name != "whenBlockedPolicy" || g&g2to3 == 0:
 		return nil

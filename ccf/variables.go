@@ -43,7 +43,7 @@ func currentUser() user.User {
 
 // expand replaces ${} in all values. Every value is looked up as written, so
 // nothing is replaced twice whatever the order.
-func (s *sheet) expand(o Options) {
+func (s *mergedFiles) expand(o Options) {
 	raw := slices.Clone(s.entries)
 	for i, e := range raw {
 		value, err := substitute(e.value, func(name string) string { return s.lookUp(o, raw, e, name) })
@@ -63,8 +63,8 @@ func (s *sheet) expand(o Options) {
 
 // lookUp returns the value of a variable in a line. The environment comes last, so that it cannot
 // change a file that defines the name.
-func (s *sheet) lookUp(o Options, raw []entry, e entry, name string) string {
-	s.named[name] = true
+func (s *mergedFiles) lookUp(o Options, raw []entry, e entry, name string) string {
+	s.usedVariables[name] = true
 	if value, ok := o.Overrides[name]; ok {
 		return value
 	}
@@ -100,7 +100,7 @@ func (o Options) lookupEnv(name string) (value string, ok bool) {
 }
 
 // checkNested reports a variable that is defined by another. As in JCS, that one is not replaced.
-func (s *sheet) checkNested(e, definition entry) {
+func (s *mergedFiles) checkNested(e, definition entry) {
 	if !variable.MatchString(definition.value) {
 		return
 	}
@@ -114,7 +114,7 @@ func (s *sheet) checkNested(e, definition entry) {
 
 // withoutBlanks returns the value of a variable for a line. Blanks at its end are invisible, and would
 // land inside a path or a name. JCS keeps them, so they are dropped only in files with short keys.
-func (s *sheet) withoutBlanks(e, definition entry) string {
+func (s *mergedFiles) withoutBlanks(e, definition entry) string {
 	trimmed := strings.TrimRight(definition.value, " \t\f")
 	if trimmed == definition.value || s.shortKeys {
 		return trimmed
@@ -126,7 +126,7 @@ func (s *sheet) withoutBlanks(e, definition entry) string {
 	return definition.value
 }
 
-func (s *sheet) reportUndefined(e entry, name, value string) {
+func (s *mergedFiles) reportUndefined(e entry, name, value string) {
 	why := "it counts as empty"
 	if strings.HasSuffix(strings.ToLower(e.key), ".diskpath") {
 		why += ", so the regions run without a disk"

@@ -38,7 +38,7 @@ func (h *Hash) prune() {
 			newest = s
 		}
 	}
-	h.forget(newest)
+	h.compact(newest)
 }
 
 func (h *Hash) value() cache.Value {
@@ -86,7 +86,7 @@ func (h *Hash) Reset(value string, stamp cache.Stamp) (err error) {
 }
 
 func decode(value string, stamp cache.Stamp, room []field) (Hash, error) {
-	s := scan{valuecodec.Reader{Rest: value}}
+	s := hashReader{valuecodec.Reader{Rest: value}}
 	h, n := s.head()
 	if s.Bad != "" {
 		return Hash{}, s.err()
@@ -114,7 +114,7 @@ func decode(value string, stamp cache.Stamp, room []field) (Hash, error) {
 
 // Lookup finds one field in the bytes of a hash, without decoding the rest.
 func Lookup(value, name string) (v string, ok bool) {
-	s := scan{valuecodec.Reader{Rest: value}}
+	s := hashReader{valuecodec.Reader{Rest: value}}
 	_, n := s.head()
 	for range n {
 		f := s.field(cache.Stamp{})
@@ -131,7 +131,7 @@ func Lookup(value, name string) (v string, ok bool) {
 // Stamps calls yield with the name and the version of each field that has a value, until that returns
 // false. It takes the bytes of a hash and the stamp of its element, and stops at an invalid field.
 func Stamps(value string, stamp cache.Stamp, yield func(name string, s cache.Stamp) bool) {
-	s := scan{valuecodec.Reader{Rest: value}}
+	s := hashReader{valuecodec.Reader{Rest: value}}
 	_, n := s.head()
 	for range n {
 		f := s.field(stamp)
@@ -143,18 +143,18 @@ func Stamps(value string, stamp cache.Stamp, yield func(name string, s cache.Sta
 
 // Count is Len of the bytes of a hash.
 func Count(value string) int {
-	s := scan{valuecodec.Reader{Rest: value}}
+	s := hashReader{valuecodec.Reader{Rest: value}}
 	h, _ := s.head()
 	return h.live
 }
 
-// scan reads the parts of a hash.
-type scan struct{ valuecodec.Reader }
+// hashReader reads the parts of a hash.
+type hashReader struct{ valuecodec.Reader }
 
-func (s *scan) err() error { return fmt.Errorf("%w: %s", ErrHash, s.Bad) }
+func (s *hashReader) err() error { return fmt.Errorf("%w: %s", ErrHash, s.Bad) }
 
 // head reads everything before the fields.
-func (s *scan) head() (h Hash, n int) {
+func (s *hashReader) head() (h Hash, n int) {
 	if s.Byte() != version {
 		s.Fail("an unknown version of the form")
 	}
@@ -169,7 +169,7 @@ func (s *scan) head() (h Hash, n int) {
 	return h, int(count)
 }
 
-func (s *scan) field(own cache.Stamp) (f field) {
+func (s *hashReader) field(own cache.Stamp) (f field) {
 	f.name = s.Text()
 	kind := s.Byte()
 	if kind&^(kindValue|kindStamp) != 0 {

@@ -93,7 +93,7 @@ func TestHashIsBounded(t *testing.T) {
 	for i := range h.fields {
 		h.fields[i].gone, h.fields[i].stamp = true, at(int64(1+i%7), 1)
 	}
-	h.forget(at(10, 1))
+	h.compact(at(10, 1))
 	if len(h.fields) != MaxRemoved {
 		t.Errorf("%d removals are remembered", len(h.fields))
 	}
@@ -102,7 +102,7 @@ func TestHashIsBounded(t *testing.T) {
 			t.Fatalf("a removal of ms %d is remembered, newer ones are not", f.stamp.UnixMilli())
 		}
 	}
-	h.forget(at(7+keepRemoved.Milliseconds()+1, 1))
+	h.compact(at(7+keepRemoved.Milliseconds()+1, 1))
 	if len(h.fields) != 0 {
 		t.Errorf("%d removals are remembered for more than a day", len(h.fields))
 	}

@@ -160,14 +160,14 @@ func FromVersions(floor cache.Stamp, versions []Version) Hash {
 	}
 	slices.SortFunc(h.fields, func(a, b field) int { return cmp.Or(strings.Compare(a.name, b.name), b.stamp.Compare(a.stamp)) })
 	h.fields = slices.CompactFunc(h.fields, func(a, b field) bool { return a.name == b.name })
-	h.forget(floor)
+	h.compact(floor)
 	return h
 }
 
-// forget drops what a hash need not remember: everything at or below the
+// compact drops what a hash need not remember: everything at or below the
 // floor, and removals that are old, as seen from the newest of its stamps, or
 // too many.
-func (h *Hash) forget(newest cache.Stamp) {
+func (h *Hash) compact(newest cache.Stamp) {
 	horizon := newest.UnixMilli() - keepRemoved.Milliseconds()
 	removed, current := 0, 0
 	for current < len(h.fields) && h.fields[current].above(h.floor) {
@@ -186,7 +186,7 @@ func (h *Hash) forget(newest cache.Stamp) {
 		return false
 	})
 	if removed > MaxRemoved {
-		h.forgetOldest(removed - MaxRemoved)
+		h.dropOldestTombstones(removed - MaxRemoved)
 	}
 	h.live = 0
 	for i := range h.fields {
@@ -196,9 +196,9 @@ func (h *Hash) forget(newest cache.Stamp) {
 	}
 }
 
-// forgetOldest drops the n oldest removals; of those with one stamp, by name,
+// dropOldestTombstones drops the n oldest removals; of those with one stamp, by name,
 // so that every replica drops the same.
-func (h *Hash) forgetOldest(n int) {
+func (h *Hash) dropOldestTombstones(n int) {
 	var old []field
 	for _, f := range h.fields {
 		if f.gone && !f.stamp.IsZero() {

@@ -61,11 +61,11 @@ func isHash(e *cache.Element) bool { return e.State == cache.Live && e.Value.For
 // removal, or of a text, but not than the removal itself; false if that has ended it.
 func begunAfter(removal cache.Stamp, e *cache.Element) (v cache.Value, ok bool) {
 	h, err := Decode(e.Value.Bytes, e.Stamp)
-	if err != nil || h.ended(removal) {
+	if err != nil || h.endedBy(removal) {
 		return v, false
 	}
 	j := merge(&Hash{floor: removal}, &h)
-	j.forget(e.Stamp)
+	j.compact(e.Stamp)
 	return j.value(), true
 }
 
@@ -106,18 +106,18 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if floor.Before(n.floor) {
 		floor = n.floor
 	}
-	if n.ended(floor) {
+	if n.endedBy(floor) {
 		value = older.Value
 		if value.Form == cache.FormHash {
 			value = o.value()
 		}
 		return value, markOf(value), false
 	}
-	if o.ended(floor) {
+	if o.endedBy(floor) {
 		o = Hash{floor: floor}
 	}
 	j := merge(&o, &n)
-	j.forget(newer.Stamp)
+	j.compact(newer.Stamp)
 	if len(j.fields) > MaxFields || j.equal(&n) { // too many for one value: the newer alone
 		return newer.Value, 0, true
 	}
@@ -136,18 +136,18 @@ func markOfWhole(e *cache.Element) cache.NodeID {
 	return cache.NodeID(xxh3.HashSeed(b, xxh3.HashString(e.Value.Bytes)) | 1)
 }
 
-// ended reports whether a hash was removed or replaced at floor by a node, and
+// endedBy reports whether a hash was removed or replaced at floor by a node, and
 // is written to by another that had not heard of it: it has fields from before
 // and does not know the floor. Its later fields alone would be a part of an
 // object, which no writer ever meant to leave.
-func (h *Hash) ended(floor cache.Stamp) bool {
+func (h *Hash) endedBy(floor cache.Stamp) bool {
 	return h.floor.Before(floor) && slices.ContainsFunc(h.fields, func(f field) bool { return !f.stamp.IsZero() && f.stamp.Compare(floor) <= 0 })
 }
 
 // supersedes recognises the usual case of Join without an allocation: newer has no removals, and a
 // version of each field of older that is no older.
 func supersedes(newer, older *cache.Element) bool {
-	n, o := scan{valuecodec.Reader{Rest: newer.Value.Bytes}}, scan{valuecodec.Reader{Rest: older.Value.Bytes}}
+	n, o := hashReader{valuecodec.Reader{Rest: newer.Value.Bytes}}, hashReader{valuecodec.Reader{Rest: older.Value.Bytes}}
 	ours, count := n.head()
 	theirs, left := o.head()
 	old := o.field(older.Stamp)

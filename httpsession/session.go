@@ -18,31 +18,31 @@ import (
 	"lateral/fields"
 )
 
-// began is the name of the field with the time at which a session began, ms since 1970. Fields
+// startTimeField is the name of the field with the time at which a session began, ms since 1970. Fields
 // of the program have no empty names.
-const began = ""
+const startTimeField = ""
 
 // A Session is the session of one request. Its methods may be called concurrently until the
 // handler returns.
 type Session struct {
 	s *Sessions
 
-	mu    sync.Mutex // guards the fields below
-	came  string     // the id in the browser's cookie
-	id    string     // "" if there is none yet
-	token string     // of the last known write
-	held  map[string]string
-	since int64 // when it began, 0 if there is none
+	mu       sync.Mutex // guards the fields below
+	cookieID string     // the id in the browser's cookie
+	id       string     // "" if there is none yet
+	token    string     // of the last known write
+	values   map[string]string
+	since    int64 // when it began, 0 if there is none
 
-	writes map[string]*string // changes by the request; nil removes a field
-	old    string             // the id before Renew
-	ended  bool
-	late   bool // the response has begun
+	writes    map[string]*string // changes by the request; nil removes a field
+	old       string             // the id before Renew
+	ended     bool
+	committed bool // the response has begun
 }
 
 // load reads the session with an id; if there is none the result is an empty one.
 func (s *Sessions) load(ctx context.Context, id, token string) (*Session, error) {
-	ses := &Session{s: s, came: id, held: map[string]string{}, writes: map[string]*string{}}
+	ses := &Session{s: s, cookieID: id, values: map[string]string{}, writes: map[string]*string{}}
 	if id == "" {
 		return ses, nil
 	}
@@ -58,8 +58,8 @@ func (s *Sessions) load(ctx context.Context, id, token string) (*Session, error)
 		return nil, fmt.Errorf("httpsession: region %s: %w", s.store.Name(), err)
 	}
 	if since := beganAt(&h); since != 0 && s.store.Now() < since+s.c.Life.Milliseconds() {
-		ses.id, ses.token, ses.since, ses.held = id, token, since, maps.Collect(h.All())
-		delete(ses.held, began)
+		ses.id, ses.token, ses.since, ses.values = id, token, since, maps.Collect(h.All())
+		delete(ses.values, startTimeField)
 	}
 	return ses, nil
 }
@@ -67,7 +67,7 @@ func (s *Sessions) load(ctx context.Context, id, token string) (*Session, error)
 // beganAt returns 0 if the field is missing: a field that was written while the session ended
 // elsewhere may remain, and is not a session.
 func beganAt(h *fields.Hash) int64 {
-	text, _ := h.Get(began)
+	text, _ := h.Get(startTimeField)
 	ms, _ := strconv.ParseInt(text, 10, 64)
 	return ms
 }
@@ -76,7 +76,7 @@ func beganAt(h *fields.Hash) int64 {
 func (ses *Session) Get(name string) (value string, ok bool) {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
-	value, ok = ses.held[name]
+	value, ok = ses.values[name]
 	return value, ok
 }
 
@@ -84,7 +84,7 @@ func (ses *Session) Get(name string) (value string, ok bool) {
 func (ses *Session) All() iter.Seq2[string, string] {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
-	return maps.All(maps.Clone(ses.held))
+	return maps.All(maps.Clone(ses.values))
 }
 
 // Exists reports whether the browser has a session, or will have one.
@@ -105,17 +105,17 @@ func (ses *Session) write(name string, value *string) error {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
 	switch {
-	case name == began:
+	case name == startTimeField:
 		return errors.New("httpsession: a value without a name")
-	case ses.late:
+	case ses.committed:
 		return ErrLate
 	case value == nil && ses.id == "" && ses.writes[name] == nil:
 		return nil // there is nothing to remove
 	}
 	if ses.writes[name] = value; value == nil {
-		delete(ses.held, name)
+		delete(ses.values, name)
 	} else {
-		ses.held[name] = *value
+		ses.values[name] = *value
 	}
 	ses.ended = false
 	return nil
@@ -127,13 +127,13 @@ func (ses *Session) write(name string, value *string) error {
 func (ses *Session) Renew() error {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
-	if ses.late {
+	if ses.committed {
 		return ErrLate
 	}
 	if ses.id != "" {
 		ses.old, ses.id, ses.token, ses.since = ses.id, "", "", 0
 	}
-	for name, value := range ses.held { // under the new id all fields have to be written
+	for name, value := range ses.values { // under the new id all fields have to be written
 		ses.writes[name] = &value
 	}
 	return nil
@@ -143,13 +143,13 @@ func (ses *Session) Renew() error {
 func (ses *Session) End() error {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
-	if ses.late {
+	if ses.committed {
 		return ErrLate
 	}
 	// Also if there is no session: its removal may not have been acknowledged.
-	ses.old = cmp.Or(ses.id, ses.old, ses.came)
+	ses.old = cmp.Or(ses.id, ses.old, ses.cookieID)
 	ses.id, ses.token, ses.since, ses.ended = "", "", 0, true
-	clear(ses.held)
+	clear(ses.values)
 	clear(ses.writes)
 	return nil
 }
@@ -158,10 +158,10 @@ func (ses *Session) End() error {
 func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
-	if ses.late {
+	if ses.committed {
 		return false, nil
 	}
-	ses.late = true
+	ses.committed = true
 	if ses.old != "" { // first: two valid ids would be worse than none
 		if _, err := ses.s.do(ctx, cache.Command{Op: cache.Remove, Key: keyOf(ses.old)}); err != nil {
 			return false, err
@@ -201,7 +201,7 @@ func (ses *Session) put(ctx context.Context, now int64) (token string, err error
 			return "", err
 		}
 		var h fields.Hash
-		cmd := cache.Command{Op: cache.Put, Key: key, Attr: ses.s.lasting(ses.since, now), Seen: &cache.Stamp{}}
+		cmd := cache.Command{Op: cache.Put, Key: key, Attr: ses.s.attributesFor(ses.since, now), Seen: &cache.Stamp{}}
 		if found {
 			if h, err = fields.Decode(e.Value.Bytes, e.Stamp); err != nil {
 				return "", err
@@ -211,7 +211,7 @@ func (ses *Session) put(ctx context.Context, now int64) (token string, err error
 			return "", nil
 		}
 		if fresh {
-			h.Set(began, strconv.FormatInt(now, 10))
+			h.Set(startTimeField, strconv.FormatInt(now, 10))
 		}
 		for name, value := range ses.writes {
 			if value == nil {
@@ -239,8 +239,8 @@ func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error)
 	return rep, err
 }
 
-// lasting returns the attributes for a session that began at a given time.
-func (s *Sessions) lasting(since, now int64) *cache.Attributes {
+// attributesFor returns the attributes for a session that began at a given time.
+func (s *Sessions) attributesFor(since, now int64) *cache.Attributes {
 	a := *s.store.Attributes()
 	a.Eternal, a.MaxIdle = false, s.c.Idle
 	a.MaxLife = max(s.c.Life-time.Duration(now-since)*time.Millisecond, time.Millisecond)

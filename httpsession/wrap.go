@@ -34,14 +34,14 @@ func (s *Sessions) Wrap(next http.Handler) http.Handler {
 			s.c.Fail(w, r, err)
 			return
 		}
-		a := &answer{ResponseWriter: w, r: r, ses: ses}
+		a := &sessionWriter{ResponseWriter: w, r: r, ses: ses}
 		next.ServeHTTP(a, r.WithContext(context.WithValue(r.Context(), contextKey{}, ses)))
 		a.begin()
 	})
 }
 
-// An answer is a ResponseWriter that writes the session before the first byte of the response.
-type answer struct {
+// An sessionWriter is a ResponseWriter that writes the session before the first byte of the response.
+type sessionWriter struct {
 	http.ResponseWriter
 	r      *http.Request
 	ses    *Session
@@ -50,7 +50,7 @@ type answer struct {
 }
 
 // begin reports whether the handler's response may be sent.
-func (a *answer) begin() bool {
+func (a *sessionWriter) begin() bool {
 	if a.begun {
 		return !a.failed
 	}
@@ -65,26 +65,26 @@ func (a *answer) begin() bool {
 		a.ses.s.setCookie(a.ResponseWriter, a.ses.id, a.ses.token)
 	}
 	if !a.failed {
-		keepApart(a.Header(), changed || a.ses.came != "")
+		preventSharedCaching(a.Header(), changed || a.ses.cookieID != "")
 	}
 	return !a.failed
 }
 
-// keepApart prevents shared caches from showing the response to other users. Any handler may
+// preventSharedCaching prevents shared caches from showing the response to other users. Any handler may
 // read the session, even after the first byte, so every response varies with the cookie. Some
 // caches ignore Vary; so the response to a browser with a session is private, unless the
 // handler sets Cache-Control.
-func keepApart(h http.Header, personal bool) {
-	if !lists(h, "Vary", "cookie", "*") {
+func preventSharedCaching(h http.Header, personal bool) {
+	if !headerContains(h, "Vary", "cookie", "*") {
 		h.Add("Vary", "Cookie")
 	}
-	if personal && !lists(h, "Cache-Control", "private", "no-store", "public", "s-maxage") {
+	if personal && !headerContains(h, "Cache-Control", "private", "no-store", "public", "s-maxage") {
 		h.Add("Cache-Control", "private")
 	}
 }
 
-// lists reports whether a header contains one of some words, in lower case.
-func lists(h http.Header, name string, words ...string) bool {
+// headerContains reports whether a header contains one of some words, in lower case.
+func headerContains(h http.Header, name string, words ...string) bool {
 	for _, line := range h.Values(name) {
 		for item := range strings.SplitSeq(line, ",") {
 			word, _, _ := strings.Cut(strings.ToLower(strings.TrimSpace(item)), "=")
@@ -96,7 +96,7 @@ func lists(h http.Header, name string, words ...string) bool {
 	return false
 }
 
-func (a *answer) WriteHeader(status int) {
+func (a *sessionWriter) WriteHeader(status int) {
 	if status < 200 && status != http.StatusSwitchingProtocols { // 100, 103: the final response follows
 		a.ResponseWriter.WriteHeader(status)
 	} else if a.begin() {
@@ -104,7 +104,7 @@ func (a *answer) WriteHeader(status int) {
 	}
 }
 
-func (a *answer) Write(p []byte) (int, error) {
+func (a *sessionWriter) Write(p []byte) (int, error) {
 	if !a.begin() {
 		return len(p), nil
 	}
@@ -112,14 +112,14 @@ func (a *answer) Write(p []byte) (int, error) {
 }
 
 // Flush sends what has been written, for handlers that stream.
-func (a *answer) Flush() {
+func (a *sessionWriter) Flush() {
 	if a.begin() {
 		http.NewResponseController(a.ResponseWriter).Flush()
 	}
 }
 
 // Hijack hands the connection over, after writing the session.
-func (a *answer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (a *sessionWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if !a.begin() {
 		return nil, nil, http.ErrNotSupported
 	}
@@ -127,4 +127,4 @@ func (a *answer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 }
 
 // Unwrap is for http.ResponseController: deadlines and full duplex.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *sessionWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

@@ -52,15 +52,15 @@ type Cluster struct {
 	t     testing.TB
 	net   *memnet.Net
 	files []ccf.Source
-	nodes []*member
+	nodes []*testHost
 }
 
-// A member is what runs on a host.
-type member struct {
-	node *lateral.Node // nil: killed or stopped
-	edge *memnet.Edge
-	cut  context.CancelFunc
-	disk *memfs.Disk // has its state directory, and outlasts its nodes
+// A testHost is what runs on a host.
+type testHost struct {
+	node   *lateral.Node // nil: killed or stopped
+	edge   *memnet.Edge
+	cancel context.CancelFunc
+	disk   *memfs.Disk // has its state directory, and outlasts its nodes
 }
 
 // A machine is the network and the disk of a node.
@@ -86,7 +86,7 @@ func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 	c := &Cluster{t: t, net: memnet.New(), files: files}
 	t.Cleanup(c.close)
 	for range nodes {
-		c.nodes = append(c.nodes, &member{disk: memfs.New()})
+		c.nodes = append(c.nodes, &testHost{disk: memfs.New()})
 		c.start(len(c.nodes) - 1)
 	}
 	c.WaitComplete()
@@ -120,7 +120,7 @@ func (c *Cluster) start(i int) {
 		cut()
 		c.t.Fatal(err)
 	}
-	m.node, m.cut = n, cut
+	m.node, m.cancel = n, cut
 }
 
 // Len returns how many nodes there are, running or not.

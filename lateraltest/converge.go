@@ -26,7 +26,7 @@ func (c *Cluster) AssertConverged() {
 	ctx, cancel := context.WithTimeout(context.Background(), convergeMax)
 	defer cancel()
 	for {
-		why := c.unlike(ctx)
+		why := c.disagreement(ctx)
 		if why == "" {
 			return
 		}
@@ -38,8 +38,8 @@ func (c *Cluster) AssertConverged() {
 	}
 }
 
-// unlike says what the nodes do not agree on, "" if they agree.
-func (c *Cluster) unlike(ctx context.Context) string {
+// disagreement says what the nodes do not agree on, "" if they agree.
+func (c *Cluster) disagreement(ctx context.Context) string {
 	nodes := c.running()
 	for _, n := range nodes {
 		st := n.Mesh()
@@ -65,7 +65,7 @@ func (c *Cluster) unlike(ctx context.Context) string {
 	var out []string
 	for _, r := range v.Regions {
 		switch have := holders(nodes, r.Region); {
-		case r.Verdict != cache.Equal && !local(r):
+		case r.Verdict != cache.Equal && !isHeldByOneNode(r):
 			out = append(out, verdictText(r))
 		case len(r.Members) < have: // one that was just named
 			out = append(out, fmt.Sprintf("region %s is held by %d nodes, of which %d know of each other", r.Region, have, len(r.Members)))
@@ -84,9 +84,11 @@ func holders(nodes []*lateral.Node, region string) (n int) {
 	return n
 }
 
-// local reports whether a region is held by one node alone: there is nothing
+// isHeldByOneNode reports whether a region is held by one node alone: there is nothing
 // that it could be compared with.
-func local(r cache.RegionVerdict) bool { return r.Verdict == cache.Unknown && len(r.Members) == 1 }
+func isHeldByOneNode(r cache.RegionVerdict) bool {
+	return r.Verdict == cache.Unknown && len(r.Members) == 1
+}
 
 // verdictText says in a line what members hold of a few keys that differ.
 func verdictText(r cache.RegionVerdict) string {

@@ -67,7 +67,7 @@ func (c *Cluster) Kill(i int) {
 	m := c.nodes[i]
 	m.edge.Die()
 	m.disk.Kill()
-	m.cut()
+	m.cancel()
 	m.node.Close() // its goroutines end; the network hears nothing of it
 	m.node = nil
 }
@@ -77,7 +77,7 @@ func (c *Cluster) Kill(i int) {
 func (c *Cluster) Stop(i int) error {
 	c.t.Helper()
 	err := c.Node(i).Close()
-	c.nodes[i].cut()
+	c.nodes[i].cancel()
 	c.nodes[i].node = nil
 	return err
 }

@@ -92,10 +92,10 @@ func (c *Calls) Do(front string, do cache.Do) cache.Do {
 	return func(ctx context.Context, cmd cache.Command) (cache.Reply, error) {
 		since := time.Now()
 		rep, err := do(ctx, cmd)
-		if new(Front).of(cmd.Op) == nil || errors.Is(err, cache.ErrNoRegion) {
+		if new(Front).timerFor(cmd.Op) == nil || errors.Is(err, cache.ErrNoRegion) {
 			return rep, err
 		}
-		c.Front(front, cmd.Region).of(cmd.Op).End(since)
+		c.Front(front, cmd.Region).timerFor(cmd.Op).End(since)
 		return rep, err
 	}
 }
@@ -118,8 +118,8 @@ func (t *Timer) End(since time.Time) {
 	}
 }
 
-// of returns the timer of an operation, nil if there is none.
-func (f *Front) of(op cache.Op) *Timer {
+// timerFor returns the timer of an operation, nil if there is none.
+func (f *Front) timerFor(op cache.Op) *Timer {
 	switch op {
 	case cache.Get:
 		return &f.Get
@@ -131,7 +131,7 @@ func (f *Front) of(op cache.Op) *Timer {
 
 // Sampled times a sample of the calls of an API.
 func (f *Front) Sampled(ctx context.Context, c cache.Command, do cache.Do) (cache.Reply, error) {
-	t := f.of(c.Op)
+	t := f.timerFor(c.Op)
 	if t == nil {
 		return do(ctx, c)
 	}

@@ -27,19 +27,19 @@ type Config struct {
 }
 
 var (
-	nodeLevel     = newLevel(nil, nodeInfos, nodeFamilies)
-	reasonLevel   = newLevel([]string{"reason"}, nil, reasonFamilies)
-	healthLevel   = newLevel([]string{"code"}, nil, conditionFamilies)
-	endpointLevel = newLevel([]string{"endpoint"}, endpointInfos, endpointFamilies, javaFamilies)
-	regionLevel   = newLevel([]string{"region"}, regionInfos, regionFamilies)
-	diskLevel     = newLevel([]string{"region", "auxiliary"}, diskInfos, diskFamilies)
-	remoteLevel   = newLevel([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies)
-	exactLevel    = newLevel([]string{"region"}, nil, exactFamilies)
-	orderLevel    = newLevel(nil, nil, orderFamilies)
-	linkLevel     = newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies)
-	memoryLevel   = newLevel(nil, nil, memoryFamilies)
-	shareLevel    = newLevel([]string{"region"}, nil, regionMemoryFamilies)
-	persistLevel  = newLevel(nil, nil, persistenceFamilies)
+	nodeLevel     = newMetricSet(nil, nodeInfos, nodeFamilies)
+	reasonLevel   = newMetricSet([]string{"reason"}, nil, reasonFamilies)
+	healthLevel   = newMetricSet([]string{"code"}, nil, conditionFamilies)
+	endpointLevel = newMetricSet([]string{"endpoint"}, endpointInfos, endpointFamilies, javaFamilies)
+	regionLevel   = newMetricSet([]string{"region"}, regionInfos, regionFamilies)
+	diskLevel     = newMetricSet([]string{"region", "auxiliary"}, diskInfos, diskFamilies)
+	remoteLevel   = newMetricSet([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies)
+	exactLevel    = newMetricSet([]string{"region"}, nil, exactFamilies)
+	orderLevel    = newMetricSet(nil, nil, orderFamilies)
+	linkLevel     = newMetricSet([]string{"endpoint", "peer"}, linkInfos, linkFamilies)
+	memoryLevel   = newMetricSet(nil, nil, memoryFamilies)
+	shareLevel    = newMetricSet([]string{"region"}, nil, regionMemoryFamilies)
+	persistLevel  = newMetricSet(nil, nil, persistenceFamilies)
 )
 
 // listNode returns the metrics of a node as a whole.
@@ -82,7 +82,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It reads the Status once.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	st := c.c.Status()
-	node := view{Status: st, mesh: c.c.Mesh(st), reasons: c.c.Reasons(&st)}
+	node := nodeState{Status: st, mesh: c.c.Mesh(st), reasons: c.c.Reasons(&st)}
 	node.healthy = c.healthy(&st, node.reasons)
 	var links []link
 	for i := range st.Endpoints {
@@ -92,23 +92,23 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 	endpoints, regions, peers := c.group(&st, links)
 	nodeLevel.collect(out, single(&node))
-	reasonLevel.collect(out, rows(whys(node.reasons), func(w *why) []string { return []string{w.name} }))
-	healthLevel.collect(out, rows(conditionsOf(&st, c.c.Sampled), func(x *condition) []string { return []string{x.code} }))
+	reasonLevel.collect(out, groupByLabels(countReasons(node.reasons), func(w *reasonCount) []string { return []string{w.name} }))
+	healthLevel.collect(out, groupByLabels(conditionsOf(&st, c.c.Sampled), func(x *condition) []string { return []string{x.code} }))
 	endpointLevel.collect(out, endpoints)
 	regionLevel.collect(out, regions)
-	diskLevel.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
-	exactLevel.collect(out, rows(exactsOf(&st), func(x *exact) []string { return []string{c.regionName(x.region)} }))
+	diskLevel.collect(out, groupByLabels(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
+	exactLevel.collect(out, groupByLabels(exactsOf(&st), func(x *exactGroup) []string { return []string{c.regionName(x.region)} }))
 	orderLevel.collect(out, single(st.Order))
-	remoteLevel.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
+	remoteLevel.collect(out, groupByLabels(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
 	memoryLevel.collect(out, single(&st.Memory))
-	shareLevel.collect(out, rows(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
+	shareLevel.collect(out, groupByLabels(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
 	persistLevel.collect(out, single(st.Persistence))
 	linkLevel.collect(out, peers)
-	propagate(out, peers)
+	collectPropagation(out, peers)
 }
 
 // group groups endpoints, regions and links by their labels.
-func (c *Collector) group(st *cache.Status, links []link) ([]*row[endpoint], []*row[region], []*row[link]) {
+func (c *Collector) group(st *cache.Status, links []link) ([]*labelGroup[endpoint], []*labelGroup[region], []*labelGroup[link]) {
 	var endpoints, regions, peers []string
 	for i := range st.Endpoints {
 		endpoints = append(endpoints, st.Endpoints[i].Endpoint)
@@ -124,9 +124,9 @@ func (c *Collector) group(st *cache.Status, links []link) ([]*row[endpoint], []*
 	c.endpoints.admit(endpoints)
 	c.regions.admit(regions)
 	c.peers.admit(peers)
-	return rows(st.Endpoints, func(e *endpoint) []string { return []string{c.endpoints.name(e.Endpoint)} }),
-		rows(st.Regions, func(r *region) []string { return []string{c.regions.name(r.Region)} }),
-		rows(links, func(l *link) []string {
+	return groupByLabels(st.Endpoints, func(e *endpoint) []string { return []string{c.endpoints.name(e.Endpoint)} }),
+		groupByLabels(st.Regions, func(r *region) []string { return []string{c.regions.name(r.Region)} }),
+		groupByLabels(links, func(l *link) []string {
 			return []string{c.endpoints.name(l.endpoint), c.peers.name(peerOf(&l.LinkStatus))}
 		})
 }

@@ -36,7 +36,7 @@ var diskInfos = []info[disk]{
 }
 
 var diskFamilies = []family[disk]{
-	yes("disk_works", "1 if the region's disk tier works; else the region goes on in memory.", func(d *disk) bool { return d.Works }),
+	boolGauge("disk_works", "1 if the region's disk tier works; else the region goes on in memory.", func(d *disk) bool { return d.Works }),
 	gauge("disk_elements", "Elements on disk.", sum, func(d *disk) float64 { return float64(d.Elements) }),
 	gauge("disk_tombstones", "Tombstones on disk.", sum, func(d *disk) float64 { return float64(d.Tombstones) }),
 	gauge("disk_bytes", "Bytes of keys and records on disk.", sum, func(d *disk) float64 { return float64(d.Bytes) }),

@@ -10,12 +10,12 @@ var endpointInfos = []info[endpoint]{
 	{name: "endpoint_info", help: "Where an endpoint is; always 1.", labels: []string{"cluster", "group"}, of: func(e *endpoint) []string { return []string{e.Cluster, e.Group} }},
 }
 
-// tallies are the keys of all named counters in the Status.
-var tallies []string
+// counterKeys are the keys of all named counters in the Status.
+var counterKeys []string
 
-// tally returns the metric of one of them.
-func tally(name, key, help string) family[endpoint] {
-	tallies = append(tallies, key)
+// namedCounter returns the metric of one of them.
+func namedCounter(name, key, help string) family[endpoint] {
+	counterKeys = append(counterKeys, key)
 	return family[endpoint]{name: name, help: help, kind: Counter, join: sum, of: func(e *endpoint) float64 {
 		if n, ok := e.Counters[key]; ok {
 			return float64(n)
@@ -48,9 +48,9 @@ var endpointFamilies = []family[endpoint]{
 	gauge("log_limit_bytes", "Most bytes of the change log; a peer that is farther behind is brought up by syncs.", sum, func(e *endpoint) float64 { return float64(e.Log.Limit) }),
 	gauge("log_changes", "Changes that the log still holds.", sum, func(e *endpoint) float64 { return float64(e.Log.Next - e.Log.First) }),
 	count("log_appended_changes_total", "Changes of this node, appended to the log.", func(e *endpoint) uint64 { return max(e.Log.Next, 1) - 1 }),
-	tally("log_fallen_cursors_total", "fallen_cursors", "Times a peer fell behind the start of the change log and needed a sync."),
+	namedCounter("log_fallen_cursors_total", "fallen_cursors", "Times a peer fell behind the start of the change log and needed a sync."),
 
-	yes("frontier_known", "1 if the time is known up to which all changes are replicated to all members.", func(e *endpoint) bool {
+	boolGauge("frontier_known", "1 if the time is known up to which all changes are replicated to all members.", func(e *endpoint) bool {
 		return e.Stable.Known || e.Stable.Holder == ""
 	}),
 	gauge("frontier_age_seconds", "Changes older than that are replicated to all members; tombstones of later removals are kept.", most, func(e *endpoint) float64 {
@@ -60,36 +60,36 @@ var endpointFamilies = []family[endpoint]{
 		return ms(e.Stable.Millis)
 	}),
 
-	tally("links_dialled_total", "dialled", "Connections to peers that were begun."),
-	tally("links_accepted_total", "accepted", "Connections that were accepted, before authentication."),
-	tally("links_refused_total", "refused", "Connections that were refused."),
-	tally("links_refused_clock_total", "refused_clock", "Links refused because the peer's clock is ahead by more than MaxClockSkew."),
-	tally("links_duplicate_total", "duplicate_links", "Second links between the same two, of which one was kept."),
-	tally("links_resumed_total", "resumes", "Links that resumed where the last one had ended."),
-	tally("link_gaps_total", "gaps", "Links that could not resume from the log: replicated regions were synced, invalidated regions cleared."),
-	tally("protocol_errors_total", "protocol_errors", "Links and connections closed because of invalid input."),
-	tally("frames_received_total", "frames_in", "Frames received from peers."),
-	tally("received_bytes_total", "bytes_in", "Bytes received from peers."),
-	tally("sent_bytes_total", "bytes_out", "Bytes sent to peers."),
-	tally("unapplied_changes_total", "unapplied", "Changes of peers that were not applied: of a region that is not shared, refused by it, or with Receive=false."),
-	tally("syncs_total", "syncs", "Comparisons with a peer that this endpoint asked for."),
-	tally("sync_received_bytes_total", "sync_bytes_in", "Bytes of frames of syncs received."),
-	tally("sync_sent_bytes_total", "sync_bytes_out", "Bytes of frames of syncs sent."),
-	tally("touches_received_total", "touches_in", "Accesses to sessions received from peers."),
-	tally("touches_sent_total", "touches_out", "Accesses to sessions sent to peers."),
-	tally("touches_dropped_total", "touches_dropped", "Accesses to sessions not sent to peers because the queue was full."),
-	tally("messages_received_total", "messages_in", "Messages of RESP clients (PUBLISH) received from peers."),
-	tally("messages_sent_total", "messages_out", "Messages of RESP clients sent to peers."),
-	tally("messages_dropped_total", "messages_dropped", "Messages of RESP clients that a slow peer was not sent."),
+	namedCounter("links_dialled_total", "dialled", "Connections to peers that were begun."),
+	namedCounter("links_accepted_total", "accepted", "Connections that were accepted, before authentication."),
+	namedCounter("links_refused_total", "refused", "Connections that were refused."),
+	namedCounter("links_refused_clock_total", "refused_clock", "Links refused because the peer's clock is ahead by more than MaxClockSkew."),
+	namedCounter("links_duplicate_total", "duplicate_links", "Second links between the same two, of which one was kept."),
+	namedCounter("links_resumed_total", "resumes", "Links that resumed where the last one had ended."),
+	namedCounter("link_gaps_total", "gaps", "Links that could not resume from the log: replicated regions were synced, invalidated regions cleared."),
+	namedCounter("protocol_errors_total", "protocol_errors", "Links and connections closed because of invalid input."),
+	namedCounter("frames_received_total", "frames_in", "Frames received from peers."),
+	namedCounter("received_bytes_total", "bytes_in", "Bytes received from peers."),
+	namedCounter("sent_bytes_total", "bytes_out", "Bytes sent to peers."),
+	namedCounter("unapplied_changes_total", "unapplied", "Changes of peers that were not applied: of a region that is not shared, refused by it, or with Receive=false."),
+	namedCounter("syncs_total", "syncs", "Comparisons with a peer that this endpoint asked for."),
+	namedCounter("sync_received_bytes_total", "sync_bytes_in", "Bytes of frames of syncs received."),
+	namedCounter("sync_sent_bytes_total", "sync_bytes_out", "Bytes of frames of syncs sent."),
+	namedCounter("touches_received_total", "touches_in", "Accesses to sessions received from peers."),
+	namedCounter("touches_sent_total", "touches_out", "Accesses to sessions sent to peers."),
+	namedCounter("touches_dropped_total", "touches_dropped", "Accesses to sessions not sent to peers because the queue was full."),
+	namedCounter("messages_received_total", "messages_in", "Messages of RESP clients (PUBLISH) received from peers."),
+	namedCounter("messages_sent_total", "messages_out", "Messages of RESP clients sent to peers."),
+	namedCounter("messages_dropped_total", "messages_dropped", "Messages of RESP clients that a slow peer was not sent."),
 
-	tally("discovery_packets_received_total", "packets", "Datagrams that arrived at the discovery group."),
-	tally("discovery_packets_sent_total", "packets_sent", "Announcements sent."),
-	tally("discovery_packets_failed_total", "packets_failed", "Announcements that could not be sent on some interface."),
-	tally("discovery_packets_own_total", "packets_own", "Datagrams received that this endpoint had sent."),
-	tally("discovery_packets_foreign_total", "packets_foreign", "Datagrams of another cluster."),
-	tally("discovery_packets_alien_total", "packets_alien", "Datagrams without a Lateral section: from Java nodes or other programs."),
-	tally("discovery_packets_undecodable_total", "packets_undecodable", "Datagrams that could not be decoded."),
-	tally("discovery_packets_unproven_total", "packets_unproven", "Datagrams refused: sealed with another secret, forged, replayed or too old, or one side has no secret."),
+	namedCounter("discovery_packets_received_total", "packets", "Datagrams that arrived at the discovery group."),
+	namedCounter("discovery_packets_sent_total", "packets_sent", "Announcements sent."),
+	namedCounter("discovery_packets_failed_total", "packets_failed", "Announcements that could not be sent on some interface."),
+	namedCounter("discovery_packets_own_total", "packets_own", "Datagrams received that this endpoint had sent."),
+	namedCounter("discovery_packets_foreign_total", "packets_foreign", "Datagrams of another cluster."),
+	namedCounter("discovery_packets_alien_total", "packets_alien", "Datagrams without a Lateral section: from Java nodes or other programs."),
+	namedCounter("discovery_packets_undecodable_total", "packets_undecodable", "Datagrams that could not be decoded."),
+	namedCounter("discovery_packets_unproven_total", "packets_unproven", "Datagrams refused: sealed with another secret, forged, replayed or too old, or one side has no secret."),
 }
 
 // observing reads a field of what an observer has seen.
@@ -104,28 +104,28 @@ func observing(of func(o *cache.Observed) int64) func(e *endpoint) float64 {
 
 // javaFamilies are the metrics of links with Java nodes.
 var javaFamilies = []family[endpoint]{
-	tally("jcs_connections_dialled_total", "jcs_dialled", "Connections to Java nodes that were begun."),
-	tally("jcs_connections_accepted_total", "jcs_accepted", "Connections of Java nodes that were accepted."),
-	tally("jcs_connections_refused_total", "jcs_refused", "Connections of Java nodes that were refused, or closed because of invalid input."),
-	tally("jcs_messages_received_total", "jcs_messages_in", "Messages received from Java nodes."),
-	tally("jcs_messages_sent_total", "jcs_messages_out", "Messages sent to Java nodes."),
-	tally("jcs_received_bytes_total", "jcs_bytes_in", "Bytes received from Java nodes."),
-	tally("jcs_sent_bytes_total", "jcs_bytes_out", "Bytes sent to Java nodes."),
-	tally("jcs_messages_skipped_total", "jcs_skipped", "Messages of Java nodes that could not be understood and were skipped."),
-	tally("jcs_messages_unapplied_total", "jcs_unapplied", "Messages of Java nodes that were not applied: of no region here, or with Receive=false."),
-	tally("jcs_messages_filtered_total", "jcs_filtered", "Removals of Java nodes skipped because the value was equal (FilterRemoveByHashCode)."),
-	tally("jcs_messages_own_total", "jcs_own", "Messages that this endpoint had sent and that came back."),
-	tally("jcs_messages_untold_total", "jcs_untold", "Changes or values that could not be sent to Java nodes: their protocol cannot express them, or refuses them."),
-	tally("jcs_gaps_total", "jcs_gaps", "How often a Java node was so far behind that changes were left out."),
-	tally("jcs_questions_total", "jcs_questions", "Gets of Java nodes."),
-	tally("jcs_question_misses_total", "jcs_misses", "Gets of Java nodes that were answered with a miss."),
-	tally("jcs_asked_total", "jcs_asked", "Gets sent to Java nodes."),
+	namedCounter("jcs_connections_dialled_total", "jcs_dialled", "Connections to Java nodes that were begun."),
+	namedCounter("jcs_connections_accepted_total", "jcs_accepted", "Connections of Java nodes that were accepted."),
+	namedCounter("jcs_connections_refused_total", "jcs_refused", "Connections of Java nodes that were refused, or closed because of invalid input."),
+	namedCounter("jcs_messages_received_total", "jcs_messages_in", "Messages received from Java nodes."),
+	namedCounter("jcs_messages_sent_total", "jcs_messages_out", "Messages sent to Java nodes."),
+	namedCounter("jcs_received_bytes_total", "jcs_bytes_in", "Bytes received from Java nodes."),
+	namedCounter("jcs_sent_bytes_total", "jcs_bytes_out", "Bytes sent to Java nodes."),
+	namedCounter("jcs_messages_skipped_total", "jcs_skipped", "Messages of Java nodes that could not be understood and were skipped."),
+	namedCounter("jcs_messages_unapplied_total", "jcs_unapplied", "Messages of Java nodes that were not applied: of no region here, or with Receive=false."),
+	namedCounter("jcs_messages_filtered_total", "jcs_filtered", "Removals of Java nodes skipped because the value was equal (FilterRemoveByHashCode)."),
+	namedCounter("jcs_messages_own_total", "jcs_own", "Messages that this endpoint had sent and that came back."),
+	namedCounter("jcs_messages_untold_total", "jcs_untold", "Changes or values that could not be sent to Java nodes: their protocol cannot express them, or refuses them."),
+	namedCounter("jcs_gaps_total", "jcs_gaps", "How often a Java node was so far behind that changes were left out."),
+	namedCounter("jcs_questions_total", "jcs_questions", "Gets of Java nodes."),
+	namedCounter("jcs_question_misses_total", "jcs_misses", "Gets of Java nodes that were answered with a miss."),
+	namedCounter("jcs_asked_total", "jcs_asked", "Gets sent to Java nodes."),
 	gauge("jcs_observed_keys", "Keys whose last writes by Java nodes an observer (ListenOnly) remembers.", sum, observing(func(o *cache.Observed) int64 { return int64(o.Keys) })),
 	gauge("jcs_observed_crossed_keys", "Keys to which Java nodes gave different values at the same time, and which were not written since: they probably hold different ones.", sum,
 		observing(func(o *cache.Observed) int64 { return int64(o.Crossed) })),
 	gauge("jcs_observed_in_turn_keys", "Keys to which Java nodes gave different values one after the other.", sum, observing(func(o *cache.Observed) int64 { return int64(o.InTurn) })),
 	gauge("jcs_observed_nodes", "Java nodes from which an observer has received messages.", sum, observing(func(o *cache.Observed) int64 { return int64(len(o.Nodes)) })),
-	tally("jcs_observed_crossings_total", "jcs_crossings", "Concurrent writes of two Java nodes to one key, as seen by an observer."),
-	tally("jcs_bridged_total", "jcs_bridged", "Changes relayed between Java nodes of different generations (Bridge=true)."),
-	tally("jcs_bridged_foreign_total", "jcs_bridged_foreign", "Relayed changes with a class that is not part of Java: nodes without it cannot read them."),
+	namedCounter("jcs_observed_crossings_total", "jcs_crossings", "Concurrent writes of two Java nodes to one key, as seen by an observer."),
+	namedCounter("jcs_bridged_total", "jcs_bridged", "Changes relayed between Java nodes of different generations (Bridge=true)."),
+	namedCounter("jcs_bridged_foreign_total", "jcs_bridged_foreign", "Relayed changes with a class that is not part of Java: nodes without it cannot read them."),
 }

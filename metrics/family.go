@@ -38,7 +38,7 @@ type family[T any] struct {
 	kind       Kind
 	join       func(a, b float64) float64 // combines values that share labels
 	of         func(*T) float64
-	desc       *prometheus.Desc // set by newLevel
+	desc       *prometheus.Desc // set by newMetricSet
 }
 
 // Joins for values that share labels.
@@ -54,8 +54,8 @@ func gauge[T any](name, help string, join func(a, b float64) float64, of func(*T
 	return family[T]{name: name, help: help, kind: Gauge, join: join, of: of}
 }
 
-// yes is a gauge that is 1 or 0.
-func yes[T any](name, help string, of func(*T) bool) family[T] {
+// boolGauge is a gauge that is 1 or 0.
+func boolGauge[T any](name, help string, of func(*T) bool) family[T] {
 	return gauge(name, help, least, func(t *T) float64 {
 		if of(t) {
 			return 1
@@ -72,15 +72,15 @@ type info[T any] struct {
 	desc       *prometheus.Desc
 }
 
-// A level has all metrics with the same labels.
-type level[T any] struct {
+// A metricSet has all metrics with the same labels.
+type metricSet[T any] struct {
 	labels   []string
 	families []family[T]
 	infos    []info[T]
 }
 
-func newLevel[T any](labels []string, infos []info[T], tables ...[]family[T]) *level[T] {
-	l := &level[T]{labels: labels, infos: infos}
+func newMetricSet[T any](labels []string, infos []info[T], tables ...[]family[T]) *metricSet[T] {
+	l := &metricSet[T]{labels: labels, infos: infos}
 	for _, t := range tables {
 		l.families = append(l.families, t...)
 	}
@@ -96,7 +96,7 @@ func newLevel[T any](labels []string, infos []info[T], tables ...[]family[T]) *l
 	return l
 }
 
-func (l *level[T]) list() (out []Family) {
+func (l *metricSet[T]) list() (out []Family) {
 	for _, f := range l.infos {
 		out = append(out, Family{prefix + f.name, Gauge, f.labels, f.help})
 	}
@@ -112,17 +112,17 @@ func describe(out chan<- *prometheus.Desc, families []Family) {
 	}
 }
 
-// A row has the items that share the values of a level's labels.
-type row[T any] struct {
+// A labelGroup has the items that share the values of a level's labels.
+type labelGroup[T any] struct {
 	labels []string
 	shared bool // it is "other", for which there is no info
 	of     []*T
 }
 
-func (l *level[T]) collect(out chan<- prometheus.Metric, rows []*row[T]) {
+func (l *metricSet[T]) collect(out chan<- prometheus.Metric, rows []*labelGroup[T]) {
 	for _, r := range rows {
 		if !r.shared {
-			l.inform(out, r)
+			l.collectInfos(out, r)
 		}
 		for _, f := range l.families {
 			v := unknown
@@ -145,8 +145,8 @@ func (l *level[T]) collect(out chan<- prometheus.Metric, rows []*row[T]) {
 	}
 }
 
-// inform writes the info of each item, once if two share all labels.
-func (l *level[T]) inform(out chan<- prometheus.Metric, r *row[T]) {
+// collectInfos writes the info of each item, once if two share all labels.
+func (l *metricSet[T]) collectInfos(out chan<- prometheus.Metric, r *labelGroup[T]) {
 	for _, f := range l.infos {
 		said := map[string]bool{}
 		for _, t := range r.of {

@@ -70,15 +70,15 @@ func clean(labels []string) []string {
 // key joins several labels to one string.
 func key(labels []string) string { return strings.Join(labels, "\x00") }
 
-// rows groups items that share the values of their labels, in the order of the first.
-func rows[T any](all []T, labels func(*T) []string) (out []*row[T]) {
-	at := map[string]*row[T]{}
+// groupByLabels groups items that share the values of their labels, in the order of the first.
+func groupByLabels[T any](all []T, labels func(*T) []string) (out []*labelGroup[T]) {
+	at := map[string]*labelGroup[T]{}
 	for i := range all {
 		names := clean(labels(&all[i]))
 		k := key(names)
 		r := at[k]
 		if r == nil {
-			r = &row[T]{labels: names, shared: slices.Contains(names, other)}
+			r = &labelGroup[T]{labels: names, shared: slices.Contains(names, other)}
 			at[k] = r
 			out = append(out, r)
 		}
@@ -88,9 +88,9 @@ func rows[T any](all []T, labels func(*T) []string) (out []*row[T]) {
 }
 
 // single returns the row of an item without labels, or none for nil.
-func single[T any](item *T) []*row[T] {
+func single[T any](item *T) []*labelGroup[T] {
 	if item == nil {
 		return nil
 	}
-	return []*row[T]{{of: []*T{item}}}
+	return []*labelGroup[T]{{of: []*T{item}}}
 }

@@ -75,8 +75,8 @@ var propagation = Family{Name: prefix + "link_propagation_seconds", Kind: Histog
 
 var propagationDesc = prometheus.NewDesc(propagation.Name, propagation.Help, propagation.Labels, nil)
 
-// propagate writes the histograms of propagation.
-func propagate(out chan<- prometheus.Metric, rows []*row[link]) {
+// collectPropagation writes the histograms of propagation.
+func collectPropagation(out chan<- prometheus.Metric, rows []*labelGroup[link]) {
 	for _, r := range rows {
 		var h cache.Histogram
 		native := false

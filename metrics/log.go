@@ -4,8 +4,8 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-var logLevel = newLevel(nil, nil, []family[named]{
-	count("log_lines_dropped_total", "Lines of the service's log that were dropped because its reader had stalled.", of),
+var logLevel = newMetricSet(nil, nil, []family[namedCount]{
+	count("log_lines_dropped_total", "Lines of the service's log that were dropped because its reader had stalled.", countValue),
 })
 
 // Log is a prometheus.Collector of a service's log.
@@ -19,5 +19,5 @@ func (Log) Describe(out chan<- *prometheus.Desc) { describe(out, logLevel.list()
 
 // Collect implements prometheus.Collector.
 func (l Log) Collect(out chan<- prometheus.Metric) {
-	logLevel.collect(out, single(&named{n: l.Dropped()}))
+	logLevel.collect(out, single(&namedCount{n: l.Dropped()}))
 }

@@ -9,52 +9,52 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A view is a node with what is derived from its Status.
-type view struct {
+// A nodeState is a node with what is derived from its Status.
+type nodeState struct {
 	cache.Status
 	mesh    cache.MeshStatus
 	reasons []cache.Reason // why it is not ready
 	healthy bool
 }
 
-var nodeInfos = []info[view]{
-	{name: "build_info", help: "The program; always 1.", labels: []string{"version"}, of: func(v *view) []string { return []string{v.Version} }},
+var nodeInfos = []info[nodeState]{
+	{name: "build_info", help: "The program; always 1.", labels: []string{"version"}, of: func(v *nodeState) []string { return []string{v.Version} }},
 	{name: "node_info", help: "The service, with the id of this incarnation; always 1.", labels: []string{"host", "service", "node"},
-		of: func(v *view) []string { return []string{v.Host, v.Service, v.Node} }},
+		of: func(v *nodeState) []string { return []string{v.Host, v.Service, v.Node} }},
 }
 
-var nodeFamilies = []family[view]{
-	gauge("start_time_seconds", "When the node started, in seconds since 1970.", most, func(v *view) float64 { return unix(v.Started) }),
-	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *view) float64 { return float64(len(v.Warnings)) }),
-	yes("healthy", "1 if no host of the cluster has a problem: lateral status exits with 0.", func(v *view) bool { return v.healthy }),
-	yes("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *view) bool { return len(v.reasons) == 0 }),
-	yes("serving", "1 if the node answers its clients, from its own copy or through the primary (GET /readyz?serving).", func(v *view) bool { return health.Serves(&v.Status, v.reasons) }),
-	yes("mesh_complete", "1 if every link between all members that are known is up, at both ends, no setting that changes answers differs, every region takes writes, and the regions with Persist reach the disk.", func(v *view) bool { return v.mesh.Complete }),
+var nodeFamilies = []family[nodeState]{
+	gauge("start_time_seconds", "When the node started, in seconds since 1970.", most, func(v *nodeState) float64 { return unix(v.Started) }),
+	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *nodeState) float64 { return float64(len(v.Warnings)) }),
+	boolGauge("healthy", "1 if no host of the cluster has a problem: lateral status exits with 0.", func(v *nodeState) bool { return v.healthy }),
+	boolGauge("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *nodeState) bool { return len(v.reasons) == 0 }),
+	boolGauge("serving", "1 if the node answers its clients, from its own copy or through the primary (GET /readyz?serving).", func(v *nodeState) bool { return health.Serves(&v.Status, v.reasons) }),
+	boolGauge("mesh_complete", "1 if every link between all members that are known is up, at both ends, no setting that changes answers differs, every region takes writes, and the regions with Persist reach the disk.", func(v *nodeState) bool { return v.mesh.Complete }),
 	gauge("mesh_settings_differing", "Settings that differ at a linked peer and change answers; lateral mesh names their lines.", sum, differingSettings),
-	gauge("mesh_links_expected", "Links that members of the same groups should have, of all members.", sum, func(v *view) float64 { return float64(v.mesh.Expected) }),
-	gauge("mesh_links_present", "Links of mesh_links_expected that are up at both ends.", sum, func(v *view) float64 { return float64(v.mesh.Present) }),
-	gauge("mesh_nodes", "Processes that are known, this one included; 0 without any endpoint.", sum, func(v *view) float64 { return float64(v.mesh.Nodes) }),
+	gauge("mesh_links_expected", "Links that members of the same groups should have, of all members.", sum, func(v *nodeState) float64 { return float64(v.mesh.Expected) }),
+	gauge("mesh_links_present", "Links of mesh_links_expected that are up at both ends.", sum, func(v *nodeState) float64 { return float64(v.mesh.Present) }),
+	gauge("mesh_nodes", "Processes that are known, this one included; 0 without any endpoint.", sum, func(v *nodeState) float64 { return float64(v.mesh.Nodes) }),
 }
 
-func differingSettings(v *view) float64 {
+func differingSettings(v *nodeState) float64 {
 	return countOf(v.mesh.Faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }
 
-// A why is the number of reasons with one name.
-type why struct {
+// A reasonCount is the number of reasons with one name.
+type reasonCount struct {
 	name string
 	n    float64
 }
 
-var reasonFamilies = []family[why]{
+var reasonFamilies = []family[reasonCount]{
 	gauge("unready_reasons", "Why the node is not ready: how many reasons of each name (region, mesh, stopping) there are.", sum,
-		func(w *why) float64 { return w.n }),
+		func(w *reasonCount) float64 { return w.n }),
 }
 
-// whys counts the reasons by name, including names without any.
-func whys(reasons []cache.Reason) (out []why) {
+// countReasons counts the reasons by name, including names without any.
+func countReasons(reasons []cache.Reason) (out []reasonCount) {
 	for _, name := range cache.ReasonNames {
-		out = append(out, why{name, countOf(reasons, func(r cache.Reason) bool { return r.Name == name })})
+		out = append(out, reasonCount{name, countOf(reasons, func(r cache.Reason) bool { return r.Name == name })})
 	}
 	return out
 }

@@ -60,11 +60,11 @@ func TestNode(t *testing.T) {
 		}
 		for _, e := range n.Status().Endpoints {
 			for key := range e.Counters {
-				if !slices.Contains(tallies, key) {
+				if !slices.Contains(counterKeys, key) {
 					t.Errorf("a node counts %s, of which there is no metric", key)
 				}
 			}
-			for _, key := range tallies {
+			for _, key := range counterKeys {
 				if _, ok := e.Counters[key]; !ok {
 					t.Errorf("a metric reads %s, which no node counts", key)
 				}

@@ -31,8 +31,8 @@ func countHosts(counts func(h cache.HostStatus) bool) func(*order) float64 {
 }
 
 var orderFamilies = []family[order]{
-	yes("order_primary", "1 if this node runs the writes of the ordered regions.", func(o *order) bool { return o.IsPrimary }),
-	yes("order_available", "1 if this node knows a primary.", func(o *order) bool { return o.Primary != "" }),
+	boolGauge("order_primary", "1 if this node runs the writes of the ordered regions.", func(o *order) bool { return o.IsPrimary }),
+	boolGauge("order_available", "1 if this node knows a primary.", func(o *order) bool { return o.Primary != "" }),
 	gauge("order_view", "The number of the last agreement on hosts and primary.", largest, func(o *order) float64 { return float64(o.View) }),
 	gauge("order_hosts", "Hosts in the list, witnesses too.", largest, countHosts(func(cache.HostStatus) bool { return true })),
 	gauge("order_missing_hosts", "Of these, those without a link to this node.", largest,

@@ -12,7 +12,7 @@ var persistenceFamilies = []family[persistence]{
 	gauge("persist_behind_seconds", "Age of the oldest change that is not on the disk yet.", most,
 		func(p *persistence) float64 { return p.Behind.Seconds() }),
 	count("persist_snapshots_total", "Snapshots that have replaced the log.", func(p *persistence) uint64 { return p.Snapshots }),
-	yes("persist_problem", "1 while the disk of the state directory is full, fails or does not keep up.",
+	boolGauge("persist_problem", "1 while the disk of the state directory is full, fails or does not keep up.",
 		func(p *persistence) bool { return len(p.Problems) > 0 }),
 	gauge("persist_missing_nodes", "Nodes that stayed off after all had stopped, and whose files have not been merged.", sum,
 		func(p *persistence) float64 { return float64(len(p.Missing)) }),

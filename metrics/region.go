@@ -17,8 +17,8 @@ var regionFamilies = []family[region]{
 	gauge("region_max_elements", "Most elements in memory (MaxObjects); no series if there is no limit.", sum, func(r *region) float64 {
 		return limit(int64(r.MaxObjects))
 	}),
-	yes("region_ready", "1 if the region lacks nothing that peers held when they were first linked.", func(r *region) bool { return r.Ready }),
-	yes("region_writable", "0 if every write to the region fails here: for lack of replicas (Acks) or of a majority, or while its mode is changed.", func(r *region) bool { return r.Unwritable == "" }),
+	boolGauge("region_ready", "1 if the region lacks nothing that peers held when they were first linked.", func(r *region) bool { return r.Ready }),
+	boolGauge("region_writable", "0 if every write to the region fails here: for lack of replicas (Acks) or of a majority, or while its mode is changed.", func(r *region) bool { return r.Unwritable == "" }),
 	gauge("region_staleness_bound_seconds", "How stale at most an invalidated region may be, whatever link fails (LinkTimeout + StaleMax).", most, func(r *region) float64 {
 		if r.StaleMost <= 0 {
 			return unknown

@@ -30,7 +30,7 @@ var remoteInfos = []info[remote]{
 }
 
 var remoteFamilies = []family[remote]{
-	yes("remote_works", "1 if invalidations from the remote tier are arriving; otherwise WhenLinkDown applies.", func(r *remote) bool { return r.Works }),
+	boolGauge("remote_works", "1 if invalidations from the remote tier are arriving; otherwise WhenLinkDown applies.", func(r *remote) bool { return r.Works }),
 	gauge("remote_masters", "Masters of the remote tier whose invalidations arrive.", largest, func(r *remote) float64 { return float64(len(r.Tracked)) }),
 	gauge("remote_missing_seconds", "For how long invalidations may have been missing; 0 if none are.", largest, func(r *remote) float64 { return r.Missing.Seconds() }),
 	gauge("remote_queued", "Changes that wait to be written to the remote tier.", sum, func(r *remote) float64 { return float64(r.Queued) }),

@@ -31,27 +31,27 @@ var respFamilies = []family[cache.RespStatus]{
 	count("resp_sent_bytes_total", "Bytes sent to RESP clients.", func(s *cache.RespStatus) uint64 { return s.Out }),
 }
 
-// A named is a counter with its name.
-type named struct {
+// A namedCount is a counter with its name.
+type namedCount struct {
 	name string
 	n    uint64
 }
 
 var (
-	respCommands = []family[named]{
-		count("resp_commands_total", "RESP requests by lower-case command, or unknown. Commands in a transaction count when they are queued.", of),
+	respCommands = []family[namedCount]{
+		count("resp_commands_total", "RESP requests by lower-case command, or unknown. Commands in a transaction count when they are queued.", countValue),
 	}
-	respErrors = []family[named]{
-		count("resp_errors_total", "RESP error replies, by error code.", of),
+	respErrors = []family[namedCount]{
+		count("resp_errors_total", "RESP error replies, by error code.", countValue),
 	}
 )
 
-func of(n *named) uint64 { return n.n }
+func countValue(n *namedCount) uint64 { return n.n }
 
 var (
-	respLevel    = newLevel(nil, nil, respFamilies)
-	commandLevel = newLevel([]string{"command"}, nil, respCommands)
-	errorLevel   = newLevel([]string{"code"}, nil, respErrors)
+	respLevel    = newMetricSet(nil, nil, respFamilies)
+	commandLevel = newMetricSet([]string{"command"}, nil, respCommands)
+	errorLevel   = newMetricSet([]string{"code"}, nil, respErrors)
 )
 
 func listResp() []Family {
@@ -82,10 +82,10 @@ func (r Resp) Collect(out chan<- prometheus.Metric) {
 	errorLevel.collect(out, byName(st.Errors))
 }
 
-func byName(counts map[string]uint64) []*row[named] {
-	var all []named
+func byName(counts map[string]uint64) []*labelGroup[namedCount] {
+	var all []namedCount
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		all = append(all, named{name, counts[name]})
+		all = append(all, namedCount{name, counts[name]})
 	}
-	return rows(all, func(n *named) []string { return []string{n.name} })
+	return groupByLabels(all, func(n *namedCount) []string { return []string{n.name} })
 }

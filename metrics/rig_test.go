@@ -42,7 +42,7 @@ func full() cache.Status {
 				Remotes: []cache.RemoteStatus{{Name: "VC", Works: true, Tracked: []string{"a", "b"}, Lag: 2 * time.Second, Kept: 4}}}}}
 	st.Memory = cache.MemoryStatus{Limit: 100 << 20, Regions: []cache.RegionMemory{{Region: "User", Data: 500, Tombstones: 40}}}
 	st.Persistence = &cache.PersistenceStatus{Bytes: 4096, Behind: 1500 * time.Millisecond, Problems: []string{"full"}, Missing: []string{"a", "b"}}
-	for _, key := range tallies {
+	for _, key := range counterKeys {
 		st.Endpoints[0].Counters[key] = 1
 	}
 	return st

@@ -11,31 +11,31 @@ import (
 	"time"
 )
 
-// reads are the data that current requests were given for their sessions. A request is
+// readTracker are the data that current requests were given for their sessions. A request is
 // identified by the channel that ends its context: contexts that scs derives from it have the
 // same one.
-type reads struct {
-	mu   sync.Mutex
-	data map[read]string
-	free []read // of contexts without such a channel, in order
+type readTracker struct {
+	mu            sync.Mutex
+	data          map[readKey]string
+	uncancellable []readKey // of contexts without such a channel, in order
 }
 
-type read struct {
+type readKey struct {
 	request <-chan struct{}
 	token   string
 }
 
-// maxFree limits what is remembered for contexts that never end.
-const maxFree = 1024
+// maxUncancellable limits what is remembered for contexts that never end.
+const maxUncancellable = 1024
 
 // note records the data of a session that a request was given, until the request ends.
-func (r *reads) note(ctx context.Context, token, data string) {
-	k := read{ctx.Done(), token}
+func (r *readTracker) note(ctx context.Context, token, data string) {
+	k := readKey{ctx.Done(), token}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, known := r.data[k]
 	if r.data == nil {
-		r.data = map[read]string{}
+		r.data = map[readKey]string{}
 	}
 	r.data[k] = data
 	switch {
@@ -43,29 +43,29 @@ func (r *reads) note(ctx context.Context, token, data string) {
 	case k.request != nil:
 		context.AfterFunc(ctx, func() { r.forget(k) })
 	default:
-		if r.free = append(r.free, k); len(r.free) > maxFree {
-			delete(r.data, r.free[0])
-			r.free = r.free[1:]
+		if r.uncancellable = append(r.uncancellable, k); len(r.uncancellable) > maxUncancellable {
+			delete(r.data, r.uncancellable[0])
+			r.uncancellable = r.uncancellable[1:]
 		}
 	}
 }
 
-func (r *reads) forget(k read) {
+func (r *readTracker) forget(k readKey) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.data, k)
 }
 
-func (r *reads) of(ctx context.Context, token string) (data string, known bool) {
+func (r *readTracker) lookup(ctx context.Context, token string) (data string, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	data, known = r.data[read{ctx.Done(), token}]
+	data, known = r.data[readKey{ctx.Done(), token}]
 	return data, known
 }
 
-// same reports whether two encodings are of the same session. The encoding of scs (gob) has
+// sameSession reports whether two encodings are of the same session. The encoding of scs (gob) has
 // the values in random order.
-func same(a, b string) bool {
+func sameSession(a, b string) bool {
 	if a == b {
 		return true
 	}

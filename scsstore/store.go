@@ -48,7 +48,7 @@ import (
 type Store struct {
 	node  *lateral.Node
 	store *lateral.Store
-	reads *reads // a pointer keeps Store comparable
+	reads *readTracker // a pointer keeps Store comparable
 }
 
 // New returns sessions in a region of a node. It writes nothing.
@@ -60,7 +60,7 @@ func New(n *lateral.Node, region string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{node: n, store: st, reads: new(reads)}, nil
+	return &Store{node: n, store: st, reads: new(readTracker)}, nil
 }
 
 // keyOf returns the key in the region for a token.
@@ -92,13 +92,13 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	attr := *s.store.Attributes()
 	attr.Eternal, attr.MaxIdle, attr.MaxLife = false, -1, life
 	c := cache.Command{Op: cache.Put, Region: s.store.Name(), Key: keyOf(token), Value: cache.Value{Bytes: string(data)}, Attr: &attr}
-	was, known := s.reads.of(ctx, token)
+	was, known := s.reads.lookup(ctx, token)
 	if !known { // a new session
 		_, err := s.node.Do(ctx, c)
 		return err
 	}
-	if same(was, c.Value.Bytes) {
-		return s.prolong(ctx, c.Key, &attr)
+	if sameSession(was, c.Value.Bytes) {
+		return s.extendTTL(ctx, c.Key, &attr)
 	}
 	for range maxTries {
 		e, found, err := s.current(ctx, c.Key)
@@ -125,9 +125,9 @@ func (s *Store) current(ctx context.Context, key string) (cache.Element, bool, e
 	return rep.Element, rep.Found, err
 }
 
-// prolong changes when a session expires, unless it has ended. It does not wait for peers: the
+// extendTTL changes when a session expires, unless it has ended. It does not wait for peers: the
 // request has only read.
-func (s *Store) prolong(ctx context.Context, key string, attr *cache.Attributes) error {
+func (s *Store) extendTTL(ctx context.Context, key string, attr *cache.Attributes) error {
 	e, found, err := s.current(ctx, key)
 	if err != nil || !found {
 		return err
@@ -143,7 +143,7 @@ func (s *Store) prolong(ctx context.Context, key string, attr *cache.Attributes)
 // DeleteCtx ends a session, even if there is none here, and returns when as many peers have
 // removed it as the region's Acks say.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
-	s.reads.forget(read{ctx.Done(), token})
+	s.reads.forget(readKey{ctx.Done(), token})
 	_, err := s.node.Do(ctx, cache.Command{Op: cache.Remove, Region: s.store.Name(), Key: keyOf(token)})
 	return err
 }

@@ -18,11 +18,11 @@ const (
 // maxACL is more than the size of any list that a file system stores.
 const maxACL = 64 << 10
 
-// listed reports whether a file has an access control list that lets only its owner, root and
+// checkACL reports whether a file has an access control list that lets only its owner, root and
 // this user open it, and whether it names this user. Without a list, or if it admits others,
 // ok is false. systemd gives a service its credentials in this way (LoadCredential=): they
 // belong to root, and the group bits of their mode, 0440, are only the mask of the list.
-func (u User) listed(path string) (named, ok bool) {
+func (u User) checkACL(path string) (named, ok bool) {
 	b := make([]byte, maxACL)
 	n, err := unix.Getxattr(path, "system.posix_acl_access", b)
 	if err != nil || n < 4 || (n-4)%8 != 0 || binary.LittleEndian.Uint32(b) != 2 { // the version of the format

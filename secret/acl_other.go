@@ -4,6 +4,6 @@
 
 package secret
 
-func (u User) listed(string) (named, ok bool) { return false, false }
+func (u User) checkACL(string) (named, ok bool) { return false, false }
 
 func hasACL(string) bool { return false }

@@ -86,7 +86,7 @@ func (a *authority) issue() *tls.Certificate {
 }
 
 // check returns the authority that signed the other side's certificate, after checking its role.
-func (k *keys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*authority, error) {
+func (k *derivedKeys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*authority, error) {
 	if len(shown) == 0 {
 		return nil, errors.New("it presents no certificate")
 	}
@@ -98,7 +98,7 @@ func (k *keys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*authori
 		}
 		_, err := leaf.Verify(x509.VerifyOptions{Roots: a.roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{role}})
 		if err != nil {
-			return nil, invalid(err, leaf, now)
+			return nil, certificateError(err, leaf, now)
 		}
 		return a, nil
 	}
@@ -108,8 +108,8 @@ func (k *keys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*authori
 	return nil, fmt.Errorf("its certificate is from %.64q, not derived from a cluster secret: it has CertFile, or is not a Lateral node", leaf.Issuer.CommonName)
 }
 
-// invalid returns an error that says what is wrong with a certificate.
-func invalid(err error, leaf *x509.Certificate, now time.Time) error {
+// certificateError returns an error that says what is wrong with a certificate.
+func certificateError(err error, leaf *x509.Certificate, now time.Time) error {
 	if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired {
 		return fmt.Errorf("its certificate is good from %s to %s, and here it is %s: it has expired, or the clocks differ",
 			leaf.NotBefore.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))

@@ -37,13 +37,13 @@ type Door struct {
 	all, reads string             // files; "": there is none
 	fixed      *[sha256.Size]byte // the hash of a password for full access that is in no file
 	now        func() time.Time
-	words      atomic.Pointer[lines]
+	passwords  atomic.Pointer[passwordHashes]
 	guesses    netconn.Guesses
 }
 
-// lines has the hashes of the passwords, so that comparing does not reveal their length.
-type lines struct {
-	stamps           [2]stamp
+// passwordHashes has the hashes of the passwords, so that comparing does not reveal their length.
+type passwordHashes struct {
+	stamps           [2]fileVersion
 	all, reads       [sha256.Size]byte
 	hasAll, hasReads bool
 }
@@ -69,7 +69,7 @@ func NewDoor(all [sha256.Size]byte, reads string, now func() time.Time) (*Door, 
 
 // Reload reads the files again. After an error the old passwords stay valid.
 func (d *Door) Reload() error {
-	w := &lines{stamps: d.stamps()}
+	w := &passwordHashes{stamps: d.stamps()}
 	if d.fixed != nil {
 		w.all, w.hasAll = *d.fixed, true
 	}
@@ -90,16 +90,18 @@ func (d *Door) Reload() error {
 	if w.hasAll && w.hasReads && w.all == w.reads {
 		return errors.New(d.reads + " and " + cmp.Or(d.all, "the default user") + " have the same password: read-only clients would have full access")
 	}
-	d.words.Store(w)
+	d.passwords.Store(w)
 	return nil
 }
 
-func (d *Door) stamps() [2]stamp { return [2]stamp{stampOf(d.all), stampOf(d.reads)} }
+func (d *Door) stamps() [2]fileVersion {
+	return [2]fileVersion{fileVersionOf(d.all), fileVersionOf(d.reads)}
+}
 
 // Run reads the files again whenever one changes, until ctx ends. Authenticated clients stay
 // connected.
 func (d *Door) Run(ctx context.Context, log *slog.Logger) error {
-	return whenChanged(ctx, d.words.Load().stamps, d.stamps, func() {
+	return whenChanged(ctx, d.passwords.Load().stamps, d.stamps, func() {
 		if err := d.Reload(); err != nil {
 			log.Error("passwords not reloaded", "error", err)
 		} else {
@@ -112,7 +114,7 @@ func (d *Door) Run(ctx context.Context, log *slog.Logger) error {
 // ones from one host the right one is refused too, for a minute: otherwise each answer would
 // be one more guess.
 func (d *Door) Enter(addr, word string) (Rights, error) {
-	w, sum := d.words.Load(), sha256.Sum256([]byte(word))
+	w, sum := d.passwords.Load(), sha256.Sum256([]byte(word))
 	all := subtle.ConstantTimeCompare(sum[:], w.all[:]) == 1 && w.hasAll
 	reads := subtle.ConstantTimeCompare(sum[:], w.reads[:]) == 1 && w.hasReads
 	answered := d.guesses.Try(addr, sum, all || reads, d.now())
@@ -129,7 +131,7 @@ func (d *Door) Enter(addr, word string) (Rights, error) {
 
 // whenChanged calls f whenever the result of look changes, until ctx ends.
 func whenChanged[T comparable](ctx context.Context, seen T, look func() T, f func()) error {
-	sleep.Every(ctx, lookEvery, func() {
+	sleep.Every(ctx, pollInterval, func() {
 		if now := look(); now != seen {
 			seen = now
 			f()

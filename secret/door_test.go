@@ -101,7 +101,7 @@ func TestReloadedDoor(t *testing.T) {
 				os.WriteFile(f, []byte(step.text), 0o600)
 			}
 			os.Chmod(f, step.mode)
-			time.Sleep(2 * lookEvery)
+			time.Sleep(2 * pollInterval)
 			synctest.Wait() // for the look of this instant
 			if got, _ := d.Enter("", step.opens); got != All {
 				t.Errorf("after %q (%o): %q does not open", step.text, step.mode, step.opens)

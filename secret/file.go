@@ -23,7 +23,7 @@ func Create(path string, now time.Time) (Secret, error) {
 	if err != nil {
 		return s, err
 	}
-	if err := fill(f, Text([]Secret{s}, now)); err != nil {
+	if err := writeAndClose(f, Text([]Secret{s}, now)); err != nil {
 		os.Remove(path)
 		return s, err
 	}
@@ -40,7 +40,7 @@ func Replace(path string, list []Secret, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err = fill(f, Text(list, now)); err == nil {
+	if err = writeAndClose(f, Text(list, now)); err == nil {
 		keepOwner(f.Name(), old)
 		err = os.Rename(f.Name(), path)
 	}
@@ -50,7 +50,7 @@ func Replace(path string, list []Secret, now time.Time) error {
 	return err
 }
 
-func fill(f *os.File, text string) error {
+func writeAndClose(f *os.File, text string) error {
 	_, err := io.WriteString(f, text)
 	return errors.Join(err, f.Sync(), f.Close())
 }
@@ -87,7 +87,7 @@ func (u User) Read(path string) ([]Secret, error) {
 		return nil, fmt.Errorf("%w: copy the file of another host there, or make a first secret", err)
 	}
 	if err != nil {
-		return nil, u.unreadable(path, err)
+		return nil, u.explainOpenError(path, err)
 	}
 	defer f.Close()
 	text, err := u.readPrivate(path, f, maxFile+1)
@@ -110,7 +110,7 @@ func (u User) readPrivate(path string, f *os.File, limit int64) ([]byte, error) 
 	if !st.Mode().IsRegular() {
 		return nil, notRegular(path, st)
 	}
-	if err := u.private(path, st); err != nil {
+	if err := u.checkPrivate(path, st); err != nil {
 		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(f, limit))

@@ -12,11 +12,11 @@ func Me() User { return Owner }
 // UserOf is not supported here.
 func UserOf(string) User { return Owner }
 
-// private relies on the system's access lists, which the mode does not show.
-func (User) private(string, fs.FileInfo) error { return nil }
+// checkPrivate relies on the system's access lists, which the mode does not show.
+func (User) checkPrivate(string, fs.FileInfo) error { return nil }
 
 func keepOwner(string, fs.FileInfo) {}
 
-func (User) unchanged(string, fs.FileInfo) error { return nil }
+func (User) checkWriteProtected(string, fs.FileInfo) error { return nil }
 
-func (User) unreadable(_ string, err error) error { return err }
+func (User) explainOpenError(_ string, err error) error { return err }

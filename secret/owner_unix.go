@@ -30,9 +30,9 @@ func UserOf(path string) User {
 	return Owner
 }
 
-// private refuses a file that others than its owner may read or write, whose owner is neither
+// checkPrivate refuses a file that others than its owner may read or write, whose owner is neither
 // the user nor root, or that the user may not open.
-func (u User) private(path string, st fs.FileInfo) error {
+func (u User) checkPrivate(path string, st fs.FileInfo) error {
 	owner := u
 	if s, ok := st.Sys().(*syscall.Stat_t); ok {
 		owner = User(s.Uid)
@@ -47,10 +47,10 @@ func (u User) private(path string, st fs.FileInfo) error {
 	if m&0o077 != 0 {
 		alone := false
 		if m&0o007 == 0 {
-			named, alone = u.listed(path)
+			named, alone = u.checkACL(path)
 		}
 		if !alone {
-			return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can read it has access; run: %s", path, ErrLoose, m, u.own(path, owner, "chmod 600 "+path))
+			return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can read it has access; run: %s", path, ErrLoose, m, u.fixCommand(path, owner, "chmod 600 "+path))
 		}
 	}
 	switch {
@@ -59,9 +59,9 @@ func (u User) private(path string, st fs.FileInfo) error {
 	case owner == 0 && u == Me(): // the process has just opened it
 		return nil
 	case owner == 0:
-		return u.unreadable(path, &fs.PathError{Op: "open", Path: path, Err: fs.ErrPermission})
+		return u.explainOpenError(path, &fs.PathError{Op: "open", Path: path, Err: fs.ErrPermission})
 	}
-	return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Its owner can read and change it; run: %s", path, ErrLoose, owner, u, u.own(path, owner, ""))
+	return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Its owner can read and change it; run: %s", path, ErrLoose, owner, u, u.fixCommand(path, owner, ""))
 }
 
 // readsByGroup reports whether root has given a file to a group of the user, for reading only.
@@ -88,9 +88,9 @@ func (u User) inGroup(gid int) bool {
 	return slices.Contains(groups, strconv.Itoa(gid))
 }
 
-// own returns the command that lets a user read owner's file of secrets, combined with more.
+// fixCommand returns the command that lets a user read owner's file of secrets, combined with more.
 // Another user's file is copied: that user may need it.
-func (u User) own(path string, owner User, more string) string {
+func (u User) fixCommand(path string, owner User, more string) string {
 	run := fmt.Sprintf("chown %d %s", u, path)
 	switch {
 	case owner == u:
@@ -103,8 +103,8 @@ func (u User) own(path string, owner User, more string) string {
 	return run
 }
 
-// unreadable says which user must own a file that cannot be opened.
-func (u User) unreadable(path string, err error) error {
+// explainOpenError says which user must own a file that cannot be opened.
+func (u User) explainOpenError(path string, err error) error {
 	if u == Owner || !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
@@ -112,11 +112,11 @@ func (u User) unreadable(path string, err error) error {
 	if o := UserOf(path); o != Owner {
 		owner = o
 	}
-	return fmt.Errorf("%w: the process runs as user %d, and a secret file is readable only by its owner; run: %s", err, u, u.own(path, owner, ""))
+	return fmt.Errorf("%w: the process runs as user %d, and a secret file is readable only by its owner; run: %s", err, u, u.fixCommand(path, owner, ""))
 }
 
-// unchanged refuses a file that others than the user or root could have changed.
-func (u User) unchanged(path string, st fs.FileInfo) error {
+// checkWriteProtected refuses a file that others than the user or root could have changed.
+func (u User) checkWriteProtected(path string, st fs.FileInfo) error {
 	if m := st.Mode().Perm(); m&0o022 != 0 {
 		return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can write it can become a peer; run: chmod go-w %s", path, ErrWritable, m, path)
 	}

@@ -33,13 +33,13 @@ func TestRootsFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := User(nobody).private(path, st); !errors.Is(err, os.ErrPermission) {
+	if err := User(nobody).checkPrivate(path, st); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("on behalf of that user: %v", err)
 	}
 	if err := syscall.Seteuid(nobody); err != nil {
 		t.Fatal(err)
 	}
-	err = Me().private(path, st)
+	err = Me().checkPrivate(path, st)
 	if err := syscall.Seteuid(0); err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestListed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := User(nobody).private(path, st); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if err := User(nobody).checkPrivate(path, st); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s (%v): %v", name, st.Mode(), err)
 		}
 	}
@@ -122,7 +122,7 @@ func TestSecretOfKubernetes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := User(nobody).private(path, st); (err == nil) != c.taken {
+		if err := User(nobody).checkPrivate(path, st); (err == nil) != c.taken {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

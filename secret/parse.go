@@ -59,9 +59,9 @@ func Parse(text []byte) ([]Secret, error) {
 func parseLine(line string) (s Secret, err error) {
 	var b []byte
 	switch len(line) {
-	case letters.EncodedLen(Size):
-		b, err = letters.DecodeString(strings.ToUpper(line))
-		if err == nil && !strings.EqualFold(letters.EncodeToString(b), line) {
+	case base32NoPad.EncodedLen(Size):
+		b, err = base32NoPad.DecodeString(strings.ToUpper(line))
+		if err == nil && !strings.EqualFold(base32NoPad.EncodeToString(b), line) {
 			err = errors.New("the last character has surplus bits") // in the last character: a typing error
 		}
 	case hex.EncodedLen(Size):
@@ -72,16 +72,16 @@ func parseLine(line string) (s Secret, err error) {
 	if err != nil {
 		return s, fmt.Errorf("%w: it is neither 52 characters of base32 nor 64 of hexadecimal, alone in the line and without quotes. Passphrases are refused: they can be guessed offline from one recorded announcement", ErrWeak)
 	}
-	if why := pattern(b); why != "" {
+	if why := weakness(b); why != "" {
 		return s, fmt.Errorf("%w: %s, so it can be guessed", ErrWeak, why)
 	}
 	copy(s.key[:], b)
 	return s, nil
 }
 
-// pattern returns how 32 bytes differ from random ones; "" if they do not. Random ones have
+// weakness returns how 32 bytes differ from random ones; "" if they do not. Random ones have
 // about 30 different values, and so have their differences: fewer than 16 occur once in 10^20.
-func pattern(b []byte) string {
+func weakness(b []byte) string {
 	var values, steps [256]bool
 	nv, ns, text := 0, 0, true
 	for i, c := range b {

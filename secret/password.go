@@ -15,7 +15,7 @@ import (
 func ReadPassword(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", Me().unreadable(path, err)
+		return "", Me().explainOpenError(path, err)
 	}
 	defer f.Close()
 	text, err := Me().readPrivate(path, f, maxFile)

@@ -27,7 +27,7 @@ type PKI struct {
 }
 
 type tlsMaterial struct {
-	stamps [3]stamp
+	stamps [3]fileVersion
 	cert   tls.Certificate
 	roots  *x509.CertPool
 }
@@ -76,7 +76,7 @@ func (u User) readKey(cert, key string) (pair tls.Certificate, err error) {
 	if err != nil {
 		return pair, err
 	}
-	if err := u.private(key, st); err != nil {
+	if err := u.checkPrivate(key, st); err != nil {
 		return pair, err
 	}
 	if pair, err = tls.LoadX509KeyPair(cert, key); err != nil {
@@ -97,7 +97,7 @@ func (u User) readShared(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := u.unchanged(path, st); err != nil {
+	if err := u.checkWriteProtected(path, st); err != nil {
 		return nil, err
 	}
 	return io.ReadAll(f)
@@ -106,7 +106,9 @@ func (u User) readShared(path string) ([]byte, error) {
 // Ends returns when this node's certificate expires.
 func (p *PKI) Ends() time.Time { return p.tlsMaterial.Load().cert.Leaf.NotAfter }
 
-func (p *PKI) stamps() [3]stamp { return [3]stamp{stampOf(p.cert), stampOf(p.key), stampOf(p.ca)} }
+func (p *PKI) stamps() [3]fileVersion {
+	return [3]fileVersion{fileVersionOf(p.cert), fileVersionOf(p.key), fileVersionOf(p.ca)}
+}
 
 // Run reads the files again whenever one changes, until ctx ends.
 func (p *PKI) Run(ctx context.Context, log *slog.Logger) error {
@@ -130,36 +132,36 @@ func (n *tlsMaterial) check(shown []*x509.Certificate, role x509.ExtKeyUsage, no
 	}
 	_, err := shown[0].Verify(x509.VerifyOptions{Roots: n.roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{role}})
 	if err != nil {
-		return invalid(err, shown[0], now)
+		return certificateError(err, shown[0], now)
 	}
 	return nil
 }
 
-// words returns a readable error for a failed handshake or link. If this node's certificate
+// explainError returns a readable error for a failed handshake or link. If this node's certificate
 // has expired, that is the cause.
-func (p *PKI) words(n *tlsMaterial, err error) error {
+func (p *PKI) explainError(n *tlsMaterial, err error) error {
 	if ends := n.cert.Leaf.NotAfter; isRemote(err) && p.now().After(ends) {
 		return fmt.Errorf("this host's certificate has expired, it was good until %s: put a new one into %s and %s; they are reloaded automatically",
 			ends.UTC().Format(time.RFC3339), p.cert, p.key)
 	}
-	return words(err)
+	return explainTLSError(err)
 }
 
 // Client is Ring.Client with the operator's own certificates.
 func (p *PKI) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	n := p.tlsMaterial.Load()
-	cfg := base(func(cs tls.ConnectionState) error {
+	cfg := baseTLSConfig(func(cs tls.ConnectionState) error {
 		return n.check(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, p.now())
 	})
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &n.cert, nil }
-	return p.shake(ctx, tls.Client(raw, cfg), n, nil)
+	return p.handshake(ctx, tls.Client(raw, cfg), n, nil)
 }
 
 // Server is Ring.Server with the operator's own certificates.
 func (p *PKI) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	n := p.tlsMaterial.Load()
 	var reason error
-	cfg := base(func(cs tls.ConnectionState) error {
+	cfg := baseTLSConfig(func(cs tls.ConnectionState) error {
 		return n.check(cs.PeerCertificates, x509.ExtKeyUsageClientAuth, p.now())
 	})
 	cfg.Certificates = []tls.Certificate{n.cert}
@@ -167,15 +169,15 @@ func (p *PKI) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		reason = oldVersion(h)
 		return nil, nil
 	}
-	return p.shake(ctx, tls.Server(raw, cfg), n, &reason)
+	return p.handshake(ctx, tls.Server(raw, cfg), n, &reason)
 }
 
-func (p *PKI) shake(ctx context.Context, t *tls.Conn, n *tlsMaterial, reason *error) (net.Conn, error) {
+func (p *PKI) handshake(ctx context.Context, t *tls.Conn, n *tlsMaterial, reason *error) (net.Conn, error) {
 	if err := t.HandshakeContext(ctx); err != nil {
 		if reason != nil && *reason != nil {
 			err = *reason
 		}
-		return nil, p.words(n, err)
+		return nil, p.explainError(n, err)
 	}
-	return &conn{Conn: t, forget: func() {}, words: func(err error) error { return p.words(n, err) }}, nil
+	return &tlsLink{Conn: t, forget: func() {}, explainError: func(err error) error { return p.explainError(n, err) }}, nil
 }

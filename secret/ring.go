@@ -20,34 +20,34 @@ type Ring struct {
 	user User
 	path string // "" if there is no file
 	now  func() time.Time
-	keys atomic.Pointer[keys]
+	keys atomic.Pointer[derivedKeys]
 
-	heard heard
+	replays replayCache
 
 	mu         sync.Mutex                         // guards the fields below
-	stamp      stamp                              // of the file when it was read
+	stamp      fileVersion                        // of the file when it was read
 	configured []Secret                           // of the file, or of NewRing
 	override   func(configured []Secret) []Secret // may be nil
-	links      map[*conn]struct{}                 // they are closed when their secret is removed
+	links      map[*tlsLink]struct{}              // they are closed when their secret is removed
 }
 
-// keys are the secrets of a ring and what is derived from each, in the same order.
-type keys struct {
+// derivedKeys are the secrets of a ring and what is derived from each, in the same order.
+type derivedKeys struct {
 	secrets     []Secret
 	seals       []seal
 	authorities []*authority
 }
 
-// A stamp identifies a version of a file.
-type stamp struct {
+// A fileVersion identifies a version of a file.
+type fileVersion struct {
 	at   time.Time
 	size int64
 	mode os.FileMode // a file that was refused as too open is read again after a chmod
 }
 
-func stampOf(path string) (s stamp) {
+func fileVersionOf(path string) (s fileVersion) {
 	if st, err := os.Stat(path); err == nil {
-		s = stamp{st.ModTime(), st.Size(), st.Mode()}
+		s = fileVersion{st.ModTime(), st.Size(), st.Mode()}
 	}
 	return s
 }
@@ -58,7 +58,7 @@ func NewRing(now func() time.Time, list ...Secret) *Ring {
 	if now == nil {
 		now = time.Now
 	}
-	r := &Ring{now: now, links: map[*conn]struct{}{}, configured: list}
+	r := &Ring{now: now, links: map[*tlsLink]struct{}{}, configured: list}
 	r.set(list)
 	return r
 }
@@ -68,7 +68,7 @@ func OpenRing(path string, now func() time.Time) (*Ring, error) { return Me().Op
 
 // OpenRing is OpenRing for the user.
 func (u User) OpenRing(path string, now func() time.Time) (*Ring, error) {
-	at := stampOf(path)
+	at := fileVersionOf(path)
 	list, err := u.Read(path)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (u User) OpenRing(path string, now func() time.Time) (*Ring, error) {
 }
 
 func (r *Ring) set(list []Secret) {
-	k := &keys{secrets: list}
+	k := &derivedKeys{secrets: list}
 	old := r.keys.Load()
 	for _, s := range list {
 		k.seals = append(k.seals, newSeal(s))
@@ -108,7 +108,7 @@ func (r *Ring) Reload() (changed bool, err error) {
 	if r.path == "" {
 		return false, nil
 	}
-	at := stampOf(r.path)
+	at := fileVersionOf(r.path)
 	list, err := r.user.Read(r.path)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,7 +138,7 @@ func (r *Ring) applyLocked() (changed bool) {
 		return false
 	}
 	r.set(list)
-	r.closeForeignLocked()
+	r.closeRevokedLinksLocked()
 	return true
 }
 
@@ -152,14 +152,14 @@ func (r *Ring) Configured() []Secret {
 // Secrets returns the valid ones; the first is used for sending.
 func (r *Ring) Secrets() []Secret { return slices.Clone(r.keys.Load().secrets) }
 
-// lookEvery is how often files are checked for changes.
-const lookEvery = 2 * time.Second
+// pollInterval is how often files are checked for changes.
+const pollInterval = 2 * time.Second
 
 // Run reads the file again whenever it changes, until ctx ends.
 func (r *Ring) Run(ctx context.Context, log *slog.Logger) error {
-	sleep.Every(ctx, lookEvery, func() {
+	sleep.Every(ctx, pollInterval, func() {
 		r.mu.Lock()
-		same := stampOf(r.path) == r.stamp
+		same := fileVersionOf(r.path) == r.stamp
 		r.mu.Unlock()
 		if same || r.path == "" {
 			return

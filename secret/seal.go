@@ -38,10 +38,10 @@ const (
 	// directions: more than the clocks of one network differ, too little to make use of a
 	// recorded packet.
 	MaxAge = 30 * time.Second
-	// maxHeard limits the packets that are remembered against replay. Only authentic ones are;
+	// maxReplayEntries limits the packets that are remembered against replay. Only authentic ones are;
 	// 300 members that send ten a second each, more than they do, for twice MaxAge stay below
 	// it.
-	maxHeard = 1 << 18
+	maxReplayEntries = 1 << 18
 )
 
 // Why a packet is refused. ErrOther comes as *Other.
@@ -132,7 +132,7 @@ func (r *Ring) Open(b []byte, via string) ([]byte, error) {
 		case -d > MaxAge:
 			return nil, fmt.Errorf("%w: it is %v old, at most %v is accepted: a recorded packet is sent again, or the clocks differ", ErrAge, (-d).Round(time.Second), MaxAge)
 		}
-		return text, r.heard.add([nonceSize]byte(b[nonceAt:textAt]), via, now)
+		return text, r.replays.add([nonceSize]byte(b[nonceAt:textAt]), via, now)
 	}
 	return nil, &Other{hex.EncodeToString(b[:fingerprintSize])}
 }
@@ -151,32 +151,32 @@ func (r *Ring) OpenUndated(b []byte) []byte {
 	return nil
 }
 
-// heard remembers packets in two generations: a packet is in one of them for at least twice
+// replayCache remembers packets in two generations: a packet is in one of them for at least twice
 // MaxAge, which is as long as its time is acceptable.
-type heard struct {
+type replayCache struct {
 	mu       sync.Mutex // guards the fields below
-	new, old map[print]struct{}
+	new, old map[replayKey]struct{}
 	turned   time.Time // when the current generation was begun
 }
 
-type print struct {
+type replayKey struct {
 	nonce [nonceSize]byte
 	via   string // there are few interfaces, and this host names them
 }
 
-func (h *heard) add(nonce [nonceSize]byte, via string, now time.Time) error {
-	p := print{nonce, via}
+func (h *replayCache) add(nonce [nonceSize]byte, via string, now time.Time) error {
+	p := replayKey{nonce, via}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if age := now.Sub(h.turned); h.new == nil || age > 2*MaxAge || age < -2*MaxAge { // the clock was set back
-		h.old, h.new, h.turned = h.new, map[print]struct{}{}, now
+		h.old, h.new, h.turned = h.new, map[replayKey]struct{}{}, now
 	}
 	_, a := h.new[p]
 	_, b := h.old[p]
 	switch {
 	case a || b:
 		return ErrReplayed
-	case len(h.new) >= maxHeard:
+	case len(h.new) >= maxReplayEntries:
 		return ErrFull
 	}
 	h.new[p] = struct{}{}

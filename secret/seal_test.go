@@ -95,7 +95,7 @@ func TestReplay(t *testing.T) {
 		clock.t = clock.t.Add(3 * MaxAge)
 		b.Open(a.Seal(nil, nil), "eth0")
 	}
-	if n := len(b.heard.new) + len(b.heard.old); n != 2 {
+	if n := len(b.replays.new) + len(b.replays.old); n != 2 {
 		t.Errorf("%d packets are remembered", n)
 	}
 }

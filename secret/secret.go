@@ -35,11 +35,11 @@ func New() Secret {
 	return s
 }
 
-// letters is base32 without padding.
-var letters = base32.StdEncoding.WithPadding(base32.NoPadding)
+// base32NoPad is base32 without padding.
+var base32NoPad = base32.StdEncoding.WithPadding(base32.NoPadding)
 
 // Text returns the secret itself, only for its file.
-func (s Secret) Text() string { return strings.ToLower(letters.EncodeToString(s.key[:])) }
+func (s Secret) Text() string { return strings.ToLower(base32NoPad.EncodeToString(s.key[:])) }
 
 // derive returns a key of n bytes for a purpose.
 func (s Secret) derive(purpose string, n int) []byte {

@@ -13,11 +13,11 @@ import (
 // check by its names. Its methods may be called concurrently.
 type Certificate struct {
 	cert, key string // files, PEM
-	shown     atomic.Pointer[shown]
+	shown     atomic.Pointer[loadedCertificate]
 }
 
-type shown struct {
-	stamps [2]stamp
+type loadedCertificate struct {
+	stamps [2]fileVersion
 	cert   tls.Certificate
 }
 
@@ -31,7 +31,7 @@ func OpenCertificate(cert, key string) (*Certificate, error) {
 // Reload reads the files again. After an error the old ones stay in use. Existing connections
 // are kept.
 func (c *Certificate) Reload() error {
-	n := &shown{stamps: c.stamps()}
+	n := &loadedCertificate{stamps: c.stamps()}
 	var err error
 	if n.cert, err = Me().readKey(c.cert, c.key); err != nil {
 		return err
@@ -40,7 +40,9 @@ func (c *Certificate) Reload() error {
 	return nil
 }
 
-func (c *Certificate) stamps() [2]stamp { return [2]stamp{stampOf(c.cert), stampOf(c.key)} }
+func (c *Certificate) stamps() [2]fileVersion {
+	return [2]fileVersion{fileVersionOf(c.cert), fileVersionOf(c.key)}
+}
 
 // Run reads the files again whenever one changes, until ctx ends.
 func (c *Certificate) Run(ctx context.Context, log *slog.Logger) error {

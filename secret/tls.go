@@ -21,10 +21,10 @@ const protocol = "lateral"
 // serverSuffix follows the fingerprint of the secret in the server name that a dialler sends.
 const serverSuffix = ".lateral"
 
-// base is the common TLS configuration. The other side's certificate is only checked by
+// baseTLSConfig is the common TLS configuration. The other side's certificate is only checked by
 // VerifyConnection, on both sides: names do not matter, as peers are dialled at the address of
 // their announcements.
-func base(verify func(tls.ConnectionState) error) *tls.Config {
+func baseTLSConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             []string{protocol},
@@ -35,24 +35,24 @@ func base(verify func(tls.ConnectionState) error) *tls.Config {
 	}
 }
 
-// A conn is a link under TLS. The ring forgets it when it is closed.
-type conn struct {
+// A tlsLink is a link under TLS. The ring forgets it when it is closed.
+type tlsLink struct {
 	*tls.Conn
-	forget func()
-	words  func(error) error
-	own    *authority // that signed our certificate; nil: the operator's PKI
-	theirs *authority
+	forget       func()
+	explainError func(error) error
+	own          *authority // that signed our certificate; nil: the operator's PKI
+	theirs       *authority
 }
 
-func (c *conn) Read(b []byte) (int, error) {
+func (c *tlsLink) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err != nil {
-		err = c.words(err)
+		err = c.explainError(err)
 	}
 	return n, err
 }
 
-func (c *conn) Close() error {
+func (c *tlsLink) Close() error {
 	c.forget()
 	return c.Conn.Close()
 }
@@ -61,8 +61,8 @@ func (c *conn) Close() error {
 // close the connection.
 func (r *Ring) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	k := r.keys.Load()
-	c := &conn{own: k.authorities[0], words: words}
-	cfg := base(func(cs tls.ConnectionState) (err error) {
+	c := &tlsLink{own: k.authorities[0], explainError: explainTLSError}
+	cfg := baseTLSConfig(func(cs tls.ConnectionState) (err error) {
 		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageServerAuth)
 		return err
 	})
@@ -72,24 +72,24 @@ func (r *Ring) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	}
 	c.Conn = tls.Client(raw, cfg)
 	if err := c.HandshakeContext(ctx); err != nil {
-		return nil, words(err)
+		return nil, explainTLSError(err)
 	}
-	return r.adopt(c)
+	return r.registerLink(c)
 }
 
 // Server secures an accepted connection by TLS, until the deadline that it has. Errors are
 // readable.
 func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	k := r.keys.Load()
-	c := &conn{own: k.authorities[0], words: words}
+	c := &tlsLink{own: k.authorities[0], explainError: explainTLSError}
 	var reason error // from the dialler's first message; it explains more than the error of the handshake
-	cfg := base(func(cs tls.ConnectionState) (err error) {
+	cfg := baseTLSConfig(func(cs tls.ConnectionState) (err error) {
 		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageClientAuth)
 		return err
 	})
 	cfg.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		var own *authority
-		if own, reason = k.greet(h); own != nil {
+		if own, reason = k.authorityFor(h); own != nil {
 			c.own = own
 		}
 		return nil, nil
@@ -100,14 +100,14 @@ func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		if reason != nil {
 			err = reason
 		}
-		return nil, words(err)
+		return nil, explainTLSError(err)
 	}
-	return r.adopt(c)
+	return r.registerLink(c)
 }
 
-// greet reads a dialler's first message: which secret does it use, and must the handshake
+// authorityFor reads a dialler's first message: which secret does it use, and must the handshake
 // fail? It continues in any case, as our certificate tells the other side best what is wrong.
-func (k *keys) greet(h *tls.ClientHelloInfo) (*authority, error) {
+func (k *derivedKeys) authorityFor(h *tls.ClientHelloInfo) (*authority, error) {
 	if err := oldVersion(h); err != nil {
 		return nil, err
 	}
@@ -130,8 +130,8 @@ func oldVersion(h *tls.ClientHelloInfo) error {
 	return errors.New("it does not offer TLS 1.3, which is required")
 }
 
-// adopt registers a link, which is closed when one of its secrets is removed.
-func (r *Ring) adopt(c *conn) (net.Conn, error) {
+// registerLink registers a link, which is closed when one of its secrets is removed.
+func (r *Ring) registerLink(c *tlsLink) (net.Conn, error) {
 	c.forget = sync.OnceFunc(func() {
 		r.mu.Lock()
 		delete(r.links, c)
@@ -146,14 +146,14 @@ func (r *Ring) adopt(c *conn) (net.Conn, error) {
 	return c, nil
 }
 
-func (r *Ring) validLocked(c *conn) bool {
+func (r *Ring) validLocked(c *tlsLink) bool {
 	k := r.keys.Load()
 	return slices.Contains(k.secrets, c.own.secret) && slices.Contains(k.secrets, c.theirs.secret)
 }
 
-// closeForeignLocked closes the links whose secret was removed. Both sides then connect again
+// closeRevokedLinksLocked closes the links whose secret was removed. Both sides then connect again
 // with a valid one.
-func (r *Ring) closeForeignLocked() {
+func (r *Ring) closeRevokedLinksLocked() {
 	for c := range r.links {
 		if !r.validLocked(c) {
 			delete(r.links, c)
@@ -165,8 +165,8 @@ func (r *Ring) closeForeignLocked() {
 // ErrTheyRefuse is wrapped if the other side has refused without a detailed reason.
 var ErrTheyRefuse = errors.New("it does not accept this host's certificate")
 
-// words converts a TLS error into one that an operator can act on.
-func words(err error) error {
+// explainTLSError converts a TLS error into one that an operator can act on.
+func explainTLSError(err error) error {
 	if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
 		return fmt.Errorf("it answers without TLS: that host has no cluster secret; give it this cluster's with ClusterSecretFile (%w)", err)
 	}
