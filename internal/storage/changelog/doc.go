@@ -1,40 +1,47 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package changelog is the bounded, ordered log of this node's own changes, and the cursors that
-// read it.
+// Package changelog implements a bounded, in-memory log of the changes that this node makes, and
+// the cursors that read it. It also defines the record format in which changes are sent and stored.
 //
-// A change is encoded once, as a record, when it is appended; every link then reads the same
-// bytes. The cost of appending does not depend on the number of links, and it never blocks on one
-// of them. The log holds a limited number of bytes: a cursor that falls further behind gets ErrGap
-// from its next Read. Changes that all have read are dropped earlier (Trim).
+// Each change is encoded once, when it is appended, and the links to all peers read the same bytes.
+// The cost of appending does not depend on the number of links, and appending never waits for a
+// link. The log holds a limited number of bytes, so a cursor that falls too far behind gets ErrGap
+// from its next Read. Changes that all cursors have read can be dropped earlier (Log.Trim).
 //
 // # Record
 //
-//	uvarint  length of what follows
-//	byte     operation: put, remove, remove-all, remove-group, remove-tag (cache.Op); 128: it replaced something, 64: of the same writer, 32: tags,
-//	         16: a lifetime that was set after the value was put, or a version that is later than what was written
+// Fields in brackets are optional. Each is present only if the named bit is set.
+//
+//	uvarint  length of the rest of the record
+//	byte     operation in the low 4 bits: put, remove, remove-all, remove-group, remove-tag (cache.Op);
+//	         128 replaced, 64 replaced version has the same writer, 32 tags,
+//	         16 life: the TTL was set after the value, or the element has a Written stamp
 //	byte     flags: 1 eternal, 2 spool, 4 lateral, 8 remote, 16 times, 32 hash, 64 foreign, 128 form
-//	uint64   stamp: time, big-endian
-//	[uint64  stamp: writer, if foreign; else it is the owner of the log]
-//	[uint64  stamp of what it replaced: time, if replaced]
-//	[uint64  … and its writer, unless that is the same]
-//	[uint64  stamp at which the lifetime was set: time, if 16; the highest bit says that the next is there]
-//	[2 × uint64  stamp of the write or the removal: cache.Attributes.Written]
-//	uvarint  region, a number that the log gave to its name
-//	[byte    form of the value, if form]
-//	[uint64  hash of the value put, if hash: see cache.Command.Hash]
-//	[3 × varint, 1 × uvarint   if times: max life and max idle in ms (-1 is
+//	uint64   time of the stamp, big-endian
+//	[uint64  foreign: writer of the stamp; otherwise the writer is the owner of the log]
+//	[uint64  replaced: stamp time of the version that this change replaced]
+//	[uint64  replaced: writer of that version, unless it is the same writer]
+//	[uint64  life: stamp time at which the TTL was set; the highest bit is set if the next field is present]
+//	[2 × uint64  stamp of the original write or removal: cache.Attributes.Written]
+//	uvarint  region: the number that the log assigned to the region's name
+//	[byte    form: the form of the value]
+//	[uint64  hash: hash of the value; see cache.Command.Hash]
+//	[3 × varint, 1 × uvarint   times: max life and max idle in ms (-1 is
 //	         unlimited), last access in ms after the stamp, size]
-//	[uvarint length of the tags, and these, if tags: sorted, each once, NUL in
-//	         between (cache.JoinTags); of a put, or of the tombstone that the
-//	         removal of a tag left, in a sync]
+//	[uvarint tags: their length, then the tags, sorted, without duplicates and separated
+//	         by NUL (cache.JoinTags); used for a put, and in a sync for the
+//	         tombstone left by the removal of a tag]
 //	uvarint  length of the key
 //	bytes    the key, then the value up to the end of the record
 //
-// A put may be an effect, or a part of a long value: see effect.go. A record that names its writer is portable: another
-// log or a file copies its head, which is all but the value, and changes only the number of the region (CopyHead).
+// Instead of a whole value, a put may carry an effect, which describes a change to the value, or
+// one part of a long value (effect.go).
 //
-// An example, a put of k=v into region 3 by the owner of the log:
+// A record's head is everything except the value. A record that includes its writer is called
+// portable, because it does not depend on the log's owner. Another log or a file can copy its head,
+// changing only the region number (CopyHead).
+//
+// For example, this is a put of k=v into region 3 by the owner of the log:
 //
 //	0e                       14 bytes follow
 //	02 0f                    put; eternal, spool, lateral, remote

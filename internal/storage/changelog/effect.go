@@ -11,35 +11,39 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// An effect is a put that says how to make the new value, in place of the value. It builds on the version that
-// it replaces, or without one on nothing. Only the log and the files of databases have effects.
+// An effect is a put that describes how to compute the new value instead of containing it. It
+// applies to the version that it replaces, or to an absent key if it replaces none. Effects occur
+// only in the logs and files of databases.
 //
-// These are their forms, with what their bytes are. They are stored: only append to this list.
+// These are the value forms of effects, with the contents of the value's bytes. The numbers are
+// stored on disk, so new ones must be appended.
 const (
-	FormOperations cache.Form = 128 + iota // those of a plain collection
-	FormPatch                              // the new length of a string; then pairs of an offset and a text
-	FormTTL                                // none: only the attributes are new
-	FormCopy                               // the region and the key (texts) and the stamp of the value to copy
-	FormPart                               // see Split
+	FormOperations cache.Form = 128 + iota // operations on a plain collection
+	FormPatch                              // the string's new length, then pairs of offset and text
+	FormTTL                                // no bytes; only the attributes change
+	FormCopy                               // region, key and stamp of the value to copy
+	FormPart                               // one part of a long value; see Split
 )
 
-// PartSize is the length of a part, and MaxParted that of all parts of a value.
+// PartSize is the length of each part of a split value except the last. MaxParted is the maximum
+// total length of a split value.
 const (
 	PartSize  = 256 << 10
 	MaxParted = math.MaxInt32
 )
 
-// IsEffect reports whether a change is an effect or a part.
+// IsEffect reports whether c is an effect or a part of a split value.
 func IsEffect(c *cache.Change) bool {
 	return c.Op == cache.Put && (c.Element.Value.Form >= FormOperations || c.Hash != 0)
 }
 
-// IsPart reports whether a change is one of several that Split has made.
+// IsPart reports whether c is one of the parts into which Split has divided a put.
 func IsPart(c *cache.Change) bool { return c.Op == cache.Put && c.Hash != 0 }
 
-// Split passes on a put, in several records if its value is long, until yield returns false. All but the last have
-// FormPart, and change nothing, so no copy ever shows half of a write. The Hash of each is the whole length and,
-// in the lower 32 bits, its offset.
+// Split calls yield with the put c, divided into several parts if its value is longer than
+// PartSize. It stops if yield returns false. All parts except the last have FormPart and change
+// nothing when applied, so a replica never exposes half of a write. In each part, Hash holds the
+// total length in its upper 32 bits and the part's offset in its lower 32 bits.
 func Split(c *cache.Change, yield func(*cache.Change) bool) {
 	whole := c.Element.Value
 	if len(whole.Bytes) <= PartSize {
@@ -59,26 +63,30 @@ func Split(c *cache.Change, yield func(*cache.Change) bool) {
 	}
 }
 
-// FirstPart reports whether a Hash is that of a first part, and returns the length of all.
+// FirstPart decodes the Hash of a part. It returns the total length of the value, and whether the
+// part is the first.
 func FirstPart(hash uint64) (size int, first bool) {
 	return int(hash >> 32), hash != 0 && uint32(hash) == 0
 }
 
-// A Joiner undoes Split, for one put at a time.
+// A Joiner reassembles the parts made by Split, one put at a time.
 type Joiner struct {
 	stamp  cache.Stamp
-	joined []byte // the key and the parts so far, with room for the rest
+	joined []byte // the key and the parts so far, with capacity for the rest
 }
 
-// ErrPart says that the earlier parts of a put are missing.
+// ErrPart is returned for a part that does not continue the parts received before it.
 var ErrPart = errors.New("a part of a value without its beginning")
 
-// Add takes a record with a Hash. After the last part it returns the key followed by the value, and else "".
+// Add adds the next part, given as its element and its Hash. After the last part it returns the key
+// followed by the whole value. Before that it returns "".
 func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 	size, offset := uint64(len(e.Key))+hash>>32, uint64(len(e.Key))+hash&math.MaxUint32
 	if offset == uint64(len(e.Key)) && size <= MaxParted && len(e.Value.Bytes) == PartSize {
 		j.begin(e, size)
 	}
+	// The part must continue the same put at the expected offset, and only the last part may
+	// complete the value.
 	end, last := offset+uint64(len(e.Value.Bytes)), e.Value.Form != FormPart
 	continues := j.stamp == e.Stamp && offset == uint64(len(j.joined)) && size == uint64(cap(j.joined))
 	if !continues || end > size || last != (end == size) {
@@ -86,7 +94,8 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 		return "", ErrPart
 	}
 	j.joined = j.joined[:end]
-	if place := j.joined[offset:]; len(place) > 0 && &place[0] != &borrow.Bytes(e.Value.Bytes)[0] { // else Gather has put it there
+	// skip the copy if Gather has already put the bytes in place
+	if place := j.joined[offset:]; len(place) > 0 && &place[0] != &borrow.Bytes(e.Value.Bytes)[0] {
 		copy(place, e.Value.Bytes)
 	}
 	if last {
@@ -95,10 +104,12 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 	return whole, nil
 }
 
-// gatheredBuffer is the Value.Held of a first part after Gather: the key, with room for all parts.
+// A gatheredBuffer is what Gather stores in Value.Held of a first part: the key, with capacity for
+// all parts.
 type gatheredBuffer []byte
 
-// IsGathered reports whether the memory for all parts comes with a first one.
+// IsGathered reports whether v is a first part for which Gather has already allocated the memory of
+// the whole value.
 func IsGathered(v *cache.Value) bool {
 	_, found := v.Held.(gatheredBuffer)
 	return found
@@ -112,11 +123,12 @@ func (j *Joiner) begin(e *cache.Element, size uint64) {
 	j.stamp, j.joined = e.Stamp, room
 }
 
-// Gather replaces the bytes of a part by a lasting copy, which lies where the whole value will be. The Joiner that is
-// given the parts afterwards takes over that memory, so a host that logs a value before it applies it holds it once.
+// Gather copies a part's bytes to their place in a buffer for the whole value, and points e at the
+// copy, which stays valid. A second Joiner that is later given the same parts takes over that
+// buffer. A host that logs a value before applying it thus holds the value in memory only once.
 func (j *Joiner) Gather(e *cache.Element, hash uint64) {
 	sofar, err := j.Add(e, hash)
-	if err != nil { // the other Joiner may have the beginning
+	if err != nil { // keep the part anyway: the second Joiner may have the earlier parts
 		e.Value.Bytes = strings.Clone(e.Value.Bytes)
 		return
 	}
@@ -129,13 +141,17 @@ func (j *Joiner) Gather(e *cache.Element, hash uint64) {
 	e.Value.Bytes = sofar[len(sofar)-len(e.Value.Bytes):]
 }
 
-// A notice says that a node has evicted a version of a key. It is the removal with the least stamp above that
-// version, which is what a node that knows no notices makes of it. Its Hash is even, which that of a value never is.
+// An eviction notice tells peers that a node has evicted a version of a key. It is encoded as a
+// removal with the smallest stamp above that version, so a node that does not understand notices
+// treats it as an ordinary removal. A notice's Hash is even, whereas the hash of a value is always
+// odd.
 
-// NoticeHash returns the Hash of a notice. It carries the heat by which the sender has judged.
+// NoticeHash returns the Hash for an eviction notice. It encodes the heat (the eviction rank) that
+// the element had on the sender.
 func NoticeHash(heat int64) uint64 { return uint64(max(heat, 1)) << 1 }
 
-// HeatOf is the inverse of NoticeHash. It is 0 for the Hash of any other removal.
+// HeatOf returns the heat that NoticeHash encoded in hash, or 0 if the removal is not an eviction
+// notice.
 func HeatOf(hash uint64) int64 {
 	if hash&1 != 0 {
 		return 0
@@ -143,14 +159,16 @@ func HeatOf(hash uint64) int64 {
 	return int64(hash >> 1)
 }
 
-// MaxString is the length of the longest string that effects may make, which is that of Redis.
+// MaxString is the maximum length of a string produced by effects. It is the same as Redis's limit.
 const MaxString = 512 << 20
 
-// MaxCopied is the length beyond which the queue for the disk keeps the value of a change with a portable head.
+// MaxCopied is the longest value that the disk queue copies. For a longer value in a change with a
+// portable head, the queue keeps a reference instead.
 const MaxCopied = 64 << 10
 
-// SharesValue reports whether a log keeps the value of a change with a portable head, in place of a copy.
-// The bytes of a part never change, so a long value exists once while it waits for its readers.
+// SharesValue reports whether a log keeps a reference to c's value instead of copying it. That is
+// the case for a full-size part with a portable head. The bytes of a part never change, so a long
+// value needs to be in memory only once while it waits to be read.
 func SharesValue(c *cache.Change, head string) bool {
 	return len(c.Element.Value.Bytes) == PartSize && head != "" && IsPart(c)
 }

@@ -6,10 +6,11 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// What always holds of a log. Checking builds call these under Log.mu.
+// These functions verify the log's invariants. Builds with invariant checks enabled call them with
+// Log.mu held.
 
-// checkChunks verifies that the chunks number the changes without a hole or a step back, and that the
-// accounts are their sums.
+// checkChunks verifies that the chunks hold consecutively numbered changes, and that the log's byte
+// counts equal the sums over the chunks.
 func (l *Log) checkChunks() {
 	next, bytes, room := l.firstLocked(), 0, 0
 	for _, k := range l.chunks {

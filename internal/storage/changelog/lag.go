@@ -9,15 +9,16 @@ import (
 	"lateral/cache"
 )
 
-// Lag summarises the changes after a number, which a peer that has acknowledged it still
-// lacks. It reads those records, so its cost grows with the lag; it does not block writers.
+// Lag summarises the changes after sequence number acked, that is, the changes that a peer has not
+// acknowledged yet. It reads those records, so its cost grows with the lag, but it does so without
+// blocking writers.
 func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	l.mu.Lock()
 	next, names := l.next, l.names
-	var held []chunk // a copy: Append changes the ends of the originals
+	var held []chunk // copies, because Append extends the last chunk
 	for i, k := range l.chunks {
 		if i+1 == len(l.chunks) || l.chunks[i+1].first > acked+1 {
-			k.readers++ // for good
+			k.readers++ // never decremented, so the buffer is not reused
 			held = append(held, *k)
 		}
 	}
@@ -26,6 +27,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 		return cache.Lag{}
 	}
 	lag := cache.Lag{Changes: next - 1 - acked, Regions: map[string]cache.RegionLag{}}
+	// Scan the records without holding the lock.
 	for _, k := range held {
 		for seq, rest := k.first, k.buf; len(rest) > 0; seq++ {
 			n, w := binary.Uvarint(rest)
@@ -42,7 +44,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 func addLag(lag *cache.Lag, rec []byte, size uint64, names []string, nowMs int64) {
 	written, region := scanRecord(rec)
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
-	if isEvictionNotice(rec) || written == 0 { // the second is a mark
+	if isEvictionNotice(rec) || written == 0 { // a record with a zero time is a replication mark (see IsMark)
 		age = 0
 	}
 	lag.Bytes += size
@@ -56,14 +58,15 @@ func addLag(lag *cache.Lag, rec []byte, size uint64, names []string, nowMs int64
 	}
 }
 
-// isEvictionNotice reports whether a record is the notice of an eviction: the only removal with a hash and
-// another writer's stamp. That stamp follows the evicted version, and says nothing of the record's age.
+// isEvictionNotice reports whether rec is an eviction notice, the only kind of removal that has
+// both a hash and another writer's stamp. That stamp is derived from the evicted version, so it
+// says nothing about the record's age.
 func isEvictionNotice(rec []byte) bool {
 	const both = flagHash | flagForeign
 	return cache.Op(rec[0]&opMask) == cache.Remove && rec[1]&both == both
 }
 
-// Records yields the records that a Cursor has returned, each with its length.
+// Records splits the result of Cursor.Read into single records, each including its length prefix.
 func Records(records []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for rest := records; len(rest) > 0; {
@@ -83,14 +86,16 @@ func RegionOf(record []byte) uint64 {
 	return region
 }
 
-// scanRecord returns the version time and the region of a record of this log, without its length.
+// scanRecord returns the write time (see scanStamps) and region number of rec, a trusted record
+// without its length prefix.
 func scanRecord(rec []byte) (written, region uint64) {
 	written, at := scanStamps(rec)
 	region, _ = binary.Uvarint(rec[at:])
 	return written, region
 }
 
-// scanStamps returns the version time of a record without its length, and where the number of its region begins.
+// scanStamps returns the stamp time of the last change to the value or TTL in rec, and the offset
+// of the region number. rec must not include the length prefix.
 func scanStamps(rec []byte) (written uint64, at int) {
 	at = 2 + 8 // operation, flags, time of the stamp
 	written = binary.BigEndian.Uint64(rec[2:])

@@ -17,13 +17,13 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// DefaultLimit is how many bytes of records a log holds: at 1,000 changes of 1 KiB per second
-// a peer can be disconnected for a minute without missing any.
+// DefaultLimit is the default size of a log, in bytes. At 1,000 changes of 1 KiB per second, a peer
+// can be disconnected for a minute without missing any.
 const DefaultLimit = 64 << 20
 
-// chunkSize is the maximum that a link writes at once (apart from a single larger record), and
-// the memory that a stalled cursor may keep alive beyond the log's limit. Small logs have
-// smaller chunks: the log drops whole chunks.
+// The log is stored in chunks of chunkSize bytes. That is also the most that a link writes at once,
+// except for a single larger record, and the most that a stalled cursor keeps alive beyond the
+// log's limit. The log drops whole chunks, so small logs use smaller chunks.
 const (
 	chunkSize     = 256 << 10
 	minChunk      = 4 << 10
@@ -33,54 +33,58 @@ const (
 // ErrGap is returned when changes that a cursor has not read are no longer in the log.
 var ErrGap = errors.New("changes fell off the tail of the log")
 
-// A Log is the bounded log of one endpoint. Its methods may be called concurrently; Run must
-// be running to wake waiting cursors.
+// A Log is the bounded change log of one endpoint. Its methods are safe for concurrent use. Run
+// must be running, so that waiting cursors are woken.
 type Log struct {
 	owner      cache.NodeID
-	chunkBytes int // size of a chunk
+	chunkBytes int // size of a normal chunk
 
-	mu          sync.Mutex // guards the fields below
-	limit       int
-	chunks      []*chunk // oldest first
-	spare       [][]byte // buffers of dropped chunks; new ones would be half of a write's garbage
-	newest      uint64   // see Newest
-	reserved    []byte   // see Reserve; or nil
-	next        uint64   // number of the next change; the first is 1
-	bytes       int      // of records
-	allocated   int      // bytes allocated for chunks, which the limit applies to
-	grouping    bool     // see Group
-	groupBytes  int      // of room, the bytes that the open group has allocated
-	excess      int      // by which room may exceed the limit, for a large group
-	retained    uint64   // see Retain
+	mu     sync.Mutex // guards the fields below
+	limit  int
+	chunks []*chunk // oldest first
+	// buffers of dropped chunks; without reuse they would be half of a write's garbage
+	spare       [][]byte
+	newest      uint64 // see Newest
+	reserved    []byte // see Reserve; may be nil
+	next        uint64 // sequence number of the next change; the first is 1
+	bytes       int    // total size of the records
+	allocated   int    // total capacity of the chunks; the limit applies to this
+	grouping    bool   // a group is open; see Group
+	groupBytes  int    // bytes allocated by the open group
+	excess      int    // bytes by which allocated may exceed limit, because of a large group
+	retained    uint64 // first change to which retainBytes applies; see Retain
 	retainBytes int
 	numbers     map[string]uint64
 	names       []string
-	lastRegion  uint64        // the region of the last change, which mostly is that of the next
-	wake        chan struct{} // closed and replaced when there are new changes for waiting cursors
-	waiting     int           // cursors that wait on wake
-	wakePending bool          // changes were appended without waking them
+	// number of the last change's region; the next change usually has the same
+	lastRegion  uint64
+	wake        chan struct{} // closed and replaced to wake the waiting cursors
+	waiting     int           // number of cursors waiting on wake
+	wakePending bool          // changes were appended without waking the cursors
 
 	pinned    atomic.Uint64 // see Pin; 0 before its first call
 	poked     atomic.Bool
 	poke      chan struct{}
-	needsTrim chan struct{} // has room for one: see Long
+	needsTrim chan struct{} // capacity 1; see Long
 }
 
-// A chunk is only appended to; its bytes do not change while a reader has them.
+// A chunk holds consecutive records. It is only appended to, and its existing bytes do not change
+// while a reader uses them.
 type chunk struct {
-	first       uint64 // number of its first change
-	count       uint64
-	buf         []byte
-	readers     int    // readers that may still use buf
-	value       string // if it is not empty, buf is only the head of one record; see SharesValue
-	isLaterPart bool   // that value is a part, and not the first
+	first   uint64 // sequence number of the first change
+	count   uint64
+	buf     []byte
+	readers int // number of readers that may still use buf
+	// if not empty, the value of a single record whose head is in buf; see SharesValue
+	value       string
+	isLaterPart bool // value is a part of a split value, but not the first part
 }
 
 func (k *chunk) size() int   { return len(k.buf) + len(k.value) }
 func (k *chunk) memory() int { return cap(k.buf) + len(k.value) }
 
-// New returns a log of the owner's changes that takes limit bytes of memory (0: DefaultLimit),
-// or as much as the last change needs if that is more.
+// New returns a log for the changes made by owner. The log uses up to limit bytes of memory, or
+// more if the latest change alone needs more. A limit of 0 selects DefaultLimit.
 func New(owner cache.NodeID, limit int) *Log {
 	if limit <= 0 {
 		limit = DefaultLimit
@@ -97,8 +101,8 @@ func (l *Log) SetLimit(limit int) {
 	l.fitLocked()
 }
 
-// Retain lets the log exceed its limit by some bytes for the changes from a number on. These bytes also bound
-// what is kept of a large group.
+// Retain allows the log to exceed its limit by up to bytes in order to keep the changes from
+// sequence number from onwards. bytes also limits how much of a finished large group is kept.
 func (l *Log) Retain(from uint64, bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,7 +113,8 @@ func (l *Log) Retain(from uint64, bytes int) {
 	l.fitLocked()
 }
 
-// BytesFrom returns the size of the chunks that have the changes from a number on.
+// BytesFrom returns the total size of the chunks that hold the changes from sequence number from
+// onwards.
 func (l *Log) BytesFrom(from uint64) (bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,7 +127,7 @@ func (l *Log) BytesFrom(from uint64) (bytes int) {
 	return bytes
 }
 
-// mustDrop reports whether the oldest chunk has to make room for some bytes.
+// mustDrop reports whether the oldest chunk must be dropped before bytes more can be allocated.
 func (l *Log) mustDrop(oldest *chunk, bytes int) bool {
 	beyond := l.excess
 	if oldest.first+oldest.count > l.retained {
@@ -155,12 +160,13 @@ func (l *Log) Memory() int {
 // Owner returns the writer of this log's changes.
 func (l *Log) Owner() cache.NodeID { return l.owner }
 
-// Append adds a change and returns its number. It never blocks on a reader. A change that will
-// be followed by more (cache.Change.More) does not wake readers; one that reads anyway gets
-// it.
+// Append adds a change and returns its sequence number. It never waits for a reader. If c.More says
+// that more changes will follow, waiting readers are not woken, although a reader that is already
+// running will see the change.
 func (l *Log) Append(c *cache.Change) uint64 { return l.AppendEncoded(c, "") }
 
-// AppendEncoded is Append for a change whose head has been encoded in portable form, unless that is "".
+// AppendEncoded adds a change and returns its sequence number. head is the change's already encoded
+// portable head, or "" to encode the change here.
 func (l *Log) AppendEncoded(c *cache.Change, head string) uint64 {
 	l.mu.Lock()
 	if SharesValue(c, head) {
@@ -195,16 +201,17 @@ func (l *Log) appendShared(c *cache.Change, head string) {
 	l.bytes += k.size()
 }
 
-// Newest returns the time of the newest version or lifetime that has been appended, or 0.
+// Newest returns the latest stamp time of any write or TTL change that has been appended, or 0.
 func (l *Log) Newest() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.newest
 }
 
-// Reserve allocates the room for one large change, with so many bytes of key and value, in place of
-// an earlier reservation; 0 frees that. Append runs under its caller's locks, and an allocation of
-// megabytes may have to help the garbage collector for tens of milliseconds.
+// Reserve preallocates the buffer for one large change whose key and value total bytes. It replaces
+// any earlier reservation, and 0 cancels the reservation. Reserve exists because Append runs under
+// its caller's locks, where allocating megabytes could spend tens of milliseconds assisting the
+// garbage collector.
 func (l *Log) Reserve(bytes int) {
 	var buf []byte
 	if bytes > l.chunkBytes {
@@ -215,7 +222,7 @@ func (l *Log) Reserve(bytes int) {
 	l.reserved = buf
 }
 
-// regionNumber returns the number of a region, and gives it one if it is new.
+// regionNumber returns the number of a region, and assigns one if the region is new.
 func (l *Log) regionNumber(region string) uint64 {
 	if len(l.names) > 0 && l.names[l.lastRegion] == region {
 		return l.lastRegion
@@ -228,7 +235,8 @@ func (l *Log) regionNumber(region string) uint64 {
 	return l.lastRegion
 }
 
-// Tell wakes the readers of changes that were to be followed by more.
+// Tell wakes the readers if changes were appended with cache.Change.More and the readers have not
+// been woken since.
 func (l *Log) Tell() {
 	l.mu.Lock()
 	if !l.wakePending {
@@ -238,7 +246,8 @@ func (l *Log) Tell() {
 	l.wakeAndUnlock()
 }
 
-// wakeAndUnlock wakes waiting cursors, and unlocks mu.
+// wakeAndUnlock wakes the waiting cursors, or asks Run to do so if there are many, and unlocks
+// l.mu.
 func (l *Log) wakeAndUnlock() {
 	l.wakePending = false
 	many := l.waiting > fewWaiting
@@ -251,8 +260,8 @@ func (l *Log) wakeAndUnlock() {
 	}
 }
 
-// fewWaiting is the maximum number of waiting cursors that the writer wakes itself, which
-// saves a switch of goroutines. More are left to Run.
+// fewWaiting is the maximum number of waiting cursors that the writer wakes itself, which saves a
+// goroutine switch. If there are more, Run wakes them.
 const fewWaiting = 4
 
 // wakeLocked wakes the cursors that wait.
@@ -263,8 +272,8 @@ func (l *Log) wakeLocked() {
 	}
 }
 
-// chunkWithSpace returns the last chunk with room for n bytes. If necessary it begins a new one and
-// drops old ones.
+// chunkWithSpace returns the last chunk, after making sure that it has space for n more bytes. If
+// necessary it starts a new chunk and drops old ones.
 func (l *Log) chunkWithSpace(n int) *chunk {
 	if len(l.chunks) > 0 {
 		if k := l.chunks[len(l.chunks)-1]; cap(k.buf)-len(k.buf) >= n {
@@ -272,6 +281,7 @@ func (l *Log) chunkWithSpace(n int) *chunk {
 		}
 	}
 	size := max(l.chunkBytes, n)
+	// Use the buffer from Reserve if this is a large change of about the reserved size.
 	var reserved []byte
 	if n > l.chunkBytes && n <= cap(l.reserved) && n > cap(l.reserved)/2 {
 		reserved, l.reserved = l.reserved, nil
@@ -293,8 +303,9 @@ func (l *Log) chunkWithSpace(n int) *chunk {
 	return k
 }
 
-// takeSpare removes and returns a spare buffer. If only the spares take the log beyond its limit, it frees a second one.
-// A full log gains a spare for each that it takes, so a burst's spares would stay for good.
+// takeSpare removes and returns a spare buffer. If the spares alone put the log over its limit, it
+// also frees a second buffer. A full log gains one spare for each that it takes, so the spares left
+// by a burst would otherwise never be freed.
 func (l *Log) takeSpare() []byte {
 	kept := len(l.spare) - 1
 	taken := l.spare[kept]
@@ -306,7 +317,8 @@ func (l *Log) takeSpare() []byte {
 	return taken
 }
 
-// dropFor releases the oldest chunks to make room for a new one, and returns how many. push must follow.
+// dropFor releases as many of the oldest chunks as needed to allocate size bytes, and returns their
+// number. The caller must pass that number to push, which removes them from l.chunks.
 func (l *Log) dropFor(size int) int {
 	l.adjustExcess(size)
 	drop := 0
@@ -331,8 +343,9 @@ func (l *Log) push(k *chunk, dropped int) {
 	l.chunks = append(l.chunks, k)
 }
 
-// Group is called before and after changes that readers need all of. They come faster than a link
-// takes them, so the log exceeds its limit for them, until as much again has been appended.
+// Group opens or closes a group of changes that readers must receive in full. Such changes arrive
+// faster than a link can send them, so the log may exceed its limit for the group, until the same
+// amount has been appended after it.
 func (l *Log) Group(open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -342,8 +355,9 @@ func (l *Log) Group(open bool) {
 	l.grouping, l.groupBytes = open, 0
 }
 
-// Pin is for a log whose gaps are costly. It keeps the changes from a number on beyond the limit, and treats a
-// large change as a group.
+// Pin keeps all changes from sequence number from onwards, even beyond the limit. It is for logs in
+// which a gap is expensive to recover from. A pinned log also treats a single large change as a
+// group (see Group).
 func (l *Log) Pin(from uint64) { l.pinned.Store(from) }
 
 func (l *Log) isPinned(k *chunk) bool {
@@ -351,7 +365,8 @@ func (l *Log) isPinned(k *chunk) bool {
 	return from != 0 && k.first+k.count > from
 }
 
-// adjustExcess adjusts the excess before a chunk is added.
+// adjustExcess updates l.excess before a chunk of the given size is added. The excess grows with an
+// open group, and shrinks again as later chunks are added.
 func (l *Log) adjustExcess(size int) {
 	if l.grouping {
 		l.groupBytes += size
@@ -362,7 +377,8 @@ func (l *Log) adjustExcess(size int) {
 	}
 }
 
-// release accounts for a chunk that is dropped.
+// release subtracts a dropped chunk from the log's totals, and keeps its buffer as a spare if no
+// reader uses it.
 func (l *Log) release(k *chunk) {
 	l.bytes, l.allocated = l.bytes-k.size(), l.allocated-k.memory()
 	if k.readers == 0 && k.value == "" && cap(k.buf) == l.chunkBytes && len(l.spare)*l.chunkBytes < l.keepBytes() {
@@ -370,8 +386,8 @@ func (l *Log) release(k *chunk) {
 	}
 }
 
-// Run wakes waiting cursors, if there are more than fewWaiting, until ctx ends: the writer's
-// cost must not depend on their number.
+// Run wakes the waiting cursors whenever there are more than fewWaiting, so that the cost of a
+// write does not depend on their number. It returns when ctx is done.
 func (l *Log) Run(ctx context.Context) error {
 	for {
 		select {
@@ -386,14 +402,14 @@ func (l *Log) Run(ctx context.Context) error {
 	}
 }
 
-// Next returns the number that the next change will get.
+// Next returns the sequence number that the next change will get.
 func (l *Log) Next() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.next
 }
 
-// Names returns the regions in the order of their numbers, beginning with a given one.
+// Names returns the region names in the order of their numbers, starting with number from.
 func (l *Log) Names(from int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -415,20 +431,22 @@ func (l *Log) Drop() {
 	l.chunks, l.bytes, l.allocated = nil, 0, 0
 }
 
-// minKeep is how many bytes a log keeps at least, if its limit allows, for readers that are
-// not known yet.
+// minKeep is the minimum number of bytes that Trim leaves in the log, for readers that have not
+// connected yet. The log's limit takes precedence.
 const minKeep = 1 << 20
 
-// keepBytes is how many bytes the log keeps though all readers have read them.
+// keepBytes returns how many bytes the log keeps even after all readers have read them.
 func (l *Log) keepBytes() int { return max(minKeep, l.limit/16) }
 
-// Long is ready when the log holds more than keep, and Trim should be called. This is checked
-// when a chunk is full, so that the cost of Append stays constant.
+// Long returns a channel that receives a value when the log has grown beyond keepBytes, and Trim
+// should be called. The size is checked only when a chunk fills up, so that the cost of Append
+// stays constant.
 func (l *Log) Long() <-chan struct{} { return l.needsTrim }
 
-// Trim drops changes up to a number, which all readers have read, until only keep bytes are
-// left. The last parts of a value go with its first, since they would keep all of it in memory. It reports
-// whether the log still holds more.
+// Trim drops changes up to sequence number read, which all readers have read, until only keepBytes
+// remain. The later parts of a split value are dropped along with the first part, because they
+// would keep the whole value in memory. Trim reports whether the log still holds more than
+// keepBytes.
 func (l *Log) Trim(read uint64) (long bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -456,16 +474,16 @@ func (l *Log) firstLocked() uint64 {
 // A Cursor is the position of one reader. It is not safe for concurrent use.
 type Cursor struct {
 	log      *Log
-	seq      uint64 // number of the next change to read
+	seq      uint64 // sequence number of the next change to read
 	at       *chunk // the chunk in which seq was last found, nil if unknown
-	off      int    // of seq in at.buf
-	nth      uint64 // of seq in at
-	borrowed *chunk // of the last result of Read
-	joined   []byte // that result, if the chunk shares its value
+	off      int    // byte offset of change seq in at.buf
+	nth      uint64 // index of change seq in at
+	borrowed *chunk // the chunk that the last result of Read came from
+	joined   []byte // buffer for that result, if the chunk stores its value separately
 }
 
-// Cursor returns a cursor whose next change has the given number. ErrGap: the change is no
-// longer in the log, or there was never one with that number.
+// Cursor returns a cursor that starts reading at sequence number seq. It returns ErrGap if that
+// change is no longer in the log, or if seq is beyond Next.
 func (l *Log) Cursor(seq uint64) (*Cursor, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -475,20 +493,22 @@ func (l *Log) Cursor(seq uint64) (*Cursor, error) {
 	return &Cursor{log: l, seq: seq}, nil
 }
 
-// Seq returns the number of the next change that Read returns.
+// Seq returns the sequence number of the next change that Read will return.
 func (c *Cursor) Seq() uint64 { return c.seq }
 
-// Read returns the next records that are contiguous in memory, the number of the first and how
-// many there are: none if all are read. The bytes must not be changed, and are valid until the
-// next Read. ErrGap: the cursor was too slow.
+// Read returns the next records that are contiguous in memory, with the sequence number of the
+// first and their count. The count is 0 if there is nothing to read. The bytes must not be
+// modified, and are valid until the next Read. Read returns ErrGap if the next change has already
+// been dropped.
 func (c *Cursor) Read() (records []byte, first, count uint64, err error) {
 	return c.ReadAtMost(math.MaxUint64)
 }
 
-// ReadAtMost is Read for a limited number of records.
+// ReadAtMost returns at most limit records, and otherwise behaves like Read.
 func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, err error) {
 	c.log.mu.Lock()
 	defer c.log.mu.Unlock()
+	// The previous result is no longer in use, so its chunk's buffer may be reused.
 	if c.borrowed != nil {
 		c.borrowed.readers--
 		c.borrowed = nil
@@ -501,6 +521,7 @@ func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, 
 		return nil, 0, 0, err
 	}
 	records, first, count = c.at.buf[c.off:], c.seq, c.at.count-c.nth
+	// A record with a shared value is stored in two pieces. Join them for the reader.
 	if c.at.value != "" && limit > 0 {
 		c.joined = append(append(c.joined[:0], c.at.buf...), c.at.value...)
 		records = c.joined
@@ -536,8 +557,8 @@ func (c *Cursor) seekLocked() error {
 	return nil
 }
 
-// Wait returns when there is something to read, ctx ends or another channel is ready; it
-// reports whether there is something.
+// Wait blocks until there is something to read, ctx is done, or other is ready. It reports whether
+// there is something to read.
 func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
 	for {
 		c.log.mu.Lock()
@@ -555,7 +576,7 @@ func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
 		case <-ctx.Done():
 		}
 		c.log.mu.Lock()
-		if wake == c.log.wake { // otherwise it is no longer counted
+		if wake == c.log.wake { // otherwise wakeLocked has already reset the count
 			c.log.waiting--
 		}
 		c.log.mu.Unlock()
@@ -563,7 +584,7 @@ func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
 	}
 }
 
-// lengthOf returns the bytes of the first records.
+// lengthOf returns the length in bytes of the first count records.
 func lengthOf(records []byte, count uint64) (length int) {
 	for range count {
 		n, w := binary.Uvarint(records[length:])

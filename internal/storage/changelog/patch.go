@@ -11,17 +11,20 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// BeginPatch begins the bytes of FormPatch for a string that is padded with zeros to a length.
+// BeginPatch starts the value of a FormPatch effect. Applying the patch first pads the string with
+// zeros to length bytes.
 func BeginPatch(b []byte, length int) []byte { return binary.AppendUvarint(b, uint64(length)) }
 
-// AppendRun adds new bytes at an offset to a patch.
+// AppendRun appends to the patch b a run that writes text at offset.
 func AppendRun(b []byte, offset int, text string) []byte {
 	return valuecodec.AppendText(binary.AppendUvarint(b, uint64(offset)), text)
 }
 
-// AppendDifference adds the runs in which next differs from old, which is no longer.
+// AppendDifference appends to the patch b the runs in which next differs from old. old must not be
+// longer than next, and is treated as padded with zeros.
 func AppendDifference(b []byte, old, next string) []byte {
-	const coarse, fine = 512, 8 // a shorter gap would not pay for another run
+	// block sizes for comparing; a gap below fine would not justify a new run
+	const coarse, fine = 512, 8
 	equal := func(at, size int) bool {
 		part := next[at:min(at+size, len(next))]
 		was := old[min(at, len(old)):min(at+size, len(old))]
@@ -42,7 +45,9 @@ func AppendDifference(b []byte, old, next string) []byte {
 	return b
 }
 
-// PatchedLength checks a patch of a string of a length, and returns the new one, which is at most limit.
+// PatchedLength validates a patch for a string of present bytes, and returns the string's new
+// length. It returns an error if the patch is malformed, would shorten the string, or would make it
+// longer than limit.
 func PatchedLength(patch string, present, limit int) (int, error) {
 	r := valuecodec.Reader{Rest: patch}
 	length := r.Uvarint()
@@ -56,7 +61,8 @@ func PatchedLength(patch string, present, limit int) (int, error) {
 	return int(length), nil
 }
 
-// ApplyPatch changes a string that has been padded to its PatchedLength.
+// ApplyPatch applies a validated patch to b, which must already be padded to the length that
+// PatchedLength returned.
 func ApplyPatch(b []byte, patch string) {
 	r := valuecodec.Reader{Rest: patch}
 	r.Uvarint()
@@ -66,13 +72,14 @@ func ApplyPatch(b []byte, patch string) {
 	}
 }
 
-// RunsOf returns a patch without its beginning, or "" of "".
+// RunsOf returns the runs of a patch, without the leading length. It returns "" for an empty patch.
 func RunsOf(patch string) string {
 	_, width := binary.Uvarint(borrow.Bytes(patch))
 	return patch[width:]
 }
 
-// LengthOf returns the length that a patch of this process gives its string.
+// LengthOf returns the length of the patched string. It does no validation, so the patch must have
+// been built by this process.
 func LengthOf(patch string) int {
 	length, _ := binary.Uvarint(borrow.Bytes(patch))
 	return int(length)

@@ -17,10 +17,10 @@ import (
 
 // The limits of a record.
 const (
-	// MaxRecord is the maximum length: the largest value and key, all tags, and their framing.
+	// MaxRecord is the maximum length of a record: the largest value, key and tags, plus framing.
 	MaxRecord = cache.MaxValue + cache.MaxKey + cache.MaxTagsBytes + 128
 
-	maxMillis = 1000 * 365 * 24 * 3600 * 1000 // the longest duration in a record: 1000 years
+	maxMillis = 1000 * 365 * 24 * 3600 * 1000 // upper bound on the durations in a record, in ms: 1000 years
 )
 
 const (
@@ -34,37 +34,38 @@ const (
 	flagForm
 )
 
-// Bits of the operation byte. Zero stamps are not written.
+// Flags in the operation byte. They announce optional fields, since zero stamps are omitted.
 const (
-	opReplaced    = 1 << 7 // the stamp of the version that a put replaced follows the put's own stamp
-	opReplacedOwn = 1 << 6 // the same without the writer, which is that of the put
-	opTags        = 1 << 5 // it has tags, or is the tombstone that the removal of a tag left
-	opLife        = 1 << 4 // the lifetime was set after the value was put, or the element has Attributes.Written
+	opReplaced    = 1 << 7 // the stamp of the replaced version follows the put's own stamp
+	opReplacedOwn = 1 << 6 // that stamp has the same writer as the put, so the writer is omitted
+	opTags        = 1 << 5 // the element has tags, or is a tombstone left by the removal of a tag
+	opLife        = 1 << 4 // the TTL was set after the value, or the element has Attributes.Written
 	opMask        = opLife - 1
 )
 
-// lifeWritten is set in the time that follows opLife, far above any valid time, if
-// Attributes.Written comes next.
+// lifeWritten is set in the time field announced by opLife if Attributes.Written follows. The bit
+// is far above any valid time.
 const lifeWritten = 1 << 63
 
 // ErrRecord is wrapped by every error of Decode.
 var ErrRecord = errors.New("bad record")
 
-// recordOverhead is the maximum length of a record without key, value and tags.
+// recordOverhead is the maximum length of a record, excluding its key, value and tags.
 const recordOverhead = binary.MaxVarintLen32 + 2 + 8 + 8 + 8 + 8 + 8 + 8 + 8 + binary.MaxVarintLen64 + 1 + 8 + 4*binary.MaxVarintLen64 + binary.MaxVarintLen32 + binary.MaxVarintLen16
 
-// Append appends a change to b as a record. The region is given by its number; owner is the
-// writer whose id is omitted from stamps.
+// Append encodes c as a record and appends it to b. region is the number of c's region. If the
+// stamp's writer is owner, the writer is omitted.
 func Append(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte {
 	return append(AppendHead(b, c, region, owner), c.Element.Value.Bytes...)
 }
 
-// AppendHead appends a record without its value, which is its end.
+// AppendHead appends the record for c up to, but not including, the value. The encoded length does
+// include the value.
 func AppendHead(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte {
 	e := &c.Element
 	flags, tags := flagsOf(c, owner), tagsOf(c)
-	// The length comes first and is not known yet: leave the room that it likely needs, and move
-	// the rest afterwards if that was wrong.
+	// The record's length comes first, but is not known yet. Reserve the space that it will
+	// probably need, and shift the rest afterwards if the guess was wrong.
 	const usual = 20 // bytes of framing
 	start := len(b)
 	hole := uvarintLen(uint64(len(e.Key) + len(e.Value.Bytes) + len(tags) + usual))
@@ -82,6 +83,7 @@ func AppendHead(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []
 	if life != 0 {
 		op |= opLife
 	}
+	// Write the fields in the order given in the package comment.
 	b = append(b, op, flags)
 	b = binary.BigEndian.AppendUint64(b, e.Stamp.Time)
 	if flags&flagForeign != 0 {
@@ -146,7 +148,7 @@ func flagsOf(c *cache.Change, owner cache.NodeID) (flags byte) {
 	return flags
 }
 
-// tagsOf returns the tags of an element that is put, or of one that was removed by a tag.
+// tagsOf returns the tags of the element that c puts, or that c removes because of a tag.
 func tagsOf(c *cache.Change) string {
 	if (c.Op == cache.Put || c.Op == cache.Remove) && c.Element.Attr != nil {
 		return c.Element.Attr.Tags
@@ -154,8 +156,9 @@ func tagsOf(c *cache.Change) string {
 	return ""
 }
 
-// ttlStartOf returns the time at which the element's lifetime was set, 0 if it was set with the
-// value; with the bit lifeWritten if Attributes.Written follows.
+// ttlStartOf returns the time field announced by opLife: the time at which the element's TTL was
+// set, or 0 if it was set together with the value. The lifeWritten bit is added if
+// Attributes.Written follows.
 func ttlStartOf(c *cache.Change) (life uint64) {
 	a := c.Element.Attr
 	if a == nil {
@@ -193,8 +196,9 @@ func OpOf(record []byte) cache.Op {
 	return 0
 }
 
-// Decode decodes the first record of s. Key and value are parts of s, and keep it in memory
-// until they are copied. attr is reused for records with equal attributes.
+// Decode decodes the first record in s, and returns the rest of s. The key and value point into s,
+// and keep it alive until they are copied. If the record's attributes equal *attr, the result uses
+// attr instead of allocating.
 func Decode(s string, owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64, rest string, err error) {
 	d := decoder{valuecodec.Reader{Rest: s}}
 	n := d.Uvarint64()
@@ -213,7 +217,8 @@ func Decode(s string, owner cache.NodeID, attr *cache.Attributes) (c cache.Chang
 	return c, region, d.Rest[n:], nil
 }
 
-// DecodeHead is Decode for a result of AppendHead. It returns the length of the value that the change lacks.
+// DecodeHead decodes the result of AppendHead. The returned change has no value, and length is the
+// length of the omitted value.
 func DecodeHead(head string, owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64, length int, err error) {
 	r := valuecodec.Reader{Rest: head}
 	n := r.Uvarint64()
@@ -237,8 +242,9 @@ func decodeBody(body string, owner cache.NodeID, attr *cache.Attributes) (c cach
 	return cache.Change{}, 0, fmt.Errorf("%w: operation %d is none of put, remove, remove-all, remove-group, remove-tag", ErrRecord, c.Op)
 }
 
-// Convert returns records as convert changes them, for readers of earlier versions. If none has
-// a separate lifetime, Attributes.Written or a form, they are returned unchanged.
+// Convert passes each record through convert and re-encodes it, for readers that run an earlier
+// release. If no record has a separately set TTL, Attributes.Written or a value form, records is
+// returned unchanged.
 func Convert(records []byte, owner cache.NodeID, convert func(c *cache.Change, region uint64)) []byte {
 	if allPlain(records) {
 		return records
@@ -246,7 +252,7 @@ func Convert(records []byte, owner cache.NodeID, convert func(c *cache.Change, r
 	out := make([]byte, 0, len(records))
 	for rest := string(records); rest != ""; {
 		c, region, more, err := Decode(rest, owner, nil)
-		if err != nil { // not written by this log
+		if err != nil { // cannot be a record that this log wrote
 			return records
 		}
 		rest = more
@@ -270,13 +276,15 @@ func allPlain(records []byte) bool {
 // A decoder reads the fields of a record.
 type decoder struct{ valuecodec.Reader }
 
-// require fails the record unless its fields agree with each other.
+// require marks the record as invalid unless valid is true.
 func (d *decoder) require(valid bool) {
 	if !valid {
 		d.Fail("an invalid field")
 	}
 }
 
+// change decodes a record without its length prefix. The fields are described in the package
+// comment.
 func (d *decoder) change(owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64) {
 	op := d.Byte()
 	c.Op = cache.Op(op & opMask)
@@ -318,6 +326,8 @@ func (d *decoder) change(owner cache.NodeID, attr *cache.Attributes) (c cache.Ch
 	if d.Bad != "" {
 		return c, 0
 	}
+	// The rest of the record is the value. A removal gets attributes only if it has tags or a
+	// Written stamp.
 	e.Value.Bytes = d.Rest
 	if c.Op != cache.Put {
 		if e.State = cache.Tombstone; a.Tags != "" || !written.IsZero() {
@@ -328,8 +338,8 @@ func (d *decoder) change(owner cache.NodeID, attr *cache.Attributes) (c cache.Ch
 	if attr != nil && *attr == a {
 		e.Attr = attr
 	} else {
-		e.Attr = new(a)                     // a copy, so that a is not allocated for every record
-		e.Attr.Tags = strings.Clone(a.Tags) // attributes are kept longer than the record
+		e.Attr = new(a)                     // copy, so that a itself does not escape to the heap for every record
+		e.Attr.Tags = strings.Clone(a.Tags) // the attributes outlive the record
 	}
 	return c, region
 }
@@ -369,11 +379,11 @@ func (d *decoder) millis() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// IsMark reports whether a change is a mark of package replication: a removal without a version, which
-// changes no region.
+// IsMark reports whether c is a mark, a control record of package replication. A mark is encoded as
+// a removal with a zero stamp, and changes no region.
 func IsMark(c *cache.Change) bool { return c.Op == cache.Remove && c.Element.Stamp.IsZero() }
 
-// TimeOf returns when an element was last written, or got its lifetime.
+// TimeOf returns the stamp time of the last change to e's value or TTL.
 func TimeOf(e *cache.Element) uint64 {
 	if e.Attr == nil {
 		return e.Stamp.Time
@@ -381,16 +391,18 @@ func TimeOf(e *cache.Element) uint64 {
 	return max(e.Stamp.Time, e.Attr.LifeFrom)
 }
 
-// NoOwner is the owner of a log that leaves no writer out. Its records mean the same in any other log or file.
+// NoOwner is the owner to use for a log whose records all include their writer. Such records are
+// portable: they mean the same in any other log or file.
 const NoOwner = ^cache.NodeID(0)
 
-// IsPortable reports whether a record names its writer, as all those with NoOwner do.
+// IsPortable reports whether a record includes its writer, as all records encoded with NoOwner do.
 func IsPortable(record string) bool {
 	_, width := binary.Uvarint(borrow.Bytes(record))
 	return record[width+1]&flagForeign != 0
 }
 
-// AppendOrCopy is Append for a change whose head may have been encoded, in portable form.
+// AppendOrCopy appends the record for c to b. If head is not empty, it must be c's portable head,
+// and is copied instead of encoding c again.
 func AppendOrCopy(b []byte, c *cache.Change, head string, region uint64, owner cache.NodeID) []byte {
 	if head == "" {
 		return Append(b, c, region, owner)
@@ -398,7 +410,7 @@ func AppendOrCopy(b []byte, c *cache.Change, head string, region uint64, owner c
 	return append(CopyHead(b, head, region), c.Element.Value.Bytes...)
 }
 
-// CopyHead appends a portable head, of which only the number of the region changes.
+// CopyHead appends a portable head to b, with its region number replaced by region.
 func CopyHead(b []byte, head string, region uint64) []byte {
 	bytes := borrow.Bytes(head)
 	length, width := binary.Uvarint(bytes)

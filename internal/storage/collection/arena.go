@@ -8,12 +8,12 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// An arena gives many short texts one allocation. The zero value is ready for use.
+// An arena packs many short strings into shared allocations. The zero value is ready for use.
 type arena struct{ chunk []byte }
 
 const maxChunk = 4 << 10
 
-// take returns an empty buffer with room for so many bytes.
+// take returns an empty buffer with a capacity of size bytes.
 func (a *arena) take(size int) []byte {
 	if size > maxChunk/2 {
 		return make([]byte, 0, size)
@@ -26,7 +26,8 @@ func (a *arena) take(size int) []byte {
 	return a.chunk[from : from : from+size]
 }
 
-// member returns one with copies of a name and a value. A long value gets an allocation of its own, so a leaf may keep it.
+// member returns a Member with copies of name and value. A long value gets its own allocation, so
+// that a leaf can keep a reference to it.
 func (a *arena) member(name, value string) Member {
 	if len(value) > MaxMutable {
 		return Member{Name: a.member(name, "").Name, Value: strings.Clone(value)}
@@ -35,7 +36,7 @@ func (a *arena) member(name, value string) Member {
 	return Member{Name: both[:len(name)], Value: both[len(name):]}
 }
 
-// reset makes the memory of the latest texts available again.
+// reset makes the current chunk available for reuse, which invalidates the strings in it.
 func (a *arena) reset() {
 	borrow.Release(a.chunk)
 	a.chunk = a.chunk[:0]

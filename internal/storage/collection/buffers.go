@@ -9,20 +9,22 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// A leaf has no room to spare, so it passes through every size class between two splits. That would leave ten times the
-// size of a large hash or set as garbage, and each collection of a full cache visits all keys. So a leaf takes the
-// buffer that another has outgrown.
+// Leaves are allocated without spare capacity, so a growing leaf passes through every size class
+// before it splits. Building a large hash or set would leave ten times its size as garbage, and in
+// a full cache each garbage collection has to visit all keys. To avoid that, leaves reuse the
+// buffers that other leaves have outgrown.
 
 const (
-	// minSpare and maxSpare are the size classes between which the leaves of such a collection grow.
+	// minSpare and maxSpare are the smallest and largest buffer sizes that are pooled. The leaves
+	// of a large hash or set grow within this range.
 	minSpare, maxSpare = 512, 4864
-	// classStep divides all of those classes.
+	// classStep divides all of the runtime's size classes in that range.
 	classStep = 64
-	// sparesPerClass bounds them all to about a megabyte.
+	// sparesPerClass limits the whole pool to about a megabyte.
 	sparesPerClass = 24
 )
 
-// A spareClass has empty buffers of one capacity.
+// A spareClass is a pool of empty buffers that have the same capacity.
 type spareClass struct {
 	capacity int
 
@@ -30,7 +32,7 @@ type spareClass struct {
 	buffers [][]byte
 }
 
-// spareClasses has the class of a size, by the number of steps that hold it.
+// spareClasses maps a size, rounded up to units of classStep, to the pool for that size.
 var spareClasses = func() (all [maxSpare/classStep + 1]*spareClass) {
 	class := new(spareClass)
 	for size := minSpare; size <= maxSpare; size += classStep {
@@ -51,7 +53,8 @@ func spareClassOf(size int) *spareClass {
 
 func newBuffer(size int) []byte { return slices.Grow([]byte(nil), size) }
 
-// allocate returns an empty buffer with the capacity of a size's class in the heap.
+// allocate returns an empty buffer whose capacity is size rounded up to a heap size class. It takes
+// the buffer from the pool if possible.
 func allocate(size int) (b []byte) {
 	if class := spareClassOf(size); class != nil {
 		b = class.take()
@@ -72,8 +75,10 @@ func (c *spareClass) take() (b []byte) {
 	return b
 }
 
-// recyclable returns the buffer of the cursor's leaf, or nil. No reader has seen it, since the leaf is owned. The leaves
-// of a queue are allocated whole, and a root may be in the memory of its key.
+// recyclable returns the buffer of the cursor's leaf if it may be pooled later, and nil otherwise.
+// No reader has seen the buffer, because the cursor owns the leaf. Leaves of lists and streams are
+// excluded because they are allocated at full size, and a root leaf because it may share memory
+// with its key.
 func (c *treeCursor) recyclable(t *tree) []byte {
 	if c.depth == 0 || c.leaf.reused || t.order.numbered() {
 		return nil
@@ -81,7 +86,8 @@ func (c *treeCursor) recyclable(t *tree) []byte {
 	return c.leaf.data
 }
 
-// recycle allows the reuse of a result of recyclable, if a change has moved the leaf out of it.
+// recycle returns b, a result of recyclable, to the pool if a change has moved the leaf to another
+// buffer.
 func (c *treeCursor) recycle(b []byte) {
 	class := spareClassOf(cap(b))
 	if class == nil || cap(b) != class.capacity || cap(c.leaf.data) == cap(b) {

@@ -2,15 +2,16 @@
 
 package collection
 
-// A collection that is written all the time has changed by the time that a plan is ready. But merges
-// commute where removals leave tombstones, so the few changes since the snapshot can be merged into the
-// planned result instead. They are found by comparing the trees, which share all other nodes.
+// A collection that is written constantly will have changed by the time a mergePlan is ready.
+// Merges commute as long as removals leave tombstones, so the few changes made since the plan's
+// snapshot can be merged into the planned result instead. These changes are found by comparing the
+// two trees, which share all unchanged nodes.
 
-// maxCompared bounds the items that this comparison inspects.
+// maxCompared limits how many members a treeDiff inspects before catchUp gives up.
 const maxCompared = maxLeafMembers * ManyChanges
 
-// catchUp merges what c has beyond the snapshot into the planned result, and reports whether it could.
-// now is that of Apply.
+// catchUp merges the changes that c has received since the plan's snapshot into the planned result,
+// and reports whether it succeeded. now has the same meaning as in Merge.
 func (p *mergePlan) catchUp(c *Collection, now uint64) bool {
 	if now == 0 || c.cleared != p.before.cleared {
 		return false
@@ -24,7 +25,8 @@ func (p *mergePlan) catchUp(c *Collection, now uint64) bool {
 	if compare.remaining < 0 || since.Large() {
 		return false
 	}
-	// The difference lacks a removal if its tombstone has been purged already.
+	// The difference misses any removal whose tombstone has already been purged. Verify it by
+	// replaying it onto the snapshot.
 	replayed := p.before.Merge(since, now)
 	if replayed.checksum != c.checksum || replayed.Len() != c.Len() {
 		return false
@@ -33,10 +35,11 @@ func (p *mergePlan) catchUp(c *Collection, now uint64) bool {
 	return true
 }
 
-// A treeDiff finds the members of a tree that others lack. Its result is incomplete if left is negative.
+// A treeDiff finds the members of a tree that older trees do not have. remaining is the number of
+// members it may still inspect; if that becomes negative, the result is incomplete.
 type treeDiff struct{ remaining int }
 
-// appendNew appends the members of a tree that are in neither of two older ones.
+// appendNew appends to found the members of t whose version is in neither old nor older.
 func (c *treeDiff) appendNew(found []Member, t, old, older tree) []Member {
 	if t.root == nil || c.remaining < 0 || old.sharesSubtree(t) || older.sharesSubtree(t) {
 		return found
@@ -61,7 +64,7 @@ func (t tree) hasVersion(m *Member) bool {
 	return found && own.stamp == m.stamp && own.expiry == m.expiry
 }
 
-// sharesSubtree reports whether the tree shares the root of another.
+// sharesSubtree reports whether the root of part is also a node of t.
 func (t tree) sharesSubtree(part tree) bool {
 	n, first := t.root, part.at(0)
 	for n != nil && n != part.root && n.children != nil {

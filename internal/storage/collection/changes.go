@@ -10,34 +10,36 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Changes are those of an edit without its base and its stamps, to be made again on another collection.
+// Changes holds the changes of an Edit without its base collection and without stamps, so that they
+// can be repeated on another collection.
 type Changes struct {
 	list          []memberChange
 	spans         []rangeRemoval
 	incrementedID uint32
 	kind          Kind
 	depends       cache.Dependency
-	large         bool // the first edit exceeds mostBytes
+	large         bool // the first edit is larger than mostBytes
 }
 
-// The bounds of Extend: of all changes, and of each edit.
+// The limits for Extend: on the total number of changes, and on the size of each edit.
 const (
 	mostChanges = 64
 	mostBytes   = 1 << 10
 )
 
-// Changes returns those of an edit that is not in place.
+// Changes returns a copy of the edit's changes. It must not be called on an in-place edit (see
+// Begin).
 func (e *Edit) Changes() Changes {
 	return Changes{list: slices.Clone(e.changes), spans: e.spans, incrementedID: e.incrementedID, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
 }
 
-// Extend adds the changes of the next edit while they are few and small, and reports whether it has. The
-// Dependency stays that of the first.
+// Extend appends the changes of next, provided that the changes stay few and small, and reports
+// whether it did. The Dependency remains that of the first edit.
 func (c *Changes) Extend(next *Edit) (extended bool) {
 	if c.kind != next.Kind() || next.replaces || next.Len() == 0 {
 		return false
 	}
-	if len(c.spans) > 0 || len(next.spans) > 0 { // their ranks are those of one base
+	if len(c.spans) > 0 || len(next.spans) > 0 { // range removals use ranks, which are valid only for one base
 		return false
 	}
 	if len(c.list)+len(next.changes) > mostChanges || next.Size() > mostBytes || c.large {
@@ -47,16 +49,16 @@ func (c *Changes) Extend(next *Edit) (extended bool) {
 	return true
 }
 
-// Kind returns the type of their collection; that of the zero Changes is None.
+// Kind returns the type of the changed collection, or None for the zero Changes.
 func (c *Changes) Kind() Kind { return c.kind }
 
-// Weight estimates the heap that the changes of the edit take.
+// Weight estimates the heap used by the edit's changes, in bytes.
 func (e *Edit) Weight() int {
-	const perChange = 64 // beyond the overhead of the encoding
+	const perChange = 64 // in addition to the encoding overhead that Size counts
 	return e.Size() + perChange*len(e.changes)
 }
 
-// Repeat makes some changes in an edit that has none yet.
+// Repeat applies c to the edit, which must not have any changes yet.
 func (e *Edit) Repeat(c *Changes) {
 	for _, s := range c.spans {
 		e.removeSpan(s)
@@ -77,15 +79,16 @@ func (e *Edit) Repeat(c *Changes) {
 	e.depends = c.depends
 }
 
-// The ways in which a member is changed. These are wire numbers.
+// The ways in which a member can change. The values are sent over the network.
 const (
 	memberSet = iota
 	memberRemoved
 	memberRetimed
 )
 
-// Append appends the changes of an edit that is not plain for another node: the kind,
-// and a list of a way, a name, a value and a deadline.
+// Append encodes the changes for another node and appends them to b. The edit must not have been
+// plain. The encoding is the kind and the number of changes, then for each change its type
+// (memberSet and so on), name, value and deadline.
 func (c *Changes) Append(b []byte) []byte {
 	b = binary.AppendUvarint(append(b, byte(c.kind)), uint64(len(c.list)))
 	for _, ch := range c.list {
@@ -101,7 +104,7 @@ func (c *Changes) Append(b []byte) []byte {
 	return b
 }
 
-// ReadChanges is the inverse of Changes.Append.
+// ReadChanges decodes the result of Changes.Append. Errors are reported through r.
 func ReadChanges(r *valuecodec.Reader) Changes {
 	kind := Kind(r.Byte())
 	n := r.Uvarint()
@@ -128,7 +131,8 @@ func ReadChanges(r *valuecodec.Reader) Changes {
 	return Changes{list: e.changes, kind: kind}
 }
 
-// Portable returns the value of a put in a form that another node can put. It uses up a replacement.
+// Portable converts the value of a put into a form that can be sent to another node and put there.
+// If v is an Edit that replaces the collection, the edit is consumed.
 func Portable(v cache.Value) cache.Value {
 	e, isEdit := v.Held.(*Edit)
 	if !isEdit {

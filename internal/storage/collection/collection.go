@@ -10,30 +10,34 @@ import (
 	"lateral/cache"
 )
 
-// A Collection is one version of a hash, a set, a sorted set, a list or a stream. Only a result of
-// Fork may be changed.
+// A Collection is one version of a hash, set, sorted set, list or stream. It is immutable, except
+// that the result of Fork may be modified until a reader sees it.
 type Collection struct {
 	loans loans // active only in the copy that View or Edit.Base lends
 	header
-	members  tree                   // by rank, each newer than header.cleared
-	index    tree                   // a sorted set by name, if it has several leaves; the timed fields of a hash; the pending entries of a stream
-	bytes    int                    // the sum of their sizes
-	checksum uint64                 // the sum of their checksums
-	newest   uint64                 // no member has a later stamp or lifetime (Member.changedAt)
-	removed  [2]tombstoneGeneration // tombstones, the young ones first
+	// members holds all members in rank order. Their stamps are newer than header.cleared.
+	members tree
+	// index is a secondary tree. For a sorted set with several leaves it holds the members by name,
+	// for a hash the fields with a TTL by deadline, and for a stream the pending entries by
+	// consumer.
+	index    tree
+	bytes    int                    // total size of the members
+	checksum uint64                 // sum of the members' checksums
+	newest   uint64                 // upper bound on Member.changedAt of all members
+	removed  [2]tombstoneGeneration // tombstones: [0] is the young generation, [1] the old
 	purged   uint64                 // see Purged
-	owner    owner                  // the nodes that have it are in no other collection
+	owner    owner                  // tree nodes with this owner belong to this collection alone
 
-	plain        bool // see plain.go
-	stateWritten bool // by the last change of a plain stream
+	plain        bool // members have no versions; see plain.go
+	stateWritten bool // the last change to this plain stream wrote its StreamState
 }
 
 // A tombstoneGeneration is a group of tombstones that are purged together.
 type tombstoneGeneration struct {
 	members tree
 	bytes   int
-	newest  uint64 // the largest time of their stamps
-	until   uint64 // the time (cache.Stamp.Time) at which the last of them arrived
+	newest  uint64 // the latest stamp time of any tombstone in the group
+	until   uint64 // when the last tombstone arrived, as a cache.Stamp.Time
 }
 
 var empty = func() (all [Stream + 1]Collection) {
@@ -58,11 +62,13 @@ func (c *Collection) Get(name string) (value string, ok bool) {
 // Has reports whether a name is a member.
 func (c *Collection) Has(name string) bool { return c.lookup(name, new(leafRecord)) != nil }
 
-// SameMembers reports in constant time whether two snapshots are known to have the same members.
+// SameMembers reports, in constant time, whether c and other share the same tree of members. It may
+// return false even though their members are equal.
 func (c *Collection) SameMembers(other *Collection) bool { return c.members == other.members }
 
-// At returns the member of a rank from 0 to Len()-1. Ranks are by score, by position, by insertion
-// (insertion.go), or else in hash order.
+// At returns the member with the given rank, from 0 to Len()-1. Sorted sets are ranked by score,
+// lists and streams by position, and small plain hashes by insertion order (insertion.go). Other
+// hashes and sets are ranked by the hash of the name.
 func (c *Collection) At(rank int) Member { return c.lend(c.members.at(rank)) }
 
 // All yields the members by rank.
@@ -70,7 +76,7 @@ func (c *Collection) All() iter.Seq[Member] {
 	return c.Range(0, c.Len(), false)
 }
 
-// Range yields the members of the ranks [from, to), with reverse the last one first.
+// Range yields the members with ranks in [from, to), in descending order if reverse is set.
 func (c *Collection) Range(from, to int, reverse bool) iter.Seq[Member] {
 	return func(yield func(Member) bool) {
 		if reverse {
@@ -86,19 +92,21 @@ func (c *Collection) Search(reached func(Member) bool) int {
 	return c.members.search(c.lending(reached))
 }
 
-// Scan returns about n members from a cursor on, and the next cursor, 0 at the end. A member
-// that is there from the first call to the last is returned exactly once.
+// Scan returns about n members starting at cursor, and the cursor for the next call, which is 0 at
+// the end. A member that exists from the first call to the last is returned exactly once.
 func (c *Collection) Scan(cursor uint64, n int) (found []Member, next uint64) {
 	hashed := c.members
 	if c.kind == SortedSet {
 		hashed = c.index
 	}
-	if hashed.root == nil || hashed.isUnsorted() { // one leaf, in the order of scores or of insertion
+	if hashed.root == nil || hashed.isUnsorted() { // a single leaf in score or insertion order: return the rest in one call
 		return slices.DeleteFunc(slices.Collect(c.All()), func(m Member) bool { return hashKey(m.Name) < cursor }), 0
 	}
-	found = make([]Member, 0, min(max(n, 0), c.Len())+1) // growing it would leave four times its size as garbage
+	found = make([]Member, 0, min(max(n, 0), c.Len())+1) // preallocated, since growing would leave four times its size as garbage
 	hashed.walk(hashed.rank(cursor, ""), c.Len(), func(m Member) bool {
 		key := hashed.order.key(&m)
+		// Stop only between different hashes, because the cursor cannot point into a run of equal
+		// ones.
 		if len(found) >= n && key != cursor {
 			next = key
 			return false
@@ -109,21 +117,21 @@ func (c *Collection) Scan(cursor uint64, n int) (found []Member, next uint64) {
 	return found, next
 }
 
-// Value returns the collection as a region holds it.
+// Value wraps the collection in a cache.Value.
 func (c *Collection) Value() cache.Value { return cache.Value{Held: c, Form: cache.FormCollection} }
 
-// Size is at least the length of the encoding.
+// Size returns an upper bound on the length of the collection's encoding.
 func (c *Collection) Size() int {
 	return headerSize + c.bytes + c.removed[0].bytes + c.removed[1].bytes
 }
 
-// Weight estimates the heap that the collection takes as objects.
+// Weight estimates the heap used by the collection in its unpacked form, in bytes.
 func (c *Collection) Weight() int {
 	return int(unsafe.Sizeof(*c)) + c.members.weight() + c.index.weight() + c.removed[0].members.weight() + c.removed[1].members.weight()
 }
 
-// Checksum covers the versions of all members. It leaves out tombstones, which replicas purge
-// at different times. That of a plain collection is its PlainChecksum.
+// Checksum returns a checksum over the versions of all members. It excludes tombstones, which
+// replicas purge at different times. For a plain collection it returns PlainChecksum.
 func (c *Collection) Checksum() uint64 {
 	if c.plain {
 		return c.PlainChecksum()
@@ -131,13 +139,14 @@ func (c *Collection) Checksum() uint64 {
 	return c.checksum
 }
 
-// PlainChecksum is the size of the members, which shows the expiry of a field. It is the same with and without versions.
+// PlainChecksum returns the total size of the members, which is enough to reveal that a field has
+// expired. The result is the same whether or not the members have versions.
 func (c *Collection) PlainChecksum() uint64 { return uint64(c.bytes) }
 
 // Encode returns the encoding of the whole collection.
 func (c *Collection) Encode() string { return c.Whole().Encode() }
 
-// Whole returns the delta that has all members and tombstones.
+// Whole returns a delta that contains all of the collection's members and tombstones.
 func (c *Collection) Whole() *Delta {
 	d := &Delta{header: c.header, written: slices.AppendSeq(make([]Member, 0, c.Len()), c.versions)}
 	for _, g := range c.removed {
@@ -146,5 +155,6 @@ func (c *Collection) Whole() *Delta {
 	return d
 }
 
-// Unchanged returns the delta without members, which goes with a new lifetime.
+// Unchanged returns a delta without members. It accompanies a write that changes only the key's
+// TTL.
 func (c *Collection) Unchanged() *Delta { return &Delta{header: c.header} }

@@ -8,8 +8,9 @@ import (
 	"unsafe"
 )
 
-// An owner is one writer. It changes the nodes that it has made in place, since no reader has
-// seen them yet, and copies all others.
+// An owner identifies one writer of a copy-on-write tree. The writer modifies the nodes that it
+// created in place, because no reader has seen them yet, and copies any other node before modifying
+// it.
 type owner uint64
 
 func newOwner() owner { return owner(rand.Uint64() | 1) }
@@ -26,13 +27,15 @@ func (t *tree) own(o owner, n *treeNode) *treeNode {
 
 const (
 	maxChildren = 32
-	// maxDepth is never reached: each level takes sixteen times as many insertions as the one before.
+	// maxDepth cannot be reached in practice: each additional level takes sixteen times as many
+	// insertions.
 	maxDepth = 14
-	// nodeWeight is a node with its place in a parent that is half full.
+	// nodeWeight is the heap used by a node, plus its share of a half-full parent.
 	nodeWeight = int(unsafe.Sizeof(treeNode{})+8) + 2*int(unsafe.Sizeof(childRef{}))
 )
 
-// A treeCursor is a place in a tree, for one change. All nodes on the way to it are owned.
+// A treeCursor is a position in a tree, used to make one change. It owns all nodes on the path from
+// the root to that position.
 type treeCursor struct {
 	owner   owner
 	parents [maxDepth]*treeNode
@@ -40,10 +43,11 @@ type treeCursor struct {
 	depth   int
 	leaf    *treeNode
 	at      recordPos
-	found   bool // a member is at the spot
+	found   bool // the position holds the member that was sought
 }
 
-// descend goes to a leaf, through the children that choose names.
+// descend moves the cursor from the root to a leaf, following the child that choose returns at each
+// level. It copies any node on the path that o does not own.
 func (c *treeCursor) descend(t *tree, o owner, choose func(*treeNode) int) {
 	if t.root == nil {
 		t.root = &treeNode{owner: o, data: allocate(int(t.expected))}
@@ -62,7 +66,8 @@ func (c *treeCursor) descend(t *tree, o owner, choose func(*treeNode) int) {
 	c.owner, c.leaf = o, n
 }
 
-// seek goes to the key and the name of a member. In an empty tree, put must follow.
+// seek moves the cursor to the position of the member with the same sort key and name as like. If
+// the tree is empty, seek creates an empty root, so put must be called next.
 func (c *treeCursor) seek(t *tree, o owner, like *Member) {
 	key := t.order.key(like)
 	c.descend(t, o, func(n *treeNode) int { return n.childFor(key, like.Name) })
@@ -76,7 +81,7 @@ func (c *treeCursor) seek(t *tree, o owner, like *Member) {
 	}
 }
 
-// seekRank goes to a rank that exists.
+// seekRank moves the cursor to the member with the given rank, which must exist.
 func (c *treeCursor) seekRank(t *tree, o owner, rank int) {
 	c.descend(t, o, func(n *treeNode) (i int) {
 		i, rank = n.childAt(rank)
@@ -85,17 +90,19 @@ func (c *treeCursor) seekRank(t *tree, o owner, rank int) {
 	c.at, c.found = c.leaf.spotOf(rank), true
 }
 
-// member returns the one that was found, which has a name. Its value is valid until the change.
+// member returns the member at the cursor, whose name the caller supplies. The value is valid until
+// the tree is changed.
 func (c *treeCursor) member(t *tree, name string) Member {
 	var r leafRecord
 	c.leaf.parse(t.order, c.at.offset, &r)
-	r.nameLen = 0 // so that it is not made again
+	r.nameLen = 0 // avoids rebuilding the name
 	m := c.leaf.member(t.order, &r, new(arena))
 	m.Name = name
 	return m
 }
 
-// put stores a member at the place that was sought for it.
+// put stores m at the position that seek found for it, replacing any member there, and splits the
+// leaf if necessary.
 func (c *treeCursor) put(t *tree, m *Member) {
 	n := c.leaf
 	size, weight := n.size, n.weight
@@ -118,7 +125,7 @@ func (c *treeCursor) put(t *tree, m *Member) {
 	c.updateParents(t, size, weight, right)
 }
 
-// cut removes so many members of the leaf.
+// cut removes count members from the leaf, starting at the cursor.
 func (c *treeCursor) cut(t *tree, count int) {
 	size, weight := c.leaf.size, c.leaf.weight
 	buffer := c.recyclable(t)
@@ -127,7 +134,8 @@ func (c *treeCursor) cut(t *tree, count int) {
 	c.updateParents(t, size, weight, nil)
 }
 
-// overfull reports whether a leaf at the cursor's depth may not have so many members and bytes.
+// overfull reports whether a leaf at the cursor's depth would be too large with the given number of
+// members and bytes.
 func (c *treeCursor) overfull(t *tree, members, bytes int) bool {
 	share := 1
 	if c.depth > 0 && !t.order.numbered() {
@@ -136,7 +144,8 @@ func (c *treeCursor) overfull(t *tree, members, bytes int) bool {
 	return members > maxLeafMembers/share || (bytes > maxLeafBytes/share && members > 2)
 }
 
-// atEdge reports whether the place is before or after all members.
+// atEdge reports whether the cursor is before the first member or after the last member of the
+// whole tree.
 func (c *treeCursor) atEdge() bool {
 	first, last := c.at.index == 0, c.at.index == c.leaf.size
 	for d, i := range c.indexes[:c.depth] {
@@ -145,14 +154,16 @@ func (c *treeCursor) atEdge() bool {
 	return first || last
 }
 
-// splitAtEdge begins a leaf at an edge, and returns the right one of the two. Halving would leave all leaves of a
-// queue half empty.
+// splitAtEdge puts m into a new leaf at the start or end of the tree, next to the cursor's full
+// leaf, and returns the right-hand leaf of the two. Splitting in the middle instead would leave
+// every leaf of a queue half empty.
 func (c *treeCursor) splitAtEdge(t *tree, m *Member) (right *treeNode) {
 	const manyLeaves = 8 * maxLeafBytes
 	full := c.leaf
-	full.shrinkBuffer(cap(full.data) / 6) // the widest step between size classes; less could be a copy for nothing
+	// the largest gap between size classes; with less unused, a copy might gain nothing
+	full.shrinkBuffer(cap(full.data) / 6)
 	right = &treeNode{owner: c.owner}
-	if t.root.weight > manyLeaves { // growing step by step makes garbage
+	if t.root.weight > manyLeaves { // allocate at full size, since growing in steps creates garbage
 		right.data = allocate(min(len(full.data), maxLeafBytes))
 	}
 	right.insert(t.order, recordPos{}, m)
@@ -173,7 +184,9 @@ func (t *tree) splitLeaf(n *treeNode) (right *treeNode) {
 	return right
 }
 
-// updateParents brings the parents up to date with a leaf that had a size and a weight, and may have been split.
+// updateParents propagates a change to the cursor's leaf up to the root. size and weight are the
+// leaf's values before the change. right is the leaf's new right sibling if the leaf was split, and
+// nil otherwise.
 func (c *treeCursor) updateParents(t *tree, size, weight int, right *treeNode) {
 	n := c.leaf
 	t.measure(n)
@@ -182,6 +195,8 @@ func (c *treeCursor) updateParents(t *tree, size, weight int, right *treeNode) {
 		t.measure(right)
 		added = t.boundary(n, right)
 	}
+	// At each level, adjust the totals. Then insert the node that was split off below, or rebalance
+	// a child that has shrunk.
 	for d := c.depth - 1; d >= 0; d-- {
 		parent, i := c.parents[d], int(c.indexes[d])
 		grown, heavier := n.size-size, n.weight-weight
@@ -195,6 +210,7 @@ func (c *treeCursor) updateParents(t *tree, size, weight int, right *treeNode) {
 		}
 		n = parent
 	}
+	// Add a level if the root was split, and remove levels that have only one child.
 	if added.node != nil {
 		n = &treeNode{children: []childRef{{node: n, size: n.size}, added}, owner: c.owner}
 		t.measure(n)
@@ -208,7 +224,7 @@ func (c *treeCursor) updateParents(t *tree, size, weight int, right *treeNode) {
 	}
 }
 
-// measure computes the weight of a node, and the size of one with children.
+// measure recomputes the weight of n, and also its size if n has children.
 func (t *tree) measure(n *treeNode) {
 	n.weight = nodeWeight + cap(n.data) + cap(n.long)*int(unsafe.Sizeof("")) + len(n.fields)
 	if !t.isIndex {
@@ -223,7 +239,8 @@ func (t *tree) measure(n *treeNode) {
 	}
 }
 
-// boundary returns the right one of two leaves as a child. It has a name only if their keys meet.
+// boundary returns the childRef for right, the second of two adjacent leaves. The name is needed as
+// a separator only if the same sort key occurs in both leaves.
 func (t *tree) boundary(left, right *treeNode) childRef {
 	c := childRef{key: t.subtree(right).keyAt(0), node: right, size: right.size}
 	if t.subtree(left).keyAt(left.size-1) == c.key {
@@ -232,7 +249,8 @@ func (t *tree) boundary(left, right *treeNode) childRef {
 	return c
 }
 
-// insertChild inserts a child. If that makes too many, it returns a node with the upper half.
+// insertChild inserts added into parent at index i. If parent becomes full, it is split, and
+// insertChild returns the new node with the upper half of the children.
 func (t *tree) insertChild(parent *treeNode, i int, added childRef) (upper childRef) {
 	parent.children = slices.Insert(parent.children, i, added)
 	if len(parent.children) >= maxChildren {
@@ -246,7 +264,8 @@ func (t *tree) insertChild(parent *treeNode, i int, added childRef) (upper child
 	return upper
 }
 
-// shrink drops a child that is empty, or joins a small one with a neighbour.
+// shrink removes parent's child i if the child is empty, or merges it with a neighbour if both are
+// small.
 func (c *treeCursor) shrink(t *tree, parent *treeNode, i int) {
 	n := parent.children[i].node
 	switch {
@@ -265,7 +284,7 @@ func (c *treeCursor) shrink(t *tree, parent *treeNode, i int) {
 	t.measure(parent)
 }
 
-// fitTogether reports whether two nodes fill at most three quarters of one.
+// fitTogether reports whether a and b together would fill at most three quarters of a node.
 func (c *treeCursor) fitTogether(t *tree, a, b *treeNode) bool {
 	if a.children != nil {
 		return len(a.children)+len(b.children) <= maxChildren*3/4
@@ -285,14 +304,14 @@ func (c *treeCursor) join(t *tree, left *childRef, right childRef) {
 	left.node, left.size = n, n.size
 }
 
-// put adds a member, or replaces the one with its key and name.
+// put adds m, or replaces the member with the same sort key and name.
 func (t *tree) put(o owner, m *Member) {
 	var c treeCursor
 	c.seek(t, o, m)
 	c.put(t, m)
 }
 
-// remove takes out the member with the key and the name of another, if there is one.
+// remove removes the member with the same sort key and name as like, if there is one.
 func (t *tree) remove(o owner, like *Member) {
 	if t.root == nil {
 		return

@@ -15,10 +15,10 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A header is what a collection and each of its deltas say about the key as a whole.
+// A header holds the metadata about the key as a whole. Both collections and deltas have one.
 type header struct {
 	kind       Kind
-	cleared    cache.Stamp // a range tombstone over all members: see Cleared
+	cleared    cache.Stamp // range tombstone over all members; see Cleared
 	born       cache.Stamp // see Born
 	lifeCutoff uint64      // see LifeCutoff
 }
@@ -28,23 +28,23 @@ const headerSize = 1 + 16 + 16 + binary.MaxVarintLen64
 // Kind returns the type of the collection.
 func (h *header) Kind() Kind { return h.kind }
 
-// Cleared returns the last known removal or replacement of the whole key.
+// Cleared returns the stamp of the last known removal or replacement of the whole key.
 func (h *header) Cleared() cache.Stamp { return h.cleared }
 
 // Born returns the stamp of the write that created the collection. No member is older.
 func (h *header) Born() cache.Stamp { return h.born }
 
-// LifeCutoff returns the time up to which lifetimes are void: they were set for a predecessor of
-// the collection, or were taken back.
+// LifeCutoff returns the stamp time up to which TTLs of the key no longer apply. Such a TTL was set
+// on an earlier collection under the same key, or has been removed.
 func (h *header) LifeCutoff() uint64 { return max(h.lifeCutoff, h.cleared.Time) }
 
-// A Delta is some or all members and tombstones of a collection.
+// A Delta holds some or all of a collection's members and tombstones, to be merged into a replica.
 type Delta struct {
 	header
 	written, removed []Member
-	isExpiry         bool       // it removes expired fields, and so leaves a plain collection plain
-	plan             *mergePlan // or nil
-	encoded          string     // by Edit.Plan; else empty
+	isExpiry         bool       // only removes expired fields, so a plain collection stays plain
+	plan             *mergePlan // set by Plan; may be nil
+	encoded          string     // encoding cached by Edit.Plan; otherwise empty
 	whole            bool       // see IsWhole
 }
 
@@ -91,8 +91,9 @@ func (d *Delta) add(m Member, removed bool) {
 	}
 }
 
-// split yields deltas of at most limit bytes, or of one member, that have the same effect
-// together. A merge of two replicas can be larger than any one value may be.
+// split yields deltas that together have the same effect as c.Whole(). Each is at most limit bytes
+// long, or has only one member. Splitting is needed because merging two replicas can produce a
+// collection that exceeds the maximum value size.
 func (c *Collection) split(limit int) iter.Seq[*Delta] {
 	return func(yield func(*Delta) bool) {
 		part, size := c.Unchanged(), headerSize
@@ -112,10 +113,12 @@ func (c *Collection) split(limit int) iter.Seq[*Delta] {
 	}
 }
 
-// Parts yields a value as it is, or in parts if it is a collection that exceeds cache.MaxValue.
+// Parts yields v unchanged, or as several encoded deltas if v is a collection larger than
+// cache.MaxValue.
 func Parts(v cache.Value) iter.Seq[cache.Value] { return PartsOf(v, cache.MaxValue) }
 
-// PartsOf is Parts with another limit.
+// PartsOf yields v unchanged, or as several encoded deltas if v is a collection larger than limit
+// bytes.
 func PartsOf(v cache.Value, limit int) iter.Seq[cache.Value] {
 	return func(yield func(cache.Value) bool) {
 		c, ok := v.Held.(*Collection)
@@ -144,7 +147,7 @@ func (d *Delta) Value() cache.Value {
 	return cache.Value{Bytes: d.Encode(), Form: cache.FormCollection}
 }
 
-// Size is at least the length of the encoding.
+// Size returns an upper bound on the length of the delta's encoding.
 func (d *Delta) Size() int {
 	size := headerSize
 	for m := range d.members {
@@ -153,7 +156,7 @@ func (d *Delta) Size() int {
 	return size
 }
 
-// Encode returns the bytes that the package comment describes.
+// Encode returns the delta in the format described in the package comment.
 func (d *Delta) Encode() string {
 	if d.encoded != "" {
 		return d.encoded
@@ -162,7 +165,7 @@ func (d *Delta) Encode() string {
 	return unsafe.String(&b[0], len(b))
 }
 
-// Append appends the encoding.
+// Append appends the delta's encoding to b.
 func (d *Delta) Append(b []byte) []byte {
 	b = append(b, byte(d.kind))
 	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.cleared), d.born), d.lifeCutoff)
@@ -196,11 +199,12 @@ func (d *Delta) Append(b []byte) []byte {
 // ErrEncoding is wrapped by the errors of Decode.
 var ErrEncoding = errors.New("not a collection")
 
-// maxDecoded bounds the memory that a value from a peer can claim: an encoded member takes as
-// little as 2 bytes. Parts and MaxBytes keep valid values below it.
+// maxDecoded limits the number of members in a decoded value, and with it the memory that a value
+// from a peer can use, since an encoded member may be as short as 2 bytes. Parts and MaxBytes keep
+// valid values below this limit.
 const maxDecoded = cache.MaxValue / memberOverhead
 
-// allows reports whether a member of the kind may have a value.
+// allows reports whether value is valid for a member of kind k.
 func (k Kind) allows(value string) bool {
 	switch k {
 	case SortedSet:
@@ -215,7 +219,7 @@ func readHeader(r *valuecodec.Reader) header {
 	return header{kind: Kind(r.Byte()), cleared: r.Stamp(), born: r.Stamp(), lifeCutoff: r.Uvarint()}
 }
 
-// An encodedMember is a member with texts that are parts of an encoding.
+// An encodedMember is a parsed member whose name and value point into the encoded string.
 type encodedMember struct {
 	flags       byte
 	stamp       cache.Stamp
@@ -223,7 +227,8 @@ type encodedMember struct {
 	name, value string
 }
 
-// read replaces the member by the one that follows it.
+// read overwrites m with the next member from r. m must hold the previous member, whose stamp may
+// be reused.
 func (m *encodedMember) read(r *valuecodec.Reader) {
 	m.flags = r.Byte()
 	if m.flags > allFlags {
@@ -241,7 +246,7 @@ func (m *encodedMember) read(r *valuecodec.Reader) {
 	}
 }
 
-// Decode is the inverse of Encode. The delta does not refer to s.
+// Decode parses the result of Delta.Encode. The delta does not refer to the memory of s.
 func Decode(s string) (*Delta, error) {
 	r := valuecodec.Reader{Rest: strings.Clone(s)}
 	d := new(Delta)
@@ -256,6 +261,8 @@ func Decode(s string) (*Delta, error) {
 		if d.kind == SortedSet {
 			m.value = trimScore(m.value)
 		}
+		// The bytes may come from a peer or a file, so reject anything that the rest of the package
+		// assumes cannot occur.
 		switch {
 		case m.flags&flagTimed != 0 && d.kind != Hash:
 			r.Fail("a lifetime outside a hash")

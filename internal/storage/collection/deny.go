@@ -6,16 +6,21 @@ import (
 	"lateral/cache"
 )
 
-// Deny replaces members of the delta by the least tombstones that take them: those that a replica has had,
-// and does not hold. It spares one with a lifetime that was changed after known, which may have expired there.
-// It returns these tombstones, or nil if there are none, and whether any is of a member without a lifetime.
+// Deny finds the members of d that replica once had but has since removed, and replaces each in d
+// with the oldest tombstone that overrides it. had reports whether the replica has received the
+// write with a given stamp. A member whose TTL was changed after the time known does not count as
+// received, because the replica may have expired it under the old TTL.
+//
+// Deny returns the new tombstones, or nil if there are none. lasting reports whether any of them is
+// for a member without a TTL.
 func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint64) (removals *Delta, lasting bool) {
 	removals = &Delta{header: d.header}
 	var kept []Member
 	for _, m := range d.written {
 		stamp, held := m.stamp, replica.Has(m.Name)
 		forgotten := had(stamp) && m.changedAt() <= max(known, stamp.Time)
-		// A tombstone is no protection: the merge of this delta may purge it first.
+		// Deny a member even if the replica has a tombstone for it, because merging this delta may
+		// purge that tombstone first.
 		if held || (!forgotten && !replica.hasSameOrNewer(&m, false)) {
 			kept = append(kept, m)
 			continue

@@ -11,25 +11,27 @@ import (
 	"lateral/fields"
 )
 
-// A Dependency says how an edit depends on the collection that it began with. A replicated region
-// uses it to notice that a peer has done the same concurrently.
+// A Dependency describes how an edit depends on the previous contents of the collection, as an
+// increment or a pop does. A replicated region uses it to detect that a peer has made a conflicting
+// edit concurrently.
 type Dependency struct {
 	Kind cache.Dependency
 
-	// These have a meaning only with cache.Increments; else Member is 0.
-	Member uint32      // MemberID of the number
-	Read   cache.Stamp // the version that was added to; zero if there was none
+	// Member and Read are meaningful only if Kind is cache.Increments. Otherwise Member is 0.
+	Member uint32      // MemberID of the incremented member
+	Read   cache.Stamp // stamp of the value that was incremented; zero if there was none
 }
 
-// MemberID identifies a member without keeping its name. It is never 0.
+// MemberID returns a nonzero hash that identifies a member without storing its name.
 func MemberID(name string) uint32 { return uint32(xxh3.HashString(name)) | 1 }
 
-// Dependency returns that of the last Increment, pop or push.
+// Dependency returns the dependency created by the edit's last Increment, pop or push.
 func (e *Edit) Dependency() Dependency {
 	return Dependency{e.depends, e.incrementedID, e.incrementedFrom}
 }
 
-// Increment is Set for a value that was computed from the member's. A field keeps its lifetime.
+// Increment sets a member to a value that was computed from its old value, and records that
+// dependency. A hash field keeps its TTL.
 func (e *Edit) Increment(name, value string) {
 	e.Rewrite(name, value)
 	e.depends = cache.Increments
@@ -38,7 +40,8 @@ func (e *Edit) Increment(name, value string) {
 	}
 }
 
-// baseStamp returns the version that a member has in the base, zero if it is not there.
+// baseStamp returns the stamp of the named member in the edit's base, or zero if there is no such
+// member.
 func (e *Edit) baseStamp(name string) cache.Stamp {
 	if e.flat != nil {
 		return e.flat.Stamp(name)
@@ -49,21 +52,23 @@ func (e *Edit) baseStamp(name string) cache.Stamp {
 	return cache.Stamp{}
 }
 
-// Pop is Remove for a member that the caller has chosen by reading, and passes on.
+// Pop removes a member that the caller has chosen by reading the collection and will return to a
+// client. It records that dependency.
 func (e *Edit) Pop(name string) {
 	e.Remove(name)
 	e.depends = cache.Pops
 }
 
-// PopMember is Pop with the conditions of RemoveMember. It returns the member with texts that may be kept.
+// PopMember pops m, which must be a member of the base that the edit has not changed. It returns a
+// copy of m that the caller may keep.
 func (e *Edit) PopMember(m Member) Member {
 	e.RemoveMember(m)
 	e.depends = cache.Pops
 	return m.stableCopy()
 }
 
-// Written yields the names and versions of the members of a delta or a flat hash. s is the stamp of
-// its element.
+// Written yields the name and stamp of each member written by v, which is a delta or a flat hash. s
+// is the stamp of the element that holds v.
 func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 	return func(yield func(string, cache.Stamp) bool) {
 		if v.Form == cache.FormHash {
@@ -77,8 +82,8 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 	}
 }
 
-// MissedPush returns the newest version between two times of an item that a delta adds to a list or a
-// stream, and that the collection has never had. It is zero if there is none.
+// MissedPush looks for list items or stream entries that d adds and that c has never had, with a
+// stamp time in (after, before]. It returns the newest such stamp, or zero if there is none.
 func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.Stamp) {
 	for _, m := range d.written {
 		inRange := max(after, missed.Time) < m.stamp.Time && m.stamp.Time <= before
@@ -89,8 +94,9 @@ func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.St
 	return missed
 }
 
-// MissedPop returns the newest removal in a delta, later than a time, of a member that a node has
-// removed again after it. It is zero if there is none.
+// MissedPop looks for members that were removed twice: first by another node, in d and later than
+// after, and then by node. It returns the stamp of the newest such removal in d, or zero if there
+// is none.
 func (c *Collection) MissedPop(d *Delta, after uint64, node cache.NodeID) (missed cache.Stamp) {
 	for _, m := range d.removed {
 		if m.stamp.Node == node || m.stamp.Time <= max(after, missed.Time) {

@@ -1,59 +1,72 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package collection holds hashes, sets, sorted sets, lists and streams.
+// Package collection implements Redis's hashes, sets, sorted sets, lists and streams.
 //
-// Members are packed bytes in the leaves of a B+ tree (record.go, tree.go), so the garbage collector follows a few
-// pointers for each leaf and none for a member. A small collection is one leaf, which its holder keeps as bytes
-// (packed.go).
+// All five types are stored in a B+ tree whose leaves hold the members as packed bytes, so the
+// garbage collector follows a few pointers per leaf and none per member. A small collection is a
+// single leaf, which the store keeps as a byte string (packed.go).
 //
-// A Collection that a reader has seen is immutable, like every value of a table. The next write
-// copies O(log n) nodes, so readers, watchers and the disk's queue keep snapshots without
-// locks; further writes change the copies in place. A callback that sees
-// such a collection only borrows its texts (lend.go).
+// Once a reader has seen a Collection, it is immutable, like every value in a table. The next write
+// copies O(log n) nodes, and later writes modify those copies in place. Readers, watchers and the
+// disk queue can therefore hold snapshots without locks. A callback that is shown a collection that
+// is still being modified in place may only borrow its strings (lend.go).
 //
-// A command describes its changes in an Edit, and the owner of the key decides what becomes of it:
+// A command describes its changes in an Edit. How the edit is applied depends on where the key is
+// stored:
 //
-//   - In a database the collection is plain (plain.go). The edit becomes operations, which the other copies
-//     repeat, and which have an inverse for a rollback. Only memory bounds such a collection. A small hash keeps
-//     the order of insertion (insertion.go).
-//   - In a cache region each member has a version (a delta-state CRDT). The edit becomes a Delta, which
-//     all replicas merge. A whole collection is sent and stored as a Delta, too.
+//   - In a database the collection is "plain": its members have no versions (plain.go). The edit is
+//     encoded as operations, which replicas replay and which can be inverted for a rollback. Only
+//     memory limits the size of a plain collection. A small plain hash keeps its fields in
+//     insertion order (insertion.go).
+//   - In a cache region each member has a version, and the collection is a delta-state CRDT. The
+//     edit becomes a Delta, which all replicas merge. A whole collection is also sent and stored as
+//     a Delta.
 //
-// A change of many members can be computed before its key is locked (plan.go).
+// A change to many members can be computed before the key is locked (plan.go).
+//
+// # Reading order
+//
+//   - collection.go: the Collection type and its read methods.
+//   - tree.go and record.go: the B+ tree, and the format of its leaves.
+//   - edit.go: how a command records its changes.
+//   - plain.go: how a database applies and replicates an edit.
+//   - delta.go and merge.go: how a cache region encodes and merges an edit.
 //
 // # Merge
 //
-// Of each member the write or removal with the larger stamp stays. The removal or replacement
-// of the whole key becomes a range tombstone (Cleared): nothing at or below it is a member. A
-// hash is an object rather than an index, so its removal also takes the fields that were written
-// into it later by nodes that had not received the removal, as in package fields.
+// For each member, the write or removal with the larger stamp wins. Removing or replacing the whole
+// key creates a range tombstone (Cleared), which removes every member whose stamp is at or below
+// it. A hash is treated as one object rather than an index. Removing it also removes fields that
+// were written later by nodes that had not yet received the removal, as in package fields.
 //
-// The name of a list item is its position, which is unique among all nodes (list.go). The value
-// of a member of a sorted set is its score (Score). A stream has members for its entries (stream.go) and
-// for its consumer groups (stream_groups.go).
+// The name of a list item is its position, which is unique across all nodes (list.go). The value of
+// a sorted set member is its encoded score (Score). A stream has members for its entries
+// (stream.go) and for its consumer groups (stream_groups.go).
 //
-// A field of a hash may have a lifetime, which belongs to one version of its value (lifetime.go).
+// A hash field may have a TTL, which belongs to one version of the field's value (lifetime.go).
 //
-// A removed member leaves a tombstone until all nodes have it; see Collection.Purge.
+// A removed member leaves a tombstone until all nodes have received the removal; see
+// Collection.Purge.
 //
 // # Encoding
 //
-// The bytes of a cache.Value of the form cache.FormCollection. A text is its length (uvarint)
-// and its bytes; a stamp is two big-endian uint64, time and writer.
+// A cache.Value of the form cache.FormCollection has the following bytes. A text is a uvarint
+// length followed by that many bytes. A stamp is two big-endian uint64 values: the time and the
+// writer.
 //
 //	byte     kind: 1 hash, 2 set, 3 sorted set, 4 list, 5 stream
 //	stamp    last removal or replacement of the key
 //	stamp    first write of the collection
-//	uvarint  time up to which lifetimes are void
-//	members up to the end, in any order:
-//	  byte   1: removed, 2: has the stamp of the member before it, 4: has a lifetime,
-//	         8: belongs to a consumer group
-//	  stamp  unless 2
-//	  with 4, two uvarints: by how much the lifetime was set later than the time of the stamp,
-//	         and the deadline in ms since 1970, or 0 if it was taken back
+//	uvarint  TTLs set up to this time no longer apply
+//	then members until the end of the value, in any order:
+//	  byte   flags: 1 removed, 2 same stamp as the previous member, 4 has a TTL,
+//	         8 belongs to a consumer group
+//	  stamp  omitted if flag 2 is set
+//	  if flag 4 is set, two uvarints: how long after the stamp's time the TTL was set,
+//	         and the deadline in Unix ms, or 0 if the TTL was removed
 //	  text   name
-//	  text   value, unless 1
+//	  text   value, omitted if flag 1 is set
 //
-// Members with the flag 4 or 8 are extensions, which programs before mesh protocol 8 do not know
+// Members with flag 4 or 8 are called extensions. Releases before mesh protocol 8 cannot read them
 // (extension.go).
 package collection

@@ -11,54 +11,60 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// MaxBytes bounds a collection that is not plain, in which a member counts with its name, its value and 25
-// bytes: it has to fit into one record on disk.
+// MaxBytes is the maximum size of a collection that is not plain, which has to fit into one record
+// on disk. Each member counts as its name and value plus 25 bytes.
 const MaxBytes = cache.MaxValue - headerSize
 
-// An Edit is the changes that one command makes. It is the Value of a Put, and is used once,
-// except with Begin. It copies the names and values that it is given.
+// An Edit records the changes that one command makes to a base collection. It is passed as the
+// Value of a Put. An Edit is used only once, unless it is reset with End and Begin. It copies the
+// names and values that it is given.
 type Edit struct {
-	loans           loans            // active during Run
-	base            *Collection      // an empty hash if flat is set
-	flat            *fields.Hash     // the base, if that is a hash in flat form
-	arena           arena            // has the texts of the changes
-	plain           bool             // see SetPlain
-	spans           []rangeRemoval   // the highest ranks first; they precede the changes
-	result          *Collection      // see PlanPlain
-	folded          *Collection      // see Fold; its members precede the changes
-	replaces        bool             // then the base is empty
-	clientsWaiting  bool             // see Hurry
-	deferred        bool             // see Defer
-	inPlace         bool             // see Begin
-	declined        bool             // it has to be made from a snapshot; see Run
-	timed           bool             // a change has a lifetime
-	depends         cache.Dependency // with the next two the Dependency, apart so that they fill padding
+	loans          loans          // active during Run
+	base           *Collection    // an empty hash if flat is set
+	flat           *fields.Hash   // the real base, if that is a flat hash
+	arena          arena          // holds the names and values of the changes
+	plain          bool           // see SetPlain
+	spans          []rangeRemoval // sorted by descending rank; applied before changes
+	result         *Collection    // see PlanPlain
+	folded         *Collection    // see Fold; its members come before changes
+	replaces       bool           // the edit replaces the key, and base is empty
+	clientsWaiting bool           // see Hurry
+	deferred       bool           // see Defer
+	inPlace        bool           // see Begin
+	declined       bool           // the edit cannot be made in place, and needs a snapshot; see Run
+	timed          bool           // some change sets or removes a TTL
+	// This field and the next two make up the Dependency. They are separate fields so that they
+	// fill the struct's padding.
+	depends         cache.Dependency
 	incrementedID   uint32
 	incrementedFrom cache.Stamp
-	planned         cache.Stamp     // see Plan
-	changes         []memberChange  // at most one for each name
-	index           map[string]int  // by name, into the first len(index) changes; nil while there are few
-	len             int             // members of the base, with the changes
-	bytes           int             // their size, with the members of spans
-	ends            [2]uint64       // of a list: the last positions given out, zero before the first Push
-	delta           Delta           // the result of Commit
-	first           [2]memberChange // saves most edits an allocation
+	planned         cache.Stamp    // see Plan
+	changes         []memberChange // at most one per name
+	// maps names to the first len(index) changes; nil while there are few changes
+	index map[string]int
+	len   int // number of members once the changes are applied
+	bytes int // size of those members; members removed by spans are still included
+	// for a list: the last position assigned at each End; zero before the first Push
+	ends  [2]uint64
+	delta Delta           // the result of Commit
+	first [2]memberChange // backing array for changes, which saves most edits an allocation
 }
 
 type memberChange struct {
 	Member
 	removed    bool
-	keepsStamp bool // only the lifetime is new
+	keepsStamp bool // only the TTL has changed
 }
 
-// Edit begins changes to the collection.
+// Edit returns a new Edit with c as its base.
 func (c *Collection) Edit() *Edit {
 	e := &Edit{base: c, len: c.Len(), bytes: c.bytes}
 	e.changes = e.first[:0]
 	return e
 }
 
-// Begin uses a zero edit, or one after End, for changes in place: to a result of Fork that no reader has seen.
+// Begin prepares e, which must be zero or have been reset by End, for changing c in place. c must
+// be a result of Fork that no reader has seen.
 func (e *Edit) Begin(c *Collection) {
 	e.arena.reset()
 	e.base, e.plain, e.inPlace = c, c.plain, true
@@ -69,7 +75,7 @@ func (e *Edit) Begin(c *Collection) {
 	e.changes = e.changes[:0]
 }
 
-// End releases what a reused edit refers to. It keeps the room for a few changes.
+// End resets an edit for reuse. It drops all references, but keeps its buffers if they are small.
 func (e *Edit) End() {
 	var kept []memberChange
 	if cap(e.changes) <= 2*fewChanges {
@@ -79,20 +85,22 @@ func (e *Edit) End() {
 	*e = Edit{arena: e.arena, changes: kept}
 }
 
-// SetPlain says that the result will be a plain collection, which spares the edit what only a merge needs.
+// SetPlain declares that the result will be a plain collection, so the edit can skip the work that
+// only merging needs.
 func (e *Edit) SetPlain() { e.plain = true }
 
 // IsPlain reports whether SetPlain was called.
 func (e *Edit) IsPlain() bool { return e.plain }
 
-// Replace begins a collection that takes the place of whatever the key holds.
+// Replace returns an Edit that builds a new collection of kind k, which will replace whatever the
+// key holds.
 func Replace(k Kind) *Edit {
 	e := Empty(k).Edit()
 	e.replaces = true
 	return e
 }
 
-// Copy begins a replacement that has the members of the collection, with their deadlines.
+// Copy returns a replacing Edit (see Replace) that contains all members of c, with their TTLs.
 func (c *Collection) Copy() *Edit {
 	e := Replace(c.kind)
 	e.changes = slices.Grow(e.changes, c.Len())
@@ -106,7 +114,7 @@ func (c *Collection) Copy() *Edit {
 	return e
 }
 
-// Expect makes room for so many changes.
+// Expect preallocates space for the given number of changes.
 func (e *Edit) Expect(changes int) { e.changes = slices.Grow(e.changes, changes) }
 
 // Value returns the edit as the value of a Put.
@@ -121,10 +129,10 @@ func (e *Edit) Replaces() bool { return e.replaces }
 // Changed reports whether the edit has any changes.
 func (e *Edit) Changed() bool { return len(e.changes) > 0 || len(e.spans) > 0 || e.folded != nil }
 
-// Len counts the members, with the changes so far.
+// Len returns the number of members, including the effect of the changes so far.
 func (e *Edit) Len() int { return e.len }
 
-// ResultSize is at least Collection.Size of the result, without tombstones.
+// ResultSize returns an upper bound on Collection.Size of the result, excluding tombstones.
 func (e *Edit) ResultSize() int { return headerSize + e.bytes }
 
 // Freed returns by how many bytes the collection would shrink.
@@ -155,7 +163,7 @@ func (e *Edit) Check() error {
 // fewChanges is the number up to which a linear search beats a map.
 const fewChanges = 24
 
-// changeIndex returns the index of a member's change, or -1.
+// changeIndex returns the index in e.changes of the change to the named member, or -1.
 func (e *Edit) changeIndex(name string) int {
 	if len(e.changes) <= fewChanges {
 		for i := range e.changes {
@@ -177,7 +185,7 @@ func (e *Edit) changeIndex(name string) int {
 	return -1
 }
 
-// Get returns the value of a member, with the changes so far.
+// Get returns the value of a member, including the effect of the changes so far.
 func (e *Edit) Get(name string) (value string, ok bool) {
 	value, ok = e.get(name)
 	if borrow.Checked {
@@ -197,31 +205,32 @@ func (e *Edit) get(name string) (value string, ok bool) {
 	return e.base.get(name)
 }
 
-// Set writes a member and reports whether it is new. It copies name and value. A field loses its
-// lifetime.
+// Set writes a member, and reports whether the member is new. A hash field loses its TTL.
 func (e *Edit) Set(name, value string) (added bool) {
 	added = !e.uncount(name)
 	e.Put(name, value)
 	return added
 }
 
-// Overwrite is Set for a member whose value Get has just returned. It does not search the base again.
+// Overwrite writes a member for which Get has just returned old. Unlike Set, it does not look up
+// the old value again.
 func (e *Edit) Overwrite(name, old, value string) {
 	e.uncountFound(name, old)
 	e.Put(name, value)
 }
 
-// Put is Set for a member that Get has just missed.
+// Put writes a member that Get has just reported as missing. Unlike Set, it does not search the
+// base.
 func (e *Edit) Put(name, value string) {
 	m := e.arena.member(name, value)
 	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
 	e.record(memberChange{Member: m})
 }
 
-// Add is Set for a name that neither the base nor the edit has. It searches for nothing.
+// Add adds a member whose name is in neither the base nor the edit. It does no lookup at all.
 func (e *Edit) Add(name, value string) { e.addKept(e.arena.member(name, value)) }
 
-// addKept is Add for a member whose texts are in the arena.
+// addKept adds a new member whose name and value have already been copied into e.arena.
 func (e *Edit) addKept(m Member) {
 	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
 	e.changes = append(e.changes, memberChange{Member: m})
@@ -236,19 +245,20 @@ func (e *Edit) Remove(name string) (found bool) {
 	return found
 }
 
-// RemoveAt pops the member that has a rank in the base, which the edit must not have changed.
+// RemoveAt pops and returns the member with the given rank in the base. The edit must not have
+// changed that member.
 func (e *Edit) RemoveAt(rank int) Member {
 	return e.PopMember(e.baseCollection().At(rank))
 }
 
-// RemoveMember removes a member of the base, which the edit must not have changed. Unlike Remove it
-// searches for nothing.
+// RemoveMember removes m, which must be a member of the base that the edit has not changed. Unlike
+// Remove, it does no lookup.
 func (e *Edit) RemoveMember(m Member) {
 	e.len, e.bytes = e.len-1, e.bytes-e.Kind().size(&m)
 	e.changes = append(e.changes, memberChange{Member: e.arena.member(m.Name, ""), removed: true})
 }
 
-// uncount takes a member out of len and bytes, and reports whether it is there.
+// uncount subtracts the named member from e.len and e.bytes, and reports whether the member exists.
 func (e *Edit) uncount(name string) (found bool) {
 	old, found := e.get(name)
 	if found {
@@ -272,10 +282,12 @@ func (e *Edit) record(ch memberChange) {
 	}
 }
 
-// Commit gives the changes their stamp. onto is the collection that they will be merged into.
-// Lifetimes that were set up to lifeCutoff become void. The delta is a part of the edit.
+// Commit gives the changes the stamp s, and returns them as a delta for merging into onto. TTLs of
+// the key that were set up to lifeCutoff no longer apply afterwards. The delta is stored inside the
+// edit.
 func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta {
 	d := &e.delta
+	// Reuse the delta that Plan prepared, unless its header would be different.
 	if !e.planned.IsZero() {
 		if e.keepsPlan(onto, lifeCutoff) {
 			return d
@@ -286,6 +298,7 @@ func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta
 	d.begin(onto.header)
 	d.lifeCutoff = max(d.lifeCutoff, lifeCutoff)
 	if e.replaces {
+		// Remove the old members with a range tombstone just before s.
 		d.cleared = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
 	}
 	if e.replaces || onto.Len() == 0 {

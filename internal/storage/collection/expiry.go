@@ -8,8 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// This package reads no clock. The holder of a hash removes its expired fields before it is read or
-// edited, so no other method has to skip them.
+// This package never reads a clock. The code that stores a hash removes its expired fields before
+// the hash is read or edited, so the other methods need not skip them.
 
 // NextDeadline returns when the first field expires, or 0 if none does.
 func (c *Collection) NextDeadline() int64 {
@@ -19,17 +19,17 @@ func (c *Collection) NextDeadline() int64 {
 	return int64(c.index.keyAt(0)) % noDeadline
 }
 
-// Due reports whether a field has expired at a time, in ms since 1970.
+// Due reports whether any field has expired at time now, in Unix ms.
 func (c *Collection) Due(now int64) bool {
 	return c.HasTTLs() && int64(c.index.keyAt(0)) <= now
 }
 
-// Over reports whether the collection is a hash that has nothing but expired fields.
+// Over reports whether the collection is a hash whose fields have all expired.
 func (c *Collection) Over(now int64) bool {
 	return c.Due(now) && c.index.len() == c.Len() && int64(c.index.keyAt(c.Len()-1)) <= now
 }
 
-// Expiry returns the delta that removes the expired fields: up to limit, the earliest first.
+// Expiry returns a delta that removes up to limit expired fields, earliest deadline first.
 func (c *Collection) Expiry(now int64, limit int) *Delta {
 	d := &Delta{header: c.header, isExpiry: true}
 	if !c.Due(now) {
@@ -46,8 +46,9 @@ func (c *Collection) Expiry(now int64, limit int) *Delta {
 	return d
 }
 
-// DropExpired takes the expired fields out of a copy of an element, encoded or not, and reports whether
-// anything is left of it. It leaves every other element as it is.
+// DropExpired removes the expired fields from e, which must be the caller's own copy of the
+// element, and reports whether any fields remain. The value may be encoded or not. An element that
+// is not a hash with expired fields is left unchanged.
 func DropExpired(e *cache.Element, now int64) (exists bool) {
 	if e.Value.Form != cache.FormCollection {
 		return true
@@ -59,7 +60,7 @@ func DropExpired(e *cache.Element, now int64) (exists bool) {
 		}
 		d, err := Decode(e.Value.Bytes)
 		if err != nil {
-			return true // its reader gets the error
+			return true // leave the error for the code that reads the value
 		}
 		c = d.Collect()
 	}
@@ -71,7 +72,8 @@ func DropExpired(e *cache.Element, now int64) (exists bool) {
 	return c.Len() > 0
 }
 
-// Over is Collection.Over for any value, encoded or not. It allocates nothing.
+// Over reports whether v, encoded or not, is a hash whose fields have all expired. It does not
+// allocate.
 func Over(v *cache.Value, now int64) bool {
 	if v.Form != cache.FormCollection {
 		return false
@@ -83,8 +85,8 @@ func Over(v *cache.Value, now int64) bool {
 	return first <= now && last <= now
 }
 
-// deadlinesIn returns the first and the last deadline in the encoding of a collection. A member without
-// one counts as never.
+// deadlinesIn returns the earliest and latest field deadline in an encoded collection. A member
+// without a TTL counts as noDeadline.
 func deadlinesIn(encoded string) (first, last int64) {
 	if encoded == "" || Kind(encoded[0]) != Hash {
 		return noDeadline, noDeadline
@@ -102,7 +104,8 @@ func deadlinesIn(encoded string) (first, last int64) {
 	return first, last
 }
 
-// Postponed returns a hash with deadlines that are so many ms later, for a region with another clock.
+// Postponed returns a copy of the hash with all field deadlines moved ms milliseconds later, for
+// use in a region whose clock differs.
 func (c *Collection) Postponed(ms int64) *Collection {
 	d := c.Whole()
 	for i, m := range d.written {
@@ -113,9 +116,10 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	return d.Collect()
 }
 
-// KeepingTTLs returns what to put in place of a value that overwrites the collection. A flat hash has
-// no lifetimes, but one that was read, changed and put back has the same versions of the other fields.
-// These keep their deadlines, so the result may be an Edit.
+// KeepingTTLs returns the value to store when v overwrites c. A flat hash cannot express field
+// TTLs, so a client that reads a hash, changes it and puts it back would lose them. If v is a flat
+// hash, the fields that are unchanged from c therefore keep their deadlines, and the result may be
+// an Edit.
 func (c *Collection) KeepingTTLs(v cache.Value) cache.Value {
 	if v.Form != cache.FormHash || c.NextDeadline() == 0 {
 		return v

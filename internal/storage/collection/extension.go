@@ -10,11 +10,14 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// An extension is a member that programs before mesh protocol 8 do not know: a field with a lifetime, or
-// the state of a consumer group. Its encoding has a flag, for which they reject the whole value, so they
-// cannot misread one on a disk or a remote tier. Commands refuse to create extensions while such a program
-// is a member of the mesh. One that joins later is sent the result of WithoutExtensions, and is not
-// admitted to an exact region that has any.
+// An extension is a member that releases before mesh protocol 8 do not understand: a hash field
+// with a TTL, or the state of a consumer group. Its encoding has a flag that makes those releases
+// reject the whole value, so they cannot misread an extension that they find on disk or in a remote
+// tier.
+//
+// Commands refuse to create extensions while an old release is in the mesh. An old release that
+// joins later is sent the result of WithoutExtensions, and is not admitted to an exact region that
+// contains extensions.
 
 // isGroupState reports whether a name in a stream belongs to a consumer group.
 func isGroupState(name string) bool { return strings.HasPrefix(name, zeroID) }
@@ -30,12 +33,13 @@ func (k Kind) extensionFlags(m Member) byte {
 	return 0
 }
 
-// Extended reports whether a member is an extension. Tombstones do not count.
+// Extended reports whether any member is an extension. Tombstones do not count.
 func (c *Collection) Extended() bool {
 	return c.HasTTLs() || c.HasGroups()
 }
 
-// HasExtensions reports whether the encoding of a collection or a delta has any, also among its tombstones.
+// HasExtensions reports whether an encoded collection or delta contains an extension, including
+// among its tombstones.
 func HasExtensions(encoded string) bool {
 	if encoded == "" || (Kind(encoded[0]) != Hash && Kind(encoded[0]) != Stream) {
 		return false
@@ -63,11 +67,12 @@ func encodedMembers(encoded string) iter.Seq[encodedMember] {
 	}
 }
 
-// WithoutExtensions returns what an earlier program can hold of an encoded collection or delta. Nothing
-// in it replaces an extension when that program sends it back.
+// WithoutExtensions converts an encoded collection or delta for a release that does not understand
+// extensions. If that release sends the result back, nothing in it overrides an extension.
 //
-// A field that expires is withheld, since it would live for ever there. A tombstone directly before its
-// version removes the older ones. A field is sent again once its lifetime is taken back.
+// A field with a TTL is left out, because it would never expire on the old release. In its place
+// goes a tombstone stamped just before the field's version, which removes older versions of the
+// field. The field is sent again once its TTL is removed.
 func WithoutExtensions(encoded string) (string, error) {
 	d, err := Decode(encoded)
 	if err != nil {
@@ -78,7 +83,7 @@ func WithoutExtensions(encoded string) (string, error) {
 		switch {
 		case d.kind.extensionFlags(m) == 0:
 			basic.add(m, removed)
-		case !m.timed(): // of a consumer group
+		case !m.timed(): // consumer group state is dropped
 		case m.Deadline() == 0:
 			basic.add(newMember(m.Name, m.Value, m.stamp), removed)
 		default:

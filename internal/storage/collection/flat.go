@@ -10,15 +10,16 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// Where replicas merge, a small hash stays in the flat form of package fields, one string that is replicated whole.
-// So a node never holds a part of a session. Go programs
-// and nodes before mesh protocol 7 see all hashes in that form. It has no lifetimes of fields.
+// In regions whose replicas merge, a hash within these limits is kept in the flat form of package
+// fields. That form is a single string that is replicated whole, so a node never holds only part of
+// a session. Go programs, and nodes before mesh protocol 7, see every hash in flat form. The flat
+// form cannot express field TTLs.
 const (
 	maxFlatFields = 64
 	maxFlatBytes  = 64 << 10
 )
 
-// KindOf returns the type of a value, None for a string.
+// KindOf returns the type of collection that v holds, or None for a string.
 func KindOf(v *cache.Value) Kind {
 	switch v.Form {
 	case cache.FormHash:
@@ -34,8 +35,8 @@ func KindOf(v *cache.Value) Kind {
 	return None
 }
 
-// DeltaOf returns the members of a collection or a flat hash, encoded or not. s is the stamp
-// of its element.
+// DeltaOf returns the members of v as a Delta. v is a collection or a flat hash, encoded or not,
+// and s is the stamp of the element that holds v.
 func DeltaOf(v cache.Value, s cache.Stamp) (*Delta, error) {
 	if v.Form == cache.FormHash {
 		h, err := fields.Decode(v.Bytes, s)
@@ -53,7 +54,8 @@ func DeltaOf(v cache.Value, s cache.Stamp) (*Delta, error) {
 	return Decode(v.Bytes)
 }
 
-// Of is DeltaOf for a whole collection. It is free for one that a region holds.
+// Of returns v, a collection or a flat hash, as a Collection. s is the stamp of the element that
+// holds v. If v already holds a *Collection, Of returns it without copying.
 func Of(v cache.Value, s cache.Stamp) (*Collection, error) {
 	if c, ok := v.Held.(*Collection); ok {
 		return c, nil
@@ -65,10 +67,10 @@ func Of(v cache.Value, s cache.Stamp) (*Collection, error) {
 	return d.Collect(), nil
 }
 
-// Collect returns the collection that has nothing but the delta.
+// Collect returns the collection that results from merging d into an empty collection.
 func (d *Delta) Collect() *Collection { return Empty(d.kind).Merge(d, 1) }
 
-// EditOf begins changes to a collection or a flat hash.
+// EditOf returns a new Edit whose base is v, a collection or a flat hash.
 func EditOf(v cache.Value, s cache.Stamp) (*Edit, error) {
 	if v.Form != cache.FormHash {
 		c, err := Of(v, s)
@@ -103,15 +105,16 @@ func (e *Edit) baseCollection() *Collection {
 	return e.base
 }
 
-// Flat returns the result of the edit in flat form, if it is a small hash that was flat or is
-// new, and is not emptied. With always, any size that fits the form counts as small. replaced is
-// the version that the key has; traced is whether removed fields leave tombstones.
+// Flat returns the result of the edit in flat form. It succeeds only if the result is a small,
+// non-empty hash without field TTLs, and the base is a flat hash or empty. If always is set, any
+// hash that the flat form can hold counts as small. replaced is the key's current stamp, and traced
+// says whether removed fields leave tombstones.
 func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
 	small := e.small() || (always && e.len <= fields.MaxFields)
 	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
 		return v, false
 	}
-	if e.timed { // the flat form has no lifetimes
+	if e.timed { // the flat form cannot express field TTLs
 		return v, false
 	}
 	var h fields.Hash
@@ -154,7 +157,8 @@ func fromFlat(h *fields.Hash) *Delta {
 	return d
 }
 
-// Flat returns a hash in flat form, without the lifetimes of its fields, unless it is too large for that.
+// Flat converts a hash to flat form, dropping its field TTLs. ok is false if c is not a hash, or is
+// too large for that form.
 func (c *Collection) Flat() (v cache.Value, ok bool) {
 	if c.kind != Hash || c.Len() > fields.MaxFields {
 		return v, false
@@ -170,9 +174,10 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 	return v, len(v.Bytes) <= cache.MaxValue
 }
 
-// Flatten returns the element of a hash as a flat version that nodes before mesh protocol 7 can
-// merge. These take equal stamps for equal contents, so it gets a stamp that follows from its
-// contents, as the result of fields.Merge does. A hash with a field that expires has no such version.
+// Flatten converts the element of a hash to a flat version that nodes before mesh protocol 7 can
+// merge. Those nodes assume that equal stamps mean equal contents, so the result gets a stamp
+// derived from its contents, as with fields.Merge. ok is false if the hash cannot be converted, for
+// example because a field has a TTL.
 func Flatten(e cache.Element) (flat cache.Element, ok bool) {
 	c, ok := e.Value.Held.(*Collection)
 	if !ok || c.Len() == 0 || c.NextDeadline() != 0 {
@@ -183,8 +188,9 @@ func Flatten(e cache.Element) (flat cache.Element, ok bool) {
 	return e, ok
 }
 
-// Export returns a value as callers outside a node see it: as bytes, a hash in flat form. A collection
-// beyond cache.MaxValue stays without bytes.
+// Export converts v to the form in which callers outside the node see it: encoded as bytes, and
+// flat if it is a hash that fits that form. An oversized collection (see IsOversized) is returned
+// unencoded.
 func Export(v cache.Value) cache.Value {
 	if v.Form != cache.FormCollection || IsOversized(&v) {
 		return v
@@ -199,7 +205,8 @@ func Export(v cache.Value) cache.Value {
 	return v.Encoded()
 }
 
-// IsOversized reports whether a value is one that only a database holds. It fits no record or frame.
+// IsOversized reports whether v exceeds cache.MaxValue, which only values in a database can. Such a
+// value does not fit into a single record or network frame.
 func IsOversized(v *cache.Value) bool {
 	if c, ok := v.Held.(*Collection); ok {
 		return c.plain && c.Size() > cache.MaxValue
@@ -207,5 +214,5 @@ func IsOversized(v *cache.Value) bool {
 	return len(v.Bytes) > cache.MaxValue
 }
 
-// ErrOversized refuses such a value where it would have to be encoded.
+// ErrOversized is returned when an oversized value (see IsOversized) would have to be encoded.
 var ErrOversized = fmt.Errorf("%w: the value has more than %d MiB; use a Redis client", cache.ErrTooLarge, cache.MaxValue>>20)

@@ -2,12 +2,14 @@
 
 package collection
 
-// foldEvery is how many changes Fold lets gather.
+// foldEvery is how many changes accumulate before Fold moves them.
 const foldEvery = 1024
 
-// Fold may follow each Add or Push to a replacement. It moves the changes to the plain collection that will be the
-// result, because a change takes several times the memory of a short member. Only Size, AppendOperations and Result
-// know of that collection, so any other use of the edit must follow Unfold.
+// Fold saves memory while a large replacement is being built, and may be called after each Add or
+// Push. It periodically moves the pending changes into the plain collection that will be the
+// result, because a change takes several times the memory of a short member. Only Size,
+// AppendOperations and Result take the moved members into account; call Unfold before using the
+// edit in any other way.
 func (e *Edit) Fold() {
 	if len(e.changes) < foldEvery {
 		return
@@ -20,7 +22,7 @@ func (e *Edit) Fold() {
 	e.changes = e.changes[:0]
 }
 
-// Unfold undoes Fold.
+// Unfold turns the members moved by Fold back into pending changes.
 func (e *Edit) Unfold() {
 	if e.folded == nil {
 		return
@@ -34,7 +36,7 @@ func (e *Edit) Unfold() {
 
 // OperationsSize estimates the length of the edit's operations.
 func (e *Edit) OperationsSize() int {
-	const framing = 5 // of a member below 16 KiB
+	const framing = 5 // encoding overhead of a member smaller than 16 KiB
 	changes := len(e.changes)
 	if e.folded != nil {
 		changes = e.len

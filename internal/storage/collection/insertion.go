@@ -11,12 +11,13 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Redis lists a small hash in the order in which its fields were added, and programs read such replies by position.
-// So a plain hash is not sorted while it is a single leaf: a new field goes to the end, and a search reads the leaf
-// from its beginning. The leaf is sorted when it is split.
+// Redis lists the fields of a small hash in the order in which they were added, and some clients
+// read such replies by position. A plain hash is therefore kept unsorted while it fits in a single
+// leaf: a new field is appended, and a lookup scans the leaf. The leaf is sorted when it is split.
 //
-// The order needs no bytes. Operations and encodings list the fields in it, and copies add them in turn. No logged
-// operation names a rank of a hash, so copies that differ in order still have the same fields.
+// The order takes no extra space. Operations and encodings list the fields in insertion order, and
+// replicas add them in that order. No logged operation refers to a hash field by rank, so replicas
+// whose order differs still have the same fields.
 
 // KeepsOrder reports whether the collection is a hash that lists its fields in the order of insertion while it is small.
 func (c *Collection) KeepsOrder() bool { return c.members.keepsOrder }
@@ -24,7 +25,7 @@ func (c *Collection) KeepsOrder() bool { return c.members.keepsOrder }
 // isUnsorted reports whether the tree is a leaf in the order of insertion.
 func (t *tree) isUnsorted() bool { return t.keepsOrder && t.root != nil && t.root.children == nil }
 
-// sortByHash brings an unsorted leaf into the order of its tree.
+// sortByHash sorts a leaf that is in insertion order by the hashes of its names.
 func (n *treeNode) sortByHash() {
 	type sortable struct {
 		key         uint64
@@ -45,8 +46,9 @@ func (n *treeNode) sortByHash() {
 	n.findLast()
 }
 
-// CollectInOrder is Collect for a reader that lists the members: a small hash keeps the order of the delta. The
-// result must not serve as a replica that merges, because those are equal only if they are sorted.
+// CollectInOrder returns the collection that d describes, with a small hash keeping the order of
+// the fields in d. It is for readers that list the members. The result must not be used as a
+// replica that merges, because such replicas are equal only if they are sorted.
 func (d *Delta) CollectInOrder() *Collection {
 	c := Empty(d.kind).Fork()
 	hasMembers := c.applyHeader(d)
@@ -57,8 +59,8 @@ func (d *Delta) CollectInOrder() *Collection {
 	return c
 }
 
-// InOrder returns an encoded collection as the result of CollectInOrder. It leaves a malformed one as it is, for
-// its reader to report.
+// InOrder decodes a collection with Delta.CollectInOrder. It returns a malformed value unchanged,
+// so that the code that reads the value reports the error.
 func InOrder(encoded cache.Value) cache.Value {
 	d, err := Decode(encoded.Bytes)
 	if err != nil {
@@ -67,8 +69,9 @@ func InOrder(encoded cache.Value) cache.Value {
 	return d.CollectInOrder().Value()
 }
 
-// removeIfExpired precedes the replay of a write to a field. Expiries are not logged, so a copy may still hold a field
-// that its writer had dropped by the time of the change, and has added at the end.
+// removeIfExpired is called before a write to a field is replayed. Expiry is not logged, so a
+// replica may still hold a field that the primary had already expired and has then appended anew.
+// Removing the field first gives it the same position here.
 func (c *Collection) removeIfExpired(name string) {
 	if !c.members.isUnsorted() || !c.Due(c.born.UnixMilli()) {
 		return
@@ -78,7 +81,8 @@ func (c *Collection) removeIfExpired(name string) {
 	}
 }
 
-// maySort reports whether an edit of an unsorted leaf, or its inverse, may split the leaf on the way.
+// maySort reports whether applying or undoing the edit might split the unsorted leaf, which would
+// lose the insertion order. added is the number of new fields.
 func (e *Edit) maySort(added int) bool {
 	bytes := len(e.base.members.root.data)
 	for i := range e.changes {
@@ -87,15 +91,16 @@ func (e *Edit) maySort(added int) bool {
 			continue
 		}
 		bytes += Hash.size(m)
-		if len(m.Value) > MaxMutable { // the leaf only refers to it
+		if len(m.Value) > MaxMutable { // a long value is stored outside the leaf
 			bytes -= len(m.Value)
 		}
 	}
 	return e.base.Len()+added > maxLeafMembers || bytes > maxLeafBytes
 }
 
-// appendMoves ends the inverse of an edit of an unsorted leaf. The fields that the edit removes have been added again
-// at the end, and go back to their ranks, the lowest first.
+// appendMoves appends the last operations of the inverse of an edit to an unsorted leaf. The
+// earlier operations append the removed fields again at the end. These operations move them back to
+// their original ranks, lowest rank first.
 func (e *Edit) appendMoves(b []byte) []byte {
 	if !slices.ContainsFunc(e.changes, func(ch memberChange) bool { return ch.removed }) {
 		return b
@@ -110,7 +115,8 @@ func (e *Edit) appendMoves(b []byte) []byte {
 	return b
 }
 
-// moveForward gives a field of an unsorted leaf a lower rank.
+// moveForward moves a field of an unsorted leaf to the given rank, if that is lower than its
+// current rank.
 func (c *Collection) moveForward(name string, rank uint64) {
 	if !c.members.isUnsorted() {
 		return

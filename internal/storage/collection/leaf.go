@@ -8,20 +8,21 @@ import (
 	"slices"
 )
 
-// The bounds of a leaf. One that is searched at random is read from its beginning, and so has half of
-// them, unless it is the whole tree.
+// The size limits of a leaf. The leaves of hashes, sets and sorted sets are scanned from the start
+// on every access, so they are limited to half of these values, unless the leaf is the whole tree.
 const (
 	maxLeafMembers = 128
 	maxLeafBytes   = 8 << 10
 )
 
-// A recordPos is the place of a record in a leaf.
+// A recordPos is the position of a record in a leaf: its byte offset and its index.
 type recordPos struct{ offset, index int }
 
-// unknownOffset is node.last until the next write at the end.
+// unknownOffset is the value of treeNode.last while the offset of the last record is not known.
 const unknownOffset = -1
 
-// offsets has those of all records of a leaf, which may be one over its bound, and their end.
+// offsets holds the byte offset of each record in a leaf, followed by the end offset. It has space
+// for one extra record, which a leaf may hold just before it is split.
 type offsets [maxLeafMembers + 2]int32
 
 func (n *treeNode) fillOffsets(all *offsets) {
@@ -32,7 +33,7 @@ func (n *treeNode) fillOffsets(all *offsets) {
 	}
 }
 
-// spotOf returns the place of an index from 0 to n.size.
+// spotOf returns the position of the record with the given index, from 0 to n.size.
 func (n *treeNode) spotOf(index int) recordPos {
 	if index == n.size-1 && n.last != unknownOffset {
 		return recordPos{int(n.last), index}
@@ -44,7 +45,7 @@ func (n *treeNode) spotOf(index int) recordPos {
 	return recordPos{at, index}
 }
 
-// findLast renews n.last, so that the next pop walks the leaf once and not for each step.
+// findLast recomputes n.last, so that the next pop need not scan the leaf for each of its steps.
 func (n *treeNode) findLast() {
 	n.last = unknownOffset
 	if n.size > 0 {
@@ -52,12 +53,13 @@ func (n *treeNode) findLast() {
 	}
 }
 
-// seek returns where a member is, or belongs.
+// seek returns the position of the member with the given sort key and name, or the position at
+// which that member would be inserted.
 func (n *treeNode) seek(o sortOrder, key uint64, name string) (at recordPos, found bool) {
 	if o == byScore {
 		return n.seekScore(key, name)
 	}
-	if o != byHash && n.size > 0 { // queues and time series are used at their ends
+	if o != byHash && n.size > 0 { // check the ends first, where queues and time series are mostly accessed
 		if c := n.compareAt(o, 0, key, name); c >= 0 {
 			return recordPos{}, c == 0
 		}
@@ -71,6 +73,7 @@ func (n *treeNode) seek(o sortOrder, key uint64, name string) (at recordPos, fou
 			return last, true
 		}
 	}
+	// Binary search, which needs the offsets of all records.
 	var all offsets
 	n.fillOffsets(&all)
 	low, high := 0, n.size
@@ -88,7 +91,8 @@ func (n *treeNode) seek(o sortOrder, key uint64, name string) (at recordPos, fou
 	return recordPos{int(all[low]), low}, false
 }
 
-// seekScore is seek in one pass, since a score is cheaper to read than the offsets that a binary search needs.
+// seekScore finds a member's position in a sorted set's leaf with a linear scan. Reading each score
+// is cheaper than collecting the offsets for a binary search.
 func (n *treeNode) seekScore(key uint64, name string) (at recordPos, found bool) {
 	for data := view(n.data); at.offset < len(data); at.index++ {
 		size, body := uvarint(data, at.offset)
@@ -104,12 +108,14 @@ func (n *treeNode) seekScore(key uint64, name string) (at recordPos, found bool)
 	return at, false
 }
 
-// prefixAt is the prefix of data[from:to], in one load.
+// prefixAt returns prefix(data[from:to]), usually with a single 8-byte load.
 func prefixAt(data string, from, to int) uint64 {
 	return prefix(data[from:]) &^ (math.MaxUint64 >> (8 * uint(to-from)))
 }
 
-// scan finds a name that is not numbered without the help of the order. The spot of a missing one is the end.
+// scan finds name by reading the leaf from the start, and parses its record into r. It does not
+// rely on the sort order, and does not work for numbered names. If name is missing, scan returns
+// the end of the leaf.
 func (n *treeNode) scan(name string, r *leafRecord) (at recordPos, found bool) {
 	for data := view(n.data); at.offset < len(data); at.index++ {
 		size, body := uvarint(data, at.offset)
@@ -125,7 +131,8 @@ func (n *treeNode) scan(name string, r *leafRecord) (at recordPos, found bool) {
 	return at, false
 }
 
-// prefetch reads each cache line of a leaf. These misses overlap, and those of a walk over its records do not.
+// prefetch reads one byte from each cache line of the leaf. These cache misses overlap, whereas the
+// misses of a record-by-record scan would be sequential.
 func (n *treeNode) prefetch() {
 	var sum byte
 	for at := 0; at < len(n.data); at += 64 {
@@ -134,7 +141,7 @@ func (n *treeNode) prefetch() {
 	runtime.KeepAlive(sum)
 }
 
-// insert adds a member before a spot.
+// insert inserts m before the record at position at.
 func (n *treeNode) insert(o sortOrder, at recordPos, m *Member) {
 	if n.size == 0 {
 		n.base = prefix(m.Name)
@@ -146,13 +153,13 @@ func (n *treeNode) insert(o sortOrder, at recordPos, m *Member) {
 	n.size++
 }
 
-// replace overwrites the member at a spot.
+// replace overwrites the record at position at with m.
 func (n *treeNode) replace(o sortOrder, at recordPos, m *Member) {
 	n.write(o, at.offset, n.releaseLong(o, at.offset), m)
 	n.shrinkBuffer(cap(n.data) / 4)
 }
 
-// cut removes so many members from a spot on.
+// cut removes count records, starting at position at.
 func (n *treeNode) cut(o sortOrder, at recordPos, count int) {
 	end := at.offset
 	for range count {
@@ -163,14 +170,14 @@ func (n *treeNode) cut(o sortOrder, at recordPos, count int) {
 	if at.index == n.size {
 		n.findLast()
 	}
-	if o.numbered() { // the leaf of a queue is soon gone
+	if o.numbered() { // shrink less eagerly, since a queue's leaf will soon be empty anyway
 		n.shrinkBuffer(cap(n.data) / 2)
 	} else {
 		n.shrinkBuffer(cap(n.data) / 4)
 	}
 }
 
-// resize makes room for so many bytes in place of those in [from, to).
+// resize replaces the bytes n.data[from:to] with a gap of size bytes, for the caller to fill.
 func (n *treeNode) resize(from, to, size int) {
 	old, grown := n.data, size-(to-from)
 	if grown == 0 {
@@ -186,7 +193,8 @@ func (n *treeNode) resize(from, to, size int) {
 	}
 }
 
-// shrinkBuffer moves the data to a smaller buffer if more than so many bytes are unused.
+// shrinkBuffer moves the leaf's data to a smaller buffer if more than unused bytes of its capacity
+// are free.
 func (n *treeNode) shrinkBuffer(unused int) {
 	const negligible = 64
 	if cap(n.data)-len(n.data) > max(unused, negligible) && !n.reused {
@@ -194,7 +202,7 @@ func (n *treeNode) shrinkBuffer(unused int) {
 	}
 }
 
-// storeLong stores a long text, and returns its index.
+// storeLong adds a long name or value to n.long, and returns its index in big-endian form.
 func (n *treeNode) storeLong(text string) [slotSize]byte {
 	i := slices.Index(n.long, "")
 	if i < 0 {
@@ -205,7 +213,8 @@ func (n *treeNode) storeLong(text string) [slotSize]byte {
 	return [slotSize]byte{byte(i >> 8), byte(i)}
 }
 
-// releaseLong drops the long texts of the record at an offset, and returns the next offset.
+// releaseLong frees the long name and value, if any, of the record at offset at. It returns the
+// offset of the next record.
 func (n *treeNode) releaseLong(o sortOrder, at int) (next int) {
 	if n.long == nil {
 		return n.nextOffset(at)
@@ -224,16 +233,19 @@ func (n *treeNode) releaseLong(o sortOrder, at int) (next int) {
 	return next
 }
 
-// textWeight estimates the heap that a long text takes: half of the way to the next size class or page is unused.
+// textWeight estimates the heap used by a long string, including the average waste from rounding up
+// to a size class or page.
 func textWeight(text string) int { return len(text) + min(len(text)/16, 4<<10) }
 
-// appendLeaf adds the members of the indexes [from, to) of another leaf.
+// appendLeaf appends the records of other with indexes in [from, to).
 func (n *treeNode) appendLeaf(o sortOrder, other *treeNode, from, to int) {
 	at, end := other.spotOf(from).offset, other.spotOf(to).offset
 	n.data = append(allocate(len(n.data)+end-at), n.data...)
 	if n.size == 0 {
 		n.base, n.fields = other.base, other.fields
 	}
+	// Copy the bytes directly, unless they depend on the other leaf's long strings, base or shared
+	// field names.
 	if other.long == nil && (!o.numbered() || (n.base == other.base && n.fields == other.fields)) {
 		n.data, n.size = append(n.data, other.data[at:end]...), n.size+to-from
 		n.findLast()

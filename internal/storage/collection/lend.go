@@ -4,13 +4,13 @@ package collection
 
 import "lateral/internal/base/borrow"
 
-// A write in place moves the bytes of a leaf, and the memory of an edit is reused. So the
-// callbacks that see such a collection only borrow its texts. Under the race detector they get
-// copies, which are overwritten when the callback returns (package borrow).
+// An in-place write moves the bytes of a leaf, and an Edit's memory is reused. Callbacks that are
+// shown such a collection may therefore only borrow its strings. To catch violations, builds with
+// the race detector pass copies, and overwrite them when the callback returns (see package borrow).
 
-// View calls f with a collection that may be changed in place afterwards. f must not keep the
-// collection, or the texts of its members, but for values longer than MaxMutable.
-// Several calls may run at once.
+// View calls f with a collection that may be modified in place after f returns. f must not keep the
+// collection, or the names and values of its members, except for values longer than MaxMutable.
+// View may be called concurrently.
 func (c *Collection) View(f func(*Collection)) {
 	if borrow.Checked {
 		var l loans
@@ -21,9 +21,10 @@ func (c *Collection) View(f func(*Collection)) {
 	f(c)
 }
 
-// Run calls f with an edit in place (see Begin). It returns false if f does, or if the edit cannot be made in place.
-// f must not keep the edit or the values that Get returns, and the rules of View apply to Base. It may keep the members
-// that RemoveAt and PopMany return.
+// Run calls f with an in-place edit (see Begin). It returns false if f returns false, or if the
+// edit cannot be made in place. f must not keep the edit or the values that Get returns, and the
+// rules of View apply to the result of Base. f may keep the members returned by RemoveAt and
+// PopMany.
 func (e *Edit) Run(f func(*Edit) bool) bool {
 	if borrow.Checked {
 		e.loans.begin()
@@ -32,7 +33,8 @@ func (e *Edit) Run(f func(*Edit) bool) bool {
 	return f(e) && !e.declined
 }
 
-// lendValue returns a value of the collection as a callback gets it.
+// lendValue prepares a value for passing to a callback. In race builds it may return a copy that is
+// revoked later.
 func (c *Collection) lendValue(value string) string {
 	if borrow.Checked && len(value) <= MaxMutable {
 		return c.loans.text(value)
@@ -40,7 +42,8 @@ func (c *Collection) lendValue(value string) string {
 	return value
 }
 
-// lend returns a member of the collection as a callback gets it.
+// lend prepares a member for passing to a callback. In race builds it may return a copy that is
+// revoked later.
 func (c *Collection) lend(m Member) Member {
 	if borrow.Checked && c.loans.active() {
 		m.Name, m.Value = c.loans.text(m.Name), c.lendValue(m.Value)
@@ -48,7 +51,7 @@ func (c *Collection) lend(m Member) Member {
 	return m
 }
 
-// lending returns yield, with lend applied to its argument.
+// lending wraps yield so that each member is first passed through lend.
 func (c *Collection) lending(yield func(Member) bool) func(Member) bool {
 	if borrow.Checked && c.loans.active() {
 		return func(m Member) bool { return yield(c.lend(m)) }

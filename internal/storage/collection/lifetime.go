@@ -11,28 +11,30 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// The versions of a field are ordered by the stamp of the value, and then by when the lifetime was set.
-// A change of the lifetime keeps the stamp. So it carries the value along for replicas that lack it, but
-// never replaces a concurrent write or undoes a concurrent removal.
+// The versions of a hash field are ordered by the stamp of the value, and then by the time at which
+// the TTL was set. Changing only the TTL keeps the stamp. Such a change carries the value along for
+// replicas that do not have it, but never overrides a concurrent write or undoes a concurrent
+// removal.
 //
-// Each replica removes an expired field by its own clock (expiry.go). The tombstone has the version
-// of the field, and comes directly after it in this order: it keeps out that version and older ones,
-// and gives way to a lifetime that another replica has prolonged in time.
+// Each replica removes an expired field according to its own clock (expiry.go). The tombstone has
+// the field's version, and sorts directly after it. It therefore rejects that version and older
+// ones, but loses to a TTL that another replica extended before the field expired there.
 
 // A ttl says when a field expires.
 type ttl struct {
-	deadline int64  // ms since 1970, the first at which the field is gone; or never
-	set      uint64 // the time (cache.Stamp.Time) of the change; not before the member's stamp
+	deadline int64 // first Unix ms at which the field is gone, or noDeadline
+	// when the TTL was set, as a cache.Stamp.Time; not before the member's stamp
+	set uint64
 }
 
-// noDeadline is the deadline of a lifetime that was taken back.
-// It is later than any that Redis takes.
+// noDeadline is the deadline of a field whose TTL has been removed. It is later than any deadline
+// that Redis accepts.
 const noDeadline = 1<<47 - 1
 
-// validDeadline returns the nearest deadline that is one.
+// validDeadline clamps deadline to the range of real deadlines, which excludes 0 and noDeadline.
 func validDeadline(deadline int64) int64 { return min(max(deadline, 1), noDeadline-1) }
 
-// ttlOverhead is the most that the encoding adds for a lifetime.
+// ttlOverhead is the maximum number of bytes that a TTL adds to a member's encoding.
 const ttlOverhead = 9 + 9
 
 func (m *Member) timed() bool { return m.expiry.deadline != 0 }
@@ -45,7 +47,7 @@ func (m Member) Deadline() int64 {
 	return m.expiry.deadline
 }
 
-// changedAt returns the time of the last change of the value or the lifetime.
+// changedAt returns the stamp time of the last change to the member's value or TTL.
 func (m *Member) changedAt() uint64 {
 	if m.timed() {
 		return m.expiry.set
@@ -53,7 +55,8 @@ func (m *Member) changedAt() uint64 {
 	return m.stamp.Time
 }
 
-// supersedes reports whether m is a later version than old. ends says that m is a tombstone and old is not.
+// supersedes reports whether m is a later version than old. ends must be true if m is a tombstone
+// and old is not; m then wins if both have the same stamp and TTL.
 func (m *Member) supersedes(old *Member, ends bool) bool {
 	if m.stamp != old.stamp {
 		return old.stamp.Before(m.stamp)
@@ -66,7 +69,7 @@ func (m *Member) supersedes(old *Member, ends bool) bool {
 	return order > 0 || (order == 0 && ends)
 }
 
-// append appends the encoding; s is the stamp of the member.
+// append appends the TTL's encoding to b. s is the member's stamp.
 func (l *ttl) append(b []byte, s cache.Stamp) []byte {
 	b = binary.AppendUvarint(b, l.set-s.Time)
 	return binary.AppendUvarint(b, uint64(l.deadline%noDeadline))
@@ -80,7 +83,8 @@ func readTTL(r *valuecodec.Reader, s cache.Stamp) ttl {
 	return l
 }
 
-// Deadline returns that of a field, and whether the field exists.
+// Deadline returns when a field expires, in Unix ms, or 0 if the field has no TTL. found reports
+// whether the field exists.
 func (c *Collection) Deadline(name string) (deadline int64, found bool) {
 	if m, found := c.find(name); found {
 		return m.Deadline(), true
@@ -88,10 +92,10 @@ func (c *Collection) Deadline(name string) (deadline int64, found bool) {
 	return 0, false
 }
 
-// HasTTLs reports whether a field has a lifetime, or one that was taken back.
+// HasTTLs reports whether any field has a TTL, or is marked as having had its TTL removed.
 func (c *Collection) HasTTLs() bool { return c.kind == Hash && c.index.root != nil }
 
-// TTLs counts those fields.
+// TTLs returns the number of fields that have a TTL, or are marked as having had their TTL removed.
 func (c *Collection) TTLs() int {
 	if c.kind != Hash {
 		return 0
@@ -99,15 +103,17 @@ func (c *Collection) TTLs() int {
 	return c.index.len()
 }
 
-// HasTTLs reports whether the edit has set a lifetime, or taken one back.
+// HasTTLs reports whether the edit has set or removed the TTL of any field.
 func (e *Edit) HasTTLs() bool { return e.timed }
 
-// Deadline returns that of a field, with the changes so far; 0 if it has none or does not exist.
+// Deadline returns when a field expires, including the effect of the changes so far. It returns 0
+// if the field has no TTL or does not exist.
 func (e *Edit) Deadline(name string) int64 {
 	return e.ttl(name).deadline % noDeadline
 }
 
-// ttl returns that of a member, with the changes so far; zero if it has none.
+// ttl returns a member's TTL, including the effect of the changes so far, or the zero ttl if it has
+// none.
 func (e *Edit) ttl(name string) ttl {
 	if !e.timed && !e.base.HasTTLs() {
 		return ttl{}
@@ -119,7 +125,8 @@ func (e *Edit) ttl(name string) ttl {
 	return m.expiry
 }
 
-// SetUntil is Set for a field of a hash that expires at a deadline, in ms since 1970. 0 is none.
+// SetUntil writes a hash field that expires at deadline, in Unix ms, and reports whether the field
+// is new. A deadline of 0 means no TTL.
 func (e *Edit) SetUntil(name, value string, deadline int64) (added bool) {
 	if deadline == 0 {
 		return e.Set(name, value)
@@ -129,17 +136,19 @@ func (e *Edit) SetUntil(name, value string, deadline int64) (added bool) {
 	return added
 }
 
-// AddUntil is SetUntil with the conditions of Add, for a deadline other than 0.
+// AddUntil adds a hash field that expires at deadline, which must not be 0. The name must be in
+// neither the base nor the edit.
 func (e *Edit) AddUntil(name, value string, deadline int64) {
 	e.changes = append(e.changes, memberChange{Member: e.countTimed(name, value, cache.Stamp{}, validDeadline(deadline))})
 }
 
-// Rewrite is Set, but a field keeps its lifetime.
+// Rewrite writes a member but keeps its TTL, and reports whether the member is new.
 func (e *Edit) Rewrite(name, value string) (added bool) {
 	return e.SetUntil(name, value, e.Deadline(name))
 }
 
-// SetDeadline changes when a field expires, and reports whether the field exists. With 0 it never does.
+// SetDeadline changes when a field expires, and reports whether the field exists. A deadline of 0
+// removes the TTL.
 func (e *Edit) SetDeadline(name string, deadline int64) (found bool) {
 	value, found := e.get(name)
 	if !found {
@@ -157,7 +166,7 @@ func (e *Edit) SetDeadline(name string, deadline int64) (found bool) {
 	return true
 }
 
-// countTimed makes a timed member, and adds it to len and bytes.
+// countTimed builds a member with a TTL, and adds it to e.len and e.bytes.
 func (e *Edit) countTimed(name, value string, s cache.Stamp, deadline int64) Member {
 	m := e.arena.member(name, value)
 	m.stamp, m.expiry.deadline = s, deadline

@@ -9,10 +9,11 @@ import (
 	"lateral/cache"
 )
 
-// The name of a list item is its position: a fraction in base 256, so that there is room
-// between any two. Its first eight bytes count pushes outwards from the middle. Where replicas merge, its last eight
-// are random: items that two nodes push at once both stay, and the removal of an item never
-// hits a later one at the same place.
+// The name of a list item is its position, written as a base-256 fraction so that a new position
+// can always be found between two others. The first eight bytes count pushes outwards from the
+// middle of the range. Where replicas merge, the last eight bytes are random. Items that two nodes
+// push concurrently are then both kept, and removing an item never removes a later item pushed to
+// the same place.
 
 // An End is the head or the tail of a list.
 type End uint8
@@ -38,7 +39,8 @@ func (e *Edit) Push(end End, value string) {
 	e.addItem(binary.BigEndian.AppendUint64(make([]byte, 0, 16), e.ends[end]), value)
 }
 
-// positionAt returns the first eight bytes of the position of the outermost item.
+// positionAt returns the first eight bytes of the position of the item at the given end, or middle
+// if the list is empty.
 func (c *Collection) positionAt(end End) uint64 {
 	switch {
 	case c.Len() == 0:
@@ -49,7 +51,7 @@ func (c *Collection) positionAt(end End) uint64 {
 	return c.members.keyAt(c.Len() - 1)
 }
 
-// Insert adds an item before the one that had a rank when the edit began.
+// Insert adds an item before the item that has the given rank in the base.
 func (e *Edit) Insert(rank int, value string) {
 	switch rank {
 	case 0:
@@ -61,13 +63,14 @@ func (e *Edit) Insert(rank int, value string) {
 	}
 }
 
-// addItem adds a member at a place.
+// addItem adds an item whose position starts with place.
 func (e *Edit) addItem(place []byte, value string) {
 	e.addKeptItem(place, e.arena.member("", value).Value)
 }
 
-// addKeptItem is addItem for a value in the edit's arena. A position never ends in a zero byte, before which there
-// would be no room.
+// addKeptItem adds a list item or stream entry whose name starts with place, and whose value is
+// already in e.arena. A list position never ends in a zero byte, because there might be no free
+// position directly before it.
 func (e *Edit) addKeptItem(place []byte, value string) {
 	if !e.plain && !e.replaces {
 		place = binary.BigEndian.AppendUint64(place, rand.Uint64()|1)
@@ -78,7 +81,7 @@ func (e *Edit) addKeptItem(place []byte, value string) {
 	e.depends = cache.Appends
 }
 
-// between returns bytes that sort after a and before b, whatever is appended to them.
+// between returns bytes that sort after a and before b, no matter what is appended to the result.
 func between(a, b string) (place []byte) {
 	for i := 0; ; i++ {
 		low, high := 0, 256
@@ -93,7 +96,7 @@ func between(a, b string) (place []byte) {
 		}
 		place = append(place, byte(low))
 		if low < high {
-			b = "" // place is before b from here on
+			b = "" // place already sorts before b, so b no longer constrains it
 		}
 	}
 }

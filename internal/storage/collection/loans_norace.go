@@ -4,8 +4,8 @@
 
 package collection
 
-// loans takes no memory and records nothing without the race detector. It must not be the last
-// field of a struct, where the compiler would pad it.
+// loans is empty and records nothing in builds without the race detector. It must not be the last
+// field of a struct, where the compiler would add padding for it.
 type loans struct{}
 
 func (*loans) active() bool                         { return false }

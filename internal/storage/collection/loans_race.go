@@ -6,7 +6,8 @@ package collection
 
 import "lateral/internal/base/borrow"
 
-// loans records what one callback was lent. The zero value is inactive, and lends the originals.
+// loans records the strings and collections lent to one callback, so that they can be revoked
+// afterwards. The zero value is inactive, and passes the originals through.
 type loans struct{ lent *lent }
 
 type lent struct {
@@ -18,7 +19,7 @@ func (l *loans) active() bool { return l.lent != nil }
 
 func (l *loans) begin() { l.lent = new(lent) }
 
-// end overwrites the texts and empties the collections.
+// end revokes the loans: it overwrites the lent strings and zeroes the lent collections.
 func (l *loans) end() {
 	for _, s := range l.lent.texts {
 		borrow.Revoke(s)
@@ -38,7 +39,7 @@ func (l *loans) text(s string) string {
 	return s
 }
 
-// collection returns a shallow copy, which lends its values.
+// collection returns a shallow copy of c that records every string it hands out as a loan.
 func (l *loans) collection(c *Collection) *Collection {
 	if !l.active() {
 		return c

@@ -16,9 +16,9 @@ import (
 // A Kind is the type of a collection.
 type Kind uint8
 
-// The kinds. Wire numbers: only append to this list.
+// The kinds of collection. The values are sent over the network, so new ones must be appended.
 const (
-	None Kind = iota // a value that is no collection
+	None Kind = iota // the value is not a collection
 	Hash
 	Set
 	SortedSet
@@ -26,7 +26,7 @@ const (
 	Stream
 )
 
-// String returns the name that Redis's TYPE has for the kind.
+// String returns the name that Redis's TYPE command uses for the kind.
 func (k Kind) String() string {
 	return [...]string{"string", "hash", "set", "zset", "list", "stream"}[k]
 }
@@ -35,14 +35,15 @@ func (k Kind) String() string {
 type Member struct {
 	Name, Value string
 	stamp       cache.Stamp // the version of the value
-	expiry      ttl         // zero if it has none
+	expiry      ttl         // zero if the member has no TTL
 }
 
 func newMember(name, value string, s cache.Stamp) Member {
 	return Member{Name: name, Value: value, stamp: s}
 }
 
-// stableCopy returns the member with texts that no write changes.
+// stableCopy returns a copy of m whose name and value are not affected by later writes to the
+// collection.
 func (m Member) stableCopy() Member {
 	if len(m.Value) > MaxMutable {
 		m.Name = strings.Clone(m.Name)
@@ -53,7 +54,7 @@ func (m Member) stableCopy() Member {
 	return m
 }
 
-// setStamp gives the value and the lifetime one version.
+// setStamp sets the member's stamp, and records its TTL, if any, as set at the same time.
 func (m *Member) setStamp(s cache.Stamp) {
 	m.stamp = s
 	if m.timed() {
@@ -61,10 +62,11 @@ func (m *Member) setStamp(s cache.Stamp) {
 	}
 }
 
-// memberOverhead is the most that the encoding adds to a name and a value.
+// memberOverhead is the maximum number of bytes that the encoding adds to a member's name and
+// value, not counting a TTL.
 const memberOverhead = 1 + 16 + 4 + 4
 
-// size is at least the length of a member's encoding.
+// size returns an upper bound on the length of m's encoding.
 func (k Kind) size(m *Member) int {
 	size := len(m.Name) + len(m.Value) + memberOverhead
 	if k == SortedSet && m.Value != "" {
@@ -76,7 +78,7 @@ func (k Kind) size(m *Member) int {
 	return size
 }
 
-// checksum identifies a version of a member.
+// checksum returns a hash of the member's name and version.
 func (m *Member) checksum() uint64 {
 	const odd, timedBit = 0x9e3779b97f4a7c15, 1 << 63
 	version := m.stamp.Time
@@ -87,14 +89,15 @@ func (m *Member) checksum() uint64 {
 	return hi ^ lo
 }
 
-// Score returns the value of a member of a sorted set: bytes that sort as the numbers do. They are eight, less
-// the zeros at their end.
+// Score encodes f as the value of a sorted set member. The encoding is eight bytes that sort in the
+// same order as the numbers, with trailing zero bytes removed.
 func Score(f float64) string {
 	var b [8]byte
 	return string(b[:putScore(&b, f)])
 }
 
-// putScore is apart so that Score is inlined, and its result can stay on the stack.
+// putScore is a separate function so that Score can be inlined, which lets its result stay on the
+// stack.
 //
 //go:noinline
 func putScore(b *[scoreSize]byte, f float64) (length int) {
@@ -116,7 +119,8 @@ func scoreKey(f float64) uint64 {
 	return math.Float64bits(f) | 1<<63 // the same for -0 and 0
 }
 
-// ParseScore is the inverse of Score. A member of a plain set counts as 1, as in Redis.
+// ParseScore decodes the result of Score. A member of an unsorted set has an empty value, and
+// counts as 1, as in Redis.
 func ParseScore(value string) float64 {
 	key := prefix(value)
 	switch {

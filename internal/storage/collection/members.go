@@ -4,12 +4,14 @@ package collection
 
 import "strings"
 
-// The changes of members, with or without versions. They keep the index, the size and the checksum true.
+// This file has the low-level operations that add and remove members, for both plain and versioned
+// collections. They keep the index, size and checksum up to date.
 
 // minIndexed is the size below which a sorted set in one leaf drops its index of names.
 const minIndexed = maxLeafMembers / 4
 
-// lookup reads a record that has the value of a member, and returns its leaf; nil if there is none.
+// lookup parses the record that holds the named member's value into r, and returns the record's
+// leaf. It returns nil if there is no such member.
 func (c *Collection) lookup(name string, r *leafRecord) *treeNode {
 	switch {
 	case c.kind != SortedSet || c.Len() == 0:
@@ -43,7 +45,7 @@ func (c *Collection) get(name string) (value string, found bool) {
 	return leaf.valueOf(&r, new(arena)), true
 }
 
-// put stores a member, and keeps none of its texts.
+// put stores m, without retaining the memory of its name or value.
 func (c *Collection) put(m Member) {
 	if len(m.Value) > MaxMutable {
 		m.Value = strings.Clone(m.Value)
@@ -51,7 +53,8 @@ func (c *Collection) put(m Member) {
 	c.putOwned(m)
 }
 
-// putOwned is put for a member whose value, if it is long, never changes and is no part of anything larger.
+// putOwned stores m, and retains its value if that is long. A long value must be immutable, and
+// must not be a substring of a larger allocation.
 func (c *Collection) putOwned(m Member) {
 	if len(m.Name) > maxShortName {
 		m.Name = strings.Clone(m.Name)
@@ -73,9 +76,12 @@ func (c *Collection) putOwned(m Member) {
 	}
 }
 
-// putScored is put for a sorted set, in which the place of a member changes, and that in the index does not.
+// putScored stores a member of a sorted set. A new score changes the member's position in the main
+// tree, but not its position in the name index.
 func (c *Collection) putScored(m *Member) {
 	var at, named treeCursor
+	// Find the old member. The main tree is sorted by score, so the old score has to be looked up
+	// by name first.
 	indexed := c.index.root != nil
 	if indexed {
 		named.seek(&c.index, c.owner, m)
@@ -99,7 +105,7 @@ func (c *Collection) putScored(m *Member) {
 	c.reconcileIndex()
 }
 
-// seek moves a new cursor to a member, if there is one with the name.
+// seek moves the zero cursor at to the named member. at.found reports whether the member exists.
 func (c *Collection) seek(at *treeCursor, name string) {
 	like, possible := Member{Name: name}, c.Len() > 0
 	if c.kind == SortedSet {
@@ -120,7 +126,8 @@ func (c *Collection) remove(name string) {
 	}
 }
 
-// removeRanks removes the members of the ranks [from, to), which exist, a leaf at a time.
+// removeRanks removes the members with ranks in [from, to), one leaf at a time. The ranks must
+// exist.
 func (c *Collection) removeRanks(from, to int) {
 	for from < to {
 		var at treeCursor
@@ -143,7 +150,7 @@ func (c *Collection) account(m Member, sign int) {
 	}
 }
 
-// unindex takes a member out of everything but the tree of members.
+// unindex removes old from the index, the size and the checksum, but not from c.members.
 func (c *Collection) unindex(old Member) {
 	c.account(old, -1)
 	if entry, indexed := c.indexEntry(old); indexed {
@@ -151,7 +158,8 @@ func (c *Collection) unindex(old Member) {
 	}
 }
 
-// indexEntry returns what the index has of a member.
+// indexEntry returns the entry that represents m in c.index, and whether m belongs in the index at
+// all.
 func (c *Collection) indexEntry(m Member) (entry Member, indexed bool) {
 	switch c.kind {
 	case Hash:
@@ -164,7 +172,8 @@ func (c *Collection) indexEntry(m Member) (entry Member, indexed bool) {
 	return Member{Name: m.Name, Value: m.Value}, indexed
 }
 
-// reconcileIndex gives a sorted set an index once it has several leaves, and takes that of a small one away.
+// reconcileIndex builds a sorted set's name index once the set has several leaves, and drops the
+// index when the set has become small.
 func (c *Collection) reconcileIndex() {
 	if c.kind != SortedSet || c.Len() == 0 {
 		return

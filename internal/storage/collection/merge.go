@@ -4,23 +4,25 @@ package collection
 
 import "lateral/cache"
 
-// Merge returns the collection with a delta of its kind applied. now is the time of the
-// node's clock (cache.Stamp.Time); tombstones are kept until that is stable. With 0 none are
-// kept, for regions without replicas.
+// Merge returns the result of merging d, which must be of the same kind, into c. c is not modified.
+// now is the node's current time, as a cache.Stamp.Time; new tombstones are kept until that time is
+// stable. If now is 0, no tombstones are kept, which suits regions without replicas.
 func (c *Collection) Merge(d *Delta, now uint64) *Collection {
 	next := c.Fork()
 	next.Apply(d, now)
 	return next
 }
 
-// Fork returns a copy for Apply, in constant time. The original must not be changed afterwards.
+// Fork returns a modifiable copy of c in constant time. The original must not be modified
+// afterwards.
 func (c *Collection) Fork() *Collection {
 	next := *c
 	next.owner = newOwner()
 	return &next
 }
 
-// Apply is Merge in place, for a result of Fork that no reader has seen.
+// Apply merges d into c in place. c must be a result of Fork that no reader has seen. now has the
+// same meaning as in Merge.
 func (c *Collection) Apply(d *Delta, now uint64) {
 	if c.plain && d.isExpiry {
 		for _, m := range d.removed {
@@ -33,14 +35,16 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 		return
 	}
 	if p := d.plan; p != nil && (p.fits(c) || p.catchUp(c, now)) {
-		d.plan = nil // its nodes can have only one owner
+		d.plan = nil // the plan's tree nodes can be given to only one collection
 		c.adoptPlan(p, now)
 		return
 	}
 	c.applyMembers(d, now)
 }
 
-// applyHeader is the first half of Apply. It reports whether the members of the delta count.
+// applyHeader merges d's header into c, first converting a plain c to the versioned form. It
+// reports whether d's members should be merged too, which is not the case if d belongs to a hash
+// that has since been removed.
 func (c *Collection) applyHeader(d *Delta) (hasMembers bool) {
 	if c.plain {
 		*c = *c.Versioned()
@@ -75,12 +79,14 @@ func (c *Collection) applyMembers(d *Delta, now uint64) {
 	}
 }
 
-// fullyRemovedBy reports whether a removal of the key takes all members, whatever their stamps.
+// fullyRemovedBy reports whether removing the key at the given stamp removes all members, even
+// those with later stamps. This holds for a hash that was created at or before the removal.
 func (h *header) fullyRemovedBy(removal cache.Stamp) bool {
 	return h.kind == Hash && !removal.Before(h.born)
 }
 
-// hasSameOrNewer reports whether the collection has this version of a member or tombstone, or a newer one.
+// hasSameOrNewer reports whether c already has m's version of the member, or a newer write or
+// removal that overrides it. removed says whether m is a tombstone.
 func (c *Collection) hasSameOrNewer(m *Member, removed bool) bool {
 	if m.stamp.Time <= c.newest { // most writes are newer than all members, and need no lookup
 		if old, found := c.find(m.Name); found {
@@ -89,7 +95,7 @@ func (c *Collection) hasSameOrNewer(m *Member, removed bool) bool {
 	}
 	for _, g := range c.removed {
 		if g.newest < m.stamp.Time {
-			continue // all of its tombstones are older: the usual case
+			continue // the usual case: all tombstones in this generation are older than m
 		}
 		if gone, found := g.members.find(m); found {
 			return !m.supersedes(&gone, false) || !c.cleared.Before(m.stamp)
@@ -114,7 +120,7 @@ func (g *tombstoneGeneration) add(o owner, kind Kind, m *Member, now uint64) {
 	g.newest, g.until = max(g.newest, m.stamp.Time), max(g.until, now, m.stamp.Time)
 }
 
-// Cut returns what is left after a removal of the whole key with the given stamp.
+// Cut returns what remains of c after the whole key is removed at the given stamp.
 func (c *Collection) Cut(removal cache.Stamp) *Collection {
 	if !c.cleared.Before(removal) || (c.plain && removal.Before(c.born)) {
 		return c
@@ -123,9 +129,10 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 	next.header, next.purged = c.header, c.purged
 	switch {
 	case removal.Before(c.born):
+		// The removal predates the collection, so all members stay.
 		*next = *c
 	case c.fullyRemovedBy(removal):
-	case !removal.Before(cache.Stamp{Time: c.newest, Node: 1<<64 - 1}): // it takes every member
+	case !removal.Before(cache.Stamp{Time: c.newest, Node: 1<<64 - 1}): // the removal is newer than every member
 		next.removed = c.removed
 	default:
 		next.removed = c.removed
@@ -140,9 +147,9 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 	return next
 }
 
-// Purge drops the tombstones that all nodes have, in place like Apply: those that arrived up to
-// the stable time. Of the others it keeps at least the newest keep bytes, and about twice that at
-// most. It takes constant time.
+// Purge drops, in place, the tombstones that all nodes have received, that is, those that arrived
+// up to the time stable. Of the remaining tombstones it keeps at least the newest keep bytes, and
+// at most about twice as much. It takes constant time.
 func (c *Collection) Purge(stable uint64, keep int) {
 	young, old := c.removed[0], c.removed[1]
 	if old.until > stable && young.bytes <= keep {
@@ -154,9 +161,10 @@ func (c *Collection) Purge(stable uint64, keep int) {
 	}
 }
 
-// Purged returns the time up to which this replica may have dropped tombstones. An older copy,
-// such as one on the disk of a node that was stopped, would bring members back.
+// Purged returns the time up to which this replica may have dropped tombstones. Merging an older
+// version of the collection, for example from the disk of a node that was stopped, could bring
+// removed members back.
 func (c *Collection) Purged() uint64 { return c.purged }
 
-// RemovedBytes is the size of the tombstones.
+// RemovedBytes returns the total size of the tombstones.
 func (c *Collection) RemovedBytes() int { return c.removed[0].bytes + c.removed[1].bytes }

@@ -2,10 +2,12 @@
 
 package collection
 
-// The leaves of a collection can be moved in the heap. A position counts through the members, and then through
-// their index. One that is outdated only makes a pass miss or repeat some leaves.
+// These methods let the store's defragmentation move the leaves of a collection in the heap. A
+// position is a rank that runs through the members and then continues through the index. A stale
+// position is harmless: it only makes a pass skip or repeat some leaves.
 
-// Leaf returns the memory of the leaf at a position, and the position of the next; nil at the end.
+// Leaf returns the memory of the leaf at position, and the position of the next leaf. Past the last
+// leaf it returns nil and 0.
 func (c *Collection) Leaf(position int) (memory []byte, next int) {
 	t, rank := c.treeAt(position)
 	if rank >= t.len() {
@@ -15,7 +17,8 @@ func (c *Collection) Leaf(position int) (memory []byte, next int) {
 	return leaf.data[:cap(leaf.data)], position - index + leaf.size
 }
 
-// MoveLeaf replaces the memory of a Leaf by a copy. It changes c, but neither its members nor its weight.
+// MoveLeaf makes the leaf at position use to, a copy of the memory that Leaf returned. It modifies
+// c, but does not change its members or its weight.
 func (c *Collection) MoveLeaf(position int, to []byte) {
 	t, rank := c.treeAt(position)
 	link := &t.root
@@ -24,7 +27,8 @@ func (c *Collection) MoveLeaf(position int, to []byte) {
 		i, inner := (*link).childAt(rank)
 		link, rank = &(*link).children[i].node, inner
 	}
-	if (*link).owner != c.owner { // the copy keeps its owner, because it shares the long texts
+	// copy the node but keep its old owner, because the copy shares the long slice
+	if (*link).owner != c.owner {
 		*link = new(**link)
 	}
 	leaf := *link

@@ -8,21 +8,24 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// An sortOrder gives each member of a tree a key. Members are sorted by that, and then by name.
+// A sortOrder defines the sort key of each member in a tree. Members are sorted by that key, and
+// then by name.
 type sortOrder uint8
 
 const (
-	// byHash gives scans a cursor that stays valid while members come and go, and on every node. It has
-	// 53 bits for clients that keep it in a double.
+	// byHash sorts by the hash of the name. This gives scans a cursor that is valid on every node,
+	// and stays valid as members are added and removed. The hash has 53 bits, because some clients
+	// store the cursor in a double.
 	byHash     sortOrder = iota
-	byPosition           // of a list: the order of names
-	byID                 // of a stream: likewise
+	byPosition           // list items, sorted by name
+	byID                 // stream entries, sorted by name
 	byScore
 	byDeadline
-	byConsumer // of pending entries
+	byConsumer // pending stream entries, grouped by consumer
 )
 
-// numbered reports whether names begin with two numbers, which a leaf stores as such.
+// numbered reports whether member names begin with two 8-byte numbers, which a leaf stores as
+// varints.
 func (o sortOrder) numbered() bool { return o == byPosition || o == byID }
 
 func (o sortOrder) key(m *Member) uint64 {
@@ -41,7 +44,7 @@ func (o sortOrder) key(m *Member) uint64 {
 
 func hashKey(name string) uint64 { return xxh3.HashString(name) >> 11 }
 
-// orders has, for each kind, that of the members, of the index, and of the tombstones.
+// orders lists the sort orders of the members, the index and the tombstones for each kind.
 var orders = [...]struct{ members, index, removed sortOrder }{
 	Hash:      {byHash, byDeadline, byHash},
 	Set:       {byHash, byHash, byHash},
@@ -50,7 +53,8 @@ var orders = [...]struct{ members, index, removed sortOrder }{
 	Stream:    {byID, byConsumer, byID},
 }
 
-// prefix returns the first eight bytes as a number that sorts as they do.
+// prefix returns the first eight bytes of s as a big-endian number, padded with zeros, so that
+// numbers sort like the strings.
 func prefix(s string) (n uint64) {
 	if len(s) >= 8 {
 		return binary.BigEndian.Uint64([]byte(s[:8]))

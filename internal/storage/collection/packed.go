@@ -11,13 +11,16 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A small plain collection needs no objects: its holder keeps it as bytes, like a string. They are its kind, its
-// length, two uvarints (Collection.bytes, and for a list its node.base from the middle), and the data of its leaf.
+// A small plain collection is stored as a byte string, like a string value, without any Go objects.
+// This packed form consists of one byte for the kind, one byte for the number of members, a uvarint
+// for Collection.bytes, for a list a varint with treeNode.base relative to middle, and then the
+// data of the only leaf.
 
-// MaxPacked is the most bytes that AppendPacked appends.
+// MaxPacked is the maximum length of a packed collection.
 const MaxPacked = maxPackedData + 2 + 2*binary.MaxVarintLen64
 
-// maxPackedData is moderate, because each write copies all of it twice.
+// maxPackedData is the maximum leaf size of a packed collection. It is kept small, because each
+// write copies the data twice.
 const maxPackedData = 4 << 10
 
 // Packable reports whether the collection has a packed form.
@@ -29,12 +32,12 @@ func (c *Collection) Packable() bool {
 	return leaf.children == nil && leaf.long == nil && len(leaf.data) <= maxPackedData
 }
 
-// PackedLen returns the length of that form.
+// PackedLen returns the length of the packed form. The collection must be Packable.
 func (c *Collection) PackedLen() int {
 	return len(c.appendPackedHead(make([]byte, 0, 32))) + len(c.members.root.data)
 }
 
-// AppendPacked appends that form.
+// AppendPacked appends the packed form to b. The collection must be Packable.
 func (c *Collection) AppendPacked(b []byte) []byte {
 	return append(c.appendPackedHead(b), c.members.root.data...)
 }
@@ -47,20 +50,22 @@ func (c *Collection) appendPackedHead(b []byte) []byte {
 	return b
 }
 
-// PackedSize is Collection.Size of a packed collection.
+// PackedSize returns what Collection.Size would return for a packed collection, without unpacking
+// it.
 func PackedSize(packed string) int {
 	bytes, _ := uvarint(packed, 2)
 	return headerSize + int(bytes)
 }
 
-// An Unpacker has the objects of one packed collection at a time.
+// An Unpacker presents one packed collection at a time as a Collection, reusing its own memory.
 type Unpacker struct {
 	collection Collection
 	leaf       treeNode
 	buffer     []byte
 }
 
-// Read returns the collection of an element with a stamp. It is valid as long as the bytes are.
+// Read returns a read-only view of a packed collection whose element has the stamp s. The view is
+// valid while packed is unchanged, until the Unpacker is used again.
 func (u *Unpacker) Read(packed string, s cache.Stamp) *Collection {
 	c := &u.collection
 	*c = empty[packed[0]]
@@ -72,13 +77,14 @@ func (u *Unpacker) Read(packed string, s cache.Stamp) *Collection {
 	if c.kind == List {
 		u.leaf.base = middle + uint64(r.Varint())
 	}
-	u.leaf.data = unsafe.Slice(unsafe.StringData(r.Rest), len(r.Rest)) // no writer owns the leaf
+	u.leaf.data = unsafe.Slice(unsafe.StringData(r.Rest), len(r.Rest)) // not copied: the leaf has no owner, so it is never written
 	u.leaf.weight = nodeWeight + len(r.Rest)
 	c.members.root = &u.leaf
 	return c
 }
 
-// Open is Read for changes in place, which leave the bytes as they are. Pack or Detach follows.
+// Open returns a copy of a packed collection that may be modified in place. packed is not changed.
+// Use Pack or Detach to obtain the result.
 func (u *Unpacker) Open(packed string, s cache.Stamp) *Collection {
 	c := u.Read(packed, s)
 	c.owner = newOwner()
@@ -87,7 +93,8 @@ func (u *Unpacker) Open(packed string, s cache.Stamp) *Collection {
 	return c
 }
 
-// Create is Open for a collection without members. Perform or Replay must give it one before it is read.
+// Create returns an empty plain collection that may be modified in place. Perform or Replay must
+// add a member before the collection is read.
 func (u *Unpacker) Create(kind Kind) *Collection {
 	c := &u.collection
 	*c = empty[kind]
@@ -98,7 +105,7 @@ func (u *Unpacker) Create(kind Kind) *Collection {
 	return c
 }
 
-// Pack returns the packed form of a collection, which is valid until the next call.
+// Pack returns the packed form of c. The result is valid until the next call.
 func (u *Unpacker) Pack(c *Collection) string {
 	return view(c.AppendPacked(u.scratch()[MaxPacked:MaxPacked]))
 }
@@ -110,7 +117,8 @@ func (u *Unpacker) scratch() []byte {
 	return u.buffer
 }
 
-// Detach returns the open collection with objects of its own.
+// Detach returns the open collection as an independent Collection that does not use the Unpacker's
+// memory.
 func (u *Unpacker) Detach() *Collection {
 	c := new(u.collection)
 	if c.members.root != nil {
@@ -132,5 +140,6 @@ func (t *tree) detach(n *treeNode) *treeNode {
 	return own
 }
 
-// PackedChecksum is Collection.Checksum of a packed collection.
+// PackedChecksum returns what Collection.Checksum would return for a packed collection, without
+// unpacking it.
 func PackedChecksum(packed string) uint64 { return uint64(PackedSize(packed) - headerSize) }

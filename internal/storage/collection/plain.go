@@ -12,32 +12,34 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A plain collection has no versions of members and no tombstones. Its copies are equal because they repeat the
-// same operations in the same order. Where it meets a replica that merges, all its members count as written
-// by its last change.
+// A plain collection has no member versions and no tombstones. Its replicas stay equal because they
+// replay the same operations in the same order. If it has to be merged with a versioned collection,
+// all of its members count as written by its last change.
 //
-// Operations follow a byte for the kind. Each is a byte and its arguments; numbers are uvarints. These are stored:
-// only append to this list.
+// A list of operations starts with one byte for the kind. Each operation is one of the following
+// opcodes and its arguments, with numbers encoded as uvarints. The opcodes are stored on disk, so
+// new ones must be appended.
 const (
 	opSet         = iota + 1 // name, value
 	opSetUntil               // name, value, deadline
 	opRemove                 // name
 	opRetime                 // name, deadline or 0
 	opRemoveRanks            // from, to
-	opRemoveEqual            // from, to, text: see span
-	opMove                   // name, rank; only in an inverse, which is never stored or sent
+	opRemoveEqual            // from, to, text; see rangeRemoval
+	opMove                   // name, rank; used only for rollback, and never stored or sent
 )
 
-// IsPlain reports whether the collection is plain.
+// IsPlain reports whether the collection is plain, that is, has no member versions or tombstones.
 func (c *Collection) IsPlain() bool { return c.plain }
 
-// makePlain precedes the first member.
+// makePlain marks an empty collection as plain.
 func (c *Collection) makePlain() { c.plain, c.members.keepsOrder = true, c.kind == Hash }
 
-// Restamp records the last change of a plain collection, in place.
+// Restamp records s as the stamp of a plain collection's last change. It modifies c in place.
 func (c *Collection) Restamp(s cache.Stamp) { c.born, c.newest = s, s.Time }
 
-// versionOf returns a member of the tree as a merge sees it.
+// versionOf returns m with the stamp that a merge should use. In a plain collection that is the
+// stamp of the last change.
 func (c *Collection) versionOf(m Member) Member {
 	if c.plain {
 		m.setStamp(c.born)
@@ -45,12 +47,13 @@ func (c *Collection) versionOf(m Member) Member {
 	return m
 }
 
-// versions yields all members as a merge sees them.
+// versions yields all members, with the stamps that a merge should use.
 func (c *Collection) versions(yield func(Member) bool) {
 	c.members.all(func(m Member) bool { return yield(c.versionOf(m)) })
 }
 
-// ForkPlain is Fork for Replay. It takes a pass over a collection that is not plain yet.
+// ForkPlain returns a modifiable plain copy of c, for use with Replay or Perform. If c is not plain
+// yet, the conversion visits every member.
 func (c *Collection) ForkPlain() *Collection {
 	if c.plain {
 		return c.Fork()
@@ -63,7 +66,7 @@ func (c *Collection) ForkPlain() *Collection {
 	return plain
 }
 
-// Versioned returns the collection in the form that merges.
+// Versioned returns the collection with a stamp on each member, so that it can be merged.
 func (c *Collection) Versioned() *Collection {
 	if !c.plain {
 		return c
@@ -76,7 +79,8 @@ func (c *Collection) Versioned() *Collection {
 	return versioned
 }
 
-// AppendOperations appends those of an edit to nothing, or to those of the edits before it.
+// AppendOperations appends the edit's operations to b, which is either empty or holds the
+// operations of earlier edits to the same collection.
 func (e *Edit) AppendOperations(b []byte) []byte {
 	if len(b) == 0 {
 		b = append(b, byte(e.Kind()))
@@ -110,8 +114,8 @@ func appendSet(b []byte, m *Member) []byte {
 	return binary.AppendUvarint(b, uint64(m.Deadline()))
 }
 
-// Operations yields those that make the collection, in parts that exceed a limit by one member at most. A part
-// is valid until the next.
+// Operations yields the operations that rebuild the collection from scratch, in parts that exceed
+// limit bytes by at most one member. Each part is valid only until the next is yielded.
 func (c *Collection) Operations(limit int) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		b := append(make([]byte, 0, min(c.Size(), limit)), byte(c.kind))
@@ -128,22 +132,25 @@ func (c *Collection) Operations(limit int) iter.Seq[string] {
 	}
 }
 
-// KindOfOperations returns the type of their collection, or None if they are malformed.
+// KindOfOperations returns the type of collection that operations apply to, or None if their first
+// byte is not a valid kind.
 func KindOfOperations(operations string) Kind {
 	return KindOf(&cache.Value{Bytes: operations, Form: cache.FormCollection})
 }
 
-// Replay carries out operations in place, on a result of ForkPlain. It keeps no part of them. After an error it
-// has carried out some.
+// Replay applies operations in place. c must be a result of ForkPlain. Replay does not retain the
+// memory of operations. If it returns an error, some of the operations may have been applied.
 func (c *Collection) Replay(operations string) error { return c.replay(operations, true, nil) }
 
-// ReplayPaced is Replay with a call of pause after every few operations. Leaves that grow leave ten times the size of
-// their members as garbage.
+// ReplayPaced applies operations like Replay, and calls pause after every few operations so that
+// the garbage collector can keep up. Growing leaves can create ten times the size of their members
+// in garbage.
 func (c *Collection) ReplayPaced(operations string, pause func()) error {
 	return c.replay(operations, true, pause)
 }
 
-// Salvage is Replay for a collection that has lost members. It skips removals by rank, which would hit others.
+// Salvage applies operations to a collection that has lost members. It skips removals by rank,
+// which would remove the wrong members.
 func (c *Collection) Salvage(operations string) error { return c.replay(operations, false, nil) }
 
 func (c *Collection) replay(operations string, whole bool, pause func()) error {
@@ -154,6 +161,7 @@ func (c *Collection) replay(operations string, whole bool, pause func()) error {
 	c.stateWritten = false
 	c.expect(len(operations))
 	for done := 0; r.Rest != ""; done++ {
+		// In a large collection, prefetch the leaves that the next batch of operations will touch.
 		if done%WarmAtOnce == 0 && c.Cold() {
 			c.warmWrites(r)
 		}
@@ -171,6 +179,7 @@ func (c *Collection) replay(operations string, whole bool, pause func()) error {
 			if whole {
 				c.removeSpan(readSpan(op, &r, c.Len()))
 			} else {
+				// When salvaging, only skip the arguments.
 				readSpan(op, &r, math.MaxInt32)
 			}
 		default:
@@ -209,7 +218,8 @@ func (c *Collection) replayWrite(op byte, r *valuecodec.Reader) {
 	}
 }
 
-// Perform makes the changes of an edit in place, on a result of ForkPlain that has the members of its base.
+// Perform applies the changes of e in place. c must be a result of ForkPlain that has the same
+// members as the edit's base.
 func (c *Collection) Perform(e *Edit) {
 	c.stateWritten = false
 	for _, s := range e.spans {
@@ -226,18 +236,20 @@ func (c *Collection) Perform(e *Edit) {
 	}
 }
 
-// expect gives the first leaf of a new collection room for about so many bytes. Else it would be copied for each
-// member. The packed form leaves the excess behind.
+// expect preallocates about bytes for the first leaf of an empty collection, so that the leaf is
+// not copied for each added member. Any excess is dropped when the collection is packed.
 func (c *Collection) expect(bytes int) {
 	if c.Len() == 0 && c.kind != Stream {
 		c.members.expected = uint16(min(bytes, maxPackedData))
 	}
 }
 
-// PlanPlain does the work of Result in advance, under no lock.
+// PlanPlain computes the edit's result in advance, so that the caller can do that work before
+// taking a lock. Result uses it if the collection has not changed meanwhile.
 func (e *Edit) PlanPlain() { e.result = e.Result(e.baseCollection()) }
 
-// Result returns the plain collection that the edit makes of another, which stays as it is.
+// Result returns the plain collection that results from applying the edit to onto. onto is not
+// modified.
 func (e *Edit) Result(onto *Collection) *Collection {
 	if e.folded != nil {
 		e.folded.Perform(e)
@@ -253,8 +265,9 @@ func (e *Edit) Result(onto *Collection) *Collection {
 	return result
 }
 
-// AppendInverse appends the operations that turn the result of the edit into its base again. It gives up if the edit
-// replaces or removes more than about limit bytes, or if a hash may lose its order of insertion.
+// AppendInverse appends the operations that roll the edit back. complete is false, and the
+// operations must not be used, if the edit overwrites or removes more than about limit bytes, or if
+// a hash might lose its insertion order.
 func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
 	b = append(b, byte(e.Kind()))
 	restore := func(m Member) bool {
@@ -265,6 +278,7 @@ func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
 		return limit >= 0
 	}
 	added := 0
+	// Restore each member that the edit overwrites or removes, and remove each member that it adds.
 	for i := range e.changes {
 		name := e.changes[i].Name
 		if old, found := e.base.find(name); found {

@@ -4,26 +4,28 @@ package collection
 
 import "lateral/cache"
 
-// A region merges a delta under the lock of a shard, which a large one would hold for long. So such a
-// delta is first merged into a snapshot, under no lock. That is its plan. If the collection still is
-// as the snapshot was, Apply takes over the result in constant time. After a few changes the plan
-// catches up (catch_up.go); otherwise Apply merges as usual.
+// A region merges a delta under a shard's lock, and a large delta would hold that lock for too
+// long. A large delta is therefore first merged into a snapshot of the collection, without a lock.
+// The result is called a plan. If the collection is still equal to the snapshot, Apply adopts the
+// planned result in constant time. If there were only a few changes, the plan is brought up to date
+// (catch_up.go). Otherwise Apply merges the delta as usual.
 
-// ManyChanges is the number of changed members above which a delta is worth a plan.
+// ManyChanges is the number of changed members above which a delta is worth planning.
 const ManyChanges = 4096
 
-// A mergePlan is the merge of the members of a delta, done in advance.
+// A mergePlan is the precomputed result of merging a delta's members into a snapshot.
 type mergePlan struct {
 	before Collection // the snapshot, with the header of the delta applied
 	after  *Collection
-	oldest cache.Stamp // among the members of the delta
+	oldest cache.Stamp // the oldest stamp among the delta's members
 }
 
-// Large reports whether the delta is worth a plan.
+// Large reports whether the delta has enough members to be worth planning.
 func (d *Delta) Large() bool { return len(d.written)+len(d.removed) > ManyChanges }
 
-// Plan merges the delta into a snapshot of its kind, for the next Apply. now is as there. The delta
-// must not be used concurrently.
+// Plan merges d into snapshot in advance, and stores the result in d for the next Apply. snapshot
+// must be of the same kind, and is not modified. now has the same meaning as in Merge. d must not
+// be used concurrently.
 func (d *Delta) Plan(snapshot *Collection, now uint64) {
 	p := &mergePlan{after: snapshot.Fork(), oldest: d.Newest()}
 	hasMembers := p.after.applyHeader(d)
@@ -36,13 +38,13 @@ func (d *Delta) Plan(snapshot *Collection, now uint64) {
 		}
 	}
 	p.before = *p.after
-	p.after.owner = newOwner() // applyHeader may have made nodes, which before shares
+	p.after.owner = newOwner() // applyHeader may have created nodes, which p.before shares
 	p.after.applyMembers(d, now)
 	d.plan = p
 }
 
-// fits reports whether merging the members into c has the planned result. No node of a snapshot is
-// changed in place, so trees with the same root are equal.
+// fits reports whether merging the delta's members into c would give the planned result. The nodes
+// of a snapshot are never modified in place, so trees with the same root are equal.
 func (p *mergePlan) fits(c *Collection) bool {
 	if c.members != p.before.members {
 		return false
@@ -54,7 +56,7 @@ func (p *mergePlan) fits(c *Collection) bool {
 	for _, g := range c.removed {
 		planned := g.members == p.before.removed[0].members || g.members == p.before.removed[1].members
 		if !planned && g.newest >= p.oldest.Time {
-			return false // one of these tombstones may outdate a member
+			return false // a tombstone that the plan has not seen may override one of the members
 		}
 	}
 	young := c.removed[0].members
@@ -65,7 +67,7 @@ func (p *mergePlan) addsTombstones() bool {
 	return p.after.removed[0].members != p.before.removed[0].members
 }
 
-// adoptPlan takes over the result of a plan that fits.
+// adoptPlan replaces c's contents with the result of p, which must be valid for c.
 func (c *Collection) adoptPlan(p *mergePlan, now uint64) {
 	c.members, c.index = p.after.members, p.after.index
 	c.bytes, c.checksum = p.after.bytes, p.after.checksum
@@ -77,13 +79,14 @@ func (c *Collection) adoptPlan(p *mergePlan, now uint64) {
 	}
 }
 
-// Large reports whether the edit is worth a plan.
+// Large reports whether the edit changes enough members to be worth planning.
 func (e *Edit) Large() bool {
 	return max(len(e.changes), e.base.Len()-e.len) > ManyChanges && e.flat == nil
 }
 
-// Plan gives the changes a stamp in advance and plans their delta. With replicated, that leaves
-// tombstones and is encoded, in so many bytes. Commit keeps this stamp unless Unplan was called.
+// Plan commits the edit with the stamp s in advance, and plans the resulting delta. If replicated
+// is set, removals leave tombstones and the delta is also encoded; Plan returns the length of that
+// encoding. A later Commit keeps the stamp s unless the plan has been discarded.
 func (e *Edit) Plan(s cache.Stamp, replicated bool) (encoded int) {
 	d := e.Commit(e.base, s, 0)
 	var now uint64
@@ -96,10 +99,11 @@ func (e *Edit) Plan(s cache.Stamp, replicated bool) (encoded int) {
 	return len(d.encoded)
 }
 
-// Planned returns the stamp of Plan, or zero.
+// Planned returns the stamp that was passed to Plan, or zero if there is no plan.
 func (e *Edit) Planned() cache.Stamp { return e.planned }
 
-// Unplan undoes Plan. It must be called if the key has been changed since the planned stamp.
+// Unplan discards the result of Plan. It must be called if the key has been changed after the
+// planned stamp.
 func (e *Edit) Unplan() {
 	e.planned = cache.Stamp{}
 	e.delta.plan, e.delta.encoded = nil, ""
@@ -110,7 +114,8 @@ func (e *Edit) keepsPlan(onto *Collection, lifeCutoff uint64) bool {
 	return lifeCutoff <= e.delta.LifeCutoff() && (e.replaces || onto.header == e.base.header)
 }
 
-// Whole returns the committed delta if that stands for the whole result and is encoded, else nil.
+// Whole returns the committed delta if it describes the entire resulting collection and has already
+// been encoded. Otherwise it returns nil.
 func (e *Edit) Whole() *Delta {
 	if !e.replaces || e.delta.encoded == "" {
 		return nil
@@ -119,14 +124,17 @@ func (e *Edit) Whole() *Delta {
 	return &e.delta
 }
 
-// IsWhole reports whether the delta is a result of Edit.Whole, and so continues no version.
+// IsWhole reports whether the delta was returned by Edit.Whole, and so does not build on an earlier
+// version.
 func (d *Delta) IsWhole() bool { return d.whole }
 
-// Hurry records that other clients wait for the edit, so that it defers a large change.
+// Hurry declares that other clients are waiting for this edit, so large changes should be deferred
+// (see Defer).
 func (e *Edit) Hurry() { e.clientsWaiting = true }
 
-// Defer reports whether a change of so many members is to be left out, because the edit is hurried.
-// The caller of Hurry then discards the edit, and repeats it where it holds up no one.
+// Defer reports whether the caller should skip a change to the given number of members, because the
+// change is large and Hurry was called. Once it has returned true, it always does. The caller of
+// Hurry then discards the edit, and repeats the command where it does not block other clients.
 func (e *Edit) Defer(members int) bool {
 	if e.clientsWaiting && members > ManyChanges {
 		e.deferred = true

@@ -12,43 +12,49 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A leaf has one record for each member, in order. This format exists only in memory.
+// A leaf holds one record per member, in sort order. This format exists only in memory.
 //
-//	uvarint  length of what follows
-//	uvarint  twice the length of the name, plus 1 if there are flags
-//	byte     flags
-//	16 bytes with hasStamp; 16 more with hasTTL
-//	varint   if names are numbered: their first eight bytes less node.base; and a uvarint: the next eight
-//	bytes    the rest of the name, and the value; in place of a long one, two bytes: its index in node.long
+//	uvarint  length of the rest of the record
+//	uvarint  twice the length of the name, plus 1 if the flags byte is present
+//	byte     flags (the constants below), if present
+//	bytes    16 for the stamp if hasStamp is set, and 16 for the TTL if hasTTL is set
+//	varint   only for numbered names: the first eight bytes minus treeNode.base
+//	uvarint  only for numbered names: the next eight bytes
+//	bytes    the rest of the name, then the value; a long name or value is
+//	         replaced by its two-byte index in treeNode.long
 const (
 	hasStamp = 1 << iota
 	hasTTL
 	hasLongName
 	hasLongValue
-	sharesFields // the value is an entry of a stream without its field names, which are node.fields
+	// the value is a stream entry without its field names, which are in treeNode.fields
+	sharesFields
 )
 
 const (
-	// MaxMutable is the length of the longest value that a leaf holds itself, and a write may overwrite.
+	// MaxMutable is the length of the longest value that is stored inside a leaf, where a later
+	// write may overwrite it. Longer values are separate, immutable strings.
 	MaxMutable = 4 << 10
-	// maxShortName is the same for names. It is low because both trees of a sorted set hold the name.
+	// maxShortName is the length of the longest name that is stored inside a leaf. It is small
+	// because both trees of a sorted set store the name.
 	maxShortName = 128
 
 	numbersSize = 16
 	slotSize    = 2
 )
 
-// A leafRecord is one of a leaf, taken apart. Its texts are parts of the leaf.
+// A leafRecord is a parsed record. Its strings point into the leaf.
 type leafRecord struct {
 	name, value string
-	version     string // stamp and lifetime
-	high, low   uint64 // of a numbered name
+	version     string // the encoded stamp and TTL
+	high, low   uint64 // the two numbers that start a numbered name
 	nameLen     int
-	slots       [2]int // of a long name and a long value
+	slots       [2]int // indexes in treeNode.long of a long name and a long value
 	flags       byte
 }
 
-// uvarint reads a number that this package has written.
+// uvarint decodes the number at offset at. It does no validation, so s must have been written by
+// this package.
 func uvarint(s string, at int) (n uint64, next int) {
 	if b := s[at]; b < 0x80 {
 		return uint64(b), at + 1
@@ -63,13 +69,13 @@ func uvarint(s string, at int) (n uint64, next int) {
 	}
 }
 
-// nextOffset returns the offset of the record that follows the one at an offset.
+// nextOffset returns the offset of the record after the one at offset at.
 func (n *treeNode) nextOffset(at int) int {
 	size, body := uvarint(view(n.data), at)
 	return body + int(size)
 }
 
-// parse reads the record at an offset, and returns the next offset.
+// parse decodes the record at offset at into r, and returns the offset of the next record.
 func (n *treeNode) parse(o sortOrder, at int, r *leafRecord) (next int) {
 	data := view(n.data)
 	size, at := uvarint(data, at)
@@ -84,6 +90,7 @@ func (n *treeNode) parse(o sortOrder, at int, r *leafRecord) (next int) {
 	stored := r.nameLen
 	if o.numbered() {
 		r.high, at = uvarint(data, at)
+		// Undo the zigzag encoding of the signed difference.
 		r.high = n.base + (r.high>>1 ^ -(r.high & 1))
 		r.low, at = uvarint(data, at)
 		stored = max(stored-numbersSize, 0)
@@ -122,7 +129,8 @@ func (r *leafRecord) key(o sortOrder) uint64 {
 	return o.key(&Member{Name: r.name, Value: r.value, expiry: r.ttl()})
 }
 
-// compare orders the record against a key and a name.
+// compare returns a negative, zero or positive number as r sorts before, at or after the given sort
+// key and name.
 func (r *leafRecord) compare(o sortOrder, key uint64, name string) int {
 	if own := r.key(o); own != key {
 		return cmp.Compare(own, key)
@@ -136,14 +144,15 @@ func (r *leafRecord) compare(o sortOrder, key uint64, name string) int {
 	return cmp.Or(compareTexts(r.name, skip(name, numbersSize)), r.nameLen-len(name))
 }
 
-// compareAt is record.compare for the record at an offset.
+// compareAt compares the record at offset at with the given sort key and name.
 func (n *treeNode) compareAt(o sortOrder, at int, key uint64, name string) int {
 	var r leafRecord
 	n.parse(o, at, &r)
 	return r.compare(o, key, name)
 }
 
-// compareTexts is strings.Compare, for which its arguments would escape to the heap.
+// compareTexts compares two strings. It replaces strings.Compare, which would make its arguments
+// escape to the heap.
 func compareTexts(a, b string) int {
 	switch {
 	case a == b:
@@ -154,7 +163,8 @@ func compareTexts(a, b string) int {
 	return 1
 }
 
-// member returns that of a record. Texts that the leaf does not hold in one piece are made in room.
+// member converts r to a Member. A name or value that the leaf does not store in one piece is
+// assembled in room.
 func (n *treeNode) member(o sortOrder, r *leafRecord, room *arena) Member {
 	m := Member{Name: r.name, Value: n.valueOf(r, room), expiry: r.ttl()}
 	if r.flags&hasStamp != 0 {
@@ -181,7 +191,8 @@ func (n *treeNode) valueOf(r *leafRecord, room *arena) string {
 	return view(entry)
 }
 
-// cutWord splits the first word, with its length, off the entry of a stream. Of a malformed one it returns nothing.
+// cutWord splits the first length-prefixed word, including its prefix, off a stream entry. It
+// returns empty strings if the entry is malformed.
 func cutWord(entry string) (word, rest string) {
 	size, width := binary.Uvarint([]byte(entry[:min(len(entry), binary.MaxVarintLen32)]))
 	if width <= 0 || size > uint64(len(entry)-width) {
@@ -190,7 +201,7 @@ func cutWord(entry string) (word, rest string) {
 	return entry[:width+int(size)], entry[width+int(size):]
 }
 
-// appendEverySecond appends the first word of an entry, the third, and so on.
+// appendEverySecond appends the first, third, fifth and so on of the words in entry.
 func appendEverySecond(b []byte, entry string) []byte {
 	for entry != "" {
 		word, rest := cutWord(entry)
@@ -200,7 +211,8 @@ func appendEverySecond(b []byte, entry string) []byte {
 	return b
 }
 
-// shareFields reports whether an entry has the field names of the leaf, which are those of its first entry.
+// shareFields reports whether a stream entry has the same field names as n.fields. If n.fields is
+// not set yet, it is first set from this entry.
 func (n *treeNode) shareFields(entry string) bool {
 	if n.fields == "" {
 		n.fields = string(appendEverySecond(make([]byte, 0, nameBufferSize), entry))
@@ -237,8 +249,8 @@ func (n *treeNode) flagsOf(o sortOrder, m *Member) (flags byte) {
 	return flags
 }
 
-// write puts the record of a member in place of the bytes [from, to). It keeps long texts, and no text of
-// the member may be a part of this leaf's data.
+// write replaces the bytes n.data[from:to] with the record for m. It retains a long name or value
+// without copying. m's name and value must not point into this leaf's data.
 func (n *treeNode) write(o sortOrder, from, to int, m *Member) {
 	flags, name, value := n.flagsOf(o, m), m.Name, m.Value
 	var slots [2][slotSize]byte
@@ -250,6 +262,8 @@ func (n *treeNode) write(o sortOrder, from, to int, m *Member) {
 		slots[1] = n.storeLong(m.Value)
 		value = view(slots[1][:])
 	}
+	// Build the record's head separately, so that the total size is known before the leaf is
+	// resized.
 	head := appendHead(make([]byte, 0, 64), flags, len(name), m)
 	if o.numbered() {
 		head = binary.AppendUvarint(binary.AppendVarint(head, int64(prefix(name)-n.base)), prefix(skip(name, 8)))
@@ -265,6 +279,7 @@ func (n *treeNode) write(o sortOrder, from, to int, m *Member) {
 		copy(n.data[len(b):], value)
 		return
 	}
+	// Store only the entry's values. The field names are in n.fields.
 	_, value = cutWord(value)
 	appendEverySecond(b, value)
 }

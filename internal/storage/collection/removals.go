@@ -4,14 +4,15 @@ package collection
 
 import "lateral/cache"
 
-// LastRemoval returns the time of the newest removal that the collection remembers, of the key or of
-// a member; 0 if there is none.
+// LastRemoval returns the stamp time of the newest removal, of the key or of a member, that the
+// collection has a tombstone for. It returns 0 if there is none.
 func (c *Collection) LastRemoval() uint64 {
 	return max(c.cleared.Time, c.removed[0].newest, c.removed[1].newest)
 }
 
-// LosesLaterChanges reports whether a removal of the key takes changes of a hash, or of a delta, that were
-// made after it. That depends on Born, on which replicas differ if only some have seen the hash empty.
+// LosesLaterChanges reports whether removing the key at the given stamp also discards changes to v,
+// a hash or a delta, that were made after the removal. The outcome depends on Born, on which
+// replicas can disagree if only some of them have seen the hash empty.
 func LosesLaterChanges(v *cache.Value, removal cache.Stamp) bool {
 	switch held := v.Held.(type) {
 	case *Delta:

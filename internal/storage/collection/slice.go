@@ -2,9 +2,9 @@
 
 package collection
 
-// Slice returns the members from a position on, until they have limit bytes, and the position of
-// the next slice, which is 0 after the last. The slices of a collection add up to it, without its
-// tombstones. Unlike Whole it needs no memory in proportion to the collection.
+// Slice returns about limit bytes of members, starting at rank from, and the rank at which the next
+// slice starts, which is 0 after the last slice. Together the slices contain the whole collection
+// except its tombstones. Unlike Whole, Slice does not need memory proportional to the collection.
 func (c *Collection) Slice(from, limit int) (d *Delta, next int) {
 	d = &Delta{header: c.header}
 	size := 0

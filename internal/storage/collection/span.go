@@ -12,13 +12,14 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A rangeRemoval is the removal of the ranks [from, to) of an edit's base, in one operation. With onlyEqual it takes
-// only the items of a list that have a value, or the pending entries of a stream that have a consumer.
+// A rangeRemoval removes the ranks [from, to) of an edit's base in one operation. If onlyEqual is
+// set, it removes only the list items whose value is text, or the pending stream entries whose
+// consumer is text.
 type rangeRemoval struct {
 	from, to  int
 	onlyEqual bool
 	text      string
-	count     int // the members that it takes; not encoded
+	count     int // number of members removed; not encoded
 }
 
 func (s rangeRemoval) append(b []byte) []byte {
@@ -53,14 +54,15 @@ func (s rangeRemoval) matches(kind Kind, m *Member) bool {
 	return !s.onlyEqual || m.Value == s.text
 }
 
-// removeSpan works from the end, where a removal moves no rank that is still to come.
+// removeSpan applies s to c. It works backwards, so that each removal leaves the ranks still to be
+// visited unchanged.
 func (c *Collection) removeSpan(s rangeRemoval) {
 	if !s.onlyEqual {
 		c.removeRanks(s.from, min(s.to, c.Len()))
 		return
 	}
 	for end := min(s.to, c.Len()); end > s.from; {
-		start := end // of the last run of members that it takes
+		start := end // will be the start of the last run of matching members
 		c.members.walkBack(s.from, end, func(m Member) bool {
 			taken := s.matches(c.kind, &m)
 			if !taken && start < end {
@@ -77,13 +79,14 @@ func (c *Collection) removeSpan(s rangeRemoval) {
 	}
 }
 
-// RemoveRange removes the ranks [from, to) of the base, unless it defers them. The edit must neither have
-// changed these members, nor use them afterwards.
+// RemoveRange removes the members with ranks [from, to) in the base, unless the removal is deferred
+// (see Defer). The edit must not have changed these members, and must not use them afterwards.
 func (e *Edit) RemoveRange(from, to int) {
 	e.removeSpan(rangeRemoval{from: from, to: to, count: to - from})
 }
 
-// RemoveEqual is RemoveRange for those items of a list that have a value, which are so many.
+// RemoveEqual removes the list items with ranks in [from, to) that are equal to value. count must
+// be the number of such items. The conditions of RemoveRange apply.
 func (e *Edit) RemoveEqual(from, to int, value string, count int) {
 	e.removeSpan(rangeRemoval{from: from, to: to, onlyEqual: count < to-from, text: strings.Clone(value), count: count})
 }
@@ -110,7 +113,8 @@ func (e *Edit) removeEach(s rangeRemoval) {
 	}
 }
 
-// expandSpans names each member of the spans, as a merge needs it.
+// expandSpans replaces the range removals with one removal per member, because a merge identifies
+// members by name.
 func (e *Edit) expandSpans() {
 	for _, s := range e.spans {
 		e.len += s.count
@@ -119,8 +123,11 @@ func (e *Edit) expandSpans() {
 	e.spans = nil
 }
 
-// PopMany is RemoveRange for so many members at an end. It returns them, the outermost first, for use after the edit.
-// More than ManyChanges are not copied, but read from the base. An edit in place would change that, so it is declined.
+// PopMany removes count members from one end, and returns them, outermost first. The result stays
+// valid after the edit. The conditions of RemoveRange apply.
+//
+// More than ManyChanges members are not copied, but are read from the base later. An in-place edit
+// would modify the base, so in that case the edit is declined and Run returns false.
 func (e *Edit) PopMany(end End, count int) iter.Seq[Member] {
 	base, from := e.baseCollection(), 0
 	if end == Tail {

@@ -15,16 +15,18 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// The entries of a stream are its last members. The name of one is its ID and, where replicas merge, eight
-// random bytes: two nodes may give out the same ID. Before them are the members of its consumer groups
-// (stream_groups.go). The member of rank 0 has no name; it keeps a stream without entries in existence,
-// and its value is the StreamState:
+// A stream's members are, in rank order: its state, its consumer groups (stream_groups.go), and its
+// entries. An entry's name is its ID. Where replicas merge, eight random bytes follow, because two
+// nodes may assign the same ID.
 //
-//	ID       the last one given out: two big-endian uint64
+// The state is the member at rank 0, and has an empty name. It keeps a stream without entries in
+// existence. Its value encodes the StreamState:
+//
+//	ID       the last ID assigned: two big-endian uint64
 //	uvarint  the number of entries ever added
-//	ID       the largest one that XDEL has removed, if there is any
+//	ID       the largest ID that XDEL has removed, if any
 //
-// The first releases read and write only the first field, so the others may be missing.
+// The earliest releases read and write only the first field, so the others may be missing.
 
 // An ID identifies an entry of a stream. No entry has the zero ID.
 type ID struct{ Time, Seq uint64 }
@@ -37,7 +39,7 @@ const idSize = 16
 // String returns the ID as Redis writes it.
 func (id ID) String() string { return string(id.Append(make([]byte, 0, 41))) }
 
-// Append appends that text.
+// Append appends the ID to b in Redis's format, such as "1700000000000-0".
 func (id ID) Append(b []byte) []byte {
 	return strconv.AppendUint(append(strconv.AppendUint(b, id.Time, 10), '-'), id.Seq, 10)
 }
@@ -51,7 +53,8 @@ func (id ID) appendBinary(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, id.Time), id.Seq)
 }
 
-// skip returns what follows the first n bytes, which a malformed member may lack.
+// skip returns s without its first n bytes, or "" if s is shorter, as it may be in a malformed
+// member.
 func skip(s string, n int) string { return s[min(len(s), n):] }
 
 func parseID(s string) ID { return ID{prefix(s), prefix(skip(s, 8))} }
@@ -73,13 +76,14 @@ func (m Member) Entry() (id ID, words []string) { return m.ID(), m.AppendWords(n
 // Entries counts the entries of a stream.
 func (c *Collection) Entries() int { return c.Len() - c.firstEntry() }
 
-// firstEntry returns the rank of the first entry. Each trim asks for it.
+// firstEntry returns the rank of the stream's first entry. It is called for every trim.
 func (c *Collection) firstEntry() int {
 
 	return c.members.rank(0, afterGroups)
 }
 
-// Seek returns the rank of the first entry with at least an ID, or with after a larger one.
+// Seek returns the rank of the first entry whose ID is at least id, or greater than id if after is
+// set.
 func (c *Collection) Seek(id ID, after bool) int {
 	if id == (ID{}) && !after {
 		return c.firstEntry()
@@ -94,17 +98,17 @@ func (c *Collection) Seek(id ID, after bool) int {
 	return c.members.rank(id.Time, view(id.appendBinary(make([]byte, 0, idSize))))
 }
 
-// EntryAt returns the entry of a rank. It is a copy, so even a callback may keep it.
+// EntryAt returns a copy of the entry with the given rank. Even a View callback may keep the copy.
 func (c *Collection) EntryAt(rank int) *Member { return new(c.members.at(rank).stableCopy()) }
 
-// IDAt returns the ID of the entry of a rank.
+// IDAt returns the ID of the entry with the given rank.
 func (c *Collection) IDAt(rank int) ID {
 	var r leafRecord
 	c.members.recordAt(rank, &r)
 	return ID{r.high, r.low}
 }
 
-// AppendEntries is EntryAt for the ranks [from, to).
+// AppendEntries appends copies of the entries with ranks in [from, to).
 func (c *Collection) AppendEntries(entries []*Member, from, to int) []*Member {
 	entries = slices.Grow(entries, to-from)
 	c.members.walk(from, to, func(m Member) bool {
@@ -114,7 +118,7 @@ func (c *Collection) AppendEntries(entries []*Member, from, to int) []*Member {
 	return entries
 }
 
-// FindEntry is EntryAt by ID. It returns nil if there is none.
+// FindEntry returns a copy of the entry with the given ID, or nil if there is none.
 func (c *Collection) FindEntry(id ID) *Member {
 	rank := c.Seek(id, false)
 	if rank == c.Len() {
@@ -131,24 +135,24 @@ func (c *Collection) TopID() ID {
 	if c.Len() == 0 {
 		return ID{}
 	}
-	return c.IDAt(c.Len() - 1) // that of any other member reads as zero
+	return c.IDAt(c.Len() - 1) // a member that is not an entry yields the zero ID
 }
 
 // LastID returns the largest ID that a stream has had.
 func (c *Collection) LastID() ID {
 	state, _ := c.Get("")
 	given, top := parseID(state), c.TopID()
-	if top.Compare(given) > 0 { // an entry of another node may be ahead
+	if top.Compare(given) > 0 { // an entry added by another node may have a higher ID
 		return top
 	}
 	return given
 }
 
-// A StreamState is what a stream remembers of entries that it may have lost since.
+// A StreamState is the metadata that a stream keeps even after the entries are removed.
 type StreamState struct {
 	LastID     ID    // see Collection.LastID
-	Added      int64 // entries, since the stream was created
-	MaxDeleted ID    // the largest that XDEL has removed; trimming does not count
+	Added      int64 // number of entries added since the stream was created
+	MaxDeleted ID    // the largest ID that XDEL has removed; trimming does not count
 }
 
 func parseStreamState(value string) StreamState {
@@ -166,11 +170,12 @@ func (c *Collection) StreamState() StreamState {
 	value, _ := c.Get("")
 	s := parseStreamState(value)
 	s.LastID = c.LastID()
-	s.Added = max(s.Added, int64(c.Entries())) // of concurrent writers only one has counted
+	s.Added = max(s.Added, int64(c.Entries())) // with concurrent writers, only one writer's count survives
 	return s
 }
 
-// StreamStateWrittenAt reports whether the write with a stamp has set the state.
+// StreamStateWrittenAt reports whether the write with the stamp s set the stream's state. For a
+// plain stream it reports whether the last change did.
 func (c *Collection) StreamStateWrittenAt(s cache.Stamp) bool {
 	if c.plain {
 		return c.stateWritten
@@ -189,11 +194,14 @@ func (e *Edit) SetStreamState(s StreamState) {
 	e.Set("", view(value))
 }
 
-// Append adds an entry to a stream. Without words it only uses up the ID.
+// Append adds an entry with the given fields and values to a stream. If words is empty, it updates
+// the stream's state but adds no entry.
 func (e *Edit) Append(id ID, words [][]byte) {
 	old, _ := e.get("")
 	state := parseStreamState(old)
 	if len(old) <= idSize {
+		// The stream is new, or its state was written by an early release that did not count
+		// entries.
 		state.Added = int64(e.base.Entries())
 	}
 	state.LastID = id
@@ -215,5 +223,5 @@ func (e *Edit) Append(id ID, words [][]byte) {
 	e.addKeptItem(id.appendBinary(make([]byte, 0, idSize+8)), view(value))
 }
 
-// view returns bytes as a string, for a function that does not keep it.
+// view returns b as a string without copying. The string changes if b does.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -14,52 +14,56 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A consumer group, each of its consumers and each of its pending entries is a member of the stream, so a
-// delivery or an acknowledgement is a small delta. Their names begin with the zero ID, which no entry has,
-// and a tag. Numbers are big-endian int64, and times are in ms since 1970.
+// Each consumer group, consumer and pending entry is a separate member of the stream, so a delivery
+// or an acknowledgement is a small delta. The names of these members start with the zero ID, which
+// no entry has, followed by a tag byte. Numbers are big-endian int64, and times are in Unix ms.
 //
 //	member         name after the zero ID             value
 //	consumer       'c', the group (a text), its name  last seen, last active
 //	group          'g', its name                      ID last delivered, entries read
 //	pending entry  'p', the group (a text), its ID    last delivered, deliveries, the consumer's name
 //
-// No fact is stored twice, so a merge cannot make two of them contradict each other. The pending entries
-// of a consumer are found by a second tree, which each replica derives for itself.
+// No fact is stored twice, so a merge cannot produce two members that contradict each other. A
+// consumer's pending entries are found through Collection.index, which each replica builds for
+// itself.
 
 const (
 	zeroID         = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 	consumerPrefix = zeroID + "c"
 	groupPrefix    = zeroID + "g"
 	pendingPrefix  = zeroID + "p"
-	afterGroups    = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01" // the least ID of an entry
+	afterGroups    = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01" // the smallest valid entry ID
 
-	// nameBufferSize is the stack space for a name; one that needs more is allocated.
+	// nameBufferSize is the size of the stack buffers in which member names are built. Longer names
+	// are allocated on the heap.
 	nameBufferSize = 128
 )
 
-// Unknown is Group.EntriesRead if that is not known, and Consumer.Active before the first delivery.
+// Unknown is the value of Group.EntriesRead if the count is not known, and of Consumer.Active
+// before the first delivery.
 const Unknown = -1
 
 // A Group is a consumer group.
 type Group struct {
 	Name          string
 	LastDelivered ID
-	EntriesRead   int64 // how many entries had been added up to that one, or Unknown
+	EntriesRead   int64 // number of entries added up to LastDelivered, or Unknown
 }
 
 // A Consumer is a member of a group.
 type Consumer struct {
 	Name   string
 	Seen   int64 // the time of its last request
-	Active int64 // the time at which it last got an entry, or Unknown
+	Active int64 // the time of the last delivery to it, or Unknown
 
-	Pending int // the number of its pending entries; only in a result of Collection.Consumers
+	Pending int // number of its pending entries; set only by Collection.Consumers
 }
 
-// A Pending is an entry that a consumer has got and not acknowledged. The entry itself may be gone.
+// A Pending is an entry that was delivered to a consumer but not yet acknowledged. The entry itself
+// may have been deleted.
 type Pending struct {
 	ID         ID
-	Consumer   string // in a callback it is borrowed, like any value
+	Consumer   string // inside a callback this string is only borrowed, like any value
 	Delivered  int64  // the time of the last delivery
 	Deliveries int64
 }
@@ -70,7 +74,7 @@ func consumerName(b []byte, group, consumer string) []byte {
 	return append(valuecodec.AppendText(append(b, consumerPrefix...), group), consumer...)
 }
 
-// pendingNames returns what the names of all pending entries of a group begin with.
+// pendingNames appends the name prefix that all pending entries of group share.
 func pendingNames(b []byte, group string) []byte {
 	return valuecodec.AppendText(append(b, pendingPrefix...), group)
 }
@@ -99,12 +103,12 @@ func pendingConsumer(pendingValue string) string { return skip(pendingValue, 16)
 
 func pendingID(name string) ID { return parseID(name[len(name)-idSize:]) }
 
-// consumerKey places the pending entries of a consumer in the second tree, where their names order them by
-// group and ID.
+// consumerKey returns the sort key of a consumer's pending entries in Collection.index. Within one
+// key, the names sort the entries by group and ID.
 func consumerKey(consumer string) uint64 { return xxh3.HashString(consumer) }
 
-// withPrefix returns the ranks [from, to) of the members that have a key, and names that begin with some
-// bytes. It overwrites these, of which the first is not 0xff.
+// withPrefix returns the ranks [from, to) of the members that have the given sort key and a name
+// starting with prefix. It overwrites prefix, whose first byte must not be 0xff.
 func (t tree) withPrefix(key uint64, prefix []byte) (from, to int) {
 	from = t.rank(key, view(prefix))
 	for prefix[len(prefix)-1] == 0xff {
@@ -114,7 +118,7 @@ func (t tree) withPrefix(key uint64, prefix []byte) (from, to int) {
 	return from, t.rank(key, view(prefix))
 }
 
-// HasGroups reports whether the collection is a stream with any member of a consumer group.
+// HasGroups reports whether the collection is a stream that has any consumer group state.
 func (c *Collection) HasGroups() bool {
 	if c.kind != Stream {
 		return false
@@ -122,7 +126,8 @@ func (c *Collection) HasGroups() bool {
 	return c.members.rank(0, zeroID) < c.firstEntry()
 }
 
-// AllPending counts the pending entries of all groups; it is 0 for any other kind.
+// AllPending returns the number of pending entries in all groups, or 0 if the collection is not a
+// stream.
 func (c *Collection) AllPending() int {
 	if c.kind != Stream {
 		return 0
@@ -145,14 +150,15 @@ func (c *Collection) Groups() (groups []Group) {
 	return groups
 }
 
-// ConsumerCount counts the consumers of a group, but for those that a merge has removed.
+// ConsumerCount returns the number of consumers in a group. Unlike Consumers, it excludes consumers
+// that a merge has removed while keeping their pending entries.
 func (c *Collection) ConsumerCount(group string) int {
 	from, to := c.members.withPrefix(0, consumerName(make([]byte, 0, nameBufferSize), group, ""))
 	return to - from
 }
 
-// Consumers returns the consumers of a group, in the order of their names. Each pending entry has its
-// owner among them, even if a merge has removed that and kept the entry.
+// Consumers returns the consumers of a group, sorted by name. The consumer of every pending entry
+// is included, even if a merge has removed the consumer but kept the entry.
 func (c *Collection) Consumers(group string) (consumers []Consumer) {
 	names := string(consumerName(nil, group, ""))
 	from, to := c.members.withPrefix(0, []byte(names))
@@ -167,6 +173,8 @@ func (c *Collection) Consumers(group string) (consumers []Consumer) {
 	if owned >= all.Len() {
 		return consumers
 	}
+	// Some pending entries belong to consumers that a merge has removed. Reconstruct those
+	// consumers.
 	for p := range all.All() {
 		i, known := slices.BinarySearchFunc(consumers, p.Consumer, func(c Consumer, name string) int {
 			return strings.Compare(c.Name, name)
@@ -179,7 +187,7 @@ func (c *Collection) Consumers(group string) (consumers []Consumer) {
 	return consumers
 }
 
-// A PendingList is pending entries of one group, in the order of their IDs.
+// A PendingList is a range of one group's pending entries, sorted by ID.
 type PendingList struct {
 	stream   *Collection
 	tree     tree
@@ -192,7 +200,7 @@ func (c *Collection) Pending(group string) PendingList {
 	return PendingList{c, c.members, from, to}
 }
 
-// PendingOf returns those of one consumer.
+// PendingOf returns the pending entries of one consumer in a group.
 func (c *Collection) PendingOf(group, consumer string) PendingList {
 	from, to := c.index.withPrefix(consumerKey(consumer), pendingNames(make([]byte, 0, nameBufferSize), group))
 	return PendingList{c, c.index, from, to}
@@ -208,7 +216,7 @@ func (l PendingList) parse(m Member) Pending {
 	return parsePending(pendingID(m.Name), l.stream.lendValue(m.Value))
 }
 
-// From returns the entries with at least an ID, or with after a larger one.
+// From returns the entries whose ID is at least id, or greater than id if after is set.
 func (l PendingList) From(id ID, after bool) PendingList {
 	if l.Len() == 0 || (id == ID{} && !after) {
 		return l
@@ -243,21 +251,22 @@ func (e *Edit) SetGroup(g Group) {
 	e.Set(view(groupName(make([]byte, 0, nameBufferSize), g.Name)), view(value))
 }
 
-// ClearGroup removes the consumers and pending entries of a group, which the edit must not have changed.
-// It may defer them, as RemoveRange does.
+// ClearGroup removes the consumers and pending entries of a group. The edit must not have changed
+// them. A large removal may be deferred (see Defer).
 func (e *Edit) ClearGroup(name string) {
 	e.RemoveRange(e.base.members.withPrefix(0, consumerName(nil, name, "")))
 	e.RemoveRange(e.base.members.withPrefix(0, pendingNames(nil, name)))
 }
 
-// RemoveGroup is ClearGroup, and removes the group itself. It reports whether that was there.
+// RemoveGroup removes a group with its consumers and pending entries, and reports whether the group
+// existed. The conditions of ClearGroup apply.
 func (e *Edit) RemoveGroup(name string) (found bool) {
 	found = e.Remove(view(groupName(nil, name)))
 	e.ClearGroup(name)
 	return found
 }
 
-// Consumer returns a consumer of a group, with the changes so far.
+// Consumer returns a consumer of a group, including the effect of the changes so far.
 func (e *Edit) Consumer(group, name string) (c Consumer, found bool) {
 	value, found := e.get(view(consumerName(make([]byte, 0, nameBufferSize), group, name)))
 	return parseConsumer(name, value), found
@@ -268,8 +277,8 @@ func (e *Edit) SetConsumer(group string, c Consumer) {
 	e.Set(view(consumerName(make([]byte, 0, nameBufferSize), group, c.Name)), view(appendInts(make([]byte, 0, 16), c.Seen, c.Active)))
 }
 
-// RemoveConsumer removes a consumer and its pending entries, which the edit must not have changed, and
-// counts these. It may defer them, as RemoveRange does.
+// RemoveConsumer removes a consumer and its pending entries, and returns the number of those
+// entries. The edit must not have changed them. A large removal may be deferred (see Defer).
 func (e *Edit) RemoveConsumer(group, name string) (pending int) {
 	e.Remove(view(consumerName(nil, group, name)))
 	owned := e.base.PendingOf(group, name)
@@ -289,7 +298,7 @@ func (e *Edit) RemoveConsumer(group, name string) (pending int) {
 	return owned.Len()
 }
 
-// Pending returns a pending entry of a group, with the changes so far.
+// Pending returns a pending entry of a group, including the effect of the changes so far.
 func (e *Edit) Pending(group string, id ID) (p Pending, found bool) {
 	value, found := e.Get(view(id.appendBinary(pendingNames(make([]byte, 0, nameBufferSize), group))))
 	return parsePending(id, value), found

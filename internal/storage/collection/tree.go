@@ -4,38 +4,40 @@ package collection
 
 import "sort"
 
-// A tree is a copy-on-write B+ tree of members. The sizes of subtrees give ranks.
+// A tree is a copy-on-write B+ tree of members. Each node stores the size of its subtree, so
+// members can be found by rank.
 type tree struct {
-	root    *treeNode // nil if it is empty; no node is
+	root    *treeNode // nil if the tree is empty; nodes are never empty
 	order   sortOrder
-	isIndex bool // its long texts are those of another tree, and weigh nothing here
+	isIndex bool // long strings are shared with the main tree, so they add no weight here
 
 	keepsOrder bool   // see insertion.go
 	expected   uint16 // see Collection.expect
 }
 
-// A treeNode has children, or is a leaf.
+// A treeNode is either an inner node, which has children, or a leaf.
 type treeNode struct {
 	children []childRef
-	size     int // members below it
-	weight   int // the heap that it takes, with all below it
+	size     int // number of members in the subtree
+	weight   int // heap used by the subtree, in bytes
 	owner    owner
 
-	data       []byte   // see record.go
-	long       []string // texts that data refers to; "" is a free slot
+	data       []byte   // a leaf's records; see record.go
+	long       []string // long names and values that data refers to; "" is a free slot
 	longWeight int
 	fields     string // see sharesFields
-	base       uint64 // from which numbered names count
+	base       uint64 // numbered names are stored relative to this value
 	last       int32  // the offset of the last record, or unknownOffset
 	reused     bool   // data is the buffer of an Unpacker
 }
 
-// A childRef has no member before its key and name. These mean nothing for the first child of a node.
+// A childRef is an inner node's reference to a child. No member of the child sorts before key and
+// name. These two fields are ignored for a node's first child.
 type childRef struct {
 	key  uint64
 	name string
 	node *treeNode
-	size int // that of the node, whose load would be a cache miss
+	size int // copy of node.size, which avoids a cache miss
 }
 
 func (t tree) len() int {
@@ -52,8 +54,9 @@ func (t tree) weight() int {
 	return t.root.weight
 }
 
-// childFor returns the index of the child that a member belongs in. A binary search would wait for a cache miss and
-// a mispredicted branch at each step.
+// childFor returns the index of the child in which the given sort key and name belong. It scans
+// linearly, because a binary search would pay for a cache miss and a mispredicted branch at each
+// step.
 func (n *treeNode) childFor(key uint64, name string) int {
 	children, i := n.children, 1
 	for i < len(children) && children[i].key < key {
@@ -65,7 +68,7 @@ func (n *treeNode) childFor(key uint64, name string) int {
 	return i - 1
 }
 
-// childAt returns the index of the child that has a rank, and the rank in it.
+// childAt returns the index of the child that contains rank, and the rank within that child.
 func (n *treeNode) childAt(rank int) (i, inner int) {
 	last := len(n.children) - 1
 	if before := n.size - n.children[last].size; rank >= before {
@@ -84,7 +87,8 @@ func sizeOf(children []childRef) (size int) {
 	return size
 }
 
-// lookup reads the record with the key and the name of a member, and returns its leaf; nil if there is none.
+// lookup finds the member with the same sort key and name as like, parses its record into r, and
+// returns its leaf. It returns nil if there is no such member.
 func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
 	n := t.root
 	if n == nil {
@@ -111,7 +115,7 @@ func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
 	return n
 }
 
-// find returns the member with the key and the name of another.
+// find returns the member with the same sort key and name as like.
 func (t tree) find(like *Member) (m Member, found bool) {
 	var r leafRecord
 	leaf := t.lookup(like, &r)
@@ -121,7 +125,7 @@ func (t tree) find(like *Member) (m Member, found bool) {
 	return leaf.member(t.order, &r, new(arena)), true
 }
 
-// rank counts the members before a key and a name.
+// rank returns the number of members that sort before the given sort key and name.
 func (t tree) rank(key uint64, name string) (rank int) {
 	n := t.root
 	if n == nil {
@@ -135,7 +139,7 @@ func (t tree) rank(key uint64, name string) (rank int) {
 	return rank + at.index
 }
 
-// leafAt returns the leaf that has a rank, and the index in it.
+// leafAt returns the leaf that contains rank, and the index within that leaf.
 func (n *treeNode) leafAt(rank int) (leaf *treeNode, index int) {
 	for n.children != nil {
 		i, inner := n.childAt(rank)
@@ -144,7 +148,7 @@ func (n *treeNode) leafAt(rank int) (leaf *treeNode, index int) {
 	return n, rank
 }
 
-// recordAt reads the record of a rank, which must exist, and returns its leaf.
+// recordAt parses the record with the given rank into r, and returns its leaf. The rank must exist.
 func (t tree) recordAt(rank int, r *leafRecord) *treeNode {
 	leaf, index := t.root.leafAt(rank)
 	leaf.parse(t.order, leaf.spotOf(index).offset, r)
@@ -162,7 +166,7 @@ func (t tree) keyAt(rank int) uint64 {
 	return r.key(t.order)
 }
 
-// subtree returns the subtree of a node.
+// subtree returns the tree whose root is n.
 func (t tree) subtree(n *treeNode) tree { return tree{root: n, order: t.order} }
 
 // search returns the rank of the first member for which reached is true, as sort.Search does.
@@ -185,7 +189,7 @@ func (t tree) search(reached func(Member) bool) (rank int) {
 	})
 }
 
-// walk yields the members of the ranks [from, to).
+// walk yields the members with ranks in [from, to), in ascending order.
 func (t tree) walk(from, to int, yield func(Member) bool) {
 	var r leafRecord
 	var room arena
@@ -200,7 +204,7 @@ func (t tree) walk(from, to int, yield func(Member) bool) {
 	}
 }
 
-// walkBack is walk with the last member first.
+// walkBack yields the members with ranks in [from, to), in descending order.
 func (t tree) walkBack(from, to int, yield func(Member) bool) {
 	var all offsets
 	var r leafRecord

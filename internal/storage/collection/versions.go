@@ -10,23 +10,28 @@ import (
 	"lateral/fields"
 )
 
-// Nodes that share a remote tier exchange whole versions, and do not know when all of them have a
-// removal. So a version carries its latest tombstones, within these limits, and is the authority on
-// everything before them.
+// Nodes that share a remote tier exchange whole versions of a collection, and cannot know when all
+// of them have seen a removal. Each version therefore carries its most recent tombstones, within
+// the limits below. For anything older, the version is authoritative: a member that it does not
+// contain has been removed.
 const (
-	// SharedRemovalTime is at least as long as a write may wait for a remote tier.
+	// SharedRemovalTime is how long a version carries a tombstone. It is at least as long as a
+	// write may wait for a remote tier.
 	SharedRemovalTime = 30 * time.Minute
-	// SharedRemovedBytes limits the tombstones of a version, but for the last one.
+	// SharedRemovedBytes limits the size of a version's tombstones. The last tombstone may cross
+	// the limit.
 	SharedRemovedBytes = 32 << 10
 )
 
-// SharedSince returns the time up to which the version of a time need have no tombstones.
+// SharedSince returns the stamp time up to which a version written at the stamp time version may
+// omit tombstones.
 func SharedSince(version uint64) uint64 {
 	since := cache.Stamp{Time: version}.UnixMilli() - SharedRemovalTime.Milliseconds()
 	return cache.StampAt(max(since, 0), 0).Time
 }
 
-// Shared returns the whole collection with the tombstones that a version of it carries.
+// Shared returns all members of the collection, together with the tombstones that a version with
+// the given stamp should carry.
 func (c *Collection) Shared(version cache.Stamp) *Delta {
 	d := c.Whole()
 	since := SharedSince(version.Time)
@@ -46,13 +51,13 @@ func (c *Collection) Shared(version cache.Stamp) *Delta {
 	return d
 }
 
-// A Version is a whole collection or flat hash as one node has written it.
+// A Version is a whole collection or flat hash, as written by one node.
 type Version struct {
 	whole   *Collection
 	horizon uint64 // removals up to this time may have left no tombstone
 }
 
-// VersionOf decodes the value of an element.
+// VersionOf decodes v, the value of an element with the stamp s.
 func VersionOf(v cache.Value, s cache.Stamp) (Version, error) {
 	d, err := DeltaOf(v, s)
 	if err != nil {
@@ -80,7 +85,8 @@ func (v Version) Join(other Version) *Collection {
 	return joined
 }
 
-// without returns the version less the members that another has removed without a trace.
+// without returns v as a delta, minus the members that other has removed without keeping a
+// tombstone.
 func (v Version) without(other Version) *Delta {
 	d := v.whole.Whole()
 	d.written = slices.DeleteFunc(d.written, func(m Member) bool {

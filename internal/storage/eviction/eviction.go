@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package eviction has Redis's eviction policies, and the settings that choose them. Package store carries them out.
+// Package eviction defines Redis's eviction policies and the settings that select them. Package
+// store implements the policies.
 package eviction
 
 import (
@@ -14,7 +15,7 @@ import (
 
 // A Policy is a value of maxmemory-policy. The zero value is the default, volatile-lru.
 type Policy struct {
-	AllKeys bool // else only keys with a TTL
+	AllKeys bool // if false, only keys with a TTL are evicted
 	Order   Order
 }
 
@@ -31,7 +32,7 @@ const (
 	Never
 )
 
-// Policies are all that Redis has.
+// Policies lists all policies that Redis supports.
 var Policies = []Policy{{false, LRU}, {false, LFU}, {false, Random}, {false, TTL}, {false, LRM},
 	{true, LRU}, {true, LFU}, {true, Random}, {true, LRM}, {false, Never}}
 
@@ -49,7 +50,7 @@ func (p Policy) String() string {
 	return "volatile-" + order
 }
 
-// Takes reports whether a key with or without a TTL may be evicted.
+// Takes reports whether the policy may evict a key. volatile says whether the key has a TTL.
 func (p Policy) Takes(volatile bool) bool { return p.AllKeys || (volatile && p.Order != Never) }
 
 func parsePolicy(text string) (Policy, error) {
@@ -63,7 +64,8 @@ func parsePolicy(text string) (Policy, error) {
 	return Policy{}, errors.New("argument(s) must be one of the following: " + strings.Join(names, ", "))
 }
 
-// The names of the settings. Those of a database end with its number.
+// The names of the settings. A per-database setting is followed by the database number, as in
+// maxmemory-db3.
 const (
 	PolicyName     = "maxmemory-policy"
 	DatabasePolicy = "maxmemory-policy-db"
@@ -72,13 +74,13 @@ const (
 	DecayName      = "lfu-decay-time"
 )
 
-// Settings are results of Canonical, by name.
+// Settings maps setting names to values in the form that Canonical returns.
 type Settings map[string]string
 
-// Defaults are those of the settings that concern all databases.
+// Defaults holds the default values of the settings that apply to all databases.
 var Defaults = Settings{PolicyName: Policy{}.String(), LogFactorName: "10", DecayName: "1"}
 
-// DatabaseOf returns the database that a setting is for.
+// DatabaseOf returns the database number in the name of a per-database setting.
 func DatabaseOf(name string) (number int, ok bool) {
 	for _, prefix := range []string{DatabasePolicy, DatabaseLimit} {
 		digits, found := strings.CutPrefix(name, prefix)
@@ -90,7 +92,7 @@ func DatabaseOf(name string) (number int, ok bool) {
 	return 0, false
 }
 
-// IsSetting reports whether a name is that of a setting of this package.
+// IsSetting reports whether name is one of this package's settings.
 func IsSetting(name string) bool {
 	_, ofDatabase := DatabaseOf(name)
 	return ofDatabase || Defaults[name] != ""
@@ -99,7 +101,7 @@ func IsSetting(name string) bool {
 // Canonical checks the value of a setting, and returns it as CONFIG GET shows it.
 func Canonical(name, value string) (string, error) {
 	switch {
-	case strings.HasPrefix(name, DatabasePolicy) && value == "": // that of all databases
+	case strings.HasPrefix(name, DatabasePolicy) && value == "": // empty means: use the global policy
 		return "", nil
 	case strings.HasPrefix(name, PolicyName):
 		p, err := parsePolicy(value)
@@ -117,7 +119,7 @@ func Canonical(name, value string) (string, error) {
 
 var units = map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}
 
-// ParseSize reads a number of bytes with Redis's units.
+// ParseSize parses a number of bytes with an optional Redis unit, such as "100mb".
 func ParseSize(text string) (int64, error) {
 	lower := strings.ToLower(text)
 	digits := strings.TrimRight(lower, "kmgb")
@@ -129,17 +131,21 @@ func ParseSize(text string) (int64, error) {
 	return int64(n) * unit, nil
 }
 
-// A Rule is what the settings mean for one region.
+// A Rule is the eviction configuration of one region, derived from the Settings.
 type Rule struct {
 	Policy
-	Database     bool  // the region is one, so its clients can be refused for its bounds
-	Chosen       bool  // the policy is the database's own
-	Limit        int64 // 0 is none
+	// the region is a Redis database, so its bounds may cause writes to be refused
+	Database bool
+	// the policy was set for this database, not inherited from the global setting
+	Chosen       bool
+	Limit        int64 // the database's own memory limit in bytes; 0 means none
 	LogFactor    int64
 	DecayMinutes int64
 }
 
-// Rule returns that of the region of some databases, or without any, of a key prefix. The first database with a value counts.
+// Rule returns the rule for the region that holds the given databases. Without arguments it returns
+// the rule for a region that serves a key prefix. If several of the databases have their own
+// setting, the first one wins.
 func (s Settings) Rule(databases ...int) Rule {
 	var policy, limit string
 	for _, number := range databases {

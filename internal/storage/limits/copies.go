@@ -11,20 +11,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Shortfall is the state of a follower whose limit was set below what its copy needs. The primary goes on with the
-// former room, because it would else evict on all hosts.
+// A Shortfall is the state of a replica whose memory limit has been lowered below what its data
+// needs. The primary keeps using the replica's former capacity, because it would otherwise evict
+// keys on all hosts.
 type Shortfall struct {
 	FormerRoom int64
-	Since      time.Time // zero while the limit is being set, and may suffice
+	// zero while the new limit is being applied, and may still turn out to suffice
+	Since time.Time
 }
 
-// SmallestCopy is the other current copy with the least room, as the primary knows it.
+// SmallestCopy describes the in-sync replica with the least capacity, other than this host, as
+// known to the primary.
 type SmallestCopy struct {
 	Host string
 	Room int64
 }
 
-// LimitCopy bounds the ordered regions to the room of the smallest copy, unless each host evicts from all of them by itself.
+// LimitCopy limits the databases to the capacity of the smallest replica. It lifts that limit if
+// all databases have a backing tier, because each host then evicts on its own.
 func (l *Limiter) LimitCopy() {
 	l.replicaLimitMu.Lock()
 	defer l.replicaLimitMu.Unlock()
@@ -35,19 +39,22 @@ func (l *Limiter) LimitCopy() {
 	}
 }
 
+// LacksRoom reports whether this host's limit has been found too low for the data that it
+// replicates.
 func (l *Limiter) LacksRoom() bool {
 	s := l.Shortfall.Load()
 	return s != nil && !s.Since.IsZero()
 }
 
-// CheckOrdered is check for a write to an ordered region.
+// CheckOrdered returns an error wrapping cache.ErrMemory if a write to a database must be refused
+// for lack of memory. role is this host's role for that database.
 func (l *Limiter) CheckOrdered(role store.Role) error {
 	if role == store.Replica && l.LacksRoom() {
 		l.Refusals.Add(1)
 		return cache.ErrMemory
 	}
 	if role == store.Replica && (!l.Budget.OverCeiling(true) || l.Budget.CanStore(0)) {
-		return nil // the primary checks it, and its evictions take this copy below that ceiling
+		return nil // the primary checks the write, and its evictions will free memory here
 	}
 	if err := l.Check(false); err != nil {
 		return err

@@ -9,22 +9,25 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Heap connects a node with a program that does nothing else, and keeps the heap for it. Data can then have more of
-// the limit than beside an application's garbage.
+// A Heap manages the heap of a process that runs nothing but a node. Data can then use a larger
+// share of the memory limit than in an application that creates garbage of its own.
 type Heap interface {
-	// DataLimit returns the part of a memory limit that data may take.
+	// DataLimit returns how many bytes of the memory limit data may use.
 	DataLimit(limit int64) int64
-	// Attach is given the node's budget before that counts anything.
+	// Attach is called with the node's budget before the budget counts any memory.
 	Attach(*store.Budget)
 }
 
 type heapKey struct{}
 
-// WithHeap returns a context for Open. It passes through package lateral, whose Config has no such field.
+// WithHeap returns a context that carries h to Limiter.AdoptHeap when a node is opened. A context
+// is used because the call goes through package lateral, whose public Config has no field for a
+// Heap.
 func WithHeap(ctx context.Context, h Heap) context.Context {
 	return context.WithValue(ctx, heapKey{}, h)
 }
 
+// AdoptHeap takes the Heap that WithHeap stored in ctx, if any, and attaches it to the budget.
 func (l *Limiter) AdoptHeap(ctx context.Context) {
 	l.Heap, _ = ctx.Value(heapKey{}).(Heap)
 	if l.Heap != nil {
@@ -32,10 +35,10 @@ func (l *Limiter) AdoptHeap(ctx context.Context) {
 	}
 }
 
-// DataShare returns the part of a memory limit that data may take without a Heap.
+// DataShare returns how many bytes of a memory limit data may use if there is no Heap.
 func DataShare(limit int64) int64 { return share(limit, dataShare) }
 
-// DataLimit returns the room for keys that a memory limit gives this node.
+// DataLimit returns how many bytes of a memory limit this node may use for keys and values.
 func (l *Limiter) DataLimit(limit int64) int64 {
 	part := DataShare(limit)
 	if heap := l.Heap; heap != nil {
@@ -47,11 +50,12 @@ func (l *Limiter) DataLimit(limit int64) int64 {
 	return part
 }
 
-// MibFor returns the least limit, in MiB, that has room for so much data.
+// MibFor returns the smallest memory limit, in MiB, that can hold data bytes of keys and values.
 func (l *Limiter) MibFor(data int64) int {
 	return sort.Search(int(data>>19)+1, func(mib int) bool { return l.DataLimit(int64(mib)<<20) >= data })
 }
 
-// lightGarbagePart of the room for data is left to the collector. Each miss replaces a key, and the small allocations of
-// grants leave gaps that no defragmentation closes.
+// A light host leaves 1/lightGarbagePart of its data limit to the garbage collector. Each cache
+// miss replaces a key, and the small allocations for grants (permissions to cache a key) leave gaps
+// that defragmentation cannot close.
 const lightGarbagePart = 5

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package limits divides maxmemory among keys, logs and clients, and decides whether a write has room on this host and
-// on the smallest other one. Package store counts the bytes, and evicts.
+// Package limits divides maxmemory among keys, logs and clients, and decides whether a write fits
+// on this host and on the smallest other host. Package store does the accounting and the eviction.
 package limits
 
 import (
@@ -17,41 +17,44 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The shares of the memory limit, in percent. The rest is for the runtime, syncs in
-// progress, and garbage between two collections. A Heap raises that of data.
+// The shares of the memory limit, in percent. The rest is left for the runtime, for syncs in
+// progress, and for garbage between collections. With a Heap, data gets a larger share.
 const (
 	dataShare   = 57
 	logShare    = 4
 	clientShare = 10
 )
 
-// share is never 0 for a limit, as that would mean none.
+// share returns percent of limit. The result is at least 1 for a positive limit, because 0 would
+// mean unlimited.
 func share(limit, percent int64) int64 { return max(limit/100*percent, min(limit, 1)) }
 
-// ClientLimit returns the part of a memory limit that is left to the buffers and scripts of clients.
+// ClientLimit returns how many bytes of a memory limit are available for client buffers and
+// scripts.
 func ClientLimit(limit int64) int64 { return share(limit, clientShare) }
 
-// A Limiter keeps the node within its memory limit, and the cluster within that of its smallest
-// member. The regions evict by themselves (store.Budget); this adds what peers report.
+// A Limiter keeps the node within its memory limit, and the cluster within the limit of its
+// smallest member. Eviction is done by store.Budget. The Limiter adds what the peers report about
+// their memory.
 type Limiter struct {
 	Budget *store.Budget
 	Heap   Heap          // may be nil
-	Light  bool          // the host is a light one
-	Poke   chan struct{} // has room for one: a report has changed
+	Light  bool          // this is a light host
+	Poke   chan struct{} // capacity 1; signals that a memory report has changed
 
-	Limit      atomic.Int64                 // 0 is none
-	FullPeer   atomic.Pointer[string]       // the peer for which writes are refused, or nil
+	Limit      atomic.Int64                 // the memory limit in bytes; 0 means unlimited
+	FullPeer   atomic.Pointer[string]       // the full peer because of which writes are refused, or nil
 	Smallest   atomic.Pointer[SmallestCopy] // never nil
 	Peers      atomic.Uint32                // the highest store.Pressure of a peer
-	Shortfall  atomic.Pointer[Shortfall]    // nil unless the limit is too low for this follower's copy
-	Overhead   atomic.Int64                 // see SetMemoryOverhead; a part of the budget's sum
+	Shortfall  atomic.Pointer[Shortfall]    // nil unless the limit may be too low for this replica's data
+	Overhead   atomic.Int64                 // see node.Node.SetMemoryOverhead; included in the budget's total
 	Refusals   atomic.Uint64
-	Reconciled atomic.Uint64 // refusals, at the last exchange of reports
-	RefusedAt  atomic.Int64  // when (ms) this node or a peer last had nothing to evict
+	Reconciled atomic.Uint64 // the value of Refusals when reports were last exchanged
+	RefusedAt  atomic.Int64  // when this node or a peer last had nothing to evict, in Unix ms
 
-	AllBacked atomic.Bool // each host evicts from all ordered regions by itself
+	AllBacked atomic.Bool // all databases have a backing tier, so each host evicts on its own
 
-	Setting        sync.Mutex // held to change the limit
+	Setting        sync.Mutex // held while changing the limit
 	replicaLimitMu sync.Mutex // held by LimitCopy
 }
 
@@ -61,7 +64,8 @@ func (l *Limiter) Open(now func() int64) {
 	l.Poke = make(chan struct{}, 1)
 }
 
-// LogLimit returns the part of a memory limit that the logs may take. A Heap may allow less than the limit says.
+// LogLimit returns how many bytes of a memory limit the logs may use. The result is lower if the
+// Heap allows less memory than the limit says.
 func (l *Limiter) LogLimit(limit int64) int64 {
 	if l.Heap != nil {
 		limit = min(limit, 2*min(l.Heap.DataLimit(limit), math.MaxInt64/2))
@@ -71,12 +75,14 @@ func (l *Limiter) LogLimit(limit int64) int64 {
 
 func (l *Limiter) Wake() { sleep.Wake(l.Poke) }
 
-// Admits makes room for a write. With shared, peers need room for it, too.
+// Admits reports whether a write fits, and evicts first if necessary. If shared is set, the write
+// is replicated, and is refused if a peer is full.
 func (l *Limiter) Admits(shared bool) bool {
 	return l.Budget.Admit() && (!shared || l.FullPeer.Load() == nil)
 }
 
-// Check is admits with an error, which it counts.
+// Check returns an error wrapping cache.ErrMemory if Admits refuses a write, and counts the
+// refusal.
 func (l *Limiter) Check(shared bool) error {
 	if l.Admits(shared) {
 		return nil
@@ -88,7 +94,8 @@ func (l *Limiter) Check(shared bool) error {
 	return cache.ErrMemory
 }
 
-// RoomForCopy is exact.Config.Room.
+// RoomForCopy evicts to fit bytes of an incoming copy of an exact region, and returns an error if
+// they do not fit. It is used as exact.Config.Room.
 func (l *Limiter) RoomForCopy(bytes int64) error {
 	fits := l.Budget.MakeRoom(bytes)
 	if fits {
@@ -97,13 +104,14 @@ func (l *Limiter) RoomForCopy(bytes int64) error {
 	return fmt.Errorf("%w; this host is too small for the data: raise its maxmemory", cache.ErrMemory)
 }
 
-// Spare returns what the order's log and the queue for the disk may each take for a backlog.
+// Spare returns how many bytes the replication log and the disk queue may each use for a backlog.
 func (l *Limiter) Spare() int64 {
 	const unlimited = 2 << 30
 	if !l.Budget.Limited() {
 		return unlimited
 	}
-	// Under a large limit the logs do not use their share, which leaves some room in a full node too.
+	// Under a large limit the logs do not use their whole share, which leaves some memory even on a
+	// full node.
 	unusedByLogs := max(l.LogLimit(l.Limit.Load())-2*changelog.DefaultLimit, 0)
 	return l.Budget.Unused()/4 + unusedByLogs/2
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package snapshots keeps the keys of one moment for a slow reader, such as a backup.
+// Package snapshots holds a point-in-time copy of a region's keys for a slow reader, such as a
+// backup.
 package snapshots
 
 import (
@@ -16,23 +17,29 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Spool is the store.Sink of an image. It keeps the elements in a temporary file, so a slow reader
-// costs no memory, however much is overwritten meanwhile.
+// A Spool is a store.Sink that receives the elements of a snapshot and keeps them in a temporary
+// file. A slow reader then does not force old values to stay in memory, no matter how many keys are
+// overwritten meanwhile.
 type Spool struct {
-	dir     string
-	budget  *store.Budget
-	Longest int // of the collections that are copied; a string needs no encoding, and may have stringFactor times that
+	dir    string
+	budget *store.Budget
+	// Longest is the size in bytes of the largest collection that is copied. Strings need no
+	// encoding, so they may be stringFactor times as large. Larger values are kept in large.
+	Longest int
 
-	records []byte // of package changelog; they follow the blocks
+	records []byte // changelog records that have not been moved to blocks yet
 	blocks  []spooledBlock
-	large   []cache.Element // shared with the region: reading a copy back would take as much memory
+	// values shared with the region; reading a copy back would use just as much memory
+	large []cache.Element
 
-	file     *os.File // nil until the first block
-	failure  error    // of the file; later blocks stay in memory
-	inMemory int64    // their bytes, which the budget counts
+	file    *os.File // nil until the first block
+	failure error    // the first error from the file; later blocks stay in memory
+	// total size of the blocks in memory, which is counted against the budget
+	inMemory int64
 }
 
-// A spooledBlock is either records, or their length in the file.
+// A spooledBlock is a batch of records. It holds either the records themselves, or their length in
+// the file.
 type spooledBlock struct {
 	records string
 	length  int
@@ -41,16 +48,22 @@ type spooledBlock struct {
 const (
 	spoolBlock   = 64 << 10
 	stringFactor = 4
-	// orderedHash stands in place of the region's number in the record of a hash that keeps the order of its fields.
+	// orderedHash is stored in a record's region number field to mark a hash that keeps its fields
+	// in insertion order.
 	orderedHash = 1
-	// spoolTimeout is how long one write may take. Writers of a full node may be waiting for it.
+	// spoolTimeout limits how long one write to the file may take. On a node that is short of
+	// memory, client writes may be waiting for it.
 	spoolTimeout = 2 * time.Second
 )
 
+// NewSpool returns an empty Spool that will create its temporary file in dir. limit is the memory
+// limit from which Longest is derived.
 func NewSpool(dir string, limit int64, budget *store.Budget) *Spool {
 	return &Spool{dir: dir, budget: budget, Longest: int(min(max(limit/128, 256<<10), 8<<20))}
 }
 
+// Add implements store.Sink. It encodes e into the current block, or keeps a reference to e if its
+// value is large.
 func (s *Spool) Add(e *cache.Element) {
 	c := cache.Change{Op: cache.Put, Element: *e}
 	switch {
@@ -70,6 +83,8 @@ func (s *Spool) Add(e *cache.Element) {
 	s.records = changelog.Append(s.records, &c, number, e.Stamp.Node)
 }
 
+// Flush implements store.Sink. If the current block is full, Flush writes it to the temporary file,
+// or keeps it in memory if the file has failed.
 func (s *Spool) Flush() error {
 	s.budget.Pace()
 	if len(s.records) < spoolBlock {
@@ -81,13 +96,14 @@ func (s *Spool) Flush() error {
 		s.failure = s.write(records)
 	}
 	if s.failure != nil {
-		s.records = nil // a stalled write may still read it
+		s.records = nil // do not reuse the buffer, which a stalled write may still be reading
 	}
 	if s.failure == nil {
 		s.blocks = append(s.blocks, spooledBlock{length: len(records)})
 		return nil
 	}
-	// A backup is needed most when the disk fails. It may take half of the room that data has left.
+	// A backup is needed most when the disk is failing, so fall back to memory. The spool may use
+	// half of the memory that is still free for data.
 	if s.budget.Limited() && s.inMemory >= s.budget.Unused() {
 		return fmt.Errorf("neither memory nor a temporary file has room for a copy of the keys: %w", s.failure)
 	}
@@ -106,10 +122,13 @@ func (s *Spool) write(records []byte) (err error) {
 		if err != nil {
 			return err
 		}
-		os.Remove(s.file.Name()) // so that a crash leaves nothing; close tries again where an open file cannot be removed
+		// Unlink the file at once, so that a crash leaves nothing behind. Close tries again, for
+		// systems that cannot remove an open file.
+		os.Remove(s.file.Name())
 	}
 	file, done := s.file, make(chan error, 1)
-	go func() { // nothing interrupts a write to a stalled disk
+	// in a goroutine, because a write to a stalled disk cannot be interrupted
+	go func() {
 		_, err := file.Write(records)
 		done <- err
 	}()
@@ -121,9 +140,10 @@ func (s *Spool) write(records []byte) (err error) {
 	}
 }
 
-// Each yields the elements, in the same order each time. They are only lent, and their stamps have no writer.
+// Each calls yield with every element, in the same order on every call. An element is valid only
+// until yield returns, and its stamp has no writer.
 func (s *Spool) Each(yield func(*cache.Element) bool) error {
-	s.records = slices.Clone(s.records) // without the room of the longest value
+	s.records = slices.Clone(s.records) // release the spare capacity left by the longest value
 	var offset int64
 	var read []byte
 	for _, b := range append(slices.Clip(s.blocks), spooledBlock{records: borrow.String(s.records)}) {
@@ -136,7 +156,7 @@ func (s *Spool) Each(yield func(*cache.Element) bool) error {
 		}
 		more, err := eachRecord(b.records, yield)
 		borrow.Release(read)
-		s.budget.Allocated(4 * len(b.records)) // by the reader of a collection
+		s.budget.Allocated(4 * len(b.records)) // estimate of the garbage from decoding collections
 		s.budget.Pace()
 		if !more {
 			return err
@@ -178,7 +198,8 @@ func (s *Spool) Close() {
 	*s = Spool{budget: s.budget}
 }
 
-// An Snapshot is what a region held at one moment, in memory and on disks. It is a backup.DatabaseSnapshot.
+// A Snapshot is the contents of a region at one point in time, both in memory and on disk. It has
+// the methods of backup.DatabaseSnapshot.
 type Snapshot interface {
 	Take()
 	Detach() error

@@ -4,7 +4,8 @@ package vfs
 
 import "golang.org/x/sys/unix"
 
-// DropCache ignores errors, because a file system that refuses the advice offers no alternative.
+// DropCache implements File. It ignores errors, because there is no alternative if the file system
+// rejects the advice.
 func (f osFile) DropCache(offset, length int64) {
 	unix.Fadvise(int(f.Fd()), offset, length, unix.FADV_DONTNEED)
 }

@@ -4,11 +4,12 @@ package vfs
 
 import "io"
 
-// syncStep takes a slow disk some 40 ms.
+// syncStep is the number of bytes written between syncs. A slow disk needs about 40 ms for that
+// much.
 const syncStep = 4 << 20
 
-// Incremental returns a writer that syncs a long file as it grows. One sync of a gigabyte at its end would hold up
-// all other writes to the file system, and with them the clients.
+// Incremental returns a writer that calls sync after every syncStep bytes. Syncing a gigabyte at
+// the end instead would stall all other writes to the file system, and so the clients too.
 func Incremental(to io.Writer, sync func() error) io.Writer { return &incremental{to: to, sync: sync} }
 
 type incremental struct {

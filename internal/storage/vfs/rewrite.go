@@ -2,26 +2,31 @@
 
 package vfs
 
-// What a failed sync has left in the page cache becomes durable only if it is written again. On some kernels even that
-// is not enough. The ext4 of Linux 6.12 leaves new blocks marked as unwritten after the failure, and does not notice
-// that while their pages stay cached: a second write and its sync succeed, and the blocks read as zeros after a reboot.
-// So the pages have to leave the cache first.
+// After a failed sync, the data left in the page cache becomes durable only if it is written again.
+// On some kernels even that is not enough. After such a failure, ext4 in Linux 6.12 leaves newly
+// allocated blocks marked as unwritten, and does not notice as long as their pages stay cached. A
+// second write and sync then succeed, but the blocks read as zeros after a reboot. The pages must
+// therefore be dropped from the cache before they are rewritten.
 
 const (
-	// maxPageSize is a multiple of the page size of every supported machine. The kernel drops only whole pages.
+	// maxPageSize is a multiple of the page size on every supported machine. Ranges are aligned to
+	// it, because the kernel drops only whole pages.
 	maxPageSize = 64 << 10
-	// rewriteStep bounds the memory of RewriteRange. It is a multiple of the kernel's largest groups of pages.
+	// rewriteStep limits the buffer that RewriteRange uses. It is a multiple of the largest group
+	// of pages that the kernel caches as a unit.
 	rewriteStep = 4 << 20
 )
 
-// DropCacheFrom precedes the repetition of an append whose sync may have failed. All bytes before the offset must be
-// durable, and the caller must write all bytes from the offset on again.
+// DropCacheFrom drops the file's cached pages from offset onwards. Call it before repeating an
+// append whose sync may have failed. All bytes before offset must be durable, and the caller must
+// rewrite all bytes from offset onwards.
 func DropCacheFrom(f File, offset int64) {
 	f.DropCache(offset-offset%maxPageSize, 0)
 }
 
-// RewriteRange overwrites the pages of a range with their own bytes, so that the next Sync stores them even if an earlier
-// one has failed. A power failure meanwhile damages nothing that was durable. The file must have no other writer.
+// RewriteRange reads the pages that cover [from, to) and writes them back, so that the next Sync
+// stores them even if an earlier Sync failed. A power failure during the call does not damage data
+// that was already durable. The file must have no other writer.
 func RewriteRange(f File, from, to int64) error {
 	size, err := f.Size()
 	if err != nil {
@@ -37,7 +42,7 @@ func RewriteRange(f File, from, to int64) error {
 			return err
 		}
 		if end == size {
-			f.DropCache(from, 0) // this includes the last page, which the piece may fill only in part
+			f.DropCache(from, 0) // drop to the end, to include a last page that is only partly filled
 		} else {
 			f.DropCache(from, end-from)
 		}

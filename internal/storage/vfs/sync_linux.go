@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sync leaves out the time of the change, which would cost a commit of the file system's journal
-// even if the size stays.
+// Sync uses fdatasync, which skips the modification time. Syncing that time would force a commit of
+// the file system's journal even if the file's size is unchanged.
 func (f osFile) Sync() error {
 	for {
 		err := unix.Fdatasync(int(f.Fd()))

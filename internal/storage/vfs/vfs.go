@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package vfs is the part of a file system that durable state needs, so that tests can replace it
-// by one that loses what was not synced.
+// Package vfs abstracts the file system operations needed for durable state, so that tests can
+// substitute a file system that loses unsynced data.
 //
-// What is created is private: files have the mode 0600, and directories 0700.
+// Files are created with mode 0600, and directories with mode 0700.
 package vfs
 
 import (
@@ -18,19 +18,20 @@ import (
 // ErrLocked is returned by Lock while another process or node holds the lock.
 var ErrLocked = errors.New("it is in use")
 
-// Unlimited is the free space of a file system that does not report it.
+// Unlimited is the free space reported for a file system whose free space is unknown.
 const Unlimited = 1 << 60
 
-// An FS may be used concurrently. A file's content is durable after Sync, and its name, like a
-// rename or a removal, after SyncDir of its directory.
+// An FS is a file system. It is safe for concurrent use. A file's contents are durable after Sync.
+// Creating, renaming or removing a file is durable after SyncDir on its directory.
 //
-// The bytes of a failed Sync stay readable, also for the next process, but no later Sync makes them durable unless
-// they are written again. So a process must write again whatever an earlier one may have left unsynced (rewrite.go).
+// After a failed Sync the data stays readable, even by the next process, but no later Sync makes it
+// durable unless it is written again. A process must therefore rewrite anything that an earlier
+// process may have left unsynced (rewrite.go).
 type FS interface {
 	// OpenFile takes the flags of os.OpenFile, except os.O_APPEND.
 	OpenFile(path string, flag int) (File, error)
 	Rename(from, to string) error
-	// Link gives a file a second name, which must be new.
+	// Link creates to as a hard link to from. to must not exist.
 	Link(from, to string) error
 	// Free returns the bytes that can still be written in a directory.
 	Free(dir string) (int64, error)
@@ -41,7 +42,7 @@ type FS interface {
 	// MkdirAll makes a directory and its parents, durably.
 	MkdirAll(dir string) error
 	SyncDir(dir string) error
-	// Lock creates and locks a file, until Close or the end of the process.
+	// Lock creates and locks a file. The lock is held until Close is called or the process exits.
 	Lock(path string) (io.Closer, error)
 }
 
@@ -53,7 +54,8 @@ type File interface {
 	Size() (int64, error)
 	Truncate(size int64) error
 	Sync() error
-	// DropCache evicts the clean pages of a range from the page cache. With a length of 0 it reaches to the end.
+	// DropCache evicts the clean pages in a range from the page cache. A length of 0 means up to
+	// the end of the file.
 	DropCache(offset, length int64)
 }
 
@@ -107,7 +109,7 @@ func (o OS) MkdirAll(dir string) error {
 }
 
 func (OS) SyncDir(dir string) error {
-	if runtime.GOOS == "windows" { // it cannot flush a directory, and NTFS journals names
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory, and NTFS journals name changes
 		return nil
 	}
 	d, err := os.Open(dir)
@@ -131,7 +133,8 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 	return io.ReadAll(io.NewSectionReader(f, 0, size))
 }
 
-// ReplaceFile leaves the old or the new content after a power failure.
+// ReplaceFile atomically replaces the file at path with content. After a power failure the file has
+// either its old or its new content.
 func ReplaceFile(fsys FS, path string, content []byte) error {
 	return WriteFile(fsys, path, func(to io.Writer) error {
 		_, err := to.Write(content)
@@ -139,7 +142,8 @@ func ReplaceFile(fsys FS, path string, content []byte) error {
 	})
 }
 
-// WriteFile is ReplaceFile for content that a function writes.
+// WriteFile atomically replaces the file at path with the output of write. It writes to a temporary
+// file, syncs it, and renames it.
 func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 	temporary := path + "~"
 	f, err := fsys.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
@@ -158,7 +162,7 @@ func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// Size returns that of a file.
+// Size returns the size of the file at path, in bytes.
 func Size(fsys FS, path string) (int64, error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY)
 	if err != nil {
@@ -168,13 +172,13 @@ func Size(fsys FS, path string) (int64, error) {
 	return f.Size()
 }
 
-// RemoveAll removes a file, or a directory with all that is in it. A missing one is no error.
+// RemoveAll removes a file, or a directory and everything in it. A missing path is not an error.
 func RemoveAll(fsys FS, path string) error {
 	err := fsys.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if !errors.Is(err, fs.ErrExist) { // which stands for a directory that is not empty
+	if !errors.Is(err, fs.ErrExist) { // ErrExist means that path is a directory that is not empty
 		return err
 	}
 	names, err := fsys.ReadDir(path)
