@@ -67,7 +67,7 @@ func (c *Collection) Has(name string) bool { return c.lookup(name, new(leafRecor
 func (c *Collection) SameMembers(other *Collection) bool { return c.members == other.members }
 
 // At returns the member with the given rank, from 0 to Len()-1. Sorted sets are ranked by score,
-// lists and streams by position, and small plain hashes by insertion order (insertion.go). Other
+// lists and streams by position, and small plain hashes by insertion order (insertion_order.go). Other
 // hashes and sets are ranked by the hash of the name.
 func (c *Collection) At(rank int) Member { return c.lend(c.members.at(rank)) }
 

@@ -17,7 +17,7 @@
 //   - In a database the collection is "plain": its members have no versions (plain.go). The edit is
 //     encoded as operations, which replicas replay and which can be inverted for a rollback. Only
 //     memory limits the size of a plain collection. A small plain hash keeps its fields in
-//     insertion order (insertion.go).
+//     insertion order (insertion_order.go).
 //   - In a cache region each member has a version, and the collection is a delta-state CRDT. The
 //     edit becomes a Delta, which all replicas merge. A whole collection is also sent and stored as
 //     a Delta.
@@ -27,7 +27,7 @@
 // # Reading order
 //
 //   - collection.go: the Collection type and its read methods.
-//   - tree.go and record.go: the B+ tree, and the format of its leaves.
+//   - tree.go and tree_record.go: the B+ tree, and the format of its leaves.
 //   - edit.go: how a command records its changes.
 //   - plain.go: how a database applies and replicates an edit.
 //   - delta.go and merge.go: how a cache region encodes and merges an edit.
@@ -43,7 +43,7 @@
 // a sorted set member is its encoded score (Score). A stream has members for its entries
 // (stream.go) and for its consumer groups (stream_groups.go).
 //
-// A hash field may have a TTL, which belongs to one version of the field's value (lifetime.go).
+// A hash field may have a TTL, which belongs to one version of the field's value (field_ttl.go).
 //
 // A removed member leaves a tombstone until all nodes have received the removal; see
 // Collection.Purge.

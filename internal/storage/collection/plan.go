@@ -8,7 +8,7 @@ import "lateral/cache"
 // long. A large delta is therefore first merged into a snapshot of the collection, without a lock.
 // The result is called a plan. If the collection is still equal to the snapshot, Apply adopts the
 // planned result in constant time. If there were only a few changes, the plan is brought up to date
-// (catch_up.go). Otherwise Apply merges the delta as usual.
+// (plan_catch_up.go). Otherwise Apply merges the delta as usual.
 
 // ManyChanges is the number of changed members above which a delta is worth planning.
 const ManyChanges = 4096

@@ -11,7 +11,7 @@ type tree struct {
 	order   sortOrder
 	isIndex bool // long strings are shared with the main tree, so they add no weight here
 
-	keepsOrder bool   // see insertion.go
+	keepsOrder bool   // see insertion_order.go
 	expected   uint16 // see Collection.expect
 }
 
@@ -22,7 +22,7 @@ type treeNode struct {
 	weight   int // heap used by the subtree, in bytes
 	owner    owner
 
-	data       []byte   // a leaf's records; see record.go
+	data       []byte   // a leaf's records; see tree_record.go
 	long       []string // long names and values that data refers to; "" is a free slot
 	longWeight int
 	fields     string // see sharesFields

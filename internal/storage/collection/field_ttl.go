@@ -16,7 +16,7 @@ import (
 // replicas that do not have it, but never overrides a concurrent write or undoes a concurrent
 // removal.
 //
-// Each replica removes an expired field according to its own clock (expiry.go). The tombstone has
+// Each replica removes an expired field according to its own clock (field_expiry.go). The tombstone has
 // the field's version, and sorts directly after it. It therefore rejects that version and older
 // ones, but loses to a TTL that another replica extended before the field expired there.
 
