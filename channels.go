@@ -8,28 +8,29 @@ import (
 	"lateral/internal/app/node"
 )
 
-// Channels carry messages between the fronts of linked nodes: at most once, in the order of
-// their sender, to the nodes that are linked when they are sent. They are not kept and not
-// acknowledged.
+// Channels sends messages between linked nodes, as the Redis API does for pub/sub. A message goes
+// to the nodes that are linked when it is sent, and arrives at most once. Messages from one sender
+// arrive in order. They are neither stored nor acknowledged.
 type Channels struct{ c *node.Channels }
 
-// Channels returns those of the node.
+// Channels returns the node's interface for sending messages to other nodes.
 func (n *Node) Channels() *Channels { return &n.channels }
 
-// Publish sends a message to every linked node, and returns to how many. It is not delivered
-// on this node.
+// Publish sends a message to every linked node, and returns the number of those nodes. The message
+// is not delivered on this node.
 func (c *Channels) Publish(channel, message string) int { return c.c.Publish(channel, message) }
 
-// Hear has the messages of other nodes handed to f, which must not block,
-// until stop is called.
+// Hear calls f for every message that another node publishes, until stop is called. f must not
+// block.
 func (c *Channels) Hear(f func(channel, message string)) (stop func()) { return c.c.Hear(f) }
 
-// Answer has f answer what other nodes Ask. It must not block; nil ends it.
-// A question may come twice if the link is replaced meanwhile.
+// Answer sets f as the handler for questions that other nodes send with [Channels.Ask]. A nil f
+// removes the handler. f must not block. A question may arrive twice if the link is replaced while
+// it is pending.
 func (c *Channels) Answer(f func(question string) string) { c.c.Answer(f) }
 
-// Ask returns what the linked nodes answer to a question before ctx ends; those
-// without anything to say are left out, and so are those that lose their link.
+// Ask sends a question to all linked nodes, and returns the answers that arrive before ctx is done.
+// Nodes that have no answer, or that lose their link meanwhile, are left out.
 func (c *Channels) Ask(ctx context.Context, question string) (answers []string) {
 	return c.c.Ask(ctx, question)
 }

@@ -8,21 +8,22 @@ import (
 	"fmt"
 )
 
-// A Codec makes bytes of values and values of bytes. It must be safe for
-// concurrent use.
+// A Codec converts values to and from bytes. It must be safe for concurrent use.
 //
-// What a codec made bytes of is kept beside them, and is what Get returns on the node that put
-// it, with no decoding and no copy: values that contain pointers, slices or maps are shared by
-// all callers that get them, and must not be changed after they were put or got. Values that a
-// peer put are decoded by each Get.
+// The node that puts a value stores the original Go value together with its encoding, and Get on
+// that node returns the original without decoding or copying it. Values that contain pointers,
+// slices or maps are therefore shared by all callers, and must not be modified after Put or Get.
+// Values that a peer has put are decoded on every Get.
 type Codec[V any] interface {
+	// Append appends the encoding of v to b, and returns the extended buffer.
 	Append(b []byte, v V) ([]byte, error)
+	// Decode returns the value that s encodes.
 	Decode(s string) (V, error)
 }
 
-// Text is the codec of strings: their bytes. Nothing is ever decoded, and what
-// Java nodes and clients of the Redis protocol write is read, too: of Java's
-// other types their texts (jcs.Text).
+// Text is the codec for strings, which it stores as their bytes. It also reads the values that Java
+// nodes and Redis clients write. Common Java types other than String, such as numbers, are returned
+// as text.
 var Text Codec[string] = textCodec{}
 
 type textCodec struct{}
@@ -30,8 +31,8 @@ type textCodec struct{}
 func (textCodec) Append(b []byte, v string) ([]byte, error) { return append(b, v...), nil }
 func (textCodec) Decode(s string) (string, error)           { return s, nil }
 
-// Bytes is the codec of byte slices: what they hold. nil comes back as nil or
-// as an empty slice.
+// Bytes is the codec for byte slices, which it stores unchanged. A nil slice is read back as either
+// nil or an empty slice.
 var Bytes Codec[[]byte] = bytesCodec{}
 
 type bytesCodec struct{}
@@ -39,9 +40,8 @@ type bytesCodec struct{}
 func (bytesCodec) Append(b []byte, v []byte) ([]byte, error) { return append(b, v...), nil }
 func (bytesCodec) Decode(s string) ([]byte, error)           { return []byte(s), nil }
 
-// JSON returns the codec of values as encoding/json writes and reads them:
-// what other programs of the cluster can read, and versions of this one that
-// have fields more or less.
+// JSON returns a codec that uses encoding/json. Other programs in the cluster can read such values,
+// and so can versions of this program that have added or removed fields.
 func JSON[V any]() Codec[V] { return jsonCodec[V]{} }
 
 type jsonCodec[V any] struct{}
@@ -56,10 +56,10 @@ func (jsonCodec[V]) Decode(s string) (v V, err error) {
 	return v, err
 }
 
-// Binary returns the codec of a type that writes and reads itself in binary, as
-// time.Time and what protocol compilers make do: codec := Binary[time.Time]().
-// If it is an encoding.BinaryAppender, too, no buffer is made for it. Bytes
-// come from the network: UnmarshalBinary must be ready for any.
+// Binary returns a codec for a type that implements encoding.BinaryMarshaler and
+// encoding.BinaryUnmarshaler, for example Binary[time.Time](). If the type also implements
+// encoding.BinaryAppender, encoding needs no intermediate buffer. The bytes come from the network,
+// so UnmarshalBinary must handle arbitrary input.
 func Binary[V any, P interface {
 	*V
 	encoding.BinaryMarshaler

@@ -12,17 +12,28 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Java is the codec of what Java nodes understand: Put takes a string, []byte,
-// bool, int8 to int64, int (an Integer, or a Long if it does not fit), float32,
-// float64, time.Time, time.Duration, []any, map[string]any, and the Set, Map
-// and Char of package javaser, and writes a String, byte[], Boolean, Byte to
-// Long, Float, Double, Date, Duration, ArrayList, HashMap, HashSet, HashMap and
-// Character. Get returns the same types, a javaser.Map of each map of Java's
-// and a []any of each list. The error of an object that only Java knows wraps
-// ErrJava.
+// Java is the codec for values that are shared with Java nodes. Put converts Go types to Java types
+// as follows:
+//
+//	string                  String
+//	[]byte                  byte[]
+//	bool                    Boolean
+//	int8 to int64           Byte to Long
+//	int                     Integer, or Long if it does not fit
+//	float32, float64        Float, Double
+//	time.Time               Date
+//	time.Duration           Duration
+//	[]any                   ArrayList
+//	map[string]any          HashMap
+//	javaser.Set             HashSet
+//	javaser.Map             HashMap
+//	javaser.Char            Character
+//
+// Get converts in the opposite direction. It returns every Java map as a javaser.Map, and every
+// list as a []any. For an object that has no Go counterpart, the error wraps [ErrJava].
 var Java Codec[any] = &javaCodec{}
 
-// ErrJava says that a value is an object that only Java knows.
+// ErrJava means that a value is a Java object which the [Java] codec cannot convert to a Go value.
 var ErrJava = errors.New("an object of a class that does not come with Java")
 
 type javaCodec struct{}
@@ -48,7 +59,8 @@ func (*javaCodec) read(v cache.Value) (any, error) {
 	return p, nil
 }
 
-// javaText is what a value of Java's reads as where texts are wanted.
+// javaText converts a Java value to text for the Text codec. If the value has no text form, it
+// returns the serialized bytes.
 func javaText(v cache.Value) string {
 	if s, ok := jcs.Text(v); ok {
 		return s

@@ -12,58 +12,81 @@ import (
 	"lateral/ccf"
 )
 
-// Version of this build, and the commit it is of with its date; the linker sets
-// them in packages (go run ./packaging).
+// Version is the version of this build, and Commit identifies its commit and that commit's date.
+// The linker sets both in packaged builds (go run ./packaging).
 var (
 	Version = "0.1.0-dev"
 	Commit  = ""
 )
 
-// Config is what a node is opened from. Regions and the cluster are described by fields, by the
-// cache.ccf files that lateral run reads, or by both; then a field replaces the line of a file.
-// With neither, every region is local and holds 100 elements.
+// Config holds the settings for [Open]. You can describe the regions and the cluster with its
+// fields, with the cache.ccf files that lateral run reads, or with both. A field overrides the
+// corresponding line of a file. With neither, every region is local and holds up to 100 elements.
 type Config struct {
 	Service string // name of this node on its host; "" is "lateral"
 	Host    string // name of this machine in the cluster; "" is the hostname
 
-	// Regions are created at once. Without Files, any other is ordered and is created when it is
-	// first used, and all are kept on disk if there is a StateDir.
+	// Regions are created when the node opens. If Files is empty, any other region is created on
+	// first use with Mode=ordered, and all regions are persisted if StateDir is set.
 	Regions []RegionConfig
 
-	// Without Files and the five fields that follow, the node is standalone: it opens no port.
+	// The next five fields describe the cluster. If they and Files are all empty, the node is
+	// standalone and opens no port.
 
-	Join    string   // an invitation from lateral invite, which has a cluster's name, secret and address
-	Cluster string   // only nodes with the same name link; "" is "default"
-	Secret  string   // the text of a file from lateral keygen; without one, any host that reaches the port can join
-	Peers   []string // host or host:port; one leads to the others. Without any, multicast finds them
-	Listen  string   // the address for peers; "" is ":7462", or the port of the invitation
+	// Join is an invitation printed by lateral invite. It contains the cluster's name, secret and
+	// address.
+	Join string
+	// Cluster is the cluster's name. Nodes connect only if their names match. The default is
+	// "default".
+	Cluster string
+	// Secret is the content of a file created by lateral keygen. Without a secret, any host that
+	// can reach the port can join.
+	Secret string
+	// Peers lists other nodes as host or host:port. One is enough, because it reports the rest. If
+	// the list is empty, peers are found by multicast.
+	Peers []string
+	// Listen is the address on which the node accepts peers. The default is ":7462", or the port in
+	// the invitation.
+	Listen string
 
-	Witness   bool // the node only votes, and has no copy of the ordered and exact regions
-	Light     bool // it keeps of the ordered regions only what Redis clients read, and passes all else to the primary
-	Ephemeral bool // it leaves the cluster by Close, as one that keeps nothing on disk does
-	// TakeoverAfter is how long one of two hosts waits for a silent primary; 0 is 30 s, and negative is never.
-	// A host that starts waits for the other without a limit, unless this is positive.
+	// Witness makes the node vote without holding the data of ordered and exact regions.
+	Witness bool
+	// Light makes the node a light host: of the ordered regions it caches only the keys that its
+	// Redis clients read, and it forwards everything else to the primary.
+	Light bool
+	// Ephemeral makes Close remove the node from the cluster, which also happens for a node that
+	// stores nothing on disk.
+	Ephemeral bool
+	// TakeoverAfter applies to a cluster of two hosts. It is how long a host waits for an
+	// unresponsive primary before it takes over. Zero means 30 seconds, and a negative value means
+	// never. A host that is starting waits for the other host indefinitely, unless the value is
+	// positive.
 	TakeoverAfter time.Duration
 
-	Files   []string     // cache.ccf files, the one with jcs.default first
-	CCF     *ccf.Config  // in place of all from Regions to Files: what was read already
-	Network Network      // "" is the machine's own
+	// Files lists cache.ccf files. The file with jcs.default must come first.
+	Files []string
+	// CCF is an already parsed configuration. It takes the place of all fields from Regions to
+	// Files.
+	CCF *ccf.Config
+	// Network provides the node's sockets. The default is the machine's network.
+	Network Network
 	Logger  *slog.Logger // nil is slog.Default()
-	// Now is the wall clock, by which writes are stamped and elements expire;
-	// nil is time.Now. Tests have clocks that are off.
+	// Now returns the wall-clock time, which is used to timestamp writes and to expire elements.
+	// The default is time.Now. Tests set it to simulate clock skew.
 	Now func() time.Time
-	// StateDir is a directory on a disk, the same at every start. Regions with Persist=true, as in
-	// the file of lateral init, keep their data in its subdirectory Service + ".data", which only
-	// the owner can read; without a StateDir, Open fails for them.
+	// StateDir is the directory for the node's persistent state. It must be the same at every
+	// start. Regions with Persist=true, as in the file that lateral init writes, store their data
+	// in the subdirectory Service + ".data", which only the owner can read. If there are such
+	// regions and StateDir is empty, Open fails.
 	//
-	// A node with exact regions also records their other members there, so that it founds no
-	// second group after a restart behind a partition. Without it such a region needs three
-	// processes to start, or Founders, unless the node is standalone.
+	// A node with exact regions also records their other members here, so that it does not start a
+	// second Raft group if it restarts during a partition. Without StateDir, an exact region needs
+	// three processes or the Founders setting in order to start, unless the node is standalone.
 	StateDir string
-	// MaxMemory is the memory limit of the node in bytes; 0 is lateral.MaxMemory of the ccf, or
-	// none. Elements may take 57 % of it. Beyond that, those with a lifetime are evicted, and if
-	// there are none, writes fail with cache.ErrMemory. The node does not set Go's own limit
-	// (debug.SetMemoryLimit).
+	// MaxMemory is the node's memory limit in bytes. Zero means the value of lateral.MaxMemory in
+	// the ccf file, or no limit if that is unset. Elements may use 57% of the limit. Beyond that,
+	// elements with a TTL are evicted, and if there are none, writes fail with cache.ErrMemory. The
+	// node does not set the Go runtime's memory limit (debug.SetMemoryLimit).
 	MaxMemory int64
 }
 
@@ -72,21 +95,27 @@ type RegionConfig struct {
 	Name string // "RespDB0" is database 0 of the nodes that serve Redis clients
 	Mode string // ccf.ModeOrdered, ModeReplicate, ModeExact, ModeInvalidate or ModeLocal; "" is ordered
 
-	MaxObjects int   // beyond that, keys are evicted; 0 is 100,000, and no limit in a Redis database
-	MaxBytes   int64 // likewise, of keys and values; 0 is no limit
+	// MaxObjects is the number of keys beyond which keys are evicted. Zero means 100,000, or no
+	// limit in a Redis database.
+	MaxObjects int
+	// MaxBytes is the total size of keys and values beyond which keys are evicted. Zero means no
+	// limit.
+	MaxBytes int64
 
-	MaxLife time.Duration // a key expires that long after its write, in whole seconds; 0 is never
-	MaxIdle time.Duration // likewise after its last use
+	// MaxLife is how long after its write a key expires, in whole seconds. Zero means never.
+	MaxLife time.Duration
+	// MaxIdle is how long after its last access a key expires, in whole seconds. Zero means never.
+	MaxIdle time.Duration
 }
 
-// A Network is where a node's sockets come from. The machine's own is the
-// default; tests use one in memory.
+// A Network opens the sockets of a node. The default is the machine's network; tests use an
+// in-memory implementation.
 type Network interface {
 	// Listen opens a TCP listener on host:port; host "" is every address.
 	Listen(host string, port int) (net.Listener, error)
 	// Dial connects to "host:port", resolving names anew each time.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
-	// Multicast opens a discovery group. run, if not nil, is to be run for as
-	// long as the group is used.
+	// Multicast joins a discovery group. If run is not nil, the caller must keep it running for as
+	// long as it uses conn.
 	Multicast(c beacon.Config) (conn beacon.Conn, run func(context.Context) error, err error)
 }

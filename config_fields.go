@@ -17,12 +17,14 @@ import (
 	"lateral/internal/cluster/invitation"
 )
 
-// The fields of Config become keys of a cache.ccf, so that both have the same rules and defaults.
+// This file translates the fields of Config into cache.ccf keys, so that fields and files share the
+// same validation and defaults.
 
 func (c *Config) hasCluster() bool {
 	return c.Join+c.Cluster+c.Secret+c.Listen != "" || len(c.Peers) > 0
 }
 
+// hostSettings returns the ccf settings for the fields Witness, Light, Ephemeral and TakeoverAfter.
 func (c *Config) hostSettings() []invitation.Setting {
 	after := ""
 	switch {
@@ -34,7 +36,9 @@ func (c *Config) hostSettings() []invitation.Setting {
 	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral, TakeoverAfter: after}.Settings()
 }
 
-// settings returns nil if the node is to read Files by itself.
+// settings returns the configuration that results from the fields of c and from c.Files. If no
+// field describes the cluster, a region or the host's role, it returns c.CCF. That may be nil, in
+// which case the node loads c.Files itself.
 func (c *Config) settings() (*ccf.Config, error) {
 	if !c.hasCluster() && len(c.Regions) == 0 && len(c.hostSettings()) == 0 {
 		return c.CCF, nil
@@ -52,9 +56,11 @@ func (c *Config) settings() (*ccf.Config, error) {
 		}
 		maps.Copy(keys, r.keys())
 	}
+	// With files, the keys made from the fields override the files' lines.
 	if len(c.Files) > 0 {
 		return ccf.Options{Overrides: keys}.Load(c.Files...)
 	}
+	// Without files, parse a small built-in source that makes ordered the default mode.
 	if !c.hasCluster() {
 		keys[invitation.Endpoint+"Standalone"] = "true"
 	}
@@ -63,10 +69,13 @@ func (c *Config) settings() (*ccf.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The built-in source is not a file, so do not report it as one.
 	settings.Files = []string{}
 	return settings, nil
 }
 
+// clusterKeys returns the ccf keys that configure the node's endpoint, which is its listener and
+// its links to peers.
 func (c *Config) clusterKeys() (map[string]string, error) {
 	keys := map[string]string{}
 	if c.Join != "" {
@@ -79,6 +88,7 @@ func (c *Config) clusterKeys() (map[string]string, error) {
 		}
 		keys = v.Overrides()
 	}
+	// Fields that are set override the keys from the invitation.
 	set := func(name, value string) {
 		if value != "" {
 			keys[invitation.Endpoint+name] = value
@@ -101,6 +111,7 @@ func (c *Config) clusterKeys() (map[string]string, error) {
 	return keys, nil
 }
 
+// check validates r. earlier holds the regions listed before it, to detect duplicate names.
 func (r RegionConfig) check(earlier []RegionConfig) error {
 	switch {
 	case r.Name == "":

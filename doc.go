@@ -2,8 +2,8 @@
 
 // Package lateral embeds a node of the Lateral clustered cache in a Go program.
 //
-// A node holds named regions of keys and values in its own memory, and keeps them
-// coherent with those of its peers:
+// A node holds named regions of keys and values in its own memory, and keeps them consistent with
+// the same regions on its peers:
 //
 //	n, err := lateral.Open(ctx, lateral.Config{
 //		Regions: []lateral.RegionConfig{{Name: "Users", MaxLife: time.Hour}},
@@ -14,44 +14,53 @@
 //	users, err := lateral.In(n, "Users", lateral.JSON[User]())
 //	err = users.Put(ctx, "42", User{Name: "Anna"})
 //
-// All goroutines of a node start in Open and have ended when Close returns.
+// Open starts the node's goroutines, and all of them have exited when Close returns.
 //
 // # Ordered regions
 //
-// In a region with Mode=ordered one node, the primary, runs every write, and a
-// write returns when every ready node has it. Reads use this node's copy. So
-// Lock, Modify and Take are right for all nodes. In a partition one side goes
-// on; docs/guide/guarantees.md says which, and what two hosts need a witness for.
+// In a region with Mode=ordered, one node, the primary, runs every write, and a write returns when
+// every ready node has applied it. Reads are served from this node's memory. Lock, Modify and Take
+// are therefore atomic across all nodes. During a network partition one side keeps serving.
+// docs/guide/guarantees.md explains which side, and why a cluster of two hosts may need a witness.
 // docs/jcs/modes.md compares the modes.
 //
 // # Exact regions
 //
-// With Mode=exact a majority of the nodes decides every call, so a lock is never
-// granted twice, not even in a partition. Without a majority the calls fail.
+// In a region with Mode=exact, a majority of the nodes must agree on every call, so a lock is never
+// granted twice, even during a partition. Without a majority, calls fail.
 //
-// # The path of a miss
+// # Cache misses
 //
-// Get looks in memory; if the element is not there, in the auxiliaries of the
-// region in the order of the ccf, as far as their settings let it ask, by one
-// caller per key; what is found is kept in memory and not sent on. GetOrLoad
-// then asks the source, by one loader per key.
+// Get first looks in memory. On a miss it queries the region's auxiliaries (peers, disks and remote
+// servers) in the order of the ccf file, as far as their settings allow. Concurrent misses of one
+// key share a single query. A value that is found is cached in memory and is not sent to peers. If
+// none is found, GetOrLoad calls the application's loader, again once for all concurrent callers.
 //
-// In a session region, which is a replicated region with Acks,
-// a miss asks every linked peer, whatever AllowGet says, and takes the newest
-// answer. docs/jcs/modes.md says what sessions are promised.
+// A session region is a replicated region with the Acks setting. There a miss queries every linked
+// peer, regardless of AllowGet, and uses the newest answer. docs/jcs/modes.md lists the guarantees
+// for sessions.
 //
 // # Invalidated regions
 //
-// In an invalidated region, a value is right as long as every removal
-// arrives and none is overtaken by an older value. So the source is changed
-// first and the key removed after (Update); what was read before a removal is
-// not kept after it (fill tickets, GetOrLoad); what comes from a lagging
-// replica of the source is told by its version (GetOrLoadVersion); and while a
-// link is down, WhenLinkDown and StaleMax in the ccf say for how long what is
-// held may be served.
+// A region with Mode=invalidate caches data from a source, such as an SQL database, and sends only
+// removals to its peers. A cached value is correct as long as every removal arrives and no older
+// value is stored after it. Four mechanisms serve that goal:
 //
-// Not promised: that a Get on another node sees a removal when Remove has
-// returned here. It does so when the removal has arrived (Barrier waits for
-// that), or, if the link has gone, after LinkTimeout and StaleMax at most. A
-// region with Strict=true promises it: see docs/jcs/modes.md.
+//   - Update changes the source first and removes the key afterwards.
+//   - GetOrLoad does not cache a value if the key was removed while the value was being loaded.
+//   - GetOrLoadVersion uses version numbers to detect values from a lagging replica of the source.
+//   - WhenLinkDown and StaleMax in the ccf file limit how long cached values are served while a
+//     link is down.
+//
+// When Remove returns, a Get on another node may still return the old value. That ends when the
+// removal arrives, which Barrier waits for, or, if the link is down, after at most LinkTimeout plus
+// StaleMax. A region with Strict=true closes this gap: see docs/jcs/modes.md.
+//
+// # Reading the source
+//
+//   - config.go has the settings of a node.
+//   - node.go opens and closes a node, and reports its status.
+//   - region.go has the typed reads and writes.
+//   - load.go has read-through loading and invalidation.
+//   - exact.go has locks and atomic updates.
 package lateral

@@ -10,14 +10,16 @@ import (
 	"net"
 )
 
-// A PanicError is a loader's panic. The caller that handed the loader in panics with it;
-// others that waited for the same key are returned it.
+// A PanicError reports that a loader passed to GetOrLoad has panicked. The caller that supplied the
+// loader panics with this error. Other callers that were waiting for the same key receive it as an
+// ordinary error.
 type PanicError struct {
-	Value any // nil if the loader ended its goroutine instead (runtime.Goexit)
+	// Value is the argument of panic, or nil if the loader called runtime.Goexit.
+	Value any
 	Stack []byte
 }
 
-// Error says what the loader panicked with, and where.
+// Error returns the panic value and the stack trace.
 func (p *PanicError) Error() string {
 	if p.Value == nil {
 		return "the loader ended its goroutine"
@@ -25,11 +27,12 @@ func (p *PanicError) Error() string {
 	return fmt.Sprintf("the loader panicked: %v\n\n%s", p.Value, p.Stack)
 }
 
-// ErrOutcomeUnknown is for functions handed to Update to wrap: the change may
-// have been made or not.
+// ErrOutcomeUnknown means that a change to the data source may or may not have taken effect. A
+// function passed to [Region.Update] can wrap it to have the key invalidated despite the error.
 var ErrOutcomeUnknown = errors.New("outcome unknown")
 
-// outcomeUnknown reports whether an error of a change leaves open whether it was made.
+// outcomeUnknown reports whether a change to the data source may have taken effect although it
+// failed with err.
 func outcomeUnknown(err error) bool {
 	var ne net.Error
 	for _, e := range []error{ErrOutcomeUnknown, context.Canceled, context.DeadlineExceeded, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed} {

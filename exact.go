@@ -17,15 +17,18 @@ import (
 // ErrLockLost says that a lock has expired or was removed; another caller may hold it.
 var ErrLockLost = errors.New("lock is no longer held")
 
-// A Lock is a key of a region with Mode=ordered or Mode=exact that one caller in the cluster holds for
-// a limited time. It excludes, and is excluded by, SET key value NX of Redis clients. In an ordered
-// region of two hosts, each can have a holder once a partition has outlasted TakeoverAfter.
+// A Lock is a cluster-wide lock with a TTL, stored as a key in a region with Mode=ordered or
+// Mode=exact. It is compatible with the locks that Redis clients take with SET key value NX: each
+// excludes the other. In an ordered region on two hosts, both hosts can grant the lock once a
+// partition has lasted longer than [Config.TakeoverAfter].
 type Lock struct {
 	b     *node.Region
 	key   string
 	stamp cache.Stamp
 }
 
+// lockAttributes returns the attributes of a lock key with the given TTL. It fails if the TTL is
+// too short, or if the region does not support atomic operations.
 func lockAttributes(b *node.Region, ttl time.Duration) (*cache.Attributes, error) {
 	if ttl < time.Millisecond {
 		return nil, fmt.Errorf("region %s: a lock lasts at least 1ms, not %v", b.Name(), ttl)
@@ -33,8 +36,9 @@ func lockAttributes(b *node.Region, ttl time.Duration) (*cache.Attributes, error
 	return &cache.Attributes{MaxLife: ttl, MaxIdle: -1}, b.CheckAtomic()
 }
 
-// TryLock takes a lock unless the key exists. The lock lasts for at least ttl from the start of
-// the call. After cache.ErrInDoubt the key may stay locked for that long.
+// TryLock acquires a lock without waiting. If the key already exists, ok is false. The lock lasts
+// for at least ttl from the start of the call. If the error is cache.ErrInDoubt, the key may stay
+// locked until the TTL expires.
 func (r *Region[V]) TryLock(ctx context.Context, key string, ttl time.Duration) (l *Lock, ok bool, err error) {
 	attr, err := lockAttributes(r.b, ttl)
 	if err != nil {
@@ -47,7 +51,8 @@ func (r *Region[V]) TryLock(ctx context.Context, key string, ttl time.Duration) 
 	return &Lock{r.b, key, rep.Stamp}, true, nil
 }
 
-// Lock is TryLock that waits until the key is free or ctx ends. Waiters are served in no order.
+// Lock acquires a lock that lasts for ttl, waiting until the key is free or ctx is done. Waiting
+// callers get the lock in no particular order.
 func (r *Region[V]) Lock(ctx context.Context, key string, ttl time.Duration) (*Lock, error) {
 	changed, stop, err := r.b.Changes(key)
 	if err != nil {
@@ -61,17 +66,19 @@ func (r *Region[V]) Lock(ctx context.Context, key string, ttl time.Duration) (*L
 		select {
 		case <-changed:
 		case <-ctx.Done():
-		case <-time.After(time.Second): // to report a lost majority or a closed node
+		// Retry periodically, so that a lost majority or a closed node is reported.
+		case <-time.After(time.Second):
 		}
 	}
 }
 
-// Fence returns the fencing token, which is larger than that of every earlier holder. A resource
-// that refuses smaller tokens than it has seen is safe from a holder that outlasts its lock.
-// In an ordered region, the tokens of the two sides of a partition are in the order of their clocks.
+// Fence returns the lock's fencing token, which is larger than the token of every earlier holder. A
+// resource that rejects tokens smaller than the largest it has seen is safe from a holder that
+// keeps working after its lock has expired. In an ordered region, tokens issued on the two sides of
+// a partition are ordered by the clocks of those sides.
 func (l *Lock) Fence() int64 { return exact.Fence(l.stamp) }
 
-// Extend makes the lock last for ttl from now. Its token stays.
+// Extend makes the lock last for ttl from now. The fencing token does not change.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	attr, err := lockAttributes(l.b, ttl)
 	if err != nil {
@@ -80,9 +87,12 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	return l.do(ctx, cache.Expire, attr)
 }
 
-// Unlock releases the lock. It never removes that of a later holder.
+// Unlock releases the lock. If the lock has expired or was removed, the error wraps [ErrLockLost].
+// Unlock never releases the lock of a later holder.
 func (l *Lock) Unlock(ctx context.Context) error { return l.do(ctx, cache.Remove, nil) }
 
+// do runs op on the lock's key, provided that the key still has the stamp with which the lock was
+// acquired.
 func (l *Lock) do(ctx context.Context, op cache.Op, attr *cache.Attributes) error {
 	rep, err := l.b.Do(ctx, &cache.Command{Op: op, Key: l.key, Attr: attr, Seen: &l.stamp})
 	if rep.Conflict {
@@ -91,15 +101,17 @@ func (l *Lock) do(ctx context.Context, op cache.Op, attr *cache.Attributes) erro
 	return err
 }
 
-// Modify replaces the value of a key in an ordered or exact region by what fn makes of it, atomically
-// for the whole cluster, and returns the new value. fn is called again if the key was written in
-// between. The value gets the region's lifetime, as by Put.
+// Modify replaces the value of a key with the result of fn, and returns the new value. The update
+// is atomic across the cluster: if the key was written in the meantime, fn is called again. The new
+// value gets the region's TTL, as with Put. The region must be ordered or exact.
 func (r *Region[V]) Modify(ctx context.Context, key string, fn func(old V, found bool) (V, error)) (V, error) {
 	var zero V
 	if err := r.b.CheckAtomic(); err != nil {
 		return zero, err
 	}
 	rep, err := r.do(ctx, cache.Command{Op: cache.Get, Key: key})
+	// Compare and swap. After a conflict, the reply holds the key's current element, so the next
+	// attempt needs no further read.
 	for err == nil {
 		v, put := zero, cache.Command{Op: cache.Put, Key: key, Seen: new(rep.Element.Stamp)}
 		if rep.Found {
@@ -120,9 +132,10 @@ func (r *Region[V]) Modify(ctx context.Context, key string, fn func(old V, found
 	return zero, err
 }
 
-// Recover returns what may be lost if a region with Mode=exact that has no majority goes on with
-// this node's copy, and with confirm makes it do so. Make sure first that the missing members
-// have ended. It fails if the group works, or if a reachable member has a newer copy.
+// Recover restores a region with Mode=exact that has lost its majority, by continuing from this
+// node's replica. It returns a description of what may be lost, and changes nothing unless confirm
+// is true. First make sure that the missing members have stopped. Recover fails if the Raft group
+// is working, or if a reachable member has newer data.
 func (n *Node) Recover(ctx context.Context, region string, confirm bool) (risk string, err error) {
 	return n.n.Recover(ctx, region, confirm)
 }

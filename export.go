@@ -10,8 +10,11 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Inside a node a collection is a tree. Programs get bytes, as for every other value.
+// Inside a node, a collection (such as a Redis set or list) is stored as a tree. This file encodes
+// collections before they leave the public API, so that callers get bytes as for any other value.
 
+// encodeCollections replaces the collections in a reply with their encoded bytes. It fails if the
+// reply's single element is too large to encode.
 func encodeCollections(rep cache.Reply, err error) (cache.Reply, error) {
 	if v := &rep.Element.Value; v.Form == cache.FormCollection && collection.IsOversized(v) {
 		return cache.Reply{}, collection.ErrOversized
@@ -23,6 +26,7 @@ func encodeCollections(rep cache.Reply, err error) (cache.Reply, error) {
 	return rep, err
 }
 
+// An encodingWatcher encodes the collections in the events that it returns.
 type encodingWatcher struct{ *store.Watcher }
 
 func newEncodingWatcher(w *store.Watcher, err error) (cache.Watcher, error) {

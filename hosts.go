@@ -8,32 +8,37 @@ import (
 	"lateral/cache"
 )
 
-// RemoveHost takes a host off the list of hosts of the ordered regions, for good. The name is HOST, HOST/SERVICE, an
-// address or an id of Status().Order.Hosts. If that host runs or returns, it serves no ordered region until its Reset.
+// RemoveHost permanently removes a host from the member list of the ordered regions. The name is
+// HOST, HOST/SERVICE, an address, or an ID from Status().Order.Hosts. If the removed host is still
+// running or comes back, it serves no ordered region until [Node.Reset] is called on it.
 //
-// The error is cache.ErrNoHost for an unknown name, and cache.ErrHostsUnchanged without a primary, or for the only
-// host that has all writes.
+// The error is cache.ErrNoHost for an unknown name. It is cache.ErrHostsUnchanged if there is no
+// primary, or if no other host has all writes.
 func (n *Node) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
 	return n.n.Hosts().RemoveHost(ctx, name)
 }
 
-// Leave is RemoveHost for this host, and is followed by Close. A node that is ephemeral needs only Close.
+// Leave permanently removes this host from the member list of the ordered regions. Call Close
+// afterwards. An ephemeral node needs only Close. See [Node.RemoveHost] for the errors.
 func (n *Node) Leave(ctx context.Context) error { return n.n.Hosts().Leave(ctx) }
 
-// Reset makes the next Open with this state directory that of a new host, which sets the present files aside. With
-// rejoin that host keeps the addresses of the cluster, and serves nothing before it has reached it.
+// Reset makes the next Open with this state directory start as a new host, and move the existing
+// files out of the way. If rejoin is true, the new host keeps the cluster's addresses, and serves
+// nothing until it has reached the cluster.
 func (n *Node) Reset(rejoin bool) error { return n.n.Reset(rejoin) }
 
-// Takeover returns what may be lost if this host becomes the primary without the missing hosts, and with confirm makes it
-// so. Make sure first that they have ended. It fails with cache.ErrHostsUnchanged if there is a primary, or if a reachable
-// host has later writes.
+// Takeover makes this host the primary without the votes of the missing hosts. It returns a
+// description of what may be lost, and changes nothing unless confirm is true. First make sure that
+// the missing hosts have stopped. Takeover fails with cache.ErrHostsUnchanged if there is a
+// primary, or if a reachable host has newer writes.
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	return n.n.Hosts().Takeover(ctx, confirm)
 }
 
-// Failover has the primary hand its role to a host, which is named as for RemoveHost, or with "" to the fastest other
-// copy. It returns the new primary. No write is lost, and commands wait meanwhile. It fails with cache.ErrHostsUnchanged
-// if that host cannot take over now.
+// Failover transfers the primary role to the named host, and returns the new primary. The name has
+// one of the forms that [Node.RemoveHost] accepts; "" selects the fastest replica. Commands wait
+// during the transfer, and no write is lost. Failover fails with cache.ErrHostsUnchanged if the
+// host cannot take over at present.
 func (n *Node) Failover(ctx context.Context, name string) (cache.HostStatus, error) {
 	return n.n.Hosts().Failover(ctx, name)
 }

@@ -10,23 +10,23 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// GetOrLoad returns the value of a key, from memory, else from the region's
-// auxiliaries, else from load, whose value is kept in memory.
+// GetOrLoad returns the value of a key from memory or from the region's auxiliaries. If neither has
+// the key, it calls load and caches the result in memory.
 //
-// One loader per key runs on this node; all callers that ask for the key meanwhile wait for
-// it. A caller whose ctx ends leaves; the context of the load has the values of that of the
-// first caller and ends when no caller waits any longer. An error of load is returned to all
-// and kept nowhere. If load panics, the caller that handed it in panics with a *PanicError,
-// which the others are returned. Close does not wait for a load that ignores its context.
+// Concurrent callers on this node share one call of load per key. A caller returns early when its
+// ctx is done. The context passed to load carries the values of the first caller's context, and is
+// canceled when no caller is waiting any more. An error from load is returned to all callers and is
+// not cached. If load panics, the caller that supplied it panics with a *PanicError, and the other
+// callers receive that error. Close does not wait for a load that ignores its context.
 //
-// A value read before an invalidation is never kept after it: if the key is removed, updated
-// or put meanwhile, here or by a peer whose change has arrived, the value is returned and not
-// kept (Stats.RejectedFills). A caller that asks after such a change gets a load that began
-// after it.
+// A value read before an invalidation is never cached after it. If the key is removed, updated or
+// put during the load, on this node or by a peer whose change has arrived, the loaded value is
+// returned but not cached (see Stats.RejectedFills). A caller that asks after such a change gets
+// the result of a load that began after the change.
 //
-// A load is no write. In an ordered or replicated region the value stays on this node, and
-// gives way to what a peer writes; Put is what peers hear of. Where Get would fail with
-// cache.ErrLoading, the value comes from load and is not kept.
+// Loading is not a write. In an ordered or replicated region, the loaded value stays on this node,
+// and any write by a peer replaces it. Use Put to share a value with peers. In situations where Get
+// would fail with cache.ErrLoading, the value comes from load and is not cached.
 func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx context.Context) (V, error)) (V, error) {
 	return r.GetOrLoadVersion(ctx, key, func(ctx context.Context) (V, uint64, error) {
 		v, err := load(ctx)
@@ -34,14 +34,15 @@ func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx con
 	})
 }
 
-// GetOrLoadVersion is GetOrLoad for sources whose replicas lag behind: load
-// returns with the value its version there, a number that grows with every
-// change of the key; 0 is none. A value older than a version that is known, by
-// UpdateVersion, RemoveVersion or another load, is returned and not kept.
+// GetOrLoadVersion returns the value of a key and loads it on a miss, with protection against data
+// sources whose replicas lag behind. Along with the value, load returns its version at the source:
+// a number that grows with every change of the key, or 0 for none. If a newer version is already
+// known from UpdateVersion, RemoveVersion or another load, the value is returned but not cached.
+// All rules of [Region.GetOrLoad] apply too.
 //
-// Known are the versions of at least the last 65,536 keys that one came for,
-// each for a day at least. Of a key beyond that, a value from a lagging replica
-// may be kept again, until it is next removed or over its lifetime.
+// The node remembers the versions of at least the last 65,536 keys for which it has received a
+// version, each for at least a day. Once a key's version is forgotten, a value from a lagging
+// replica may be cached again, until the key is next removed or expires.
 func (r *Region[V]) GetOrLoadVersion(ctx context.Context, key string, load func(ctx context.Context) (v V, version uint64, err error)) (v V, err error) {
 	var e cache.Element
 	ok := r.b.LoadedNow()
@@ -64,31 +65,29 @@ func (r *Region[V]) GetOrLoadVersion(ctx context.Context, key string, load func(
 	return v, err
 }
 
-// Update changes a key at its source and then invalidates it, in that order:
-// fn commits the change, and when it has returned the key is removed here and
-// at the peers, as by Remove. The other order would let a value from before
-// the change be loaded again in between.
+// Update changes a key at its data source and then invalidates it. fn commits the change, and after
+// it returns, the key is removed on this node and its peers, as with Remove. In the opposite order,
+// the old value could be loaded again between the two steps.
 //
-// An error of fn means that nothing was changed, and nothing is invalidated;
-// except where that is not known: fn panics, or its error wraps
-// ErrOutcomeUnknown, an end of a context, a failure of the network or the
-// unexpected end of a stream. Then the key is invalidated, which costs a load
-// at most. A ctx that ends after fn does not stop the invalidation.
+// If fn returns an error, Update assumes that nothing was changed, and invalidates nothing. The
+// exception is an unknown outcome: fn panics, or its error wraps ErrOutcomeUnknown, a context
+// error, a network error or an unexpected end of stream. Then the key is invalidated, which costs
+// at most one extra load. The invalidation also takes place if ctx is done after fn has returned.
 func (r *Region[V]) Update(ctx context.Context, key string, fn func(ctx context.Context) error) error {
 	return r.UpdateVersion(ctx, key, func(ctx context.Context) (uint64, error) { return 0, fn(ctx) })
 }
 
-// UpdateVersion is Update where fn returns the version that the key now has at
-// its source (see GetOrLoadVersion and RemoveVersion).
+// UpdateVersion calls fn to change a key at its data source, and then invalidates the key under the
+// rules of [Region.Update]. fn returns the key's new version at the source, so that
+// GetOrLoadVersion does not cache older values afterwards. See also [Region.RemoveVersion].
 func (r *Region[V]) UpdateVersion(ctx context.Context, key string, fn func(ctx context.Context) (version uint64, err error)) (err error) {
 	return r.b.Change(ctx, key, fn, outcomeUnknown)
 }
 
-// RemoveVersion is Remove after a change at the source that gave the key this
-// version: whatever is held goes, here and at the peers, and a value that
-// GetOrLoadVersion brings with an older version is not kept, even if it is
-// loaded afterwards, from a replica that lags behind. For how long, see there.
-// A key that stands for many has no version: it is an error.
+// RemoveVersion removes a key on this node and its peers, and records that the key has the given
+// version at its data source. GetOrLoadVersion then does not cache a value with an older version,
+// even if a lagging replica returns it later. See [Region.GetOrLoadVersion] for how long versions
+// are remembered. A prefix (a key that ends in ":") has no version, and causes an error.
 func (r *Region[V]) RemoveVersion(ctx context.Context, key string, version uint64) error {
 	if cache.IsPrefix(key) {
 		return fmt.Errorf("region %s: %w %q: it stands for many keys, which have no common version", r.b.Name(), cache.ErrKey, key)

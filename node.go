@@ -11,8 +11,8 @@ import (
 	"lateral/internal/db/tieradmin"
 )
 
-// A Node is one service's member of the cluster. Its methods may be called by
-// many goroutines at once.
+// A Node is a member of a Lateral cluster that runs inside this process. Its methods are safe for
+// concurrent use.
 type Node struct {
 	ownHandle
 	n        *node.Node
@@ -21,14 +21,14 @@ type Node struct {
 
 type ownHandle = node.OwnHandle
 
-// Open reads the configuration, opens the listeners and joins the cluster. The
-// node runs until ctx ends or Close is called. An error names everything that
-// is wrong with the files, with file and line; a port that is taken is an
-// error that names its owner. After an error nothing is left open.
+// Open reads the configuration, opens the listeners and joins the cluster. The node runs until ctx
+// is done or Close is called. If the ccf files are invalid, the error lists every problem with its
+// file and line. If a port is in use, the error identifies its owner. After an error nothing is
+// left open.
 //
-// Open reads the data of regions with Persist, but does not wait for peers.
-// Calls on an ordered, replicated or exact region wait
-// until it has the cluster's data, and fail with cache.ErrLoading after four seconds.
+// Open loads the data of regions with Persist from disk, but does not wait for peers. Calls on an
+// ordered, replicated or exact region wait until the region has the cluster's data, and fail with
+// cache.ErrLoading after four seconds.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	settings, err := c.settings()
 	if err != nil {
@@ -43,147 +43,160 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return &Node{n.Handle(), n, Channels{n.Channels()}}, nil
 }
 
-// Close leaves the cluster. It refuses new writes of sessions (regions with Acks
-// whose values travel) and to ordered regions with cache.ErrStopping, and waits until
-// a peer that stays holds all of each ordered, replicated or exact region: for as long
-// as that peer makes progress, and for DrainTimeout without any. What it has not taken
-// over is an error that wraps cache.ErrNotReplicated. The last node only logs a warning.
-// Then peers are sent what they have not acknowledged (for at most a second)
-// and a goodbye. When it returns every goroutine of the node has ended and
-// every socket is closed. It returns why the node had ended before, if it had.
+// Close shuts the node down gracefully, in these steps:
 //
-// Last, the remaining changes of regions with Persist are written. If that fails, or the disk
-// finishes nothing for 30 seconds, the error wraps cache.ErrNotPersisted.
+//   - New writes to ordered regions and to session regions (regions with Acks that send their
+//     values to peers) fail with cache.ErrStopping.
+//   - Close waits until each ordered, replicated or exact region is held completely by a peer that
+//     keeps running. It waits as long as that peer makes progress, and gives up after DrainTimeout
+//     without progress. If data was not handed over, the error wraps cache.ErrNotReplicated. The
+//     last node of a cluster only logs a warning.
+//   - Peers are sent the changes that they have not acknowledged, for at most a second, and then a
+//     goodbye message.
+//   - The remaining changes of regions with Persist are written to disk. If that fails, or the disk
+//     completes nothing for 30 seconds, the error wraps cache.ErrNotPersisted.
 //
-// When the context of Open ends the node ends in the same way, but for the
-// handover: nothing is waited for.
+// When Close returns, all goroutines of the node have exited and all sockets are closed. If the
+// node had already stopped, Close returns the reason.
+//
+// When the context passed to Open is done, the node shuts down in the same way, except that it does
+// not wait for the handover to peers.
 func (n *Node) Close() error { return n.n.Close() }
 
-// AwaitSuccessors is for a program that is about to call Close and wants to serve
-// its users until then. It waits while a peer is loading a replicated region of
-// which no other peer has a full copy; Close would wait for the same.
+// AwaitSuccessors waits while a peer is loading a replicated region of which no other peer has a
+// full replica. Close would wait for the same thing, so call AwaitSuccessors first if your program
+// should keep serving its users during that time.
 func (n *Node) AwaitSuccessors(ctx context.Context) { n.n.AwaitSuccessors(ctx) }
 
-// Done is closed when the node has ended, by Close, by the context of Open or
-// by a failure, which Close then returns.
+// Done returns a channel that is closed when the node has stopped: after Close, when the context
+// passed to Open is done, or after a failure, which Close then returns.
 func (n *Node) Done() <-chan struct{} { return n.n.Done() }
 
-// Status returns the node as it sees itself and its cluster.
+// Status returns the node's state and what it knows about its cluster.
 func (n *Node) Status() cache.Status { return n.n.Status() }
 
-// Memory returns the memory limit and what counts against it. It is a part of Status,
-// and cheaper than all of that.
+// Memory returns the memory limit and what counts against it. Status includes the same information,
+// but costs more.
 func (n *Node) Memory() cache.MemoryStatus { return n.n.Memory() }
 
 // MaxMemory returns the memory limit in bytes, 0 if there is none.
 func (n *Node) MaxMemory() int64 { return n.n.MaxMemory() }
 
-// SetMaxMemory changes Config.MaxMemory. It returns when what exceeds a lower limit has been
-// evicted, as far as that is possible; other calls go on meanwhile.
+// SetMaxMemory changes Config.MaxMemory. If the new limit is lower, it returns after the excess has
+// been evicted, as far as that is possible. Other calls are not blocked meanwhile.
 func (n *Node) SetMaxMemory(bytes int64) { n.n.SetMaxMemory(bytes) }
 
-// SetMemoryOverhead makes room for memory that the program has lost, such as to fragmentation of
-// the heap. Elements get that much less, but at least half of their share.
+// SetMemoryOverhead tells the node how much memory the program cannot use for data, for example
+// because of heap fragmentation. The elements' share of the memory limit shrinks by that amount,
+// but by no more than half.
 func (n *Node) SetMemoryOverhead(bytes int64) { n.n.SetMemoryOverhead(bytes) }
 
-// Mesh returns whether the mesh is complete, as far as this node can tell.
+// Mesh reports whether all expected links between the nodes are up, as far as this node can tell.
 func (n *Node) Mesh() cache.MeshStatus { return n.n.Mesh() }
 
-// WaitComplete returns when at least the given number of nodes (processes,
-// this one included) are known and every link between them is up, or when ctx
-// ends; then the error says what is missing.
+// WaitComplete waits until at least the given number of nodes (processes, including this one) are
+// known and every link between them is up. If ctx is done first, the error says what is missing.
 func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 	return n.n.WaitComplete(ctx, nodes)
 }
 
-// Ready returns nil once the node may be given work: each region whose values
-// travel has been filled and compared with every peer that it was linked with
-// meanwhile. Before, the error (a cache.ErrNotReady) says what is missing, by
-// region. A node that hears of no peer for a second is ready; peers that are
-// known but silent are waited for for 30 seconds. With Mode=ordered or Acks=linked a node is
-// unready again while it does not keep up with its peers. Ready does not mean complete:
-// see WaitComplete.
+// Ready returns nil if the node is ready to serve requests. That is the case when each region that
+// replicates values has been loaded, and compared with every peer that was linked during the
+// loading. Until then, the error wraps cache.ErrNotReady and says what each region is missing.
+//
+// A node that discovers no peer within a second is ready. It waits 30 seconds for peers that are
+// known but do not respond. With Mode=ordered or Acks=linked, a node becomes unready again while it
+// lags behind its peers. A ready node is not necessarily linked with all others: see
+// [Node.WaitComplete].
 func (n *Node) Ready() error { return n.n.Ready() }
 
-// WaitReady returns when the node is ready, or when ctx ends; then the error
-// says what is missing.
+// WaitReady waits until [Node.Ready] returns nil. If ctx is done first, the error says what is
+// missing.
 func (n *Node) WaitReady(ctx context.Context) error { return n.n.WaitReady(ctx) }
 
-// Progress returns a number that changes while regions are being loaded, handed over, or
-// written by Close. A supervisor may extend its time limits for as long as it does.
+// Progress returns a counter that changes while regions are being loaded, handed over to peers, or
+// written to disk by Close. A supervisor may extend its timeouts as long as the counter keeps
+// changing.
 func (n *Node) Progress() uint64 { return n.n.Progress() }
 
-// Barrier returns when every linked peer has applied what was written on this
-// node before the call, or when ctx ends.
+// Barrier waits until every linked peer has applied the writes made on this node before the call,
+// or until ctx is done.
 func (n *Node) Barrier(ctx context.Context) error { return n.n.Barrier(ctx) }
 
-// Attributes returns those that a region gives elements put without their own.
+// Attributes returns a region's default attributes, which apply to elements that are put without
+// any.
 func (n *Node) Attributes(region string) (cache.Attributes, error) { return n.n.Attributes(region) }
 
-// Do carries out a command; it is what fronts are handed. A Get or a Touch that
-// memory cannot answer asks the region's auxiliaries.
+// Do runs a command on the region that c names. It is the untyped entry point for servers built on
+// a node, such as an HTTP API. A Get or Touch that misses in memory queries the region's
+// auxiliaries.
 func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return encodeCollections(n.n.Do(ctx, c))
 }
 
-// WatchRegion opens a queue of at most room events of a region, by name; it is
-// what fronts are handed.
+// WatchRegion subscribes to the events of the named region. The watcher buffers at most room
+// events. It is the untyped entry point for servers built on a node; applications use
+// [Region.Watch].
 func (n *Node) WatchRegion(name string, room int) (cache.Watcher, error) {
 	return newEncodingWatcher(n.n.WatchRegion(name, room))
 }
 
-// Verify compares the replicas of a region, or with "" of every replicated
-// region, on all members, while writers go on: it is equal if nothing that was
-// written before the call is missing on any of them. Members that cannot be
-// asked are named, and then the verdict is never that all are equal. It lasts
-// as long as a few round trips; where something is still on its way up to five
-// seconds more, ctx permitting. With repair, what differs is brought together
-// by syncs and verified again.
+// Verify compares the replicas of a region on all members, without stopping writers. If region is
+// "", it checks every replicated region. Replicas are equal if none of them lacks a write made
+// before the call. The result lists the members that could not be queried, and in that case the
+// verdict is never "equal".
+//
+// Verify takes a few round trips, and up to five seconds more if changes are still in flight and
+// ctx allows. If repair is true, differing replicas are synchronized and verified again.
 func (n *Node) Verify(ctx context.Context, region string, repair bool) (cache.Verification, error) {
 	return n.n.Verify(ctx, region, repair)
 }
 
-// Explain tells what this node and every linked peer, its disks and remote tiers
-// know of a key, and which rules decide what a get is answered with. It waits for peers as long
-// as ctx allows, six seconds at most, and for a remote tier as long as a get does (GetTimeoutMillis).
+// Explain reports what this node, its linked peers, its disks and its remote tiers know about a
+// key, and which rules decide the result of a Get. It waits for peers as long as ctx allows, but at
+// most six seconds. It waits for a remote tier as long as a Get does (GetTimeoutMillis).
 func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanation, error) {
 	return n.n.Explain(ctx, region, key)
 }
 
-// Survey has all members of each of this node's groups send, listen and dial at
-// one time, over the links that there are, and returns what each heard and
-// reached. It takes some seconds, and is bounded: per member a few announcements
-// and one connection to each other, closed at once. Endpoints that only listen
-// have no part in it.
+// Survey tests the network between the members of each of this node's discovery groups. Coordinated
+// over the existing links, all members send announcements, listen and dial at the same time. The
+// result shows what each member received and which members it reached.
+//
+// A survey takes a few seconds. Each member sends a few announcements, and opens one connection to
+// each other member, which it closes at once. Endpoints with ListenOnly do not take part.
 func (n *Node) Survey(ctx context.Context) []cache.Survey { return n.n.Survey(ctx) }
 
-// AskJava asks every Java node that shares a region what it holds in memory and on disk, which
-// no other call does but a Get or a Touch that misses, where the ccf lets misses ask
-// (AllowGet, PutOnlyMode). c is a Keys or a GetMatching with Region and Pattern; what it
-// returns is kept nowhere, and is of the moment at which each node answered. A node that can't
-// be asked is in the answer with the reason in Err: one that is not connected, JCS before
-// 1.3.3, which knows neither question (its getKeySet has no JCS 1.3 at all: from 1.3.3 keys
-// come with their values, which are dropped), and one that has not answered in 10 s. All
-// together answer with at most 256 MiB. To be asked for an element is an access at a Java
-// node: it renews its idle time, and one that is over its lifetime is removed there, of which
-// JCS tells all its peers. Keys are none since JCS 2. JCS 3 looks up what it answers in the
-// thread that takes changes, so these wait there meanwhile.
+// AskJava queries every Java node that shares a region for what it holds in memory and on disk. c
+// must be a Keys or GetMatching command with Region and Pattern set. The answers are not cached,
+// and each shows the moment at which that node replied. Together they are limited to 256 MiB. The
+// only other calls that query Java nodes are a Get or Touch that misses, if the ccf allows it
+// (AllowGet, PutOnlyMode).
 //
-// Pattern is a regular expression that the whole key must match, "" is every
-// key. Of a GetMatching the Java node applies it, in Java's syntax and to Java's
-// text of a key, so it finds no keys of groups as "group/name"; JCS before 2
-// does so with Keys, too.
+// If a node cannot be queried, its entry has the reason in Err: the node is not connected, did not
+// answer within 10 seconds, or runs a JCS before 1.3.3, which supports neither query. No JCS 1.3
+// has getKeySet, so from 1.3.3 on the keys are fetched with their values, which are then discarded.
 //
-// The error is that of a region that is not there or of which this node only listens
-// (ListenOnly: it sends no questions; cache.ErrObserved), of a pattern or operation that is
-// none, or cache.ErrClosed.
+// Queries have side effects on a Java node. Fetching an element counts as an access and resets its
+// idle time. An expired element is removed, and JCS sends that removal to all its peers. Since JCS
+// 2, listing keys is not an access. JCS 3 answers queries on the thread that applies changes, so
+// incoming changes wait meanwhile.
+//
+// Pattern is a regular expression that must match the whole key; "" matches every key. For
+// GetMatching, the Java node evaluates the pattern in Java's syntax against Java's text for a key,
+// so "group/name" does not match the keys of groups. Before JCS 2, the same is true for Keys.
+//
+// AskJava fails if the region does not exist, if this node only observes the region and so sends no
+// queries (ListenOnly, cache.ErrObserved), if the pattern or operation is invalid, or with
+// cache.ErrClosed.
 func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	return n.n.AskJava(ctx, c)
 }
 
-// Resolve returns the keys that the key of a command stands for if a person has typed it: the text itself, the Java
-// objects that are listed under that name (cache.KeyText), and Open-Xchange's key for CONTEXT:ID. It changes nothing.
-// The name of an object costs a pass over the region, and the first removal by CONTEXT:ID may query the Java nodes.
+// Resolve interprets c.Key as text that a person has typed, and returns the stored keys that it may
+// mean: the text itself, the Java objects that cache.KeyText displays as that text, and
+// Open-Xchange's key for CONTEXT:ID. It changes nothing. Resolving the name of a Java object scans
+// the region, and the first removal by CONTEXT:ID may query the Java nodes.
 func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	return n.n.Resolve(ctx, c)
 }
@@ -194,32 +207,35 @@ func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error)
 	return n.n.JavaRemovals(region, pattern)
 }
 
-// Silent returns the members of this node's meshes that count though no link
-// leads to them. Until they are back, or Forget, removals are remembered for
-// their sake and strict regions are not served from memory.
+// Silent returns the unreachable members: the nodes that still count as members although this node
+// has no link to them. Until they return or are dropped with [Node.Forget], tombstones are kept for
+// them, and strict regions are not served from memory.
 func (n *Node) Silent() []cache.SilentMember { return n.n.Silent() }
 
-// Acknowledge ends the alerts about writes that were given up after a partition or that the tier has lost, on all hosts, and returns those
-// partitions. It removes no file.
+// Acknowledge clears, on all hosts, the alerts about writes that were discarded after a partition
+// or lost by the backing tier. It returns the partitions concerned, and deletes no files.
 func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.n.Acknowledge() }
 
-// Forget tells all members that silent ones are gone for good: the one of an id, or the
-// endpoints of a host/service or host/service.endpoint. It is for machines that were
-// destroyed: a service that is started again on the same host and port is recognised by
-// itself, and one that stops says goodbye. The caller vouches that the process has ended. One
-// that lives joins again as a new member when it reaches the others.
+// Forget tells all members that an unreachable member is gone permanently. member is an ID,
+// host/service (all endpoints of that service) or host/service.endpoint. Use it for machines that
+// were destroyed. It is not needed for a service that restarts on the same host and port, which is
+// recognized automatically, or for one that stops cleanly. The caller must be sure that the process
+// has exited. If it is still alive, it joins as a new member when it reaches the others.
 //
-// A missing host of the ordered regions is also removed, as by RemoveHost.
+// If the member is a missing host of the ordered regions, it is also removed from their member
+// list, as with RemoveHost.
 //
-// It returns the members that were forgotten; its error is cache.ErrNoMember if no silent one
-// is called that.
+// Forget returns the members that were forgotten. The error is cache.ErrNoMember if no unreachable
+// member has that name.
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) { return n.n.Forget(member) }
 
-// Incomplete says in words what a mesh lacks, nil if nothing.
+// Incomplete returns an error that describes what keeps the mesh in st from being complete with at
+// least the given number of nodes. It returns nil if nothing is missing.
 func Incomplete(st cache.MeshStatus, nodes int) error { return node.Incomplete(st, nodes) }
 
-// ProbeRemote connects with a remote tier as a node would and returns the masters
-// whose invalidations arrive, or why not. It waits until ctx ends, and leaves nothing open.
+// ProbeRemote tests the connection to a remote tier, by connecting as a node would. It returns the
+// master servers from which invalidations arrive, or the reason for the failure. It waits at most
+// until ctx is done, and leaves no connection open.
 func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
 	return tieradmin.ProbeRemote(ctx, c)
 }

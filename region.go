@@ -15,41 +15,48 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Region is a named cache of values of one type, on one node. It may be used
-// by many goroutines at once.
+// A Region gives typed access to a named cache on one node. It is safe for concurrent use.
 //
-// Keys have 1 to cache.MaxKey bytes (64 KiB), values at most cache.MaxValue
-// (64 MiB); a key that ends in ":" stands for all that begin with it, and can
-// only be removed. Errors are those of the codec, of the caller's own
-// functions, of ctx, or wrap those of package cache. Nothing was done with
+// Keys have 1 to cache.MaxKey bytes (64 KiB), and values at most cache.MaxValue (64 MiB). A key
+// that ends in ":" is a prefix: it can only be removed, which removes all keys that begin with it.
 //
-//   - ErrKey, ErrTooLarge, ErrTag: beyond the limits
-//   - ErrClosed: the node was closed; ErrStopping: it hands its sessions over
-//   - ErrLoading: the region did not have the cluster's data within four seconds, or
-//     within 35 if it is ordered and has lost its primary
-//   - ErrObserved: the region belongs to a cluster that is only listened to
-//   - ErrNotCurrent: no node that can be asked has what WithToken asks for
+// Errors come from the codec, from the caller's own functions or from ctx, or they wrap an error of
+// package cache. After these errors, the call has had no effect:
 //
-// and a write is done here and on its way to the others with
+//   - ErrKey, ErrTooLarge, ErrTag: a key, value or tag is invalid or too large
+//   - ErrClosed: the node is closed
+//   - ErrStopping: the node is handing its data over to peers before it stops
+//   - ErrLoading: the region did not get the cluster's data within four seconds, or within 35 if it
+//     is ordered and has lost its primary
+//   - ErrObserved: the region belongs to a cluster that this node only observes
+//   - ErrNotCurrent: no reachable node has the write requested with WithToken
 //
-//   - ErrNotReplicated: fewer peers than wanted have acknowledged it
-//   - ErrUnsettled: in a strict region a member may still serve what it replaced
+// After these errors, the write has been applied on this node and is still being sent to the
+// others:
 //
-// After ErrInDoubt, in an ordered or exact region, it is not known whether a write was done.
+//   - ErrNotReplicated: fewer peers than required have acknowledged the write
+//   - ErrUnsettled: in a strict region, some member may still serve the old value
+//
+// After ErrInDoubt, which occurs in ordered and exact regions, the write may or may not have been
+// applied.
 type Region[V any] struct {
 	n     *node.Node
 	b     *node.Region
 	codec Codec[V]
-	text  bool       // V is string and its bytes are itself
+	text  bool       // the codec is Text, so values need no encoding
 	java  *javaCodec // the codec, if it is Java
-	base  time.Time
-	ms    int64
+	// base and ms are the same instant, on the monotonic clock and on the node's clock
+	// (milliseconds since 1970). See now.
+	base time.Time
+	ms   int64
 
-	timeless bool // most reads need no clock
+	// timeless is set if most reads do not need the current time, so that Get can skip reading the
+	// clock.
+	timeless bool
 }
 
-// In returns a region of a node. One that no ccf file declares is made from
-// jcs.default.
+// In returns the named region of a node, with values encoded by codec. If no ccf file declares the
+// region, it is created with the settings of jcs.default.
 func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 	b, err := n.n.Region(name)
 	if err != nil {
@@ -60,10 +67,10 @@ func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 	return &Region[V]{n: n.n, b: b, codec: codec, text: isText, java: java, base: time.Now(), ms: n.n.Now(), timeless: b.Timeless()}, nil
 }
 
-// SetMerge has concurrent writes to a key of a replicated region merged instead
-// of the later one winning: merge is handed what this node wrote, which would
-// win, and what it overwrites; the result is written as by Put. It must be fast,
-// and set on all nodes alike. Values that the codec cannot read are not merged.
+// SetMerge sets a function that resolves concurrent writes to a key of a replicated region. Without
+// one, the later write wins. merge receives the value that this node wrote, which would win, and
+// the value that it would overwrite. The result is written as with Put. merge must be fast, and all
+// nodes must set the same function. Values that the codec cannot decode are not merged.
 func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 	r.b.SetMerger(func(key string, ours, theirs cache.Element) (cache.Value, bool) {
 		a, _, errA := r.value(ours)
@@ -76,15 +83,16 @@ func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 	})
 }
 
-// Get returns the value of a key. A hit in memory neither allocates nor locks
-// out other readers; a miss asks the region's auxiliaries (see the package
-// comment), as long as ctx lets it. An error says that they could not be
-// asked, or that what is held does not decode.
+// Get returns the value of a key, and reports whether the key was found. A hit in memory neither
+// allocates nor blocks other readers. A miss queries the region's auxiliaries for as long as ctx
+// allows (see "Cache misses" in the package documentation). An error means that they could not be
+// queried, or that the stored value cannot be decoded.
 func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err error) {
 	var now int64
 	if !r.timeless {
 		now = r.now()
 	}
+	// Fast path: try to serve a hit straight from memory.
 	bytes, held, result, direct := r.b.Read(ctx, now, key)
 	if result == store.Hit && r.text {
 		*any(&v).(*string) = bytes
@@ -96,6 +104,7 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 	if result == store.Hit {
 		return r.value(cache.Element{Key: key, Value: cache.Value{Bytes: bytes}})
 	}
+	// Slow path: do a full lookup, which may wait or query the auxiliaries.
 	e, ok, err := r.b.Lookup(ctx, r.now, key, result, direct)
 	if !ok || err != nil {
 		return v, false, err
@@ -103,23 +112,23 @@ func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err erro
 	return r.value(e)
 }
 
-// Touch notes an access to a key and reports whether it is there: what keeps a
-// session with a longest idle time alive. A Get does so, too; neither is a
-// write. Peers hear of it within an eighth of the idle time.
+// Touch records an access to a key, and reports whether the key exists. Like Get, it resets the
+// key's idle time, which keeps a session alive, and does not count as a write. Peers learn of the
+// access within an eighth of the idle time.
 func (r *Region[V]) Touch(ctx context.Context, key string) (ok bool, err error) {
 	_, ok, err = r.b.Lookup(ctx, r.now, key, store.UseGet, r.b.LoadedNow())
 	return ok, err
 }
 
-// Take removes a key everywhere and returns its value, to one caller at most: of several
-// callers that take the same key at once, here or on other nodes, one is returned the value
-// and the others nothing. It adopts a session.
+// Take removes a key on all nodes and returns its value. If several callers take the same key at
+// once, on any nodes, at most one of them gets the value. Use it, for example, to take ownership of
+// a session.
 //
-// In an ordered or exact region it is a write like any other. In a replicated region more
-// than half of the nodes that hold the region have to agree within AckTimeout. If they
-// cannot be reached, or do not answer in time, the error is cache.ErrNotReplicated and the
-// value is not returned, though it may be removed: rather no caller has it than two. So it is,
-// too, where values do not travel but removals do, as nodes cannot agree there.
+// In an ordered or exact region, Take is an ordinary write. In a replicated region, more than half
+// of the nodes that hold the region must agree within AckTimeout. If they cannot be reached or do
+// not answer in time, the error is cache.ErrNotReplicated. The value is then not returned, although
+// it may have been removed: it is better that no caller gets it than two. The same happens in a
+// region that sends removals but no values to its peers, because the nodes cannot agree there.
 func (r *Region[V]) Take(ctx context.Context, key string) (v V, ok bool, err error) {
 	rep, err := r.do(ctx, cache.Command{Op: cache.Take, Key: key})
 	if !rep.Found || err != nil {
@@ -128,10 +137,11 @@ func (r *Region[V]) Take(ctx context.Context, key string) (v V, ok bool, err err
 	return r.value(rep.Element)
 }
 
-// now is monotonic time, which is read at half the price of the wall clock:
-// expiry is not about the wall.
+// now returns the node's time in milliseconds since 1970. It is derived from the monotonic clock,
+// which costs half as much to read as the wall clock, and expiry depends only on elapsed time.
 func (r *Region[V]) now() int64 { return r.ms + time.Since(r.base).Milliseconds() }
 
+// value converts an element's value to a V. ok is false only if there is an error.
 func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
 	if e.Value.Form == cache.FormCollection {
 		if collection.IsOversized(&e.Value) {
@@ -146,6 +156,7 @@ func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
 		}
 		return v, true, nil
 	}
+	// A value that was put on this node still has its original Go value, so it needs no decoding.
 	if held, ok := e.Value.Held.(V); ok {
 		return held, true, nil
 	}
@@ -160,26 +171,25 @@ func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
 	return v, true, nil
 }
 
-// Put stores a value. Peers hear of it as the region's settings say. In a
-// region with Acks it returns when as many peers hold the value; if they do
-// not within AckTimeout the error is cache.ErrNotReplicated, and the value is
-// stored here and still on its way. In an ordered region it returns when every
-// ready node holds the value.
+// Put stores a value, and propagates the change to peers according to the region's settings.
+//
+// In an ordered region, Put returns when every ready node has the value. In a region with Acks, it
+// returns when that many peers have the value. If they do not acknowledge it within AckTimeout, the
+// error is cache.ErrNotReplicated; the value is then stored on this node and is still being sent.
 func (r *Region[V]) Put(ctx context.Context, key string, v V) error {
 	return r.write(ctx, cache.Put, key, v, cache.RegionAcks)
 }
 
-// PutAcks is Put with acknowledgements of its own: by a number of peers, by all
-// that are linked (cache.AllAcks) or by none (cache.NoAcks). A value that K
-// peers have acknowledged survives the loss of any K nodes.
+// PutAcks stores a value and waits for the given acknowledgements instead of the region's Acks
+// setting. acks is a number of peers, cache.AllAcks for all linked peers, or cache.NoAcks. A value
+// that K peers have acknowledged survives the loss of any K nodes.
 func (r *Region[V]) PutAcks(ctx context.Context, key string, v V, acks cache.Acks) error {
 	return r.write(ctx, cache.Put, key, v, acks)
 }
 
-// PutTagged is Put of a value with tags: RemoveTag of any of them removes it.
-// The tags are those of this value: what is put later under the key has its
-// own, or none. There are at most cache.MaxTags, of cache.MaxTag bytes each;
-// errors about them wrap cache.ErrTag.
+// PutTagged stores a value with tags, so that RemoveTag with any of the tags removes it. The tags
+// belong to this value: a later write to the key does not inherit them. A value can have at most
+// cache.MaxTags tags, of at most cache.MaxTag bytes each. Errors about tags wrap cache.ErrTag.
 func (r *Region[V]) PutTagged(ctx context.Context, key string, v V, tags ...string) error {
 	joined, err := cache.JoinTags(tags...)
 	if err != nil {
@@ -194,10 +204,12 @@ func (r *Region[V]) PutTagged(ctx context.Context, key string, v V, tags ...stri
 	return r.apply(ctx, cache.Command{Op: cache.Put, Key: key, Value: val, Attr: &a})
 }
 
-// Replace stores a value that the application has changed at its source: where values do not
-// travel, peers drop what they hold of it. (The command is cache.Update.) Of two callers that
-// change a key at once, the one that changed it first may be the last to say so, and keep the
-// older value: Update, which keeps neither, has no such race.
+// Replace stores a value that the application has changed at its data source. In a region that does
+// not replicate values, peers drop their cached value of the key. It runs the command cache.Update.
+//
+// If two callers change a key at once, the one that changed the source first may call Replace last,
+// which leaves the older value cached. [Region.Update] caches neither value, and so avoids this
+// race.
 func (r *Region[V]) Replace(ctx context.Context, key string, v V) error {
 	return r.write(ctx, cache.Update, key, v, cache.RegionAcks)
 }
@@ -231,33 +243,33 @@ func (r *Region[V]) encode(key string, v V) (cache.Value, error) {
 	return cache.Value{Bytes: string(b), Held: v}, nil
 }
 
-// do carries out a command, and waits for the acknowledgements that a write is to
-// have. There is a reply also if it waited in vain.
+// do runs a command and, for a write, waits for the required acknowledgements. The reply is valid
+// even if that wait fails.
 func (r *Region[V]) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.b.Do(ctx, &c)
 }
 
-// apply is do without a reply.
+// apply runs a command and discards its reply.
 func (r *Region[V]) apply(ctx context.Context, c cache.Command) error {
 	_, err := r.do(ctx, c)
 	return err
 }
 
-// Remove drops a key here and at the peers; one that ends in ":" drops every
-// key that starts with it. A key that is not there is no error: peers are told
-// of it all the same. In a region with Acks it waits as Put does.
+// Remove deletes a key on this node and its peers. A key that ends in ":" deletes every key with
+// that prefix. Removing a key that does not exist is not an error, and the removal is still sent to
+// peers. In a region with Acks, Remove waits for acknowledgements as Put does.
 func (r *Region[V]) Remove(ctx context.Context, key string) error {
 	return r.apply(ctx, cache.Command{Op: cache.Remove, Key: key})
 }
 
-// RemoveTag drops every element that has a tag, here and at the peers, and
-// returns how many were held here.
+// RemoveTag deletes every element with the given tag on this node and its peers. It returns the
+// number of elements deleted on this node.
 func (r *Region[V]) RemoveTag(ctx context.Context, tag string) (n int, err error) {
 	rep, err := r.do(ctx, cache.Command{Op: cache.RemoveTag, Key: tag})
 	return rep.Count, err
 }
 
-// Clear drops every key here and at the peers.
+// Clear deletes every key of the region on this node and its peers.
 func (r *Region[V]) Clear(ctx context.Context) error {
 	return r.apply(ctx, cache.Command{Op: cache.RemoveAll})
 }
@@ -265,14 +277,15 @@ func (r *Region[V]) Clear(ctx context.Context) error {
 // Name returns the region's name.
 func (r *Region[V]) Name() string { return r.b.Name() }
 
-// scanStep is how many keys are gathered at once: no lock is held while a loop
-// over Keys does what it does.
+// scanStep is the number of keys that Keys fetches at a time. Fetching in batches means that no
+// lock is held while the caller's loop body runs.
 const scanStep = 256
 
 // Keys returns an iterator over the keys that this node holds in memory or on disk, in no
-// order. A key that is there all the while comes at least once; one that comes
-// or goes meanwhile may come or not. What only peers or a remote tier hold is not among them.
-// Like Get it waits for the region to be loaded, but then goes on in any case.
+// particular order. A key that exists throughout the iteration is yielded at least once. A key that
+// is added or removed meanwhile may or may not be yielded. Keys that only peers or a remote tier
+// hold are not included. Keys first waits for the region to be loaded, but proceeds even if that
+// wait times out.
 func (r *Region[V]) Keys() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		r.b.AwaitLoaded(context.Background())
@@ -294,10 +307,10 @@ func (r *Region[V]) Keys() iter.Seq[string] {
 // Len returns how many elements this node holds in memory.
 func (r *Region[V]) Len() int { return r.b.Len() }
 
-// Stats returns what the region is and what has happened in it on this node
-// since it started. It costs about a microsecond, more than a Get.
+// Stats returns the region's state on this node, and its counters since the node started. It costs
+// about a microsecond, which is more than a Get.
 func (r *Region[V]) Stats() cache.RegionStatus { return r.b.Status() }
 
-// Barrier returns when every linked peer has applied what was written on this
-// node before the call, to this region or another, or when ctx ends.
+// Barrier waits until every linked peer has applied the writes made on this node before the call,
+// in any region, or until ctx is done.
 func (r *Region[V]) Barrier(ctx context.Context) error { return r.n.Barrier(ctx) }

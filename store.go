@@ -10,8 +10,9 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Store is a region as a front needs it that reads before it writes, scans
-// and watches (package resp). Its methods may be called by many goroutines.
+// A Store gives low-level, untyped access to a region. It is meant for protocol servers that read
+// before they write, scan and watch, such as package resp. Applications normally use [Region]. Its
+// methods are safe for concurrent use.
 type Store struct {
 	handle
 	n *node.Node
@@ -22,8 +23,8 @@ type Store struct {
 
 type handle = node.Handle
 
-// Store returns a region of a node. One that no ccf file declares is made from
-// jcs.default.
+// Store returns the named region as a [Store]. If no ccf file declares the region, it is created
+// with the settings of jcs.default.
 func (n *Node) Store(name string) (*Store, error) {
 	b, err := n.n.Region(name)
 	if err != nil {
@@ -33,10 +34,12 @@ func (n *Node) Store(name string) (*Store, error) {
 	return &Store{handle: b.Handle(), n: n.n, b: b}, nil
 }
 
-// Unencoded returns the same store for callers that pass values on without reading their bytes.
-// A value of cache.FormCollection, which a large hash then has too, comes without Bytes: that
-// takes constant time, whatever its size. cache.Value.Encoded gives them. Its Do and Put do not
-// wait for the region to be loaded: the caller asks Loaded once for a whole request.
+// Unencoded returns a view of the store for callers that pass values on without reading their
+// bytes. The view returns values of cache.FormCollection, which there include large hashes, without
+// Bytes. That takes constant time whatever their size; call cache.Value.Encoded to get the bytes.
+//
+// The view's Do and Put do not wait for the region to be loaded. The caller checks [Store.Loaded]
+// once for a whole request instead.
 func (s *Store) Unencoded() *Store { return &Store{handle: s.handle, n: s.n, b: s.b, unencoded: true} }
 
 // Name returns the region's name.
@@ -45,37 +48,45 @@ func (s *Store) Name() string { return s.b.Name() }
 // Mode returns how the region is kept coherent: local, invalidate, replicate, ordered or exact.
 func (s *Store) Mode() string { return s.b.Mode().String() }
 
-// Attributes returns those of elements put without their own.
+// Attributes returns the region's default attributes, which apply to elements that are put without
+// any.
 func (s *Store) Attributes() *cache.Attributes { return s.b.Attributes() }
 
-// Acks reports whether writes are to be acknowledged by peers or a remote tier (Await), or, in
-// a strict region, waited for until no member serves what they replaced.
+// Acks reports whether writers should call [Store.Await]. That is the case if peers or a remote
+// tier must acknowledge writes, and in a strict region, where a writer waits until no member serves
+// the old value.
 func (s *Store) Acks() bool { return s.b.Awaits() }
 
-// Asks reports whether a miss in memory may be found elsewhere.
+// Asks reports whether a key that is not in memory may be found in an auxiliary, such as a disk or
+// a peer.
 func (s *Store) Asks() bool { return s.b.Asks() }
 
-// Waits reports whether a write returns only when peers have heard of it.
+// Waits reports whether the region is strict, so that a write returns only after peers have
+// received it.
 func (s *Store) Waits() bool { return s.b.Strict() }
 
-// Now returns the node's clock, ms since 1970.
+// Now returns the node's time in milliseconds since 1970.
 func (s *Store) Now() int64 { return s.n.Now() }
 
-// Freeze begins a transaction, and returns its time. Until Thaw no region of the node evicts an element, or
-// removes one that is live at that time, and Scan lists the keys of that time. A second caller waits.
+// Freeze begins a transaction and returns its time. Until Thaw is called, no region of the node
+// evicts an element or expires one that is live at that time, and Scan lists the keys that are live
+// at that time. A second call of Freeze blocks until Thaw.
 func (s *Store) Freeze() (now int64) { return s.n.Freeze() }
 
-// Thaw ends Freeze.
+// Thaw ends the transaction that Freeze began.
 func (s *Store) Thaw() { s.n.Thaw() }
 
-// Check returns the error with which Do would refuse a write, apart from that of CheckMemory.
+// Check returns the error with which Do would reject a write, or nil. It does not check the memory
+// limit; see [Store.CheckMemory].
 func (s *Store) Check(c cache.Command) error { return s.b.CheckWrite(c) }
 
-// Ahead returns by how many ms the node's clock is ahead of the machine's, because that was set back.
+// Ahead returns how many milliseconds the node's clock is ahead of the system clock. The two differ
+// after the system clock has been set back.
 func (s *Store) Ahead() int64 { return s.n.Ahead() }
 
-// Loaded reports whether the region has the cluster's data at a time that Now has told lately.
-// Get, Len, Scan and Sample do not check that. It can become false again.
+// Loaded reports whether the region has the cluster's data. now must be a recent result of
+// [Store.Now]. A loaded region can become unloaded again. Get, Len, Scan and Sample do not make
+// this check themselves.
 func (s *Store) Loaded(now int64) bool { return s.b.Loaded(now) }
 
 // AwaitLoaded waits until the region is loaded, for a bounded time or until ctx ends. It fails
@@ -85,23 +96,25 @@ func (s *Store) AwaitLoaded(ctx context.Context) error { return s.b.AwaitLoaded(
 // Len counts the live elements in memory.
 func (s *Store) Len() int { return s.b.Len() }
 
-// Expiring counts those of them that have a lifetime.
+// Expiring counts the live elements in memory that have a TTL.
 func (s *Store) Expiring() int { return s.b.Expiring() }
 
-// FieldStats counts the hashes in memory with a field that expires, and the fields that have expired
-// since the start.
+// FieldStats returns the number of hashes in memory that have a field with a TTL, and the number of
+// fields that have expired since the node started.
 func (s *Store) FieldStats() (hashes int, expired uint64) { return s.b.FieldStats() }
 
-// Outdated names a node that holds the region and runs a release which knows neither lifetimes of
-// fields nor consumer groups. It returns "" if there is none.
+// Outdated returns the name of a node that holds the region and runs a release without support for
+// field TTLs and consumer groups. It returns "" if there is no such node.
 func (s *Store) Outdated() string { return s.b.Outdated() }
 
-// Gone returns how many values have left memory since the start because they were
-// over their lifetime, and because there was no room or they were not used.
+// Gone returns how many values have been dropped from memory since the node started. expired counts
+// the values whose TTL ran out, and evicted the values dropped for lack of capacity or because they
+// were unused.
 func (s *Store) Gone() (expired, evicted uint64) { return s.b.Gone() }
 
-// Get looks in memory only, at a time that Now has told lately: a caller that asks for many
-// keys reads the clock once. A collection beyond cache.MaxValue has no Bytes; see cache.Value.Encoded.
+// Get looks a key up in memory only. now must be a recent result of [Store.Now], which lets a
+// caller read the clock once for many keys. A collection larger than cache.MaxValue is returned
+// without Bytes; see cache.Value.Encoded.
 func (s *Store) Get(now int64, key string) (cache.Element, bool) {
 	if s.unencoded {
 		return s.b.Get(now, key)
@@ -111,17 +124,17 @@ func (s *Store) Get(now int64, key string) (cache.Element, bool) {
 	return e, ok
 }
 
-// Removals returns a number that grows when the key is removed, here or by a peer, also if it
-// is not in memory. A removal of another key may count, too.
+// Removals returns a counter that grows when the key is removed on this node or by a peer, even if
+// the key is not in memory. The removal of another key may increase the counter too.
 func (s *Store) Removals(key string) uint64 { return s.b.Removals(key) }
 
-// Generation returns a number that grows with every change of the key, in memory or not, for
-// cache.Command.SeenGeneration. A change of another key may count, too. It is 0 if the region has
-// neither a disk nor a remote tier.
+// Generation returns a counter for use as cache.Command.SeenGeneration. It grows with every change
+// of the key, whether or not the key is in memory, and changes of other keys may increase it too.
+// It is 0 if the region has neither a disk nor a remote tier.
 func (s *Store) Generation(key string) uint64 { return s.b.Generation(key) }
 
-// Warm prepares for calls of Get and Do with these keys, which are then faster.
-// More than region.WarmAtOnce are not looked at.
+// Warm prefetches the given keys, which makes the following calls of Get and Do for them faster. It
+// ignores the keys beyond the first 32.
 func (s *Store) Warm(keys []string) { s.b.Warm(keys) }
 
 // Do carries out a command on the region, without waiting for acknowledgements.
@@ -133,9 +146,10 @@ func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return encodeCollections(s.b.Do(ctx, &c))
 }
 
-// Put stores a value under a key that it follows in one string, which is kept, with the
-// attributes attr, nil for the region's own, and like Do waits for no acknowledgement. caller
-// is for watchers, more as in cache.Command.
+// Put stores a value without waiting for acknowledgements. whole holds the key, of keyLen bytes,
+// followed by the value; the store may retain that string instead of copying it. A nil attr selects
+// the region's default attributes. For caller and more, see the fields Caller and More of
+// cache.Command.
 func (s *Store) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
 	c := cache.Command{Op: cache.Put, Region: s.b.Name(), Key: whole[:keyLen], Value: cache.Value{Bytes: whole[keyLen:]}, Whole: whole, Attr: attr, Acks: cache.NoAcks, Caller: caller, More: more}
 	if !s.unencoded {
@@ -147,25 +161,29 @@ func (s *Store) Put(ctx context.Context, whole string, keyLen int, attr *cache.A
 	return err
 }
 
-// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. Do and Put
-// of an Unencoded store leave that to the caller, which knows whether a write only moves data.
+// CheckMemory evicts elements if necessary, so that a write that needs memory can proceed. If it
+// cannot, it fails with cache.ErrMemory. Do and Put of an Unencoded store leave this check to the
+// caller, which knows whether a write only moves data.
 func (s *Store) CheckMemory() error { return s.b.CheckMemory() }
 
-// Tell has peers be sent what was written with more to follow.
+// Tell sends peers the changes that were held back because they were written with
+// cache.Command.More.
 func (s *Store) Tell() { s.b.Tell() }
 
-// Scan returns about n keys that are in memory or on disk, from a place on, and the next place,
-// 0 at the end. The lower 19 bits of places are zero. A key that is there from the first call to
-// the last comes once, or, in a region with a disk, again if it is written meanwhile. A call
-// may return fewer keys, or none, before the end.
+// Scan returns about n keys that are in memory or on disk, starting at the cursor from, and the
+// cursor for the next call, which is 0 at the end. The lower 19 bits of a cursor are zero. A key
+// that exists throughout the scan is returned once; in a region with a disk, it may be returned
+// again if it is written meanwhile. A call may return fewer than n keys, or none, before the end.
 func (s *Store) Scan(from uint64, n int) (keys []string, next uint64) {
 	return s.b.ScanAll(s.n.Instant(), from, n)
 }
 
-// Sample returns about n keys in memory from a place on in the order of a hash.
+// Sample returns about n keys that are in memory, in hash order, starting at the cursor from.
 func (s *Store) Sample(from uint64, n int) (keys []string) {
 	keys, next := s.b.Scan(s.n.Instant(), from, n)
-	for len(keys) < n && next != 0 { // a call ends early among many removed or expired keys
+	// Scan returns early if it meets many removed or expired keys, so repeat it until there are
+	// enough.
+	for len(keys) < n && next != 0 {
 		var more []string
 		more, next = s.b.Scan(s.n.Instant(), next, n-len(keys))
 		keys = append(keys, more...)
@@ -173,7 +191,7 @@ func (s *Store) Sample(from uint64, n int) (keys []string) {
 	return keys
 }
 
-// Watch opens a queue of the region's events.
+// Watch subscribes to the region's events. The watcher buffers at most room events.
 func (s *Store) Watch(room int) (cache.Watcher, error) {
 	w, err := s.n.WatchRegion(s.b.Name(), room)
 	if s.unencoded && err == nil {
@@ -182,15 +200,15 @@ func (s *Store) Watch(room int) (cache.Watcher, error) {
 	return newEncodingWatcher(w, err)
 }
 
-// Await waits until what was written on this node before is acknowledged as
-// the region's settings say.
+// Await waits until this node's earlier writes have the acknowledgements that the region's settings
+// require.
 func (s *Store) Await(ctx context.Context) error { return s.b.AwaitSince(ctx, 0) }
 
-// AwaitSince is Await for a caller that wrote at or after a time told by Now. It does not wait
-// for large values that others wrote before.
+// AwaitSince waits until the caller's writes have the acknowledgements that the region's settings
+// require. began is a result of [Store.Now] from no later than the first of those writes. Unlike
+// Await, it does not wait for large values that other callers wrote before that time.
 func (s *Store) AwaitSince(ctx context.Context, began int64) error { return s.b.AwaitSince(ctx, began) }
 
-// Acked waits until what was written on this node before is acknowledged by
-// want peers that hold the region's values, or ctx ends, and returns how many
-// have it.
+// Acked waits until want peers that hold the region's values have acknowledged this node's earlier
+// writes, or until ctx is done. It returns the number of peers that have acknowledged them.
 func (s *Store) Acked(ctx context.Context, want int) int { return s.b.Acked(ctx, want) }

@@ -9,22 +9,21 @@ import (
 	"lateral/internal/regions/cached"
 )
 
-// A token names a write, for reads elsewhere that are to see it: a session
-// whose next request goes to another node reads what it wrote (Terry et al.,
-// PDIS 1994). docs/jcs/modes.md, "Read your writes", says what that promises.
+// A token identifies a write, so that a read on another node can demand to see it. This gives a
+// session read-your-writes consistency when its next request goes to another node (Terry et al.,
+// PDIS 1994). docs/jcs/modes.md, "Read your writes", describes the guarantee.
 
-// WithToken returns a context for reads that are to see a write, named by the
-// token that PutToken or RemoveToken returned, of the same key. A node whose
-// copy is older asks its peers before it answers; if none has what is asked
-// for the error is cache.ErrNotCurrent. A text that is no token makes the
-// reads fail with cache.ErrToken; "" asks for nothing.
+// WithToken returns a context whose reads must see a given write. token is the result of PutToken
+// or RemoveToken for the same key. A node that has an older version queries its peers before it
+// answers. If no peer has the write, the read fails with cache.ErrNotCurrent. An invalid token
+// makes reads fail with cache.ErrToken, and "" imposes no requirement.
 func WithToken(ctx context.Context, token string) context.Context {
 	return cached.WithToken(ctx, token)
 }
 
-// PutToken is Put, and returns a token for reads elsewhere that are to see the
-// value (WithToken). With ErrNotReplicated there is one, too: the value is
-// stored here.
+// PutToken stores a value, and returns a token with which reads on other nodes can demand to see it
+// (see [WithToken]). The token is also valid if the error is cache.ErrNotReplicated, because the
+// value is then stored on this node.
 func (r *Region[V]) PutToken(ctx context.Context, key string, v V) (token string, err error) {
 	val, err := r.encode(key, v)
 	if err != nil {
@@ -34,9 +33,9 @@ func (r *Region[V]) PutToken(ctx context.Context, key string, v V) (token string
 	return cache.Token{Stamp: rep.Stamp}.String(), err
 }
 
-// RemoveToken is Remove, and returns a token for reads elsewhere that are to
-// see the removal: a session that is logged out is so at once, wherever the
-// next request goes.
+// RemoveToken removes a key, and returns a token with which reads on other nodes can demand to see
+// the removal (see [WithToken]). For example, a logout then takes effect at once, whichever node
+// gets the next request.
 func (r *Region[V]) RemoveToken(ctx context.Context, key string) (token string, err error) {
 	rep, err := r.do(ctx, cache.Command{Op: cache.Remove, Key: key})
 	return cache.Token{Stamp: rep.Stamp, Removed: true}.String(), err

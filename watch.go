@@ -9,36 +9,39 @@ import (
 	"lateral/cache"
 )
 
-// An Event is what Watch tells of a region.
+// An Event describes a change in a region. [Region.Watch] yields events.
 type Event[V any] struct {
 	Kind cache.EventKind
-	// Key is what it happened to. Where Many is set it stands for many: "" for
-	// the whole region, a prefix that ends in ":", or the name of a group or a tag.
+	// Key is the key that changed. If Many is set, the event covers many keys, and Key is "" for
+	// the whole region, a prefix that ends in ":", or the name of a group or tag.
 	Key   string
 	Many  bool
-	Value V    // of Written
-	Peer  bool // it happened on another node
+	Value V    // the new value, if Kind is cache.Written
+	Peer  bool // the change came from another node
 	Stamp cache.Stamp
 }
 
-// watchBufferSize is how many events a loop over Watch may be behind.
+// watchBufferSize is the number of events by which a loop over Watch may fall behind before it
+// misses any.
 const watchBufferSize = 4096
 
-// Watch returns an iterator over what happens in the region on this node, by
-// its own callers and by peers whose changes arrive, in the order in which it
-// happens to each key:
+// Watch returns an iterator over the changes to the region on this node, whether they are made by
+// local callers or arrive from peers. The events for each key are in order.
 //
 //	for e, err := range users.Watch(ctx) {
 //
-// The first event is cache.Missed, and so is one that stands for what a loop
-// that is too slow did not hear: what was known of the region may be wrong, so
-// read it anew. No writer ever waits for a loop; it may be 4,096 events
-// behind. An error says that the value of this event does not decode. The loop
-// ends when ctx does, or the node.
+// Writers never wait for the loop. If it falls more than 4,096 events behind, it gets a
+// cache.Missed event in place of the lost events. The first event is always cache.Missed too. After
+// that event, anything you know about the region may be stale, so read it again.
+//
+// An error means that the value of this event cannot be decoded. The loop ends when ctx is done or
+// the node stops.
 func (r *Region[V]) Watch(ctx context.Context) iter.Seq2[Event[V], error] {
 	return func(yield func(Event[V], error) bool) {
 		w := r.b.Watch(watchBufferSize)
 		defer w.Close()
+		// Cancel the wait for events when the node stops. The deferred call below waits for this
+		// goroutine to exit.
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		ended := make(chan struct{})
@@ -51,6 +54,8 @@ func (r *Region[V]) Watch(ctx context.Context) iter.Seq2[Event[V], error] {
 			}
 		}()
 		defer func() { cancel(); <-ended }()
+		// Report Missed only after subscribing, so that a caller that rereads the region in
+		// response loses no change.
 		if !yield(Event[V]{Kind: cache.Missed}, nil) {
 			return
 		}

@@ -6,15 +6,17 @@ import "time"
 
 // BackupStatus describes the backups of one host's Redis databases.
 type BackupStatus struct {
-	Every time.Duration `json:"every_ns,omitempty"` // 0: there are no regular backups
+	Every time.Duration `json:"every_ns,omitempty"` // interval of scheduled backups; 0 if there are none
 	Keep  int           `json:"keep,omitempty"`
 
-	// The last backup, regular or not. Last is zero if there is none.
+	// Last is the time of the latest backup, scheduled or manual, and zero if there is none. File,
+	// Keys and Bytes describe that backup.
 	Last  time.Time `json:"last,omitzero"`
 	File  string    `json:"file,omitempty"`
 	Keys  int       `json:"keys,omitempty"`
 	Bytes int64     `json:"bytes,omitempty"`
 
-	Error   string `json:"error,omitempty"`   // why the last regular backup has failed
-	Overdue bool   `json:"overdue,omitempty"` // a regular backup is long due, and has neither ended nor failed
+	Error string `json:"error,omitempty"` // why the last scheduled backup failed
+	// Overdue is set if a scheduled backup is long past due, and has neither finished nor failed.
+	Overdue bool `json:"overdue,omitempty"`
 }

@@ -4,20 +4,21 @@ package cache
 
 import "time"
 
-// A Dependency says how a write depends on what its key held. Two such writes of different nodes
-// give a wrong result unless one of them has seen the other.
+// A Dependency says how a write depends on the previous value of its key. If two nodes make
+// dependent writes to a key concurrently, without one seeing the other's write, the result is
+// wrong: for example, an increment is lost.
 type Dependency uint8
 
 // The dependencies.
 const (
-	Independent Dependency = iota // a plain write
-	Increments                    // it adds to a number
-	Locks                         // it stores a value because there is none
-	Pops                          // it takes a member out of a collection, and returns it
-	Appends                       // it adds to a list or a stream, or changes a part of a string
+	Independent Dependency = iota // overwrites the key regardless of its value
+	Increments                    // adds to a number
+	Locks                         // stores a value only if the key does not exist
+	Pops                          // removes a member from a collection, and returns it
+	Appends                       // adds to a list or a stream, or changes part of a string
 )
 
-// String returns the word that Collision.Kind has for the dependency.
+// String returns the name of the dependency, as used in Collision.Kind.
 func (d Dependency) String() string {
 	names := [...]string{"independent", "increment", "lock", "pop", "append"}
 	if int(d) < len(names) {
@@ -26,8 +27,9 @@ func (d Dependency) String() string {
 	return "?"
 }
 
-// A Collision counts the dependent writes of this node that missed an earlier write of a peer, for
-// the keys of one prefix in a replicated region. Of two nodes the one that wrote later counts.
+// A Collision counts conflicts on the keys with one prefix in a replicated region. A conflict is a
+// dependent write (see [Dependency]) that this node made without having seen a peer's earlier write
+// to the key. Only the node that wrote later counts the conflict.
 type Collision struct {
 	Kind   string    `json:"kind"`   // increment, lock, pop, append
 	Prefix string    `json:"prefix"` // "queue:*"; never a whole key, which may be a session id
@@ -35,11 +37,11 @@ type Collision struct {
 	Last   time.Time `json:"last"`
 }
 
-// MaxCollisions is how many prefixes and kinds a region keeps apart. A further one takes the place of
-// the one that occurred longest ago.
+// MaxCollisions is the number of combinations of prefix and kind that a region tracks. A new
+// combination replaces the one whose last conflict is oldest.
 const MaxCollisions = 16
 
-// Action returns what both nodes did, as in "two nodes pop from".
+// Action returns a verb for what both nodes did, for use in messages such as "two nodes pop from".
 func (c Collision) Action() string {
 	switch c.Kind {
 	case Pops.String():
@@ -50,7 +52,7 @@ func (c Collision) Action() string {
 	return c.Kind
 }
 
-// Effect says what clients may have got.
+// Effect describes the wrong result that clients may have seen.
 func (c Collision) Effect() string {
 	switch c.Kind {
 	case Increments.String():
@@ -63,7 +65,7 @@ func (c Collision) Effect() string {
 	return "appended text is lost, or a reader misses an entry"
 }
 
-// OrderedLine returns the line of a ccf file that ends collisions in a region.
+// OrderedLine returns the ccf line that sets Mode=ordered for a region, which prevents collisions.
 func OrderedLine(region string) string {
 	return "jcs.region." + region + ".cacheattributes.Mode=ordered"
 }

@@ -12,22 +12,26 @@ import (
 // An Op is an operation on a region.
 type Op uint8
 
-// The operations. Wire numbers of the change log: only append to this list.
+// The operations. Their numbers are part of the change log's wire format, so only append to this
+// list.
 const (
 	Get         Op = iota + 1
-	Put            // store; what peers do follows from the region's settings
+	Put            // store a value; the region's settings decide what peers receive
 	PutIfAbsent    // store unless a live element exists (JCS: putSafe)
-	Update         // remove at the peers, then put here: the application has changed the source
-	Remove         // one key, or, for a key that ends in Separator, every key that begins with it
-	RemoveAll      // the whole region
-	RemoveGroup    // every key of a group; Key is the group's name
-	Keys           // live keys; Pattern selects
-	GetMatching    // live elements whose key matches Pattern
-	Merge          // an element in any State, as another node has it
-	Touch          // count an access to a live element, as a Get does, without returning its value
-	Take           // remove a live element and return it: of all callers on all nodes at most one gets it
-	RemoveTag      // every element that has a tag; Key is the tag
-	Expire         // give a live element the lifetime in Attr; its value and version stay
+	// the data source has changed: remove the key at the peers, then store the value here
+	Update
+	// remove one key or, if the key ends in Separator, every key with that prefix
+	Remove
+	RemoveAll   // remove every key of the region
+	RemoveGroup // remove every key of the group named by Key
+	Keys        // list the live keys that match Pattern
+	GetMatching // return the live elements whose keys match Pattern
+	Merge       // merge in another node's version of an element, in any State
+	Touch       // record an access to a live element without returning its value
+	// remove a live element and return it, to at most one caller in the cluster
+	Take
+	RemoveTag // remove every element with the tag named by Key
+	Expire    // set a live element's TTL from Attr, keeping its value and version
 )
 
 var opNames = [...]string{"?", "get", "put", "put-if-absent", "update", "remove", "remove-all", "remove-group", "keys", "get-matching", "merge", "touch", "take", "remove-tag", "expire"}
@@ -50,66 +54,80 @@ const (
 	FromLateral               // a peer's change
 	FromRemote                // a remote tier
 	FromDisk                  // this node's own disk
-	FromSync                  // a peer's state rather than its change, in a join or a repair
+	FromSync                  // a peer's stored state, sent when a node joins or a replica is repaired
 )
 
 // A Command is an operation on a region with its arguments.
 type Command struct {
-	Op      Op
-	Origin  Origin
-	Depends Dependency // of a Put: how its value follows from the old one; see Collision
+	Op     Op
+	Origin Origin
+	// Depends says how the value of a Put depends on the key's old value. See [Collision].
+	Depends Dependency
 	Region  string
 	Key     string
-	Pattern string // Keys, GetMatching: Java-like regular expression that must match the whole key; "" matches all
+	// Pattern selects the keys for Keys and GetMatching. It is a Java-like regular expression that
+	// must match the whole key; "" matches all keys.
+	Pattern string
 	Value   Value
-	Whole   string      // of a Put: "", or a single string with Key followed by the bytes of Value, which memory may keep instead of a copy
-	Attr    *Attributes // nil: the region's own
-	Stamp   Stamp       // zero for Application and LocalOnly: the region's clock provides it
-	Hash    uint64      // Remove from IssueRemoveOnPut: hash of the value that was put; 0 is none
+	// Whole is optional for a Put. It holds Key followed by the bytes of Value in a single string,
+	// which the store may retain instead of making a copy.
+	Whole string
+	Attr  *Attributes // nil selects the region's default attributes
+	// zero for Application and LocalOnly, where the region's clock assigns the stamp
+	Stamp Stamp
+	// Hash is set on a Remove that was sent in place of a put (IssueRemoveOnPut). It is the hash of
+	// the value that was put, or 0 for none.
+	Hash uint64
 
-	Acks Acks // writes of the Application: how many peers must acknowledge them
+	// Acks is the number of peers that must acknowledge a write whose Origin is Application.
+	Acks Acks
 
-	Token Token // Get: the answer must be as new as this write
+	// Token makes a Get return a version at least as new as the write that the token identifies.
+	Token Token
 
-	// Seen makes a Put or a Remove of one key conditional: the live element must have this
-	// stamp, or there must be none if it is zero. Otherwise nothing is changed and the Reply
-	// has Conflict.
+	// Seen makes a Put or a Remove of one key conditional. The live element must have this stamp,
+	// or, if the stamp is zero, the key must not exist. Otherwise nothing is changed and
+	// Reply.Conflict is set.
 	Seen *Stamp
-	// SeenAttr makes an Expire conditional in the same way: the live element must have these
-	// attributes. Stamp and Value then describe the element as it was found outside memory, in
-	// case memory has no room for it.
+	// SeenAttr makes an Expire conditional: the live element must have these attributes, or
+	// Reply.Conflict is set. Stamp and Value then describe the element as it was read from outside
+	// memory, for the case that it does not fit in memory.
 	SeenAttr *Attributes
-	// SeenGeneration, unless 0, is the condition if memory has no live element, which may be in a
-	// tier: the key's generation must still be this one, taken before the element was read.
+	// SeenGeneration, if not 0, is the condition that applies when memory has no live element,
+	// although a disk or remote tier may have one. The key's generation (a counter of its changes)
+	// must still have this value, which the caller obtained before it read the element.
 	SeenGeneration uint64
 	// Caller identifies the caller for watchers of the region; 0 is none.
 	Caller uint64
-	// More says that the caller will write more, and will call Mesh.Tell after the last write:
-	// until then this change need not be sent to peers.
+	// More means that further writes follow, so this change need not be sent to peers yet. The
+	// caller must call lateral.Store.Tell after the last write.
 	More bool
-	// Checked says that the write has been admitted together with others, so that neither lack of room nor
-	// the beginning of a stop refuses it any more.
+	// Checked means that the write was already admitted as part of a batch. It is then not rejected
+	// for lack of memory, or because the node has begun to stop.
 	Checked bool
 	// AllowOOM says that the write shrinks or moves data, as a pop does, so that a full backing tier does not refuse it.
 	AllowOOM bool
-	// Now, unless 0, is the time of the transaction or command that a write belongs to (ms since 1970, on the
-	// node's clock). It decides whether the element has expired, and a new lifetime counts from it.
+	// Now, if not 0, is the time of the transaction or command that the write belongs to, in
+	// milliseconds since 1970 on the node's clock. Expiry is checked against this time, and a new
+	// TTL counts from it.
 	Now int64
 
-	Replaced Stamp // Put from a peer: the version that it replaced there
-	Accessed int64 // Merge, Put from another node: last access known there
-	State    State // Merge
+	// for a Put from a peer: the version that the write replaced on that peer
+	Replaced Stamp
+	// for a Merge, or a Put from another node: the last access known to that node
+	Accessed int64
+	State    State // for a Merge: the element's state
 }
 
 // Acks is how many peers must have acknowledged a write before it returns.
 type Acks int
 
-// Special values:
+// Special values of Acks.
 const (
 	RegionAcks Acks = 0  // as the region's settings say
 	AllAcks    Acks = -1 // every linked peer that holds the region, and at least one
-	NoAcks     Acks = -2 // none: as in JCS
-	LinkedAcks Acks = -3 // every linked peer that holds the region, and none if none is linked
+	NoAcks     Acks = -2 // do not wait for any peer, as in JCS
+	LinkedAcks Acks = -3 // every linked peer that holds the region, even if there are none
 )
 
 // ParseAcks parses the textual form: 0 for none, a number of peers, all, or linked.
@@ -128,7 +146,7 @@ func ParseAcks(text string) (Acks, error) {
 	return Acks(n), nil
 }
 
-// String returns what ParseAcks reads; "" stands for the region's settings.
+// String returns the form that ParseAcks accepts, or "" for RegionAcks.
 func (a Acks) String() string {
 	switch a {
 	case RegionAcks:
@@ -145,14 +163,20 @@ func (a Acks) String() string {
 
 // A Reply is the result of a Command.
 type Reply struct {
-	Found    bool // Get, Expire: there is a live element; PutIfAbsent: there was one already; Remove: one was removed
+	// Found reports, for Get and Expire, that a live element exists; for PutIfAbsent, that one
+	// existed already; and for Remove, that one was removed.
+	Found    bool
 	Element  Element
 	Elements []Element // GetMatching
 	Keys     []string  // Keys
 	Count    int       // RemoveAll, RemoveGroup, RemoveTag, prefix Remove: number of removed elements
-	Stamp    Stamp     // of what was written or removed
-	Conflict bool      // Command.Seen did not hold: Found and Element describe what is there
-	Gone     Stamp     // of a Put from a peer: the key was removed here, and the peer must apply the removal with this stamp
+	Stamp    Stamp     // the version of the write or removal
+	// Conflict is set if the condition Command.Seen was not met. Found and Element then describe
+	// the key's current state.
+	Conflict bool
+	// Gone is set for a Put from a peer if the key has been removed on this node. The peer must
+	// apply a removal with this stamp.
+	Gone Stamp
 }
 
 // A Change is the effect of a command on a region, as it is sent to peers.
@@ -161,45 +185,45 @@ type Change struct {
 	Region  string
 	Element Element // Key and Stamp always; Value and Attr for Put
 	Hash    uint64  // see Command.Hash
-	// Replaced is the version that a put in a replicated region replaced at its writer, zero
-	// if there was none.
+	// Replaced is set for a Put in a replicated region. It is the version that the write replaced
+	// on the node that made it, or zero if the key did not exist.
 	Replaced Stamp
 	More     bool // see Command.More
 }
 
-// Errors that callers may distinguish.
+// Errors that callers can test for with errors.Is.
 var (
 	ErrNoRegion = errors.New("no such region")
 	ErrKey      = errors.New("bad key")
 	ErrNoMember = errors.New("no unreachable peer is called")
 	ErrTooLarge = errors.New("too large")
 	ErrClosed   = errors.New("node is closed")
-	// ErrStopping: the node hands its sessions over before it stops, and accepts no new ones;
-	// other nodes of the cluster do.
+	// ErrStopping means that the node is handing its data over to peers before it stops, and
+	// accepts no new sessions. Other nodes of the cluster still do.
 	ErrStopping = errors.New("host is stopping")
-	// ErrNotReplicated: the write is applied here and sent to peers, but fewer of them than
-	// demanded have acknowledged it.
+	// ErrNotReplicated means that the write was applied on this node and sent to peers, but fewer
+	// peers than required have acknowledged it.
 	ErrNotReplicated = errors.New("not replicated")
-	// ErrNotReady: regions of this node may still lack what its peers hold.
+	// ErrNotReady means that this node's regions may still be missing data that its peers hold.
 	ErrNotReady = errors.New("not ready")
-	// ErrLoading: the region did not have the cluster's data in time, so nothing was done. It
-	// wraps ErrNotReady.
+	// ErrLoading means that the region did not get the cluster's data in time, so the call had no
+	// effect. It wraps ErrNotReady.
 	ErrLoading = fmt.Errorf("%w: the data is loading", ErrNotReady)
-	// ErrModeChange: the region is exact on some nodes only, and is not served here until all have
-	// the same mode. It wraps ErrLoading.
+	// ErrModeChange means that the region has Mode=exact on some nodes only. This node does not
+	// serve it until all nodes have the same mode. It wraps ErrLoading.
 	ErrModeChange = fmt.Errorf("%w, as its mode is being changed", ErrLoading)
-	// ErrObserved: the region belongs to a cluster that this node only observes (ListenOnly),
-	// so it cannot be written to here.
+	// ErrObserved means that the region belongs to a cluster that this node only observes
+	// (ListenOnly), so this node cannot write to it.
 	ErrObserved = errors.New("only observed here")
-	// ErrUnsettled: in a strict region the removal is applied here and sent to peers, but some
-	// member may still serve the removed element.
+	// ErrUnsettled means that a removal in a strict region was applied on this node and sent to
+	// peers, but some member may still serve the removed element.
 	ErrUnsettled = errors.New("not settled")
-	// ErrNotCurrent: no reachable node has the write that a read must see.
+	// ErrNotCurrent means that no reachable node has the write that a read must see (see Token).
 	ErrNotCurrent = errors.New("not current")
 )
 
-// Do carries out a command on the region that it names. It is all that APIs need to know of
-// regions.
+// Do is a function that runs a command on the region named in it. An API server needs nothing else
+// to access regions.
 type Do func(ctx context.Context, c Command) (Reply, error)
 
 // A Kind is the kind of an auxiliary.
@@ -212,19 +236,20 @@ const (
 	RemoteTier
 )
 
-// An Auxiliary is a further store to which a region writes, and which it may ask on a miss.
+// An Auxiliary is storage behind a region's memory: peers, a disk or a remote server. The term
+// comes from JCS. The region passes its changes to the auxiliary, and may query it on a miss.
 type Auxiliary interface {
-	// Note is called with every change of the region that the fan-out rules permit. It is
-	// called under the lock of the element, in the order of its changes, and must not block or
-	// call back.
+	// Note is called for every change that the region's settings allow this auxiliary to receive.
+	// It is called with the element's lock held, in the order of the element's changes. It must not
+	// block or call back into the region.
 	Note(c Change)
 	// Fetch looks the key up on a miss. It may block until ctx ends.
 	Fetch(ctx context.Context, region, key string) (Element, bool, error)
 }
 
-// A Toucher is an Auxiliary that also reports accesses to peers that hold the element. Touch
-// is called by readers, under the lock of the element: it must not block, call back or take
-// long.
+// A Toucher is an Auxiliary that also reports accesses to the peers that hold the element. Readers
+// call Touch with the element's lock held, so it must be fast, and must not block or call back into
+// the region.
 type Toucher interface {
 	Touch(region, key string, at int64)
 }

@@ -10,24 +10,26 @@ import (
 // A Form says how the bytes of a value are to be interpreted.
 type Form uint8
 
-// The forms of a value. Wire numbers: only append to this list.
+// The forms of a value. Their numbers are part of the wire format, so only append to this list.
 const (
-	FormBytes      Form = iota // plain bytes; text is UTF-8
-	FormJava                   // a Java object stream that has no simpler form
-	FormHash                   // fields with their own versions (package fields), which replicas merge one by one
-	FormByteArray              // plain bytes that are a byte[] in Java instead of a String
-	FormCollection             // a set, a sorted set, a list or a very large hash, as Redis clients write them
+	FormBytes Form = iota // plain bytes; text is UTF-8
+	FormJava              // a Java object stream that has no simpler form
+	// a hash whose fields have separate versions and are merged one by one (package fields)
+	FormHash
+	FormByteArray  // plain bytes that are a byte[] in Java instead of a String
+	FormCollection // a set, a sorted set, a list or a very large hash, as Redis clients write them
 )
 
-// A Value is the value of an element: immutable bytes, or a Go value with the codec that
-// encodes it on demand.
+// A Value is the value of an element: immutable bytes, a Go value, or both. A collection is encoded
+// to bytes only on demand; see [Value.Encoded].
 type Value struct {
 	Bytes string // immutable, hence a string
 	Held  any    // the Go value, nil if only the bytes are known
 	Form  Form
 }
 
-// collection is what a value of FormCollection holds inside a node, in place of its bytes.
+// collection is the type of Value.Held for a value of FormCollection inside a node. Such a value
+// has no Bytes until it is encoded.
 type collection interface {
 	Size() int
 	Checksum() uint64
@@ -42,8 +44,8 @@ func (v *Value) collection() collection {
 	return c
 }
 
-// Size returns the length of the value's bytes; for a collection that is not encoded, an upper
-// bound of it.
+// Size returns the length of the value in bytes. For a collection that is not encoded, it returns
+// an upper bound.
 func (v *Value) Size() int {
 	if c := v.collection(); c != nil {
 		return c.Size()
@@ -51,7 +53,8 @@ func (v *Value) Size() int {
 	return len(v.Bytes)
 }
 
-// Encoded returns the value with its bytes, which a collection gets only on demand.
+// Encoded returns the value with Bytes filled in. It encodes a collection, and returns any other
+// value unchanged.
 func (v *Value) Encoded() Value {
 	if c := v.collection(); c != nil {
 		return Value{Bytes: c.Encode(), Form: FormCollection}
@@ -59,45 +62,49 @@ func (v *Value) Encoded() Value {
 	return *v
 }
 
-// Attributes are the rights and the lifetime of an element (JCS: engine.ElementAttributes).
-// They are never changed once an element has them, so many elements can share them.
+// Attributes hold an element's TTL and tags, and say where the element may be sent (JCS:
+// engine.ElementAttributes). They must not be modified once an element refers to them, because many
+// elements can share them.
 type Attributes struct {
 	Eternal bool // never expires: MaxLife and MaxIdle are ignored
 	Spool   bool // may go to disk
 	Lateral bool // may be sent to peers
 	Remote  bool // may be sent to a remote tier
 
-	MaxLife time.Duration // since the write; ≤ 0 is unlimited
-	MaxIdle time.Duration // since the last access; ≤ 0 is unlimited
-	Size    int           // informational, as JCS carries it
+	MaxLife time.Duration // TTL since the write; ≤ 0 is unlimited
+	MaxIdle time.Duration // TTL since the last access; ≤ 0 is unlimited
+	Size    int           // informational only; kept because JCS has it
 
-	Tags string // what JoinTags returns; "" is none
+	Tags string // the result of JoinTags; "" means no tags
 
-	// LifeFrom is the time (Stamp.Time) at which the lifetime was set, if it was not set with
-	// this value: later (Op Expire), or earlier, if the write kept the lifetime. MaxLife
-	// counts from then. Replicas merge the lifetime separately from the value: the later
-	// lifetime wins without changing the value. 0: it was set with the value; see also
-	// OwnLife.
+	// LifeFrom is the time (as in Stamp.Time) from which MaxLife counts, if the TTL was not set
+	// together with the current value. It is later than the value after an Expire, and earlier if
+	// the write kept an existing TTL. Zero means that the TTL was set with the value; see also
+	// [OwnLife].
+	//
+	// Replicas merge the TTL separately from the value: the TTL that was set later wins, and the
+	// value is unaffected.
 	LifeFrom uint64
 
-	// Written is the stamp of the write or removal that created this state of the element, if
-	// it has won against a later write to a hash that it had ended. The element's stamp is
-	// then newer than that write (region.Join). Zero: it is the element's own stamp. Only
-	// regions set it.
+	// Written is normally zero. It is set when a write or removal wins against a later write to a
+	// hash that it had already replaced or deleted. The element then gets a stamp newer than that
+	// later write (see fields.Merge), and Written keeps the original stamp of the winning write or
+	// removal. Only regions set it.
 	Written Stamp
 }
 
-// OwnLife is the LifeFrom of a write that keeps the lifetime of an element that has none of
-// its own: the region's lifetime starts again with the value, and is replaced by one that
-// another member has set concurrently.
+// OwnLife is a special value of Attributes.LifeFrom. It marks a write that keeps the TTL of an
+// element that has no TTL of its own. The region's default TTL restarts with the new value, but a
+// TTL that another member has set concurrently replaces it.
 const OwnLife = 1
 
-// DefaultAttributes are those of JCS: everything allowed, nothing expires.
+// DefaultAttributes are JCS's defaults: elements may go to every kind of auxiliary, and never
+// expire.
 var DefaultAttributes = Attributes{Eternal: true, Spool: true, Lateral: true, Remote: true, MaxLife: -1, MaxIdle: -1}
 
-// Expired reports whether an element that was written and last accessed at the given times
-// (milliseconds) has expired at now. A lifetime of T has ended when more than T has passed
-// (JCS: CompositeCache.isExpired).
+// Expired reports whether an element with the given write and access times has expired at now. All
+// times are in milliseconds. An element with a TTL of T expires when more than T has passed (JCS:
+// CompositeCache.isExpired).
 func (a *Attributes) Expired(written, accessed, now int64) bool {
 	if a.Eternal {
 		return false
@@ -120,7 +127,7 @@ type Element struct {
 	State    State
 }
 
-// LifeTime returns the time (Stamp.Time) at which the element's lifetime was set.
+// LifeTime returns the time (as in Stamp.Time) at which the element's TTL was set.
 func (e *Element) LifeTime() uint64 {
 	if e.Attr != nil && e.Attr.LifeFrom > OwnLife {
 		return e.Attr.LifeFrom
@@ -128,8 +135,9 @@ func (e *Element) LifeTime() uint64 {
 	return e.Stamp.Time
 }
 
-// Written returns the stamp of the write or removal that created this state of the element:
-// its own, or an older one (Attributes.Written).
+// Written returns the stamp of the write or removal that created this state of the element. That is
+// Attributes.Written if it is set and not newer than the element's stamp, and otherwise the
+// element's stamp.
 func (e *Element) Written() Stamp {
 	if e.Attr == nil || e.Attr.Written.IsZero() || e.Stamp.Before(e.Attr.Written) {
 		return e.Stamp
@@ -137,11 +145,11 @@ func (e *Element) Written() Stamp {
 	return e.Attr.Written
 }
 
-// LifeBegan is LifeTime in milliseconds since 1970: MaxLife counts from then.
+// LifeBegan returns the time from which the element's MaxLife counts, in milliseconds since 1970.
 func (e *Element) LifeBegan() int64 { return Stamp{Time: e.LifeTime()}.UnixMilli() }
 
-// Ends returns when the element expires if it is not accessed (ms since 1970); ok is false if
-// it never does.
+// Ends returns the time at which the element expires unless it is accessed, in milliseconds since 1970.
+// ok is false if the element never expires.
 func (e *Element) Ends() (at int64, ok bool) {
 	a := e.Attr
 	if a == nil || a.Eternal {
@@ -158,8 +166,9 @@ func (e *Element) Ends() (at int64, ok bool) {
 	return at, ok
 }
 
-// PlainAttr returns the element's attributes with a MaxLife that counts from its stamp, and
-// without Written, for systems that know neither: JCS, remote tiers and earlier versions.
+// PlainAttr returns the element's attributes for systems that know neither LifeFrom nor Written:
+// JCS, remote tiers and earlier releases. Both fields are cleared, and MaxLife is adjusted to count
+// from the element's stamp.
 func (e *Element) PlainAttr() *Attributes {
 	if e.Attr == nil || e.Attr.LifeFrom == 0 && e.Attr.Written.IsZero() {
 		return e.Attr
@@ -172,9 +181,9 @@ func (e *Element) PlainAttr() *Attributes {
 	return &a
 }
 
-// Version returns the stamp by which replicas compare their contents: that of the element,
-// combined with its lifetime if that was set later, and with the members of a collection. It
-// changes if any of these does.
+// Version returns the value by which replicas compare an element. It combines the element's stamp,
+// its TTL if that was set separately, and the members of a collection, so it changes when any of
+// them does.
 func (e *Element) Version() Stamp {
 	s := VersionOf(e.Stamp, e.Attr, e.State)
 	if c := e.Value.collection(); c != nil {
@@ -183,7 +192,8 @@ func (e *Element) Version() Stamp {
 	return s
 }
 
-// VersionOf is Element.Version for its parts.
+// VersionOf combines an element's stamp with its TTL, if the TTL was set separately from the value.
+// For an element that is not a collection, the result equals [Element.Version].
 func VersionOf(s Stamp, a *Attributes, state State) Stamp {
 	if a == nil || a.LifeFrom <= OwnLife || state == Tombstone || state == Floor {
 		return s
@@ -192,8 +202,8 @@ func VersionOf(s Stamp, a *Attributes, state State) Stamp {
 	return Stamp{Time: s.Time, Node: s.Node ^ NodeID((a.LifeFrom*spread+a.ttlMillis())*spread|1)}
 }
 
-// ttlMillis returns the lifetime in milliseconds, which decides between two that were set at the
-// same time.
+// ttlMillis returns MaxLife in milliseconds, or the largest uint64 if it is unlimited. It breaks
+// the tie between two TTLs that were set at the same time.
 func (a *Attributes) ttlMillis() uint64 {
 	if a.Eternal || a.MaxLife <= 0 {
 		return 1<<64 - 1
@@ -201,8 +211,8 @@ func (a *Attributes) ttlMillis() uint64 {
 	return uint64(a.MaxLife.Milliseconds())
 }
 
-// LaterLife reports whether the lifetime of e was set later than that of o. One that a write
-// started because it knew of no other (OwnLife) counts as the earliest.
+// LaterLife reports whether the TTL of e was set later than the TTL of o. A default TTL that is
+// marked with [OwnLife] counts as the earliest.
 func (e *Element) LaterLife(o *Element) bool {
 	if e.Attr == nil || o.Attr == nil || e.Attr.LifeFrom == OwnLife {
 		return false
@@ -212,21 +222,23 @@ func (e *Element) LaterLife(o *Element) bool {
 	}
 	order := cmp.Compare(e.LifeTime(), o.LifeTime())
 	if order == 0 && e.Attr.LifeFrom == 0 && o.Attr.LifeFrom == 0 {
-		order = e.Stamp.Compare(o.Stamp) // two writes of the same instant: each lifetime stays with its value
+		// Two writes with the same time are ordered by their full stamps, so that each TTL stays
+		// with its value.
+		order = e.Stamp.Compare(o.Stamp)
 	}
 	return cmp.Or(order, cmp.Compare(e.Attr.ttlMillis(), o.Attr.ttlMillis())) > 0
 }
 
-// WithLife returns the attributes with the lifetime of another element, and the time at which
-// that was set.
+// WithLife returns a copy of a that has the TTL of the given element, including the time at which
+// that TTL was set.
 func (a *Attributes) WithLife(of *Element) *Attributes {
 	b := *a
 	b.Eternal, b.MaxLife, b.MaxIdle, b.LifeFrom = of.Attr.Eternal, of.Attr.MaxLife, of.Attr.MaxIdle, of.LifeTime()
 	return &b
 }
 
-// JoinLife returns the attributes of the element, with the lifetime of another
-// version of it if that was set later.
+// JoinLife merges the TTLs of two versions of an element. It returns the attributes of e, with the
+// TTL of other if other is live and its TTL was set later.
 func (e *Element) JoinLife(other *Element) *Attributes {
 	if other.State != Live || !other.LaterLife(e) {
 		return e.Attr
@@ -234,13 +246,15 @@ func (e *Element) JoinLife(other *Element) *Attributes {
 	return e.Attr.WithLife(other)
 }
 
-// A State is the state of an element.
+// A State says whether an element holds a value or only records a removal.
 type State uint8
 
-// The states of an element. Wire numbers: only append to this list.
+// The states of an element. Their numbers are part of the wire format, so only append to this list.
 const (
 	Live      State = iota // has a value
-	Tombstone              // was removed at Stamp; kept so that no older version comes back
-	Forgotten              // dropped on this node only; it remains as a placeholder in the digest
-	Floor                  // a range tombstone: Key is a FloorKey, and all elements that it covers are newer than Stamp
+	Tombstone              // removed at Stamp; kept so that an older version cannot come back
+	// dropped on this node only; kept as a placeholder in the digest by which replicas are compared
+	Forgotten
+	// a range tombstone: Key is a FloorKey, and the elements in that range up to Stamp are removed
+	Floor
 )

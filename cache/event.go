@@ -7,15 +7,16 @@ import "context"
 // An Event reports a change of an element on this node, whatever caused it.
 type Event struct {
 	Kind EventKind
-	// Op of Removed: Remove (one key or, if the key ends in Separator, all that begin with
-	// it), RemoveAll, RemoveGroup, RemoveTag. It is Expire if fields of a hash have expired: with Written
-	// if others are left, and with Expired if none is.
+	// Op is, for a Removed event, the command that caused it: Remove (of one key, or of a prefix if
+	// the key ends in Separator), RemoveAll, RemoveGroup or RemoveTag. Op is Expire if fields of a
+	// hash have expired. Kind is then Written if other fields remain, and Expired if none does.
 	Op Op
-	// Element has Key and Stamp; for Written it is complete.
+	// Element is complete for a Written event. For other kinds it has only Key and Stamp.
 	Element Element
-	Found   bool   // Removed, of one key: it was live; Written: a live element was replaced
-	Origin  Origin // Written, Removed
-	Caller  uint64 // Written, Removed: that of the Command
+	// for Removed of one key: the key existed; for Written: a live element was replaced
+	Found  bool
+	Origin Origin // set for Written and Removed
+	Caller uint64 // Command.Caller, for Written and Removed
 }
 
 // An EventKind is the kind of an event.
@@ -24,12 +25,13 @@ type EventKind uint8
 // The kinds of events.
 const (
 	Written EventKind = iota // a value was stored
-	Removed                  // by a command
-	Expired                  // over its lifetime
-	Evicted                  // for lack of capacity, or unused; peers may still hold it
-	// Missed: this watcher was too slow and missed some events; or the region has dropped its
-	// contents, or bypasses its memory, because removals may be missing. What the watcher
-	// knows of the region may be wrong.
+	Removed                  // a command removed the element
+	Expired                  // the element's TTL ran out
+	// dropped for lack of capacity or because it was unused; peers may still hold it
+	Evicted
+	// Missed means that whatever the watcher knows about the region may be stale. Either the
+	// watcher was too slow and lost events, or the region has dropped or is bypassing its contents
+	// because it may have missed removals.
 	Missed
 )
 
@@ -43,12 +45,12 @@ func (k EventKind) String() string {
 	return "?"
 }
 
-// A Watcher returns the events of a region. Those of one element are in order. It never delays
-// writers: one that is not read fast enough gets a Missed in place of the events that it
-// missed.
+// A Watcher delivers the events of a region. The events of each element are in order. A Watcher
+// never delays writers: if it is not read fast enough, it delivers a Missed event in place of the
+// lost events.
 type Watcher interface {
-	// Next returns the next events, at least one; they are valid until the next call. It
-	// blocks until there is one, or ctx ends, whose error it then returns.
+	// Next blocks until at least one event is available, and returns the pending events. They are
+	// valid until the next call. If ctx is done first, Next returns its error.
 	Next(ctx context.Context) ([]Event, error)
 	Close()
 }

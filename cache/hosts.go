@@ -4,47 +4,54 @@ package cache
 
 import "errors"
 
-// A HostStatus is an entry in the list of hosts of the ordered regions, as one node sees it.
+// A HostStatus describes one host in the member list of the ordered regions, as one node sees it.
 type HostStatus struct {
-	ID    string   `json:"id"`   // it outlasts restarts, unless the host keeps nothing on disk
+	ID    string   `json:"id"`   // survives restarts, unless the host stores nothing on disk
 	Name  string   `json:"name"` // host/service
 	Addrs []string `json:"addrs,omitempty"`
 	State string   `json:"state"` // such as HostCurrent
 
 	Self      bool `json:"self,omitempty"`
 	Primary   bool `json:"primary,omitempty"`
-	Witness   bool `json:"witness,omitempty"`   // it has no data
-	Ephemeral bool `json:"ephemeral,omitempty"` // it leaves by stopping
-	Light     bool `json:"light,omitempty"`     // it keeps only the keys that its clients read
+	Witness   bool `json:"witness,omitempty"`   // the host holds no data
+	Ephemeral bool `json:"ephemeral,omitempty"` // the host leaves the cluster when it stops
+	Light     bool `json:"light,omitempty"`     // the host caches only the keys that its clients read
 	Votes     bool `json:"votes,omitempty"`
-	// CannotVote says that its vote does not count at present, because its disk does not take it.
+	// CannotVote is set while the host's vote does not count, because the host cannot write it to
+	// disk.
 	CannotVote bool `json:"cannot_vote,omitempty"`
-	// Slow says that it has lacked CPU or has delayed writes for seconds, and has not been prompt for long enough since.
+	// Slow is set if the host was short of CPU or delayed writes for seconds. It is cleared after
+	// the host has responded promptly for long enough.
 	Slow bool `json:"slow,omitempty"`
 }
 
-// The states of a host: a stable interface.
+// The values of HostStatus.State. They are a stable interface.
 const (
-	HostCurrent = "current" // it has every acknowledged write, or is a witness
-	HostBehind  = "behind"  // it is linked, and catches up
-	HostMissing = "missing" // there is no link with it, or that is silent
-	HostRefused = "refused" // it is not admitted, because it cannot hold the data
+	HostCurrent = "current" // the host has every acknowledged write, or is a witness
+	HostBehind  = "behind"  // the host is linked and catching up
+	HostMissing = "missing" // the host is not linked, or does not respond
+	HostRefused = "refused" // the host was not admitted, because it cannot hold the data
 )
 
-// The values of OrderStatus.Obstacle: a stable interface.
+// The values of OrderStatus.Obstacle, which says why a host does not serve. They are a stable
+// interface.
 const (
-	ObstacleUnadmitted  = "unadmitted"   // it was invited, and has not reached its cluster
-	ObstacleRefused     = "refused"      // it cannot hold the data
-	ObstacleRemoved     = "removed"      // it has left, or an operator has removed it
-	ObstacleOutdated    = "outdated"     // missing hosts have gone on without it
-	ObstacleNoMajority  = "no-majority"  // it reaches too few votes
-	ObstacleUnrelated   = "unrelated"    // its data has no history in common with the cluster's
-	ObstacleLacksWrites = "lacks-writes" // its files were behind, and missing hosts may have the rest
+	ObstacleUnadmitted = "unadmitted"  // the host was invited, but has not reached its cluster yet
+	ObstacleRefused    = "refused"     // the host cannot hold the data
+	ObstacleRemoved    = "removed"     // the host has left, or an operator has removed it
+	ObstacleOutdated   = "outdated"    // hosts that are now missing kept serving without this host
+	ObstacleNoMajority = "no-majority" // the host cannot reach a quorum
+	ObstacleUnrelated  = "unrelated"   // the host's data shares no history with the cluster's
+	// the host's files were outdated, and missing hosts may have the newer writes
+	ObstacleLacksWrites = "lacks-writes"
 
-	ObstacleFounding    = "founding"    // its invitation names it, and it waits for the other hosts of a new cluster
-	ObstacleNoState     = "no-state"    // it has lost its state directory, and waits for another host
-	ObstacleReinstalled = "reinstalled" // it was to begin a cluster, but another one misses a host at its address
-	ObstacleLeft        = "left"        // it is standalone after lateral leave, and has not been told to serve
+	// the host is named in its invitation, and waits for the other founders of a new cluster
+	ObstacleFounding = "founding"
+	ObstacleNoState  = "no-state" // the host has lost its state directory, and waits for another host
+	// the host was to found a cluster, but an existing cluster is missing a host at its address
+	ObstacleReinstalled = "reinstalled"
+	// the host is standalone after lateral leave, and has not been told to serve
+	ObstacleLeft = "left"
 )
 
 var (
@@ -54,11 +61,11 @@ var (
 	ErrHostsUnchanged = errors.New("the hosts stay as they are")
 	// ErrWitness is the error of a command for an ordered region on a witness.
 	ErrWitness = errors.New("this host is a witness and holds no data; connect to another host of the cluster")
-	// ErrLight is the error of a request for all data of an ordered region on a light host.
+	// ErrLight is returned if a light host is asked for all data of an ordered region.
 	ErrLight = errors.New("this host is light and has only the keys that it has read; run this on a host with all keys")
 )
 
-// Role returns primary, witness, light or copy.
+// Role returns "primary", "witness", "light", or "copy" for a replica.
 func (h *HostStatus) Role() string {
 	switch {
 	case h.Primary:

@@ -12,14 +12,16 @@ import (
 	"lateral/internal/base/javakey"
 )
 
-// Limits of names. They also limit the lengths in a frame, before memory is allocated for it.
+// Size limits. Decoders also check the lengths in a frame against them before they allocate memory.
 const (
 	MaxKey    = 64 << 10 // bytes of a key; JCS writes Java strings, most are short
 	MaxRegion = 1 << 10  // bytes of a region name
 	MaxGroup  = 32 << 10 // bytes of a group name
 	MaxValue  = 64 << 20 // bytes of a value: one frame must hold it
 
-	maxKeysPerText = 64 // keys that may have the same text: each of its slashes may end a group
+	// maxKeysPerText limits the result of KeysOfText. Every slash in a text may be the end of a
+	// group name, so the number of possible keys grows quickly.
+	maxKeysPerText = 64
 )
 
 // Separator ends a prefix: the removal of a key that ends in it removes every key that begins
@@ -53,7 +55,8 @@ func SplitFloor(key string) (op Op, name string, ok bool) {
 	return 0, "", false
 }
 
-// PlainKey returns the key of a text.
+// PlainKey returns the stored key for a text key. It is the text itself, unless that begins with
+// NUL and must be escaped.
 func PlainKey(text string) string {
 	if strings.HasPrefix(text, "\x00") {
 		return plainMark + text
@@ -61,8 +64,9 @@ func PlainKey(text string) string {
 	return text
 }
 
-// JavaKey returns the key for a Java object other than a String: kind is a letter of package
-// jcs, text is its readable form, or its bytes.
+// JavaKey returns the stored key for a Java object other than a String. kind is the letter that
+// identifies the Java type, such as 'I' for Integer. text is the object's readable form or its
+// serialized bytes.
 func JavaKey(kind byte, text string) string { return javaMark + string(rune(kind)) + text }
 
 // SplitJavaKey splits a JavaKey; ok is false for every other key.
@@ -74,8 +78,8 @@ func SplitJavaKey(key string) (kind byte, text string, ok bool) {
 	return rest[0], rest[1:], true
 }
 
-// javaKinds are the kinds of JavaKey with readable text; for others it is the bytes of a Java
-// object stream.
+// javaKinds maps the kinds of JavaKey that have readable text to their Java types. For all other
+// kinds, the text is a Java object stream.
 var javaKinds = map[byte]string{'B': "Byte", 'C': "Character", 'D': "Double", 'F': "Float", 'I': "Integer", 'J': "Long", 'S': "Short", 'Z': "Boolean"}
 
 // GroupKey returns the key of a name in a group (JCS: engine.control.group.GroupAttrName).
@@ -124,12 +128,14 @@ func KeyText(key string) string {
 	return TextKey(key)
 }
 
-// KeysOfText returns all keys for which KeyText returns text, nil if there are too many, or if one may be a Java
-// object, which cannot be rebuilt from its name.
+// KeysOfText returns all keys that [KeyText] displays as text. It returns nil if there are too
+// many, or if one of them may be a Java object, which cannot be rebuilt from its name.
 func KeysOfText(text string) (keys []string) {
 	if javakey.IsName(text) {
 		return nil
 	}
+	// Collect the candidates: a text key, a boxed Java primitive such as "3 (Integer)", and a group
+	// key for each slash.
 	keys = []string{text, plainMark + text}
 	for kind, name := range javaKinds {
 		if of, ok := strings.CutSuffix(text, " ("+name+")"); ok {
@@ -148,6 +154,7 @@ func KeysOfText(text string) (keys []string) {
 			keys = append(keys, GroupKey(text[:i], name))
 		}
 	}
+	// Keep only the candidates that really display as text.
 	return slices.DeleteFunc(keys, func(k string) bool { return KeyText(k) != text })
 }
 
@@ -158,7 +165,9 @@ func KeyPattern(pattern string) (matches func(key string) bool, err error) {
 	if pattern == "" {
 		return func(string) bool { return true }, nil
 	}
-	re, err := regexp.Compile(pattern) // separately first: "a)|(b" would become valid between the brackets
+	// Compile the pattern on its own first, because an invalid one such as "a)|(b" would become
+	// valid inside the parentheses below.
+	re, err := regexp.Compile(pattern)
 	if err == nil {
 		re, err = regexp.Compile(`\A(?s:` + pattern + `)\z`)
 	}

@@ -12,39 +12,45 @@ import (
 	"unicode/utf8"
 )
 
-// Known is what one node knows of one key of a region, without the value: what `lateral why`
-// shows and `lateral verify` compares. If callers of this node see a value that peers do not,
-// it is reported in Hidden.
+// Known describes what one node knows about one key of a region, without the value itself. `lateral
+// why` shows it, and `lateral verify` compares it between nodes.
 type Known struct {
 	State KnownState `json:"state"`
-	Stamp Stamp      `json:"stamp"` // of the version that this node has in common with peers; "-" is none
+	// the version that this node shares with peers; "-" in JSON if there is none
+	Stamp Stamp `json:"stamp"`
 
-	Bytes    int           `json:"bytes,omitempty"`
-	Checksum uint64        `json:"checksum,omitempty,string"` // of the members of a collection, which can differ under one stamp
-	Accessed int64         `json:"accessed_ms,omitempty"`     // last access known here; ms since 1970
+	Bytes int `json:"bytes,omitempty"`
+	// Checksum covers the members of a collection, which can differ between nodes even if the
+	// stamps are equal.
+	Checksum uint64        `json:"checksum,omitempty,string"`
+	Accessed int64         `json:"accessed_ms,omitempty"` // last access known here; ms since 1970
 	Eternal  bool          `json:"eternal,omitempty"`
 	MaxLife  time.Duration `json:"max_life_ns,omitempty"`
 	MaxIdle  time.Duration `json:"max_idle_ns,omitempty"`
-	Left     time.Duration `json:"left_ns,omitempty"` // until it expires if it is not accessed; 0: never, or there is no value
+	// remaining TTL if the key is not accessed; 0 if it never expires or has no value
+	Left time.Duration `json:"left_ns,omitempty"`
 
-	Hidden Stamp `json:"hidden,omitzero"` // of a value that callers of this node see instead, and peers do not
+	// Hidden is the stamp of a node-local value, if there is one. Callers on this node see that
+	// value instead of the shared version, and peers do not.
+	Hidden Stamp `json:"hidden,omitzero"`
 
-	Floor   string `json:"floor,omitempty"` // the newest range tombstone that covers the key, in words
+	Floor   string `json:"floor,omitempty"` // describes the newest range tombstone that covers the key
 	FloorAt Stamp  `json:"floor_at,omitzero"`
 
 	Refused *Refused `json:"refused,omitempty"` // the last change of the key that was refused
 
-	Stable    uint64 `json:"stable,omitempty"`     // tombstones up to this time (Stamp.Time) may be purged here
-	Retention int64  `json:"retention_ms"`         // how long a tombstone is kept at most
-	Clock     int64  `json:"clock_ms"`             // of the node
-	Room      bool   `json:"room"`                 // the region is not full, so nothing is evicted at present
-	Mode      string `json:"mode"`                 // local, invalidate, replicate
-	Strict    bool   `json:"strict,omitempty"`     // served under leases only
-	Outage    string `json:"link_down,omitempty"`  // WhenLinkDown, of an invalidated region
-	Bypassed  bool   `json:"bypassed,omitempty"`   // memory is not read now: a link is down, or a lease is missing
-	Held      bool   `json:"held,omitempty"`       // kept out of memory while its source changes
-	Lease     int64  `json:"lease_ms,omitempty"`   // for how long a strict region may be served
-	Invalid   int64  `json:"invalid_ms,omitempty"` // when the key, or one that shares its counter, was last invalidated
+	Stable    uint64 `json:"stable,omitempty"`    // tombstones up to this time (Stamp.Time) may be purged here
+	Retention int64  `json:"retention_ms"`        // how long a tombstone is kept at most
+	Clock     int64  `json:"clock_ms"`            // the node's time; ms since 1970
+	Room      bool   `json:"room"`                // the region is not full, so nothing is being evicted
+	Mode      string `json:"mode"`                // local, invalidate, replicate
+	Strict    bool   `json:"strict,omitempty"`    // the region is served from memory only while it holds leases
+	Outage    string `json:"link_down,omitempty"` // the WhenLinkDown setting of an invalidated region
+	Bypassed  bool   `json:"bypassed,omitempty"`  // reads bypass memory, because a link is down or a lease is missing
+	Held      bool   `json:"held,omitempty"`      // the key is not cached while its data source is being changed
+	Lease     int64  `json:"lease_ms,omitempty"`  // how much longer a strict region may be served
+	// when the key, or another key that shares its invalidation counter, was last invalidated
+	Invalid int64 `json:"invalid_ms,omitempty"`
 }
 
 // Refused is a change that a region did not accept.
@@ -63,12 +69,13 @@ const (
 	KnownExpired   KnownState = "expired"   // a value that has expired and is not deleted yet
 	KnownTombstone KnownState = "tombstone" // a removal of this key
 	KnownForgotten KnownState = "forgotten" // dropped on this node only: a newer write restores it
-	KnownFloor     KnownState = "floor"     // a range tombstone, as an element of the digest
-	KnownAbsent    KnownState = "absent"    // nothing
+	// the entry is itself a range tombstone, listed in the digest by which replicas are compared
+	KnownFloor  KnownState = "floor"
+	KnownAbsent KnownState = "absent" // nothing
 )
 
-// Newest returns the newer of the element's stamp and that of the range tombstone that covers
-// it.
+// Newest returns the newer of two stamps: the element's, and the stamp of the range tombstone that
+// covers it.
 func (k *Known) Newest() Stamp {
 	if k.FloorAt.Compare(k.Stamp) > 0 {
 		return k.FloorAt
@@ -81,7 +88,8 @@ func (k *Known) Removed() bool {
 	return k.State == KnownTombstone || k.State == KnownFloor || k.FloorAt.Compare(k.Stamp) > 0
 }
 
-// A KeyName is a key as JSON: a name that is not UTF-8 is encoded in base64, and marked so.
+// A KeyName is the JSON representation of a key. If Key or Group is not valid UTF-8, both are
+// encoded in base64, and KeyEncoding is "base64".
 type KeyName struct {
 	Key         string `json:"key"`
 	Group       string `json:"group,omitempty"`
@@ -89,7 +97,7 @@ type KeyName struct {
 	KeyEncoding string `json:"key_encoding,omitempty"`
 }
 
-// NameKey returns the name of a key, or of a range tombstone.
+// NameKey converts a stored key, or the key of a range tombstone, to a KeyName.
 func NameKey(key string) KeyName {
 	var k KeyName
 	if op, name, ok := SplitFloor(key); ok {
@@ -122,7 +130,8 @@ func (k KeyName) String() string {
 	return k.Key
 }
 
-// FloorName returns what the range tombstone of an operation covers.
+// FloorName returns a word for what a range tombstone of op covers: "tag", "group", "prefix" or
+// "everything".
 func FloorName(op Op) string {
 	switch op {
 	case RemoveTag:
@@ -137,7 +146,7 @@ func FloorName(op Op) string {
 
 const stampTime = "2006-01-02T15:04:05.000Z"
 
-// MarshalText returns String.
+// MarshalText encodes the stamp in the form that String returns.
 func (s Stamp) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // UnmarshalText parses what String returns.
@@ -146,7 +155,7 @@ func (s *Stamp) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// ParseStamp parses what Stamp.String returns; "" is the zero Stamp, too.
+// ParseStamp parses the form that Stamp.String returns. Both "-" and "" yield the zero Stamp.
 func ParseStamp(text string) (Stamp, error) {
 	if text == "-" || text == "" {
 		return Stamp{}, nil

@@ -6,7 +6,8 @@ package cache
 // memory was not carried out. It wraps ErrFull.
 var ErrMemory = error(memoryError{})
 
-// A memoryError leaves out the text of ErrFull, which speaks of a region.
+// memoryError wraps ErrFull without including its message, which refers to a region rather than the
+// node.
 type memoryError struct{}
 
 func (memoryError) Error() string { return "the memory limit is reached and nothing can be evicted" }
@@ -15,36 +16,41 @@ func (memoryError) Unwrap() error { return ErrFull }
 // MemoryStatus says how much memory a node may use, and what uses it. Sizes are bytes of the heap,
 // with the overhead of each key and member.
 type MemoryStatus struct {
-	Limit int64 `json:"limit"` // of this node; 0 is none
-	// The shares of Limit. The rest is for the runtime, and for garbage between collections.
+	Limit int64 `json:"limit"` // this node's memory limit; 0 is no limit
+	// The next three fields are shares of Limit. The remainder is left for the Go runtime, and for
+	// garbage between collections.
 	DataLimit   int64 `json:"data_limit"`   // for Data, Tombstones and Overhead
 	LogLimit    int64 `json:"log_limit"`    // for Log
 	ClientLimit int64 `json:"client_limit"` // for requests, replies, messages and scripts of clients
 
 	Data       int64          `json:"data"`               // the elements of all regions
-	Tombstones int64          `json:"tombstones"`         // removals that are remembered
-	Overhead   int64          `json:"overhead,omitempty"` // gaps and buffers that take the place of data
+	Tombstones int64          `json:"tombstones"`         // records of removed keys
+	Overhead   int64          `json:"overhead,omitempty"` // fragmentation and buffers, which reduce the memory left for data
 	Log        int64          `json:"log"`                // changes that are kept for peers
 	Regions    []RegionMemory `json:"regions"`            // the largest first
 
-	// Policy is Redis's maxmemory-policy. Unless one is chosen it is volatile-lru, or allkeys-lru while
-	// a region of Redis clients has more keys without a lifetime than MaxObjects or MaxBytes allow.
+	// Policy is the Redis setting maxmemory-policy. The default is volatile-lru. It becomes
+	// allkeys-lru while a Redis database has more keys without a TTL than MaxObjects or MaxBytes
+	// allow.
 	Policy string `json:"policy"`
-	// Full says that the data has reached its share, here or at a peer, so that writes evict or
-	// are refused.
+	// Full is set if the data has reached DataLimit on this node or a peer, so that writes cause
+	// evictions or are rejected.
 	Full bool `json:"full"`
-	// Backed says that a Valkey tier has the keys of all regions, so that an eviction loses none.
+	// Backed is set if a Valkey backing tier holds the keys of all regions, so that eviction loses
+	// no data.
 	Backed bool `json:"backed,omitempty"`
 	// Refusing says that nothing can be evicted, so writes that need memory fail with ErrMemory.
 	Refusing bool `json:"refusing"`
-	// RefusedLately says that this held within the last seconds, here or at a peer, and that the memory is still over half full.
+	// RefusedLately is set if writes were rejected within the last few seconds, on this node or a
+	// peer, and memory is still more than half full.
 	RefusedLately bool `json:"refused_lately,omitempty"`
-	// Peer is the host/service of the peer that is full, if that and not this node is the reason for Refusing.
+	// Peer is the host/service of the full peer, if Refusing is caused by a peer rather than by
+	// this node.
 	Peer string `json:"peer,omitempty"`
 
-	// These count since the start.
+	// Counters since the node started.
 	Evictions        uint64 `json:"evictions"`         // elements that this node has evicted for its limit
-	SessionEvictions uint64 `json:"session_evictions"` // of these, those of session regions
+	SessionEvictions uint64 `json:"session_evictions"` // the part of Evictions that affected session regions
 	Refusals         uint64 `json:"refusals"`          // writes that failed with ErrMemory
 }
 

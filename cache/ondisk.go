@@ -8,7 +8,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// OnDisk returns Persistence together with the files of the exact regions, or nil if the node keeps nothing.
+// OnDisk describes everything that the node stores on disk: s.Persistence combined with the files
+// of the exact regions. It returns nil if the node stores nothing.
 func (s *Status) OnDisk() *PersistenceStatus {
 	var all PersistenceStatus
 	if p := s.Persistence; p != nil {

@@ -10,77 +10,95 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// OrderStatus says which node runs the writes of the regions with Mode=ordered, as one node sees it.
+// OrderStatus describes the replication of the regions with Mode=ordered, which include Redis
+// databases by default: the primary, the other hosts, and any problems. It shows one node's view.
 type OrderStatus struct {
 	Endpoint  string `json:"endpoint"`
 	Primary   string `json:"primary,omitempty"` // host/service.endpoint; "" while one is being chosen
 	IsPrimary bool   `json:"is_primary,omitempty"`
-	Problem   string `json:"problem,omitempty"` // why writes wait here
-	// Relays says that this host serves its clients through the primary, because its own copy is not current.
+	Problem   string `json:"problem,omitempty"` // why writes on this node are blocked
+	// Relays is set if this host forwards its clients' commands to the primary, because its own
+	// replica is not in sync.
 	Relays bool `json:"relays,omitempty"`
 
-	// View numbers the agreements on the hosts. It is 0 before the first.
+	// View is the number of the cluster configuration that the hosts have last agreed on. It is 0
+	// before the first agreement.
 	View  uint64       `json:"view,omitempty"`
-	Hosts []HostStatus `json:"hosts,omitempty"` // by name
-	// LightHosts are the light hosts that are linked with this node, and itself if it is one, by name. Hosts has none of them.
+	Hosts []HostStatus `json:"hosts,omitempty"` // sorted by name
+	// LightHosts lists the light hosts linked with this node, including the node itself if it is
+	// one, sorted by name. Light hosts do not appear in Hosts.
 	LightHosts []HostStatus `json:"light_hosts,omitempty"`
 	Light      *LightStatus `json:"light,omitempty"` // nil unless this node is a light host
 	// GrantedKeys counts, on the primary, the keys that light hosts hold.
 	GrantedKeys int `json:"granted_keys,omitempty"`
 	MinReplicas int `json:"min_replicas,omitempty"` // min-replicas-to-write
-	// UnmetMinReplicas is min-replicas-to-write while writes are refused because of it, and else 0.
+	// UnmetMinReplicas is the value of min-replicas-to-write while that setting causes writes to be
+	// rejected, and 0 otherwise.
 	UnmetMinReplicas int `json:"unmet_min_replicas,omitempty"`
-	// TakeoverAfter is how long one of two hosts waits before it goes on without a vote. It is 0 if no host ever does.
+	// TakeoverAfter is how long a host in a two-host cluster waits before it takes over without the
+	// other's vote. It is 0 if no host takes over automatically.
 	TakeoverAfter time.Duration `json:"takeover_after_ns,omitempty"`
-	// Obstacle classifies why this node does not serve, such as ObstacleRemoved. It is "" if that passes by itself.
+	// Obstacle says why this node does not serve, for example ObstacleRemoved. It is "" if there is
+	// no problem, or the problem will resolve without intervention.
 	Obstacle  string `json:"obstacle,omitempty"`
-	Unsaved   string `json:"unsaved,omitempty"`   // why the list of hosts cannot be written to disk
-	Resetting bool   `json:"resetting,omitempty"` // its next start is that of a new host
+	Unsaved   string `json:"unsaved,omitempty"`   // why the member list cannot be written to disk
+	Resetting bool   `json:"resetting,omitempty"` // the node will start as a new host next time
 
-	Partitions []Partition `json:"partitions,omitempty"` // the latest, in order
-	// TierLoss says how the Valkey tier has lost keys. It is "" once that is acknowledged.
+	Partitions []Partition `json:"partitions,omitempty"` // the most recent partitions, in order
+	// TierLoss describes how the Valkey backing tier has lost keys. It is cleared when an operator
+	// acknowledges the loss.
 	TierLoss string `json:"tier_loss,omitempty"`
-	// Brought is nil unless this process has joined with settings or users of its own.
+	// Brought is nil unless this process already had its own settings or users when it joined the
+	// cluster.
 	Brought *BroughtSettings `json:"brought,omitempty"`
 }
 
-// BroughtSettings says what has become of the settings and users that a host had before it joined.
+// BroughtSettings reports what happened to the settings and users that a host had before it joined
+// a cluster.
 type BroughtSettings struct {
-	Names       []string `json:"names"`                  // such as "timeout" and "user shop"
-	Pending     bool     `json:"pending,omitempty"`      // the host has not entered its cluster yet
-	Replaced    []string `json:"replaced,omitempty"`     // the names that have another value in the cluster, or none
-	OwnPassword bool     `json:"own_password,omitempty"` // the password counts only on this host
+	Names   []string `json:"names"`             // such as "timeout" and "user shop"
+	Pending bool     `json:"pending,omitempty"` // the host has not entered its cluster yet
+	// the entries of Names that have a different value in the cluster, or none
+	Replaced    []string `json:"replaced,omitempty"`
+	OwnPassword bool     `json:"own_password,omitempty"` // the host's password applies only on this host
 }
 
 // A LightStatus describes a host that keeps only the keys which its clients read.
 type LightStatus struct {
-	Leased bool `json:"leased"` // it may answer reads itself
-	Keys   int  `json:"keys"`   // that it holds, or knows to be absent
+	Leased bool `json:"leased"` // the host holds a lease, so it may answer reads locally
+	Keys   int  `json:"keys"`   // keys that the host caches, or knows not to exist
 
-	// The reads of its Redis clients since the start: those that it has answered, and those that went to the primary.
+	// LocalReads and RelayedReads count the reads of Redis clients since the start: the reads
+	// answered locally, and the reads forwarded to the primary.
 	LocalReads   uint64 `json:"local_reads"`
 	RelayedReads uint64 `json:"relayed_reads"`
 }
 
-// A Partition is a time in which another node had another primary. Locks and counters were per side
-// meanwhile. The data of one side has been kept whole, and that of the other given up.
+// A Partition records a split brain: a period in which this node and another node had different
+// primaries. During that time each side had its own locks and counters. Afterwards one side's data
+// was kept in full, and the other side's writes were discarded.
 type Partition struct {
-	With  string    `json:"with"`
-	Began time.Time `json:"began"` // the last write that both sides had; Ended if they had none
+	With string `json:"with"`
+	// time of the last write that both sides had; equal to Ended if they had none in common
+	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
 
-	// Collisions counts the keys that both sides wrote, up to MaxPartitionCollisions. It is known once the
-	// Loser has been refilled.
+	// Collisions counts the keys that both sides wrote, up to MaxPartitionCollisions. It is known
+	// once Loser has completed a full sync.
 	Collisions int `json:"collisions"`
-	// Keys are at most MaxPartitionKeys of them, sorted, each after its region and a space. A key ends with
-	// "…" where it goes on with what may be a session id.
+	// Keys lists at most MaxPartitionKeys of the colliding keys, sorted, in the form "region key".
+	// A key is cut off with "…" where the rest may be a session ID.
 	Keys []string `json:"keys,omitempty"`
 
-	Loser        string   `json:"loser,omitempty"`   // the host whose data was given up; "" from a release that merges the sides
-	Changed      int      `json:"changed,omitempty"` // the keys that it had written
-	Files        []string `json:"files,omitempty"`   // the RDB files on that host that have them; none if it keeps no data on disk
-	Revoked      int      `json:"revoked,omitempty"` // the keys with a lifetime that were deleted because it had deleted them
-	Acknowledged bool     `json:"acknowledged,omitempty"`
+	// the host whose writes were discarded; "" if the record is from a release that merges both
+	// sides
+	Loser   string `json:"loser,omitempty"`
+	Changed int    `json:"changed,omitempty"` // number of keys that Loser had written
+	// the RDB files on Loser that hold its discarded writes; empty if it stores no data on disk
+	Files []string `json:"files,omitempty"`
+	// number of keys with a TTL that were deleted because Loser had deleted them
+	Revoked      int  `json:"revoked,omitempty"`
+	Acknowledged bool `json:"acknowledged,omitempty"`
 }
 
 // The limits of a Partition.
@@ -97,7 +115,7 @@ func (o *OrderStatus) PrimaryText() string {
 	return "the primary is " + textfmt.Host(o.Primary)
 }
 
-// Outcome says in words what has become of the writes of the Loser, or is "" without one.
+// Outcome describes what happened to the writes of Loser. It returns "" if Loser is empty.
 func (p *Partition) Outcome() string {
 	if p.Loser == "" {
 		return ""

@@ -14,22 +14,25 @@ var ErrNotPersisted = errors.New("the last changes are not on disk")
 type PersistenceStatus struct {
 	Dir     string   `json:"dir"`
 	Regions []string `json:"regions"`
-	Bytes   int64    `json:"bytes"` // of the files
+	Bytes   int64    `json:"bytes"` // total size of the files
 	// Behind is the age of the oldest change that is not on the disk yet.
 	Behind       time.Duration `json:"behind_ns"`
 	Snapshots    uint64        `json:"snapshots"` // written since the start
 	LastSnapshot time.Time     `json:"last_snapshot,omitzero"`
-	// Problems say why a power failure would now lose more than the last second.
+	// Problems lists the reasons why a power failure would currently lose more than the last second
+	// of writes.
 	Problems []string `json:"problems,omitempty"`
-	// Warnings say what the start could not restore: damaged files, and nodes that stayed off.
+	// Warnings lists what could not be restored at startup, because files were damaged or nodes did
+	// not come back.
 	Warnings []string `json:"warnings,omitempty"`
-	// Missing are the nodes that stayed off, as HOST/SERVICE. Each also has a warning.
+	// Missing lists the nodes that did not come back, as HOST/SERVICE. Each also has an entry in
+	// Warnings.
 	Missing []string `json:"missing,omitempty"`
-	// Causes classifies the Warnings, by their text.
+	// Causes maps the text of a warning to its machine-readable cause.
 	Causes map[string]Cause `json:"causes,omitempty"`
 }
 
-// A Cause is what a message means, for programs.
+// A Cause is the machine-readable meaning of a warning.
 type Cause struct {
 	Code    string `json:"code"`              // see docs/reference/metrics.md
 	Subject string `json:"subject,omitempty"` // the node or directory that it is about

@@ -4,21 +4,23 @@ package cache
 
 import "lateral/internal/base/textfmt"
 
-// A Reason is why a node is not ready for work.
+// A Reason explains why a node is not ready to serve.
 type Reason struct {
 	Name   string `json:"reason"`           // one of ReasonNames
-	Region string `json:"region,omitempty"` // of ReasonRegion
-	Why    string `json:"why"`              // in words
+	Region string `json:"region,omitempty"` // set for ReasonRegion
+	Why    string `json:"why"`              // a description for people
 }
 
-// Names of reasons: a stable interface.
+// The values of Reason.Name. They are a stable interface.
 const (
-	ReasonStopping = "stopping" // it hands its sessions over before it stops
-	ReasonRegion   = "region"   // a region lacks what peers hold
-	ReasonMesh     = "mesh"     // the mesh has not been complete yet, if that is demanded; or the node may be separated from others
+	ReasonStopping = "stopping" // the node is handing its data over before it stops
+	ReasonRegion   = "region"   // a region is missing data that peers hold
+	// ReasonMesh means that the node may be partitioned from others, or that a complete mesh is
+	// required and has not been reached yet.
+	ReasonMesh = "mesh"
 )
 
-// ReasonNames has all of them.
+// ReasonNames lists all values of Reason.Name.
 var ReasonNames = []string{ReasonStopping, ReasonRegion, ReasonMesh}
 
 // String returns the reason in words.
@@ -47,7 +49,8 @@ func (s *Status) Reasons() (why []Reason) {
 	return why
 }
 
-// Alone returns why the node may be separated from other members although it is ready.
+// Alone returns the reasons why the node may be partitioned from other members, for the endpoints
+// that serve despite that.
 func (s *Status) Alone() (why []string) {
 	for _, e := range s.Endpoints {
 		if e.Apart != "" && e.Served {
@@ -57,7 +60,7 @@ func (s *Status) Alone() (why []string) {
 	return why
 }
 
-// Unready returns Reasons in words.
+// Unready returns the reasons why the node is not ready, as text.
 func (s *Status) Unready() (why []string) {
 	for _, r := range s.Reasons() {
 		why = append(why, r.String())

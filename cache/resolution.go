@@ -4,14 +4,16 @@ package cache
 
 import "time"
 
-// A Resolution has the keys that a typed text stands for in a region.
+// A Resolution lists the stored keys that a text typed by a person may refer to in a region. See
+// lateral.Node.Resolve.
 type Resolution struct {
 	// Keys is never empty. A read tries them in order, a put writes the first, and a removal removes all.
 	// An update writes the first and removes the others.
 	Keys []string
 	// Java is the number of connected Java nodes that share the region, and JavaDown the number of unconnected ones.
 	Java, JavaDown int
-	// Unmatched says why a removal of Keys cannot have the intended effect; "" if nothing speaks against it.
+	// Unmatched explains why removing Keys cannot have the intended effect. It is "" if no problem
+	// is known.
 	Unmatched string
 }
 

@@ -2,23 +2,24 @@
 
 package cache
 
-// A RespStatus has the counters of the RESP API of a service since its start, and current
-// values.
+// A RespStatus holds the statistics of a service's Redis (RESP) API: current values first, then
+// counters since the start.
 type RespStatus struct {
 	Clients, MaxClients int // connected, and the maximum
 	Tracking            int // clients with client-side caching
-	TrackedKeys         int // keys that they may have cached
-	TrackedPairs        int // of a key and a client that may have cached it
-	Channels, Patterns  int // with subscribers
+	TrackedKeys         int // keys that those clients may have cached
+	TrackedPairs        int // pairs of a key and a client that may have cached it
+	Channels, Patterns  int // channels and patterns that have subscribers
 
 	Connections  uint64 // accepted
-	Refused      uint64 // closed because there were too many
-	Slow         uint64 // closed because they did not read
-	Protocol     uint64 // closed because of malformed requests
+	Refused      uint64 // connections closed because there were too many
+	Slow         uint64 // connections closed because the client did not read its replies
+	Protocol     uint64 // connections closed because of malformed requests
 	Over         uint64 // requests refused because of a limit
-	Hits, Misses uint64 // keys looked for
+	Hits, Misses uint64 // key lookups
 	In, Out      uint64 // bytes
 
 	Commands map[string]uint64 // requests by command, in lower case; "unknown" for unknown ones
-	Errors   map[string]uint64 // error replies, by their first word; "other" if it is not one of ours
+	// error replies by their first word; "other" for words that Lateral does not define
+	Errors map[string]uint64
 }

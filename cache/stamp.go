@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// NodeID identifies one incarnation of a process, or of one of its endpoints: it is drawn at
-// random at every start, so a restarted service is a new writer, whose stamps never collide
-// with its earlier ones.
+// A NodeID identifies one run of a process, or of one of its endpoints. It is chosen at random at
+// every start, so a restarted service is a new writer whose stamps never collide with its earlier
+// ones.
 type NodeID uint64
 
 // String prints the id as 16 hexadecimal digits.
@@ -60,25 +60,27 @@ func (s Stamp) String() string {
 		s.Time&(1<<counterBits-1), s.Node)
 }
 
-// A Clock is a hybrid logical clock: it hands out strictly increasing stamps that stay close
-// to the wall time of the calls, and never fall behind a stamp that it has observed. Its
-// methods may be called concurrently.
+// A Clock is a hybrid logical clock. It issues strictly increasing stamps that stay close to wall
+// time, and that are newer than any stamp it has accepted from a peer. Its methods are safe for
+// concurrent use.
 type Clock struct {
 	Node NodeID
-	// MaxAhead limits how far in the future an observed stamp may be to be followed; zero
-	// means DefaultMaxAhead.
+	// MaxAhead is how far in the future a peer's stamp may be for Observe to accept it. Zero means
+	// DefaultMaxAhead.
 	MaxAhead time.Duration
 
+	// last is the Time of the newest stamp issued or accepted, or the wall time to which the clock
+	// was advanced.
 	last   atomic.Uint64
 	skewed atomic.Uint64
 	writes inflightWrites
 }
 
-// DefaultMaxAhead is the clock difference beyond which a peer's stamp is not followed:
-// otherwise one node whose clock is years ahead would drag all others there.
+// DefaultMaxAhead is the default for Clock.MaxAhead. Without a limit, one node whose clock is years
+// ahead would move the clocks of all others forward too.
 const DefaultMaxAhead = time.Minute
 
-// Next returns a stamp larger than every stamp handed out or followed before.
+// Next returns a stamp that is larger than every stamp issued or accepted before.
 func (c *Clock) Next(nowMs int64) Stamp {
 	wall := StampAt(nowMs, 0).Time
 	for {
@@ -90,8 +92,9 @@ func (c *Clock) Next(nowMs int64) Stamp {
 	}
 }
 
-// Observe advances the clock beyond a stamp of another node. A stamp further ahead than
-// MaxAhead is not followed: Observe counts it and returns false.
+// Observe advances the clock, so that future stamps are newer than s, which comes from another
+// node. If s is more than MaxAhead in the future, Observe leaves the clock unchanged, counts the
+// stamp in Skewed, and returns false.
 func (c *Clock) Observe(nowMs int64, s Stamp) bool {
 	limit := c.MaxAhead
 	if limit == 0 {
@@ -114,9 +117,9 @@ func (c *Clock) Observe(nowMs int64, s Stamp) bool {
 // Ahead returns by how many milliseconds the newest stamp is ahead of the wall clock.
 func (c *Clock) Ahead(nowMs int64) int64 { return Stamp{Time: c.last.Load()}.UnixMilli() - nowMs }
 
-// Restart makes the clock continue from the given wall time, although later stamps were handed
-// out. It is for a node that withdraws them, and joins as a new incarnation: earlier results
-// of Settled and Reached are no longer valid.
+// Restart resets the clock to the given wall time, even if it has issued later stamps. It is for a
+// node that withdraws those stamps and rejoins with a new NodeID. Earlier results of Settled and
+// Reached become invalid.
 func (c *Clock) Restart(nowMs int64) {
 	w := &c.writes
 	w.mu.Lock()
@@ -126,5 +129,5 @@ func (c *Clock) Restart(nowMs int64) {
 	w.settled, w.noted = min(w.settled, now), min(w.noted, now)
 }
 
-// Skewed returns how many observed stamps were too far ahead to follow.
+// Skewed returns the number of stamps that Observe has rejected for being too far in the future.
 func (c *Clock) Skewed() uint64 { return c.skewed.Load() }

@@ -4,33 +4,35 @@ package cache
 
 import "time"
 
-// A Survey is what the members of one group could receive and reach when all of them sent,
-// listened and dialled at the same time. Its JSON form is a stable interface.
+// A Survey is the result of a network test in which all members of one discovery group send, listen
+// and dial at the same time. It shows what each member received and reached. Its JSON form is a
+// stable interface.
 type Survey struct {
 	Cluster string     `json:"cluster"`
 	Group   string     `json:"group,omitempty"` // "" if members are listed, not discovered
 	At      time.Time  `json:"at"`
-	Members []Surveyed `json:"members"` // the one that was asked first
+	Members []Surveyed `json:"members"` // the member that ran the survey comes first
 }
 
 // Surveyed is one member's report for a Survey.
 type Surveyed struct {
 	Party
 	ID      string `json:"id,omitempty"`
-	Receive bool   `json:"receive"` // it listens
+	Receive bool   `json:"receive"` // the member accepts connections
 	// Asked says how the report was obtained: self, link, or the member that forwarded it. ""
 	// means that the member could not be asked, and Why has the reason.
 	Asked string `json:"asked,omitempty"`
 	Why   string `json:"why,omitempty"`
 
-	Interfaces []SurveyedInterface `json:"interfaces,omitempty"` // on which it sends to the group and listens
-	Heard      []SurveyedPacket    `json:"heard,omitempty"`      // by multicast, its own packets included
-	Reached    []SurveyedDial      `json:"reached,omitempty"`    // by TCP
-	Linked     []string            `json:"linked,omitempty"`     // ids of the members it has a link with
-	Regions    map[string]string   `json:"regions,omitempty"`    // name → mode
-	// Skew is how far the clocks of linked members are ahead of its own, by id.
+	// the interfaces on which the member sends to the group and listens
+	Interfaces []SurveyedInterface `json:"interfaces,omitempty"`
+	Heard      []SurveyedPacket    `json:"heard,omitempty"`   // multicast packets received, including the member's own
+	Reached    []SurveyedDial      `json:"reached,omitempty"` // TCP connection attempts
+	Linked     []string            `json:"linked,omitempty"`  // ids of the members it has a link with
+	Regions    map[string]string   `json:"regions,omitempty"` // name → mode
+	// Skew maps the ID of each linked member to how far its clock is ahead of this member's.
 	Skew map[string]time.Duration `json:"skew_ns,omitempty"`
-	// Faults are those of its own MeshStatus.
+	// Faults are the faults in this member's own MeshStatus.
 	Faults []Fault `json:"faults,omitempty"`
 }
 
@@ -39,7 +41,7 @@ type SurveyedInterface struct {
 	Name   string `json:"name"`
 	Addr   string `json:"addr,omitempty"`
 	MTU    int    `json:"mtu,omitempty"`    // maximum size of a packet in bytes; 0 is not known
-	Reason string `json:"reason,omitempty"` // why it cannot send or receive
+	Reason string `json:"reason,omitempty"` // why the interface cannot send or receive
 }
 
 // A SurveyedPacket is a packet of a member that was received on an interface.
@@ -59,9 +61,9 @@ type SurveyedDial struct {
 	How   DialFailure   `json:"how,omitempty"` // the kind of failure, if it failed
 	Why   string        `json:"why,omitempty"` // in words
 
-	// Fits is the size in bytes of the largest test packet that arrived; the first one is the
-	// largest that both ends support. 0: none was sent, or not even a small one was
-	// acknowledged.
+	// Fits is the size in bytes of the largest test packet that arrived. The test starts with the
+	// largest size that both ends support. Fits is 0 if no packet was sent, or not even a small one
+	// was acknowledged.
 	Fits int `json:"fits,omitempty"`
 	Lost int `json:"lost,omitempty"` // size of the smallest packet that did not arrive; 0: none was lost
 }
@@ -77,8 +79,8 @@ const (
 	DialFailed      DialFailure = "failed"      // another error
 )
 
-// Take adds a member's own report, or the reason why there is none. The identity stays as it
-// was known before.
+// Take fills s from word, the member's own report, or records err as the reason why there is no
+// report. It keeps the identity already in s, except that it fills in an empty Addr.
 func (s *Surveyed) Take(word *Surveyed, err error) {
 	if err != nil {
 		s.Asked, s.Why = "", err.Error()

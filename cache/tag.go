@@ -10,14 +10,15 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of tags. Every version of an element has its tags, in messages and in memory, and
-// each is looked up when the element arrives.
+// Limits of tags. They are small because every version of an element carries its tags, in messages
+// and in memory, and each tag is looked up when the element arrives.
 //
-// Tags do not count towards MaxBytes: they are part of attributes, which elements share.
+// Tags do not count towards MaxBytes, because they are part of the attributes, which elements
+// share.
 const (
-	MaxTags      = 16                     // of an element
-	MaxTag       = 255                    // bytes of one
-	MaxTagsBytes = MaxTags*(MaxTag+1) - 1 // of all, joined
+	MaxTags      = 16                     // tags per element
+	MaxTag       = 255                    // bytes per tag
+	MaxTagsBytes = MaxTags*(MaxTag+1) - 1 // bytes of all tags of an element, joined
 	tagSeparator = "\x00"                 // between tags; no tag may contain it
 )
 
@@ -65,7 +66,8 @@ func SplitTags(joined string) []string {
 	return strings.Split(joined, tagSeparator)
 }
 
-// CheckTags checks joined tags that another program has sent.
+// CheckTags validates joined tags received from another program. They must be in the form that
+// JoinTags returns.
 func CheckTags(joined string) error {
 	if joined == "" {
 		return nil

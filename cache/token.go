@@ -9,10 +9,9 @@ import (
 	"fmt"
 )
 
-// A Token identifies one write of a key. Passed on in a cookie, a header or a URL, it lets a
-// later read on any node return that write or a newer one. It contains the stamp of the write;
-// it is neither secret nor a proof of anything: a forged one can make a node ask its peers in
-// vain.
+// A Token identifies one write of a key by its stamp. Passed along in a cookie, a header or a URL,
+// it lets a later read on any node return that write or a newer one. A token is not secret and
+// proves nothing. A forged token can make a node query its peers needlessly.
 type Token struct {
 	Stamp
 	Removed bool // the write was a removal
@@ -24,7 +23,7 @@ var ErrToken = errors.New("bad token")
 // tokenLength is the length of every token: a letter, and 16 bytes in base64.
 const tokenLength = 1 + 22
 
-// stampText is the alphabet for URLs, strict so that each value has only one text.
+// stampText is URL-safe base64 in strict mode, so that each token has exactly one encoding.
 var stampText = base64.RawURLEncoding.Strict()
 
 // String returns the token as 23 letters, digits, "-" and "_"; the zero token

@@ -20,7 +20,7 @@ type Verification struct {
 	Regions []RegionVerdict `json:"regions"`
 }
 
-// Sum computes the overall verdict.
+// Sum sets v.Verdict from the verdicts of the regions.
 func (v *Verification) Sum() {
 	v.Verdict = Equal
 	for _, r := range v.Regions {
@@ -37,22 +37,24 @@ type RegionVerdict struct {
 	Endpoint string         `json:"endpoint"`
 	Verdict  Sameness       `json:"verdict"`
 	At       time.Time      `json:"at"`
-	Members  []VerifyMember `json:"members"` // this one first
+	Members  []VerifyMember `json:"members"` // the local member comes first
 	// Differences has the first MaxDifferences that were found.
 	Differences []Difference `json:"differences,omitempty"`
-	Total       int          `json:"total,omitempty"` // of differences
-	More        bool         `json:"more,omitempty"`  // there may be more: not all differing parts were compared
-	Repaired    bool         `json:"repaired,omitempty"`
+	Total       int          `json:"total,omitempty"` // number of differences found
+	// there may be more differences, because not all differing parts were compared
+	More     bool `json:"more,omitempty"`
+	Repaired bool `json:"repaired,omitempty"`
 
-	// Observed is set if an endpoint with ListenOnly has compared the values that Java nodes
-	// wrote. Then Total counts the crossed disputes, and the verdict is never equal: an
-	// observer cannot prove it.
+	// Observed is set if the result comes from an endpoint with ListenOnly, which compares the
+	// values that it saw Java nodes write. Total then counts the disputes of kind Crossed. The
+	// verdict is never Equal, because an observer cannot prove that.
 	Observed bool      `json:"observed,omitempty"`
 	Disputes []Dispute `json:"disputes,omitempty"` // the first MaxDifferences, the crossed ones first
-	InTurn   int       `json:"in_turn,omitempty"`  // of disputes
+	InTurn   int       `json:"in_turn,omitempty"`  // number of disputes of kind InTurn
 
-	Why []string `json:"why,omitempty"` // reasons for unknown, and remarks
-	// Settings are the region's settings that differ between members, in words, if its copies do.
+	Why []string `json:"why,omitempty"` // reasons for an Unknown verdict, and other remarks
+	// Settings describes the region's settings that differ between members. It is filled in only if
+	// the replicas differ.
 	Settings []string `json:"settings,omitempty"`
 }
 
@@ -63,12 +65,12 @@ const MaxDifferences = 100
 type VerifyMember struct {
 	Name     string `json:"name"` // host/service endpoint
 	ID       string `json:"id"`
-	Digest   string `json:"digest,omitempty"`   // at the first comparison
-	Elements int    `json:"elements,omitempty"` // of any state
-	Why      string `json:"why,omitempty"`      // why it could not be asked
+	Digest   string `json:"digest,omitempty"`   // hash of the member's contents at the first comparison
+	Elements int    `json:"elements,omitempty"` // number of elements in any State
+	Why      string `json:"why,omitempty"`      // why the member could not be queried
 }
 
-// A Difference is a key of which some member lacks the newest version.
+// A Difference is a key whose newest version is missing on some member.
 type Difference struct {
 	KeyName
 	Raw    string    `json:"-"`
@@ -81,16 +83,16 @@ type Holding struct {
 	Member string `json:"member"` // host/service endpoint
 	Own    bool   `json:"own,omitempty"`
 	Writer string `json:"writer,omitempty"` // the member that wrote that version, if known
-	Err    string `json:"error,omitempty"`  // why it could not be asked
+	Err    string `json:"error,omitempty"`  // why the member could not be queried
 	Known
 }
 
-// A TierHolding is what a remote tier has of a key.
+// A TierHolding is what a remote tier holds for a key.
 type TierHolding struct {
 	Name    string `json:"name"`
 	Servers string `json:"servers"`
-	Waiting bool   `json:"waiting,omitempty"` // it is in this node's queue, and not on the server yet
-	Err     string `json:"error,omitempty"`   // why it could not be asked
+	Waiting bool   `json:"waiting,omitempty"` // the change is still in this node's queue, and not on the server yet
+	Err     string `json:"error,omitempty"`   // why the tier could not be queried
 	Known
 }
 
@@ -100,7 +102,7 @@ type Explanation struct {
 	Mode   string    `json:"mode"`
 	At     time.Time `json:"at"`
 	KeyName
-	Held   []Holding     `json:"held"`             // this one first
-	Remote []TierHolding `json:"remote,omitempty"` // in the order in which a miss asks them
+	Held   []Holding     `json:"held"`             // the local member comes first
+	Remote []TierHolding `json:"remote,omitempty"` // in lookup order
 	Why    []string      `json:"why"`              // the rules that apply, in words
 }
