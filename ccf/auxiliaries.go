@@ -12,8 +12,8 @@ import (
 	"lateral/cache"
 )
 
-// readAuxiliaries reads the definitions, and holds every name that a region
-// uses against them.
+// readAuxiliaries reads the auxiliaries that regions use, and reports the ones that are unused or
+// undefined. It then removes the unusable ones from the regions' lists.
 func (r *reader) readAuxiliaries() {
 	used := r.usedAuxiliaries()
 	defined := map[string]entry{}
@@ -24,6 +24,7 @@ func (r *reader) readAuxiliaries() {
 			names = append(names, p.name)
 		}
 	}
+	// The built-in auxiliaries need no definition line, so add the ones that are in use first.
 	if r.builtin != (Pos{}) {
 		defined[builtinName] = entry{}
 		r.builtinEndpoint()
@@ -36,6 +37,8 @@ func (r *reader) readAuxiliaries() {
 		defined[builtinRemoteName] = entry{}
 		r.builtinRemote()
 	}
+	// Read the definitions that some region uses. An unused one with a dot in its name is probably
+	// a mistyped attribute.
 	read := len(r.c.Auxiliaries)
 	for _, name := range names {
 		e := defined[name]
@@ -56,11 +59,13 @@ func (r *reader) readAuxiliaries() {
 		}
 		r.report(Note, e, "no region uses this auxiliary", "it is not started", "name it in jcs.default or jcs.region.NAME, or remove it")
 	}
+	// Report the names that regions use but no line defines.
 	for _, name := range slices.Sorted(maps.Keys(used)) {
 		if _, ok := defined[name]; !ok {
 			r.reportUndefinedAuxiliary(name, used[name], names)
 		}
 	}
+	// Report attribute lines of undefined auxiliaries, unless the loop above has covered the name.
 	for i, e := range r.files.entries {
 		p := r.paths[i]
 		if p.part < partAttributes || p.part > partMatcher || r.fs.full() {
@@ -71,7 +76,9 @@ func (r *reader) readAuxiliaries() {
 			continue
 		}
 		if r.anyMode && p.name == builtinName && len(r.laterals) == 0 {
-			continue // the built-in endpoint, while all regions are local
+			// The built-in endpoint may be configured although all regions are local and do not use
+			// it.
+			continue
 		}
 		r.fs.warnOnce("auxiliary "+p.name, e, "auxiliary "+printable(p.name)+" is not defined", "nothing reads the line", didYouMean(p.name, names, "remove the line"))
 	}
@@ -80,8 +87,9 @@ func (r *reader) readAuxiliaries() {
 	r.checkObserved()
 }
 
-// reportUndefinedAuxiliary reports a name in a region's list that no line defines. The advice
-// names no factory: a guess could turn a local cache into a network listener.
+// reportUndefinedAuxiliary reports a name in a region's list that no line defines. The advice does
+// not suggest a factory class, because a wrong guess could turn a local cache into a network
+// listener.
 func (r *reader) reportUndefinedAuxiliary(name string, e entry, defined []string) {
 	if r.fs.full() {
 		return
@@ -96,8 +104,8 @@ func (r *reader) reportUndefinedAuxiliary(name string, e entry, defined []string
 	r.badValue(e, problem{"auxiliary " + printable(name) + " is not defined", "regions run without that auxiliary, as in JCS", do, Warning})
 }
 
-// pruneLists leaves in each region's list the auxiliaries that exist, after
-// replacing those that were merged into another.
+// pruneLists removes the auxiliaries that do not exist from each region's list. merged maps
+// auxiliaries that share a listener to the one that replaces them.
 func (r *reader) pruneLists(merged map[string]string) {
 	prune := func(names []string) (kept []string) {
 		for _, name := range names {
@@ -112,6 +120,8 @@ func (r *reader) pruneLists(merged map[string]string) {
 	for i := range r.c.Regions {
 		r.c.Regions[i].Auxiliaries = prune(r.c.Regions[i].Auxiliaries)
 	}
+	// Update the lists that Effective shows. A region with its own Mode line cannot work if it has
+	// lost all its endpoints.
 	for _, b := range r.c.blocks {
 		if !slices.Contains(b.scopes, scopeCache) {
 			continue
@@ -125,7 +135,8 @@ func (r *reader) pruneLists(merged map[string]string) {
 	}
 }
 
-// usedAuxiliaries returns the declaration of the first region that uses each auxiliary.
+// usedAuxiliaries maps the name of each auxiliary in a region's list to the declaration of the
+// first region that uses it.
 func (r *reader) usedAuxiliaries() map[string]entry {
 	used := map[string]entry{}
 	for _, b := range r.c.blocks {
@@ -138,8 +149,10 @@ func (r *reader) usedAuxiliaries() map[string]entry {
 	return used
 }
 
-// readAuxiliary reads one definition with its attributes and its serializer.
+// readAuxiliary reads the auxiliary that line e defines, with its attributes and serializer, and
+// adds it to the Config if it is usable.
 func (r *reader) readAuxiliary(name string, e entry) {
+	// The factory class determines the kind of auxiliary and the JCS generation.
 	class := javaTrim(e.value)
 	g, below := genOf(class)
 	m := findFactory(g, below)
@@ -162,6 +175,8 @@ func (r *reader) readAuxiliary(name string, e entry) {
 	b := &block{prefix: e.key + ".attributes", scopes: m.scopes, gen: g, quiet: m.kind != cache.Lateral && !m.isSupportedDisk() && m != &valkeyTierFactory, set: map[*key]setting{},
 		native: m == &valkeyTierFactory, head: e.key, value: class, pos: e.pos, doc: must(scopeTop, "jcs.auxiliary.NAME").doc}
 	r.fill(b, l)
+	// Convert the attributes according to the kind. Unsupported kinds get a warning, and keep their
+	// raw values in Other.
 	switch {
 	case b.dropped:
 	case m.kind == cache.Lateral:
@@ -219,9 +234,9 @@ func factoryClasses(g gen) []string {
 	return list
 }
 
-// checkAttributesClass reports whether the auxiliary is usable. JCS 1.3 to 3
-// skip one without the right attributes class; JCS 4 needs
-// no such line.
+// checkAttributesClass checks the line that names an auxiliary's attributes class, and reports
+// whether the auxiliary is usable. JCS 1.3 to 3 skip an auxiliary if the line is missing or wrong.
+// JCS 4 does not need it.
 func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *factory) bool {
 	want := g.root() + "auxiliary." + m.attrs
 	why := "JCS " + g.String() + " leaves the auxiliary out, and so does Lateral: its regions run without it"
@@ -254,6 +269,7 @@ func (r *reader) readSerializer(a *Auxiliary, e entry, g gen) {
 	class := javaTrim(l.class.value)
 	_, below := genOf(class)
 	b := &block{prefix: e.key + ".serializer.attributes", scopes: []scope{scopeSerializer}, gen: g, quiet: true, set: map[*key]setting{}}
+	// Only the encrypting serializer takes attributes.
 	switch below {
 	case "utils.serialization.StandardSerializer", "utils.serialization.CompressingSerializer", "utils.serialization.JSONSerializer":
 		b.scopes = nil
@@ -276,9 +292,9 @@ func (r *reader) readSerializer(a *Auxiliary, e entry, g gen) {
 	a.Serializer = class
 }
 
-// shareListeners handles auxiliaries of one service with the same port. JCS has
-// one listener for both, so the later one is merged into the earlier, unless
-// that would change what may connect. It returns later name → earlier name.
+// shareListeners handles auxiliaries of one service that have the same port. JCS uses one listener
+// for both, so the later auxiliary is merged into the earlier one. It is an error if merging would
+// change which peers may connect. The result maps each merged name to the name that replaces it.
 func (r *reader) shareListeners() map[string]string {
 	merged := map[string]string{}
 	var kept []Auxiliary

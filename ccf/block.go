@@ -11,34 +11,40 @@ import (
 	"time"
 )
 
-// A lineGroup is the lines of one prefix, as the files have them: the attributes of
-// one region, auxiliary or pool.
+// A lineGroup holds the unparsed lines that share a key prefix, which are the attributes of one
+// region, auxiliary or pool.
 type lineGroup struct {
-	keyPath keyPath // of the first line
-	class   *entry
-	lines   []entry // without the class line; attr of each by place
+	keyPath keyPath // the path of the group's first line
+	// class is the line that names the attributes' Java class, or nil.
+	class *entry
+	lines []entry // the attribute lines, without the class line
 }
 
-// A block holds the effective values of a lineGroup: the value of each key that is written, here
-// or in the defaults it starts from.
+// A block holds the parsed values of a lineGroup. It contains each key that is written in the group
+// itself, or inherited from jcs.default.
 type block struct {
 	prefix string
-	head   string // key and value of the line that declares it, for Effective
+	// head and value are the key and value of the line that declares the block. Effective shows
+	// them.
+	head   string
 	value  string
 	doc    string
 	pos    Pos
 	gen    gen
 	scopes []scope
-	quiet  bool // the whole block is reported as unused, not each key
-	set    map[*key]setting
+	// suppresses the "not needed" note for each key, because the whole block is reported
+	quiet bool
+	set   map[*key]setting
 
-	// native marks a region with a Mode and the built-in endpoint. They have no
-	// equivalent in JCS, so its quirks do not apply to their keys.
-	native  bool
-	implied map[*key]setting // follows from other keys; overrides set and is not inherited
-	failed  []*key           // written with an unusable value, which has been reported
-	origins map[Pos]origin   // of all lines of the files
-	dropped bool             // JCS cannot construct this auxiliary, and runs without it
+	// native marks a block that is parsed by Lateral's rules, such as a region with a Mode or a
+	// built-in auxiliary. These have no equivalent in JCS, so JCS's quirks do not apply to their
+	// keys.
+	native bool
+	// values derived from other keys; they override set, and regions do not inherit them
+	implied map[*key]setting
+	failed  []*key         // keys whose invalid value has already been reported
+	origins map[Pos]origin // how each line of the files got its key and value
+	dropped bool           // JCS cannot construct this auxiliary, and runs without it
 }
 
 // adjust records the value that applies in place of the written one.
@@ -54,7 +60,7 @@ func (b *block) imply(k *key, v any, pos Pos) {
 	b.implied[k] = setting{v, fmt.Sprint(v), pos}
 }
 
-// get returns the value of a key unless it has its default.
+// get returns the implied or written value of a key. It returns false if the key has its default.
 func (b *block) get(k *key) (setting, bool) {
 	if st, ok := b.implied[k]; ok {
 		return st, true
@@ -63,7 +69,7 @@ func (b *block) get(k *key) (setting, bool) {
 	return st, ok
 }
 
-// A setting is one value with its text and place.
+// A setting is a parsed value, with its original text and position.
 type setting struct {
 	v    any
 	text string
@@ -75,6 +81,8 @@ func (r *reader) fill(b *block, l *lineGroup) {
 	if l == nil {
 		return
 	}
+	// JCS 4 fails on a bad number in region and pool attributes, and matches their names exactly.
+	// JCS 1.3 matches pool attributes exactly too.
 	strict := b.gen == g4 && (slices.Contains(b.scopes, scopeCache) || slices.Contains(b.scopes, scopeElement) || slices.Contains(b.scopes, scopePool))
 	exact := strict || b.gen == g13 && slices.Contains(b.scopes, scopePool)
 	before := map[*key]entry{}
@@ -94,19 +102,22 @@ func (r *reader) fill(b *block, l *lineGroup) {
 	}
 }
 
-// storeValue reads the value of one line and reports its problems.
+// storeValue parses the value of one line into the block, and reports any problems with it.
 func (r *reader) storeValue(b *block, k *key, sp *spelling, strict bool, e entry) {
 	if k.unneededReason != "" && !b.quiet {
 		r.report(Note, e, "accepted, not needed", k.unneededReason, "leave it for JCS, or remove it")
 	}
+	// Record that the line takes effect, for checkGuards.
 	r.stored[e.key] = true
 	guarded := k.scope == scopeLateral && guardOf(k.name()) != nil
 	if guarded {
 		r.guarded = append(r.guarded, e)
 	}
+	// own selects Lateral's parsing rules instead of JCS's.
 	own := b.native || sp.gens == 0 || k.own&b.gen != 0 && sp.typ == tList
 	if own && r.files.incomplete[e.key] && (e.pos.Line > 0 || guarded) {
-		// An empty ClusterSecretFile, for one, would turn authentication off.
+		// An incomplete value is not safe to use. For example, an empty ClusterSecretFile would
+		// turn authentication off.
 		r.report(Error, e, "part of the value is missing", notGuessed, "write the whole value in this line")
 	}
 	if guarded && r.files.origins[e.pos].short && javaTrim(r.files.raw[e.key]) == "" {
@@ -136,6 +147,7 @@ func (r *reader) storeValue(b *block, k *key, sp *spelling, strict bool, e entry
 	if names, ok := v.([]string); ok && b.native && k.name() == "DnsPeers" {
 		v = withPort(names, r.listenerPort(b))
 	}
+	// An unusable value leaves the key as it was.
 	if v == nil {
 		b.failed = append(b.failed, k)
 		return
@@ -148,7 +160,8 @@ func (r *reader) storeValue(b *block, k *key, sp *spelling, strict bool, e entry
 	b.set[k] = setting{v, e.value, e.pos}
 }
 
-// findKey returns the key that a line of the block sets, or says why it sets none.
+// findKey returns the table key that a line of the block sets, and the spelling that it uses. If
+// the line sets no key, findKey reports why and returns nil.
 func (r *reader) findKey(b *block, e entry, attr string, exact bool) (*key, *spelling) {
 	if strings.Contains(attr, ".") && !slices.Contains(b.scopes, scopeServer) {
 		r.report(Warning, e, "a dot within the attribute's name", "JCS silently ignores the line",
@@ -158,9 +171,12 @@ func (r *reader) findKey(b *block, e entry, attr string, exact bool) (*key, *spe
 	if k, sp := b.findOwn(attr); k != nil {
 		return k, sp
 	}
+	// Unless exact is set, JCS ignores the case of the first letter, as for a JavaBean property.
 	same := func(name string) bool {
 		return name == attr || !exact && attr != "" && len(name) == len(attr) && name[1:] == attr[1:] && strings.EqualFold(name[:1], attr[:1])
 	}
+	// Look for the name in the block's generation. Remember a match in another generation, for the
+	// advice below.
 	var elsewhere *key
 	var theirs spelling
 	for _, s := range b.scopes {
@@ -183,6 +199,7 @@ func (r *reader) findKey(b *block, e entry, attr string, exact bool) (*key, *spe
 			}
 		}
 	}
+	// No key matches, so give the most specific warning possible.
 	ignored := "JCS " + b.gen.String() + " ignores the line with a warning"
 	if exact && b.gen == g4 {
 		ignored = "JCS 4 silently ignores the line"
@@ -207,8 +224,9 @@ func (r *reader) findKey(b *block, e entry, attr string, exact bool) (*key, *spe
 	return nil, nil
 }
 
-// findOwn looks a name up in any case and in the spelling of any generation. It
-// serves native blocks, and Lateral's switches, which are unsafe to ignore.
+// findOwn looks up an attribute name in any letter case and in the spelling of any generation. In a
+// native block it considers all keys. In other blocks it considers only Lateral's own boolean keys,
+// which are unsafe to ignore.
 func (b *block) findOwn(attr string) (*key, *spelling) {
 	for _, s := range b.scopes {
 		for _, k := range byScope[s] {
@@ -228,7 +246,8 @@ func (b *block) findOwn(attr string) (*key, *spelling) {
 	return nil, nil
 }
 
-// respell writes a value of one spelling as the other wants it.
+// respell converts a value from the unit of one spelling to the unit of another, for example 30 to
+// PT30S.
 func respell(value string, from, to *spelling) string {
 	n, bad := readNumber(tLong, false, javaTrim(value))
 	switch {
@@ -248,7 +267,7 @@ func respell(value string, from, to *spelling) string {
 	return printable(value)
 }
 
-// names lists what the block's generation and Lateral know.
+// names returns the attribute names that are valid in the block.
 func (b *block) names() []string {
 	var names []string
 	for _, s := range b.scopes {
@@ -261,8 +280,8 @@ func (b *block) names() []string {
 	return names
 }
 
-// valueOf returns the value of a key by its name in the table: what is written,
-// or else the default of the block's generation.
+// valueOf returns the value of a key, given its name in the table. If the key is not set, it
+// returns the default of the block's generation.
 func valueOf[T any](b *block, s scope, name string) T {
 	k := must(s, name)
 	if st, ok := b.get(k); ok {
@@ -300,7 +319,7 @@ func (r *reader) builtinBlock(name string, pos Pos, scopes ...scope) *block {
 	return b
 }
 
-// byDefault gives a key that is not written another default than that of the table.
+// byDefault overrides the table's default for a key. It has no effect if the key is written.
 func (b *block) byDefault(s scope, name string, v any) {
 	if !b.written(s, name) {
 		b.imply(must(s, name), v, Pos{})

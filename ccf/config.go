@@ -15,10 +15,10 @@ type Source struct {
 	Name string // the file name in findings
 	Data []byte
 
-	unreadable bool // Load could not read it, and has reported that
+	unreadable bool // Load could not read the file, and has already reported that
 }
 
-// A Pos is a place in a file. The zero Pos means: not written anywhere.
+// A Pos is a position in a file. The zero Pos stands for a setting that is not written anywhere.
 type Pos struct {
 	File string
 	Line int // counted from 1; 0 for an override, which has no line
@@ -39,34 +39,37 @@ func (p Pos) String() string {
 // after Parse and may be read by many goroutines at once.
 type Config struct {
 	Files       []string    `json:"files"`
-	Default     Region      `json:"default"`     // of regions that no file declares; its Name is ""
+	Default     Region      `json:"default"`     // settings of regions that no file declares; its Name is ""
 	Regions     []Region    `json:"regions"`     // in the order of the files, jcs.system ones first
 	Auxiliaries []Auxiliary `json:"auxiliaries"` // in the order of the files
-	Findings    []Finding   `json:"findings"`    // warnings and notes; errors are what Parse returns
+	Findings    []Finding   `json:"findings"`    // warnings and notes; Parse returns the errors separately
 
 	// MaxMemory is lateral.MaxMemory in bytes, nil if no file sets it; 0 is no limit.
 	MaxMemory *int64 `json:"max_memory,omitempty"`
 
-	// OnDemand are regions that no file declares and that do not have the settings of Default.
-	// A node creates one when it is first named, locally or by a peer. Parse leaves it empty.
+	// OnDemand lists regions that no file declares, but whose settings differ from Default. A node
+	// creates such a region when it is first used, locally or by a peer. Parse leaves the field
+	// empty.
 	OnDemand []Region `json:"-"`
-	// Databases is the map of a node that serves Redis clients, which its peers compare with
-	// theirs. Parse leaves it empty.
+	// Databases maps Redis databases and key prefixes to regions, on a node that serves Redis
+	// clients. Peers compare it with their own mapping. Parse leaves the field empty.
 	Databases []Database `json:"-"`
-	// Directives are what a redis.conf and the flags of redis-server say, by the names of CONFIG GET. A node
-	// applies those about eviction. Parse leaves it empty.
+	// Directives holds the settings from a redis.conf and from redis-server flags, keyed by the
+	// names that CONFIG GET uses. A node applies the eviction settings among them. Parse leaves the
+	// field empty.
 	Directives map[string]cache.Setting `json:"-"`
 
 	errs   Errors
 	blocks []*block // every group of attributes, with its effective values
 }
 
-// DatabasePrefix and a number name the region of a RESP database that is not mapped to
-// another. A peer cannot make a node create such a region from jcs.default.
+// DatabasePrefix followed by a number, as in RespDB0, is the name of the region for a Redis
+// database that is not mapped to another region. A peer cannot make a node create such a region
+// from jcs.default.
 const DatabasePrefix = "RespDB"
 
-// Region returns the settings of a region. One that is neither in Regions nor in OnDemand has
-// those of jcs.default, and false.
+// Region returns the settings of the named region. If the region is in neither Regions nor
+// OnDemand, it returns the settings of jcs.default and false.
 func (c *Config) Region(name string) (Region, bool) {
 	for _, list := range [][]Region{c.Regions, c.OnDemand} {
 		for _, r := range list {
@@ -100,34 +103,38 @@ type Region struct {
 	// ModeReplicate overrides AllowPut and IssueRemoveOnPut of the region's endpoints.
 	Mode string `json:"mode,omitempty"`
 
-	MaxObjects int           `json:"max_objects"` // elements in memory; 0 keeps none there
-	MaxBytes   int64         `json:"max_bytes"`   // of keys and values in memory; 0 is no limit
-	Acks       int           `json:"acks"`        // peers that must hold a value before its put returns; -1: all linked, -3: those that are linked, if any
+	MaxObjects int   `json:"max_objects"` // elements in memory; 0 keeps none there
+	MaxBytes   int64 `json:"max_bytes"`   // of keys and values in memory; 0 is no limit
+	// Acks is the number of peers that must hold a value before its put returns. -1 means all
+	// linked peers and at least one; -3 means all linked peers, even if there are none.
+	Acks       int           `json:"acks"`
 	AckTimeout time.Duration `json:"ack_timeout_ns"`
 
-	WhenLinkDown string        `json:"when_link_down"` // serve, bypass, drop; of an invalidated region
-	StaleMax     time.Duration `json:"stale_max_ns"`   // serve and drop: how long
+	// what an invalidated region does while a link is down: serve, bypass or drop
+	WhenLinkDown string        `json:"when_link_down"`
+	StaleMax     time.Duration `json:"stale_max_ns"` // with serve and drop, how long the region is still served from memory
 	RespMap      string        `json:"resp_map,omitempty"`
 	RespNotify   string        `json:"resp_notify,omitempty"`
 
 	// Persist keeps the region in the state directory, unless it is invalidated.
-	Persist         bool          `json:"persist,omitempty"`
-	PersistWait     time.Duration `json:"persist_wait_ns"` // for the other nodes' files, after all have stopped
-	persistExplicit bool          // a file has the key
+	Persist bool `json:"persist,omitempty"`
+	// after all nodes have stopped, how long to wait for others that may have newer files
+	PersistWait     time.Duration `json:"persist_wait_ns"`
+	persistExplicit bool          // a file sets Persist explicitly
 
-	Founders   int  `json:"founders,omitempty"` // of an exact region; 0: automatic
+	Founders   int  `json:"founders,omitempty"` // processes needed to found an exact region; 0 is automatic
 	LocalReads bool `json:"local_reads,omitempty"`
 	Witness    bool `json:"witness,omitempty"`
 
 	Strict bool          `json:"strict"`   // removals wait until no node serves the old value
 	Lease  time.Duration `json:"lease_ns"` // 100 ms to a minute
 
-	Policy string `json:"policy"` // lru, lhmlru, fifo, mru, soft; "" is Lateral's own
+	Policy string `json:"policy"` // eviction policy: lru, lhmlru, fifo, mru or soft; "" is Lateral's own
 
 	UseShrinker      bool          `json:"use_shrinker"`
 	ShrinkerInterval time.Duration `json:"shrinker_interval_ns"`
-	MaxMemoryIdle    time.Duration `json:"max_memory_idle_ns"` // the shrinker takes what idles longer; < 0 is off
-	MaxSpoolPerRun   int           `json:"max_spool_per_run"`  // by the shrinker; -1 is no limit
+	MaxMemoryIdle    time.Duration `json:"max_memory_idle_ns"` // the shrinker evicts elements that are idle for longer; < 0 is off
+	MaxSpoolPerRun   int           `json:"max_spool_per_run"`  // elements that the shrinker handles per run; -1 is no limit
 	SpoolChunk       int           `json:"spool_chunk"`        // elements evicted at once when over MaxObjects
 	DiskUpdate       bool          `json:"disk_update"`        // every put is written to disk (UPDATE), not only what is evicted (SWAP)
 
@@ -135,7 +142,7 @@ type Region struct {
 	UseRemote  bool `json:"use_remote"`
 	UseDisk    bool `json:"use_disk"`
 
-	Attr  cache.Attributes `json:"attributes"` // of elements put without their own
+	Attr  cache.Attributes `json:"attributes"` // default attributes of the region's elements
 	Where Pos              `json:"where"`
 }
 
@@ -146,34 +153,35 @@ type Auxiliary struct {
 	Factory    string            `json:"factory"`    // the class named in the file
 	Generation string            `json:"generation"` // "1.3", "2", "3" or "4"
 	Lateral    *Lateral          `json:"lateral,omitempty"`
-	Disk       *Disk             `json:"disk,omitempty"` // of indexed and block disk caches
+	Disk       *Disk             `json:"disk,omitempty"` // set for indexed and block disk caches
 	Remote     *Remote           `json:"remote,omitempty"`
-	Other      map[string]string `json:"other,omitempty"` // other kinds: what is written, by the names of JCS 1.3
+	Other      map[string]string `json:"other,omitempty"` // for unsupported kinds: the written attributes, by their JCS 1.3 names
 	Serializer string            `json:"serializer,omitempty"`
 	Key        string            `json:"-"` // PreSharedKey of an EncryptingSerializer
-	Cipher     string            `json:"-"` // its AesCipherTransformation
+	Cipher     string            `json:"-"` // AesCipherTransformation of an EncryptingSerializer
 	Where      Pos               `json:"where"`
 }
 
-// A Disk is what the disk tier needs to know
-// (JCS: auxiliary.disk.indexed.IndexedDiskCacheAttributes, auxiliary.disk.block.BlockDiskCacheAttributes).
+// A Disk holds the settings of a disk tier (JCS: auxiliary.disk.indexed.IndexedDiskCacheAttributes,
+// auxiliary.disk.block.BlockDiskCacheAttributes).
 type Disk struct {
 	Path                   string        `json:"path"`         // "" is none: the regions stay in memory
-	MaxElements            int           `json:"max_elements"` // of each region; < 0 is no limit
-	MaxBytes               int64         `json:"max_bytes"`    // likewise; 0 is no limit
+	MaxElements            int           `json:"max_elements"` // per region; < 0 is no limit
+	MaxBytes               int64         `json:"max_bytes"`    // per region; 0 is no limit
 	MaxPurgatorySize       int           `json:"max_purgatory_size"`
 	ShutdownSpoolTimeLimit time.Duration `json:"shutdown_spool_time_limit_ns"`
-	OptimizeAtRemoveCount  int           `json:"optimize_at_remove_count"` // ≤ 0: when half of the file is free
-	OptimizeOnShutdown     bool          `json:"optimize_on_shutdown"`
-	ClearDiskOnStartup     bool          `json:"clear_disk_on_startup"`
-	Restore                string        `json:"restore"` // PROVEN, ALWAYS, NEVER
+	// removals between compactions; ≤ 0 compacts when half of the file is free
+	OptimizeAtRemoveCount int    `json:"optimize_at_remove_count"`
+	OptimizeOnShutdown    bool   `json:"optimize_on_shutdown"`
+	ClearDiskOnStartup    bool   `json:"clear_disk_on_startup"`
+	Restore               string `json:"restore"` // PROVEN, ALWAYS, NEVER
 }
 
-// A Remote is what the remote tier needs to know (for the names that JCS has:
-// auxiliary.remote.RemoteCacheAttributes).
+// A Remote holds the settings of a remote tier, which is a Valkey or Redis server. Where JCS has a
+// name for a setting, it is used (auxiliary.remote.RemoteCacheAttributes).
 type Remote struct {
-	Servers              []string       `json:"servers"`     // host:port; none: the regions go on without
-	MasterName           string         `json:"master_name"` // "": Servers are no Sentinels
+	Servers              []string       `json:"servers"`     // host:port; if empty, the regions run without the tier
+	MasterName           string         `json:"master_name"` // if set, Servers are Sentinels that monitor this master
 	GetOnly              bool           `json:"get_only"`
 	WriteThrough         bool           `json:"write_through"`
 	Backing              bool           `json:"backing,omitempty"`
@@ -193,13 +201,14 @@ type Remote struct {
 	HeartbeatInterval    time.Duration  `json:"heartbeat_interval_ns"`
 	LinkTimeout          time.Duration  `json:"link_timeout_ns"`
 	DrainTimeout         time.Duration  `json:"drain_timeout_ns"`
-	Where                map[string]Pos `json:"where"` // as of Lateral
+	Where                map[string]Pos `json:"where"` // the position of each key that is written, by the key's name
 }
 
-// A Lateral is what an endpoint of the mesh needs to know
-// (JCS: auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes).
+// A Lateral holds the settings of an endpoint: a listener and its links to peers (JCS:
+// auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes).
 type Lateral struct {
-	TcpServers      []string `json:"tcp_servers"` // host:port, as far as the file's generation would reach them
+	// host:port; omits the peers that the file's JCS generation could not reach
+	TcpServers      []string `json:"tcp_servers"`
 	TcpListenerPort int      `json:"tcp_listener_port"`
 	TcpListenerHost string   `json:"tcp_listener_host"` // "" binds every address
 
@@ -217,14 +226,16 @@ type Lateral struct {
 	UdpDiscoveryEnabled bool       `json:"udp_discovery_enabled"`
 	UdpDiscoveryAddr    netip.Addr `json:"udp_discovery_addr"`
 	UdpDiscoveryPort    int        `json:"udp_discovery_port"`
-	UdpTTL              int        `json:"udp_ttl"` // 0 is the system's, 1
+	UdpTTL              int        `json:"udp_ttl"` // 0 is the system's default, which is 1
 
-	// Keys of Lateral's own.
-	ClusterName       string        `json:"cluster_name"`         // "" is "default"
-	Interface         []string      `json:"interface"`            // names for multicast; "*" is all; none lets the routes decide
-	AdvertiseHost     string        `json:"advertise_host"`       // "" lets peers take the packet's source
+	// The remaining keys exist only in Lateral.
+	ClusterName string `json:"cluster_name"` // "" is "default"
+	// network interfaces for multicast; "*" is all; if empty, the routes decide
+	Interface []string `json:"interface"`
+	// the address that peers dial; "" is the source address of the announcements
+	AdvertiseHost     string        `json:"advertise_host"`
 	DnsPeers          []string      `json:"dns_peers"`            // name:port, or the name of an SRV record
-	InvitedBy         []string      `json:"invited_by,omitempty"` // host:port of nodes of the cluster; after the first link they may go away
+	InvitedBy         []string      `json:"invited_by,omitempty"` // host:port of cluster nodes, needed only for the first link
 	Standalone        bool          `json:"standalone,omitempty"` // no listener, no discovery and no peers
 	LogBytes          int64         `json:"log_bytes"`
 	Bridge            bool          `json:"bridge"`      // relay between generations of JCS
@@ -232,29 +243,32 @@ type Lateral struct {
 	HeartbeatInterval time.Duration `json:"heartbeat_interval_ns"`
 	LinkTimeout       time.Duration `json:"link_timeout_ns"`
 	MaxClockSkew      time.Duration `json:"max_clock_skew_ns"`
-	AnnounceInterval  time.Duration `json:"announce_interval_ns"` // the steady period
+	AnnounceInterval  time.Duration `json:"announce_interval_ns"` // period of discovery announcements in the steady state
 	MemberTimeout     time.Duration `json:"member_timeout_ns"`
-	DrainTimeout      time.Duration `json:"drain_timeout_ns"` // of sessions, when the node stops
+	// how long a stopping node waits for a handover that makes no progress
+	DrainTimeout time.Duration `json:"drain_timeout_ns"`
 
-	// This node among the hosts of the ordered regions.
-	TakeoverAfter time.Duration `json:"takeover_after_ns"`        // of two hosts, how long the other waits for a silent primary; negative is never
-	Witness       bool          `json:"witness,omitempty"`        // it votes, and holds no data
-	Light         bool          `json:"light,omitempty"`          // it keeps only the keys of ordered regions that its clients read
-	Ephemeral     bool          `json:"ephemeral,omitempty"`      // it leaves the cluster by stopping
-	FoundingHosts int           `json:"founding_hosts,omitempty"` // so many hosts must be linked before a new cluster begins
+	// The role of this node among the hosts of the ordered regions.
+	TakeoverAfter time.Duration `json:"takeover_after_ns"` // with two hosts, how long to wait for an unresponsive primary; negative is never
+	Witness       bool          `json:"witness,omitempty"` // the node votes, but holds no data
+	// the node caches only the keys of ordered regions that its clients read
+	Light         bool `json:"light,omitempty"`
+	Ephemeral     bool `json:"ephemeral,omitempty"`      // the node leaves the cluster when it stops
+	FoundingHosts int  `json:"founding_hosts,omitempty"` // hosts that must be linked before a new cluster starts
 
-	// Which nodes may join. Relative paths have been joined with the
-	// directory of the ccf.
-	ClusterSecretFile         string         `json:"cluster_secret_file"`
-	ClusterSecret             string         `json:"-"` // the text of such a file, in its place
-	CertFile                  string         `json:"cert_file"`
-	KeyFile                   string         `json:"key_file"`
-	CAFile                    string         `json:"ca_file"`
-	AllowUnauthenticatedPeers bool           `json:"allow_unauthenticated_peers,omitempty"` // while a secret is being added
+	// The next fields control which nodes may join. Relative paths have been resolved against the
+	// directory of the ccf file.
+	ClusterSecretFile string `json:"cluster_secret_file"`
+	ClusterSecret     string `json:"-"` // the secret itself, as an alternative to ClusterSecretFile
+	CertFile          string `json:"cert_file"`
+	KeyFile           string `json:"key_file"`
+	CAFile            string `json:"ca_file"`
+	// for use while a secret is being added to a running cluster
+	AllowUnauthenticatedPeers bool           `json:"allow_unauthenticated_peers,omitempty"`
 	AllowUnauthenticatedJCS   bool           `json:"allow_unauthenticated_jcs"`
-	AllowJCSFrom              []netip.Prefix `json:"allow_jcs_from"` // none: from anywhere
+	AllowJCSFrom              []netip.Prefix `json:"allow_jcs_from"` // if empty, any address is allowed
 
-	// Where says where each key above is written, by its name in this
-	// struct; a key that is not there has its default.
+	// Where holds the position of each key that is written, by the key's name in this struct. A key
+	// that is missing from the map has its default.
 	Where map[string]Pos `json:"where"`
 }

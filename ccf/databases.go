@@ -11,31 +11,38 @@ import (
 	"lateral/cache"
 )
 
-// minInheritedMaxObjects is the least MaxObjects that a database takes from jcs.default, unless the files are known to mean it.
+// minInheritedMaxObjects is the smallest MaxObjects that a database always inherits from
+// jcs.default. A smaller limit is inherited only if it is clearly meant for databases; see
+// inheritance.inherits.
 const minInheritedMaxObjects = 1_000_000
 
-// DatabaseRegion returns the settings, without a name, of a Redis database that is neither mapped
-// to a region nor declared. mapped are the regions of the other databases and of key prefixes.
+// DatabaseRegion returns the settings for a Redis database that is neither declared nor mapped to a
+// region. The result has no name. mapped lists the regions to which other databases and key
+// prefixes are mapped.
 //
-// It inherits what jcs.default states. What would make it hold less, or share its keys with other
-// nodes than its peers, it takes only from a short key or under Mode=ordered. Other files are valid
-// for releases in which databases took nothing from jcs.default, and their limits may be meant for
-// small caches. DatabaseFindings lists what is not taken.
+// The database inherits the settings of jcs.default, with exceptions. A setting that would make it
+// hold less data, or change which nodes share its keys, is inherited only if it is written as a
+// short key (without a prefix) or if jcs.default has Mode=ordered. Other files may have been
+// written for releases in which databases inherited nothing, so their limits may be meant for small
+// caches. A MaxObjects of a million or more is inherited in any case. [Config.DatabaseFindings]
+// lists what is not inherited.
 func (c *Config) DatabaseRegion(mapped ...string) Region { return c.inherit(mapped).region }
 
-// An inheritance is the region of a database while it is derived from jcs.default.
+// An inheritance holds the state while a database's settings are derived from jcs.default.
 type inheritance struct {
 	c       *Config
 	region  Region
-	skipped []skippedLine // in the order of the keys' table
+	skipped []skippedLine // the lines of jcs.default that were not inherited
 }
 
-// A skippedLine is a line of jcs.default that databases do not take.
+// A skippedLine is a line of jcs.default that databases do not inherit.
 type skippedLine struct {
 	entry
-	limit bool // a bound on bytes or a lifetime
+	limit bool // the line sets MaxBytes or a TTL
 }
 
+// inherit derives a database's settings from jcs.default, starting from a region without limits or
+// TTL.
 func (c *Config) inherit(mapped []string) *inheritance {
 	d := &c.Default
 	h := &inheritance{c: c, region: Region{
@@ -50,7 +57,8 @@ func (c *Config) inherit(mapped []string) *inheritance {
 	return h
 }
 
-// defaultLine returns the line of jcs.default that sets an attribute.
+// defaultLine returns the line of jcs.default that sets an attribute, and whether it is written as
+// a short key.
 func (h *inheritance) defaultLine(s scope, name string) (e entry, short, ok bool) {
 	k := must(s, name)
 	for _, b := range h.c.blocks {
@@ -66,7 +74,9 @@ func (h *inheritance) defaultLine(s scope, name string) (e entry, short, ok bool
 	return entry{}, false, false
 }
 
-// inherits reports whether an attribute that restricts a database is stated and applies to it.
+// inherits reports whether jcs.default sets a restricting attribute in a way that applies to
+// databases: as a short key, or together with Mode=ordered. If the attribute is set in another way,
+// its line is recorded as skipped.
 func (h *inheritance) inherits(s scope, name string) bool {
 	e, short, ok := h.defaultLine(s, name)
 	if !ok {
@@ -79,14 +89,15 @@ func (h *inheritance) inherits(s scope, name string) bool {
 	return false
 }
 
-// skip notes an attribute that no database takes.
+// skip records that databases do not inherit an attribute, if jcs.default sets it.
 func (h *inheritance) skip(s scope, name string) {
 	if e, _, ok := h.defaultLine(s, name); ok {
 		h.skipped = append(h.skipped, skippedLine{entry: e})
 	}
 }
 
-// inheritMode never makes a database invalidated: Redis clients have no source to read again.
+// inheritMode chooses the database's mode and endpoint. A database never gets Mode=invalidate,
+// because Redis clients have no data source to reload from.
 func (h *inheritance) inheritMode(mapped []string) {
 	r, d := &h.region, &h.c.Default
 	a, linked := h.c.databaseEndpoint(mapped)
@@ -94,7 +105,8 @@ func (h *inheritance) inheritMode(mapped []string) {
 		return
 	}
 	r.Mode, r.Auxiliaries = ModeOrdered, []string{a.Name}
-	if d.Mode == ModeReplicate || !a.Lateral.Receive { // a node that only sends cannot take part in an order
+	// A node that only sends cannot take part in primary-replica replication.
+	if d.Mode == ModeReplicate || !a.Lateral.Receive {
 		r.Mode = ModeReplicate
 	}
 	switch {
@@ -112,8 +124,9 @@ func (h *inheritance) inheritMode(mapped []string) {
 	}
 }
 
-// databaseEndpoint returns the endpoint of the ordered regions, else the first of a mapped region,
-// else of any.
+// databaseEndpoint returns the endpoint that databases use. It prefers the endpoint of the ordered
+// regions, then the first endpoint of a mapped region, then any other. Endpoints with ListenOnly do
+// not qualify.
 func (c *Config) databaseEndpoint(mapped []string) (_ Auxiliary, ok bool) {
 	declared := slices.Concat([]Region{c.Default}, c.Regions)
 	preferred := slices.DeleteFunc(slices.Clone(declared), func(r Region) bool { return r.Mode != ModeOrdered })
@@ -161,7 +174,9 @@ func (h *inheritance) inheritTTL() {
 	}
 }
 
-// inheritTiers keeps the order of jcs.default's list. A remote tier can be shared with other clusters.
+// inheritTiers adds the disk and remote tiers of jcs.default to the database, in the order in which
+// they are listed. A remote tier is inherited only with Mode=ordered, because it can be shared with
+// other clusters.
 func (h *inheritance) inheritTiers() {
 	r, d := &h.region, &h.c.Default
 	var list []string
@@ -187,9 +202,10 @@ func (h *inheritance) inheritTiers() {
 	r.Auxiliaries = list
 }
 
-// DatabaseFindings returns what the user of Redis clients should know: the lines of jcs.default that
-// databases do not take, and the databases that are an invalidated region. The map is
-// Config.Databases, or else that of the files.
+// DatabaseFindings returns the findings that matter only if Redis clients are served: the lines of
+// jcs.default that databases do not inherit, and databases that are mapped to an invalidated
+// region. It uses the mapping in Config.Databases or, if that is empty, the RespMap keys of the
+// files.
 func (c *Config) DatabaseFindings() []Finding {
 	var list []Finding
 	var mapped []string
@@ -224,8 +240,9 @@ func (c *Config) databaseMap() []Database {
 	return list
 }
 
-// notInherited is a warning if the file is written for Lateral and states a limit, which its author
-// then probably means for all keys.
+// notInherited returns the finding that lists the skipped lines. It is a warning if jcs.default has
+// Mode=replicate and sets a size limit or TTL: such a file is written for Lateral, so its author
+// probably means the limit for all keys. Otherwise it is a note.
 func (c *Config) notInherited(left []skippedLine) Finding {
 	first := left[0]
 	severity := Note

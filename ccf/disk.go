@@ -10,11 +10,13 @@ import (
 	"lateral/cache"
 )
 
-// builtinDiskName is the disk tier that needs no class, only its DiskPath.
+// builtinDiskName is the name of the built-in disk tier, which needs only a DiskPath and no factory
+// class.
 const builtinDiskName = "DC"
 
-// findBuiltinDisk decides whether the files have the built-in disk tier. In a file of JCS, a list
-// that names an auxiliary without a class keeps JCS's meaning.
+// findBuiltinDisk determines whether the files configure the built-in disk tier, and sets diskLine
+// and diskAll if they do. A file without a Mode that lists the tier or uses JCS classes keeps its
+// JCS meaning, in which an auxiliary without a class is undefined.
 func (r *reader) findBuiltinDisk() {
 	const head = "jcs.auxiliary." + builtinDiskName
 	l := r.groups[head+".attributes"]
@@ -43,8 +45,9 @@ func (r *reader) isListed(name string) bool {
 	return false
 }
 
-// withBuiltinDisk adds the built-in disk tier to jcs.default and to the regions that have its list.
-// An exact region can have no tier.
+// withBuiltinDisk adds the built-in disk tier to a region's auxiliaries if no region lists the tier
+// explicitly. It applies to jcs.default and to regions without a list of their own, except exact
+// regions, which cannot have tiers.
 func (r *reader) withBuiltinDisk(prefix string, b *block, auxiliaries []string) []string {
 	ownList := prefix != "jcs.default" && r.files.has(prefix)
 	if !r.diskAll || ownList || b.text(scopeCache, "Mode") == ModeExact {
@@ -66,15 +69,16 @@ func (r *reader) builtinDisk() {
 		Factory: r.gen.root() + "auxiliary.disk.indexed.IndexedDiskCacheFactory", Where: b.pos, Disk: d})
 }
 
-// isSupportedDisk reports whether a kind of disk cache is what the disk tier keeps.
+// isSupportedDisk reports whether the factory creates a kind of disk cache that Lateral supports:
+// indexed or block.
 func (m *factory) isSupportedDisk() bool {
 	return m.kind == cache.Disk && (slices.Contains(m.scopes, scopeIndexed) || slices.Contains(m.scopes, scopeBlock))
 }
 
-// readDisk makes a Disk of its attributes and checks them.
+// readDisk builds a Disk from its attributes and validates them.
 func (r *reader) readDisk(b *block) *Disk {
 	const s = scopeDisk
-	own := b.scopes[1] // of the kind
+	own := b.scopes[1] // scopeIndexed or scopeBlock
 	d := &Disk{Path: r.path(b, s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: valueOf[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
 		ShutdownSpoolTimeLimit: b.time(s, "ShutdownSpoolTimeLimit"), OptimizeAtRemoveCount: -1, OptimizeOnShutdown: true, Restore: b.text(s, "Restore")}
 	if own == scopeIndexed {
@@ -94,6 +98,7 @@ func (r *reader) readDisk(b *block) *Disk {
 	if d.MaxElements == 0 {
 		say(Warning, "DiskPath", "MaxKeySize=0", "nothing is kept on disk", "write how many elements, or -1 for no limit but MaxDiskBytes")
 	}
+	// With DiskLimitType=SIZE, MaxKeySize is a size in kB rather than a number of elements.
 	if b.text(s, "DiskLimitTypeName") == "SIZE" && d.MaxElements >= 0 {
 		kB := int64(d.MaxElements) << 10
 		if d.MaxBytes == 0 || kB < d.MaxBytes {

@@ -1,52 +1,56 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ccf parses cache.ccf files (Java properties, as Apache JCS and
-// Open-Xchange use them) into a validated Config, with file and line for every
-// finding, and prints the reference of all keys.
+// Package ccf parses cache.ccf files into a validated [Config]. The files are Java properties, in
+// the format that Apache JCS and Open-Xchange use. Every problem is reported as a [Finding] with
+// its file and line. Start with [Load] or [Parse]. [Reference] lists all keys.
 //
-// Parsing has these steps:
-//
-//  1. lex.go splits a file into entries.
-//  2. entries.go merges the files of a service, short.go gives short keys
-//     their prefix, and variables.go expands ${}.
-//  3. place.go assigns each key to a region, an auxiliary or a pool.
-//  4. block.go reads the values: value.go by JCS's rules, own.go by Lateral's.
-//  5. regions.go, mode.go and auxiliaries.go build and cross-check the Config.
-//  6. guard.go refuses a secret, certificate or cluster name that has no effect.
-//
-// Keys are declared once, in table.go and its two parts, and in process.go.
+// A file configures regions (named caches) and their auxiliaries. An auxiliary is storage behind a
+// region's memory: a disk, a remote server, or a lateral auxiliary. A lateral auxiliary is also
+// called an endpoint, and is a listener with its links to peers.
 //
 // # Generations of JCS
 //
-// The same text means different things to JCS 1.3, 2, 3 and 4. The package of
-// the class names selects the generation; without class names, the spelling of
-// the attributes does. A file has the same effect as on a JCS node: whatever
-// that generation ignores, misreads or leaves out is treated alike here, with
-// one Warning for each cause. TcpListenerHost, UdpTTL and UdpDiscoveryInterface
-// apply in every generation.
+// The same text means different things to JCS 1.3, 2, 3 and 4. The Java package of the class names
+// in a file selects the generation. If there are no class names, the spelling of the attributes
+// does. A file has the same effect as on a JCS node: whatever that generation ignores, misreads or
+// leaves out is treated the same way here, with one Warning for each cause. TcpListenerHost, UdpTTL
+// and UdpDiscoveryInterface apply in every generation.
 //
 // # Lateral's own keys
 //
-// JCS ignores these with a warning, so there is no behaviour to reproduce. They
-// accept every usual spelling, and an unreadable value is an Error. So do all
-// keys of a region with a Mode, the built-in endpoint and the remote tier.
+// JCS ignores the keys that only Lateral has, with a warning, so there is no behaviour to
+// reproduce. These keys accept every common spelling of a value, and an invalid value is an Error.
+// The same rules apply to all keys of a region with a Mode, of the built-in endpoint and of the
+// remote tier.
 //
 // # Several files
 //
-// In all files of a service but the first, lines for jcs.default, for existing
-// regions and for keys that are already set are ignored, with one Warning for
-// each file (Open-Xchange: JCSCacheServiceInit). Within a file the last of two
-// equal keys applies, with a Warning.
+// A service can have several files. In all but the first, lines for jcs.default, for existing
+// regions and for keys that are already set are ignored, with one Warning for each file
+// (Open-Xchange: JCSCacheServiceInit). If a key occurs twice in one file, the last line applies,
+// with a Warning.
 //
 // # Limits
 //
-// A file has at most 4 MiB, a logical line or expanded value 64 KiB, a peer list
-// 1,000 peers, a service 10,000 regions and 100 auxiliaries. Exceeding a limit
-// is an Error. At most 500 findings are reported.
+// A file can have at most 4 MiB, a logical line or expanded value 64 KiB, a peer list 1,000 peers,
+// and a service 10,000 regions and 100 auxiliaries. Exceeding a limit is an Error. At most 500
+// findings are reported.
 //
 // # Security
 //
-// A user who can write the file controls the service. Secrets in it (Password,
-// PreSharedKey) are masked in findings and in Effective, but not in
-// Auxiliary.Other.
+// A user with write access to the file controls the service. Secrets in the file (Password,
+// PreSharedKey) are masked in findings and in Effective, but not in Auxiliary.Other.
+//
+// # Reading the source
+//
+// Every key is declared once, in table.go, table_region.go, table_auxiliary.go or process.go.
+// parse.go runs the steps of parsing, in this order:
+//
+//   - lex.go splits a file into entries.
+//   - entries.go merges the files of a service, adds the prefix to short keys, and expands ${}
+//     variables.
+//   - place.go assigns each key to a region, an auxiliary or a pool.
+//   - block.go parses the values, by JCS's rules (value.go) or by Lateral's (own.go).
+//   - regions.go, mode.go and auxiliaries.go build and cross-check the Config.
+//   - guard.go rejects a secret, certificate or cluster name that would have no effect.
 package ccf

@@ -17,12 +17,12 @@ type Setting struct {
 	Doc    string `json:"doc"`
 }
 
-// notShown stands for a secret.
+// notShown is displayed in place of a secret.
 const notShown = "(not shown)"
 
-// Effective returns every setting of the Config, written or not, in the order
-// default, regions, auxiliaries, the rest. Keys that Lateral does not need are
-// there only if they are written; secrets are masked.
+// Effective returns every setting of the Config, including defaults, in this order: jcs.default,
+// regions, auxiliaries, and the rest. Keys that Lateral does not need are included only if they are
+// written. Secrets are masked.
 func (c *Config) Effective() []Setting {
 	var list []Setting
 	for _, b := range c.blocks {
@@ -36,7 +36,7 @@ func (c *Config) Effective() []Setting {
 	return list
 }
 
-// source names a line and the environment variables in it.
+// source returns the position of a line, followed by the environment variables that the line uses.
 func (b *block) source(p Pos) string {
 	names := b.origins[p].environment
 	if len(names) == 0 {
@@ -50,7 +50,8 @@ func (b *block) effective(s scope) []Setting {
 	for _, k := range byScope[s] {
 		st, written := b.get(k)
 		sp := k.spelled(b.gen)
-		if sp == nil && written { // came from jcs.default of another generation
+		// The value was inherited from a jcs.default that uses another generation.
+		if sp == nil && written {
 			sp = &k.spell[0]
 		}
 		if sp == nil || k.unneededReason != "" && !written {
@@ -74,8 +75,8 @@ func (b *block) effective(s scope) []Setting {
 	return list
 }
 
-// formatValue writes a value in the one form that its type has, which is also that
-// of the defaults in the table.
+// formatValue returns a value in the canonical form of its type, which the defaults in the key
+// table use too.
 func formatValue(t valueType, v any) string {
 	switch v := v.(type) {
 	case []string:

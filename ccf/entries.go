@@ -14,29 +14,30 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A mergedFiles is the keys of all files of a service, merged: each key once, in
-// the order of the files.
+// mergedFiles holds the entries of all files of a service. Each key occurs once, in the order of
+// the files.
 type mergedFiles struct {
 	fs            *findings
 	entries       []entry
-	index         map[string]int  // key → place in entries
-	usedVariables map[string]bool // keys that some ${} names
+	index         map[string]int  // key → position in entries
+	usedVariables map[string]bool // names that occur in some ${}
 
-	raw        map[string]string // key → value before ${} is replaced
-	undefined  map[string]string // key → its first ${} without a value
-	incomplete map[string]bool   // keys with the value on the next line, or with an undefined ${}
+	raw       map[string]string // key → value before ${} is replaced
+	undefined map[string]string // key → the first undefined variable in its value
+	// keys whose value is on the next line, or has an undefined or unclosed ${}
+	incomplete map[string]bool
 	origins    map[Pos]origin
 	ignored    []entry // lines and overrides that are not in entries
 
 	firstUnreadable bool // the first file could not be read
-	shortKeys       bool // some short key applies
-	shortOnly       bool // the files have short keys, and none of JCS
+	shortKeys       bool // at least one short key is in effect
+	shortOnly       bool // the files have short keys, and no JCS keys
 }
 
-// An origin is how a line came by its key and value.
+// An origin records how a line got its key and value.
 type origin struct {
 	short       bool     // the key is written without its prefix
-	environment []string // the variables of the environment in its value
+	environment []string // the environment variables used in the value
 }
 
 // read merges the files of a service and expands ${}.
@@ -53,6 +54,7 @@ func (o Options) read(fs *findings, files []Source) *mergedFiles {
 	for _, k := range slices.Sorted(maps.Keys(o.Overrides)) {
 		overrides = append(overrides, entry{k, o.Overrides[k], Pos{File: "override"}})
 	}
+	// Whether short keys apply depends on all files, so scan them before merging.
 	v := prescanFiles(lists, overrides)
 	allowed := len(lists) > 0 && v.allowsShortKeys(lists[0])
 	for i, list := range lists {
@@ -69,6 +71,8 @@ func (o Options) read(fs *findings, files []Source) *mergedFiles {
 	}
 	s.shortKeys = slices.ContainsFunc(s.entries, func(e entry) bool { return s.origins[e.pos].short })
 	s.shortOnly = s.shortKeys && !v.jcsKeys
+	// Overrides replace lines of the files. Variables are expanded last, when all definitions are
+	// known.
 	for _, e := range overrides {
 		s.override(e, v)
 	}
@@ -82,7 +86,8 @@ func (o Options) read(fs *findings, files []Source) *mergedFiles {
 	return s
 }
 
-// override applies a system property. One that is no key of JCS only defines a variable.
+// override applies an entry of Options.Overrides. One whose key does not start with "jcs" only
+// defines a variable, and gets a warning if it looks like a short key.
 func (s *mergedFiles) override(e entry, v *prescan) {
 	switch _, full := v.short(e); {
 	case strings.HasPrefix(e.key, "jcs"):
@@ -112,14 +117,14 @@ func (s *mergedFiles) get(key string) (entry, bool) {
 	return s.entries[i], true
 }
 
-// modeKey finds a Mode line. A file with one is written for Lateral, and so
+// modeKey matches a line that sets a Mode. A file with such a line is written for Lateral, so it
 // need not be ISO-8859-1.
 var modeKey = regexp.MustCompile(`(?i)(^|[\r\n])[^#!\r\n]*\.cacheattributes\.mode\b`)
 
-// shortModeKey is modeKey for the short key.
+// shortModeKey matches a line that sets a Mode with the short key, such as Mode=ordered.
 var shortModeKey = regexp.MustCompile(`(?i)(^|[\r\n])[\s\pZ]*mode[\s\pZ=:]+\W?(ordered|replicate|invalidate|local|\{)`)
 
-// decode reads the lines of one file.
+// decode returns the entries of one file. It returns false if the file is unusable.
 func (s *mergedFiles) decode(f Source, first bool) ([]entry, bool) {
 	data, isUTF8, ok := s.readText(f, first)
 	if !ok {
@@ -128,6 +133,8 @@ func (s *mergedFiles) decode(f Source, first bool) ([]entry, bool) {
 	lines := s.lex(f.Name, data)
 	var list []entry
 	for _, e := range lines {
+		// The lexer reads ISO-8859-1, so decode keys and values again if the file is UTF-8.
+		// Lateral's own keys are stripped of pasted invisible characters in any file.
 		if clean := textfmt.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pastedCharacter(e.key) != "" && isOwnKey(clean)) {
 			e.key = clean
 		}
@@ -168,7 +175,7 @@ func (s *mergedFiles) lex(name string, data []byte) []entry {
 	}}
 	var list []entry
 	var last entry
-	variables := map[string]bool{} // "name value" may define one
+	variables := map[string]bool{} // names used in ${}; a line "name value" may define one
 	for _, m := range variable.FindAllSubmatch(data, -1) {
 		variables[string(m[1])] = true
 	}
@@ -178,6 +185,7 @@ func (s *mergedFiles) lex(name string, data []byte) []entry {
 			return list
 		}
 		e.pos.File = name
+		// A line without "=" and without a known key may be the value of the line before it.
 		bare := bytes.IndexByte(l.text, '=') <= 0 && !strings.Contains(e.key, "jcs.region") && classifyKey(e.key).part == partOther &&
 			textfmt.Trim(asUTF8(e.key+e.value)) != "" && !variables[e.key]
 		if bare && e.pos.Line == last.pos.Line+1 && isValueOf(last, e) {
@@ -204,7 +212,8 @@ func isValueOf(before, e entry) bool {
 	return k != nil || classifyKey(before.key).part != partOther
 }
 
-// readText decodes a file, and refuses what cannot be a properties file.
+// readText decodes a file's bytes, and reports whether its text is to be read as UTF-8. It rejects
+// a file that is too large or binary.
 func (s *mergedFiles) readText(f Source, first bool) (data []byte, isUTF8, ok bool) {
 	if f.unreadable {
 		return nil, false, false
@@ -225,7 +234,8 @@ func (s *mergedFiles) readText(f Source, first bool) (data []byte, isUTF8, ok bo
 	return data, native || found == textfmt.UTF16, true
 }
 
-// isNative reports whether a file has a Mode, or is a first file without any key of JCS.
+// isNative reports whether a file is written for Lateral rather than JCS: it sets a Mode, or it is
+// the first file and has no JCS key.
 func isNative(data []byte, first bool) bool {
 	lower := bytes.ToLower(data)
 	if bytes.Contains(lower, []byte(".mode")) && modeKey.Match(data) {
@@ -245,13 +255,14 @@ func isOwnKey(text string) bool {
 	return slices.ContainsFunc(keys, func(k *key) bool { return k.spell[0].gens == 0 && strings.EqualFold(k.name(), attr) })
 }
 
-// lineAt returns the number of the line after b.
+// lineAt returns the number of the line on which the byte after b lies.
 func lineAt(b []byte) int {
 	crlf := bytes.Count(b, []byte("\r\n"))
 	return 1 + bytes.Count(b, []byte("\n")) + bytes.Count(b, []byte("\r")) - crlf
 }
 
-// checkText reports characters that are not read as they look.
+// checkText warns about a missing key, and about characters that are invisible or are read
+// differently from how they look.
 func (s *mergedFiles) checkText(e entry) {
 	const why = "Java properties are ISO-8859-1"
 	switch key, value := asUTF8(e.key), asUTF8(e.value); {
@@ -262,14 +273,15 @@ func (s *mergedFiles) checkText(e entry) {
 	case key != e.key:
 		s.fs.warnOnce(javaEscapes(key), entry{key: key, pos: e.pos}, "UTF-8 text, read as "+quote(e.key), why, "write "+javaEscapes(key))
 	case value != e.value:
-		if saw, _ := typingError(value); saw == "" { // reported with its consequence otherwise
+		// A typing error is reported later, together with its consequence.
+		if saw, _ := typingError(value); saw == "" {
 			s.fs.add(Warning, e.pos, e.key, "UTF-8 text in the value is read as other characters", why, `write non-ASCII characters as \uXXXX`)
 		}
 	}
 }
 
-// addLater adds the keys of a second or later file, of which what the files
-// before already say is ignored (Open-Xchange: JCSCacheServiceInit).
+// addLater merges the entries of a second or later file. It ignores keys that are already set,
+// jcs.default, and regions that an earlier file declares (Open-Xchange: JCSCacheServiceInit).
 func (s *mergedFiles) addLater(list []entry) {
 	regions := map[string]entry{}
 	for _, e := range s.entries {

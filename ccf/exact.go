@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// MaxExactBytes is the default and the largest MaxBytes of an exact region, which a new member
-// receives as one snapshot.
+// MaxExactBytes is the default and the maximum for MaxBytes of an exact region. The size is limited
+// because a new member receives the region as a single snapshot.
 const MaxExactBytes = 512 << 20
 
 // readExact reads and checks the keys of Mode=exact.
@@ -46,13 +46,14 @@ func (r *reader) readExact(g *Region, b *block) {
 	}
 }
 
-// An exactLine is the one that makes a region exact.
+// An exactLine is the line that sets Mode=exact for a region.
 type exactLine struct {
 	region string
 	entry
 }
 
-// noteFounding says when the exact regions without Founders begin to work. On a standalone node they do at once.
+// noteFounding adds a note for each exact region without Founders, which explains when the region
+// starts to accept commands. A standalone node needs no note, because its regions work at once.
 func (r *reader) noteFounding() {
 	for _, line := range r.exactWithoutFounders {
 		g, _ := r.c.Region(line.region)
@@ -69,7 +70,8 @@ func (r *reader) isStandalone(auxiliary string) bool {
 	return a.Lateral != nil && a.Lateral.Standalone
 }
 
-// checkExactEndpoints refuses endpoints over which members could not all link with each other.
+// checkExactEndpoints rejects an exact region on an endpoint with ListenOnly=true or Receive=false,
+// because all members must be able to link with each other.
 func (r *reader) checkExactEndpoints() {
 	for _, g := range r.c.Regions {
 		if g.Mode != ModeExact || len(g.Auxiliaries) != 1 {
@@ -81,7 +83,7 @@ func (r *reader) checkExactEndpoints() {
 	}
 }
 
-// inheritWitness makes the witness of an endpoint a witness of its exact regions too.
+// inheritWitness sets Witness on the exact regions whose endpoint has Witness=true.
 func (r *reader) inheritWitness() {
 	for i, g := range r.c.Regions {
 		if g.Mode != ModeExact || len(g.Auxiliaries) != 1 || g.Witness {

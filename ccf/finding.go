@@ -15,8 +15,8 @@ type Severity uint8
 // The severities, worst first.
 const (
 	Error   Severity = iota // the service refuses to start
-	Warning                 // the file works, but not as it reads
-	Note                    // worth knowing
+	Warning                 // the file works, but not as its author probably intends
+	Note                    // for information only
 )
 
 // String returns "error", "warning" or "note".
@@ -30,11 +30,11 @@ func (s Severity) String() string {
 	return "note"
 }
 
-// MarshalText makes the severity a word in JSON.
+// MarshalText encodes the severity as its name, for JSON.
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// A Finding is a diagnostic for one line of a file: what was found,
-// why it matters, what to do.
+// A Finding is a diagnostic for one line of a file. Saw says what was found, Why says why it
+// matters, and Do says how to fix it.
 type Finding struct {
 	File     string   `json:"file"`
 	Line     int      `json:"line"` // 0: the file as a whole
@@ -43,7 +43,7 @@ type Finding struct {
 	Saw      string   `json:"saw"`
 	Why      string   `json:"why"`
 	Do       string   `json:"do"`
-	Code     string   `json:"-"` // set for the findings on which programs act
+	Code     string   `json:"-"` // identifies findings that programs act on; "" for the rest
 }
 
 // The codes of findings.
@@ -70,14 +70,14 @@ func (f Finding) String() string {
 	return b.String()
 }
 
-// Error makes a Finding an error of its own.
+// Error implements the error interface, and returns the same text as String.
 func (f Finding) Error() string { return f.String() }
 
 // Errors lists the errors in all files of a service, so that one edit can
 // fix them all. Each is of severity Error.
 type Errors []Finding
 
-// Error prints one finding to a line.
+// Error returns the findings, one per line.
 func (e Errors) Error() string {
 	lines := make([]string, len(e))
 	for i, f := range e {
@@ -86,7 +86,7 @@ func (e Errors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Unwrap gives errors.As and errors.Is each finding.
+// Unwrap returns the individual findings, for errors.Is and errors.As.
 func (e Errors) Unwrap() []error {
 	errs := make([]error, len(e))
 	for i, f := range e {
@@ -107,8 +107,8 @@ type findings struct {
 	repeats   map[int][]int  // index → further lines with that cause
 }
 
-// add records a finding and returns its index, or -1 if it is dropped. On an
-// explained line it only raises the severity of the explanation.
+// add records a finding and returns its index, or -1 if it is dropped. If the line already has a
+// root-cause finding (see explain), add only raises that finding's severity.
 func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
 	if i, ok := fs.explained[p]; ok {
 		fs.list[i].Severity = min(fs.list[i].Severity, s)
@@ -116,7 +116,8 @@ func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
 	}
 	f := Finding{p.File, p.Line, key, s, saw, why, do, ""}
 	if s == Note {
-		if fs.notes++; fs.notes > maxFindings/2 { // leave room for warnings
+		// Notes may use only half of the limit, so that warnings still fit.
+		if fs.notes++; fs.notes > maxFindings/2 {
 			return -1
 		}
 	}
@@ -132,7 +133,8 @@ func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
 	return len(fs.list) - 1
 }
 
-// addCoded is add for a finding with a code. The explanation of a line keeps its own.
+// addCoded records a finding with a Code. If the line already has a root-cause finding, that
+// finding keeps its own code.
 func (fs *findings) addCoded(code string, s Severity, p Pos, key, saw, why, do string) int {
 	next := len(fs.list)
 	i := fs.add(s, p, key, saw, why, do)
@@ -161,7 +163,8 @@ func (fs *findings) warnOnce(cause string, e entry, saw, why, do string) int {
 	return i
 }
 
-// refuse makes an error of a line, in the place of its warnings and notes, which may quote a secret.
+// refuse reports an error for a line. The error replaces the line's warnings and notes, because
+// they may quote a secret.
 func (fs *findings) refuse(e entry, saw, why, do string) {
 	refusal := Finding{e.pos.File, e.pos.Line, e.key, Error, saw, why, do, ""}
 	found := false
@@ -196,7 +199,7 @@ func (fs *findings) explain(p Pos, i int) {
 // suggestions can be skipped.
 func (fs *findings) full() bool { return len(fs.list) >= maxFindings }
 
-// alsoIn lists the first few of some line numbers.
+// alsoIn formats the first few line numbers as a suffix such as " (also lines 3, 7)".
 func alsoIn(lines []int) string {
 	const most = 5
 	if len(lines) == 1 {
@@ -242,5 +245,6 @@ func sortFindings(list []Finding, files []string) {
 	})
 }
 
-// CodeUnknownVariable is the Code of a variable that begins with LATERAL_, and that lateral run does not read.
+// CodeUnknownVariable is the Code of a finding about an environment variable that begins with
+// LATERAL_, but that lateral run does not read.
 const CodeUnknownVariable = "unknown-variable"

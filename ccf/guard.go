@@ -8,12 +8,13 @@ import (
 	"unicode"
 )
 
-// A guard is a key that keeps other nodes out. A line that tries to set one and has no effect is an
-// error, because the service would start open.
+// A guard is a security key: a setting that keeps other nodes or clients out, such as
+// ClusterSecret. A line that tries to set a guard but has no effect is an error, because the
+// service would start unprotected.
 type guard struct {
 	name  string
-	typos int      // letters by which a key may differ from it
-	words []string // what people write in its place, in lower case
+	typos int      // maximum edit distance at which a key counts as a misspelling of name
+	words []string // other names that people use for the key, in lower case
 }
 
 var guards = []guard{
@@ -26,7 +27,7 @@ var guards = []guard{
 	{clientPassword, 1, nil},
 }
 
-// clientPassword is the key of redis.conf. It has no equivalent in a ccf.
+// clientPassword is the redis.conf key for the client password. It has no equivalent in a ccf file.
 const clientPassword = "requirepass"
 
 // letters returns the letters of a text in lower case.
@@ -41,7 +42,8 @@ func letters(text string) string {
 
 // guardOf returns the guard that a key sets or resembles, whatever its prefix, or nil.
 func guardOf(key string) *guard {
-	if strings.HasPrefix(key, "//") || strings.HasPrefix(key, ";") { // meant as a comment
+	// The author meant the line as a comment.
+	if strings.HasPrefix(key, "//") || strings.HasPrefix(key, ";") {
 		return nil
 	}
 	prefix, name := "", strings.TrimRight(key, ".")
@@ -52,7 +54,8 @@ func guardOf(key string) *guard {
 	ours := prefix == "" || strings.HasPrefix(prefix, "jcs") || strings.HasPrefix(prefix, processPrefix)
 	for i, g := range guards {
 		want := strings.ToLower(g.name)
-		spreadOut := strings.HasPrefix(want, "cluster") && strings.HasSuffix(prefix+name, want) // cluster.secret.file
+		// matches forms such as cluster.secret.file
+		spreadOut := strings.HasPrefix(want, "cluster") && strings.HasSuffix(prefix+name, want)
 		misspelt := len(name) <= len(want)+g.typos && len(name) >= len(want)-g.typos && distance(name, want) <= g.typos
 		if spreadOut || misspelt || (ours && slices.Contains(g.words, name)) {
 			return &guards[i]
@@ -90,7 +93,8 @@ func (r *reader) declares(e entry, p keyPath) bool {
 	return false
 }
 
-// checkGuard refuses one line that has no effect. With superseded, another line takes its place.
+// checkGuard reports an error if line e, which has no effect, tries to set a guard. superseded
+// means that another line overrides e.
 func (r *reader) checkGuard(e entry, superseded bool) {
 	g := guardOf(e.key)
 	if g == nil || (javaTrim(e.value) == "" && !r.files.incomplete[e.key]) {
@@ -103,8 +107,12 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	if wellPlaced && isRemote && byName(scopeValkey, g.name) != nil {
 		return // a certificate for a remote tier
 	}
+	// The line is harmless if all endpoints are protected anyway, and it belongs to an unused
+	// endpoint, repeats a line that applies, or is replaced later in its file.
 	ofOtherEndpoint := wellPlaced && !superseded && r.isLateral(p.name)
-	spare := ofOtherEndpoint && (g.name != "ClusterSecret" || len(r.guarded) > 0) // an invitation is meant to apply
+	// A ClusterSecret may come from an invitation, which is meant to apply. Tolerate it on an
+	// unused endpoint only if another line sets a guard.
+	spare := ofOtherEndpoint && (g.name != "ClusterSecret" || len(r.guarded) > 0)
 	if r.allProtected(g) && (spare || r.repeatsGuard(e, g) || r.replacedInFile(e)) {
 		return
 	}
@@ -121,7 +129,8 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	r.fs.refuse(e, saw, "the service does not start without a protection that its files ask for", do)
 }
 
-// allProtected reports whether every endpoint has the protection of a guard.
+// allProtected reports whether every endpoint has the protection that g asks for. A secret or
+// certificate satisfies every guard.
 func (r *reader) allProtected(g *guard) bool {
 	return !slices.ContainsFunc(r.c.Auxiliaries, func(a Auxiliary) bool {
 		if a.Lateral == nil || a.Lateral.Secured() {
@@ -131,8 +140,8 @@ func (r *reader) allProtected(g *guard) bool {
 	})
 }
 
-// repeatsGuard reports whether a line that applies gives a guard the same value, as the original of a
-// backup does.
+// repeatsGuard reports whether a line that is in effect gives guard g the same value as e. That
+// happens when a backup copy of a file is loaded along with the original.
 func (r *reader) repeatsGuard(e entry, g *guard) bool {
 	return slices.ContainsFunc(r.guarded, func(other entry) bool {
 		return guardOf(other.key) == g && (javaTrim(other.value) == javaTrim(e.value) || r.files.raw[other.key] == e.value)
@@ -146,7 +155,8 @@ func (r *reader) replacedInFile(e entry) bool {
 	})
 }
 
-// checkGuardVariable warns of a variable that looks like a short key, while that key is not set.
+// checkGuardVariable warns about a line that looks like a short Cluster key but only defines a
+// variable, if the endpoints do not have that protection.
 func (r *reader) checkGuardVariable(e entry) {
 	k, _ := lookUpShort(e.key)
 	g := guardOf(e.key)
@@ -156,7 +166,8 @@ func (r *reader) checkGuardVariable(e entry) {
 	}
 }
 
-// endpointPrefix begins the keys of the first endpoint.
+// endpointPrefix returns the prefix of the first endpoint's keys, or the default prefix if there is
+// no endpoint.
 func (r *reader) endpointPrefix() string {
 	for _, a := range r.c.Auxiliaries {
 		if a.Lateral != nil {

@@ -17,10 +17,9 @@ type Service struct {
 	Config *Config
 }
 
-// CheckHost looks at the files of all services of a host together. It
-// returns every finding about them: the errors, warnings and notes of each
-// Config, and what only shows when they are laid side by side. Findings are
-// in the order of the services and their files.
+// CheckHost checks the configurations of all services on one host together. It returns the errors,
+// warnings and notes of each Config, and also conflicts between services, such as two that use the
+// same port. Findings are in the order of the services and their files.
 func CheckHost(services ...Service) []Finding {
 	var fs findings
 	var files []string
@@ -41,7 +40,8 @@ func CheckHost(services ...Service) []Finding {
 	return all
 }
 
-// usageFindings are the findings that depend on how a Config is used, as far as Findings lacks them.
+// usageFindings returns the findings that depend on how the Config is used (DatabaseFindings and
+// Unlinked), except any that are already in Findings.
 func (c *Config) usageFindings() []Finding {
 	if len(c.errs) > 0 {
 		return nil
@@ -53,12 +53,13 @@ func (c *Config) usageFindings() []Finding {
 	return slices.DeleteFunc(list, func(f Finding) bool { return slices.Contains(c.Findings, f) })
 }
 
-// laterals are the peer auxiliaries of a service.
+// laterals returns the service's lateral auxiliaries, which are its endpoints.
 func (s Service) laterals() []Auxiliary {
 	return slices.DeleteFunc(slices.Clone(s.Config.Auxiliaries), func(a Auxiliary) bool { return a.Lateral == nil })
 }
 
-// posOf is where an auxiliary's key is written, or the auxiliary itself.
+// posOf returns the position of one of an endpoint's keys. If the key is not written, it returns
+// the position of the auxiliary's definition.
 func (a Auxiliary) posOf(name string) Pos {
 	if p, ok := a.Lateral.Where[name]; ok {
 		return p
@@ -68,7 +69,8 @@ func (a Auxiliary) posOf(name string) Pos {
 
 func (a Auxiliary) key(name string) string { return "jcs.auxiliary." + a.Name + ".attributes." + name }
 
-// checkSockets compares what two services of a host listen on.
+// checkSockets reports conflicts between the TCP ports and discovery groups of two services on one
+// host.
 func checkSockets(fs *findings, x, y Service) {
 	for _, a := range x.laterals() {
 		for _, b := range y.laterals() {
@@ -90,8 +92,8 @@ func checkSockets(fs *findings, x, y Service) {
 	}
 }
 
-// checkWiring compares regions that two services share by name: one that is
-// coherent in one service and not in the other is stale in one of them.
+// checkWiring compares the regions that two services both declare. If they share a region with
+// peers in different ways, one of them serves stale data.
 func checkWiring(fs *findings, x, y Service) {
 	regions := map[string]Region{}
 	for _, r := range x.Config.Regions {
@@ -107,6 +109,7 @@ func checkWiring(fs *findings, x, y Service) {
 			fs.addCoded(code, Warning, r.Where, key, saw+" (service "+x.Name+", at "+q.Where.String()+")", why, "wire the region alike in both files")
 		}
 		differs := func(saw, why string) { differsIn("", saw, why) }
+		// Either both services or neither should connect the region to peers.
 		a, mine := y.Config.lateralOf(r)
 		b, theirs := x.Config.lateralOf(q)
 		switch {
@@ -119,6 +122,8 @@ func checkWiring(fs *findings, x, y Service) {
 		case !mine:
 			continue
 		}
+		// Both have peers, so check that they send the same kind of changes and can find each
+		// other.
 		if r.Attr.Lateral != q.Attr.Lateral {
 			differsIn(CodeLateralDiffers, fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one sends values, the other does not")
 		}
@@ -144,7 +149,8 @@ func (c *Config) lateralOf(r Region) (Auxiliary, bool) {
 	return Auxiliary{}, false
 }
 
-// meetingPoint says where the members of an endpoint's cluster find each other.
+// meetingPoint describes how the endpoint finds its peers: its discovery group or "listed peers",
+// and the cluster's name unless that is the default.
 func (l *Lateral) meetingPoint() string {
 	name := ""
 	if l.ClusterName != "" && l.ClusterName != "default" {

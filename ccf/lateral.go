@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// readEndpoint makes a Lateral of its attributes and checks them together.
+// readEndpoint builds a Lateral from its attributes and validates them together.
 func (r *reader) readEndpoint(b *block) *Lateral {
 	const s = scopeLateral
 	r.resolveDiscovery(b)
@@ -56,6 +56,7 @@ func (r *reader) readEndpoint(b *block) *Lateral {
 	for k, st := range b.set {
 		l.Where[k.name()] = st.pos
 	}
+	// UdpDiscoveryInterface is JCS 4's name for Interface.
 	if only := b.list(s, "UdpDiscoveryInterface"); len(only) > 0 {
 		if len(l.Interface) > 0 && !slices.Equal(l.Interface, only) {
 			r.reportKey(b, Warning, "UdpDiscoveryInterface", "Interface says something else, at "+l.Where["Interface"].String(), "Interface takes precedence", "remove one of the two lines")
@@ -73,8 +74,9 @@ func (r *reader) readEndpoint(b *block) *Lateral {
 	return l
 }
 
-// reportKey reports a finding at the line of a key, or at the block's declaration
-// if the key is not written.
+// reportKey reports a finding at the line of an endpoint's key, or at the block's declaration if
+// the key is not written. Warnings and notes are omitted if the key's value was already reported as
+// invalid.
 func (r *reader) reportKey(b *block, sev Severity, name, saw, why, do string) {
 	k := must(scopeLateral, name)
 	if sev != Error && slices.Contains(b.failed, k) {
@@ -88,9 +90,9 @@ func (r *reader) reportKey(b *block, sev Severity, name, saw, why, do string) {
 	r.fs.add(sev, pos, b.prefix+"."+written, saw, why, do)
 }
 
-// resolveDiscovery settles TcpServers beside discovery. Both are used when the file
-// asks for both. When it does not mention discovery, a list of peers alone
-// sends no datagram, although JCS's default would have it on.
+// resolveDiscovery decides whether multicast discovery is used alongside TcpServers. Both are used
+// if the file asks for both. If the file lists peers and does not mention discovery, discovery is
+// turned off, although JCS enables it by default.
 func (r *reader) resolveDiscovery(b *block) {
 	servers := b.set[must(scopeLateral, "TcpServers")]
 	if javaTrim(servers.text) == "" {
@@ -152,7 +154,8 @@ func (r *reader) checkPeers(b *block, l *Lateral) {
 
 func (l *Lateral) listsPeers() bool { return len(l.TcpServers)+len(l.DnsPeers)+len(l.InvitedBy) > 0 }
 
-// checkStandalone turns discovery off, and refuses lines that ask for peers.
+// checkStandalone turns discovery off for a standalone endpoint, and rejects settings that need
+// peers. It also rejects any endpoint that is both Light and Witness.
 func (r *reader) checkStandalone(b *block, l *Lateral) {
 	if l.Light && l.Witness {
 		r.reportKey(b, Error, "Light", "Light=true beside Witness=true", "a witness has a vote and no clients, and a light host the reverse", "remove one of the lines")
@@ -200,7 +203,7 @@ func (r *reader) checkTimes(b *block, l *Lateral) {
 	}
 }
 
-// withoutGroup is the consequence of an unusable discovery group.
+// withoutGroup describes the consequence of an unusable discovery group, for use in findings.
 func (b *block) withoutGroup() string {
 	if b.gen == g13 || b.native {
 		return "discovery is off, so only listed peers are found"
@@ -208,8 +211,8 @@ func (b *block) withoutGroup() string {
 	return "with discovery enabled, its regions run without this auxiliary"
 }
 
-// checkGroup turns discovery off if its group is unusable. JCS logs the failure
-// and runs on, from JCS 2 on without the auxiliary.
+// checkGroup turns discovery off if the multicast group is unusable. JCS logs that failure and
+// keeps running, but JCS 2 and later drop the whole auxiliary.
 func (r *reader) checkGroup(b *block, l *Lateral) {
 	severity := Warning
 	if b.native {
@@ -233,10 +236,11 @@ func (r *reader) checkGroup(b *block, l *Lateral) {
 	b.adjust(scopeLateral, "UdpDiscoveryEnabled", false)
 }
 
-// maxClusterName is what an announcement can carry, in bytes.
+// maxClusterName is the length in bytes of the longest cluster name that fits in a discovery
+// announcement.
 const maxClusterName = 128
 
-// checkNames checks what the endpoint binds to and announces.
+// checkNames validates the listener's host, the advertised host and the cluster's name.
 func (r *reader) checkNames(b *block, l *Lateral) {
 	const do = "write the address or host name alone; the port is TcpListenerPort"
 	l.TcpListenerHost = javaTrim(l.TcpListenerHost)

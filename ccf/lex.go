@@ -10,18 +10,18 @@ import (
 	"unicode/utf8"
 )
 
-// An entry is one key of a file with its value, escapes undone.
+// An entry is one key of a file with its value, both unescaped.
 type entry struct {
 	key, value string
 	pos        Pos // where its logical line starts
 }
 
-// A lexer takes a .properties text apart exactly as java.util.Properties
-// does (JDK: Properties.LineReader, load0, loadConvert), and knows where it is.
+// A lexer splits a .properties text into entries exactly as java.util.Properties does (JDK:
+// Properties.LineReader, load0, loadConvert). It also tracks line numbers.
 type lexer struct {
 	data []byte
 	pos  int
-	line int    // of data[pos], from 1
+	line int    // line number of data[pos], starting at 1
 	text []byte // the logical line of the last entry
 	bad  func(line int, saw, why, do string)
 }
@@ -29,7 +29,8 @@ type lexer struct {
 func isBlank(c byte) bool { return c == ' ' || c == '\t' || c == '\f' }
 func isEOL(c byte) bool   { return c == '\n' || c == '\r' }
 
-// next returns the next entry that can be read; false at the end.
+// next returns the next entry, or false at the end of the input. It reports malformed lines to
+// l.bad and skips them.
 func (l *lexer) next() (entry, bool) {
 	for {
 		text, line, ok := l.logicalLine()
@@ -53,9 +54,9 @@ func (l *lexer) next() (entry, bool) {
 	}
 }
 
-// logicalLine returns the next logical line, joined from the natural lines that
-// end in a backslash, without comments and blank lines, and where it starts.
-// Of a line that is too long it keeps one byte over the limit.
+// logicalLine returns the next logical line and the number of the line on which it starts. It skips
+// comments and blank lines, and joins lines that end in a backslash. An overlong line is cut to
+// maxLine+1 bytes, so that the caller can detect it.
 func (l *lexer) logicalLine() (text []byte, start int, ok bool) {
 	for {
 		for l.pos < len(l.data) && isBlank(l.data[l.pos]) {
@@ -78,6 +79,8 @@ func (l *lexer) logicalLine() (text []byte, start int, ok bool) {
 			start = l.line
 		}
 		natural := l.restOfLine()
+		// The line continues only if it ends in an odd number of backslashes. A pair is an escaped
+		// backslash.
 		slashes := 0
 		for slashes < len(natural) && natural[len(natural)-1-slashes] == '\\' {
 			slashes++
@@ -87,14 +90,15 @@ func (l *lexer) logicalLine() (text []byte, start int, ok bool) {
 			natural = natural[:len(natural)-1]
 		}
 		text = append(text, natural[:min(len(natural), maxLine+1-len(text))]...)
-		// A backslash at the very end is an empty line to Java, unless \r\n follows it.
+		// Java treats a backslash at the very end of the input as the end of a line, even an empty
+		// one, unless \r\n follows it.
 		if width := l.eol(); !continued || width < 2 && l.pos == len(l.data) {
 			return text, start, true
 		}
 	}
 }
 
-// restOfLine returns the rest of the line, without its end.
+// restOfLine consumes and returns the rest of the current line, without the line terminator.
 func (l *lexer) restOfLine() []byte {
 	from := l.pos
 	for l.pos < len(l.data) && !isEOL(l.data[l.pos]) {
@@ -117,9 +121,8 @@ func (l *lexer) eol() int {
 	return l.pos - from
 }
 
-// splitKeyValue parts key and value at the first blank, = or : that is not escaped.
-// Blanks after it go, and so does one = or : among them; those at the end of
-// the line are the value's.
+// splitKeyValue splits a line at the first unescaped blank, = or :. It drops the blanks that
+// follow, and one = or : among them. Trailing blanks stay in the value.
 func splitKeyValue(text []byte) (key, value []byte) {
 	end := 0
 	for end < len(text) && !isBlank(text[end]) && text[end] != '=' && text[end] != ':' {
@@ -143,10 +146,11 @@ func splitKeyValue(text []byte) (key, value []byte) {
 	return text[:end], text[from:]
 }
 
-// unescape reads ISO-8859-1 with Java's escapes; false for a bad \u.
+// unescape decodes ISO-8859-1 text with Java's escapes. It returns false for a malformed \u.
 func unescape(b []byte) (string, bool) {
 	var s strings.Builder
 	var high rune // first half of a surrogate pair, not yet written
+	// Java's \u escapes are UTF-16 code units, so put combines surrogate pairs.
 	put := func(r rune) {
 		if high != 0 {
 			if pair := utf16.DecodeRune(high, r); pair != utf8.RuneError {
@@ -203,8 +207,8 @@ var (
 	errTooLong  = errors.New("the value exceeds 64 KiB after ${} is expanded")
 )
 
-// substitute replaces every ${name} of a value by what lookup says, once: what
-// it says is not looked at again (JCS: OptionConverter.substVars).
+// substitute replaces every ${name} in a value with the result of lookup. The replacement text is
+// not expanded again (JCS: OptionConverter.substVars).
 func substitute(value string, lookup func(name string) string) (string, error) {
 	var s strings.Builder
 	for rest := value; ; {
@@ -225,7 +229,7 @@ func substitute(value string, lookup func(name string) string) (string, error) {
 	}
 }
 
-// printable shortens a text and escapes what a terminal would act upon.
+// printable truncates a text for use in a message, and escapes its control characters.
 func printable(s string) string {
 	const most = 120
 	if len(s) > most {
@@ -238,5 +242,5 @@ func printable(s string) string {
 	return q[1 : len(q)-1]
 }
 
-// quote is printable in double quotes.
+// quote returns the printable form of s in double quotes.
 func quote(s string) string { return `"` + printable(s) + `"` }

@@ -10,35 +10,37 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Limits. A cache.ccf of Open-Xchange has 300 lines of 80 characters.
+// Limits on the input. For comparison, a cache.ccf of Open-Xchange has 300 lines of 80 characters.
 const (
 	maxFile     = 4 << 20  // bytes of one file
 	maxLine     = 64 << 10 // bytes of one logical line: 2,000 peers fit
-	maxFindings = 500      // reported for one service
+	maxFindings = 500      // findings reported for one service
 
 	maxRegions     = 10_000 // each costs memory and is compared with peers
-	maxServers     = 1000   // of a peer list: a mesh is meant for some hundred endpoints
+	maxServers     = 1000   // peers in one list; a mesh is designed for a few hundred endpoints
 	maxAuxiliaries = 100    // each is a listener, a log and a mesh of its own
 )
 
 // Options are settings from outside the files.
 type Options struct {
-	// Overrides stand for Java's system properties: those that start with
-	// "jcs" replace or add keys, and ${name} looks here first.
+	// Overrides take the role of Java's system properties. An override whose name starts with "jcs"
+	// replaces or adds a key. A ${name} in a value is looked up here first.
 	Overrides map[string]string
-	// LookupEnv is where ${name} looks last; nil is os.LookupEnv.
+	// LookupEnv is the last place where a ${name} is looked up. The default is os.LookupEnv.
 	LookupEnv func(name string) (value string, ok bool)
 }
 
-// Load reads the files of one service, of which only the first may set
-// jcs.default, and checks them. The error is an Errors with every error
-// about every file; a partial Config is returned even then.
+// Load reads and validates the files of one service. Only the first file may set jcs.default. If
+// there are errors, the returned error is an [Errors] that lists all of them, and the Config is
+// partial.
 func Load(paths ...string) (*Config, error) { return Options{}.Load(paths...) }
 
-// Parse is Load for files that are already in memory.
+// Parse validates the files of one service that are already in memory. It returns the same results
+// as [Load].
 func Parse(files ...Source) (*Config, error) { return Options{}.Parse(files...) }
 
-// Load is the function Load with options.
+// Load reads and validates the files of one service with these options. See the function [Load] for
+// the results.
 func (o Options) Load(paths ...string) (*Config, error) {
 	var fs findings
 	files := make([]Source, 0, len(paths))
@@ -57,7 +59,7 @@ func (o Options) Load(paths ...string) (*Config, error) {
 	return o.parse(&fs, files)
 }
 
-// Parse is the function Parse with options.
+// Parse validates in-memory files with these options. See the function [Load] for the results.
 func (o Options) Parse(files ...Source) (*Config, error) { return o.parse(new(findings), files) }
 
 func readFile(path string) ([]byte, error) {

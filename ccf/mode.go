@@ -16,7 +16,7 @@ import (
 // The values of Region.Mode.
 const (
 	ModeLocal      = coherence.LocalName      // "local": nothing is sent to peers
-	ModeInvalidate = coherence.InvalidateName // "invalidate": updates and removals drop the peers' copies
+	ModeInvalidate = coherence.InvalidateName // "invalidate": updates and removals make peers drop their cached value
 	ModeReplicate  = coherence.ReplicateName  // "replicate": every peer holds every value
 	ModeOrdered    = coherence.OrderedName    // "ordered": every peer holds every value, and one node runs all writes
 	ModeExact      = coherence.ExactName      // "exact": a majority decides every command, in one order
@@ -33,7 +33,7 @@ const (
 	builtinPort = 7462
 )
 
-// modeLine returns the Mode line of jcs.default or jcs.region.NAME.
+// modeLine returns the Mode line for a prefix, which is jcs.default or jcs.region.NAME.
 func (r *reader) modeLine(prefix string) (entry, bool) {
 	if l := r.groups[prefix+".cacheattributes"]; l != nil {
 		for _, e := range l.lines {
@@ -45,9 +45,9 @@ func (r *reader) modeLine(prefix string) (entry, bool) {
 	return entry{}, false
 }
 
-// declaration returns the declaration of a region that the i-th line is or
-// implies. With a Mode, its own or that of jcs.default, a region needs no
-// jcs.region.NAME line, and has the auxiliaries of jcs.default.
+// declaration returns the region declaration that the i-th entry is or implies. A region with a
+// Mode, whether its own or inherited from jcs.default, needs no jcs.region.NAME line. Its attribute
+// lines then imply a declaration with the auxiliaries of jcs.default.
 func (r *reader) declaration(i int) (entry, bool) {
 	e, p := r.files.entries[i], r.paths[i]
 	if p.part == partRegion || !p.ofRegion() {
@@ -61,13 +61,14 @@ func (r *reader) declaration(i int) (entry, bool) {
 	return entry{key, def.value, e.pos}, true
 }
 
-// hasMode reports whether a Mode applies to a region. That of jcs.default does
-// not override what the region's own JCS keys say: a region that is declared
-// as memory only must not reach the network because of another line.
+// hasMode reports whether a Mode applies to a region. The Mode of jcs.default does not override the
+// region's own JCS keys, because a region that is declared as memory-only must not reach the
+// network because of another line.
 func (r *reader) hasMode(prefix string, declared entry) bool {
 	if _, own := r.modeLine(prefix); own || r.c.Default.Mode == "" {
 		return own
 	}
+	// Do not inherit the Mode if the region's own list of auxiliaries contradicts it.
 	if r.files.has(prefix) && slices.ContainsFunc(readList(declared.value), r.isLateral) == (r.c.Default.Mode == ModeLocal) {
 		return false
 	}
@@ -82,8 +83,7 @@ func (r *reader) hasMode(prefix string, declared entry) bool {
 	return true
 }
 
-// isLateral reports whether a name is that of a lateral auxiliary, the
-// built-in one included.
+// isLateral reports whether name refers to a lateral auxiliary, including the built-in endpoint.
 func (r *reader) isLateral(name string) bool {
 	e, defined := r.files.get("jcs.auxiliary." + name)
 	if !defined {
@@ -93,9 +93,10 @@ func (r *reader) isLateral(name string) bool {
 	return m != nil && m.kind == cache.Lateral
 }
 
-// applyMode translates a region's Mode into JCS's keys and returns the
-// region's auxiliaries. AllowPut and IssueRemoveOnPut belong to the endpoint,
-// which other regions share, so the node overrides them by Region.Mode.
+// applyMode translates a region's Mode into JCS's keys, and returns the region's auxiliaries. b
+// holds the region's cacheattributes, and el its elementattributes. AllowPut and IssueRemoveOnPut
+// are not set here, because they belong to the endpoint, which other regions share. The node
+// overrides them according to Region.Mode.
 func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	st, ok := b.set[must(scopeCache, "Mode")]
 	if !ok {
@@ -114,6 +115,8 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 		r.report(Error, line, "Mode="+mode+" with Strict=true", "only an invalidated region can be strict",
 			"write Mode=invalidate, or remove Strict")
 	}
+	// All other modes need an endpoint. Choose one if none is listed, and record whether the
+	// built-in one is needed.
 	if !slices.ContainsFunc(auxiliaries, r.isLateral) {
 		auxiliaries = append(auxiliaries, r.modeEndpoint(line)...)
 	}
@@ -123,7 +126,7 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	return auxiliaries
 }
 
-// checkModeKeys warns of a region's own lines that its mode does not read.
+// checkModeKeys warns about lines of a region that have no effect in its mode.
 func (r *reader) checkModeKeys(g *Region, b *block) {
 	if g.Name == "" { // jcs.default may be written for regions of any mode
 		return
@@ -138,7 +141,7 @@ func (r *reader) checkModeKeys(g *Region, b *block) {
 	}
 }
 
-// describeModeKeys names the keys that only one mode reads.
+// describeModeKeys returns a phrase that lists the keys specific to mode m.
 func describeModeKeys(m coherence.Mode) string {
 	var names []string
 	for _, k := range byScope[scopeCache] {
@@ -164,8 +167,9 @@ func (r *reader) override(mode entry, b *block, k *key, value bool) {
 	b.imply(k, value, mode.pos)
 }
 
-// modeTTL makes a lifetime effective without IsEternal=false, and points
-// out one that comes from a jcs.default written for other regions.
+// modeTTL makes a TTL take effect in a region with a Mode, without the IsEternal=false that JCS
+// requires. It warns if the region inherits a TTL from a jcs.default without a Mode, which may be
+// meant for other regions.
 func (r *reader) modeTTL(mode entry, el *block) {
 	eternal := must(scopeElement, "IsEternal")
 	if st, ok := el.set[eternal]; ok && r.isWrittenIn(el, st) {
@@ -187,8 +191,8 @@ func (r *reader) modeTTL(mode entry, el *block) {
 	}
 }
 
-// modeEndpoint chooses the lateral auxiliary for a region that names none:
-// that of jcs.default, else the only one defined, else the built-in one.
+// modeEndpoint chooses the lateral auxiliary for a region that has a Mode but lists none. It
+// prefers the auxiliary of jcs.default, then the only one defined, then the built-in endpoint.
 func (r *reader) modeEndpoint(mode entry) []string {
 	def, _ := r.files.get("jcs.default")
 	for _, name := range readList(def.value) {
@@ -223,8 +227,9 @@ func (r *reader) builtinEndpoint() {
 	r.c.Auxiliaries = append(r.c.Auxiliaries, a)
 }
 
-// checkUnusedEndpoint refuses to open the built-in endpoint when the files try to
-// configure another one: a typing error must not drop its secret or address.
+// checkUnusedEndpoint reports an error if the built-in endpoint is used while the files set Tcp or
+// Cluster keys on a name that is not a lateral auxiliary. Otherwise a typo in that name would
+// silently drop a secret or an address.
 func (r *reader) checkUnusedEndpoint() {
 	for i, p := range r.paths {
 		attr := strings.ToLower(p.attr)

@@ -42,7 +42,7 @@ func (r *reader) checkObserver(b *block, l *Lateral) {
 	}
 }
 
-// checkObserved: an observed region must have no other endpoint.
+// checkObserved rejects a region that has both a ListenOnly endpoint and another endpoint.
 func (r *reader) checkObserved() {
 	for _, g := range append([]Region{r.c.Default}, r.c.Regions...) {
 		var observer string

@@ -4,14 +4,15 @@ package ccf
 
 import "slices"
 
-// readOrdered drops the keys that Mode=ordered does not read.
+// readOrdered clears the settings that do not apply to a region with Mode=ordered.
 func (r *reader) readOrdered(g *Region) {
 	if g.Mode == ModeOrdered {
 		g.Acks = 0 // every write waits for all nodes that answer reads
 	}
 }
 
-// checkOrderedEndpoints refuses ordered regions that could not have one order.
+// checkOrderedEndpoints checks that all ordered regions use the same single endpoint, and that it
+// both sends and receives. They share one primary, which is elected over that endpoint.
 func (r *reader) checkOrderedEndpoints() {
 	common := ""
 	for _, g := range slices.Concat([]Region{r.c.Default}, r.c.Regions) {
@@ -20,7 +21,7 @@ func (r *reader) checkOrderedEndpoints() {
 		}
 		key := regionKey(g)
 		laterals := slices.DeleteFunc(slices.Clone(g.Auxiliaries), func(name string) bool { return !r.isLateral(name) })
-		if len(laterals) == 0 { // an error of its own
+		if len(laterals) == 0 { // reported elsewhere
 			continue
 		}
 		a, _ := r.c.Auxiliary(laterals[0])

@@ -16,8 +16,8 @@ import (
 
 const notGuessed = "Lateral does not guess what was meant"
 
-// readOwn reads a value that JCS never sees. Every usual spelling is accepted,
-// and anything else is an error.
+// readOwn parses a value by Lateral's rules, for keys that need not behave as in JCS. It accepts
+// every common spelling, and anything else is an error.
 func readOwn(k *key, sp *spelling, raw string) (any, *problem) {
 	switch sp.typ {
 	case tString, tClass:
@@ -30,6 +30,7 @@ func readOwn(k *key, sp *spelling, raw string) (any, *problem) {
 	case tRespMap:
 		return readRespMap(raw)
 	}
+	// For the remaining types, tolerate a trailing comment, quotes, and a final semicolon or comma.
 	text := strings.TrimRight(unquote(inlineComment.ReplaceAllString(asUTF8(raw), "")), ";,"+quotes)
 	lower := strings.ToLower(text)
 	switch sp.typ {
@@ -93,9 +94,11 @@ func splitList(raw string) []string {
 // milliseconds. A smaller one more likely means seconds.
 const leastBareMillis = 100
 
-// never is a negative duration, for the keys that allow it.
+// never is the word for "no timeout" in the keys that allow it. It is parsed as a negative
+// duration.
 const never = "never"
 
+// readDuration parses a duration by Lateral's rules. It may return both a value and a warning.
 func readDuration(k *key, sp *spelling, text string) (any, *problem) {
 	if slices.Contains(k.words, never) && strings.EqualFold(text, never) {
 		return time.Duration(-1), nil
@@ -103,6 +106,8 @@ func readDuration(k *key, sp *spelling, text string) (any, *problem) {
 	var remark *problem
 	d, ok := parseDuration(text)
 	n, err := strconv.ParseInt(text, 10, 64)
+	// A number without a unit has the key's own unit, if there is one. Otherwise it is ambiguous:
+	// it is rejected, or read as milliseconds with a warning.
 	switch {
 	case err != nil && !ok:
 		return refuse(text, "is not a duration", "write it as 10s, 500ms, 5m, 2h or 7d")
@@ -164,7 +169,8 @@ func parseDuration(text string) (time.Duration, bool) {
 	return time.Duration(math.Round(total)), text != ""
 }
 
-// sizePattern allows two decimals at most: 1.024M might have a thousands separator.
+// sizePattern matches a size such as 1.5G. It allows at most two decimals, because the dot in
+// 1.024M might be a thousands separator.
 var sizePattern = regexp.MustCompile(`^\+?(\d+(\.\d\d?)?)[\s\pZ]*(?:([KMGT])I?)?(B|BYTES?)?$`)
 
 func readSize(k *key, text string) (any, *problem) {

@@ -10,27 +10,27 @@ import (
 	"strings"
 )
 
-// A reader makes a Config of a sheet. It reports findings through say.
+// A reader builds a Config from the merged files, and collects the findings.
 type reader struct {
 	fs     *findings
 	files  *mergedFiles
 	c      *Config
-	gen    gen                   // of the files as a whole
+	gen    gen                   // the JCS generation of the files as a whole
 	groups map[string]*lineGroup // by prefix
-	paths  []keyPath             // of the sheet's entries
+	paths  []keyPath             // the path of each entry in files.entries
 
 	anyMode    bool              // some line sets a Mode
 	mapped     map[string]string // RespMap item → region
 	laterals   []string          // names of the lateral auxiliaries that the files define
-	builtin    Pos               // the first Mode that needs the built-in endpoint
+	builtin    Pos               // position of the first Mode that needs the built-in endpoint
 	remoteLine entry             // the FailoverServers of the built-in remote tier, if there is one
 	diskLine   entry             // the DiskPath of the built-in disk tier, if there is one
-	diskAll    bool              // no list names that tier, so regions have it by default
+	diskAll    bool              // no region lists the built-in disk tier, so regions get it by default
 
 	stored  map[string]bool // keys that set an attribute
-	guarded []entry         // the lines among them that set a guard of an endpoint
+	guarded []entry         // the lines in effect that set a guard (a security key) of an endpoint
 
-	exactWithoutFounders []exactLine // of the exact regions without Founders
+	exactWithoutFounders []exactLine // the Mode lines of the exact regions without Founders
 }
 
 func (r *reader) report(s Severity, e entry, saw, why, do string) {
@@ -43,13 +43,17 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	for _, f := range files {
 		r.c.Files = append(r.c.Files, f.Name)
 	}
+	// Classify the lines first, because the generation and the built-in tiers affect how regions
+	// are read.
 	r.groupLines()
 	r.gen = r.generation()
 	r.findBuiltinDisk()
 	r.findBuiltinRemote()
+	// Regions inherit from jcs.default, and only the auxiliaries that regions use are read.
 	r.readDefault()
 	r.readRegions()
 	r.readAuxiliaries()
+	// These steps need both the regions and the auxiliaries.
 	r.checkExactEndpoints()
 	r.inheritWitness()
 	r.c.keepLightInMemory()
@@ -59,6 +63,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.checkNamesOfRegions()
 	r.readProcess()
 	r.readPools()
+	// Report the lines without effect last, when it is known which lines were used.
 	if r.checkSkeleton() {
 		r.reportUnusedLines()
 		r.checkGuards()
@@ -73,7 +78,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	return r.c, nil
 }
 
-// groupLines puts each line of attributes into the lineGroup it belongs to.
+// groupLines classifies each entry, and puts each attribute line into its lineGroup.
 func (r *reader) groupLines() {
 	r.paths = make([]keyPath, len(r.files.entries))
 	for i, e := range r.files.entries {
@@ -100,8 +105,8 @@ func (r *reader) groupLines() {
 	}
 }
 
-// generation tells which JCS the files are for, by the package of the class
-// names: those of auxiliaries first, since they determine the wire format.
+// generation determines which JCS generation the files are for, from the Java package of their
+// class names. The classes of auxiliaries take precedence, because they determine the wire format.
 func (r *reader) generation() gen {
 	var found gen
 	var first entry
@@ -180,7 +185,7 @@ func (r *reader) checkSkeleton() bool {
 	return true
 }
 
-// unknownKey reports a key outside JCS's namespaces, once for each prefix.
+// unknownKey reports a key outside JCS's namespaces. Warnings are given once for each prefix.
 func (r *reader) unknownKey(e entry) {
 	start := keyPrefix(e.key)
 	do := didYouMean(start, knownPrefixes, "remove the line, or see lateral config reference")
@@ -198,14 +203,17 @@ func (r *reader) unknownKey(e entry) {
 	case e.key == start || strings.HasSuffix(segment(e.key, 2), "attributes"):
 		start, do = "region", "did you mean jcs.region."+printable(name)+"?"
 	}
-	if r.files.shortOnly && start != "comment" { // it may be another program's file, with lines about security
+	// In files with only short keys, this is an error: the file may belong to another program, and
+	// have security settings that would be ignored.
+	if r.files.shortOnly && start != "comment" {
 		r.report(Error, e, "unknown key", "nothing reads it", do)
 		return
 	}
 	r.fs.warnOnce("key "+start, e, "unknown key", "nothing reads it", do)
 }
 
-// classGen is the generation of one class line, or of the files.
+// classGen returns the generation of a group's class line. Without a JCS class there, it returns
+// the generation of the files.
 func (r *reader) classGen(l *lineGroup) gen {
 	if l != nil && l.class != nil {
 		if g, _ := genOf(javaTrim(l.class.value)); g != 0 {
@@ -215,8 +223,8 @@ func (r *reader) classGen(l *lineGroup) gen {
 	return r.gen
 }
 
-// readPools checks thread and scheduler pools, the remote server's keys and
-// their attributes. One note reports each lineGroup.
+// readPools checks the keys of thread pools, scheduler pools and the JCS remote cache server.
+// Lateral does not need them, and reports each group with one note.
 func (r *reader) readPools() {
 	for _, prefix := range slices.Sorted(maps.Keys(r.groups)) {
 		l := r.groups[prefix]
@@ -243,7 +251,8 @@ func (r *reader) readPools() {
 	}
 }
 
-// checkPool: JCS 2 and later start startUpSize threads at once.
+// checkPool warns if startUpSize exceeds maximumPoolSize. JCS 2 and later start that many threads
+// at once, so they cannot create such a pool.
 func (r *reader) checkPool(b *block) {
 	if !slices.Contains(b.scopes, scopePool) || !b.written(scopePool, "startUpSize") || b.gen == g13 {
 		return
@@ -254,7 +263,7 @@ func (r *reader) checkPool(b *block) {
 	}
 }
 
-// reportUnusedLines reports lines that nothing reads.
+// reportUnusedLines warns about lines that have no effect.
 func (r *reader) reportUnusedLines() {
 	for i, e := range r.files.entries {
 		p := r.paths[i]
@@ -275,7 +284,7 @@ func (r *reader) reportUnusedLines() {
 	}
 }
 
-// knownPrefixes are the ways a key can start.
+// knownPrefixes are the prefixes with which a JCS key can start.
 var knownPrefixes = []string{"jcs.default", "jcs.region", "jcs.system", "jcs.auxiliary", "thread_pool", "scheduler_pool"}
 
 // segment returns the n-th part of a key between dots, or "".
@@ -286,7 +295,8 @@ func segment(key string, n int) string {
 	return ""
 }
 
-// keyPrefix returns as much of a key as heads have.
+// keyPrefix returns the part of a key that is comparable with knownPrefixes: its first two
+// segments, or only the first for a pool.
 func keyPrefix(key string) string {
 	parts := strings.SplitN(key, ".", 3)
 	if len(parts) > 1 && !strings.Contains(parts[0], "pool") {

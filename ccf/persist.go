@@ -11,7 +11,7 @@ func (r *reader) readPersist(g *Region, b *block) {
 	g.persistExplicit = b.written(scopeCache, "Persist")
 }
 
-// PersistByDefault sets Persist in all regions for which the files do not state it.
+// PersistByDefault turns Persist on in every region for which the files do not set it.
 func (c *Config) PersistByDefault() {
 	c.Default.Persist = c.Default.Persist || !c.Default.persistExplicit
 	for i := range c.Regions {
@@ -20,7 +20,8 @@ func (c *Config) PersistByDefault() {
 	}
 }
 
-// PersistDatabases is PersistByDefault for the regions of Databases alone.
+// PersistDatabases turns Persist on in the regions listed in Databases, unless the files set
+// Persist for the region or for jcs.default.
 func (c *Config) PersistDatabases() {
 	if c.Default.persistExplicit {
 		return
@@ -34,8 +35,8 @@ func (c *Config) PersistDatabases() {
 	}
 }
 
-// keepLightInMemory turns Persist off on a light host, whatever the file that it shares with other hosts says. Its exact
-// regions have votes of their own, which need their files.
+// keepLightInMemory turns Persist off on a light host, regardless of the file, which other hosts
+// may share. Exact regions are exempt, because the host votes in them and must store its votes.
 func (c *Config) keepLightInMemory() {
 	if !slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil && a.Lateral.Light }) {
 		return

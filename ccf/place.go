@@ -4,34 +4,36 @@ package ccf
 
 import "strings"
 
-// A part says which kind of line a key is.
+// A part classifies a key by the kind of setting that it belongs to.
 type part uint8
 
 const (
-	partOther      part = iota // nothing JCS reads
-	partDefault                // jcs.default
-	partRegion                 // jcs.region.NAME, jcs.system.NAME
-	partCache                  // ….cacheattributes[.X] of a region or of jcs.default
-	partElement                // ….elementattributes[.X]
-	partHidden                 // jcs.region.… with "attributes" in it, and so no region
-	partAuxiliary              // jcs.auxiliary.NAME
-	partAttributes             // jcs.auxiliary.NAME.attributes[.X]
-	partSerializer             // ….serializer[.attributes.X]
-	partLogger                 // ….cacheeventlogger[.attributes.X]
-	partMatcher                // ….keymatcher[.attributes.X]
-	partPool                   // thread_pool.NAME.X
-	partScheduler              // scheduler_pool.NAME.X
-	partServer                 // keys of the remote cache server
-	partProcess                // lateral.MaxMemory
+	partOther   part = iota // nothing JCS reads
+	partDefault             // jcs.default
+	partRegion              // jcs.region.NAME, jcs.system.NAME
+	partCache               // ….cacheattributes[.X] of a region or of jcs.default
+	partElement             // ….elementattributes[.X]
+	// a key under jcs.region or jcs.default that JCS reads as neither a region nor an attribute
+	partHidden
+	partAuxiliary  // jcs.auxiliary.NAME
+	partAttributes // jcs.auxiliary.NAME.attributes[.X]
+	partSerializer // ….serializer[.attributes.X]
+	partLogger     // ….cacheeventlogger[.attributes.X]
+	partMatcher    // ….keymatcher[.attributes.X]
+	partPool       // thread_pool.NAME.X
+	partScheduler  // scheduler_pool.NAME.X
+	partServer     // keys of the remote cache server
+	partProcess    // lateral.MaxMemory
 )
 
-// A keyPath is where a key belongs: attribute attr of part of name. The group of
-// all attributes that belong together share prefix.
+// A keyPath is a key split into its components. For example,
+// jcs.region.Users.cacheattributes.MaxObjects has the part partCache, the name "Users", the prefix
+// "jcs.region.Users.cacheattributes" and the attr "MaxObjects".
 type keyPath struct {
 	part   part
 	name   string // of the region, auxiliary or pool; "" is jcs.default
 	prefix string
-	attr   string // "" is the class line, or the declaration
+	attr   string // "" for a class line or a declaration
 }
 
 func (p keyPath) isDefault() bool {
@@ -51,9 +53,9 @@ var auxParts = []struct {
 	{".cacheeventlogger", partLogger}, {".keymatcher", partMatcher},
 }
 
-// classifyKey says where a key belongs, going by its text alone, as JCS does: in
-// JCS 1.3 to 4 every jcs.region.… without "attributes" declares a region,
-// whatever dots it has (CompositeCacheConfigurator.parseRegions).
+// classifyKey splits a key into a keyPath, using only its text, as JCS does. In JCS 1.3 to 4, every
+// jcs.region.… key without "attributes" declares a region, even if the name contains dots
+// (CompositeCacheConfigurator.parseRegions).
 func classifyKey(key string) keyPath {
 	if rest, ok := strings.CutPrefix(key, "jcs.default"); ok && (rest == "" || rest[0] == '.') {
 		if rest == "" {
@@ -91,6 +93,8 @@ func classifyKey(key string) keyPath {
 	return keyPath{part: partOther}
 }
 
+// regionPath classifies a key that starts with prefix. from is the offset of the region's name in
+// key, or 0 for jcs.default, which has no name.
 func regionPath(key, prefix string, from int) keyPath {
 	for _, a := range []struct {
 		text string
@@ -117,6 +121,8 @@ func regionPath(key, prefix string, from int) keyPath {
 			return keyPath{a.part, name, key[:end], key[end+1:]}
 		}
 	}
+	// The key is not an attribute. It declares a region, unless it is under jcs.default or contains
+	// "attributes".
 	if from == 0 || strings.Contains(key, "attributes") {
 		return keyPath{part: partHidden, prefix: prefix}
 	}

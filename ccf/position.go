@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// Position returns the line that gives a region an attribute such as "MaxObjects" or
-// "IsLateral", which may be a line of jcs.default. It is the zero Pos if no line does. A region
-// that no file declares has the lines of jcs.default, and a database those that it takes.
+// Position returns the position of the line that sets an attribute of a region, such as
+// "MaxObjects" or "IsLateral". That may be a line of jcs.default. If no line sets the attribute, it
+// returns the zero Pos. An undeclared region uses the lines of jcs.default, and an undeclared Redis
+// database only the lines that it inherits.
 func (c *Config) Position(region, attribute string) Pos {
 	heads := []string{"jcs.system." + region, "jcs.region." + region}
 	declared := slices.ContainsFunc(c.blocks, func(b *block) bool { return slices.Contains(heads, b.head) })
@@ -32,7 +33,8 @@ func (c *Config) Position(region, attribute string) Pos {
 	return Pos{}
 }
 
-// databasePosition returns the line of jcs.default that databases take for an attribute.
+// databasePosition returns the position of the jcs.default line that sets an attribute, or the zero
+// Pos if databases do not inherit that line.
 func (c *Config) databasePosition(attribute string) Pos {
 	at := c.Position("", attribute)
 	if slices.ContainsFunc(c.inherit(nil).skipped, func(l skippedLine) bool { return l.pos == at }) {
@@ -41,7 +43,7 @@ func (c *Config) databasePosition(attribute string) Pos {
 	return at
 }
 
-// A Database says which region a database or a key prefix of Redis clients is.
+// A Database maps a Redis database or key prefix to a region.
 type Database struct {
 	Name   string // a number, or a prefix that ends in *
 	Region string

@@ -13,7 +13,7 @@ const MinMemory = 32 << 20
 // processPrefix begins the keys that apply to the whole process. JCS reads no key outside its own prefixes.
 const processPrefix = "lateral"
 
-// maxMemoryHint is the remedy for that key in a wrong place.
+// maxMemoryHint is the advice for a MaxMemory key that is misplaced or misspelled.
 const maxMemoryHint = "write lateral.MaxMemory, which limits the whole process"
 
 var processKeys = []*key{
@@ -32,7 +32,8 @@ func ParseMemory(text string) (bytes int64, err error) {
 	return n.(int64), nil
 }
 
-// processPath recognizes the keys of the process in any case. Other keys with their prefix may be variables.
+// processPath classifies lateral.MaxMemory, in any letter case. It returns false for other keys
+// with that prefix, which may define variables.
 func processPath(key string) (_ keyPath, ok bool) {
 	prefix, attr, _ := strings.Cut(key, ".")
 	return keyPath{part: partProcess, prefix: processPrefix, attr: attr}, strings.EqualFold(prefix, processPrefix) && isMaxMemory(attr)

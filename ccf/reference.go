@@ -10,17 +10,17 @@ import (
 	"strings"
 )
 
-// A KeyDoc is one key as the reference explains it.
+// A KeyDoc documents one key for the reference.
 type KeyDoc struct {
-	Scope   string     `json:"scope"` // the heading it stands under
+	Scope   string     `json:"scope"` // the heading under which the key is listed
 	Key     string     `json:"key"`   // in full, as JCS 1.3 or Lateral spells it
 	Name    string     `json:"name"`
 	Type    string     `json:"type"`
-	Words   []string   `json:"words,omitempty"` // of type word: what may be written
+	Words   []string   `json:"words,omitempty"` // the allowed values, if Type is "word"
 	Default string     `json:"default"`
 	Doc     string     `json:"doc"`
 	Status  string     `json:"status"` // "honoured", or "accepted, not needed: " and why
-	Own     bool       `json:"own"`    // Lateral's own: no JCS knows it
+	Own     bool       `json:"own"`    // the key exists only in Lateral
 	Spelled []Spelling `json:"spelled"`
 }
 
@@ -54,7 +54,7 @@ func Reference() []KeyDoc {
 	return list
 }
 
-// referenceHead explains the reference in its own form.
+// referenceHead is the introduction of the reference, written as ccf comments.
 const referenceHead = `# cache.ccf: every key that Lateral reads, with its default and its meaning.
 #
 # The format is Java's .properties: "#" starts a comment, at the start of a
@@ -112,7 +112,8 @@ func writeScope(w *bufio.Writer, s scope) {
 	}
 }
 
-// sharedReason is why no key of a scope is needed; "" if some are.
+// sharedReason returns the reason why the keys of a scope are not needed, if all of them have the
+// same reason. Otherwise it returns "".
 func sharedReason(s scope) string {
 	reason := byScope[s][0].unneededReason
 	for _, k := range byScope[s] {
@@ -123,8 +124,8 @@ func sharedReason(s scope) string {
 	return reason
 }
 
-// line returns the key as the reference shows it, commented out if nothing is
-// set by default or nothing comes of it.
+// line returns the full key as the reference shows it. The key is commented out if it is not
+// needed, is unknown to JCS 1.3, or has no default to show.
 func (k *key) line() string {
 	full := scopeTexts[k.scope].prefix + strings.Replace(k.name(), "auxiliary.NAME", "auxiliary.LTCP", 1)
 	if k.unneededReason != "" || k.spelled(g13) == nil || k.spell[0].def == "" && (k.scope != scopeTop || k.example == "") {
@@ -133,8 +134,9 @@ func (k *key) line() string {
 	return full
 }
 
-// remarks tell what differs between generations, and why the key is not needed
-// unless that is told.
+// remarks returns the reference's notes on a key: how the generations differ, and why the key is
+// not needed. The reason is omitted if it equals told, which is already printed for the whole
+// scope.
 func (k *key) remarks(told string) []string {
 	var list []string
 	first := k.spell[0]

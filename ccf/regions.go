@@ -21,7 +21,7 @@ func (r *reader) readDefault() {
 // readRegions reads the declared regions, those of jcs.system first.
 func (r *reader) readRegions() {
 	declared := map[string]entry{}
-	base := r.c.blocks // of the default: cacheattributes, elementattributes
+	base := r.c.blocks // the blocks of jcs.default: cacheattributes, then elementattributes
 	for _, prefix := range []string{"jcs.system.", "jcs.region."} {
 		for i, p := range r.paths {
 			e, ok := r.declaration(i)
@@ -43,6 +43,8 @@ func (r *reader) readRegions() {
 		}
 	}
 	r.checkDottedRegions(declared)
+	// Warn about attribute lines of undeclared regions, and lines that mix up jcs.system and
+	// jcs.region.
 	names := slices.Sorted(maps.Keys(declared))
 	for i, e := range r.files.entries {
 		p := r.paths[i]
@@ -60,8 +62,8 @@ func (r *reader) readRegions() {
 	}
 }
 
-// checkDottedRegions warns of regions that are probably attributes: in JCS every
-// jcs.region.X.something is a region called X.something.
+// checkDottedRegions warns about region declarations that were probably meant as attributes. In
+// JCS, every key jcs.region.X.something declares a region called X.something.
 func (r *reader) checkDottedRegions(declared map[string]entry) {
 	for _, g := range r.c.Regions {
 		i := strings.LastIndexByte(g.Name, '.')
@@ -88,7 +90,9 @@ func (r *reader) checkDottedRegions(declared map[string]entry) {
 		e := declared[g.Name]
 		at := r.fs.add(Warning, e.pos, e.key, "this declares a region called "+printable(g.Name), "JCS reads every such key as a region", do)
 		if group != "" {
-			r.fs.explain(e.pos, at) // its value is no list of auxiliaries
+			// Suppress further findings about the line, since its value is not a list of
+			// auxiliaries.
+			r.fs.explain(e.pos, at)
 		}
 	}
 }
@@ -98,8 +102,8 @@ func isDatabase(name string, b *block) bool {
 	return strings.HasPrefix(name, DatabasePrefix) || b.text(scopeCache, "RespMap") != ""
 }
 
-// readRegion reads one region, or jcs.default if base and elements are nil, and
-// leaves its blocks.
+// readRegion reads one region, and appends its two blocks to the Config. base and elements are the
+// cacheattributes and elementattributes of jcs.default, or nil when jcs.default itself is read.
 func (r *reader) readRegion(prefix, name string, e entry, base, elements *block) Region {
 	native := r.hasMode(prefix, e)
 	b := r.readAttributes(prefix+".cacheattributes", scopeCache, base, native)
@@ -107,12 +111,15 @@ func (r *reader) readRegion(prefix, name string, e entry, base, elements *block)
 	if !native {
 		delete(b.set, must(scopeCache, "Mode"))
 	}
+	// Determine the auxiliaries. A Mode may add or remove an endpoint, and the built-in tiers may
+	// be added.
 	auxiliaries := readList(e.value)
 	if native {
 		auxiliaries = r.applyMode(b, el, splitList(e.value))
 	}
 	auxiliaries = r.withBuiltinRemote(b, r.withBuiltinDisk(prefix, b, auxiliaries))
-	if isDatabase(name, b) && !b.written(scopeCache, "MaxObjects") { // the memory limit bounds it, as in Redis
+	// A database has no default limit on its keys. As in Redis, the memory limit bounds it.
+	if isDatabase(name, b) && !b.written(scopeCache, "MaxObjects") {
 		b.imply(must(scopeCache, "MaxObjects"), int64(-1), Pos{})
 	}
 	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
@@ -164,8 +171,9 @@ func (r *reader) readRegion(prefix, name string, e entry, base, elements *block)
 	return g
 }
 
-// readAttributes reads one lineGroup of a region on top of those of jcs.default. With a
-// class line JCS 1.3 to 3 start from a fresh object instead.
+// readAttributes reads a region's cacheattributes or elementattributes, starting from base, the
+// values of jcs.default. If the region has a class line, JCS 1.3 to 3 start from the class's
+// defaults instead, and so does this function.
 func (r *reader) readAttributes(prefix string, s scope, base *block, native bool) *block {
 	l := r.groups[prefix]
 	b := &block{prefix: prefix, scopes: []scope{s}, gen: r.classGen(l), native: native, set: map[*key]setting{}}
@@ -173,7 +181,8 @@ func (r *reader) readAttributes(prefix string, s scope, base *block, native bool
 	if base != nil && !fresh {
 		maps.Copy(b.set, base.set)
 	}
-	if fresh && base != nil { // the class line resets JCS's attributes only
+	// JCS does not know these keys, so its class line does not reset them.
+	if fresh && base != nil {
 		for _, name := range []string{"Mode", "Persist", "PersistWait"} {
 			if k := must(scopeCache, name); base.set[k].v != nil {
 				b.set[k] = base.set[k]
@@ -184,6 +193,8 @@ func (r *reader) readAttributes(prefix string, s scope, base *block, native bool
 	if base == nil || !fresh {
 		return b
 	}
+	// List the values of jcs.default that the class line has discarded, since that is easy to
+	// overlook.
 	var lost []string
 	for k := range base.set {
 		if _, ok := b.set[k]; !ok && k.unneededReason == "" {
@@ -215,7 +226,8 @@ func (r *reader) checkClass(e entry, s scope) bool {
 	return below == want
 }
 
-// ttl reads a time to live in the unit of the region's own.
+// ttl returns a TTL attribute. In JCS 2 and 3, its unit is set by the region's
+// TimeFactorForMilliseconds.
 func (r *reader) ttl(el *block, name string) time.Duration {
 	d := el.time(scopeElement, name)
 	factor := valueOf[int64](el, scopeElement, "TimeFactorForMilliseconds")
@@ -225,7 +237,7 @@ func (r *reader) ttl(el *block, name string) time.Duration {
 	return times(int64(d/time.Second), times(factor, time.Millisecond))
 }
 
-// policy returns the memory policy of a class; a bad one is LRU.
+// policy returns the eviction policy for a MemoryCacheName setting. An unknown class yields "lru".
 func (r *reader) policy(b *block, st setting) string {
 	name := st.v.(string)
 	e := entry{b.prefix + ".MemoryCacheName", st.text, st.pos}
@@ -248,8 +260,8 @@ func (r *reader) policy(b *block, st setting) string {
 	return "lru"
 }
 
-// isWrittenIn reports whether a setting is written in the block itself rather than
-// in jcs.default: problems there are reported once, there.
+// isWrittenIn reports whether a setting is written in the block itself, rather than inherited from
+// jcs.default. Callers use it to report a problem in jcs.default once instead of for every region.
 func (r *reader) isWrittenIn(b *block, st setting) bool {
 	l := r.groups[b.prefix]
 	return l != nil && slices.ContainsFunc(l.lines, func(e entry) bool { return e.pos == st.pos })
@@ -258,8 +270,9 @@ func (r *reader) isWrittenIn(b *block, st setting) bool {
 // maxLease is the longest lease of a strict region.
 const maxLease = time.Minute
 
-// checkRegion reports settings that contradict each other.
+// checkRegion reports settings that contradict each other, and clamps values that are out of range.
 func (r *reader) checkRegion(g *Region, b, el *block) {
+	// IsEternal defaults to true, which silently disables a TTL.
 	if g.Attr.Eternal {
 		for _, name := range []string{"MaxLifeSeconds", "IdleTime"} {
 			if st, ok := el.set[must(scopeElement, name)]; ok && st.v.(time.Duration) > 0 && r.isWrittenIn(el, st) {
@@ -268,6 +281,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 			}
 		}
 	}
+	// Values below the minimum are raised to it, with a warning.
 	leastObjects := 0
 	if isDatabase(g.Name, b) {
 		leastObjects = -1 // no limit

@@ -16,7 +16,7 @@ import (
 // maxRemotes bounds the servers that a remote tier lists.
 const maxRemotes = 100
 
-// readRemote makes a Remote of its attributes and checks them.
+// readRemote builds a Remote from its attributes and validates them.
 func (r *reader) readRemote(b *block) *Remote {
 	const s = scopeValkey
 	c := &Remote{MasterName: b.text(s, "MasterName"), GetOnly: b.bool(s, "GetOnly"), WriteThrough: b.bool(s, "WriteThrough"), GetTimeout: b.time(s, "GetTimeoutMillis"),
@@ -48,6 +48,7 @@ func (r *reader) readRemote(b *block) *Remote {
 		say(Warning, "ZombieQueueMaxSize", fmt.Sprint(c.ZombieQueueMaxSize), "the write queue needs room; it counts as 1", "write 50000, the default")
 		c.ZombieQueueMaxSize = 1
 	}
+	// A backing tier holds all keys, so every write must reach it.
 	c.Backing = b.bool(s, "Backing")
 	c.WriteThrough = c.WriteThrough || c.Backing
 	if c.Backing && c.GetOnly {
@@ -57,6 +58,7 @@ func (r *reader) readRemote(b *block) *Remote {
 		say(Warning, "WriteThrough", "WriteThrough with GetOnly", "nothing is written", "remove one of the two lines")
 		c.WriteThrough = false
 	}
+	// Record the corrected values, so that Effective shows them.
 	for name, v := range map[string]any{"UseTLS": c.UseTLS, "WriteThrough": c.WriteThrough, "GetTimeoutMillis": c.GetTimeout,
 		"LinkTimeout": c.LinkTimeout, "ZombieQueueMaxSize": int64(c.ZombieQueueMaxSize)} {
 		b.adjust(s, name, v)
@@ -106,7 +108,8 @@ func (r *reader) remoteTimes(c *Remote, say reporter) {
 	}
 }
 
-// checkRemotes: what a remote tier holds is under no lease.
+// checkRemotes rejects a strict region with a remote tier. Leases do not cover the server's data,
+// so removed values could still be served.
 func (r *reader) checkRemotes() {
 	for _, g := range append([]Region{r.c.Default}, r.c.Regions...) {
 		for _, name := range g.Auxiliaries {
@@ -119,10 +122,11 @@ func (r *reader) checkRemotes() {
 	}
 }
 
-// builtinRemoteName is the backing tier that needs no class, only its FailoverServers.
+// builtinRemoteName is the name of the built-in backing tier, which needs only FailoverServers and
+// no factory class.
 const builtinRemoteName = "VC"
 
-// findBuiltinRemote decides whether the files have that tier.
+// findBuiltinRemote sets remoteLine if the files configure the built-in backing tier.
 func (r *reader) findBuiltinRemote() {
 	const head = "jcs.auxiliary." + builtinRemoteName
 	l := r.groups[head+".attributes"]
@@ -136,7 +140,8 @@ func (r *reader) findBuiltinRemote() {
 	}
 }
 
-// withBuiltinRemote adds that tier to the ordered regions, unless a list names the regions that have it.
+// withBuiltinRemote adds the built-in backing tier to an ordered region's auxiliaries, unless some
+// region lists the tier explicitly.
 func (r *reader) withBuiltinRemote(b *block, auxiliaries []string) []string {
 	if r.remoteLine.key == "" || b.text(scopeCache, "Mode") != ModeOrdered || r.isListed(builtinRemoteName) {
 		return auxiliaries
@@ -144,10 +149,11 @@ func (r *reader) withBuiltinRemote(b *block, auxiliaries []string) []string {
 	return append(auxiliaries, builtinRemoteName)
 }
 
-// backingTimeout outlasts the transfer of the largest key.
+// backingTimeout is the default read timeout of the built-in backing tier. It is long enough to
+// transfer the largest value.
 const backingTimeout = 5 * time.Second
 
-// builtinRemote reads the attributes of that tier.
+// builtinRemote reads the attributes of the built-in backing tier.
 func (r *reader) builtinRemote() {
 	b := r.builtinBlock(builtinRemoteName, r.remoteLine.pos, valkeyTierFactory.scopes...)
 	b.byDefault(scopeValkey, "Backing", true)

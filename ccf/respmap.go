@@ -35,7 +35,7 @@ func isPrefix(s string) bool {
 	return len(s) > 1 && strings.HasSuffix(s, "*") && !strings.Contains(s, "=")
 }
 
-// checkRespMap refuses a database or prefix that another region has already.
+// checkRespMap rejects a database or key prefix that is already mapped to another region.
 func (r *reader) checkRespMap(g *Region, b *block) {
 	if g.Name == "" {
 		return

@@ -10,9 +10,10 @@ import (
 	"lateral/secret"
 )
 
-// readSecurity reads which nodes may join in an endpoint.
+// readSecurity reads and validates the keys that control which nodes may join an endpoint.
 func (r *reader) readSecurity(b *block, l *Lateral) {
 	const s = scopeLateral
+	// CertFile, KeyFile and CAFile must be set together or not at all.
 	var have, lack []string
 	for _, f := range [...]struct {
 		name string
@@ -40,6 +41,7 @@ func (r *reader) readSecurity(b *block, l *Lateral) {
 	case l.AllowUnauthenticatedPeers:
 		r.reportKey(b, Note, "AllowUnauthenticatedPeers", "AllowUnauthenticatedPeers without a secret", "all nodes are accepted anyway", "add "+b.prefix+".ClusterSecretFile=…")
 	}
+	// Java nodes cannot authenticate, so admitting them takes separate keys.
 	l.AllowUnauthenticatedJCS = b.bool(s, "AllowUnauthenticatedJCS")
 	for _, text := range b.list(s, "AllowJCSFrom") {
 		p, err := netip.ParsePrefix(text)
@@ -67,7 +69,8 @@ func (l *Lateral) Secured() bool {
 	return l.ClusterSecretFile != "" || l.ClusterSecret != "" || l.CertFile != ""
 }
 
-// readSecret reads a secret that is not in a file of its own. Its findings never quote it.
+// readSecret reads and validates a ClusterSecret, which is given inline rather than in a separate
+// file. Its findings never quote the secret.
 func (r *reader) readSecret(b *block, l *Lateral) {
 	if !b.written(scopeLateral, "ClusterSecret") {
 		return

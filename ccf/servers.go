@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// readPeerList reads TcpServers. A list that makes JCS give up the auxiliary drops
-// it here too, with a warning.
+// readPeerList reads TcpServers and reports its problems. If JCS would drop the auxiliary because
+// of the list, it is dropped here too, with a warning.
 func (r *reader) readPeerList(b *block, k *key, e entry) []string {
 	g, raw := b.gen, e.value
 	if b.native {
@@ -39,7 +39,8 @@ func (r *reader) readPeerList(b *block, k *key, e entry) []string {
 	return peers
 }
 
-// listenerPort returns the port of the built-in endpoint, which may be set after its peers.
+// listenerPort returns the port of the built-in endpoint. It reads the raw lines, because
+// TcpListenerPort may come after the peer list that needs it.
 func (r *reader) listenerPort(b *block) string {
 	k := must(scopeLateral, "TcpListenerPort")
 	for _, e := range slices.Backward(r.groups[b.prefix].lines) {
@@ -53,7 +54,8 @@ func (r *reader) listenerPort(b *block) string {
 	return strconv.Itoa(builtinPort)
 }
 
-// withPort adds a port to the peers that are an address or a host name alone.
+// withPort adds port to each peer that is given as an address or host name without one. It modifies
+// peers in place.
 func withPort(peers []string, port string) []string {
 	for i, peer := range peers {
 		if _, bad := readServer(g4, peer); bad == nil {
@@ -75,13 +77,12 @@ type listProblem struct {
 	code string
 }
 
-// readServers takes a TcpServers list apart as generation g does and returns
-// the peers that it would reach, as host:port (IPv6 in brackets), and the
-// problems of the others.
+// readServers parses a TcpServers list as JCS generation g does. It returns the peers that g would
+// reach, as host:port (IPv6 in brackets), and the problems with the other entries.
 //
-// JCS 1.3 and 2 split at commas only, so a blank becomes part of the host or
-// port, and take the host up to the first colon. JCS 3 and 4 drop blanks
-// around commas, but not at the end of the line, and take it up to the last.
+// JCS 1.3 and 2 split at commas only, so a blank becomes part of the host or port. Their host ends
+// at the first colon. JCS 3 and 4 drop blanks around commas, but not at the end of the line. Their
+// host ends at the last colon.
 func readServers(g gen, raw string) (peers []string, said []listProblem) {
 	if javaTrim(raw) == "" {
 		return nil, nil
@@ -119,13 +120,14 @@ func readServers(g gen, raw string) (peers []string, said []listProblem) {
 	return peers, said
 }
 
-// readServer returns one peer as host:port. What no generation can read as a
-// port makes JCS 2 and later give up the whole auxiliary; 1.3 and a bad host
-// only lose that one peer.
+// readServer parses one peer and returns it as host:port. An invalid port has the severity Error in
+// JCS 2 and later, which drop the whole auxiliary. An invalid port in JCS 1.3, or an invalid host,
+// loses only that peer.
 func readServer(g gen, item string) (string, *problem) {
 	lost := func(why, do string) (string, *problem) {
 		return "", &problem{fmt.Sprintf("peer %s", quote(item)), why, do, Warning}
 	}
+	// Recognize common mistakes first, to give specific advice.
 	if javaTrim(item) != item {
 		return lost(fmt.Sprintf("JCS %s makes the blank part of the host, and never reaches it", g), "remove the blanks around the comma")
 	}
@@ -135,6 +137,7 @@ func readServer(g gen, item string) (string, *problem) {
 	if strings.ContainsAny(item, "; \t|") {
 		return lost("JCS splits the list at commas only, so this is never dialled", "separate peers by commas, without blanks")
 	}
+	// Split host and port at the colon that this generation uses.
 	cut := strings.LastIndexByte(item, ':')
 	if g&g13to2 != 0 {
 		cut = strings.IndexByte(item, ':')

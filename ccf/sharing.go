@@ -11,7 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// effectiveMode returns the Mode of a region, or what JCS's keys amount to.
+// effectiveMode returns a region's Mode. For a region without one, it returns the mode that its JCS
+// keys are equivalent to.
 func (c *Config) effectiveMode(r Region) string {
 	if r.Mode != "" {
 		return r.Mode
@@ -39,8 +40,9 @@ func regionKey(r Region) string {
 	return "jcs.region." + r.Name
 }
 
-// Unlinked returns a finding if no region has an endpoint. It is a note, as a file may mean that, and
-// a warning if there is no file.
+// Unlinked returns a finding, and true, if no region has an endpoint, so that the node shares
+// nothing. The finding is a note, since a file may intend that, or a warning if there is no file at
+// all.
 func (c *Config) Unlinked() (f Finding, ok bool) {
 	if len(c.errs) > 0 || slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil }) {
 		return f, false
@@ -55,7 +57,8 @@ func (c *Config) Unlinked() (f Finding, ok bool) {
 	return f, true
 }
 
-// ownLine returns the line of a region or of jcs.default itself that sets an attribute.
+// ownLine returns the line that sets one of a region's cacheattributes directly. It ignores lines
+// inherited from jcs.default, unless g is jcs.default itself.
 func (r *reader) ownLine(g Region, name string) (entry, bool) {
 	heads := []string{regionKey(g), "jcs.system." + g.Name}
 	for _, head := range heads {
@@ -72,14 +75,17 @@ func (r *reader) ownLine(g Region, name string) (entry, bool) {
 	return entry{}, false
 }
 
-// checkSharing reports the settings of regions that their auxiliaries do not bear out.
+// checkSharing reports region settings that cannot work with the region's auxiliaries, such as Acks
+// without peers.
 func (r *reader) checkSharing() {
 	all := slices.Concat([]Region{r.c.Default}, r.c.Regions)
-	// A release starts with Acks that it ignores, so only files that none of them reads are refused.
+	// Earlier releases ignore such Acks and start anyway. To stay compatible, make it an error only
+	// in files that those releases cannot read.
 	severity := Warning
 	if r.files.shortKeys || slices.ContainsFunc(all, func(g Region) bool { return g.Mode == ModeOrdered }) {
 		severity = Error
 	}
+	// Acks in jcs.default is fine if a replicated region may be inheriting it.
 	inherited := slices.ContainsFunc(r.c.Regions, func(g Region) bool { return g.Acks != 0 && r.c.effectiveMode(g) == ModeReplicate })
 	for _, g := range all {
 		r.checkKeepsNothing(g)
@@ -110,10 +116,12 @@ func (r *reader) checkAcks(g Region, severity Severity) {
 	}
 }
 
-// checkKeepsNothing warns of MaxObjects=0 without a tier, since in MaxBytes and in Redis 0 is no limit.
+// checkKeepsNothing warns about MaxObjects=0 in a region without a tier, which then stores nothing.
+// The mistake is easy to make, because 0 means no limit for MaxBytes and in Redis.
 func (r *reader) checkKeepsNothing(g Region) {
 	e, ok := r.ownLine(g, "MaxObjects")
-	if !ok || g.MaxObjects != 0 || strings.HasPrefix(javaTrim(e.value), "-") { // that has its own warning
+	// A negative value gets its own warning in checkRegion.
+	if !ok || g.MaxObjects != 0 || strings.HasPrefix(javaTrim(e.value), "-") {
 		return
 	}
 	tiered := slices.ContainsFunc(g.Auxiliaries, func(name string) bool {
@@ -126,7 +134,8 @@ func (r *reader) checkKeepsNothing(g Region) {
 	}
 }
 
-// checkNamesOfRegions warns of a name that differs from another, or from that of a database, only by case.
+// checkNamesOfRegions warns about a region name that differs only in letter case from another
+// region's or a Redis database's name.
 func (r *reader) checkNamesOfRegions() {
 	const databases = 16
 	seen := map[string]string{}

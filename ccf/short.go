@@ -11,35 +11,41 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A short key is an attribute without its prefix, such as MaxBytes. It stands for the key of
-// jcs.default, of a built-in auxiliary or of the process. JCS ignores such a line, so it applies only
-// in files that are written for Lateral, and only if no ${} uses it as a variable.
+// A short key is an attribute without its prefix, such as MaxBytes. It stands for the corresponding
+// key of jcs.default, of a built-in auxiliary or of the process. JCS ignores such lines, so a short
+// key applies only in files that are written for Lateral, and only if no ${} uses its name as a
+// variable.
 
-// shortScopes are searched in this order.
+// shortScopes are the scopes in which a short key is looked up, in this order.
 var shortScopes = []scope{scopeProcess, scopeCache, scopeElement, scopeLateral, scopeDisk, scopeIndexed}
 
-// lookUpShort returns the attribute that a key names in any case, and its full key.
+// lookUpShort resolves a short key, in any letter case. It returns the table key and the full key
+// with its prefix, or nil and "" if text is not a short key.
 func lookUpShort(text string) (k *key, full string) {
 	name := unquote(asUTF8(text))
 	if strings.Contains(name, ".") {
 		return nil, ""
 	}
 	k, sp := (&block{scopes: shortScopes, native: true}).findOwn(name)
-	if k == nil || k.unneededReason != "" || k.name() == "Size" || k.name() == "RespMap" { // of no use in jcs.default
+	// Size and RespMap make no sense in jcs.default.
+	if k == nil || k.unneededReason != "" || k.name() == "Size" || k.name() == "RespMap" {
 		return nil, ""
 	}
-	if k.name() == "Witness" { // the region's key is for exact regions, and jcs.default is none
+	// Use the endpoint's Witness key. The region key with that name applies only to exact regions,
+	// and jcs.default cannot be exact.
+	if k.name() == "Witness" {
 		k = must(scopeLateral, "Witness")
 	}
 	return k, scopeTexts[k.scope].prefix + sp.name
 }
 
-// A prescan is what decides on short keys. It is taken of all files before they are merged.
+// A prescan holds the facts that decide whether short keys apply. They are collected from all files
+// before the files are merged.
 type prescan struct {
 	variables map[string]bool // names in the ${} of other lines
-	written   map[*key]entry  // the full keys for which there is a short one
+	written   map[*key]entry  // the lines with a full key that could also be written as a short key
 
-	jcsKeys     bool // some key is one of JCS
+	jcsKeys     bool // some key has a JCS prefix
 	jcsEndpoint bool // a class defines a lateral auxiliary, which Java nodes may share
 	classes     bool // some value is a class of JCS
 	mode        bool // some full key sets a Mode
@@ -54,7 +60,9 @@ func prescanFiles(files [][]entry, overrides []entry) *prescan {
 			}
 		}
 		p := classifyKey(e.key)
-		if p.part == partOther || e.pos.Line == 0 { // an override replaces a short key, and changes no other line
+		// Skip unknown keys and overrides. An override can replace a short key, but must not change
+		// how other lines are read.
+		if p.part == partOther || e.pos.Line == 0 {
 			continue
 		}
 		g, below := genOf(javaTrim(e.value))
@@ -70,7 +78,8 @@ func prescanFiles(files [][]entry, overrides []entry) *prescan {
 	return v
 }
 
-// short is lookUpShort for a line that is no variable.
+// short resolves the key of e as a short key. It returns nil and "" if it is not one, or if another
+// line uses it as a variable.
 func (v *prescan) short(e entry) (k *key, full string) {
 	if v.variables[e.key] {
 		return nil, ""
@@ -78,8 +87,9 @@ func (v *prescan) short(e entry) (k *key, full string) {
 	return lookUpShort(e.key)
 }
 
-// allowsShortKeys reports whether the files are written for Lateral. Beside keys of JCS, a line such
-// as mode=production is a variable that nothing uses.
+// allowsShortKeys reports whether the files are written for Lateral, so that short keys apply.
+// first holds the entries of the first file. In a file for JCS, a line such as mode=production is
+// just an unused variable.
 func (v *prescan) allowsShortKeys(first []entry) bool {
 	switch {
 	case v.jcsEndpoint:
@@ -99,7 +109,8 @@ func isMode(value string) bool {
 	return bad == nil || strings.Contains(value, "${")
 }
 
-// expandShortKeys gives the short keys of a file their prefix. A full key takes precedence.
+// expandShortKeys adds the prefix to the short keys in a file's entries. If the full key is set
+// too, it takes precedence.
 func (s *mergedFiles) expandShortKeys(list []entry, v *prescan) []entry {
 	var kept []entry
 	for _, e := range list {
@@ -111,7 +122,9 @@ func (s *mergedFiles) expandShortKeys(list []entry, v *prescan) []entry {
 			s.ignored = append(s.ignored, e)
 			s.fs.add(Warning, e.pos, e.key, "the full key is set at "+long.pos.String(), "that line applies", "remove one of the two lines")
 			continue
-		case k.name() == "Mode" && v.jcsKeys && !isMode(e.value): // a variable that nothing uses
+		// Alongside JCS keys, a line such as mode=production is an unused variable, so leave it
+		// unchanged.
+		case k.name() == "Mode" && v.jcsKeys && !isMode(e.value):
 		default:
 			e.key = full
 			s.origins[e.pos] = origin{short: true}
@@ -121,9 +134,9 @@ func (s *mergedFiles) expandShortKeys(list []entry, v *prescan) []entry {
 	return kept
 }
 
-// addShortKeyDefaults makes a configuration of files that have short keys only. Their regions are ordered.
-// Unless they name a Mode or a key of the endpoint, the node stays alone: a line about memory or
-// lifetimes must not open a port.
+// addShortKeyDefaults adds the defaults for files that have only short keys. Regions are ordered
+// unless a Mode is set. If the files set neither a Mode nor a key of the endpoint, the node is
+// standalone, because a line about memory or TTLs must not open a port.
 func (s *mergedFiles) addShortKeyDefaults(file string) {
 	mode, endpoint := false, false
 	for _, e := range s.entries {

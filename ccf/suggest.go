@@ -4,8 +4,9 @@ package ccf
 
 import "strings"
 
-// Nearest returns the word that was probably meant: equal but for case, or a
-// few letters away, or the only one that begins or ends with it; "" if none is.
+// Nearest returns the entry of among that word is probably a misspelling of, or "" if there is
+// none. An entry qualifies if it differs only in case or by a few letters, or if it is the only
+// entry that begins or ends with word.
 func Nearest(word string, among []string) string {
 	best, bestAt := "", 1+min(3, len(word)/3)
 	longer, howMany := "", 0
@@ -30,12 +31,13 @@ func Nearest(word string, among []string) string {
 	return best
 }
 
-// isPrefixOrSuffix reports whether a word of some length begins or ends the other one.
+// isPrefixOrSuffix reports whether word has at least four bytes, and w begins or ends with it.
 func isPrefixOrSuffix(word, w string) bool {
 	return len(word) >= 4 && (strings.HasPrefix(w, word) || strings.HasSuffix(w, word))
 }
 
-// didYouMean is Nearest as a sentence, or otherwise if nothing is near.
+// didYouMean returns a "did you mean …?" suggestion for word, or otherwise if among has no similar
+// entry.
 func didYouMean(word string, among []string, otherwise string) string {
 	if w := Nearest(word, among); w != "" {
 		return "did you mean " + printable(w) + "?"
@@ -43,8 +45,8 @@ func didYouMean(word string, among []string, otherwise string) string {
 	return otherwise
 }
 
-// distance is the number of letters to insert, remove, replace or swap with
-// their neighbour.
+// distance returns the edit distance between a and b: the number of insertions, deletions,
+// replacements and swaps of adjacent bytes.
 func distance(a, b string) int {
 	before, prev, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {

@@ -10,8 +10,8 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// A gen is a set of JCS generations. A file speaks one of them, told by the
-// package its class names start with.
+// A gen is a set of JCS generations. A file is written for one generation, which is recognized by
+// the Java package of its class names.
 type gen uint8
 
 const (
@@ -58,8 +58,8 @@ func (g gen) root() string {
 	return generations[0].root
 }
 
-// genOf returns the generation of a class and its name below the package
-// root; 0 if the class is not one of JCS.
+// genOf returns the JCS generation of a class, and the class name without the generation's root
+// package. The generation is 0 if the class is not part of JCS.
 func genOf(class string) (g gen, below string) {
 	for _, r := range generations {
 		if rest, ok := strings.CutPrefix(class, r.root); ok {
@@ -69,7 +69,7 @@ func genOf(class string) (g gen, below string) {
 	return 0, class
 }
 
-// A valueType says what a value looks like.
+// A valueType is the syntax of a key's value.
 type valueType uint8
 
 const (
@@ -101,7 +101,7 @@ func (t valueType) String() string { return typTexts[t] }
 type scope uint8
 
 const (
-	scopeTop scope = iota // jcs.default, jcs.region.NAME …: the skeleton of a file
+	scopeTop scope = iota // top-level declarations: jcs.default, jcs.region.NAME and so on
 	scopeProcess
 	scopeCache
 	scopeElement
@@ -122,8 +122,7 @@ const (
 	scopeServerAttributes
 )
 
-// scopeTexts give each scope the prefix it is shown under in the reference,
-// and its heading.
+// scopeTexts holds, for each scope, the key prefix and the heading that the reference uses.
 var scopeTexts = [...]struct{ prefix, title string }{
 	scopeTop:              {"", "Declarations"},
 	scopeProcess:          {processPrefix + ".", "The process"},
@@ -146,31 +145,34 @@ var scopeTexts = [...]struct{ prefix, title string }{
 	scopeServerAttributes: {"jcs.remotecache.serverattributes.", "The remote cache server's attributes"},
 }
 
-// A spelling is how some generations write a key.
+// A spelling is the name, type and default that a key has in some JCS generations.
 type spelling struct {
+	// gens is 0 for a key that only Lateral has.
 	gens gen
 	name string
 	typ  valueType
-	def  string // "" is empty, or none
+	def  string // the default; "" if it is empty or there is none
 }
 
 // A key is one row of the table: the definition of one setting.
 type key struct {
-	scope          scope
-	spell          []spelling // the first gives the key its name
-	own            gen        // generations of which the key is not, but where Lateral honours the first spelling
-	aliases        []spelling // further setters of JCS for the same attribute
-	doc            string
-	unneededReason string   // why the key is accepted and not needed; "" if it is honoured
-	words          []string // of tWord; of tTime, never
-	secret         bool     // never shown
-	example        string   // what the reference shows in place of an empty default
-	low            int64    // tTime (ms) and tSize (bytes): the minimum
-	zeroOff        bool     // tSize: 0 is valid in spite of low
+	scope scope
+	spell []spelling // the first spelling gives the key its name
+	// generations that do not know the key, but in whose files Lateral honours its first spelling
+	own     gen
+	aliases []spelling // further names that JCS accepts for the same attribute
+	doc     string
+	// why Lateral accepts the key but does not need it; "" if the key has an effect
+	unneededReason string
+	words          []string // the allowed values of a tWord; for a tTime, "never" if that is allowed
+	secret         bool     // the value is masked in findings and in Effective
+	example        string   // an example that the reference shows in place of an empty default
+	low            int64    // the minimum of a tTime (ms) or tSize (bytes)
+	zeroOff        bool     // a tSize may be 0, although that is below low
 
-	// A region's key is read in every mode, unless one of these is set.
-	onlyMode   coherence.Mode // no other mode reads it
-	exceptMode coherence.Mode // this mode does not read it
+	// A region's key applies in every mode, unless one of these fields is set.
+	onlyMode   coherence.Mode // the key applies only in this mode
+	exceptMode coherence.Mode // the key does not apply in this mode
 }
 
 func (k *key) name() string { return k.spell[0].name }
@@ -188,12 +190,12 @@ func (k *key) spelled(g gen) *spelling {
 	return nil
 }
 
-// row starts a row of the table.
+// row returns the table entry for a JCS key. The methods below refine it.
 func row(s scope, gens gen, name string, t valueType, def, doc string) *key {
 	return &key{scope: s, spell: []spelling{{gens, name, t, def}}, doc: doc}
 }
 
-// mine starts the row of a key that only Lateral has.
+// mine returns the table entry for a key that only Lateral has.
 func mine(s scope, name string, t valueType, def, doc string) *key {
 	k := row(s, 0, name, t, def, doc)
 	k.own = gAll
@@ -231,7 +233,8 @@ func (k *key) least(n int64) *key          { k.low = n; return k }
 func (k *key) onlyIn(m coherence.Mode) *key { k.onlyMode = m; return k }
 func (k *key) notIn(m coherence.Mode) *key  { k.exceptMode = m; return k }
 
-// appliesTo reports whether a region reads the key. The mode is "" where JCS's keys decide.
+// appliesTo reports whether the key has an effect in a region with mode m. m is "" for a region
+// without a Mode.
 func (k *key) appliesTo(m coherence.Mode) bool {
 	if k.onlyMode != "" {
 		return m == k.onlyMode
@@ -262,7 +265,7 @@ func byName(s scope, name string) *key {
 	return nil
 }
 
-// must is byName for names that the program itself writes.
+// must returns the key with a name that is hard-coded in this package. It panics if there is none.
 func must(s scope, name string) *key {
 	if k := byName(s, name); k != nil {
 		return k

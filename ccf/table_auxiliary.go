@@ -4,17 +4,18 @@ package ccf
 
 import "lateral/cache"
 
-// A factory is one factory class that auxiliaries are defined by.
+// A factory describes a JCS factory class. A line jcs.auxiliary.NAME names such a class to define
+// an auxiliary.
 type factory struct {
-	class  string // below P.auxiliary
-	attrs  string // its attributes class, below P.auxiliary
+	class  string // the class name, relative to the generation's auxiliary package
+	attrs  string // the name of its attributes class, relative to the same package
 	gens   gen
 	kind   cache.Kind
 	scopes []scope
 }
 
-// jcsFactories are the factories of JCS. The attributes class of LTCP lost its
-// "TCP" prefix for "LateralTCP" in JCS 4.
+// jcsFactories lists the factories of JCS. JCS 4 renamed TCPLateralCacheAttributes to
+// LateralTCPCacheAttributes, so the lateral factory has two entries.
 var jcsFactories = []factory{
 	{"lateral.socket.tcp.LateralTCPCacheFactory", "lateral.socket.tcp.TCPLateralCacheAttributes", g13to3, cache.Lateral, []scope{scopeLateral}},
 	{"lateral.socket.tcp.LateralTCPCacheFactory", "lateral.socket.tcp.LateralTCPCacheAttributes", g4, cache.Lateral, []scope{scopeLateral}},
@@ -34,7 +35,8 @@ const (
 	httpReason = "LTCP never used it"
 )
 
-// lateralKeys: JCS auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes and
+// lateralKeys are the keys of an endpoint: first from JCS's
+// auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes and
 // auxiliary.lateral.LateralCacheAttributes, then Lateral's own.
 var lateralKeys = []*key{
 	row(scopeLateral, g13to3, "TransmissionTypeName", tWord, "UDP", "Always TCP, whatever is written.").alias(g2to3, "TransmissionType").of("TCP", "UDP", "HTTP", "XMLRPC"),
@@ -104,8 +106,8 @@ const (
 	queueReason     = "each region's disk has one queue, bounded by MaxPurgatorySize"
 )
 
-// diskKeys: JCS auxiliary.disk.AbstractDiskCacheAttributes and its subclasses, then
-// Lateral's own.
+// diskKeys are the keys of a disk tier: first from JCS's auxiliary.disk.AbstractDiskCacheAttributes
+// and its subclasses, then Lateral's own.
 var diskKeys = []*key{
 	row(scopeDisk, gAll, "DiskPath", tString, "", "Directory, created if missing. Without it there is no disk tier.").shown("/var/cache/lateral"),
 	row(scopeDisk, gAll, "MaxPurgatorySize", tInt, "5000", "Write queue length. Beyond it values are dropped and counted; removals are kept."),
@@ -128,7 +130,7 @@ var diskKeys = []*key{
 	mine(scopeDisk, "Restore", tWord, "PROVEN", "Reuse the files at start: if no peer was linked at shutdown (PROVEN), ALWAYS or NEVER. Invalidated regions never do.").of("PROVEN", "ALWAYS", "NEVER"),
 }
 
-// otherDiskKeys: disk caches of JCS that are not supported.
+// otherDiskKeys are the keys of the JCS disk caches that Lateral does not support.
 var otherDiskKeys = markUnneeded(otherDiskReason,
 	row(scopeFile, g13, "MaxNumberOfFiles", tInt, "-1", "Elements on disk; -1 is no limit."),
 	row(scopeFile, g13, "MaxRetriesOnDelete", tInt, "10", "Attempts to delete a file."),
@@ -153,13 +155,14 @@ var otherDiskKeys = markUnneeded(otherDiskReason,
 
 const remoteReason = "Lateral's remote tier is a Valkey or Redis server (" + valkeyFactory + "), not the one of JCS: its regions run without it"
 
-// valkeyFactory is what a remote tier is defined by. JCS, which does not know
-// it, runs its regions without.
+// valkeyFactory is the factory class that defines a remote tier. JCS does not know the class, so a
+// JCS node with the same file runs its regions without the tier.
 const valkeyFactory = "lateral.remote.ValkeyCacheFactory"
 
 var valkeyTierFactory = factory{class: valkeyFactory, gens: gAll, kind: cache.RemoteTier, scopes: []scope{scopeValkey}}
 
-// remoteKeys: JCS auxiliary.remote.RemoteCacheAttributes and RemoteHttpCacheAttributes.
+// remoteKeys are the keys of JCS's auxiliary.remote.RemoteCacheAttributes and
+// RemoteHttpCacheAttributes, which Lateral accepts but does not use.
 var remoteKeys = markUnneeded(remoteReason,
 	row(scopeRemote, g13, "RemoteHost", tString, "", "Host of the remote cache server."),
 	row(scopeRemote, g13, "RemotePort", tPort, "0", "Port of its registry."),
@@ -191,7 +194,7 @@ var remoteKeys = markUnneeded(remoteReason,
 
 const serializerReason = "values of Java peers pass through Lateral as they are"
 
-// serializerKeys: JCS utils.serialization.EncryptingSerializer.
+// serializerKeys are the keys of JCS's utils.serialization.EncryptingSerializer.
 var serializerKeys = []*key{
 	row(scopeSerializer, g3to4, "PreSharedKey", tString, "", "EncryptingSerializer needs it.").hidden(),
 	row(scopeSerializer, g3to4, "AesCipherTransformation", tString, "AES/ECB/PKCS5Padding", "AES/GCM/NoPadding is the better one."),
@@ -204,7 +207,8 @@ func markUnneeded(reason string, list ...*key) []*key {
 	return list
 }
 
-// valkeyKeys: those of JCS's auxiliary.remote.RemoteCacheAttributes that mean something, then Lateral's own.
+// valkeyKeys are the keys of a remote tier: first the applicable keys of JCS's
+// auxiliary.remote.RemoteCacheAttributes, then Lateral's own.
 var valkeyKeys = []*key{
 	row(scopeValkey, gAll, "FailoverServers", tList, "", "Servers in failover order, Cluster nodes or Sentinels, as host:port. A shared cache needs jcs.auxiliary.VC="+valkeyFactory+".").shown("127.0.0.1:6379"),
 	row(scopeValkey, gAll, "GetOnly", tBool, "false", "Never write."),

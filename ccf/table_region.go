@@ -4,8 +4,8 @@ package ccf
 
 import "lateral/internal/base/coherence"
 
-// topKeys are the skeleton of a file. place knows their shape; here is their
-// meaning.
+// topKeys documents the top-level keys, which declare regions, auxiliaries and their classes.
+// classifyKey recognizes them in a file.
 var topKeys = []*key{
 	row(scopeTop, gAll, "jcs.default", tList, "",
 		"Auxiliaries of undeclared regions; empty or missing is memory only.").shown("LTCP"),
@@ -28,8 +28,8 @@ var topKeys = []*key{
 		unneeded("patterns are Java-like regular expressions, which is what the stock matcher does"),
 }
 
-// memoryPolicies are the memory caches by the end of their class name below
-// P.engine.memory, with the generations that have them.
+// memoryPolicies maps JCS's memory cache classes to eviction policies. Class names are relative to
+// the package engine.memory, and gens holds the generations that have the class.
 var memoryPolicies = []struct {
 	class, policy string
 	gens          gen
@@ -38,7 +38,8 @@ var memoryPolicies = []struct {
 	{"mru.MRUMemoryCache", "mru", gAll}, {"soft.SoftReferenceMemoryCache", "soft", g2to4},
 }
 
-// cacheKeys: JCS engine.CompositeCacheAttributes.
+// cacheKeys are the keys of a region's cacheattributes: JCS's engine.CompositeCacheAttributes, and
+// Lateral's own.
 var cacheKeys = []*key{
 	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
 	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000, and in a Redis database it is -1, for no limit."),
@@ -87,7 +88,7 @@ var cacheKeys = []*key{
 		unneeded("a region's name is part of its keys"),
 }
 
-// elementKeys: JCS engine.ElementAttributes.
+// elementKeys are the keys of a region's elementattributes (JCS: engine.ElementAttributes).
 var elementKeys = []*key{
 	row(scopeElement, gAll, "IsEternal", tBool, "true", "true disables the two lifetimes below. With a Mode, a lifetime implies false."),
 	row(scopeElement, g13, "MaxLifeSeconds", tSeconds, "-1", "Lifetime since the put; -1 is none.").
@@ -103,7 +104,7 @@ var elementKeys = []*key{
 
 const poolReason = "Lateral has no thread pools: queues are bounded by LogBytes"
 
-// poolKeys: JCS utils.threadpool.PoolConfiguration.
+// poolKeys are the keys of JCS's thread pools (utils.threadpool.PoolConfiguration).
 var poolKeys = []*key{
 	row(scopePool, gAll, "useBoundary", tBool, "true", "A bounded queue.").unneeded(poolReason),
 	row(scopePool, gAll, "boundarySize", tInt, "2000", "Its bound.").unneeded(poolReason),
@@ -120,7 +121,8 @@ var poolKeys = []*key{
 
 const serverReason = "Lateral is not a JCS remote cache server"
 
-// serverKeys: JCS auxiliary.remote.server.RemoteCacheServerFactory.
+// serverKeys are the keys of JCS's remote cache server
+// (auxiliary.remote.server.RemoteCacheServerFactory).
 var serverKeys = []*key{
 	row(scopeServer, gAll, "registry.host", tString, "", "Host of the RMI registry.").unneeded(serverReason),
 	row(scopeServer, gAll, "registry.port", tPort, "1099", "Its port (1101 from the servlet).").unneeded(serverReason),

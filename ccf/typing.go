@@ -20,11 +20,11 @@ const quotes = `"'“”„‘’`
 
 var (
 	inlineComment = regexp.MustCompile(`[\s\pZ](#|//|[;!] \pL+( |$)).*`)
-	hashComment   = regexp.MustCompile(`[\s\pZ](#|//).*`) // in lists, where ; separates
+	hashComment   = regexp.MustCompile(`[\s\pZ](#|//).*`) // for lists, in which ; is a separator and does not start a comment
 )
 
-// asUTF8 decodes a text again that was read as ISO-8859-1, if its bytes are
-// valid UTF-8.
+// asUTF8 reinterprets a text that was decoded as ISO-8859-1. If the original bytes are valid UTF-8,
+// it returns them as such, and otherwise s unchanged.
 func asUTF8(s string) string {
 	raw := make([]byte, 0, len(s))
 	for _, r := range s {
@@ -54,8 +54,8 @@ func javaEscapes(s string) string {
 	return strings.Join(list, ", ")
 }
 
-// pastedCharacter names a character that word processors and web pages put in place of
-// an ASCII one, or returns "".
+// pastedCharacter describes the first character in s that word processors and web pages substitute
+// for an ASCII character, such as a curly quote. It returns "" if there is none.
 func pastedCharacter(s string) string {
 	for _, r := range asUTF8(s) {
 		switch {
@@ -92,8 +92,8 @@ func typingError(value string) (saw, do string) {
 	return "", ""
 }
 
-// badValue reports a value that cannot be used as it was meant. A typing error
-// in it replaces the symptom; the consequence stays.
+// badValue reports a value that cannot be used as intended. If the value contains a likely typing
+// error, the finding describes that error and its remedy instead of t.saw and t.do.
 func (r *reader) badValue(e entry, t problem) {
 	saw, do := typingError(e.value)
 	if saw == "" {

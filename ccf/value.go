@@ -12,21 +12,22 @@ import (
 	"time"
 )
 
-// A problem is a problem with a value, its consequence and its remedy.
+// A problem describes what is wrong with a value, the consequence, and the remedy.
 type problem struct {
 	saw, why, do string
 	severity     Severity
 }
 
-// javaTrim drops what String.trim drops: everything up to the blank.
+// javaTrim trims as Java's String.trim does: it removes leading and trailing characters up to
+// U+0020.
 func javaTrim(s string) string { return strings.TrimFunc(s, func(r rune) bool { return r <= ' ' }) }
 
-// readValue turns the text of a key into its value as generation g does: an
-// int64, bool, time.Duration, string, []string or netip.Addr. A nil value
-// leaves the default. The problem is nil if there is nothing to say.
+// readValue parses the text of a key as JCS generation g does. The value is an int64, bool,
+// time.Duration, string, []string or netip.Addr, or nil if the default applies. The problem is nil
+// if there is nothing to report.
 //
-// Of record types (JCS 4 but for auxiliaries) strict is true: a bad number
-// fails the whole configuration there.
+// strict is true for the attributes that JCS 4 stores in Java records, which excludes auxiliaries.
+// There a bad number fails the whole configuration.
 func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *problem) {
 	text := javaTrim(raw)
 	if sp.gens == 0 {
@@ -58,6 +59,7 @@ func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *prob
 	case tClass:
 		return text, nil
 	}
+	// What remains is a plain string, in which JCS keeps trailing blanks unless strict is set.
 	if text != raw && (g != g4 || !strict) {
 		return raw, &problem{fmt.Sprintf("%s, with blanks at its end", quote(raw)), "JCS takes them as part of the value", "remove the blanks", Warning}
 	}
@@ -67,8 +69,8 @@ func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *prob
 	return raw, nil
 }
 
-// times multiplies without overflow; anything below 0 is -1, which is "off"
-// or "forever" wherever it occurs.
+// times returns n*unit, saturating instead of overflowing. A negative n yields -1, which all keys
+// treat as "off" or "forever".
 func times(n int64, unit time.Duration) time.Duration {
 	switch {
 	case n < 0:
@@ -111,21 +113,22 @@ func readBool(g gen, text string) (any, *problem) {
 	return nil, &problem{fmt.Sprintf("%s is neither true nor false", quote(text)), "the default applies, as in JCS", "write true or false", Warning}
 }
 
-// readWord knows how each generation compares its words.
+// readWord parses a value that must be one of the key's words. Whether case and blanks matter
+// depends on the key and the JCS generation.
 func readWord(k *key, sp *spelling, g gen, raw string) (any, *problem) {
 	words := k.words
 	upper := strings.ToUpper(javaTrim(raw))
 	switch {
 	case sp.name == "whenBlockedPolicy":
 		words = blockedWords(g)
-	case sp.name == "DiskUsagePatternName": // any case, and only the start counts
+	case sp.name == "DiskUsagePatternName": // JCS ignores case here, and compares only the start
 		for _, w := range words {
 			if strings.HasPrefix(upper, w) {
 				return w, nil
 			}
 		}
 	case k.name() == "EventQueueType" && g == g13 && strings.Contains(raw, "."):
-		return javaTrim(raw), nil // a class
+		return javaTrim(raw), nil // JCS 1.3 also accepts a class name
 	}
 	if g != g13 && (k.name() == "DiskUsagePatternName" || k.name() == "DiskLimitTypeName") {
 		raw = javaTrim(raw)
@@ -136,6 +139,7 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *problem) {
 			return w, checkBlockedPolicy(sp, g, w)
 		}
 	}
+	// No word matches. If only case or blanks differ, say so.
 	do := "write " + strings.Join(words, " or ")
 	if sp.name == "TransmissionTypeName" {
 		do = "write TCP"
@@ -149,7 +153,8 @@ func readWord(k *key, sp *spelling, g gen, raw string) (any, *problem) {
 	return nil, &problem{quote(raw), why, do, Warning}
 }
 
-// checkBlockedPolicy reports the two policies of JCS 2 and 3 that are not what they say.
+// checkBlockedPolicy warns about the values WAIT and BLOCK of whenBlockedPolicy, which do not do
+// what their names say in JCS 2 and 3.
 func checkBlockedPolicy(sp *spelling, g gen, word string) *problem {
 	switch {
 	case sp.name != "whenBlockedPolicy" || g&g2to3 == 0:
@@ -190,19 +195,23 @@ func readList(raw string) []string {
 	return list
 }
 
-// iso is what java.time.Duration.parse reads.
+// iso matches the syntax that java.time.Duration.parse accepts.
 var iso = regexp.MustCompile(`(?i)^([-+]?)P(?:([-+]?\d{1,18})D)?(T)?(?:([-+]?\d{1,18})H)?(?:([-+]?\d{1,18})M)?(?:([-+]?\d{1,18})(?:[.,](\d{0,9}))?S)?$`)
 
+// parseISO parses an ISO-8601 duration such as PT30S. A negative duration yields -1, and a very
+// large one the maximum Duration.
 func parseISO(s string) (time.Duration, bool) {
 	m := iso.FindStringSubmatch(s)
 	if m == nil {
 		return 0, false
 	}
+	// The T must be present exactly if hours, minutes or seconds are, and at least one component is
+	// required.
 	timed := m[4] != "" || m[5] != "" || m[6] != ""
 	if timed != (m[3] != "") || !timed && m[2] == "" {
 		return 0, false
 	}
-	total := 0.0 // of nanoseconds, to see an overflow
+	total := 0.0 // the same sum in floating point, to detect an overflow of d
 	var d time.Duration
 	for i, unit := range map[int]time.Duration{2: 24 * time.Hour, 4: time.Hour, 5: time.Minute, 6: time.Second} {
 		n, _ := strconv.ParseInt(m[i], 10, 64)
@@ -229,8 +238,8 @@ func parseISO(s string) (time.Duration, bool) {
 	return d, true
 }
 
-// readISO reads a duration as JCS 4 does: a plain number is milliseconds,
-// even of a key that meant seconds before.
+// readISO parses a duration as JCS 4 does. A plain number is milliseconds, even for a key that
+// earlier generations read as seconds.
 func readISO(k *key, text string, strict bool) (any, *problem) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		d := times(n, time.Millisecond)

@@ -16,7 +16,8 @@ var variable = regexp.MustCompile(`\$\{([^${}\n]*)\}`)
 func systemProperty(name string) (value string, ok bool) {
 	switch name {
 	case "user.dir":
-		value, _ = os.Getwd() // without one, the name is reported as undefined
+		// If this fails, the variable is reported as undefined.
+		value, _ = os.Getwd()
 	case "user.home":
 		value, _ = os.UserHomeDir()
 		if value == "" {
@@ -41,8 +42,8 @@ func currentUser() user.User {
 	return user.User{}
 }
 
-// expand replaces ${} in all values. Every value is looked up as written, so
-// nothing is replaced twice whatever the order.
+// expand replaces ${} in all values. Variables are looked up in the unexpanded entries, so nothing
+// is expanded twice, whatever the order of the lines.
 func (s *mergedFiles) expand(o Options) {
 	raw := slices.Clone(s.entries)
 	for i, e := range raw {
@@ -61,8 +62,9 @@ func (s *mergedFiles) expand(o Options) {
 	}
 }
 
-// lookUp returns the value of a variable in a line. The environment comes last, so that it cannot
-// change a file that defines the name.
+// lookUp returns the value of the variable name, which line e uses. It tries the overrides, the
+// JVM's system properties, the files and then the environment. The environment comes last so that
+// it cannot change a file that defines the name.
 func (s *mergedFiles) lookUp(o Options, raw []entry, e entry, name string) string {
 	s.usedVariables[name] = true
 	if value, ok := o.Overrides[name]; ok {
@@ -85,6 +87,7 @@ func (s *mergedFiles) lookUp(o Options, raw []entry, e entry, name string) strin
 		}
 		return ""
 	}
+	// Record the environment variable, so that Effective can show where the value came from.
 	if from := s.origins[e.pos]; e.pos.Line > 0 && !slices.Contains(from.environment, name) {
 		from.environment = append(from.environment, name)
 		s.origins[e.pos] = from
@@ -99,7 +102,8 @@ func (o Options) lookupEnv(name string) (value string, ok bool) {
 	return os.LookupEnv(name)
 }
 
-// checkNested reports a variable that is defined by another. As in JCS, that one is not replaced.
+// checkNested reports a variable whose definition contains another ${}. As in JCS, the inner
+// variable is not expanded.
 func (s *mergedFiles) checkNested(e, definition entry) {
 	if !variable.MatchString(definition.value) {
 		return
@@ -112,8 +116,9 @@ func (s *mergedFiles) checkNested(e, definition entry) {
 		"that is not replaced, as in JCS", "write it in this line"))
 }
 
-// withoutBlanks returns the value of a variable for a line. Blanks at its end are invisible, and would
-// land inside a path or a name. JCS keeps them, so they are dropped only in files with short keys.
+// withoutBlanks returns the value of a variable for use in line e. Trailing blanks in the
+// definition are invisible, and would end up inside a path or name. JCS keeps them, so they are
+// dropped only in files with short keys.
 func (s *mergedFiles) withoutBlanks(e, definition entry) string {
 	trimmed := strings.TrimRight(definition.value, " \t\f")
 	if trimmed == definition.value || s.shortKeys {
