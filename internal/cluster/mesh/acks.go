@@ -36,9 +36,9 @@ func (s *Supervisor) WaitAcks(ctx context.Context, region string, change uint64,
 // It fails with cache.ErrNotReplicated: at once if too few such peers are linked, otherwise after
 // the timeout or when ctx ends.
 func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
-	s.ackers.Subscribe()
-	defer s.ackers.Unsubscribe()
-	w := s.newWaiter(write)
+	s.ackNotifier.Subscribe()
+	defer s.ackNotifier.Unsubscribe()
+	w := s.newAckWaiter(write)
 	var timer *time.Timer
 	var timeout <-chan time.Time
 	if w.Timeout > 0 {
@@ -47,20 +47,20 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 		timeout = timer.C
 	}
 	for {
-		news := s.ackers.Next() // before counting, so that no acknowledgement is missed in between
+		news := s.ackNotifier.Next() // before counting, so that no acknowledgement is missed in between
 		t := w.count()
 		switch {
 		case t.have >= t.need:
 			return nil
 		case t.have+len(t.late) < t.need:
 			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, t.need, t.have+len(t.late), w.Region)
-		case w.givenUp:
+		case w.expired:
 			return w.failure(t, context.DeadlineExceeded)
 		}
 		select {
 		case <-news:
 		case <-timeout:
-			w.timedOut()
+			w.handleTimeout()
 			timer.Reset(w.Timeout)
 		case <-ctx.Done():
 			return w.failure(t, ctx.Err())
@@ -68,34 +68,34 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 	}
 }
 
-// A waiter is the state of one WaitWrite.
-type waiter struct {
+// A ackWaiter is the state of one WaitWrite.
+type ackWaiter struct {
 	Write
-	s         *Supervisor
-	large     uint64 // a change of the caller that may travel only in the ordered lane; 0 if none
-	timeouts  int
-	fragments uint64 // sent to the late peers at the last timeout
-	isolated  bool
-	givenUp   bool
+	s           *Supervisor
+	largeChange uint64 // a change of the caller that may travel only in the ordered lane; 0 if none
+	timeouts    int
+	fragments   uint64 // sent to the late peers at the last timeout
+	isolated    bool
+	expired     bool
 }
 
-func (s *Supervisor) newWaiter(w Write) waiter {
-	return waiter{Write: w, s: s, large: min(s.large.since(w.Region, w.Began), w.Change)}
+func (s *Supervisor) newAckWaiter(w Write) ackWaiter {
+	return ackWaiter{Write: w, s: s, largeChange: min(s.large.since(w.Region, w.Began), w.Change)}
 }
 
-// A tally is the state of a write at the peers that count for it.
-type tally struct {
+// A ackTally is the state of a write at the peers that count for it.
+type ackTally struct {
 	have, need int
 	late       []*Member
 }
 
-func (w *waiter) count() (t tally) {
+func (w *ackWaiter) count() (t ackTally) {
 	peers := w.s.memberList.Linked()
 	t.late = peers[:0]
 	for _, p := range peers {
 		p.mu.Lock()
-		counts := w.countsLocked(p)
-		has := counts && w.hasLocked(p)
+		counts := w.isEligibleLocked(p)
+		has := counts && w.hasAckedLocked(p)
 		p.mu.Unlock()
 		switch {
 		case has:
@@ -104,42 +104,42 @@ func (w *waiter) count() (t tally) {
 			t.late = append(t.late, p)
 		}
 	}
-	t.need = needed(w.Want, t.have+len(t.late))
+	t.need = requiredAcks(w.Want, t.have+len(t.late))
 	return t
 }
 
-func (w *waiter) countsLocked(p *Member) bool {
-	if p.active == nil || !p.known.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.Held(w.Region)) {
+func (w *ackWaiter) isEligibleLocked(p *Member) bool {
+	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.Held(w.Region)) {
 		return false
 	}
 	switch w.Want {
 	case cache.LinkedAcks:
-		return p.hasCopyLocked(w.Region) && !p.skipsLocked()
+		return p.hasCopyLocked(w.Region) && !p.isSkippedLocked()
 	case cache.AllAcks: // a peer that has joined after the write gets it with its copy
 		return p.hasCopyLocked(w.Region) || w.Change >= p.lost.to
 	}
 	return true
 }
 
-func (w *waiter) hasLocked(p *Member) bool {
-	if p.hasLocked(w.Change) {
+func (w *ackWaiter) hasAckedLocked(p *Member) bool {
+	if p.hasAppliedLocked(w.Change) {
 		return true
 	}
-	return p.active.hasAhead(w.Change) && (w.large == 0 || p.hasLocked(w.large)) && sessionAcks(w.s.c.held(w.Region)) != cache.NoAcks
+	return p.active.hasAhead(w.Change) && (w.largeChange == 0 || p.hasAppliedLocked(w.largeChange)) && sessionAcks(w.s.c.held(w.Region)) != cache.NoAcks
 }
 
-// timedOut excludes the late peers or gives up, unless the delay is not their fault.
-func (w *waiter) timedOut() {
+// handleTimeout excludes the late peers or gives up, unless the delay is not their fault.
+func (w *ackWaiter) handleTimeout() {
 	w.timeouts++
 	waited := time.Duration(w.timeouts) * w.Timeout
 	t := w.count()
 	switch {
 	case waited < w.s.c.LinkTimeout && w.s.pausedWithin(w.Timeout):
 		return // their answers may be waiting in the socket
-	case waited < SyncTimeout && w.largeAdvances(t.late):
+	case waited < SyncTimeout && w.isLargeValueAdvancing(t.late):
 		return
 	case w.Want != cache.LinkedAcks:
-		w.givenUp = true
+		w.expired = true
 		return
 	}
 	wasIsolated := w.isolated
@@ -149,19 +149,19 @@ func (w *waiter) timedOut() {
 	}
 	if w.isolated {
 		w.s.isolate(w.Change)
-		w.givenUp = waited > w.s.c.LinkTimeout+SettleTime // silent links have ended by then
+		w.expired = waited > w.s.c.LinkTimeout+SettleTime // silent links have ended by then
 		return
 	}
 	for _, p := range t.late {
 		p.exclude(fmt.Sprintf("it has not acknowledged a write within %v", w.Timeout), w.Timeout)
 	}
-	w.givenUp = true // if a peer is still late, it is too old to be excluded
+	w.expired = true // if a peer is still late, it is too old to be excluded
 }
 
-// largeAdvances reports whether the caller's large value is still being sent, or has been since
+// isLargeValueAdvancing reports whether the caller's large value is still being sent, or has been since
 // the last timeout.
-func (w *waiter) largeAdvances(late []*Member) bool {
-	if w.large == 0 {
+func (w *ackWaiter) isLargeValueAdvancing(late []*Member) bool {
+	if w.largeChange == 0 {
 		return false
 	}
 	sent := uint64(0)
@@ -181,14 +181,14 @@ func unpausedHosts(peers []*Member) hostSet {
 	for _, p := range peers {
 		p.mu.Lock()
 		if !p.health.in.Paused {
-			hosts[p.known.Host] = true
+			hosts[p.lastHello.Host] = true
 		}
 		p.mu.Unlock()
 	}
 	return hosts
 }
 
-func (w *waiter) failure(t tally, cause error) error {
+func (w *ackWaiter) failure(t ackTally, cause error) error {
 	if w.isolated {
 		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, textfmt.Host(w.s.c.name()), cause)
 	}
@@ -201,8 +201,8 @@ func (w *waiter) failure(t tally, cause error) error {
 		cache.ErrNotReplicated, t.have, t.need, strings.Join(names[:min(len(names), handful)], ", "), cause)
 }
 
-// needed returns how many acknowledgements are wanted when that many peers count.
-func needed(want cache.Acks, counted int) int {
+// requiredAcks returns how many acknowledgements are wanted when that many peers count.
+func requiredAcks(want cache.Acks, counted int) int {
 	switch want {
 	case cache.AllAcks:
 		return max(counted, 1)
@@ -215,11 +215,11 @@ func needed(want cache.Acks, counted int) int {
 // Acked waits until want linked peers that replicate the region have acknowledged a change of
 // this endpoint's log, or until ctx ends, and returns how many have.
 func (s *Supervisor) Acked(ctx context.Context, region string, change uint64, want int) int {
-	s.ackers.Subscribe()
-	defer s.ackers.Unsubscribe()
-	w := s.newWaiter(Write{Region: region, Change: change, Want: 1})
+	s.ackNotifier.Subscribe()
+	defer s.ackNotifier.Unsubscribe()
+	w := s.newAckWaiter(Write{Region: region, Change: change, Want: 1})
 	for {
-		news := s.ackers.Next()
+		news := s.ackNotifier.Next()
 		have := w.count().have
 		if have >= want {
 			return have

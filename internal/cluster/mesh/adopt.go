@@ -29,12 +29,12 @@ func (m *Mesh) adopt(l *Link) error {
 		old.goaway(goaway{Reason: errDuplicate.Error(), Duplicate: true})
 		<-old.done // its last change is applied before the new link's resume is sent
 	}
-	if err := m.counts(l); err != nil {
+	if err := m.addToFrontier(l); err != nil {
 		return err
 	}
 	for _, r := range l.peerHello.Regions {
 		if m.c.Offered != nil && m.c.Offered(r.Name) {
-			l.moreDue.Store(true)
+			l.sharesDue.Store(true)
 		}
 	}
 	meeting := p.meeting(old)
@@ -50,7 +50,7 @@ func (m *Mesh) adopt(l *Link) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock() // so that farewell sees every link adopted before closing was set
-	if m.closing || m.between || l.own.ID != id(m.ID()) {
+	if m.closing || m.switchingID || l.ownHello.ID != id(m.ID()) {
 		return cache.ErrClosed
 	}
 	m.memberList.keep(p)
@@ -59,8 +59,8 @@ func (m *Mesh) adopt(l *Link) error {
 		l.states = append(l.states, create(l))
 	}
 	m.On.Adopted.emit(l)
-	p.set(l)
-	l.moreDue.Store(true) // a region may have been created, or put in force, since the hello
+	p.setLink(l)
+	l.sharesDue.Store(true) // a region may have been created, or put in force, since the hello
 	return nil
 }
 
@@ -96,35 +96,35 @@ func (p *Member) meeting(old *Link) Meeting {
 // mayReplace is prefer, except that a listener refuses a dial that only finds out which member answers. What is
 // under way on the old link would be lost. The dialler need not decide that too, as it gets no hello then.
 func mayReplace(l, old *Link) bool {
-	if !l.out && l.dialNumber() == 0 {
+	if !l.outbound && l.dialNumber() == 0 {
 		return false
 	}
-	return prefer(l, old)
+	return isPreferredLink(l, old)
 }
 
-// prefer reports whether a new link replaces the old one. The link dialled by the smaller id
+// isPreferredLink reports whether a new link replaces the old one. The link dialled by the smaller id
 // is kept; of two dialled by the same side, the later one.
-func prefer(l, old *Link) bool {
-	if l.bySmaller() != old.bySmaller() {
-		return l.bySmaller()
+func isPreferredLink(l, old *Link) bool {
+	if l.dialledBySmallerID() != old.dialledBySmallerID() {
+		return l.dialledBySmallerID()
 	}
 	return l.dialNumber() > old.dialNumber()
 }
 
-// set makes l (or nil) the peer's link and wakes the goroutines that wait for a change of it.
-func (p *Member) set(l *Link) {
+// setLink makes l (or nil) the peer's link and wakes the goroutines that wait for a change of it.
+func (p *Member) setLink(l *Link) {
 	p.mu.Lock()
-	p.m.plain.Add(l.plain() - p.active.plain())
+	p.m.legacyLinks.Add(l.legacyCount() - p.active.legacyCount())
 	p.active = l
 	if l != nil {
-		p.known, p.left, p.at = l.peerHello, false, l.dialable()
+		p.lastHello, p.left, p.dialAddr = l.peerHello, false, l.dialable()
 		p.shares = map[string]coherence.Mode{}
 		p.learnSharesLocked(l.peerHello.Regions)
 		if l.peerHello.Version < extensionVersion {
 			p.m.outdated.begun.Add(1)
 		}
 	}
-	p.announceLocked()
+	p.notifyLocked()
 	p.mu.Unlock()
-	p.m.ackers.Wake()
+	p.m.ackNotifier.Wake()
 }

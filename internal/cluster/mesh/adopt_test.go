@@ -47,7 +47,7 @@ func TestAdoptionWaits(t *testing.T) {
 		defer stop()
 		m := old.m
 		next := func(dial uint64) *Link {
-			return m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: dial}, &hello{identity: identity{ID: 2}}, newInput(void{}))
+			return m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: dial}, &hello{identity: identity{ID: 2}}, newConnReader(void{}))
 		}
 		if err := m.adopt(next(0)); !errors.Is(err, errDuplicate) {
 			t.Errorf("an earlier dial: %v", err)
@@ -55,16 +55,16 @@ func TestAdoptionWaits(t *testing.T) {
 		l, done := next(2), make(chan error, 1)
 		go func() { done <- m.adopt(l) }()
 		synctest.Wait()
-		if len(done) != 0 || old.peer.Link() != old || old.Out.farewell == "" {
+		if len(done) != 0 || old.peer.Link() != old || old.Out.goaway == "" {
 			t.Fatal("the old one has not ended")
 		}
 		old.peer.received.Store(5)
 		close(old.done)
-		if err := <-done; err != nil || old.peer.Link() != l || l.resume()[8] != 5 {
-			t.Errorf("%v, resume % x", err, l.resume())
+		if err := <-done; err != nil || old.peer.Link() != l || l.resumePayload()[8] != 5 {
+			t.Errorf("%v, resume % x", err, l.resumePayload())
 		}
 		// what still arrives on the old link must not change the peer's state
-		m.down(old)
+		m.handleLinkDown(old)
 		if old.peer.Link() != l {
 			t.Error("the end of the old link ended the new one")
 		}
@@ -90,10 +90,10 @@ func TestSlowAdoptionIsKept(t *testing.T) {
 			err error
 		}
 		done := make(chan result, 1)
-		old.own.Dial = 0
+		old.ownHello.Dial = 0
 		old.m.c.Cluster = s.c.Cluster
 		go func() {
-			l, err := old.m.dial(t.Context(), s.addr, s.id, old.m.dialer.turn(t.Context()))
+			l, err := old.m.dial(t.Context(), s.addr, s.id, old.m.dialer.acquirePermit(t.Context()))
 			done <- result{l, err}
 		}()
 		time.Sleep(2 * old.m.c.OpenTimeout)
@@ -133,7 +133,7 @@ func TestGoodbyeToATalker(t *testing.T) {
 		began := time.Now()
 		time.AfterFunc(10*time.Second, func() { c.Close() })
 		s.close()
-		if took := time.Since(began); took > 2*farewellTime {
+		if took := time.Since(began); took > 2*goawayTimeout {
 			t.Errorf("leaving took %v", took)
 		}
 		<-ended
@@ -149,7 +149,7 @@ func TestAdoptionsQueue(t *testing.T) {
 		defer stop()
 		done := make(chan error, 3)
 		for i := range uint64(3) {
-			l := old.m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: 5 + i}, &hello{identity: identity{ID: 2}}, newInput(void{}))
+			l := old.m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: 5 + i}, &hello{identity: identity{ID: 2}}, newConnReader(void{}))
 			close(l.done)
 			go func() { done <- old.m.adopt(l) }()
 			synctest.Wait()

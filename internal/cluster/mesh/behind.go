@@ -11,24 +11,24 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// age returns how many ms ago the time t of a version was, or -1 if t is 0.
-func (m *Mesh) age(t uint64) int64 {
+// versionAgeMillis returns how many ms ago the time t of a version was, or -1 if t is 0.
+func (m *Mesh) versionAgeMillis(t uint64) int64 {
 	if t == 0 {
 		return -1
 	}
 	return max(m.c.Now().UnixMilli()-cache.Stamp{Time: t}.UnixMilli(), 0)
 }
 
-func (m *Mesh) behind(id cache.NodeID) cache.Behind {
+func (m *Mesh) replicationLag(id cache.NodeID) cache.Behind {
 	heard, told := m.frontier.Progress(id)
-	return cache.Behind{Millis: m.age(told), Heard: m.age(heard)}
+	return cache.Behind{Millis: m.versionAgeMillis(told), Heard: m.versionAgeMillis(heard)}
 }
 
 func (m *Mesh) stableStatus() (st cache.StableStatus) {
 	s := m.Stable()
-	st.Known, st.Millis = s != 0, max(m.age(s), 0)
-	id, linked := m.holder()
-	if p := m.unmet(); p != nil {
+	st.Known, st.Millis = s != 0, max(m.versionAgeMillis(s), 0)
+	id, linked := m.slowestMember()
+	if p := m.firstUnmetPeer(); p != nil {
 		if st.Holder = strings.Join(p.Addrs, ", "); p.Host != "" {
 			st.Holder = p.Host + "/" + p.Service + "." + p.Endpoint
 		}
@@ -38,9 +38,9 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 	return st
 }
 
-// holder returns the member that holds the stable time back. A member without a link is
+// slowestMember returns the member that holds the stable time back. A member without a link is
 // preferred, because the linked ones may be waiting for it as well.
-func (m *Mesh) holder() (id cache.NodeID, linked bool) {
+func (m *Mesh) slowestMember() (id cache.NodeID, linked bool) {
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, p := range m.memberList.Linked() {
 		up[p.id] = true
@@ -66,7 +66,7 @@ func (m *Mesh) Silence() (d time.Duration, ok bool) {
 		if !m.isCounted(p) {
 			continue
 		}
-		heard := m.behind(p.id).Heard
+		heard := m.replicationLag(p.id).Heard
 		if heard < 0 {
 			return 0, false
 		}

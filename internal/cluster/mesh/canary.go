@@ -27,31 +27,31 @@ const (
 	sliceTime    = 10 * time.Second
 )
 
-// samples are the changes being timed.
-type samples struct {
+// latencySampler are the changes being timed.
+type latencySampler struct {
 	due  atomic.Bool // the next change is to be timed
 	last atomic.Uint64
 
 	mu   sync.Mutex // guards what follows
-	ring [maxSamples]sample
+	ring [maxSamples]latencySample
 	next int
 }
 
-// A sample is a timed change: its number, and the time just before it was appended.
-type sample struct {
+// A latencySample is a timed change: its number, and the time just before it was appended.
+type latencySample struct {
 	change uint64
 	at     time.Time
 }
 
-// take starts timing the next change, if one is due. The number is read before the change is
+// maybeSample starts timing the next change, if one is due. The number is read before the change is
 // appended, so that its acknowledgement cannot arrive before the sample is stored. If another
 // writer gets that number, its change is timed instead.
-func (s *samples) take(next func() uint64) {
+func (s *latencySampler) maybeSample(next func() uint64) {
 	if !s.due.Load() || !s.due.Swap(false) {
 		return
 	}
 	time.AfterFunc(samplePause, func() { s.due.Store(true) })
-	x := sample{next(), time.Now()}
+	x := latencySample{next(), time.Now()}
 	s.mu.Lock()
 	s.ring[s.next%maxSamples] = x
 	s.next++
@@ -59,9 +59,9 @@ func (s *samples) take(next func() uint64) {
 	s.last.Store(x.change)
 }
 
-// between calls each for the samples of the changes after one number, up to and including
+// forEachBetween calls each for the samples of the changes after one number, up to and including
 // another.
-func (s *samples) between(after, upTo uint64, each func(at time.Time)) {
+func (s *latencySampler) forEachBetween(after, upTo uint64, each func(at time.Time)) {
 	if s.last.Load() <= after {
 		return
 	}
@@ -74,16 +74,16 @@ func (s *samples) between(after, upTo uint64, each func(at time.Time)) {
 	}
 }
 
-// buckets is the number of buckets of a spread: four per doubling, from 1 µs to 68 s.
-const buckets = 26 * 4
+// histogramBuckets is the number of buckets of a spread: four per doubling, from 1 µs to 68 s.
+const histogramBuckets = 26 * 4
 
-// A spread is a histogram of durations with logarithmic buckets. Its quantiles are at most 25
+// A latencyHistogram is a histogram of durations with logarithmic buckets. Its quantiles are at most 25
 // % too large.
-type spread struct {
+type latencyHistogram struct {
 	n    uint64
 	max  time.Duration
 	sum  time.Duration
-	hist [buckets]uint32
+	hist [histogramBuckets]uint32
 }
 
 func bucketOf(d time.Duration) int {
@@ -95,22 +95,22 @@ func bucketOf(d time.Duration) int {
 	} else {
 		part = int(us<<(2-top)) & 3
 	}
-	return min(top*4+part, buckets-1)
+	return min(top*4+part, histogramBuckets-1)
 }
 
-// upper returns the upper bound of a bucket.
-func upper(i int) time.Duration {
+// bucketUpperBound returns the upper bound of a bucket.
+func bucketUpperBound(i int) time.Duration {
 	return time.Duration((5+i%4)<<(i/4)) * time.Microsecond / 4
 }
 
-func (s *spread) add(d time.Duration) {
+func (s *latencyHistogram) add(d time.Duration) {
 	s.n++
 	s.max = max(s.max, d)
 	s.sum += max(d, 0)
 	s.hist[bucketOf(d)]++
 }
 
-func (s *spread) join(o *spread) {
+func (s *latencyHistogram) merge(o *latencyHistogram) {
 	s.n += o.n
 	s.max = max(s.max, o.max)
 	s.sum += o.sum
@@ -119,27 +119,27 @@ func (s *spread) join(o *spread) {
 	}
 }
 
-func (s *spread) quantile(part float64) time.Duration {
+func (s *latencyHistogram) quantile(part float64) time.Duration {
 	want, seen := uint64(part*float64(s.n)), uint64(0)
 	for i, n := range s.hist {
 		if seen += uint64(n); n > 0 && seen > want {
-			return min(upper(i), s.max)
+			return min(bucketUpperBound(i), s.max)
 		}
 	}
 	return s.max
 }
 
-func (s *spread) status() cache.Spread {
+func (s *latencyHistogram) status() cache.Spread {
 	return cache.Spread{Count: s.n, P50: s.quantile(0.50), P90: s.quantile(0.90), P99: s.quantile(0.99), Max: s.max}
 }
 
-// times returns the cumulative counts at cache.TravelBounds, each of which is the upper bound
+// cumulative returns the cumulative counts at cache.TravelBounds, each of which is the upper bound
 // of a bucket.
-func (s *spread) times() cache.Histogram {
+func (s *latencyHistogram) cumulative() cache.Histogram {
 	h := cache.Histogram{Under: make([]uint64, 0, len(cache.TravelBounds)), Count: s.n, Sum: s.sum}
 	under, i := uint64(0), 0
 	for _, bound := range cache.TravelBounds {
-		for ; i < buckets && upper(i) <= bound; i++ {
+		for ; i < histogramBuckets && bucketUpperBound(i) <= bound; i++ {
 			under += uint64(s.hist[i])
 		}
 		h.Under = append(h.Under, under)
@@ -147,57 +147,57 @@ func (s *spread) times() cache.Histogram {
 	return h
 }
 
-// canary holds the measurements of one peer.
-type canary struct {
-	mu     sync.Mutex // guards what follows
-	all    spread
-	slices [minuteSlices]spread
-	at     [minuteSlices]int64 // the slice of time that each one covers
-	heard  time.Time           // when a change was last timed
-	last   time.Duration       // the latest measurement
+// latencyStats holds the measurements of one peer.
+type latencyStats struct {
+	mu           sync.Mutex // guards what follows
+	all          latencyHistogram
+	slices       [minuteSlices]latencyHistogram
+	at           [minuteSlices]int64 // the slice of time that each one covers
+	lastChangeAt time.Time           // when a change was last timed
+	last         time.Duration       // the latest measurement
 }
 
-func (c *canary) note(d time.Duration, change bool) {
+func (c *latencyStats) record(d time.Duration, change bool) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if change {
-		c.heard = now
-	} else if now.Sub(c.heard) < time.Second {
+		c.lastChangeAt = now
+	} else if now.Sub(c.lastChangeAt) < time.Second {
 		return
 	}
 	slice := now.UnixNano() / int64(sliceTime)
 	i := slice % minuteSlices
 	if c.at[i] != slice {
-		c.at[i], c.slices[i] = slice, spread{}
+		c.at[i], c.slices[i] = slice, latencyHistogram{}
 	}
 	c.slices[i].add(d)
 	c.all.add(d)
 	c.last = d
 }
 
-func (c *canary) status() cache.Propagation {
+func (c *latencyStats) status() cache.Propagation {
 	now := time.Now().UnixNano() / int64(sliceTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	minute := new(spread)
+	minute := new(latencyHistogram)
 	for i := range c.slices {
 		if now-c.at[i] < minuteSlices {
-			minute.join(&c.slices[i])
+			minute.merge(&c.slices[i])
 		}
 	}
-	return cache.Propagation{Minute: minute.status(), All: c.all.status(), Times: c.all.times()}
+	return cache.Propagation{Minute: minute.status(), All: c.all.status(), Times: c.all.cumulative()}
 }
 
-// timed records that a peer has acknowledged the changes after one number, up to and including
+// recordAckLatency records that a peer has acknowledged the changes after one number, up to and including
 // another.
-func (p *Member) timed(after, upTo uint64) {
-	p.m.samples.between(after, upTo, func(at time.Time) { p.noteTrip(time.Since(at), true) })
+func (p *Member) recordAckLatency(after, upTo uint64) {
+	p.m.samples.forEachBetween(after, upTo, func(at time.Time) { p.recordLatency(time.Since(at), true) })
 }
 
-// noteTrip records a measurement, unless a pause of this process is part of it.
-func (p *Member) noteTrip(d time.Duration, change bool) {
+// recordLatency records a measurement, unless a pause of this process is part of it.
+func (p *Member) recordLatency(d time.Duration, change bool) {
 	if !p.m.supervisor.pausedWithin(d) {
-		p.canary.note(d, change)
+		p.latency.record(d, change)
 	}
 }

@@ -16,11 +16,11 @@ import (
 func TestSpread(t *testing.T) {
 	for d := time.Microsecond; d < time.Minute; d += d/7 + 1 {
 		us := d.Truncate(time.Microsecond)
-		if up := upper(bucketOf(us)); up <= us || up > us+us/4+time.Microsecond {
+		if up := bucketUpperBound(bucketOf(us)); up <= us || up > us+us/4+time.Microsecond {
 			t.Errorf("%v is counted up to %v", us, up)
 		}
 	}
-	var s spread
+	var s latencyHistogram
 	for i := 1; i <= 1000; i++ {
 		s.add(time.Duration(i) * time.Millisecond)
 	}
@@ -33,7 +33,7 @@ func TestSpread(t *testing.T) {
 	if st.Max != time.Second || st.Count != 1000 {
 		t.Errorf("%+v", st)
 	}
-	times := s.times()
+	times := s.cumulative()
 	for i, bound := range cache.TravelBounds {
 		if want := min(uint64((bound-1)/time.Millisecond), 1000); times.Under[i] != want {
 			t.Errorf("%d under %v, want %d", times.Under[i], bound, want)

@@ -33,10 +33,10 @@ func (h *hello) tooOld() string {
 // isRefusedLocked reports whether the peer is linked, and is refused a region of which it has a replica. A peer of
 // 7ef80dee needs no common region for that, since all ordered regions of a cluster share one list of hosts.
 func (p *Member) isRefusedLocked() bool {
-	if p.active == nil || !p.known.isTooOldForDatabases() {
+	if p.active == nil || !p.lastHello.isTooOldForDatabases() {
 		return false
 	}
-	concerns := func(region string) bool { return p.known.hasViews() || p.shares[region].Replicated() }
+	concerns := func(region string) bool { return p.lastHello.hasViews() || p.shares[region].Replicated() }
 	return slices.ContainsFunc(p.m.supervisor.OrderedRegions(), concerns)
 }
 
@@ -44,7 +44,7 @@ func (p *Member) refusalLocked() string {
 	if !p.isRefusedLocked() {
 		return ""
 	}
-	return fmt.Sprintf("the release of %s is %s", textfmt.Host(p.known.name()), p.known.tooOld())
+	return fmt.Sprintf("the release of %s is %s", textfmt.Host(p.lastHello.name()), p.lastHello.tooOld())
 }
 
 // Refusal names a linked peer that is refused a region, and the ways to upgrade it. Without one it returns "".
@@ -64,15 +64,15 @@ func (r *MemberList) Refusal() string {
 // copy of a refused peer is outdated, so it gets an exclusion that it cannot overrule, and holds its clients back.
 // Before the first view the peer has the data that is in use, and goes on serving. An exclusion would stop only the
 // cache regions of 7ef80dee, so package replication holds the databases of that build back.
-func (p *Member) reconcileRefusalLocked(r *report) {
+func (p *Member) reconcileRefusalLocked(r *healthReport) {
 	if !p.isRefusedLocked() {
 		return
 	}
 	if !p.health.refused {
 		p.health.refused = true
-		p.m.c.Logger.Error("the release of a peer is "+p.known.tooOld(), "peer", p.known.name(), "protocol", p.known.Version)
+		p.m.c.Logger.Error("the release of a peer is "+p.lastHello.tooOld(), "peer", p.lastHello.name(), "protocol", p.lastHello.Version)
 	}
-	if p.m.supervisor.released.Load() && p.known.predatesViews() {
-		r.Excluded, r.Others = "this release is "+p.known.tooOld(), maxMembers
+	if p.m.supervisor.released.Load() && p.lastHello.predatesViews() {
+		r.Excluded, r.Others = "this release is "+p.lastHello.tooOld(), maxMembers
 	}
 }

@@ -12,7 +12,7 @@ func refusesTLS(reason string) bool { return strings.HasSuffix(reason, errNoTLS.
 
 // refusesClock reports whether a link has failed because the peer finds this node's clock ahead.
 func refusesClock(failure string) bool {
-	return strings.Contains(failure, said) && strings.Contains(failure, aheadOf)
+	return strings.Contains(failure, peerSaidPrefix) && strings.Contains(failure, aheadOf)
 }
 
 // saysDead reports whether a peer refuses this node's id because it has stopped counting it.

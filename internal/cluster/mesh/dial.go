@@ -19,38 +19,38 @@ import (
 
 // dialAny tries addresses in turn until one leads to an adopted link with member id, or with
 // any member if id is 0. A link with another member that is found on the way is kept as well.
-func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *leave) (*Link, error) {
+func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *dialPermit) (*Link, error) {
 	var why error // the last error that concerns the member itself
 	for _, a := range addrs {
 		l, err := d.m.dial(ctx, a, id, t)
-		var linked linkedAlready
+		var linked duplicateLinkError
 		switch {
 		case err == nil && (id == 0 || l.peer.id == id):
 			return l, nil
 		case err == nil:
 			d.m.serveLink(l)
-			err = errElsewhere{a, l.peer.Name()}
+			err = wrongMemberError{a, l.peer.Name()}
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
 			return nil, err
 		case errors.Is(err, errSelf):
-			err = errElsewhere{a, "this host itself"}
+			err = wrongMemberError{a, "this host itself"}
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
-			err = errElsewhere{a, d.memberList.ensure(linked.id).Name()}
+			err = wrongMemberError{a, d.memberList.ensure(linked.id).Name()}
 		case errors.Is(err, errDuplicate):
 			return nil, err
 		}
 		d.c.Directory.Unreachable(a, err)
-		if why == nil || errors.As(why, &errElsewhere{}) {
+		if why == nil || errors.As(why, &wrongMemberError{}) {
 			why = err
 		}
 	}
 	return nil, why
 }
 
-// errElsewhere reports that an address led to another member than the wanted one.
-type errElsewhere struct{ addr, member string }
+// wrongMemberError reports that an address led to another member than the wanted one.
+type wrongMemberError struct{ addr, member string }
 
-func (e errElsewhere) Error() string {
+func (e wrongMemberError) Error() string {
 	return e.addr + " leads to " + textfmt.Host(e.member) + ": if the host that is missing is behind the same address, or behind NAT, set AdvertiseHost there to an address of its own"
 }
 
@@ -61,14 +61,14 @@ func (e errElsewhere) Error() string {
 // id is the wanted member, or 0 if its id is unknown. If it is unknown, or another member
 // answered at this address last time, the dial gets number 0, so that it does not replace an
 // existing link with the member that answers.
-func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave) (*Link, error) {
+func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPermit) (*Link, error) {
 	m.counters.dialled.Add(1)
 	dctx, cancel := context.WithTimeout(ctx, m.c.OpenTimeout)
 	conn, err := m.c.Dial(dctx, addr)
 	cancel()
 	if err != nil {
 		var name *net.DNSError
-		m.dialer.answered(addr, answer{refused: isRefused(err), unnamed: errors.As(err, &name)})
+		m.dialer.recordResult(addr, dialResult{refused: isRefused(err), unresolved: errors.As(err, &name)})
 		return nil, dialError(addr, err)
 	}
 	t.connected(m.c.OpenTimeout / 2)
@@ -79,10 +79,10 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	defer cancel()
 	stop := context.AfterFunc(dctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	number := uint64(0)
-	if id != anyone && !m.dialer.ledElsewhere(addr, id) {
+	if id != anyMember && !m.dialer.ledElsewhere(addr, id) {
 		number = m.dials.Add(1)
 	}
-	l, err := m.introduce(conn, number)
+	l, err := m.exchangeHellos(conn, number)
 	if !stop() && err == nil {
 		err = dctx.Err()
 	}
@@ -97,21 +97,21 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	}
 	switch {
 	case errors.Is(err, errSelf):
-		m.dialer.answered(addr, answer{id: m.ID(), behind: errors.Is(err, errBehind)})
+		m.dialer.recordResult(addr, dialResult{id: m.ID(), viaProxy: errors.Is(err, errSelfViaProxy)})
 		m.c.Directory.Bind(addr, m.ID())
 	case errors.Is(err, errDuplicate):
-		m.dialer.turnedAway(addr, err)
+		m.dialer.handleDuplicateRefusal(addr, err)
 	case err == nil:
 		conn.SetDeadline(time.Time{})
 		switch err = m.adopt(l); {
 		case errors.Is(err, errDuplicate):
-			m.turnAway(conn, goaway{Reason: err.Error(), Duplicate: true})
+			m.writeRefusal(conn, goaway{Reason: err.Error(), Duplicate: true})
 		case errors.Is(err, errDead):
-			m.turnAway(conn, goaway{Reason: err.Error()})
+			m.writeRefusal(conn, goaway{Reason: err.Error()})
 		case errors.Is(err, cache.ErrClosed): // otherwise the peer would take this for a crash
-			m.turnAway(conn, m.goodbye(m.memberList.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
+			m.writeRefusal(conn, m.goodbye(m.memberList.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
 		}
-		m.dialer.leads(addr, cache.NodeID(l.peerHello.ID))
+		m.dialer.bindAddress(addr, cache.NodeID(l.peerHello.ID))
 	}
 	if err != nil && !errors.Is(err, errDuplicate) {
 		m.noteConnected(id, time.Time{})
@@ -126,13 +126,13 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 // isRefusal reports whether either side has declined the link. A connection that only ends may be a proxy's.
 func isRefusal(err error) bool {
 	var bye errGoodbye
-	return errors.As(err, new(unsuitedError)) || (errors.As(err, &bye) && !bye.Leaving)
+	return errors.As(err, new(rejectedHelloError)) || (errors.As(err, &bye) && !bye.Leaving)
 }
 
-// An unsuitedError says why this node declines a peer's hello.
-type unsuitedError struct{ error }
+// An rejectedHelloError says why this node declines a peer's hello.
+type rejectedHelloError struct{ error }
 
-func (e unsuitedError) Unwrap() error { return e.error }
+func (e rejectedHelloError) Unwrap() error { return e.error }
 
 // wantsSecret reports whether a peer has refused a dial because it did not use TLS.
 func wantsSecret(err error) bool {
@@ -140,29 +140,29 @@ func wantsSecret(err error) bool {
 	return errors.As(err, &bye) && refusesTLS(bye.Reason)
 }
 
-// turnedAway handles a refusal because the peer at this address is already linked. The peer
+// handleDuplicateRefusal handles a refusal because the peer at this address is already linked. The peer
 // sends no hello then, only its id. Without that id, an address that is configured by name or
 // that was used by an earlier process of the peer would be dialled, and reported as missing,
 // for ever.
-func (d *Dialer) turnedAway(addr string, err error) {
-	var dup linkedAlready
+func (d *Dialer) handleDuplicateRefusal(addr string, err error) {
+	var dup duplicateLinkError
 	if errors.As(err, &dup) && d.memberList.HasLink(dup.id) {
-		d.leads(addr, dup.id)
+		d.bindAddress(addr, dup.id)
 	}
 }
 
-// leads records which member answered at an address.
-func (d *Dialer) leads(addr string, to cache.NodeID) {
-	d.answered(addr, answer{id: to})
+// bindAddress records which member answered at an address.
+func (d *Dialer) bindAddress(addr string, to cache.NodeID) {
+	d.recordResult(addr, dialResult{id: to})
 	d.c.Directory.Bind(addr, to)
 }
 
-// linkedAlready is errDuplicate as received from a peer; id is 0 if the peer's version does
+// duplicateLinkError is errDuplicate as received from a peer; id is 0 if the peer's version does
 // not send it.
-type linkedAlready struct{ id cache.NodeID }
+type duplicateLinkError struct{ id cache.NodeID }
 
-func (linkedAlready) Error() string { return errDuplicate.Error() }
-func (linkedAlready) Unwrap() error { return errDuplicate }
+func (duplicateLinkError) Error() string { return errDuplicate.Error() }
+func (duplicateLinkError) Unwrap() error { return errDuplicate }
 
 func dialError(addr string, err error) error {
 	switch {
@@ -171,9 +171,9 @@ func dialError(addr string, err error) error {
 	case isRefused(err):
 		return unreachableError{fmt.Errorf("%s refuses connections: nothing listens on that port", addr)}
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH), errors.As(err, new(*net.DNSError)):
-		return unreachableError{fmt.Errorf("%s: %w", addr, cause(err))}
+		return unreachableError{fmt.Errorf("%s: %w", addr, stripAddrs(err))}
 	}
-	return fmt.Errorf("%s: %w", addr, cause(err))
+	return fmt.Errorf("%s: %w", addr, stripAddrs(err))
 }
 
 // An unreachableError says that no process has answered.
@@ -181,28 +181,28 @@ type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() error { return e.error }
 
-// introduce exchanges the hellos on the dialling side.
-func (m *Mesh) introduce(conn net.Conn, number uint64) (*Link, error) {
+// exchangeHellos exchanges the hellos on the dialling side.
+func (m *Mesh) exchangeHellos(conn net.Conn, number uint64) (*Link, error) {
 	own, sent := m.hello(conn, number), time.Now()
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
 	if err := rawsock.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {
 		return nil, err
 	}
-	in := newInput(conn)
+	in := newConnReader(conn)
 	h, err := m.readHello(in)
 	if err != nil {
 		return nil, err
 	}
 	h.trip = time.Since(sent)
-	err = m.check(h)
+	err = m.checkHello(h)
 	switch {
-	case errors.Is(err, errSelf) && h.reachedBehind(netconn.RemoteIP(conn)):
-		return nil, errBehind
+	case errors.Is(err, errSelf) && h.isForeignAddr(netconn.RemoteIP(conn)):
+		return nil, errSelfViaProxy
 	case errors.Is(err, errSelf):
 		return nil, err
 	case err != nil:
-		m.turnAway(conn, goaway{Reason: "refused: " + err.Error()})
-		return nil, unsuitedError{err}
+		m.writeRefusal(conn, goaway{Reason: "refused: " + err.Error()})
+		return nil, rejectedHelloError{err}
 	}
 	return m.newLink(conn, true, own, h, in), nil
 }

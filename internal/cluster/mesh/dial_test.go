@@ -130,9 +130,9 @@ func TestDialAgainKeepsTheLink(t *testing.T) {
 			a.book.mu.Lock()
 			a.book.again = b.addr
 			a.book.mu.Unlock()
-			time.Sleep(3 * againEvery)
+			time.Sleep(3 * redialInterval)
 			if a.counters.dialled.Load() == dialled || a.memberList.ensure(b.id).Link() != first {
-				t.Errorf("%d has dialled %d %d times, and its link has ended with: %v", a.id, b.id, a.counters.dialled.Load()-dialled, first.why())
+				t.Errorf("%d has dialled %d %d times, and its link has ended with: %v", a.id, b.id, a.counters.dialled.Load()-dialled, first.endReason())
 			}
 			a.close()
 			b.close()

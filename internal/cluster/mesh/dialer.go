@@ -12,19 +12,19 @@ import (
 
 // A Dialer decides when to dial each peer (pursue.go, pace.go), and remembers how each dial has ended.
 type Dialer struct {
-	c               *Config
-	memberList      *MemberList
-	m               *Mesh
-	hints           chan string   // see Hint
-	prompt          bool          // clients may wait for any peer, so all count as missed; set before Run
-	dialling        chan struct{} // see turn
-	restartPursuits chan struct{} // pursuits are to start over
+	c            *Config
+	memberList   *MemberList
+	m            *Mesh
+	hints        chan string   // see Hint
+	redialFast   bool          // clients may wait for any peer, so all count as missed; set before Run
+	dialSlots    chan struct{} // see turn
+	restartLoops chan struct{} // pursuits are to start over
 
-	mu       sync.Mutex // guards what follows; taken before Roster.mu
-	pursuits map[string]context.CancelFunc
-	failures map[string]string   // pursuit → reason why the last dial failed
-	warned   map[string][]string // pursuit → the failures that were logged since its last link
-	answers  map[string]answer   // address → result of the last dial
+	mu        sync.Mutex // guards what follows; taken before Roster.mu
+	dialLoops map[string]context.CancelFunc
+	failures  map[string]string     // pursuit → reason why the last dial failed
+	warned    map[string][]string   // pursuit → the failures that were logged since its last link
+	results   map[string]dialResult // address → result of the last dial
 }
 
 // linkUp drops the reason why a member had no link.
@@ -39,27 +39,27 @@ func (d *Dialer) linkUp(id cache.NodeID) {
 func (d *Dialer) linkDown(id cache.NodeID, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.pursuits[id.String()] != nil && why != nil {
+	if d.dialLoops[id.String()] != nil && why != nil {
 		d.failures[id.String()] = why.Error()
 	}
 }
 
-// endPursuits is called at a rejoin.
-func (d *Dialer) endPursuits() {
+// stopDialLoops is called at a rejoin.
+func (d *Dialer) stopDialLoops() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, cancel := range d.pursuits {
+	for _, cancel := range d.dialLoops {
 		cancel()
 	}
-	clear(d.pursuits)
+	clear(d.dialLoops)
 	clear(d.failures)
 	clear(d.warned)
 }
 
-func (d *Dialer) forgetAnswers() {
+func (d *Dialer) clearResults() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	clear(d.answers)
+	clear(d.results)
 }
 
 // Failures returns for each peer without a link why there is none.
@@ -77,7 +77,7 @@ func (d *Dialer) Failures() map[string]string {
 
 // RefusesDials reports whether a member's process has ended, or does not listen yet.
 func (d *Dialer) RefusesDials(p Peer) bool {
-	return len(p.Addrs) > 0 && d.dialledSinceLink(p) && d.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
+	return len(p.Addrs) > 0 && d.dialledSinceLink(p) && d.isGoneFromAddrs(&memberTrace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
 }
 
 // dialledSinceLink reports whether the answers from a member's addresses are newer than its last
@@ -91,7 +91,7 @@ func (d *Dialer) dialledSinceLink(member Peer) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	older := func(addr string) bool { return d.answers[addr].at.Before(p.lostAt) }
+	older := func(addr string) bool { return d.results[addr].at.Before(p.lostAt) }
 	return p.active == nil && !slices.ContainsFunc(member.Addrs, older)
 }
 
@@ -102,7 +102,7 @@ func (d *Dialer) Unlinked(listed bool) string {
 	for _, p := range d.c.Directory.Peers() {
 		switch {
 		case p.ID == d.memberList.self(), slices.ContainsFunc(linked, func(o *Member) bool { return o.id == p.ID }):
-		case d.absent(&trace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, ""):
+		case d.isGoneFromAddrs(&memberTrace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, ""):
 		case p.ID != 0 && !p.Stale && p.Receive:
 			return p.Host + "/" + p.Service
 		case listed && (p.ID == 0 || p.Listed):

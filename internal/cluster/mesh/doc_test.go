@@ -38,7 +38,7 @@ func readDump(t *testing.T) (dialler, listener []byte) {
 	return dialler, listener
 }
 
-func skipRows(t *testing.T, in *input) (FrameType, []byte) {
+func skipRows(t *testing.T, in *connReader) (FrameType, []byte) {
 	for {
 		ft, p, err := readFrame(in, nil)
 		if err != nil {
@@ -65,7 +65,7 @@ func TestDumpInDoc(t *testing.T) {
 		if _, err := c.Write(said); err != nil {
 			t.Fatal(err)
 		}
-		in := newInput(c)
+		in := newConnReader(c)
 		for left := heard; len(left) > 0; {
 			ft, p := skipRows(t, in)
 			f := AppendFrame(nil, ft, p)

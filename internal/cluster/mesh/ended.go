@@ -21,7 +21,7 @@ func (h *hello) hasViews() bool { return !h.predatesViews() && h.Layer != nil }
 // processEnded emits Events.ProcessEnded, once for each member.
 func (p *Member) processEnded(proof string) {
 	p.mu.Lock()
-	report := p.known.hasViews() && !p.exited
+	report := p.lastHello.hasViews() && !p.exited
 	p.exited = true
 	p.mu.Unlock()
 	if report && isLayer(p.m.layer) {
@@ -39,7 +39,7 @@ func (m *Mesh) endPredecessors(l *Link) {
 	}
 	for _, p := range m.memberList.All() {
 		p.mu.Lock()
-		succeeded := p.known.ListenerID == h.ListenerID && p.at == at && p.known.Node != h.Node
+		succeeded := p.lastHello.ListenerID == h.ListenerID && p.dialAddr == at && p.lastHello.Node != h.Node
 		p.mu.Unlock()
 		if succeeded {
 			p.processEnded("another process has its listener")

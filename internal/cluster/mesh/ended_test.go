@@ -172,7 +172,7 @@ func FuzzLifeline(f *testing.F) {
 			conn.Close()
 			w.expectEnded(t, 3*time.Second)
 			if l.ended() {
-				t.Errorf("the link has ended: %v", l.why())
+				t.Errorf("the link has ended: %v", l.endReason())
 			}
 		})
 	})

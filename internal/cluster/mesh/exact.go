@@ -74,8 +74,8 @@ var exactFrames = sync.Pool{New: func() any { return new([]byte) }}
 // has taken them all.
 func (x ExactLink) Stream(ctx context.Context, message []byte) bool {
 	select {
-	case x.l.exactTurn <- struct{}{}:
-		defer func() { <-x.l.exactTurn }()
+	case x.l.exactStreamLock <- struct{}{}:
+		defer func() { <-x.l.exactStreamLock }()
 	case <-ctx.Done():
 		return false
 	}
@@ -100,7 +100,7 @@ func (x ExactLink) sendPart(ctx context.Context, kind byte, part []byte) bool {
 	return false
 }
 
-func (l *Link) takeExact(s *Payload) error {
+func (l *Link) handleExact(s *Payload) error {
 	kind, region := s.Byte(), s.TextUpTo(cache.MaxRegion)
 	if s.Bad != "" || kind > exactLast || !slices.Contains(l.m.c.Exact, region) || len(l.exactParts) > maxExact {
 		return ProtocolErrorf("an exact frame that is malformed, too long, or for a region that is not exact here")

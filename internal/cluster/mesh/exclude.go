@@ -19,15 +19,15 @@ import (
 // A host with a bad network sees its peers as the late ones, and must not stop them. So a node
 // excludes none while the peers on two or more hosts are all late, and holds its own clients
 // instead. And an exclusion is overruled by a peer that more other peers keep up with. Of two
-// nodes that have no others and exclude each other, exactly one goes on: see ruleLocked.
+// nodes that have no others and exclude each other, exactly one goes on: see evaluateExclusionLocked.
 
 const (
 	// probation is how long a peer must keep up if it is excluded again within repeatWindow.
 	// Otherwise a host that runs for a moment each second would delay a write each second.
 	probation    = 2 * time.Second
 	repeatWindow = 10 * time.Second
-	// usualTimeout is the timeout of samples until a write has stated one.
-	usualTimeout = 250 * time.Millisecond
+	// defaultAckTimeout is the timeout of samples until a write has stated one.
+	defaultAckTimeout = 250 * time.Millisecond
 )
 
 // An exclusion is this node's judgement of a peer.
@@ -41,12 +41,12 @@ type exclusion struct {
 
 	ping     uint64    // of the current sample
 	change   uint64    // likewise: the end of our log
-	sampled  time.Time // when it was taken
+	probedAt time.Time // when it was taken
 	answered bool
 }
 
-// skipsLocked reports whether writes and gets go on without the peer.
-func (p *Member) skipsLocked() bool {
+// isSkippedLocked reports whether writes and gets go on without the peer.
+func (p *Member) isSkippedLocked() bool {
 	x := &p.health.exclusion
 	return x.cause != "" && !x.awaited
 }
@@ -55,7 +55,7 @@ func (p *Member) skipsLocked() bool {
 func (p *Member) Excluded() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.skipsLocked()
+	return p.isSkippedLocked()
 }
 
 // exclude lets writes go on without a peer, unless it is too old to be told. timeout may be 0.
@@ -63,16 +63,16 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
 	fresh := p.excludeLocked(cause, timeout)
 	p.mu.Unlock()
-	if fresh && !p.m.supervisor.isHolding() { // a node that holds back is the sick one, and must not blame others
+	if fresh && !p.m.supervisor.isBlockingClients() { // a node that holds back is the sick one, and must not blame others
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
 	}
-	p.m.ackers.Wake()
+	p.m.ackNotifier.Wake()
 	p.m.supervisor.wake()
 }
 
 func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool) {
 	x := &p.health.exclusion
-	able := p.known.Version >= HealthVersion
+	able := p.lastHello.Version >= HealthVersion
 	fresh = able && x.cause == ""
 	if fresh {
 		x.cause, x.probation = cause, 0
@@ -81,15 +81,15 @@ func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool)
 		}
 		p.health.out.Excluded, p.health.unsent = cause, true // for the first frame of a link
 	}
-	x.timeout = cmp.Or(timeout, x.timeout, usualTimeout)
+	x.timeout = cmp.Or(timeout, x.timeout, defaultAckTimeout)
 	if fresh || x.awaited {
-		x.startOver()
+		x.resetProbes()
 	}
 	return fresh
 }
 
-func (x *exclusion) startOver() {
-	x.awaited, x.inTime, x.sampled, x.answered = false, time.Time{}, time.Time{}, true
+func (x *exclusion) resetProbes() {
+	x.awaited, x.inTime, x.probedAt, x.answered = false, time.Time{}, time.Time{}, true
 }
 
 // excludeIfBehind is called when a peer is linked again. Writes have gone on without it meanwhile.
@@ -111,16 +111,16 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 		return false
 	}
 	if p.active == nil {
-		x.startOver()
+		x.resetProbes()
 		return false
 	}
 	if x.answered {
-		if now.Sub(x.sampled) >= reconcileInterval {
-			x.sample(now, logged)
+		if now.Sub(x.probedAt) >= reconcileInterval {
+			x.startProbe(now, logged)
 		}
 		return false
 	}
-	late := now.Sub(x.sampled) > x.timeout
+	late := now.Sub(x.probedAt) > x.timeout
 	if late {
 		x.awaited, x.inTime = false, time.Time{}
 	}
@@ -129,59 +129,59 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 	case !x.answered:
 		return false
 	case late:
-		x.sample(now, logged)
+		x.startProbe(now, logged)
 		return false
 	case x.awaited:
 		x.cause, x.awaited, x.ended = "", false, now
 		return true
 	}
-	x.inTime = cmp.Or(x.inTime, x.sampled)
+	x.inTime = cmp.Or(x.inTime, x.probedAt)
 	// An overruled node holds its clients for as long as it excludes the peer.
 	if now.Sub(x.inTime) >= x.probation || p.health.in.Overruled {
 		x.awaited = true
-		x.sample(now, p.m.Logged()) // read after awaited is set, so that no write falls in between
+		x.startProbe(now, p.m.Logged()) // read after awaited is set, so that no write falls in between
 	}
 	return false
 }
 
-// unreachedLocked returns the link to an excluded peer if the news has not got through it for
+// unresponsiveLinkLocked returns the link to an excluded peer if the news has not got through it for
 // LinkTimeout. Ending that link bounds how long the peer answers from an old copy: on the next
 // one the news goes first.
-func (p *Member) unreachedLocked(now time.Time) *Link {
+func (p *Member) unresponsiveLinkLocked(now time.Time) *Link {
 	x, l := &p.health.exclusion, p.active
 	if l == nil || x.cause == "" || x.answered || p.health.in.Pong >= x.ping {
 		return nil
 	}
-	if min(now.Sub(x.sampled), now.Sub(l.since), p.m.supervisor.running()) <= p.m.c.LinkTimeout {
+	if min(now.Sub(x.probedAt), now.Sub(l.since), p.m.supervisor.timeSincePause()) <= p.m.c.LinkTimeout {
 		return nil
 	}
 	return l
 }
 
-func (x *exclusion) sample(now time.Time, logged uint64) {
+func (x *exclusion) startProbe(now time.Time, logged uint64) {
 	x.ping++
-	x.change, x.sampled, x.answered = logged, now, false
+	x.change, x.probedAt, x.answered = logged, now, false
 }
 
 // keepsUpLocked reports whether the peer speaks for this node's health.
 func (p *Member) keepsUpLocked() bool {
 	h := &p.health
-	loaded := len(h.loaded) > 0 || p.known.Version < HealthVersion
+	loaded := len(h.loaded) > 0 || p.lastHello.Version < HealthVersion
 	return p.active != nil && loaded && h.exclusion.cause == "" && h.in.Excluded == ""
 }
 
-// A ruling is a node's answer to its exclusion by a peer.
-type ruling int
+// A exclusionVerdict is a node's answer to its exclusion by a peer.
+type exclusionVerdict int
 
 const (
-	obey     ruling = iota // it holds its clients back
-	overrule               // the peer has to
-	ignore                 // both go on, as if the link were down
+	obey     exclusionVerdict = iota // it holds its clients back
+	overrule                         // the peer has to
+	ignore                           // both go on, as if the link were down
 )
 
-// ruleLocked judges this node's exclusion by a peer. own is the report for that peer; both ends
+// evaluateExclusionLocked judges this node's exclusion by a peer. own is the report for that peer; both ends
 // reach matching results from the two reports.
-func (p *Member) ruleLocked(own *report) ruling {
+func (p *Member) evaluateExclusionLocked(own *healthReport) exclusionVerdict {
 	theirs := &p.health.in
 	mutual := own.Excluded != ""
 	ownFault, theirFault := own.blame() > theirs.blame(), theirs.blame() > own.blame()
@@ -198,7 +198,7 @@ func (p *Member) ruleLocked(own *report) ruling {
 		return obey
 	case theirFault && (mutual || !theirs.Paused):
 		return overrule
-	case mutual && p.goesFirstLocked():
+	case mutual && p.winsTieLocked():
 		return overrule
 	}
 	return obey
@@ -206,7 +206,7 @@ func (p *Member) ruleLocked(own *report) ruling {
 
 // blame is larger for the end of a link that is likelier to have the old copy: one that stood
 // still, or else one that receives nothing.
-func (r *report) blame() int {
+func (r *healthReport) blame() int {
 	switch {
 	case r.Paused:
 		return 2
@@ -216,15 +216,15 @@ func (r *report) blame() int {
 	return 0
 }
 
-// goesFirstLocked breaks a tie, by host first so that all nodes of one host go on.
-func (p *Member) goesFirstLocked() bool {
-	return cmp.Or(cmp.Compare(p.m.c.Host, p.known.Host), cmp.Compare(p.m.ID(), p.id)) < 0
+// winsTieLocked breaks a tie, by host first so that all nodes of one host go on.
+func (p *Member) winsTieLocked() bool {
+	return cmp.Or(cmp.Compare(p.m.c.Host, p.lastHello.Host), cmp.Compare(p.m.ID(), p.id)) < 0
 }
 
-// holdsUsLocked returns why the peer makes this node hold its clients back, or "". That outlasts
+// blockReasonLocked returns why the peer makes this node hold its clients back, or "". That outlasts
 // a link by the time that the next takes to come up, so a node with flapping links stays unready.
 // A node that is plainly the sick one allows for a next link that is slow to come up.
-func (p *Member) holdsUsLocked(now time.Time) string {
+func (p *Member) blockReasonLocked(now time.Time) string {
 	h := &p.health
 	outlasts := SettleTime
 	if h.in.Others > h.out.Others {
@@ -235,22 +235,22 @@ func (p *Member) holdsUsLocked(now time.Time) string {
 	}
 	switch {
 	case h.in.Overruled && h.exclusion.cause != "":
-		return fmt.Sprintf("this host's changes do not reach %s in time", textfmt.Host(p.known.name()))
-	case h.in.Excluded != "" && h.ruling == obey:
-		return fmt.Sprintf("this host does not keep up, so %s writes without it: %s", textfmt.Host(p.known.name()), h.in.Excluded)
+		return fmt.Sprintf("this host's changes do not reach %s in time", textfmt.Host(p.lastHello.name()))
+	case h.in.Excluded != "" && h.verdict == obey:
+		return fmt.Sprintf("this host does not keep up, so %s writes without it: %s", textfmt.Host(p.lastHello.name()), h.in.Excluded)
 	}
 	return ""
 }
 
-// excludedFor returns why the peer is the sick one of the two, or "".
-func (p *Member) excludedFor() string {
+// exclusionReason returns why the peer is the sick one of the two, or "".
+func (p *Member) exclusionReason() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.excludedForLocked()
+	return p.exclusionReasonLocked()
 }
 
-func (p *Member) excludedForLocked() string {
-	if p.holdsUsLocked(time.Now()) != "" {
+func (p *Member) exclusionReasonLocked() string {
+	if p.blockReasonLocked(time.Now()) != "" {
 		return ""
 	}
 	return p.health.exclusion.cause
@@ -265,10 +265,10 @@ func (p *Member) trouble(l *Link) string {
 	switch {
 	case p.isRefusedLocked():
 		return p.refusalLocked()
-	case p.excludedForLocked() != "":
-		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", textfmt.Host(p.known.name()), h.exclusion.cause)
-	case p.holdsUsLocked(time.Now()) != "":
-		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", textfmt.Host(p.m.Name()), textfmt.Host(p.known.name()))
+	case p.exclusionReasonLocked() != "":
+		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", textfmt.Host(p.lastHello.name()), h.exclusion.cause)
+	case p.blockReasonLocked(time.Now()) != "":
+		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", textfmt.Host(p.m.Name()), textfmt.Host(p.lastHello.name()))
 	case p.flapsLocked(l):
 		return fmt.Sprintf("the link has broken %d times in a row; lateral doctor --cluster tests whether large packets pass", h.failed)
 	}

@@ -43,10 +43,10 @@ func (m *Mesh) Outdated() string {
 func (p *Member) outdated() (name string, linked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.left || !p.known.Receive || p.known.Version >= extensionVersion {
+	if p.left || !p.lastHello.Receive || p.lastHello.Version >= extensionVersion {
 		return "", false
 	}
-	return p.known.Host + "/" + p.known.Service, p.active != nil
+	return p.lastHello.Host + "/" + p.lastHello.Service, p.active != nil
 }
 
 // withholdExtensions takes them out of an encoded value.

@@ -13,13 +13,13 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A resume says how far a node has read its peer's log.
-type resume struct {
+// A resumePoint says how far a node has read its peer's log.
+type resumePoint struct {
 	met  bool
 	read uint64
 }
 
-func (l *Link) resume() []byte {
+func (l *Link) resumePayload() []byte {
 	var b [9]byte
 	if l.peer.met.Load() {
 		b[0] = 1
@@ -28,14 +28,14 @@ func (l *Link) resume() []byte {
 	return b[:]
 }
 
-// position turns the peer's resume, once received, into a cursor. A peer that wants no changes
+// pollResume turns the peer's resume, once received, into a cursor. A peer that wants no changes
 // gets no cursor, and so no gap either.
-func (w *Writer) position(buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) pollResume(buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	select {
 	case r := <-l.resumeAt:
 		if l.peerHello.Receive {
-			return w.follow(r, buf)
+			return w.openCursor(r, buf)
 		}
 	default:
 	}
@@ -46,7 +46,7 @@ func (w *Writer) position(buf []byte) (*changelog.Cursor, []byte) {
 // that has never read it, which spares that peer a gap.
 const replayLimit = 1 << 20
 
-func (w *Writer) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) openCursor(r resumePoint, buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	log := l.m.c.Log
 	st := log.Status()
@@ -66,7 +66,7 @@ func (w *Writer) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 			return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameChanges, 8), r.read+1)
 		}
 	}
-	return w.skip(r.read+1, buf)
+	return w.sendGap(r.read+1, buf)
 }
 
 // replay sends the whole log to a peer that has never met this node, for the removals in it.
@@ -77,18 +77,18 @@ func (w *Writer) replay(buf []byte) (*changelog.Cursor, []byte) {
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(1)
 	if err != nil {
-		return w.skip(1, buf)
+		return w.sendGap(1, buf)
 	}
 	l.m.counters.resumes.Add(1)
 	if next > 1 {
-		l.peer.skipped(1, next)
+		l.peer.recordSentGap(1, next)
 	}
 	return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameReplay, 8), next)
 }
 
-// takeReplay handles the start of a replay: the peer's whole log follows, of which only
+// handleReplay handles the start of a replay: the peer's whole log follows, of which only
 // removals count up to the given number.
-func (l *Link) takeReplay(s *Payload) error {
+func (l *Link) handleReplay(s *Payload) error {
 	next := s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
@@ -107,9 +107,9 @@ func (l *Link) takeReplay(s *Payload) error {
 	return nil
 }
 
-// skip gives up on changes that the peer has not read: it sends a gap, and a sync recovers the
+// sendGap gives up on changes that the peer has not read: it sends a gap, and a sync recovers the
 // values.
-func (w *Writer) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
+func (w *Writer) sendGap(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(next)
@@ -118,16 +118,16 @@ func (w *Writer) skip(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 		cur, err = l.m.c.Log.Cursor(next)
 	}
 	l.m.counters.gaps.Add(1)
-	l.peer.skipped(from, next)
+	l.peer.recordSentGap(from, next)
 	return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameGap, 8), next)
 }
 
-// changes returns the next records. It appends their header and the region names that they need
+// nextRecords returns the next records. It appends their header and the region names that they need
 // to the head of the batch.
-func (w *Writer) changes() ([]byte, error) {
+func (w *Writer) nextRecords() ([]byte, error) {
 	l := w.l
 	if w.cur == nil {
-		w.cur, w.head = w.position(w.head)
+		w.cur, w.head = w.pollResume(w.head)
 		if w.cur == nil {
 			return nil, nil
 		}
@@ -136,7 +136,7 @@ func (w *Writer) changes() ([]byte, error) {
 	records, first, count, err := w.cur.Read()
 	if errors.Is(err, changelog.ErrGap) {
 		l.m.counters.fallen.Add(1)
-		w.cur, w.head = w.skip(w.cur.Seq(), w.head)
+		w.cur, w.head = w.sendGap(w.cur.Seq(), w.head)
 		first, err = w.cur.Seq(), nil
 	}
 	w.first, w.end = first, first+count
@@ -164,9 +164,9 @@ func (w *Writer) changes() ([]byte, error) {
 	return records, nil
 }
 
-func (l *Link) takeResume(s *Payload) error {
+func (l *Link) handleResume(s *Payload) error {
 	met := s.Take(1)
-	r := resume{met: met == "\x01", read: s.Uint64()}
+	r := resumePoint{met: met == "\x01", read: s.Uint64()}
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (l *Link) takeResume(s *Payload) error {
 	return nil
 }
 
-func (l *Link) takeNames(s *Payload) error {
+func (l *Link) handleNames(s *Payload) error {
 	if from := s.Uvarint64(); from != uint64(len(l.regions)) {
 		return fmt.Errorf("%w: names from number %d, expected %d", ErrProtocol, from, len(l.regions))
 	}
@@ -214,20 +214,20 @@ func (m *Mesh) bind(name string) boundRegion {
 	return b
 }
 
-// A batch is a few changes of one frame that are applied together, so that their keys are
+// A changeBatch is a few changes of one frame that are applied together, so that their keys are
 // fetched into the CPU cache together (region.Region.Warm). Most of the cost of a change is
 // waiting for memory.
-type batch struct {
+type changeBatch struct {
 	n       int
-	changes [batched]cache.Change
-	regions [batched]Region
-	keys    [batched]string
-	ahead   [batched]bool // a placeholder: the change came in a priority frame
+	changes [changeBatchSize]cache.Change
+	regions [changeBatchSize]Region
+	keys    [changeBatchSize]string
+	ahead   [changeBatchSize]bool // a placeholder: the change came in a priority frame
 }
 
-// batched is the size of a batch: more keys than a processor fetches in parallel, and few
+// changeBatchSize is the size of a batch: more keys than a processor fetches in parallel, and few
 // enough to fit its cache.
-const batched = 16
+const changeBatchSize = 16
 
 func (l *Link) applyChanges(s *Payload) error {
 	seq := s.Uint64()
@@ -263,7 +263,7 @@ func (l *Link) applyRecords(seq uint64, records string) error {
 func (l *Link) decode(rest string, seq uint64) (string, uint64, error) {
 	owner := cache.NodeID(l.peerHello.Node)
 	b := &l.batch
-	for b.n = 0; b.n < batched && rest != ""; b.n, seq = b.n+1, seq+1 {
+	for b.n = 0; b.n < changeBatchSize && rest != ""; b.n, seq = b.n+1, seq+1 {
 		b.ahead[b.n] = rest[0] == placeholder && l.peerHello.Version >= laneVersion
 		if b.ahead[b.n] {
 			rest = rest[1:]
@@ -321,7 +321,7 @@ func (l *Link) applyBatch(seq uint64) error {
 }
 
 // warm prefetches the keys of the leading changes that are for the same region.
-func (b *batch) warm() {
+func (b *changeBatch) warm() {
 	n := 1
 	for n < b.n && b.regions[n] == b.regions[0] {
 		n++
@@ -371,24 +371,24 @@ func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error
 	rep, err := r.Apply(now, cache.Command{Op: c.Op, Origin: o, Key: e.Key, Value: e.Value, Attr: e.Attr,
 		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed})
 	if !rep.Gone.IsZero() {
-		l.undo(r.Name(), e.Key, rep.Gone)
+		l.sendRemoval(r.Name(), e.Key, rep.Gone)
 	}
 	if errors.Is(err, cache.ErrMemory) {
 		return err
 	}
 	if err != nil {
 		l.m.counters.unapplied.Add(1)
-		if l.m.often.Allow() {
+		if l.m.logLimiter.Allow() {
 			l.m.c.Logger.Warn("a peer's change was refused", "peer", l.Name(), "region", r.Name(), "error", err)
 		}
 	}
 	return nil
 }
 
-// gap handles changes that the peer's log no longer has and this node has not read. A sync
+// handleGap handles changes that the peer's log no longer has and this node has not read. A sync
 // brings back values. Invalidated regions may be stale and are emptied. A node that does not
 // receive misses nothing.
-func (l *Link) gap(s *Payload) error {
+func (l *Link) handleGap(s *Payload) error {
 	next := s.Uint64()
 	if err := s.Err(); err != nil {
 		return err

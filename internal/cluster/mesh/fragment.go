@@ -19,9 +19,9 @@ const laneVersion = 8
 // fragmentSize takes 10 ms at 100 Mbit/s.
 const fragmentSize = 128 << 10
 
-// isOrdered reports whether a queued frame has to use the ordered lane. Published messages
+// needsOrderedLane reports whether a queued frame has to use the ordered lane. Published messages
 // always do, because a small one must not overtake a large one.
-func isOrdered(frame []byte) bool {
+func needsOrderedLane(frame []byte) bool {
 	return len(frame) > fragmentSize || FrameType(frame[0]) == frameMessage
 }
 
@@ -47,8 +47,8 @@ func cutFront(to, from net.Buffers, n int) (front, rest net.Buffers) {
 	return to, from
 }
 
-// takeFragment adds bytes to the ordered lane and handles the frames that they complete.
-func (l *Link) takeFragment(p []byte) error {
+// handleFragment adds bytes to the ordered lane and handles the frames that they complete.
+func (l *Link) handleFragment(p []byte) error {
 	l.m.counters.fragmentBytesIn.Add(int64(len(p)))
 	l.fragmentHeard.Store(time.Now().UnixNano())
 	buf := append(l.fragments, p...)
@@ -77,7 +77,7 @@ func (l *Link) takeFragment(p []byte) error {
 // keepIncomplete returns rest, the start of a frame at the end of buf, in a buffer with room for
 // the next fragment. It grows by doubling, so a declared length alone allocates nothing.
 func keepIncomplete(buf, rest []byte) []byte {
-	if len(rest) == 0 && cap(buf) > maxKept {
+	if len(rest) == 0 && cap(buf) > maxKeptBuffer {
 		return nil
 	}
 	if len(rest) < len(buf) {

@@ -53,20 +53,20 @@ func TestFragmentsAreReassembled(t *testing.T) {
 // For any two reports, no node overrules a peer that overrules it, and two that exclude each
 // other do not both hold their clients back.
 func TestRulingsMatch(t *testing.T) {
-	var reports []report
+	var reports []healthReport
 	for bits := range 8 {
 		for others := range 3 {
-			r := report{Others: others, Paused: bits&1 != 0, Deaf: bits&2 != 0}
+			r := healthReport{Others: others, Paused: bits&1 != 0, Deaf: bits&2 != 0}
 			if bits&4 != 0 {
 				r.Excluded = "late"
 			}
 			reports = append(reports, r)
 		}
 	}
-	rule := func(host, peerHost string, own, theirs report) ruling {
+	rule := func(host, peerHost string, own, theirs healthReport) exclusionVerdict {
 		p := &Member{m: &Mesh{c: Config{Host: host}}}
-		p.known.Host, p.health.in = peerHost, theirs
-		return p.ruleLocked(&own)
+		p.lastHello.Host, p.health.in = peerHost, theirs
+		return p.evaluateExclusionLocked(&own)
 	}
 	for _, a := range reports {
 		for _, b := range reports {

@@ -28,18 +28,18 @@ var errDead = errors.New(deadReason + ", and removals are no longer kept for it:
 // deadReason is the start of that text in every version, by which peers recognise it.
 const deadReason = "that incarnation was said to have ended"
 
-// fronts is the frontier as a write loop last sent it to its peer.
-type fronts struct {
-	version    uint64 // of the member set
-	f          uint64
-	everywhere uint64
-	pending    front  // it is sent once the peer has been sent the log before number at
-	at         uint64 // 0 before the first
-	asked      uint64 // the last frontier round for which a sync was requested
+// frontierSendState is the frontier as a write loop last sent it to its peer.
+type frontierSendState struct {
+	version        uint64 // of the member set
+	f              uint64
+	everywhere     uint64
+	pending        frontierSnapshot // it is sent once the peer has been sent the log before number at
+	at             uint64           // 0 before the first
+	requestedRound uint64           // the last frontier round for which a sync was requested
 }
 
-// A front is the state of this node at one moment.
-type front struct {
+// A frontierSnapshot is the state of this node at one moment.
+type frontierSnapshot struct {
 	settled       uint64 // everything that it has written up to this time is in its log
 	f, everywhere uint64
 	version       uint64 // of the member set over which those two were computed
@@ -65,7 +65,7 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 	var ids []cache.NodeID
 	for _, p := range m.memberList.All() {
 		p.mu.Lock()
-		if cache.NodeID(p.known.Node) == s.Node {
+		if cache.NodeID(p.lastHello.Node) == s.Node {
 			ids = append(ids, p.id)
 		}
 		p.mu.Unlock()
@@ -83,7 +83,7 @@ func (m *Mesh) Single() bool { return m.frontier.Alone() && !m.repairs.ExpectsFi
 
 // Plain reports whether a linked peer supports neither collections nor lifetimes apart from
 // the value.
-func (m *Mesh) Plain() bool { return m.plain.Load() > 0 }
+func (m *Mesh) Plain() bool { return m.legacyLinks.Load() > 0 }
 
 // Guarded returns a version time less ClockGuard.
 func Guarded(t uint64) uint64 {
@@ -93,29 +93,29 @@ func Guarded(t uint64) uint64 {
 	return 0
 }
 
-// counts makes a link's peer a member before anything is sent to it.
-func (m *Mesh) counts(l *Link) error {
+// addToFrontier makes a link's peer a member before anything is sent to it.
+func (m *Mesh) addToFrontier(l *Link) error {
 	if l.isCounted() && !m.frontier.Linked(cache.NodeID(l.peerHello.ID), l.peerHello.Receive) {
 		return errDead
 	}
 	return nil
 }
 
-// front appends the frontier for the peer. It is queued behind the changes and everything else
+// appendFrontier appends the frontier for the peer. It is queued behind the changes and everything else
 // that was read from memory before, so a peer that receives F has received all data older than
 // F.
-func (w *Writer) front(buf []byte, nextRead uint64) []byte {
+func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	l := w.l
 	if !l.frontDue.Swap(false) {
 		return buf
 	}
-	t, f := &w.fronts, l.m.frontier
+	t, f := &w.frontierState, l.m.frontier
 	set, frontier, everywhere, version := f.Set()
-	due := w.dueFront(front{f: frontier, everywhere: everywhere, version: version}, nextRead)
+	due := w.dueFrontier(frontierSnapshot{f: frontier, everywhere: everywhere, version: version}, nextRead)
 	switch {
 	case due.version != version:
 		frontier, everywhere = 0, 0
-	case l.Out.lending():
+	case l.Out.hasUnsentData():
 		frontier, everywhere = t.f, t.everywhere
 	default:
 		frontier, everywhere = due.f, due.everywhere
@@ -131,15 +131,15 @@ func (w *Writer) front(buf []byte, nextRead uint64) []byte {
 	return binary.BigEndian.AppendUint64(buf, everywhere)
 }
 
-// dueFront returns the latest front of which the peer has been sent all earlier changes, or zero if that is no news.
+// dueFrontier returns the latest front of which the peer has been sent all earlier changes, or zero if that is no news.
 // F must not overtake them either: one may prolong a value that F shows as removed.
-func (w *Writer) dueFront(present front, nextRead uint64) (due front) {
-	l, s := w.l, &w.fronts
+func (w *Writer) dueFrontier(present frontierSnapshot, nextRead uint64) (due frontierSnapshot) {
+	l, s := w.l, &w.frontierState
 	if l.m.c.Clock == nil || !l.peerHello.Receive {
 		return present
 	}
 	if nextRead == 0 || nextRead < s.at {
-		return front{}
+		return frontierSnapshot{}
 	}
 	due = s.pending
 	present.settled = l.m.c.Clock.Settled(l.m.c.Now().UnixMilli())
@@ -162,8 +162,8 @@ func appendMemberSet(buf []byte, set []converge.Member) []byte {
 	return AppendFrame(buf, frameReckon, p)
 }
 
-// takeFront handles the peer's frontier.
-func (l *Link) takeFront(s *Payload) error {
+// handleFrontier handles the peer's frontier.
+func (l *Link) handleFrontier(s *Payload) error {
 	t, f, everywhere := s.Uint64(), s.Uint64(), s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
@@ -183,9 +183,9 @@ func (l *Link) takeFront(s *Payload) error {
 	return nil
 }
 
-// neverLinked reports whether other members know a member that this node never had a link
+// hasNeverLinkedMember reports whether other members know a member that this node never had a link
 // with.
-func (m *Mesh) neverLinked() bool {
+func (m *Mesh) hasNeverLinkedMember() bool {
 	set, _, _, _ := m.frontier.Set()
 	for _, o := range set {
 		if o.ID == m.ID() || o.Standing != converge.Counting {
@@ -199,9 +199,9 @@ func (m *Mesh) neverLinked() bool {
 	return false
 }
 
-// unmet returns an expected peer that never had a link, or nil. A peer is expected if it has a
+// firstUnmetPeer returns an expected peer that never had a link, or nil. A peer is expected if it has a
 // configured address or discovery reports it.
-func (m *Mesh) unmet() *Peer {
+func (m *Mesh) firstUnmetPeer() *Peer {
 	for _, p := range m.c.Directory.Peers() {
 		if p.ID == 0 || (!m.frontier.Counts(p.ID) && m.isCounted(m.memberList.Find(p.ID))) {
 			return &p
@@ -213,21 +213,21 @@ func (m *Mesh) unmet() *Peer {
 // awaitUnmet makes the frontier wait for expected peers. Every link calls it with each of its
 // heartbeats; it runs at most twice per heartbeat interval.
 func (m *Mesh) awaitUnmet() {
-	last, now := m.looked.Load(), int64(m.Age())
-	if last != 0 && now-last < int64(m.c.Heartbeat/2) || !m.looked.CompareAndSwap(last, max(now, 1)) {
+	last, now := m.unmetCheckedAt.Load(), int64(m.Age())
+	if last != 0 && now-last < int64(m.c.Heartbeat/2) || !m.unmetCheckedAt.CompareAndSwap(last, max(now, 1)) {
 		return
 	}
-	m.frontier.Await(m.unmet() != nil || m.repairs.ExpectsFiles())
-	m.apart.Store(m.neverLinked())
+	m.frontier.Await(m.firstUnmetPeer() != nil || m.repairs.ExpectsFiles())
+	m.apart.Store(m.hasNeverLinkedMember())
 }
 
-// wantRound requests a round of syncs if the frontier waits for one.
-func (w *Writer) wantRound() {
+// requestRoundIfNeeded requests a round of syncs if the frontier waits for one.
+func (w *Writer) requestRoundIfNeeded() {
 	l := w.l
 	l.m.awaitUnmet()
-	t := &w.fronts
-	if l.m.frontier.Wants(l.peer.id, t.asked) {
-		t.asked = l.m.frontier.Round()
+	t := &w.frontierState
+	if l.m.frontier.Wants(l.peer.id, t.requestedRound) {
+		t.requestedRound = l.m.frontier.Round()
 		l.RequestRound()
 	}
 }
@@ -239,7 +239,7 @@ func (m *Mesh) Apart() bool { return m.apart.Load() }
 // node counts. If not, it schedules that.
 func (w *Writer) SentMemberSet() bool {
 	l := w.l
-	if _, version := l.m.frontier.F(); w.fronts.version == version {
+	if _, version := l.m.frontier.F(); w.frontierState.version == version {
 		return true
 	}
 	l.frontDue.Store(true)

@@ -47,7 +47,7 @@ func loneLink() (*Link, func()) {
 			return nil, false
 		}})
 	own, his := m.hello(void{}, 1), &hello{Version: Version, identity: identity{ID: 2, Node: 0x200}, Receive: true}
-	l := m.newLink(void{}, true, own, his, newInput(void{}))
+	l := m.newLink(void{}, true, own, his, newConnReader(void{}))
 	if err := m.adopt(l); err != nil {
 		panic(err)
 	}
@@ -171,11 +171,11 @@ func FuzzHello(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l, stop := loneLink()
 		defer stop()
-		h, err := l.m.readHello(&input{Reader: bufio.NewReader(bytes.NewReader(b))})
+		h, err := l.m.readHello(&connReader{Reader: bufio.NewReader(bytes.NewReader(b))})
 		if err != nil {
 			return
 		}
-		if err := l.m.check(h); err == nil && (len(h.Host) > MaxName || h.ID == 0 || h.Cluster != l.m.c.Cluster) {
+		if err := l.m.checkHello(h); err == nil && (len(h.Host) > MaxName || h.ID == 0 || h.Cluster != l.m.c.Cluster) {
 			t.Errorf("%+v is welcome", h)
 		}
 	})

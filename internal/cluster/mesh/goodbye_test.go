@@ -84,7 +84,7 @@ func TestCrashHasOneCause(t *testing.T) {
 				b.dead.Store(true)
 				end(b)
 				<-l.done
-				if why := l.why().Error(); !strings.Contains(why, "without a clean shutdown") {
+				if why := l.endReason().Error(); !strings.Contains(why, "without a clean shutdown") {
 					t.Errorf("the link ended with %q", why)
 				}
 			})

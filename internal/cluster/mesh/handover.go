@@ -45,7 +45,7 @@ func (s *Supervisor) beginHandover() *handover {
 	defer s.mu.Unlock()
 	if s.stopping.IsZero() {
 		s.stopping = time.Now()
-		s.ask(s.stopping, s.stopping)
+		s.requestConfirmations(s.stopping, s.stopping)
 		s.stopAsk = s.asked
 	}
 	return &handover{s: s, began: s.stopping, ask: s.stopAsk, last: s.c.logged(), rounds: map[*Link]uint64{}, progressAt: time.Now()}
@@ -57,7 +57,7 @@ func (s *Supervisor) AwaitSuccessors(ctx context.Context, shares []Share, maxWai
 	h := s.beginHandover()
 	loading := func(share Share) bool {
 		links := h.successors(share.Region)
-		hasCopy := func(l *Link) bool { return l.peer.HasCopy(share.Region) && h.stays(l) }
+		hasCopy := func(l *Link) bool { return l.peer.HasCopy(share.Region) && h.isStaying(l) }
 		return s.IsFilled(share.Region) && len(links) > 0 && !slices.ContainsFunc(links, hasCopy)
 	}
 	for slices.ContainsFunc(shares, loading) && h.wait(ctx, maxWait) {
@@ -112,9 +112,9 @@ func (h *handover) check(s *Share) (done, hope bool) {
 		return true, false
 	}
 	links := h.successors(s.Region)
-	unlinked := h.unlinked(s)
+	unlinked := h.unlinkedCandidates(s)
 	for _, l := range links {
-		if h.holds(l, s) && h.stays(l) {
+		if h.holdsShare(l, s) && h.isStaying(l) {
 			s.Held++
 		} else {
 			s.Lacking = l.peer.Name()
@@ -129,7 +129,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 	if len(unlinked) > 0 {
 		s.Lacking = cmp.Or(s.Lacking, unlinked[0])
 	}
-	s.Lacking = cmp.Or(s.Lacking, h.crashed(s.Region))
+	s.Lacking = cmp.Or(s.Lacking, h.crashedSuccessor(s.Region))
 	s.Last = s.Lacking == ""
 	return false, members > 0
 }
@@ -144,20 +144,20 @@ func (h *handover) successors(region string) []*Link {
 	})
 }
 
-// stays reports whether a peer has learned that this node stops while it did not stop itself. Of
+// isStaying reports whether a peer has learned that this node stops while it did not stop itself. Of
 // two nodes that stop at the same moment, each would otherwise count on the other.
-func (h *handover) stays(l *Link) bool {
+func (h *handover) isStaying(l *Link) bool {
 	l.peer.mu.Lock()
 	defer l.peer.mu.Unlock()
 	in := &l.peer.health.in
 	return l.peerHello.Version < HealthVersion || in.Confirmed >= h.ask && !in.Stopping
 }
 
-// holds reports whether a peer has all of a share.
-func (h *handover) holds(l *Link, s *Share) bool {
+// holdsShare reports whether a peer has all of a share.
+func (h *handover) holdsShare(l *Link, s *Share) bool {
 	p := l.peer
 	p.mu.Lock()
-	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasLocked(h.last)
+	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasAppliedLocked(h.last)
 	p.mu.Unlock()
 	if !h.s.c.Receive { // it holds only its own changes, and syncs with no peer
 		return hasLog
@@ -169,38 +169,38 @@ func (h *handover) holds(l *Link, s *Share) bool {
 	return hasCopy && p.SyncedRegion(s.Region) >= h.rounds[l]
 }
 
-// unlinked names the members without a link that may still take a share over.
-func (h *handover) unlinked(s *Share) (names []string) {
+// unlinkedCandidates names the members without a link that may still take a share over.
+func (h *handover) unlinkedCandidates(s *Share) (names []string) {
 	for _, member := range h.s.c.Directory.Peers() {
 		if member.ID == 0 || member.ID == h.s.memberList.self() || !member.Receive {
 			continue
 		}
-		if !h.s.dialer.RefusesDials(member) && h.awaits(h.s.memberList.ensure(member.ID), s, member.Stale) {
+		if !h.s.dialer.RefusesDials(member) && h.isWorthAwaiting(h.s.memberList.ensure(member.ID), s, member.Stale) {
 			names = append(names, member.Host+"/"+member.Service+"."+member.Endpoint)
 		}
 	}
 	return names
 }
 
-// awaits reports whether a member that has not ended is worth waiting for.
-func (h *handover) awaits(p *Member, s *Share, stale bool) bool {
-	heir := h.isHeir(p)
+// isWorthAwaiting reports whether a member that has not ended is worth waiting for.
+func (h *handover) isWorthAwaiting(p *Member, s *Share, stale bool) bool {
+	heir := h.mayLackThirdPartyChanges(p)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.active != nil, p.left, p.health.in.Stopping:
 		return false
-	case p.known.ID == 0: // it may be starting
+	case p.lastHello.ID == 0: // it may be starting
 		return !h.s.IsReleased(s.Region) && (!stale || s.Want != cache.NoAcks)
 	case !p.replicatesLocked(s.Region):
 		return false
 	}
-	return s.Want != cache.NoAcks || heir || !p.hasCopyLocked(s.Region) || !p.hasLocked(h.last)
+	return s.Want != cache.NoAcks || heir || !p.hasCopyLocked(s.Region) || !p.hasAppliedLocked(h.last)
 }
 
-// isHeir reports whether this node may hold changes of a third one that a peer lacks: the third
+// mayLackThirdPartyChanges reports whether this node may hold changes of a third one that a peer lacks: the third
 // has still been linked when the peer may have been cut off already.
-func (h *handover) isHeir(p *Member) bool {
+func (h *handover) mayLackThirdPartyChanges(p *Member) bool {
 	p.mu.Lock()
 	cutOff := p.lostAt.Add(-h.s.c.LinkTimeout)
 	p.mu.Unlock()
@@ -211,12 +211,12 @@ func (h *handover) isHeir(p *Member) bool {
 	})
 }
 
-// crashed names a successor that has ended without a goodbye during the handover, or returns "".
-func (h *handover) crashed(region string) string {
+// crashedSuccessor names a successor that has ended without a goodbye during the handover, or returns "".
+func (h *handover) crashedSuccessor(region string) string {
 	for _, p := range h.s.memberList.All() {
 		p.mu.Lock()
 		gone := p.active == nil && p.lostAt.After(h.began) && !p.health.in.Stopping
-		needed := p.replicatesLocked(region) && p.known.Receive && !p.hasCopyLocked(region)
+		needed := p.replicatesLocked(region) && p.lastHello.Receive && !p.hasCopyLocked(region)
 		p.mu.Unlock()
 		if gone && needed {
 			return p.Name()
@@ -241,7 +241,7 @@ func (s *Supervisor) SyncProgress() uint64 {
 	for _, p := range s.memberList.All() {
 		p.mu.Lock()
 		progress += p.health.in.Copied
-		if p.active != nil && p.known.Version < HealthVersion {
+		if p.active != nil && p.lastHello.Version < HealthVersion {
 			progress += sent
 		}
 		p.mu.Unlock()

@@ -22,7 +22,7 @@ import (
 // TestHandshakeLimits checks how many handshakes each kind of address may start, and how many
 // addresses are remembered.
 func TestHandshakeLimits(t *testing.T) {
-	var h handshakes
+	var h handshakeLimiter
 	now := time.Date(2026, 11, 28, 0, 0, 0, 0, time.UTC)
 	addr := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
 	// begun tries n times and returns how many were begun, and the last refusal.
@@ -36,7 +36,7 @@ func TestHandshakeLimits(t *testing.T) {
 		}
 		return k, last
 	}
-	if k, err := begun(addr(1), 1000); k != maxHandshakes || !errors.Is(err, errEager) {
+	if k, err := begun(addr(1), 1000); k != maxHandshakes || !errors.Is(err, errHandshakeRate) {
 		t.Errorf("one address: %d, %v", k, err)
 	}
 	now = now.Add(time.Second)
@@ -53,17 +53,17 @@ func TestHandshakeLimits(t *testing.T) {
 	now = now.Add(time.Minute)
 	all := 0
 	var last error
-	for i := range 10 * maxDiallers { // a network of unauthenticated clients
+	for i := range 10 * maxHandshakeSources { // a network of unauthenticated clients
 		k, err := begun(addr(100+i), 1)
 		if all += k; err != nil {
 			last = err
 		}
 	}
-	if all != maxUnknown || !errors.Is(last, errFlood) {
+	if all != maxUnknown || !errors.Is(last, errHandshakeFlood) {
 		t.Errorf("many addresses: %d, %v", all, last)
 	}
-	if len(h.diallers) != maxDiallers {
-		t.Errorf("%d addresses are remembered", len(h.diallers))
+	if len(h.sources) != maxHandshakeSources {
+		t.Errorf("%d addresses are remembered", len(h.sources))
 	}
 	if k, _ := begun(addr(2), 1); k != 1 {
 		t.Error("a flood of unauthenticated clients locks a member out")
@@ -167,7 +167,7 @@ func TestHandshakeFlood(t *testing.T) {
 			}
 		})
 		a.run()
-		answer := make([]byte, len(denied))
+		answer := make([]byte, len(accessDeniedAlert))
 		for range 1000 {
 			c := stranger(t, n, 4, a)
 			c.Write(hello)
@@ -178,10 +178,10 @@ func TestHandshakeFlood(t *testing.T) {
 		if k := g.n.Load(); k != maxHandshakes {
 			t.Errorf("%d handshakes were computed", k)
 		}
-		if !bytes.Equal(answer, denied[:]) {
+		if !bytes.Equal(answer, accessDeniedAlert[:]) {
 			t.Errorf("the last was answered % x", answer)
 		}
-		if s := told.Load(); s == nil || *s != errEager.Error() {
+		if s := told.Load(); s == nil || *s != errHandshakeRate.Error() {
 			t.Errorf("told: %v", s)
 		}
 		b.knows(a)

@@ -13,8 +13,8 @@ import (
 // counts as loaded, and is never excluded, because it would not hold its clients back.
 const HealthVersion = 8
 
-// A report is the payload of a health frame. It replaces the previous one.
-type report struct {
+// A healthReport is the payload of a health frame. It replaces the previous one.
+type healthReport struct {
 	// Excluded says why the sender's writes do not wait for the receiver; "" if they do.
 	Excluded string `json:"excluded,omitempty"`
 	// Overruled rejects the receiver's exclusion of the sender: the receiver is the sick one.
@@ -47,25 +47,25 @@ type loadedRegion struct {
 // peerHealth is what decides whether writes wait for a peer. It outlasts links, and is guarded
 // by peer.mu.
 type peerHealth struct {
-	in, out  report
+	in, out  healthReport
 	reported time.Time // when in arrived
 	unsent   bool      // out was changed outside of a review
 	// loaded has the regions of which the peer has a full copy, each with the first of our rounds
 	// that began after that.
-	loaded    map[string]uint64
-	exclusion exclusion
-	ruling    ruling // on in.Excluded
-	refused   bool   // its refusal has been logged; see reconcileRefusalLocked
-	pending   uint64 // the end of our log when the peer last had caught up
-	pendingAt time.Time
-	probe     probe
-	witness   witness
-	asked     uint64    // the last Ask of the peer
-	askedAt   uint64    // the last change of our log when it arrived
-	frames    uint64    // link.framesIn at the last review
-	heard     time.Time // when that last changed
-	deaf      time.Time // when a heartbeat was last overdue
-	failed    int       // links in a row that broke before they had proven to work
+	loaded       map[string]uint64
+	exclusion    exclusion
+	verdict      exclusionVerdict // on in.Excluded
+	refused      bool             // its refusal has been logged; see reconcileRefusalLocked
+	pending      uint64           // the end of our log when the peer last had caught up
+	pendingAt    time.Time
+	confirmation confirmationWait
+	evidence     linkEvidence
+	asked        uint64    // the last Ask of the peer
+	askedAt      uint64    // the last change of our log when it arrived
+	frames       uint64    // link.framesIn at the last review
+	heard        time.Time // when that last changed
+	deaf         time.Time // when a heartbeat was last overdue
+	failed       int       // links in a row that broke before they had proven to work
 }
 
 // appendHealth appends the regions that are newly loaded and the report. The regions come first,
@@ -92,11 +92,11 @@ func (w *Writer) appendLoaded(buf []byte) []byte {
 		if w.loaded[r.Name()] {
 			continue
 		}
-		if room < infoRoom(r) {
+		if room < maxInfoSize(r) {
 			buf = appendJSON(buf, frameLoaded, list)
 			list, room = list[:0], maxHello/2
 		}
-		room -= infoRoom(r)
+		room -= maxInfoSize(r)
 		w.loaded[r.Name()] = true
 		list = append(list, loadedRegion{Name: r.Name(), Empty: r.Empty()})
 	}
@@ -106,8 +106,8 @@ func (w *Writer) appendLoaded(buf []byte) []byte {
 	return appendJSON(buf, frameLoaded, list)
 }
 
-// takeLoaded records the regions of which the peer has a full copy.
-func (l *Link) takeLoaded(s *Payload) error {
+// handleLoaded records the regions of which the peer has a full copy.
+func (l *Link) handleLoaded(s *Payload) error {
 	var list []loadedRegion
 	if err := s.JSON(&list); err != nil {
 		return err
@@ -152,14 +152,14 @@ func (p *Member) learnLoaded(list []loadedRegion, repeated bool) (late bool) {
 
 // hasCopyLocked reports whether the peer has a full copy of a region.
 func (p *Member) hasCopyLocked(region string) bool {
-	if !p.replicatesLocked(region) || !p.known.Receive {
+	if !p.replicatesLocked(region) || !p.lastHello.Receive {
 		return false
 	}
-	return p.known.Version < HealthVersion || p.health.loaded[region] != 0
+	return p.lastHello.Version < HealthVersion || p.health.loaded[region] != 0
 }
 
-func (l *Link) takeHealth(s *Payload) error {
-	var r report
+func (l *Link) handleHealth(s *Payload) error {
+	var r healthReport
 	if err := s.JSON(&r); err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (l *Link) isProven() bool { return l.proven.Load() || time.Since(l.since) >
 
 // broke reports whether a link has ended without a goodbye of either side.
 func (l *Link) broke() bool {
-	return !l.Out.hasFarewell() && !errors.As(l.why(), &errGoodbye{})
+	return !l.Out.hasGoaway() && !errors.As(l.endReason(), &errGoodbye{})
 }
 
 // noteEndLocked counts a link that has ended.
@@ -237,7 +237,7 @@ func (p *Member) noteEndLocked(l *Link, broke bool) {
 	}
 	if broke {
 		p.health.failed++
-		p.health.witness.broken = time.Now()
+		p.health.evidence.broken = time.Now()
 	}
 }
 

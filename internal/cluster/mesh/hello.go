@@ -19,22 +19,22 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// shares appends a frame with the regions that the peer has not been sent yet.
-func (w *Writer) shares(buf []byte) []byte {
+// appendShares appends a frame with the regions that the peer has not been sent yet.
+func (w *Writer) appendShares(buf []byte) []byte {
 	l := w.l
-	if w.shown == nil {
-		w.shown = map[string]bool{}
-		for _, r := range l.own.Regions {
-			w.shown[r.Name] = true
+	if w.announced == nil {
+		w.announced = map[string]bool{}
+		for _, r := range l.ownHello.Regions {
+			w.announced[r.Name] = true
 		}
 	}
 	more := w.newlyInForce()
 	room := maxHello / 2
 	for _, r := range l.m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name.
-		if room -= infoRoom(r); room > 0 && !w.shown[r.Name()] && len(w.shown) < MaxNames {
+		if room -= maxInfoSize(r); room > 0 && !w.announced[r.Name()] && len(w.announced) < MaxNames {
 			more = append(more, infoOf(r))
-			w.shown[r.Name()] = true
+			w.announced[r.Name()] = true
 		}
 	}
 	if len(more) == 0 {
@@ -43,8 +43,8 @@ func (w *Writer) shares(buf []byte) []byte {
 	return appendJSON(buf, frameShares, more)
 }
 
-// takeShares records regions that the peer has created.
-func (l *Link) takeShares(s *Payload) error {
+// handleShares records regions that the peer has created.
+func (l *Link) handleShares(s *Payload) error {
 	var more []regionInfo
 	if err := s.JSON(&more); err != nil {
 		return err
@@ -54,7 +54,7 @@ func (l *Link) takeShares(s *Payload) error {
 	l.peer.mu.Unlock()
 	l.m.On.SharesChanged.emit()
 	l.m.supervisor.wake()
-	l.m.ackers.Wake()
+	l.m.ackNotifier.Wake()
 	return nil
 }
 
@@ -180,8 +180,8 @@ func infoOf(r Region) regionInfo {
 	return info
 }
 
-// infoRoom returns the largest size of a regionInfo in JSON.
-func infoRoom(r Region) int { return 6*len(r.Name()) + 128 }
+// maxInfoSize returns the largest size of a regionInfo in JSON.
+func maxInfoSize(r Region) int { return 6*len(r.Name()) + 128 }
 
 // Forgotten says which changes a peer has no trace of any more, as version times.
 type Forgotten struct {
@@ -201,9 +201,9 @@ func (h *hello) forgot() map[string]Forgotten {
 
 // Refusals that callers distinguish.
 var (
-	errSelf      = errors.New("this is myself")
-	errBehind    = fmt.Errorf("%w, by an address that is none of this host's", errSelf)
-	errDuplicate = errors.New("another link to the same peer is kept")
+	errSelf         = errors.New("this is myself")
+	errSelfViaProxy = fmt.Errorf("%w, by an address that is none of this host's", errSelf)
+	errDuplicate    = errors.New("another link to the same peer is kept")
 )
 
 func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
@@ -218,7 +218,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	for _, r := range m.c.Regions() {
 		// JSON needs at most six bytes for one byte of a name. A region that does not fit is
 		// only missing in the displayed list of shared regions.
-		if room -= infoRoom(r); room > 0 && len(h.Regions) < MaxNames {
+		if room -= maxInfoSize(r); room > 0 && len(h.Regions) < MaxNames {
 			h.Regions = append(h.Regions, infoOf(r))
 		}
 	}
@@ -235,9 +235,9 @@ func (m *Mesh) identityOn(conn net.Conn) identity {
 	return i
 }
 
-// reachedBehind reports whether the address at which a member was dialled is not one of its
+// isForeignAddr reports whether the address at which a member was dialled is not one of its
 // own.
-func (i *identity) reachedBehind(dialled netip.Addr) bool {
+func (i *identity) isForeignAddr(dialled netip.Addr) bool {
 	own, err := netip.ParseAddr(cmp.Or(i.Local, i.Advertise))
 	return err == nil && dialled.IsValid() && own.Unmap().WithZone("") != dialled && !dialled.IsLoopback()
 }
@@ -277,8 +277,8 @@ func Clean(s string, most int) string {
 	return s[:min(len(s), most)]
 }
 
-// check returns whether this node may be linked with the sender of a hello.
-func (m *Mesh) check(h *hello) error {
+// checkHello returns whether this node may be linked with the sender of a hello.
+func (m *Mesh) checkHello(h *hello) error {
 	switch {
 	case h.ID == id(m.ID()):
 		return errSelf
@@ -314,15 +314,15 @@ func decodeJSON(frame string, p []byte, v any) error {
 // rowFrame is the difference in a node's row since the last frame on the same link.
 type rowFrame struct {
 	Whole bool              `json:"whole,omitempty"` // the first on a link: replaces everything received before
-	Up    []seen            `json:"up,omitempty"`    // links that are up, or whose peer is now dialled elsewhere
+	Up    []memberInfo      `json:"up,omitempty"`    // links that are up, or whose peer is now dialled elsewhere
 	IDs   []byte            `json:"ids,omitempty"`   // likewise, 8 bytes each; the receiver asks about unknown ones
 	Who   []byte            `json:"who,omitempty"`   // ids unknown to the sender: requests their entries in up
 	Gone  []id              `json:"gone,omitempty"`  // links that have ended
 	Down  map[string]string `json:"down,omitempty"`  // id or address → reason why there is no link; "": no longer so
 }
 
-// seen describes a linked peer and where others may dial it.
-type seen struct {
+// memberInfo describes a linked peer and where others may dial it.
+type memberInfo struct {
 	identity
 	Addr string `json:"addr,omitempty"`
 }

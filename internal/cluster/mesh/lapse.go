@@ -77,7 +77,7 @@ func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 	}
 	for _, p := range m.memberList.All() {
 		p.mu.Lock()
-		since = min(since, cmp.Or(p.known.Silent[id(member)], now))
+		since = min(since, cmp.Or(p.lastHello.Silent[id(member)], now))
 		p.mu.Unlock()
 	}
 	return since

@@ -30,7 +30,7 @@ type Layer interface {
 
 // SetLayer is called before Run.
 func (m *Mesh) SetLayer(layer Layer) {
-	m.layer, m.dialer.prompt, m.supervisor.layer = layer, isLayer(layer), layer
+	m.layer, m.dialer.redialFast, m.supervisor.layer = layer, isLayer(layer), layer
 }
 
 // Reconcile has the supervisor decide again whether regions may answer clients.

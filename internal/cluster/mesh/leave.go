@@ -10,9 +10,9 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// farewell waits until the peers have everything that was written here, then sends them the
+// shutDownLinks waits until the peers have everything that was written here, then sends them the
 // goodbye.
-func (m *Mesh) farewell(ctx context.Context) {
+func (m *Mesh) shutDownLinks(ctx context.Context) {
 	m.mu.Lock()
 	m.closing = true
 	m.mu.Unlock()
@@ -42,11 +42,11 @@ func (m *Mesh) endedIDs() []byte {
 			ids = append(ids, s.ID)
 		}
 	}
-	return bytesOf(ids)
+	return encodeIDs(ids)
 }
 
-// leaving is the reason in a goodbye at shutdown.
-const leaving = "this host is shutting down"
+// shutdownReason is the reason in a goodbye at shutdown.
+const shutdownReason = "this host is shutting down"
 
 // flushTime bounds how long a shutdown waits for peers to acknowledge.
 const flushTime = time.Second

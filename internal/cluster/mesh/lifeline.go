@@ -42,11 +42,11 @@ func portOfAddr(a net.Addr) uint16 {
 	return parsed.Port()
 }
 
-func (l *Link) hasLifeline() bool { return l.own.hasViews() && l.peerHello.hasViews() }
+func (l *Link) hasLifeline() bool { return l.ownHello.hasViews() && l.peerHello.hasViews() }
 
 // startLifeline makes the dialler of a link keep a lifeline open.
 func (l *Link) startLifeline() {
-	if !l.out || !l.hasLifeline() {
+	if !l.outbound || !l.hasLifeline() {
 		return
 	}
 	l.m.Go(func(ctx context.Context) {
@@ -72,7 +72,7 @@ func (l *Link) dialLifeline(ctx context.Context) error {
 	line := &lifeline{l, conn, conn}
 	defer line.close()
 	stop := context.AfterFunc(opening, line.interrupt)
-	sent := lifelineOpening{From: l.own.ID, To: l.peerHello.ID, Dial: l.dialNumber(), Port: portOfAddr(conn.LocalAddr())}
+	sent := lifelineOpening{From: l.ownHello.ID, To: l.peerHello.ID, Dial: l.dialNumber(), Port: portOfAddr(conn.LocalAddr())}
 	if _, err := conn.Write(appendJSON([]byte(Magic), frameLifeline, sent)); err != nil {
 		return err
 	}
@@ -100,22 +100,22 @@ func (m *Mesh) readLifelineOpening(in io.Reader) (o lifelineOpening, err error) 
 	return o, err
 }
 
-func (l *Link) takeLifeline(*Payload) error { return ProtocolErrorf("a lifeline frame on a link") }
+func (l *Link) handleLifeline(*Payload) error { return ProtocolErrorf("a lifeline frame on a link") }
 
 // opensLifeline reports whether the first frame of an accepted connection is that of a lifeline.
-func (in *input) opensLifeline() bool {
+func (in *connReader) opensLifeline() bool {
 	first, err := in.Peek(1)
 	return err == nil && FrameType(first[0]) == frameLifeline
 }
 
 // acceptLifeline serves a lifeline until it ends. raw is conn without TLS.
-func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *input) error {
+func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *connReader) error {
 	sent, err := m.readLifelineOpening(in)
 	if err != nil {
 		return err
 	}
 	if !m.halfOpen.Keep(raw) {
-		return errCrowded
+		return errTooManyHalfOpen
 	}
 	m.halfOpen.Remove(raw)
 	line := &lifeline{m.linkOfLifeline(sent), conn, in}
@@ -145,7 +145,7 @@ func (m *Mesh) linkOfLifeline(o lifelineOpening) *Link {
 		return nil
 	}
 	l := p.Link()
-	if l == nil || l.out || !l.hasLifeline() || l.own.ID != o.To || l.dialNumber() != o.Dial {
+	if l == nil || l.outbound || !l.hasLifeline() || l.ownHello.ID != o.To || l.dialNumber() != o.Dial {
 		return nil
 	}
 	return l
@@ -202,7 +202,7 @@ func (l *Link) confirmEnd(ctx context.Context) bool {
 	case <-ctx.Done():
 	}
 	addr := l.dialable()
-	if l.out {
+	if l.outbound {
 		addr = l.conn.RemoteAddr().String()
 	}
 	for pause := time.Millisecond; addr != "" && ctx.Err() == nil; pause *= 2 {

@@ -53,16 +53,16 @@ func isLoopback(addr string) bool {
 	return err == nil && ap.Addr().Unmap().IsLoopback()
 }
 
-// undo makes the peer remove an element that it still holds and that was removed here
+// sendRemoval makes the peer remove an element that it still holds and that was removed here
 // (region.resurrects). If the queue is full, the next sync repeats it.
-func (l *Link) undo(region, key string, s cache.Stamp) {
+func (l *Link) sendRemoval(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
 	l.Out.Queue(AppendFrame(nil, FrameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
 }
 
-// cause strips the addresses from a network error: the local port differs each time, and would
+// stripAddrs strips the addresses from a network error: the local port differs each time, and would
 // make every repeated failure look like a new one.
-func cause(err error) error {
+func stripAddrs(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Err != nil {
 		return op.Err
@@ -71,7 +71,7 @@ func cause(err error) error {
 }
 
 func (l *Link) direction() string {
-	if l.out {
+	if l.outbound {
 		return "out"
 	}
 	return "in"
@@ -85,13 +85,13 @@ type Link struct {
 
 	m         *Mesh
 	conn      net.Conn
-	out       bool // dialled by this node
-	own       hello
+	outbound  bool // dialled by this node
+	ownHello  hello
 	peerHello hello
 	peer      *Member // set by adopt
 	replaces  bool    // set by adopt: it takes the place of a link that was up
 	since     time.Time
-	in        *input
+	in        *connReader
 	done      chan struct{}   // closed when both loops have ended
 	life      context.Context // of the loops; it precedes them, because an adopted link may be ended before they run
 	stop      context.CancelFunc
@@ -103,7 +103,7 @@ type Link struct {
 	// Used by the read loop.
 	payload  Payload           // of the frame being handled
 	regions  []boundRegion     // by their numbers in the peer's log
-	batch    batch             // the changes being applied
+	batch    changeBatch       // the changes being applied
 	lastAttr *cache.Attributes // of the region changed last: most records repeat them
 	resumed  bool              // the peer's resume has arrived
 	replayed uint64            // changes before this one count only for their removals
@@ -124,24 +124,24 @@ type Link struct {
 	proven          atomic.Bool  // a round of syncs was completed on this link, see flapping
 
 	// Set by any goroutine for the write loop, which Out.Wake wakes.
-	ackDue   atomic.Bool
-	rowDue   atomic.Bool
-	frontDue atomic.Bool
-	withheld atomic.Bool // extensions, which has been logged
-	beatDue  atomic.Bool
-	moreDue  atomic.Bool // regions were created since the hello
+	ackDue    atomic.Bool
+	rowDue    atomic.Bool
+	frontDue  atomic.Bool
+	withheld  atomic.Bool // extensions, which has been logged
+	beatDue   atomic.Bool
+	sharesDue atomic.Bool // regions were created since the hello
 
-	resumeAt chan resume // the peer's resume; received once
+	resumeAt chan resumePoint // the peer's resume; received once
 	syncPoke chan struct{}
 
-	exactParts []byte        // owned by the read loop: the message that is arriving in parts
-	exactTurn  chan struct{} // held while one is sent
+	exactParts      []byte        // owned by the read loop: the message that is arriving in parts
+	exactStreamLock chan struct{} // held while one is sent
 
-	mu     sync.Mutex     // guards what follows
-	who    []cache.NodeID // members to ask the peer about
-	asked  []cache.NodeID // members that the peer has asked about
-	reason error          // why the link ended: the first reason given
-	pong   pong           // of the peer's last heartbeat
+	mu         sync.Mutex     // guards what follows
+	idsToQuery []cache.NodeID // members to ask the peer about
+	idsQueried []cache.NodeID // members that the peer has asked about
+	reason     error          // why the link ended: the first reason given
+	pong       pong           // of the peer's last heartbeat
 }
 
 type pong struct {
@@ -155,10 +155,10 @@ type boundRegion struct {
 	known bool // looked up
 }
 
-func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Link {
-	l := &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
-		exactTurn: make(chan struct{}, 1),
-		done:      make(chan struct{}), resumeAt: make(chan resume, 1),
+func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *connReader) *Link {
+	l := &Link{m: m, conn: conn, outbound: out, ownHello: *own, peerHello: *peer, since: time.Now(), in: in,
+		exactStreamLock: make(chan struct{}, 1),
+		done:            make(chan struct{}), resumeAt: make(chan resumePoint, 1),
 		Out:      Outbox{bytesOut: &m.counters.bytesOut, poke: make(chan struct{}, 1), bulk: make(chan []byte, 1)},
 		syncPoke: make(chan struct{}, 1)}
 	l.life, l.stop = context.WithCancel(context.Background())
@@ -166,12 +166,12 @@ func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Li
 	return l
 }
 
-// bySmaller reports whether the side with the smaller id dialled.
-func (l *Link) bySmaller() bool { return l.out == (l.own.ID < l.peerHello.ID) }
+// dialledBySmallerID reports whether the side with the smaller id dialled.
+func (l *Link) dialledBySmallerID() bool { return l.outbound == (l.ownHello.ID < l.peerHello.ID) }
 
 func (l *Link) dialNumber() uint64 {
-	if l.out {
-		return l.own.Dial
+	if l.outbound {
+		return l.ownHello.Dial
 	}
 	return l.peerHello.Dial
 }
@@ -210,12 +210,12 @@ func (l *Link) ended() bool {
 	}
 }
 
-// cannotWrite ends a link after a write error, but first gives the read loop time to read the
+// handleWriteError ends a link after a write error, but first gives the read loop time to read the
 // peer's last frames: they may contain a goodbye with the reason.
-func (l *Link) cannotWrite(ctx context.Context, err error) {
+func (l *Link) handleWriteError(ctx context.Context, err error) {
 	l.in.timeout.Store(0)
-	l.conn.SetReadDeadline(time.Now().Add(farewellTime))
-	sleep.For(ctx, farewellTime)
+	l.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
+	sleep.For(ctx, goawayTimeout)
 	l.End(err)
 }
 
@@ -228,7 +228,7 @@ func (l *Link) noteReason(err error) {
 	}
 }
 
-func (l *Link) why() error {
+func (l *Link) endReason() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.reason
@@ -239,11 +239,11 @@ func (l *Link) goaway(g goaway) {
 	b, _ := json.Marshal(g)
 	l.noteReason(errors.New(g.Reason))
 	// a peer that does not read must not delay the goodbye for long
-	l.conn.SetWriteDeadline(time.Now().Add(farewellTime))
-	l.Out.sendFarewell(b)
+	l.conn.SetWriteDeadline(time.Now().Add(goawayTimeout))
+	l.Out.sendGoaway(b)
 }
 
-const farewellTime = 500 * time.Millisecond
+const goawayTimeout = 500 * time.Millisecond
 
 type goaway struct {
 	Reason    string `json:"reason"`
@@ -282,7 +282,7 @@ func (l *Link) Rotates() bool { return l.peerHello.Rotates }
 // Successor waits for the link that follows an ended one. It returns nil if the peer has said goodbye, or if
 // ctx ends first.
 func (l *Link) Successor(ctx context.Context) *Link {
-	if bye := (errGoodbye{}); errors.As(l.why(), &bye) && !bye.Duplicate {
+	if bye := (errGoodbye{}); errors.As(l.endReason(), &bye) && !bye.Duplicate {
 		return nil
 	}
 	var next *Link
@@ -309,7 +309,7 @@ func (l *Link) LocalAddr() net.Addr { return l.conn.LocalAddr() }
 func (l *Link) RemoteAddr() net.Addr { return l.conn.RemoteAddr() }
 
 // HasSmallerID reports whether this end has the smaller id, which breaks ties.
-func (l *Link) HasSmallerID() bool { return l.own.ID < l.peerHello.ID }
+func (l *Link) HasSmallerID() bool { return l.ownHello.ID < l.peerHello.ID }
 
 // AddLoop is called at Events.LinkUp. The function runs until its context ends with the link.
 func (l *Link) AddLoop(loop func(context.Context)) { l.loops = append(l.loops, loop) }

@@ -12,30 +12,30 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// learn stores what a peer sent about the members that it is linked with, and passes it to the
+// learnMembers stores what a peer sent about the members that it is linked with, and passes it to the
 // directory.
-func (m *Mesh) learn(up []seen) {
+func (m *Mesh) learnMembers(up []memberInfo) {
 	for _, s := range up {
 		if s.ID == id(m.ID()) || s.ID == 0 || s.check() != nil {
 			continue
 		}
-		m.names.mu.Lock()
-		if m.names.of == nil {
-			m.names.of = map[cache.NodeID]seen{}
+		m.memberInfos.mu.Lock()
+		if m.memberInfos.byID == nil {
+			m.memberInfos.byID = map[cache.NodeID]memberInfo{}
 		}
-		if old, ok := m.names.of[cache.NodeID(s.ID)]; ok && s.Addr == "" {
+		if old, ok := m.memberInfos.byID[cache.NodeID(s.ID)]; ok && s.Addr == "" {
 			s.Addr = old.Addr // a peer on another host is sent no loopback address: keep the known one
-			m.names.of[cache.NodeID(s.ID)] = s
+			m.memberInfos.byID[cache.NodeID(s.ID)] = s
 			s.Addr = ""
-		} else if ok || len(m.names.of) < maxMembers {
-			m.names.of[cache.NodeID(s.ID)] = s
+		} else if ok || len(m.memberInfos.byID) < maxMembers {
+			m.memberInfos.byID[cache.NodeID(s.ID)] = s
 		}
-		m.names.mu.Unlock()
-		m.recommend(&s)
+		m.memberInfos.mu.Unlock()
+		m.addToDirectory(&s)
 	}
 }
 
-func (m *Mesh) recommend(s *seen) {
+func (m *Mesh) addToDirectory(s *memberInfo) {
 	if s.Addr == "" || s.LightPeer {
 		return
 	}
@@ -44,9 +44,9 @@ func (m *Mesh) recommend(s *seen) {
 		Endpoint: s.Endpoint, PID: s.PID, Addrs: addrs, Receive: s.Port != 0, Heard: time.Now(), Source: "peer"})
 }
 
-// unknown returns the members that this node cannot dial yet with what it knows from links,
+// unknownMembers returns the members that this node cannot dial yet with what it knows from links,
 // discovery and peers.
-func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
+func (m *Mesh) unknownMembers(ids []cache.NodeID) (out []cache.NodeID) {
 	for _, n := range ids {
 		if n == m.ID() || m.memberList.HasLink(n) {
 			continue
@@ -54,18 +54,18 @@ func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
 		if p, ok := m.c.Directory.Peer(n); ok && (len(p.Addrs) > 0 || !p.Receive) {
 			continue
 		}
-		if s, ok := m.names.get(n); !ok || s.Addr == "" && s.isDialled() {
+		if s, ok := m.memberInfos.get(n); !ok || s.Addr == "" && s.isDialled() {
 			out = append(out, n)
 		}
 	}
 	return out
 }
 
-// relearn repeats to the directory which members a peer is linked with and this node is not,
+// refreshDirectory repeats to the directory which members a peer is linked with and this node is not,
 // and asks one of these peers for their current addresses. It drops the names of members that
 // no peer is linked with. Members that appear in no row at all any more came from a row older
 // than their goodbye, and are retracted.
-func (m *Mesh) relearn() {
+func (m *Mesh) refreshDirectory() {
 	linked, rows := map[cache.NodeID]bool{m.ID(): true}, m.memberList.Linked()
 	for _, p := range rows {
 		linked[p.id] = true
@@ -80,20 +80,20 @@ func (m *Mesh) relearn() {
 		}
 		p.mu.Unlock()
 	}
-	m.names.mu.Lock()
-	for n := range m.names.of {
+	m.memberInfos.mu.Lock()
+	for n := range m.memberInfos.byID {
 		if missed[n] == nil {
-			delete(m.names.of, n)
+			delete(m.memberInfos.byID, n)
 		}
 	}
-	m.names.mu.Unlock()
+	m.memberInfos.mu.Unlock()
 	m.retract()
 	m.dropUnlisted()
 	for n, p := range missed {
-		if s, ok := m.names.get(n); ok {
-			m.recommend(&s)
+		if s, ok := m.memberInfos.get(n); ok {
+			m.addToDirectory(&s)
 		}
-		if l := p.Link(); l != nil && l.wantsToKnow([]cache.NodeID{n}, nil) {
+		if l := p.Link(); l != nil && l.queueQueries([]cache.NodeID{n}, nil) {
 			l.rowDue.Store(true)
 			l.Out.Wake()
 		}
@@ -114,15 +114,15 @@ func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
 		if known.ID == 0 || m.memberList.HasLink(known.ID) {
 			continue
 		}
-		if !slices.ContainsFunc(peers, func(p *Member) bool { return p.speaksOf(known.ID) }) {
+		if !slices.ContainsFunc(peers, func(p *Member) bool { return p.rowMentions(known.ID) }) {
 			ids = append(ids, known.ID)
 		}
 	}
 	return ids
 }
 
-// speaksOf reports whether the row of a peer that has not said goodbye contains a member.
-func (p *Member) speaksOf(n cache.NodeID) bool {
+// rowMentions reports whether the row of a peer that has not said goodbye contains a member.
+func (p *Member) rowMentions(n cache.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, up := p.row.up[n]
@@ -148,27 +148,27 @@ const (
 	rowPausePerLink = 2 * time.Millisecond
 )
 
-// relearnEvery is how often the directory is reminded of members without a link here that are
+// directoryRefreshInterval is how often the directory is reminded of members without a link here that are
 // in a peer's row. It drops members without news after a while; but a member that is linked
 // with a peer is alive, and without multicast the rows are the only source.
-const relearnEvery = 5 * time.Second
+const directoryRefreshInterval = 5 * time.Second
 
 // publishRows makes every link send the changes of this node's row, at a limited rate.
 func (m *Mesh) publishRows(ctx context.Context) error {
-	again := time.NewTicker(relearnEvery)
+	again := time.NewTicker(directoryRefreshInterval)
 	defer again.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-again.C:
-			m.relearn()
+			m.refreshDirectory()
 			continue
 		case <-m.rowPoke:
 		}
 		links := m.memberList.Linked()
 		sleep.For(ctx, rowPause+time.Duration(len(links))*rowPausePerLink)
-		m.lookAtLinks()
+		m.updateOwnRow()
 		for _, l := range m.memberList.Links() {
 			l.rowDue.Store(true)
 			l.Out.Wake()
@@ -176,12 +176,12 @@ func (m *Mesh) publishRows(ctx context.Context) error {
 	}
 }
 
-// take applies a peer's row frame and returns the members that it named by id.
-func (r *row) take(f *rowFrame) (named []cache.NodeID) {
+// apply applies a peer's row frame and returns the members that it named by id.
+func (r *row) apply(f *rowFrame) (named []cache.NodeID) {
 	if f.Whole || r.up == nil {
 		*r = row{up: map[cache.NodeID]struct{}{}, down: map[string]string{}}
 	}
-	for _, n := range nodesOf(f.IDs) {
+	for _, n := range decodeIDs(f.IDs) {
 		if len(r.up) < maxMembers && n != 0 {
 			r.up[n] = struct{}{}
 			named = append(named, n)
@@ -206,48 +206,48 @@ func (r *row) take(f *rowFrame) (named []cache.NodeID) {
 	return named
 }
 
-// takeRow stores the peer's row and learns of members from it.
-func (l *Link) takeRow(s *Payload) error {
+// handleRow stores the peer's row and learns of members from it.
+func (l *Link) handleRow(s *Payload) error {
 	var f rowFrame
 	if err := s.JSON(&f); err != nil {
 		return err
 	}
 	l.peer.mu.Lock()
-	named := l.peer.row.take(&f)
+	named := l.peer.row.apply(&f)
 	l.peer.heard = time.Now()
 	l.peer.mu.Unlock()
 	if len(f.Down)+len(f.Gone) > 0 {
 		l.m.On.LinkMissed.emit()
 		l.m.dropUnlisted()
 	}
-	l.m.learn(f.Up[:min(len(f.Up), maxMembers)])
+	l.m.learnMembers(f.Up[:min(len(f.Up), maxMembers)])
 	l.m.On.MembersReported.emit() // before a lease that follows the row
-	if l.wantsToKnow(l.m.unknown(named), nodesOf(f.Who)) {
+	if l.queueQueries(l.m.unknownMembers(named), decodeIDs(f.Who)) {
 		l.rowDue.Store(true)
 		l.Out.Wake()
 	}
 	return nil
 }
 
-// wantsToKnow queues members to ask the peer about, and those that the peer asked about. It
+// queueQueries queues members to ask the peer about, and those that the peer asked about. It
 // reports whether there are any.
-func (l *Link) wantsToKnow(of, asked []cache.NodeID) bool {
+func (l *Link) queueQueries(of, asked []cache.NodeID) bool {
 	if len(of)+len(asked) == 0 {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.who)+len(of) <= maxMembers {
-		l.who = append(l.who, of...)
+	if len(l.idsToQuery)+len(of) <= maxMembers {
+		l.idsToQuery = append(l.idsToQuery, of...)
 	}
-	if len(l.asked)+len(asked) <= maxMembers {
-		l.asked = append(l.asked, asked...)
+	if len(l.idsQueried)+len(asked) <= maxMembers {
+		l.idsQueried = append(l.idsQueried, asked...)
 	}
 	return true
 }
 
-// nodesOf and bytesOf convert ids to bytes and back: as text they would take twice the space.
-func nodesOf(b []byte) (out []cache.NodeID) {
+// decodeIDs and encodeIDs convert ids to bytes and back: as text they would take twice the space.
+func decodeIDs(b []byte) (out []cache.NodeID) {
 	for ; len(b) >= 8 && len(out) < maxMembers; b = b[8:] {
 		out = append(out, cache.NodeID(binary.BigEndian.Uint64(b)))
 	}

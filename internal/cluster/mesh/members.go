@@ -69,13 +69,13 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 // all joins again with a new id (rejoin).
 func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 	for id, s := range m.silent() {
-		if !called(s, name) {
+		if !matchesName(s, name) {
 			continue
 		}
 		s.Dropped = m.DropStale()
 		m.frontier.Vouched(id)
 		if outages, ok := m.c.Directory.(*OutageTracker); ok {
-			outages.excuse(id)
+			outages.cancelOutage(id)
 		}
 		m.c.Directory.Ended(id)
 		gone = append(gone, s)
@@ -88,7 +88,7 @@ func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 	return gone // peers are notified with the next heartbeat, or before their next lease
 }
 
-func called(s cache.SilentMember, name string) bool {
+func matchesName(s cache.SilentMember, name string) bool {
 	service := s.Name[:max(0, strings.LastIndex(s.Name, "."))]
 	return name != "" && (name == s.ID || name == s.Name || name == service)
 }
@@ -114,7 +114,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 	for _, p := range m.memberList.Linked() {
 		p.mu.Lock()
 		for id := range p.row.up {
-			if s, ok := m.names.get(id); ok {
+			if s, ok := m.memberInfos.get(id); ok {
 				by[id] = Peer{Host: s.Host, Service: s.Service, Endpoint: s.Endpoint, Receive: s.Port != 0}
 			} else if _, ok := by[id]; !ok {
 				by[id] = Peer{Receive: true}
@@ -141,13 +141,13 @@ func portOf(p Peer) int {
 // reconcileMembers is called whenever the directory has changed.
 func (m *Mesh) reconcileMembers(known []Peer) {
 	m.dropReplaced(slices.Concat(known, m.silentPeers()))
-	m.supersede(known)
+	m.pruneDroppedPeers(known)
 	m.On.MembersReported.emit()
 }
 
-// supersede handles peers that the directory has dropped. One that had a link and never said
+// pruneDroppedPeers handles peers that the directory has dropped. One that had a link and never said
 // goodbye may have removed elements without notice to this node.
-func (m *Mesh) supersede(known []Peer) {
+func (m *Mesh) pruneDroppedPeers(known []Peer) {
 	believed := make(map[cache.NodeID]bool, len(known))
 	for _, p := range known {
 		believed[p.ID] = true
@@ -166,7 +166,7 @@ func (m *Mesh) supersede(known []Peer) {
 		}
 		dropped := m.memberList.dropUnused(p)
 		if dropped {
-			m.arrived = max(m.arrived, p.acked.Load())
+			m.ackedByDropped = max(m.ackedByDropped, p.acked.Load())
 		}
 	}
 	m.mu.Unlock()

@@ -42,7 +42,7 @@ func (r *MemberList) PeerMemories() (reports []PeerMemory) {
 		p.mu.Lock()
 		current := p.active != nil || (!p.left && time.Since(p.health.reported) < memoryReportLife)
 		if current && !p.isRefusedLocked() && p.health.in.Memory != (Memory{}) && p.holdsCopiesLocked() {
-			reports = append(reports, PeerMemory{p.health.in.Memory, p.known.Host + "/" + p.known.Service})
+			reports = append(reports, PeerMemory{p.health.in.Memory, p.lastHello.Host + "/" + p.lastHello.Service})
 		}
 		p.mu.Unlock()
 	}
@@ -52,10 +52,10 @@ func (r *MemberList) PeerMemories() (reports []PeerMemory) {
 func (p *Member) holdsCopiesLocked() bool {
 	for _, mode := range p.shares {
 		if mode.Replicated() || mode.Consensus() {
-			return p.known.Receive
+			return p.lastHello.Receive
 		}
 	}
-	return len(p.known.Exact) > 0
+	return len(p.lastHello.Exact) > 0
 }
 
 // TakesNotices reports whether every known peer distinguishes the notice of an eviction from a removal.
@@ -66,6 +66,6 @@ func (s *Supervisor) noteVersions(peers []*Member) {
 	s.takesNotices.Store(!slices.ContainsFunc(peers, func(p *Member) bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return p.known.ID != 0 && p.known.Version < HealthVersion
+		return p.lastHello.ID != 0 && p.lastHello.Version < HealthVersion
 	}))
 }

@@ -36,18 +36,18 @@ func (m *Mesh) isClosing() bool {
 	return m.closing
 }
 
-func (n *names) get(id cache.NodeID) (seen, bool) {
+func (n *memberInfoCache) get(id cache.NodeID) (memberInfo, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	s, ok := n.of[id]
+	s, ok := n.byID[id]
 	return s, ok
 }
 
-// names are the details of members as sent by peers, stored once: each of the N rows holds ids
+// memberInfoCache are the details of members as sent by peers, stored once: each of the N rows holds ids
 // only.
-type names struct {
-	mu sync.Mutex // guards what follows
-	of map[cache.NodeID]seen
+type memberInfoCache struct {
+	mu   sync.Mutex // guards what follows
+	byID map[cache.NodeID]memberInfo
 }
 
 // rowChanged schedules sending this node's row.
@@ -60,7 +60,7 @@ func (m *Mesh) Note(c cache.Change) {
 
 // Append is Note without a copy of the change, of which it keeps nothing.
 func (m *Mesh) Append(c *cache.Change) {
-	m.samples.take(m.c.Log.Next)
+	m.samples.maybeSample(m.c.Log.Next)
 	number := m.c.Log.Append(c)
 	if mayBeLarge(c) {
 		m.supervisor.large.note(c.Region, largeChange{number, m.c.Now().UnixMilli()})
@@ -238,43 +238,43 @@ type Mesh struct {
 	memberStates []func(*Member) any // see PerMember
 	tasks        []func(context.Context) error
 
-	mu      sync.Mutex // guards what follows; not held while waiting for a link
-	closing bool
-	between bool      // see become
-	kept    uint64    // see Rejoin
-	arrived uint64    // last change of ours acknowledged by a peer that has been dropped from peers
-	unheard uint64    // version time of the first change that no peer had when it left the log; see trim
-	joined  time.Time // when this id replaced an earlier one; zero: it is the first
+	mu                 sync.Mutex // guards what follows; not held while waiting for a link
+	closing            bool
+	switchingID        bool      // see become
+	rejoinAckedLimit   uint64    // see Rejoin
+	ackedByDropped     uint64    // last change of ours acknowledged by a peer that has been dropped from peers
+	trimmedUnackedTime uint64    // version time of the first change that no peer had when it left the log; see trim
+	joined             time.Time // when this id replaced an earlier one; zero: it is the first
 
-	agreed    atomic.Int64 // see ClockAgreed
-	allAhead  atomic.Bool  // see WithdrawStable
-	rejoining atomic.Bool
+	clockAgreedAt atomic.Int64 // see ClockAgreed
+	allAhead      atomic.Bool  // see WithdrawStable
+	rejoining     atomic.Bool
 
 	silences silences
 
 	layer Layer
 
-	dials      atomic.Uint64
-	rowPoke    chan struct{} // our row has changed
-	row        ownRow
-	names      names
-	frontier   *converge.Frontier
-	looked     atomic.Int64 // Age at the last check for expected peers
-	outdated   outdatedLinks
-	plain      atomic.Int64 // linked peers without support for lifetimes apart from the value
-	apart      atomic.Bool  // there is a member that this node was never linked with
-	ackers     Notifier
-	supervisor Supervisor
-	dialer     Dialer
-	samples    samples
-	leases     Leases
-	repairs    Repairs
-	counters   counters
-	halfOpen   netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
-	eager      handshakes            // limits TLS handshakes per address
-	often      *rate.Limiter         // of log lines that unauthenticated peers can cause
-	group      *errgroup.Group
-	work       context.Context // of group; set by Run
+	dials          atomic.Uint64
+	rowPoke        chan struct{} // our row has changed
+	row            ownRow
+	memberInfos    memberInfoCache
+	frontier       *converge.Frontier
+	unmetCheckedAt atomic.Int64 // Age at the last check for expected peers
+	outdated       outdatedLinks
+	legacyLinks    atomic.Int64 // linked peers without support for lifetimes apart from the value
+	apart          atomic.Bool  // there is a member that this node was never linked with
+	ackNotifier    Notifier
+	supervisor     Supervisor
+	dialer         Dialer
+	samples        latencySampler
+	leases         Leases
+	repairs        Repairs
+	counters       counters
+	halfOpen       netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
+	handshakes     handshakeLimiter      // limits TLS handshakes per address
+	logLimiter     *rate.Limiter         // of log lines that unauthenticated peers can cause
+	group          *errgroup.Group
+	work           context.Context // of group; set by Run
 }
 
 // counters of what links did; exported by Status.
@@ -314,7 +314,7 @@ func (c *Config) held(name string) Region {
 func (m *Mesh) Frontier() *converge.Frontier { return m.frontier }
 
 // Acknowledgements returns the notifier for acknowledgements, and for links that come or go.
-func (m *Mesh) Acknowledgements() *Notifier { return &m.ackers }
+func (m *Mesh) Acknowledgements() *Notifier { return &m.ackNotifier }
 
 // Dialer returns that of this endpoint.
 func (m *Mesh) Dialer() *Dialer { return &m.dialer }

@@ -34,7 +34,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 	}
 }
 
-func (l *Link) takeMessage(s *Payload) error {
+func (l *Link) handleMessage(s *Payload) error {
 	channel, message := s.TextUpTo(maxMessage), s.TextUpTo(maxMessage)
 	if err := s.Err(); err != nil {
 		return err

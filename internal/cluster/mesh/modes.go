@@ -33,7 +33,7 @@ type Holders struct {
 func (m *Mesh) Holders(region string) (h Holders) {
 	peers := m.memberList.All()
 	for _, p := range peers {
-		one, present := p.holding(region)
+		one, present := p.holdersOf(region)
 		if !present && (len(one.Inexact)+len(one.InForce) == 0 || !m.mayRun(p)) {
 			continue
 		}
@@ -46,26 +46,26 @@ func (m *Mesh) Holders(region string) (h Holders) {
 	return h
 }
 
-// holding returns Holders of one peer, and whether it is linked.
-func (p *Member) holding(region string) (h Holders, linked bool) {
+// holdersOf returns Holders of one peer, and whether it is linked.
+func (p *Member) holdersOf(region string) (h Holders, linked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.left {
 		return h, false
 	}
-	mode, exact := p.shares[region], slices.Contains(p.known.Exact, region)
+	mode, exact := p.shares[region], slices.Contains(p.lastHello.Exact, region)
 	switch {
 	case !exact && mode != "":
-		h.Inexact = []string{p.known.Host + "/" + p.known.Service}
-	case exact && (p.known.Version < modesVersion || slices.Contains(p.known.InForce, region)):
-		h.InForce = []string{p.known.Host + "/" + p.known.Service}
+		h.Inexact = []string{p.lastHello.Host + "/" + p.lastHello.Service}
+	case exact && (p.lastHello.Version < modesVersion || slices.Contains(p.lastHello.InForce, region)):
+		h.InForce = []string{p.lastHello.Host + "/" + p.lastHello.Service}
 	}
 	if p.active == nil {
 		return h, false
 	}
-	witness := p.known.Settings != nil && p.known.Settings.Regions[region].Witness
+	witness := p.lastHello.Settings != nil && p.lastHello.Settings.Regions[region].Witness
 	h.Exact, h.Copy, h.Carrying = exact, exact && !witness, exact && mode != ""
-	h.Replica = !exact && mode.Replicated() && p.known.Receive
+	h.Replica = !exact && mode.Replicated() && p.lastHello.Receive
 	return h, true
 }
 
@@ -75,7 +75,7 @@ func (m *Mesh) mayRun(p *Member) bool {
 	if !ok || m.frontier.Ended(p.id) {
 		return false
 	}
-	return !m.dialer.absent(&trace{identity: identity{ID: id(p.id)}, addrs: known.Addrs}, "")
+	return !m.dialer.isGoneFromAddrs(&memberTrace{identity: identity{ID: id(p.id)}, addrs: known.Addrs}, "")
 }
 
 func (m *Mesh) inForce() []string {
@@ -92,22 +92,22 @@ func (w *Writer) newlyInForce() (list []regionInfo) {
 	if l.peerHello.Version < modesVersion {
 		return nil
 	}
-	if w.shownInForce == nil {
-		w.shownInForce = slices.Clone(l.own.InForce)
+	if w.announcedInForce == nil {
+		w.announcedInForce = slices.Clone(l.ownHello.InForce)
 	}
 	for _, name := range l.m.inForce() {
-		if !slices.Contains(w.shownInForce, name) {
-			w.shownInForce = append(w.shownInForce, name)
+		if !slices.Contains(w.announcedInForce, name) {
+			w.announcedInForce = append(w.announcedInForce, name)
 			list = append(list, regionInfo{Name: name, Mode: coherence.Exact})
-			delete(w.shown, name)
+			delete(w.announced, name)
 		}
 	}
 	return list
 }
 
 func (p *Member) learnInForceLocked(region string) {
-	if slices.Contains(p.known.Exact, region) && !slices.Contains(p.known.InForce, region) && len(region) <= cache.MaxRegion {
-		p.known.InForce = append(slices.Clip(p.known.InForce), region)
+	if slices.Contains(p.lastHello.Exact, region) && !slices.Contains(p.lastHello.InForce, region) && len(region) <= cache.MaxRegion {
+		p.lastHello.InForce = append(slices.Clip(p.lastHello.InForce), region)
 		delete(p.shares, region)
 	}
 }

@@ -43,7 +43,7 @@ func (m *Mesh) Vitals() Vitals {
 	v := Vitals{Heartbeat: m.c.Heartbeat, Stable: m.stableStatus(),
 		Refused: m.counters.refused.Load(), ProtocolErrors: m.counters.bad.Load(), BytesOut: m.counters.bytesOut.Load()}
 	m.supervisor.mu.Lock()
-	v.Holding = m.supervisor.holding
+	v.Holding = m.supervisor.blockReason
 	m.supervisor.mu.Unlock()
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, l := range m.memberList.Links() {
@@ -80,13 +80,13 @@ func (l *Link) vitals() LinkVitals {
 	if !received.IsZero() {
 		v.Silence = l.m.c.Now().Sub(received)
 	}
-	c := &l.peer.canary
+	c := &l.peer.latency
 	c.mu.Lock()
-	v.Delay, v.Times = c.last, c.all.times()
+	v.Delay, v.Times = c.last, c.all.cumulative()
 	c.mu.Unlock()
 	if h.Receive {
 		acked, pending := l.peer.acked.Load(), 0
-		l.m.samples.between(acked, math.MaxUint64, func(at time.Time) {
+		l.m.samples.forEachBetween(acked, math.MaxUint64, func(at time.Time) {
 			pending++
 			v.Delay = max(v.Delay, time.Since(at))
 		})
@@ -97,8 +97,8 @@ func (l *Link) vitals() LinkVitals {
 	if v.Delay > time.Since(l.since) { // catching up after an outage is not slowness
 		v.Delay = 0
 	}
-	running := l.m.supervisor.running() // nor is a pause of this process the peer's
+	running := l.m.supervisor.timeSincePause() // nor is a pause of this process the peer's
 	v.Delay, v.Silence = min(v.Delay, running), min(v.Silence, running)
-	v.Excluded = l.peer.excludedFor()
+	v.Excluded = l.peer.exclusionReason()
 	return v
 }

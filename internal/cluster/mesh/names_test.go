@@ -24,7 +24,7 @@ func TestRetract(t *testing.T) {
 			b.knows(a, x)
 			settled(t, time.Second, a, b)
 			settled(t, time.Second, b, x)
-			time.Sleep(4 * relearnEvery)
+			time.Sleep(4 * directoryRefreshInterval)
 			if _, ok := a.book.Peer(x.id); !ok {
 				t.Error("a member that is linked with a peer is not in the directory")
 			}
@@ -33,7 +33,7 @@ func TestRetract(t *testing.T) {
 			} else {
 				x.close()
 			}
-			time.Sleep(4 * relearnEvery)
+			time.Sleep(4 * directoryRefreshInterval)
 			if _, ok := a.book.Peer(x.id); ok != killed {
 				t.Errorf("killed %v: a member that is missing for a peer is in the directory: %v", killed, ok)
 			}

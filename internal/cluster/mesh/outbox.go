@@ -18,19 +18,19 @@ import (
 // Offer drop a frame if too many wait. The Send methods drop none, so their protocol bounds how many there are.
 // All drop a frame that is not for the peer's role.
 type Outbox struct {
-	link     *Link         // nil permits every frame
-	bytesOut *atomic.Int64 // for what the bypass writes
-	poke     chan struct{}
-	bulk     chan []byte  // frames of a sync, one at a time
-	lent     atomic.Int64 // answers being read from memory
-	bypass   bypass
-	layer    layerFrames
+	link          *Link         // nil permits every frame
+	bytesOut      *atomic.Int64 // for what the bypass writes
+	poke          chan struct{}
+	bulk          chan []byte  // frames of a sync, one at a time
+	frontierHolds atomic.Int64 // answers being read from memory
+	bypass        bypass
+	layer         layerFrames
 
-	mu       sync.Mutex   // guards what follows; taken last
-	queue    frameQueue   // of the urgent lane
-	ordered  frameQueue   // of the ordered lane, see isOrdered
-	express  expressQueue // frames of SendExpress, for the urgent lane
-	farewell string       // the goodbye to send, if any
+	mu      sync.Mutex   // guards what follows; taken last
+	queue   frameQueue   // of the urgent lane
+	ordered frameQueue   // of the ordered lane, see needsOrderedLane
+	express expressQueue // frames of SendExpress, for the urgent lane
+	goaway  string       // the goodbye to send, if any
 }
 
 // The small frames queued for a slow connection are limited by number and, except for the
@@ -51,7 +51,7 @@ func (o *Outbox) Queue(f []byte) bool {
 		return false
 	}
 	q := &o.queue
-	if isOrdered(f) {
+	if needsOrderedLane(f) {
 		q = &o.ordered
 	}
 	o.mu.Lock()
@@ -239,7 +239,7 @@ func (o *Outbox) tryFrame(f []byte) bool {
 	o.mu.Lock()
 	first := len(o.queue.frames) == 0 && o.express.isEmpty()
 	o.mu.Unlock()
-	if b.out == nil || !first || isOrdered(f) {
+	if b.out == nil || !first || needsOrderedLane(f) {
 		return false
 	}
 	o.bytesOut.Add(int64(len(f)))
@@ -279,22 +279,22 @@ func (o *Outbox) idle(ctx context.Context, cur *changelog.Cursor) {
 	cur.Wait(ctx, o.poke)
 }
 
-func (o *Outbox) farewellSent() bool {
+func (o *Outbox) goawaySent() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.farewell == sent
+	return o.goaway == goawaySentMark
 }
 
 // HoldFrontier is called before elements are read from memory for the peer. The peer is sent no newer
 // frontier until ReleaseFrontier, by which time they must be queued.
-func (o *Outbox) HoldFrontier() { o.lent.Add(1) }
+func (o *Outbox) HoldFrontier() { o.frontierHolds.Add(1) }
 
 // ReleaseFrontier undoes HoldFrontier.
-func (o *Outbox) ReleaseFrontier() { o.lent.Add(-1) }
+func (o *Outbox) ReleaseFrontier() { o.frontierHolds.Add(-1) }
 
-// lending reports whether data read from a region has not been written to the connection yet.
-func (o *Outbox) lending() bool {
-	if o.lent.Load() != 0 || len(o.bulk) > 0 {
+// hasUnsentData reports whether data read from a region has not been written to the connection yet.
+func (o *Outbox) hasUnsentData() bool {
+	if o.frontierHolds.Load() != 0 || len(o.bulk) > 0 {
 		return true
 	}
 	o.mu.Lock()
@@ -302,8 +302,8 @@ func (o *Outbox) lending() bool {
 	return len(o.queue.frames)+len(o.ordered.frames) > 0
 }
 
-// sent marks a goodbye that has been put into the buffer.
-const sent = "sent"
+// goawaySentMark marks a goodbye that has been put into the buffer.
+const goawaySentMark = "sent"
 
 // A bypass lets other goroutines write to the socket while the write loop is idle, which
 // spares waking it.
@@ -357,18 +357,18 @@ func (q *frameQueue) drain(buf []byte) []byte {
 	return buf
 }
 
-// sendFarewell has a goodbye follow the urgent frames. Only the first counts.
-func (o *Outbox) sendFarewell(payload []byte) {
+// sendGoaway has a goodbye follow the urgent frames. Only the first counts.
+func (o *Outbox) sendGoaway(payload []byte) {
 	o.mu.Lock()
-	o.farewell = cmp.Or(o.farewell, string(payload))
+	o.goaway = cmp.Or(o.goaway, string(payload))
 	o.mu.Unlock()
 	o.Wake()
 }
 
-func (o *Outbox) hasFarewell() bool {
+func (o *Outbox) hasGoaway() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.farewell != ""
+	return o.goaway != ""
 }
 
 // takeUrgent returns the frames of the urgent lane: those of a burst in blocks, and then the rest in an empty buffer.
@@ -380,9 +380,9 @@ func (o *Outbox) takeUrgent(blocks [][]byte, buf []byte) ([][]byte, []byte) {
 		blocks = o.express.takeFull(append(blocks, o.queue.drain(nil)))
 	}
 	buf = o.express.takeLast(o.queue.drain(buf))
-	if o.farewell != "" && o.farewell != sent {
-		buf = AppendFrame(buf, frameGoaway, []byte(o.farewell))
-		o.farewell = sent
+	if o.goaway != "" && o.goaway != goawaySentMark {
+		buf = AppendFrame(buf, frameGoaway, []byte(o.goaway))
+		o.goaway = goawaySentMark
 	}
 	return blocks, buf
 }

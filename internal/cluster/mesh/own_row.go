@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-func bytesOf(ids []cache.NodeID) (out []byte) {
+func encodeIDs(ids []cache.NodeID) (out []byte) {
 	for _, n := range ids {
 		out = binary.BigEndian.AppendUint64(out, uint64(n))
 	}
@@ -33,23 +33,23 @@ type ownRow struct {
 
 // A rowEntry is a link that is up, or the reason why one is not.
 type rowEntry struct {
-	n    uint64 // of its last change
-	seen seen   // for a link
-	key  string // for a reason: id, or address while no id is known
-	why  string
-	gone bool
+	seq    uint64     // of its last change
+	member memberInfo // for a link
+	key    string     // for a reason: id, or address while no id is known
+	reason string
+	gone   bool
 }
 
 // maxGone bounds the entries kept of links and reasons that no longer exist. A link that has
 // not sent them by then sends the whole row again.
 const maxGone = 1024
 
-// lookAtLinks updates this node's row.
-func (m *Mesh) lookAtLinks() {
-	up := map[cache.NodeID]seen{}
+// updateOwnRow updates this node's row.
+func (m *Mesh) updateOwnRow() {
+	up := map[cache.NodeID]memberInfo{}
 	for _, p := range m.memberList.Linked() {
 		if l := p.Link(); l != nil && len(up) < maxMembers {
-			up[p.id] = l.seen()
+			up[p.id] = l.memberInfo()
 		}
 	}
 	down := map[string]string{}
@@ -61,12 +61,14 @@ func (m *Mesh) lookAtLinks() {
 	m.row.update(up, down)
 }
 
-// seen returns the row entry for the peer of a link.
-func (l *Link) seen() seen { return seen{identity: l.peerHello.identity, Addr: l.dialable()} }
+// memberInfo returns the row entry for the peer of a link.
+func (l *Link) memberInfo() memberInfo {
+	return memberInfo{identity: l.peerHello.identity, Addr: l.dialable()}
+}
 
 // linked adds a new link at once, because the first row on it is sent immediately and must
 // contain it.
-func (r *ownRow) linked(s seen) {
+func (r *ownRow) linked(s memberInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.put(s)
@@ -83,7 +85,7 @@ func (r *ownRow) unlinked(n cache.NodeID) {
 	}
 }
 
-func (r *ownRow) put(s seen) {
+func (r *ownRow) put(s memberInfo) {
 	if r.up == nil {
 		r.up, r.down = map[cache.NodeID]*rowEntry{}, map[string]*rowEntry{}
 	}
@@ -96,22 +98,22 @@ func (r *ownRow) put(s seen) {
 		e = &rowEntry{gone: true}
 		r.up[n], r.order = e, append(r.order, e)
 	}
-	if e.gone || e.seen != s {
-		e.seen = s
+	if e.gone || e.member != s {
+		e.member = s
 		r.changed(e, false)
 	}
 }
 
 // sort restores the order of the entries, which are nearly sorted.
 func (r *ownRow) sort() {
-	byNumber := func(a, b *rowEntry) int { return cmp.Compare(a.n, b.n) }
+	byNumber := func(a, b *rowEntry) int { return cmp.Compare(a.seq, b.seq) }
 	if !slices.IsSortedFunc(r.order, byNumber) {
 		slices.SortFunc(r.order, byNumber)
 	}
-	r.forget()
+	r.pruneGone()
 }
 
-func (r *ownRow) update(up map[cache.NodeID]seen, down map[string]string) {
+func (r *ownRow) update(up map[cache.NodeID]memberInfo, down map[string]string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.up == nil {
@@ -132,8 +134,8 @@ func (r *ownRow) update(up map[cache.NodeID]seen, down map[string]string) {
 			e = &rowEntry{key: k, gone: true}
 			r.down[k], r.order = e, append(r.order, e)
 		}
-		if e.gone || e.why != why {
-			e.why = why
+		if e.gone || e.reason != why {
+			e.reason = why
 			r.changed(e, false)
 		}
 	}
@@ -149,11 +151,11 @@ func (r *ownRow) update(up map[cache.NodeID]seen, down map[string]string) {
 
 func (r *ownRow) changed(e *rowEntry, gone bool) {
 	r.last++
-	e.n, e.gone = r.last, gone
+	e.seq, e.gone = r.last, gone
 }
 
-// forget drops the oldest entries of ended links beyond maxGone.
-func (r *ownRow) forget() {
+// pruneGone drops the oldest entries of ended links beyond maxGone.
+func (r *ownRow) pruneGone() {
 	if len(r.order) <= maxGone {
 		return
 	}
@@ -168,69 +170,69 @@ func (r *ownRow) forget() {
 			return false
 		}
 		n--
-		r.floor = e.n
+		r.floor = e.seq
 		if e.key != "" {
 			delete(r.down, e.key)
 		} else {
-			delete(r.up, cache.NodeID(e.seen.ID))
+			delete(r.up, cache.NodeID(e.member.ID))
 		}
 		return true
 	})
 }
 
-// tell returns a frame with everything that a link has not sent yet, or nil if there is
+// nextFrame returns a frame with everything that a link has not sent yet, or nil if there is
 // nothing, and the number of the last change in it. more is true if not everything fitted; the
 // rest follows in the next frame.
-func (r *ownRow) tell(told uint64, to *Link) (f *rowFrame, now uint64, more bool) {
+func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f = &rowFrame{Down: map[string]string{}}
 	if f.Whole = told == 0 || told < r.floor; f.Whole {
 		told = 0
 	}
-	t := teller{f: f, off: !isLoopback(to.conn.RemoteAddr().String()), room: maxRow - 1024}
-	who, asked := to.questions()
-	f.Who = bytesOf(who)
-	t.room -= 2 * len(f.Who)
+	t := rowFrameBuilder{f: f, remote: !isLoopback(to.conn.RemoteAddr().String()), freeBytes: maxRow - 1024}
+	who, asked := to.takeQueries()
+	f.Who = encodeIDs(who)
+	t.freeBytes -= 2 * len(f.Who)
 	for _, n := range asked {
-		if e := r.up[n]; e != nil && !e.gone && !t.whole(e) {
+		if e := r.up[n]; e != nil && !e.gone && !t.addDetails(e) {
 			break // the peer asks again
 		}
 	}
-	first, _ := slices.BinarySearchFunc(r.order, told+1, func(e *rowEntry, n uint64) int { return cmp.Compare(e.n, n) })
+	first, _ := slices.BinarySearchFunc(r.order, told+1, func(e *rowEntry, n uint64) int { return cmp.Compare(e.seq, n) })
 	for _, e := range r.order[first:] {
-		if !to.hides(&e.seen) && !t.tell(e) {
+		if !to.hides(&e.member) && !t.addEntry(e) {
 			more = true
 			break
 		}
-		told = e.n
+		told = e.seq
 	}
 	if !more {
 		told = r.last
 	}
-	f.IDs = bytesOf(t.named)
+	f.IDs = encodeIDs(t.named)
 	if !f.Whole && len(f.Up)+len(f.IDs)+len(f.Gone)+len(f.Down)+len(f.Who) == 0 {
 		return nil, told, more
 	}
 	return f, max(told, 1), more // 0 would start over with a whole row
 }
 
-// questions takes the queued questions to the peer, and those that the peer has asked.
-func (l *Link) questions() (who, asked []cache.NodeID) {
+// takeQueries takes the queued questions to the peer, and those that the peer has asked.
+func (l *Link) takeQueries() (who, asked []cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	who, asked = l.who, l.asked
-	l.who, l.asked = nil, nil
+	who, asked = l.idsToQuery, l.idsQueried
+	l.idsToQuery, l.idsQueried = nil, nil
 	slices.Sort(asked) // a repeated question is answered once
 	return who, slices.Compact(asked)
 }
 
-// A teller fills a frame; its methods return false if the frame is full.
-type teller struct {
-	f     *rowFrame
-	named []cache.NodeID
-	off   bool // the peer is on another host, where a loopback address is useless
-	room  int
+// A rowFrameBuilder fills a frame; its methods return false if the frame is full.
+type rowFrameBuilder struct {
+	f         *rowFrame
+	named     []cache.NodeID
+	remote    bool // the peer is on another host, where a loopback address is useless
+	freeBytes int
 }
 
 // The size of an id in a frame, as text and as bytes in base64.
@@ -239,18 +241,18 @@ const (
 	idCost   = 11
 )
 
-func (t *teller) fits(cost int) bool {
-	if cost >= t.room {
+func (t *rowFrameBuilder) fits(cost int) bool {
+	if cost >= t.freeBytes {
 		return false
 	}
-	t.room -= cost
+	t.freeBytes -= cost
 	return true
 }
 
-func (t *teller) tell(e *rowEntry) bool {
+func (t *rowFrameBuilder) addEntry(e *rowEntry) bool {
 	switch {
 	case e.key != "":
-		why := e.why
+		why := e.reason
 		if e.gone {
 			if t.f.Whole {
 				return true
@@ -268,20 +270,20 @@ func (t *teller) tell(e *rowEntry) bool {
 		if !t.fits(goneCost) {
 			return false
 		}
-		t.f.Gone = append(t.f.Gone, e.seen.ID)
+		t.f.Gone = append(t.f.Gone, e.member.ID)
 		return true
 	}
 	if !t.fits(idCost) {
 		return false
 	}
-	t.named = append(t.named, cache.NodeID(e.seen.ID))
+	t.named = append(t.named, cache.NodeID(e.member.ID))
 	return true
 }
 
-// whole adds the details of a linked peer.
-func (t *teller) whole(e *rowEntry) bool {
-	s := e.seen
-	if t.off && isLoopback(s.Addr) {
+// addDetails adds the details of a linked peer.
+func (t *rowFrameBuilder) addDetails(e *rowEntry) bool {
+	s := e.member
+	if t.remote && isLoopback(s.Addr) {
 		s.Addr = ""
 	}
 	b, err := json.Marshal(s)

@@ -14,7 +14,7 @@ import (
 )
 
 // nextRow reads frames up to the next row.
-func nextRow(t *testing.T, in *input) (f rowFrame, size int) {
+func nextRow(t *testing.T, in *connReader) (f rowFrame, size int) {
 	t.Helper()
 	for {
 		ft, p, err := readFrame(in, nil)
@@ -37,10 +37,10 @@ func TestRowsByID(t *testing.T) {
 		a, b := two(t, n)
 		c, in := greet(t, n, 3, a)
 		f, _ := nextRow(t, in)
-		if ids := nodesOf(f.IDs); !f.Whole || len(f.Up) != 0 || len(ids) != 2 {
+		if ids := decodeIDs(f.IDs); !f.Whole || len(f.Up) != 0 || len(ids) != 2 {
 			t.Errorf("it is sent %+v", f)
 		}
-		c.Write(appendJSON(nil, frameRow, rowFrame{Who: bytesOf([]cache.NodeID{2, 99, 2})}))
+		c.Write(appendJSON(nil, frameRow, rowFrame{Who: encodeIDs([]cache.NodeID{2, 99, 2})}))
 		for {
 			if f, _ = nextRow(t, in); len(f.Up) > 0 {
 				break
@@ -65,18 +65,18 @@ func TestAskedWho(t *testing.T) {
 		a.book.Learn(Peer{ID: 7, Addrs: []string{"10.0.0.7:1"}})
 		c, in := greet(t, n, 3, a)
 		nextRow(t, in)
-		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: bytesOf([]cache.NodeID{1, 2, 7, 8})}))
+		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: encodeIDs([]cache.NodeID{1, 2, 7, 8})}))
 		for {
 			f, _ := nextRow(t, in)
 			if len(f.Who) == 0 {
 				continue
 			}
-			if who := fmt.Sprint(nodesOf(f.Who)); who != fmt.Sprint([]cache.NodeID{8}) {
+			if who := fmt.Sprint(decodeIDs(f.Who)); who != fmt.Sprint([]cache.NodeID{8}) {
 				t.Errorf("asked about %s", who)
 			}
 			break
 		}
-		c.Write(appendJSON(nil, frameRow, rowFrame{Up: []seen{{identity: identity{ID: 8, Host: "h8", Port: 5}, Addr: "10.0.0.8:5"}}}))
+		c.Write(appendJSON(nil, frameRow, rowFrame{Up: []memberInfo{{identity: identity{ID: 8, Host: "h8", Port: 5}, Addr: "10.0.0.8:5"}}}))
 		synctest.Wait()
 		if p, ok := a.book.Peer(8); !ok || p.Host != "h8" || fmt.Sprint(a.memberList.ensure(103).matrixRow().Up) != "[0000000000000001 0000000000000002 0000000000000007 0000000000000008]" {
 			t.Errorf("%+v, %+v", p, a.memberList.ensure(103).matrixRow())
@@ -91,27 +91,27 @@ func TestAskedWho(t *testing.T) {
 // made.
 func TestOwnRow(t *testing.T) {
 	to := &Link{conn: void{}, peerHello: hello{Version: OldestVersion}}
-	at := func(n int) (s seen) { s.ID = id(n); return s }
-	up := map[cache.NodeID]seen{1: at(1), 2: at(2)}
+	at := func(n int) (s memberInfo) { s.ID = id(n); return s }
+	up := map[cache.NodeID]memberInfo{1: at(1), 2: at(2)}
 	var r ownRow
 	r.update(up, map[string]string{"x": "refused"})
-	f, told, more := r.tell(0, to)
-	if !f.Whole || len(nodesOf(f.IDs)) != 2 || f.Down["x"] != "refused" || more {
+	f, told, more := r.nextFrame(0, to)
+	if !f.Whole || len(decodeIDs(f.IDs)) != 2 || f.Down["x"] != "refused" || more {
 		t.Errorf("%+v", f)
 	}
-	if f, now, _ := r.tell(told, to); f != nil || now != told {
+	if f, now, _ := r.nextFrame(told, to); f != nil || now != told {
 		t.Errorf("nothing has changed: %+v", f)
 	}
 	delete(up, 1)
 	up[3] = at(3)
 	r.update(up, nil)
-	if f, told, _ = r.tell(told, to); f.Whole || fmt.Sprint(nodesOf(f.IDs), f.Gone) != fmt.Sprint([]cache.NodeID{3}, []id{1}) || f.Down["x"] != "" || len(f.Down) != 1 {
+	if f, told, _ = r.nextFrame(told, to); f.Whole || fmt.Sprint(decodeIDs(f.IDs), f.Gone) != fmt.Sprint([]cache.NodeID{3}, []id{1}) || f.Down["x"] != "" || len(f.Down) != 1 {
 		t.Errorf("%+v", f)
 	}
 	for i := range 2 * maxGone { // each comes and goes
-		r.update(map[cache.NodeID]seen{cache.NodeID(10 + i): at(10 + i)}, nil)
+		r.update(map[cache.NodeID]memberInfo{cache.NodeID(10 + i): at(10 + i)}, nil)
 	}
-	if f, _, _ = r.tell(told, to); !f.Whole || len(nodesOf(f.IDs)) != 1 || len(f.Gone) != 0 || len(r.up) > maxGone+1 {
+	if f, _, _ = r.nextFrame(told, to); !f.Whole || len(decodeIDs(f.IDs)) != 1 || len(f.Gone) != 0 || len(r.up) > maxGone+1 {
 		t.Errorf("after more than is listed: %+v, %d entries", f, len(r.up))
 	}
 }
@@ -124,14 +124,14 @@ func TestRelearn(t *testing.T) {
 		a.run()
 		c, in := greet(t, n, 3, a)
 		nextRow(t, in)
-		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: bytesOf([]cache.NodeID{8})}))
+		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: encodeIDs([]cache.NodeID{8})}))
 		for asked := 0; asked < 2; {
 			if f, _ := nextRow(t, in); len(f.Who) > 0 {
 				asked++
 			}
 		}
 		c.Close()
-		if since := time.Since(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)); since > 2*relearnEvery {
+		if since := time.Since(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)); since > 2*directoryRefreshInterval {
 			t.Errorf("after %v", since)
 		}
 		a.close()

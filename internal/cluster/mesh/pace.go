@@ -18,58 +18,58 @@ const (
 	maxDialSpread = time.Second
 	handful       = 8
 	// maxDialling is how many dials of a node may be under way. A dial that has not connected
-	// after dialTurn does not count any more, as hosts that are down must not delay the
+	// after dialPermitTimeout does not count any more, as hosts that are down must not delay the
 	// others. A dial that has connected is waiting for a busy host and counts for up to half
 	// of OpenTimeout: more dials would make that host busier.
-	maxDialling = handful
-	dialTurn    = 100 * time.Millisecond
-	// missedPause is added to the longest back-off for each missing peer: 150 peers beyond a
+	maxDialling       = handful
+	dialPermitTimeout = 100 * time.Millisecond
+	// backoffPerMissingPeer is added to the longest back-off for each missing peer: 150 peers beyond a
 	// partition are dialled 200 times a second in total.
-	missedPause = 5 * time.Millisecond
+	backoffPerMissingPeer = 5 * time.Millisecond
 )
 
-// spread returns the time over which a node makes its first dials.
-func (d *Dialer) spread() time.Duration {
+// initialDialWindow returns the time over which a node makes its first dials.
+func (d *Dialer) initialDialWindow() time.Duration {
 	d.mu.Lock()
-	n := len(d.pursuits)
+	n := len(d.dialLoops)
 	d.mu.Unlock()
 	return min(dialSpread*time.Duration(max(n-handful, 0)), maxDialSpread)
 }
 
-// missedAtMost returns the longest back-off for a peer that had a link before.
-func (d *Dialer) missedAtMost() time.Duration {
+// reconnectBackoffLimit returns the longest back-off for a peer that had a link before.
+func (d *Dialer) reconnectBackoffLimit() time.Duration {
 	d.mu.Lock()
 	n := len(d.failures)
 	d.mu.Unlock()
-	return min(max(maxMissed, time.Duration(n)*missedPause), maxBackoff)
+	return min(max(maxReconnectBackoff, time.Duration(n)*backoffPerMissingPeer), maxBackoff)
 }
 
-// A leave is the permission to dial.
-type leave struct {
-	late *time.Timer
-	end  func()
+// A dialPermit is the permission to dial.
+type dialPermit struct {
+	expiry   *time.Timer
+	freeSlot func()
 }
 
-// turn waits until a dial may begin; it returns nil if ctx ends first.
-func (d *Dialer) turn(ctx context.Context) *leave {
+// acquirePermit waits until a dial may begin; it returns nil if ctx ends first.
+func (d *Dialer) acquirePermit(ctx context.Context) *dialPermit {
 	select {
-	case d.dialling <- struct{}{}:
+	case d.dialSlots <- struct{}{}:
 	case <-ctx.Done():
 		return nil
 	}
-	end := sync.OnceFunc(func() { <-d.dialling })
-	return &leave{time.AfterFunc(dialTurn, end), end}
+	end := sync.OnceFunc(func() { <-d.dialSlots })
+	return &dialPermit{time.AfterFunc(dialPermitTimeout, end), end}
 }
 
 // connected keeps the permission until the peer has had time to answer.
-func (t *leave) connected(atMost time.Duration) {
-	if t.late.Stop() {
-		t.late.Reset(atMost)
+func (t *dialPermit) connected(atMost time.Duration) {
+	if t.expiry.Stop() {
+		t.expiry.Reset(atMost)
 	}
 }
 
-// over returns the permission.
-func (t *leave) over() {
-	t.late.Stop()
-	t.end()
+// release returns the permission.
+func (t *dialPermit) release() {
+	t.expiry.Stop()
+	t.freeSlot()
 }

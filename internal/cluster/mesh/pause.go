@@ -17,15 +17,15 @@ import (
 // maxPause is the longest time between two reviews that does not count as a pause.
 const maxPause = 250 * time.Millisecond
 
-// pauses is what the supervisor knows of pauses of this process, in ns of Config.Now: unlike the
+// pauseDetector is what the supervisor knows of pauses of this process, in ns of Config.Now: unlike the
 // monotonic clock, that goes on while the machine is suspended.
-type pauses struct {
+type pauseDetector struct {
 	reconciled atomic.Int64 // the last review; 0 while reviews are not periodic
 	ended      atomic.Int64 // the last pause
 }
 
 // note records a review and reports whether a pause came before it.
-func (s *pauses) note(now time.Time, periodic bool) (paused bool) {
+func (s *pauseDetector) note(now time.Time, periodic bool) (paused bool) {
 	last := s.reconciled.Load()
 	paused = last != 0 && now.UnixNano()-last > int64(maxPause)
 	if paused {
@@ -39,8 +39,8 @@ func (s *pauses) note(now time.Time, periodic bool) (paused bool) {
 	return paused
 }
 
-// running returns for how long this process has run without a known pause.
-func (s *Supervisor) running() time.Duration {
+// timeSincePause returns for how long this process has run without a known pause.
+func (s *Supervisor) timeSincePause() time.Duration {
 	pauses, now := &s.pauses, s.c.Now().UnixNano()
 	if last := pauses.reconciled.Load(); last != 0 && now-last > int64(maxPause) {
 		return 0 // the supervisor has not run yet since
@@ -52,24 +52,24 @@ func (s *Supervisor) running() time.Duration {
 }
 
 // pausedWithin reports whether this process has stood still in the last d.
-func (s *Supervisor) pausedWithin(d time.Duration) bool { return s.running() <= d }
+func (s *Supervisor) pausedWithin(d time.Duration) bool { return s.timeSincePause() <= d }
 
-// A probe is the wait for a peer to confirm this node's last Ask.
-type probe struct {
+// A confirmationWait is the wait for a peer to confirm this node's last Ask.
+type confirmationWait struct {
 	began  time.Time // zero if none is under way
 	heard  time.Time // when the peer last showed that it is not silent
 	frames uint64    // link.framesIn then
 }
 
-// ask requests confirmations from the linked peers, and from those whose link has ended after a
+// requestConfirmations requests confirmations from the linked peers, and from those whose link has ended after a
 // time. It is called with supervisor.mu.
-func (s *Supervisor) ask(now, lostAfter time.Time) {
+func (s *Supervisor) requestConfirmations(now, lostAfter time.Time) {
 	s.asked++
 	for _, p := range s.memberList.All() {
 		p.mu.Lock()
-		able := p.known.Version >= HealthVersion && p.known.Receive
+		able := p.lastHello.Version >= HealthVersion && p.lastHello.Receive
 		if able && (p.active != nil || p.lostAt.After(lostAfter)) {
-			p.health.probe = probe{began: now, heard: now}
+			p.health.confirmation = confirmationWait{began: now, heard: now}
 		}
 		p.mu.Unlock()
 	}
@@ -81,20 +81,20 @@ func (s *Supervisor) ask(now, lostAfter time.Time) {
 func (s *Supervisor) unconfirmed(now time.Time) (name string) {
 	for _, p := range s.memberList.All() {
 		p.mu.Lock()
-		if p.probingLocked(now, s.asked) {
-			name = textfmt.Host(p.known.name())
+		if p.awaitsConfirmationLocked(now, s.asked) {
+			name = textfmt.Host(p.lastHello.name())
 		} else {
-			p.health.probe = probe{}
+			p.health.confirmation = confirmationWait{}
 		}
 		p.mu.Unlock()
 	}
 	return name
 }
 
-// probingLocked reports whether the peer's confirmation may still come. A peer that is silent
+// awaitsConfirmationLocked reports whether the peer's confirmation may still come. A peer that is silent
 // stands still itself or is cut off, and must not hold this node's clients back.
-func (p *Member) probingLocked(now time.Time, asked uint64) bool {
-	q, l := &p.health.probe, p.active
+func (p *Member) awaitsConfirmationLocked(now time.Time, asked uint64) bool {
+	q, l := &p.health.confirmation, p.active
 	switch {
 	case q.began.IsZero(), p.left, p.health.in.Confirmed >= asked, now.Sub(q.began) >= p.m.c.LinkTimeout:
 		return false

@@ -18,21 +18,21 @@ import (
 func (p *Member) Name() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return fmt.Sprintf("%.64s/%.64s.%.64s", p.known.Host, p.known.Service, p.known.Endpoint)
+	return fmt.Sprintf("%.64s/%.64s.%.64s", p.lastHello.Host, p.lastHello.Service, p.lastHello.Endpoint)
 }
 
 // wasLinked reports whether there ever was a link with a peer.
 func (p *Member) wasLinked() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.known.ID != 0
+	return p.lastHello.ID != 0
 }
 
 // leftSilently reports, once per peer, that it had a link and did not say goodbye.
 func (p *Member) leftSilently() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.left || p.known.ID == 0 {
+	if p.left || p.lastHello.ID == 0 {
 		return false
 	}
 	p.left = true
@@ -57,9 +57,9 @@ func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
 	return nil
 }
 
-// arrivedLocked returns the last change of this node that some peer has acknowledged.
-func (m *Mesh) arrivedLocked() uint64 {
-	most := m.arrived
+// highestAckedLocked returns the last change of this node that some peer has acknowledged.
+func (m *Mesh) highestAckedLocked() uint64 {
+	most := m.ackedByDropped
 	for _, p := range m.memberList.All() {
 		most = max(most, p.acked.Load())
 	}
@@ -74,7 +74,7 @@ func (c *Config) name() string { return c.Host + "/" + c.Service + "." + c.Endpo
 // knownName returns name, or "" if the peer has never been linked.
 func (p *Member) knownName() string {
 	p.mu.Lock()
-	known := p.known.ID != 0
+	known := p.lastHello.ID != 0
 	p.mu.Unlock()
 	if !known {
 		return ""
@@ -83,7 +83,7 @@ func (p *Member) knownName() string {
 }
 
 // closeAll says goodbye on every link and waits until all have ended, at most twice
-// farewellTime. While a key is locked, the goodbye does not say that the node leaves: the
+// goawayTimeout. While a key is locked, the goodbye does not say that the node leaves: the
 // key's source may still change, and peers that take this node for dead do not serve strict
 // regions until its successor is there.
 func (m *Mesh) closeAll() {
@@ -105,7 +105,7 @@ func (m *Mesh) closeAll() {
 // goodbye returns the goodbye for a peer; it also says whether there are changes that the peer
 // has not acknowledged.
 func (m *Mesh) goodbye(p *Member, h *hello) goaway {
-	return goaway{Reason: leaving, Leaving: !m.leases.Holding(), Exits: h.hasViews() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
+	return goaway{Reason: shutdownReason, Leaving: !m.leases.Holding(), Exits: h.hasViews() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
 
 // A Member is the record of another endpoint, independent of any one link.
@@ -121,27 +121,27 @@ type Member struct {
 	// mutex as idle.
 	adopting chan struct{}
 
-	mu      sync.Mutex // guards what follows
-	active  *Link
-	known   hello                     // its last hello
-	row     row                       // its latest row
-	heard   time.Time                 // when the row arrived
-	news    chan struct{}             // closed and replaced when active or acked changes
-	left    bool                      // its last link ended with a goodbye
-	exited  bool                      // see processEnded
-	lostAt  time.Time                 // when its last link ended
-	at      string                    // address at which it could be dialled by its last link
-	shares  map[string]coherence.Mode // regions that it has → mode
-	lost    span                      // changes of our log that were replaced by a gap
-	healed  uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
-	rounds  rounds                    // of syncs
-	health  peerHealth
-	gap     gapRecord
-	reached time.Time // when a dial last connected; zero if its hellos have failed
+	mu        sync.Mutex // guards what follows
+	active    *Link
+	lastHello hello                     // its last hello
+	row       row                       // its latest row
+	heard     time.Time                 // when the row arrived
+	changed   chan struct{}             // closed and replaced when active or acked changes
+	left      bool                      // its last link ended with a goodbye
+	exited    bool                      // see processEnded
+	lostAt    time.Time                 // when its last link ended
+	dialAddr  string                    // address at which it could be dialled by its last link
+	shares    map[string]coherence.Mode // regions that it has → mode
+	lost      changeRange               // changes of our log that were replaced by a gap
+	healed    uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
+	rounds    syncRounds                // of syncs
+	health    peerHealth
+	gap       gapRecord
+	reached   time.Time // when a dial last connected; zero if its hellos have failed
 
-	states   []any      // see PerMember
-	applying sync.Mutex // held while its log is applied, since two links may overlap; it comes before all other locks
-	canary   canary     // how long changes take to reach it
+	states   []any        // see PerMember
+	applying sync.Mutex   // held while its log is applied, since two links may overlap; it comes before all other locks
+	latency  latencyStats // how long changes take to reach it
 
 	watched      atomic.Bool   // the supervisor waits for its acknowledgements
 	ended        atomic.Bool   // discovery is notified that its process has ended
@@ -165,20 +165,20 @@ func (p *Member) Link() *Link {
 	return p.active
 }
 
-// plain returns 1 for a link whose peer is older than collectionVersion, otherwise 0.
-func (l *Link) plain() int64 {
+// legacyCount returns 1 for a link whose peer is older than collectionVersion, otherwise 0.
+func (l *Link) legacyCount() int64 {
 	if l != nil && l.peerHello.Version < collectionVersion {
 		return 1
 	}
 	return 0
 }
 
-// A span is the changes numbered from one up to but not including another.
-type span struct{ from, to uint64 }
+// A changeRange is the changes numbered from one up to but not including another.
+type changeRange struct{ from, to uint64 }
 
-// skipped records a gap in what the peer is sent. Its cumulative acknowledgements also cover
+// recordSentGap records a gap in what the peer is sent. Its cumulative acknowledgements also cover
 // these changes, which it never received.
-func (p *Member) skipped(from, to uint64) {
+func (p *Member) recordSentGap(from, to uint64) {
 	p.mu.Lock()
 	if p.lost.to == 0 {
 		p.lost.from = from
@@ -194,17 +194,17 @@ func (p *Member) lostTo() uint64 {
 	return p.lost.to
 }
 
-// hasLocked reports whether the peer has applied a change. For changes between two gaps it
+// hasAppliedLocked reports whether the peer has applied a change. For changes between two gaps it
 // returns false until a sync has followed, which is safe.
-func (p *Member) hasLocked(change uint64) bool {
+func (p *Member) hasAppliedLocked(change uint64) bool {
 	skipped := p.lost.from <= change && change < p.lost.to
 	synced := p.m.c.Receive && change < p.healed
 	return p.acked.Load() >= change && (!skipped || synced)
 }
 
-func (p *Member) announceLocked() {
-	close(p.news)
-	p.news = make(chan struct{})
+func (p *Member) notifyLocked() {
+	close(p.changed)
+	p.changed = make(chan struct{})
 }
 
 // ack records the last change that the peer has applied.
@@ -215,19 +215,19 @@ func (p *Member) ack(seq uint64) {
 			return
 		}
 		if p.acked.CompareAndSwap(old, seq) {
-			p.timed(old, seq)
+			p.recordAckLatency(old, seq)
 			break
 		}
 	}
 	p.mu.Lock()
-	p.announceLocked()
+	p.notifyLocked()
 	p.mu.Unlock()
-	p.advanced()
+	p.wakeAckWaiters()
 }
 
-// advanced wakes the goroutines that wait for the peer to have more.
-func (p *Member) advanced() {
-	p.m.ackers.Wake()
+// wakeAckWaiters wakes the goroutines that wait for the peer to have more.
+func (p *Member) wakeAckWaiters() {
+	p.m.ackNotifier.Wake()
 	if p.watched.Load() {
 		p.m.supervisor.wake()
 	}
@@ -238,7 +238,7 @@ func (p *Member) advanced() {
 func (p *Member) await(ctx context.Context, condition func() bool) bool {
 	for {
 		p.mu.Lock()
-		news, holds := p.news, condition()
+		news, holds := p.changed, condition()
 		p.mu.Unlock()
 		if holds {
 			return true
@@ -294,5 +294,5 @@ func (p *Member) Reaches(other cache.NodeID) bool {
 func (p *Member) Node() cache.NodeID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return cache.NodeID(p.known.Node)
+	return cache.NodeID(p.lastHello.Node)
 }

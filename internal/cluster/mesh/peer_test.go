@@ -17,7 +17,7 @@ import (
 )
 
 // greet exchanges hellos with a station as a peer would.
-func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hello)) (net.Conn, *input) {
+func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hello)) (net.Conn, *connReader) {
 	t.Helper()
 	c := stranger(t, n, host, to)
 	h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: id(100 + host), Node: id(host) << 8, Host: fmt.Sprint("h", host), Service: "raw", Endpoint: "LTCP"}, Receive: true, Dial: 1}
@@ -25,7 +25,7 @@ func greet(t *testing.T, n *memnet.Net, host int, to *station, edit ...func(*hel
 		e(h)
 	}
 	c.Write(appendJSON([]byte(Magic), frameHello, h))
-	in := newInput(c)
+	in := newConnReader(c)
 	if ft, p, err := readFrame(in, nil); err != nil || ft != frameHello {
 		t.Fatalf("%s %q, %v", ft, p, err)
 	}
@@ -118,7 +118,7 @@ func TestSendOnly(t *testing.T) {
 		}
 		began := time.Now()
 		a.close()
-		if time.Since(began) > farewellTime {
+		if time.Since(began) > goawayTimeout {
 			t.Errorf("leaving waited %v for one that acknowledges nothing", time.Since(began))
 		}
 		b.close()
@@ -165,12 +165,12 @@ func TestRowsFit(t *testing.T) {
 		for i := range 300 {
 			l := a.newLink(void{}, false, a.hello(void{}, 0), &hello{identity: identity{ID: id(1000 + i), Host: name, Service: name, Endpoint: name, Advertise: name, Port: 5}}, nil)
 			a.memberList.ensure(cache.NodeID(1000 + i)).active = l
-			to.asked = append(to.asked, cache.NodeID(1000+i))
+			to.idsQueried = append(to.idsQueried, cache.NodeID(1000+i))
 		}
 		var told uint64
 		frame := func() *rowFrame {
-			a.lookAtLinks()
-			f, now, _ := a.row.tell(told, to)
+			a.updateOwnRow()
+			f, now, _ := a.row.nextFrame(told, to)
 			told = now
 			if b, _ := json.Marshal(f); len(b) > maxRow {
 				t.Errorf("a row of %d bytes", len(b))
@@ -205,7 +205,7 @@ func TestRowsFit(t *testing.T) {
 func TestRowIsCleaned(t *testing.T) {
 	l, stop := loneLink()
 	defer stop()
-	b, _ := json.Marshal(rowFrame{Down: map[string]string{"x\x1b[2J": strings.Repeat("\x1b]", 10_000)}, Up: []seen{{identity: identity{ID: 7, Host: "\x1b"}, Addr: "10.0.0.7:1"}}})
+	b, _ := json.Marshal(rowFrame{Down: map[string]string{"x\x1b[2J": strings.Repeat("\x1b]", 10_000)}, Up: []memberInfo{{identity: identity{ID: 7, Host: "\x1b"}, Addr: "10.0.0.7:1"}}})
 	feed(l, fr(frameRow, b))
 	for k, why := range l.peer.matrixRow().Down {
 		if strings.Contains(k+why, "\x1b") || len(why) > maxCause {

@@ -62,8 +62,8 @@ func (q *priorityLane) passed(first, end uint64) {
 	}
 }
 
-// takes reports whether a record travels in a priority frame when the lane reaches it.
-func (q *priorityLane) takes(record []byte) (region string, ok bool) {
+// carries reports whether a record travels in a priority frame when the lane reaches it.
+func (q *priorityLane) carries(record []byte) (region string, ok bool) {
 	number := changelog.RegionOf(record)
 	if number >= uint64(len(q.names)) {
 		for _, name := range q.l.m.c.Log.Names(len(q.names)) {
@@ -113,7 +113,7 @@ func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
 			payload = payload[:0]
 		}
 		q.next++
-		if region, ok := q.takes(record); ok {
+		if region, ok := q.carries(record); ok {
 			payload = append(valuecodec.AppendText(payload, region), record...)
 		}
 	}
@@ -133,7 +133,7 @@ func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
 	var out []byte // nil until a record is replaced
 	number, at := first, 0
 	for record := range changelog.Records(records) {
-		_, taken := q.takes(record)
+		_, taken := q.carries(record)
 		sent := taken && q.from <= number && number < q.next
 		switch {
 		case sent && out == nil:
@@ -152,8 +152,8 @@ func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
 	return out
 }
 
-// takePriority applies changes ahead of their place in the peer's log.
-func (l *Link) takePriority(s *Payload) error {
+// handlePriority applies changes ahead of their place in the peer's log.
+func (l *Link) handlePriority(s *Payload) error {
 	through := s.Uint64()
 	now := l.m.c.Now().UnixMilli()
 	var bound boundRegion
@@ -184,10 +184,10 @@ func (l *Link) takePriority(s *Payload) error {
 	return nil
 }
 
-// takePriorityAck records how far the peer has applied the priority frames.
-func (l *Link) takePriorityAck(s *Payload) error {
+// handlePriorityAck records how far the peer has applied the priority frames.
+func (l *Link) handlePriorityAck(s *Payload) error {
 	l.priorityAcked.Store(min(s.Uint64(), l.m.Logged()))
-	l.peer.advanced()
+	l.peer.wakeAckWaiters()
 	return nil
 }
 

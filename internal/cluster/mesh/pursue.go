@@ -17,15 +17,15 @@ import (
 const (
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 2 * time.Second
-	// maxMissed replaces maxBackoff for a peer that had a link before. When a network heals,
+	// maxReconnectBackoff replaces maxBackoff for a peer that had a link before. When a network heals,
 	// that peer is back without notice, and this pause alone determines how long the two stay
 	// apart. A hundred nodes that miss a killed one cause some 300 refused connections a
 	// second on its host.
-	maxMissed = 300 * time.Millisecond
+	maxReconnectBackoff = 300 * time.Millisecond
 )
 
-// pursueAll keeps one pursuit running for every peer that the directory names.
-func (d *Dialer) pursueAll(ctx context.Context) error {
+// manageDialLoops keeps one pursuit running for every peer that the directory names.
+func (d *Dialer) manageDialLoops(ctx context.Context) error {
 	for {
 		known := d.c.Directory.Peers()
 		d.m.reconcileMembers(known) // before any dial
@@ -35,23 +35,23 @@ func (d *Dialer) pursueAll(ctx context.Context) error {
 				wanted[p.Key()] = p
 			}
 		}
-		d.letGo(wanted)
+		d.stopUnwantedLoops(wanted)
 		closing := d.m.isClosing()
 		d.mu.Lock()
 		for k, p := range wanted {
-			if d.pursuits[k] == nil && !closing {
+			if d.dialLoops[k] == nil && !closing {
 				one, cancel := context.WithCancel(ctx)
-				d.pursuits[k] = cancel
-				d.m.Go(func(context.Context) { d.pursue(ctx, one, k, p.ID) })
+				d.dialLoops[k] = cancel
+				d.m.Go(func(context.Context) { d.runDialLoop(ctx, one, k, p.ID) })
 			}
 		}
 		d.mu.Unlock()
-		rest := time.Now().Add(time.Duration(len(wanted)) * pursuePausePerPeer)
+		rest := time.Now().Add(time.Duration(len(wanted)) * debouncePerPeer)
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-d.c.Directory.Changed():
-		case <-d.restartPursuits:
+		case <-d.restartLoops:
 		}
 		if wait := time.Until(rest); wait > 0 {
 			sleep.For(ctx, wait)
@@ -59,16 +59,16 @@ func (d *Dialer) pursueAll(ctx context.Context) error {
 	}
 }
 
-// letGo ends the pursuits of peers that are not wanted any more, and drops their failure
+// stopUnwantedLoops ends the pursuits of peers that are not wanted any more, and drops their failure
 // reasons.
-func (d *Dialer) letGo(wanted map[string]Peer) {
+func (d *Dialer) stopUnwantedLoops(wanted map[string]Peer) {
 	explained := false
 	d.mu.Lock()
-	for k, cancel := range d.pursuits {
+	for k, cancel := range d.dialLoops {
 		if _, ok := wanted[k]; !ok {
 			cancel()
 			explained = explained || d.failures[k] != ""
-			delete(d.pursuits, k)
+			delete(d.dialLoops, k)
 			delete(d.failures, k)
 			delete(d.warned, k)
 		}
@@ -79,9 +79,9 @@ func (d *Dialer) letGo(wanted map[string]Peer) {
 	}
 }
 
-// pursuePausePerPeer collects changes of the directory that follow each other closely: while a
+// debouncePerPeer collects changes of the directory that follow each other closely: while a
 // cluster of N starts there are N of them, and each makes this node go through all peers.
-const pursuePausePerPeer = 20 * time.Microsecond
+const debouncePerPeer = 20 * time.Microsecond
 
 // Key identifies the peer: by its id, or by its address while that is unknown.
 func (p Peer) Key() string {
@@ -115,14 +115,14 @@ func (d *Dialer) Called(k string) string {
 	return k
 }
 
-// pursue keeps a link to one peer. It dials when there is none, with a jittered back-off, so
+// runDialLoop keeps a link to one peer. It dials when there is none, with a jittered back-off, so
 // that the nodes of a restarted cluster do not dial in step.
 //
 // A dial that has begun goes on when the pursuit ends (ctx), until all pursuits end (all): the
 // peer's id may have become known in the meantime, and the peer is then pursued under that id.
-func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
+func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID) {
 	backoff := minBackoff
-	d.firstMove(ctx, id)
+	d.delayFirstDial(ctx, id)
 	for ctx.Err() == nil {
 		if id != 0 {
 			d.memberList.ensure(id).waitGone(ctx)
@@ -135,25 +135,25 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		}
 		began := time.Now()
 		addrs := d.addrs(k, id)
-		if len(addrs) == 0 { // the directory has dropped it, and pursueAll is about to end this pursuit
+		if len(addrs) == 0 { // the directory has dropped it, and manageDialLoops is about to end this pursuit
 			sleep.For(ctx, maxBackoff)
 			continue
 		}
-		t := d.turn(ctx)
+		t := d.acquirePermit(ctx)
 		if t == nil {
 			return
 		}
 		if id != 0 && d.memberList.ensure(id).Link() != nil {
-			t.over()
+			t.release()
 			continue
 		}
 		l, err := d.dialAny(all, addrs, id, t)
-		t.over()
+		t.release()
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return
 		case err == nil:
-			d.note(k, "")
+			d.setFailure(k, "")
 			d.m.serveLink(l)
 			select {
 			case <-l.done:
@@ -162,7 +162,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		case errors.Is(err, errSelf) && id == 0, errors.Is(err, cache.ErrClosed):
 			return
 		case errors.Is(err, errDuplicate):
-			d.note(k, "")
+			d.setFailure(k, "")
 		default:
 			d.noteFailure(k, err)
 			if p, ok := d.c.Directory.Peer(id); ok {
@@ -173,12 +173,12 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 			backoff = minBackoff
 		}
 		most := maxBackoff
-		if d.prompt || (id != 0 && d.memberList.ensure(id).wasLinked()) {
-			most = d.missedAtMost()
+		if d.redialFast || (id != 0 && d.memberList.ensure(id).wasLinked()) {
+			most = d.reconnectBackoffLimit()
 		}
 		backoff = min(backoff, most)
 		pause := backoff/2 + rand.N(backoff)
-		if d.prompt && err != nil {
+		if d.redialFast && err != nil {
 			pause -= time.Since(began) // a dial that has timed out was pause enough
 		}
 		sleep.For(ctx, pause)
@@ -200,13 +200,13 @@ const maxWarnings = 4
 // noteFailure is note for a dial, and logs each reason once in an outage. All failures to reach a
 // peer count as one, because those of a dead host alternate as its ARP entry expires.
 func (d *Dialer) noteFailure(k string, err error) {
-	d.note(k, err.Error())
+	d.setFailure(k, err.Error())
 	kind := err.Error()
 	if errors.As(err, new(unreachableError)) {
 		kind = ""
 	}
 	d.mu.Lock()
-	news := d.pursuits[k] != nil && len(d.warned[k]) < maxWarnings && !slices.Contains(d.warned[k], kind)
+	news := d.dialLoops[k] != nil && len(d.warned[k]) < maxWarnings && !slices.Contains(d.warned[k], kind)
 	if news {
 		d.warned[k] = append(d.warned[k], kind)
 	}
@@ -216,11 +216,11 @@ func (d *Dialer) noteFailure(k string, err error) {
 	}
 }
 
-// note stores why a pursuit has no link, for the status.
-func (d *Dialer) note(k, reason string) {
+// setFailure stores why a pursuit has no link, for the status.
+func (d *Dialer) setFailure(k, reason string) {
 	d.mu.Lock()
 	old := d.failures[k]
-	if d.pursuits[k] == nil {
+	if d.dialLoops[k] == nil {
 		d.mu.Unlock()
 		return
 	}
@@ -240,19 +240,19 @@ func (d *Dialer) note(k, reason string) {
 // it is dialled again from time to time. As soon as any node of one part reaches the other
 // part, all nodes of both parts learn of each other.
 const (
-	againEvery = 10 * time.Second // plus or minus a fifth
-	aloneEvery = time.Second      // as long as there is no link at all
+	redialInterval      = 10 * time.Second // plus or minus a fifth
+	redialIntervalAlone = time.Second      // as long as there is no link at all
 )
 
-// anyone is the id for a dial that only finds out which member answers: it replaces no link.
-const anyone = ^cache.NodeID(0)
+// anyMember is the id for a dial that only finds out which member answers: it replaces no link.
+const anyMember = ^cache.NodeID(0)
 
-// dialAgain dials the configured addresses, one at a time.
-func (d *Dialer) dialAgain(ctx context.Context) error {
+// redialConfigured dials the configured addresses, one at a time.
+func (d *Dialer) redialConfigured(ctx context.Context) error {
 	last := time.Now()
 	for ctx.Err() == nil {
-		sleep.For(ctx, time.Duration((0.8+0.4*rand.Float64())*float64(aloneEvery)))
-		if len(d.memberList.Linked()) > 0 && time.Since(last) < againEvery || ctx.Err() != nil {
+		sleep.For(ctx, time.Duration((0.8+0.4*rand.Float64())*float64(redialIntervalAlone)))
+		if len(d.memberList.Linked()) > 0 && time.Since(last) < redialInterval || ctx.Err() != nil {
 			continue
 		}
 		last = time.Now()
@@ -280,46 +280,46 @@ func (d *Dialer) dialHints(ctx context.Context) error {
 			return nil
 		case addr := <-d.hints:
 			d.identify(ctx, addr)
-			sleep.For(ctx, maxMissed)
+			sleep.For(ctx, maxReconnectBackoff)
 		}
 	}
 }
 
 // identify dials an address to find out which member answers. A link that comes of it is kept.
-func (d *Dialer) identify(ctx context.Context, addr string) answer {
-	t := d.turn(ctx)
+func (d *Dialer) identify(ctx context.Context, addr string) dialResult {
+	t := d.acquirePermit(ctx)
 	if t == nil {
-		return answer{}
+		return dialResult{}
 	}
-	defer t.over()
+	defer t.release()
 	began := time.Now()
-	l, err := d.m.dial(ctx, addr, anyone, t)
+	l, err := d.m.dial(ctx, addr, anyMember, t)
 	if err == nil {
 		d.m.serveLink(l)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if a := d.answers[addr]; !a.at.Before(began) {
+	if a := d.results[addr]; !a.at.Before(began) {
 		return a
 	}
-	return answer{}
+	return dialResult{}
 }
 
-// firstMove waits until this node may dial a peer that it has just learned of. The larger id
+// delayFirstDial waits until this node may dial a peer that it has just learned of. The larger id
 // leaves the first dial to the smaller, so that most pairs need only one dial.
-func (d *Dialer) firstMove(ctx context.Context, id cache.NodeID) {
+func (d *Dialer) delayFirstDial(ctx context.Context, id cache.NodeID) {
 	if id == 0 {
 		return
 	}
 	if d.memberList.self() < id || d.c.LightPeer { // no one dials a spoke
-		if most := d.spread(); most > 0 {
+		if most := d.initialDialWindow(); most > 0 {
 			d.waitLinked(ctx, id, rand.N(most))
 		}
 		return
 	}
 	began := time.Now()
 	for d.c.DialGrace > 0 && ctx.Err() == nil && d.memberList.ensure(id).Link() == nil {
-		wait := d.c.DialGrace + 2*d.spread() - time.Since(began) // there may be more peers in the meantime
+		wait := d.c.DialGrace + 2*d.initialDialWindow() - time.Since(began) // there may be more peers in the meantime
 		if wait <= 0 {
 			return
 		}

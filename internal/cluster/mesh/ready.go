@@ -17,7 +17,7 @@ func (m *Mesh) RegionsChanged() {
 	m.supervisor.noteRegions()
 	m.On.SharesChanged.emit()
 	for _, l := range m.memberList.Links() {
-		l.moreDue.Store(true)
+		l.sharesDue.Store(true)
 		l.Out.Wake()
 		if m.uncompared(l.peer) {
 			l.RequestRound()
@@ -46,17 +46,17 @@ const (
 	loaded
 )
 
-// A load is the way of a replicated region to its first answer. It is guarded by supervisor.mu.
-type load struct {
+// A regionLoad is the way of a replicated region to its first answer. It is guarded by supervisor.mu.
+type regionLoad struct {
 	servingFlag ServingFlag
 	stage       int
 	since       time.Time
 }
 
 // loadOf is called with supervisor.mu.
-func (s *Supervisor) loadOf(region string) *load {
+func (s *Supervisor) loadOf(region string) *regionLoad {
 	if s.loads[region] == nil {
-		s.loads[region] = &load{since: time.Now()}
+		s.loads[region] = &regionLoad{since: time.Now()}
 	}
 	return s.loads[region]
 }
@@ -87,7 +87,7 @@ func (s *Supervisor) Unready(r Region) string {
 	if s.IsReleased(r.Name()) {
 		return s.advanceLoad(r, now)
 	}
-	why := cmp.Or(s.advanceLoad(r, now), s.holding)
+	why := cmp.Or(s.advanceLoad(r, now), s.blockReason)
 	// The confirmation after a pause takes one round trip, which is no news for a load balancer.
 	if why == "" && !s.resuming.IsZero() && now.Sub(s.resuming) > maxPause {
 		return "this process stood still, and is catching up"
@@ -106,7 +106,7 @@ func (s *Supervisor) IsFilled(region string) bool {
 func (s *Supervisor) noteRegions() {
 	s.noting.Lock()
 	defer s.noting.Unlock()
-	timeout := usualTimeout
+	timeout := defaultAckTimeout
 	var ordered []string
 	for _, r := range s.c.Regions() {
 		acks := sessionAcks(r)
@@ -173,7 +173,7 @@ func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 		}
 		d.stage = filled
 		s.filled.Store(new(append(slices.Clip(s.filledRegions()), r)))
-		s.ask(now, now)
+		s.requestConfirmations(now, now)
 		s.memberList.WakeSyncs()
 	}
 	if d.stage == filled {

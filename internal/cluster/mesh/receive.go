@@ -21,10 +21,10 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// input reads a connection on which something must arrive at least every timeout. Its buffer
+// connReader reads a connection on which something must arrive at least every timeout. Its buffer
 // is large only during heavy traffic: a node may have hundreds of links, most of which carry
 // only heartbeats.
-type input struct {
+type connReader struct {
 	*bufio.Reader
 	conn    net.Conn
 	raw     io.Reader
@@ -44,16 +44,16 @@ const (
 	calmAfter = 64
 )
 
-func newInput(conn net.Conn) *input {
-	in := &input{conn: conn, opened: time.Now()}
+func newConnReader(conn net.Conn) *connReader {
+	in := &connReader{conn: conn, opened: time.Now()}
 	in.raw, _ = rawsock.Raw(conn)
 	in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
 	return in
 }
 
-// fit adapts the buffer size to the traffic, between two frames, and reports whether the link
+// resizeBuffer adapts the buffer size to the traffic, between two frames, and reports whether the link
 // is calm.
-func (in *input) fit() (calm bool) {
+func (in *connReader) resizeBuffer() (calm bool) {
 	if in.calm++; in.filled {
 		in.filled, in.calm = false, 0
 	}
@@ -70,7 +70,7 @@ func (in *input) fit() (calm bool) {
 }
 
 // hasFrame reports whether a whole frame is buffered.
-func (in *input) hasFrame() bool {
+func (in *connReader) hasFrame() bool {
 	if in.Buffered() < HeaderSize {
 		return false
 	}
@@ -82,7 +82,7 @@ type readFunc func(p []byte) (int, error)
 
 func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 
-func (in *input) readConn(p []byte) (int, error) {
+func (in *connReader) readConn(p []byte) (int, error) {
 	now := time.Now()
 	in.waiting.Store(max(1, int64(now.Sub(in.opened))))
 	if !now.Before(in.expires) {
@@ -104,7 +104,7 @@ func (in *input) readConn(p []byte) (int, error) {
 
 // moveDeadline sets the deadline of a read that began at some time. The reads that follow keep that deadline until it
 // passes, so that a frame costs no timer.
-func (in *input) moveDeadline(began time.Time) (moved bool) {
+func (in *connReader) moveDeadline(began time.Time) (moved bool) {
 	timeout := time.Duration(in.timeout.Load())
 	if timeout == 0 {
 		return false
@@ -112,7 +112,7 @@ func (in *input) moveDeadline(began time.Time) (moved bool) {
 	in.expires = began.Add(timeout)
 	in.conn.SetReadDeadline(in.expires)
 	if in.timeout.Load() == 0 { // meanwhile the final deadline was set
-		in.conn.SetReadDeadline(time.Now().Add(farewellTime))
+		in.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
 	}
 	return true
 }
@@ -147,18 +147,18 @@ func (l *Link) readFrames(resume func()) error {
 		l.m.counters.framesIn.Add(1)
 		l.framesIn.Add(1)
 		l.m.counters.bytesIn.Add(int64(HeaderSize + len(p)))
-		if err := l.handle(t, p); errors.As(err, &errAhead{}) || errors.Is(err, cache.ErrMemory) {
+		if err := l.handle(t, p); errors.As(err, &clockAheadError{}) || errors.Is(err, cache.ErrMemory) {
 			l.goaway(goaway{Reason: "refused: " + err.Error()})
 			l.in.timeout.Store(0)
-			l.conn.SetReadDeadline(time.Now().Add(farewellTime))
+			l.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
 			io.Copy(io.Discard, l.in) // until the peer has read the goodbye
 			return err
 		} else if err != nil {
 			return err
 		}
 		buf = p
-		calm := l.in.fit()
-		if calm && cap(buf) > smallInput || cap(buf) > maxKept {
+		calm := l.in.resizeBuffer()
+		if calm && cap(buf) > smallInput || cap(buf) > maxKeptBuffer {
 			buf = nil // so that one huge value does not keep its memory for the life of the link
 		}
 		if calm && len(l.fragments) == 0 {
@@ -167,8 +167,8 @@ func (l *Link) readFrames(resume func()) error {
 	}
 }
 
-// maxKept is the largest read buffer that a link keeps between frames.
-const maxKept = 1 << 20
+// maxKeptBuffer is the largest read buffer that a link keeps between frames.
+const maxKeptBuffer = 1 << 20
 
 func (l *Link) readError(err error) error {
 	switch {
@@ -177,21 +177,21 @@ func (l *Link) readError(err error) error {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", l.m.c.LinkTimeout)
 	}
-	return cause(err)
+	return stripAddrs(err)
 }
 
-// said starts the reasons that were received from a peer.
-const said = "the peer said: "
+// peerSaidPrefix starts the reasons that were received from a peer.
+const peerSaidPrefix = "the peer said: "
 
 // errGoodbye ends a link whose peer said goodbye.
 type errGoodbye struct{ goaway }
 
-func (e errGoodbye) Error() string { return said + Clean(e.Reason, MaxReason) }
+func (e errGoodbye) Error() string { return peerSaidPrefix + Clean(e.Reason, MaxReason) }
 
 // handle passes a frame of a registered type to its receiver.
 func (l *Link) handle(t FrameType, p []byte) error {
 	if t == frameFragment {
-		return l.takeFragment(p) // without a copy
+		return l.handleFragment(p) // without a copy
 	}
 	s := &l.payload
 	s.Rest, s.Bad, s.Frame = borrow.String(p), "", l.m.frames[t]
@@ -206,15 +206,15 @@ func (l *Link) handle(t FrameType, p []byte) error {
 	return s.Err()
 }
 
-func (l *Link) takeSecondHello(*Payload) error { return ProtocolErrorf("a second hello") }
+func (l *Link) handleSecondHello(*Payload) error { return ProtocolErrorf("a second hello") }
 
-// takeGoaway returns the error that ends the link.
-func (l *Link) takeGoaway(s *Payload) error {
+// handleGoaway returns the error that ends the link.
+func (l *Link) handleGoaway(s *Payload) error {
 	var g goaway
 	if err := s.JSON(&g); err != nil {
 		return err
 	}
-	for _, id := range nodesOf(g.Ended) {
+	for _, id := range decodeIDs(g.Ended) {
 		l.m.frontier.Died(id)
 	}
 	if g.Leaving {
@@ -235,14 +235,14 @@ func (l *Link) takeGoaway(s *Payload) error {
 	return errGoodbye{g}
 }
 
-// takeAck records how far the peer has applied this node's log.
-func (l *Link) takeAck(s *Payload) error {
+// handleAck records how far the peer has applied this node's log.
+func (l *Link) handleAck(s *Payload) error {
 	applied, last := s.Uint64(), l.m.c.Log.Next()-1
 	l.peer.ack(min(applied, last))
 	return nil
 }
 
-func (l *Link) heartbeat(s *Payload) error {
+func (l *Link) handleHeartbeat(s *Payload) error {
 	theirs, echoed, held := int64(s.Uint64()), int64(s.Uint64()), int64(s.Uint64())
 	if err := s.Err(); err != nil {
 		return err
@@ -262,7 +262,7 @@ func (l *Link) heartbeat(s *Payload) error {
 	}
 	if trip := now.UnixNano() - echoed - held; trip >= 0 {
 		l.trip.Store(trip)
-		l.peer.noteTrip(time.Duration(trip), false)
+		l.peer.recordLatency(time.Duration(trip), false)
 		l.peer.skew.Store(theirs + trip/2 - now.UnixNano() + int64(offsets))
 	}
 	if shared {
@@ -270,7 +270,7 @@ func (l *Link) heartbeat(s *Payload) error {
 	}
 	// Without half of the trip: theirs was already past when it arrived, so the peer's clock
 	// is ahead by at least this much. The trip may include the delay of a busy host.
-	return l.m.ahead("its clock", time.Unix(0, theirs).UnixMilli(), now.UnixMilli())
+	return l.m.checkSkew("its clock", time.Unix(0, theirs).UnixMilli(), now.UnixMilli())
 }
 
 // Silence returns for how long a read of the connection has been waiting.

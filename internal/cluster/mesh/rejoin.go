@@ -13,8 +13,8 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// takeMemberSet handles the set of members that the peer counts.
-func (l *Link) takeMemberSet(s *Payload) error {
+// handleMemberSet handles the set of members that the peer counts.
+func (l *Link) handleMemberSet(s *Payload) error {
 	if len(s.Rest)%10 != 0 || len(s.Rest)/10 > converge.MaxMembers {
 		s.Fail("a list of the wrong length")
 		return s.Err()
@@ -29,7 +29,7 @@ func (l *Link) takeMemberSet(s *Payload) error {
 		}
 		set = append(set, m)
 	}
-	if l.m.countsUsNot(set) {
+	if l.m.listsSelfAsEnded(set) {
 		l.m.rejoin(textfmt.Host(l.peer.Name()))
 	}
 	l.m.frontier.Reckons(l.peer.id, set)
@@ -70,7 +70,7 @@ func (m *Mesh) WithdrawStable(now uint64) {
 // time now has that time; peers get these elements by a sync, not from the log.
 func (m *Mesh) Rejoin(after uint64) {
 	m.mu.Lock()
-	m.kept = min(after, m.ackedLocked())
+	m.rejoinAckedLimit = min(after, m.ackedTimeLocked())
 	m.mu.Unlock()
 	m.c.Log.Drop()
 	m.rejoinAs("its clock was ahead", "clock was set back; rejoining with a new id")
@@ -98,16 +98,16 @@ func (m *Mesh) rejoinAs(reason, msg string) {
 			return nil
 		}
 		m.c.Logger.Warn(msg, "reason", reason, "id", m.ID())
-		m.become()
+		m.switchID()
 		return nil
 	})
 }
 
-// become ends all links with a goodbye and takes a new id.
-func (m *Mesh) become() {
+// switchID ends all links with a goodbye and takes a new id.
+func (m *Mesh) switchID() {
 	m.mu.Lock()
-	m.between = true // no link is adopted from now on
-	m.dialer.endPursuits()
+	m.switchingID = true // no link is adopted from now on
+	m.dialer.stopDialLoops()
 	m.mu.Unlock()
 	peers := m.flush(m.work)
 	m.On.Leaving.emit()
@@ -125,16 +125,16 @@ func (m *Mesh) become() {
 	m.c.Rejoined(next, was)
 	m.memberList.id.Store(uint64(next))
 	m.mu.Lock()
-	m.arrived = m.arrivedLocked()
-	m.dialer.forgetAnswers() // first: without its member, an old refusal would count as the end of a process
-	m.memberList.clear()     // their logs are read from the beginning again
-	m.between, m.joined = false, time.Now()
+	m.ackedByDropped = m.highestAckedLocked()
+	m.dialer.clearResults() // first: without its member, an old refusal would count as the end of a process
+	m.memberList.clear()    // their logs are read from the beginning again
+	m.switchingID, m.joined = false, time.Now()
 	m.mu.Unlock()
 	m.supervisor.restartLoads() // again, now that the old peers and their comparisons are gone
 	m.On.Rejoined.emit()
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)
 	m.rowChanged()
-	sleep.Wake(m.dialer.restartPursuits)
+	sleep.Wake(m.dialer.restartLoops)
 }
 
 // flush waits until linked peers have acknowledged what was written here, for at most
@@ -154,19 +154,19 @@ func (m *Mesh) absence() (a Absence) {
 	a.All = m.allAhead.Swap(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if a.Acked = m.ackedLocked(); m.kept != 0 {
-		a.Acked = min(a.Acked, m.kept)
+	if a.Acked = m.ackedTimeLocked(); m.rejoinAckedLimit != 0 {
+		a.Acked = min(a.Acked, m.rejoinAckedLimit)
 	}
-	m.kept = 0
+	m.rejoinAckedLimit = 0
 	return a
 }
 
-// ackedLocked returns the version time up to which every change of this node has reached some
+// ackedTimeLocked returns the version time up to which every change of this node has reached some
 // peer.
-func (m *Mesh) ackedLocked() uint64 {
-	most, now := m.arrivedLocked(), m.c.Now().UnixMilli()
-	if first := m.c.Log.Status().First; most+1 < first && m.unheard != 0 {
-		return m.unheard
+func (m *Mesh) ackedTimeLocked() uint64 {
+	most, now := m.highestAckedLocked(), m.c.Now().UnixMilli()
+	if first := m.c.Log.Status().First; most+1 < first && m.trimmedUnackedTime != 0 {
+		return m.trimmedUnackedTime
 	}
 	if lag := m.c.Log.Lag(most, now); lag.Changes > 0 {
 		now -= lag.Millis + 1
@@ -174,8 +174,8 @@ func (m *Mesh) ackedLocked() uint64 {
 	return cache.StampAt(now, 0).Time
 }
 
-// countsUsNot reports whether the set lists this node's id as ended.
-func (m *Mesh) countsUsNot(set []converge.Member) bool {
+// listsSelfAsEnded reports whether the set lists this node's id as ended.
+func (m *Mesh) listsSelfAsEnded(set []converge.Member) bool {
 	return slices.ContainsFunc(set, func(s converge.Member) bool { return s.ID == m.ID() && s.Standing != converge.Counting })
 }
 

@@ -33,17 +33,17 @@ func (s *Supervisor) IsReleased(region string) bool {
 // On.SharesChanged follows a change of the result.
 func (m *Mesh) Merger(region string) (name string) {
 	for _, p := range m.memberList.All() {
-		if p.needsMirror(region) {
+		if p.needsRegionAdapter(region) {
 			name = max(name, p.Name())
 		}
 	}
 	return name
 }
 
-func (p *Member) needsMirror(region string) bool {
+func (p *Member) needsRegionAdapter(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.left && p.known.Receive && p.mergesOrderedLocked(region)
+	return !p.left && p.lastHello.Receive && p.mergesOrderedLocked(region)
 }
 
 // Merges reports whether the member's changes and elements of a region are applied here.
@@ -65,8 +65,8 @@ func (p *Member) mergesOrderedLocked(region string) bool {
 	}
 	// A member without an order creates a region when a change names it, but a Redis database only if it serves those.
 	// A member that has just created the region by itself requests a sync.
-	lacksDatabases := p.known.Settings != nil && len(p.known.Settings.Databases) == 0
-	return p.known.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
+	lacksDatabases := p.lastHello.Settings != nil && len(p.lastHello.Settings.Databases) == 0
+	return p.lastHello.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
 }
 
 // Replicates reports whether the member has a replica of a region that the mesh keeps equal to this node's.

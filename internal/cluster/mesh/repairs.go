@@ -60,7 +60,7 @@ func (h *hello) process() Process {
 func (l *Link) Process() Process { return l.peerHello.process() }
 
 // PeerIsOlder compares the ages in the two hellos. It is true at one end of the link at least.
-func (l *Link) PeerIsOlder() bool { return l.peerHello.Age >= l.own.Age }
+func (l *Link) PeerIsOlder() bool { return l.peerHello.Age >= l.ownHello.Age }
 
 // Forgot returns what the peer had purged when the link came up, by region.
 func (l *Link) Forgot() map[string]Forgotten { return l.peerHello.forgot() }
@@ -91,7 +91,7 @@ type MemberState struct {
 func (p *Member) State() MemberState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return MemberState{Process: p.known.process(), Left: p.left, LostAt: p.lostAt, Paused: p.health.in.Paused,
+	return MemberState{Process: p.lastHello.process(), Left: p.left, LostAt: p.lostAt, Paused: p.health.in.Paused,
 		Written: p.written.Load(), Replayed: p.replayed.Load(), Gaps: p.gap.count, Intact: p.isIntactLocked(),
 		Lost: p.lost.to, Healed: p.healed >= p.lost.to,
 		Begun: p.rounds.begun, Done: p.rounds.done, Compared: p.rounds.regions, Through: p.rounds.through}

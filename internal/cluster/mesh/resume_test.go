@@ -81,7 +81,7 @@ func TestResumeAfterSwap(t *testing.T) {
 				total++
 				time.Sleep(100 * time.Microsecond)
 			}
-			l, err := a.dial(t.Context(), b.addr, b.id, a.dialer.turn(t.Context())) // the later dial of the smaller id is preferred
+			l, err := a.dial(t.Context(), b.addr, b.id, a.dialer.acquirePermit(t.Context())) // the later dial of the smaller id is preferred
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -64,7 +64,7 @@ func (l *Link) withholdsOrdered() bool {
 }
 
 func (p *Member) withholdsOrderedLocked() bool {
-	return p.Role() < role.Full || p.known.isTooOldForDatabases()
+	return p.Role() < role.Full || p.lastHello.isTooOldForDatabases()
 }
 
 // withholdOrdered replaces the records of ordered regions, which the log has for Java nodes and for peers with

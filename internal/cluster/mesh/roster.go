@@ -38,7 +38,7 @@ func (r *MemberList) ensure(id cache.NodeID) *Member {
 	defer r.mu.Unlock()
 	p := r.peers[id]
 	if p == nil {
-		p = &Member{m: r.m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
+		p = &Member{m: r.m, id: id, adopting: make(chan struct{}, 1), changed: make(chan struct{})}
 		for _, create := range r.m.memberStates {
 			p.states = append(p.states, create(p))
 		}
@@ -134,7 +134,7 @@ func (r *MemberList) WriterName(node cache.NodeID) string {
 	defer r.mu.Unlock()
 	for _, p := range r.peers {
 		p.mu.Lock()
-		k := p.known
+		k := p.lastHello
 		p.mu.Unlock()
 		if cache.NodeID(k.Node) == node && node != 0 {
 			return k.Host + "/" + k.Service
@@ -192,7 +192,7 @@ func (r *MemberList) Alone() bool {
 	defer r.mu.Unlock()
 	for _, p := range r.peers {
 		p.mu.Lock()
-		left := p.left || p.known.ID == 0
+		left := p.left || p.lastHello.ID == 0
 		p.mu.Unlock()
 		if p.Link() != nil || !left {
 			return false

@@ -36,7 +36,7 @@ const SyncTimeout = 30 * time.Second
 // round is complete at once without a frame.
 //
 // rounds counts the rounds with a peer over all its links.
-type rounds struct {
+type syncRounds struct {
 	begun, done uint64            // numbers of the last round started here, and of the last complete one
 	asked       uint64            // a round of at least this number is wanted
 	regions     map[string]uint64 // regions of the last complete round → its number
@@ -46,19 +46,19 @@ type rounds struct {
 	through uint64
 }
 
-// ask schedules a round that begins after this call and returns the lowest number that it may
+// request schedules a round that begins after this call and returns the lowest number that it may
 // have.
-func (r *rounds) ask() uint64 {
+func (r *syncRounds) request() uint64 {
 	r.asked = r.begun + 1
 	return r.asked
 }
 
-// again schedules a round at the start of a link, if a requested one is not complete or there
+// requestAtLinkStart schedules a round at the start of a link, if a requested one is not complete or there
 // has never been one. In the latter case it leaves the request to the peer's replay or gap if
 // one is announced.
-func (r *rounds) again(announced bool) {
+func (r *syncRounds) requestAtLinkStart(announced bool) {
 	if r.asked > r.done || (r.done == 0 && !announced) {
-		r.ask()
+		r.request()
 	}
 }
 
@@ -66,7 +66,7 @@ func (r *rounds) again(announced bool) {
 // returns the lowest number that it may have.
 func (l *Link) RequestRound() uint64 {
 	l.peer.mu.Lock()
-	n := l.peer.rounds.ask()
+	n := l.peer.rounds.request()
 	l.peer.mu.Unlock()
 	sleep.Wake(l.syncPoke)
 	return n
@@ -102,9 +102,9 @@ func (m *Mesh) syncSurvivors(lost *Link) {
 func (l *Link) ResumeRounds() {
 	p := l.peer
 	p.mu.Lock()
-	p.rounds.again(!p.met.Load() && l.m.c.Receive && l.Receives())
+	p.rounds.requestAtLinkStart(!p.met.Load() && l.m.c.Receive && l.Receives())
 	if p.flappingLocked() {
-		p.rounds.ask() // to prove the link
+		p.rounds.request() // to prove the link
 	}
 	p.mu.Unlock()
 	sleep.Wake(l.syncPoke)
@@ -131,7 +131,7 @@ func (p *Member) CompleteRound(n, lost uint64, regions []Region) {
 	for _, r := range regions {
 		p.rounds.regions[r.Name()] = n
 	}
-	p.announceLocked()
+	p.notifyLocked()
 }
 
 // CompletePeerRound records a complete round of the member, at whose beginning next was the end of its log.
@@ -140,7 +140,7 @@ func (p *Member) CompletePeerRound(next, lost uint64) {
 	defer p.mu.Unlock()
 	p.rounds.through = next
 	p.healed = max(p.healed, lost)
-	p.announceLocked()
+	p.notifyLocked()
 }
 
 // VoidRounds forgets the complete rounds of both sides, and requests another.
@@ -148,7 +148,7 @@ func (p *Member) VoidRounds() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rounds.regions, p.rounds.through = nil, 0
-	p.rounds.ask()
+	p.rounds.request()
 }
 
 // AwaitRound requests a round, and waits until that has compared a region.
@@ -171,7 +171,7 @@ func (l *Link) AwaitRound(ctx context.Context, region string) error {
 // Compared is called when a round of either side is complete.
 func (l *Link) Compared() {
 	l.proven.Store(true)
-	l.m.ackers.Wake()
+	l.m.ackNotifier.Wake()
 	l.m.supervisor.wake()
 }
 
@@ -194,7 +194,7 @@ func (p *Member) Donated(region string) bool {
 func (p *Member) Compare() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rounds.ask()
+	p.rounds.request()
 	if p.active != nil {
 		sleep.Wake(p.active.syncPoke)
 	}

@@ -45,13 +45,13 @@ func New(c Config) *Mesh {
 		}
 	}
 	m.silences.lapsed = map[id]bool{}
-	m.often = rate.NewLimiter(1, 5)
+	m.logLimiter = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
 	m.dialer = Dialer{c: &m.c, memberList: &m.memberList, m: m, hints: make(chan string, handful),
-		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
-		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, answers: map[string]answer{}}
-	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, memberList: &m.memberList, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
-		poke: make(chan struct{}, 1), loads: map[string]*load{}}
+		dialSlots: make(chan struct{}, maxDialling), restartLoops: make(chan struct{}, 1),
+		dialLoops: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, results: map[string]dialResult{}}
+	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, memberList: &m.memberList, dialer: &m.dialer, ackNotifier: &m.ackNotifier, counters: &m.counters,
+		poke: make(chan struct{}, 1), loads: map[string]*regionLoad{}}
 	m.SetLeases(noLeases{})
 	m.SetLayer(noLayer{})
 	m.SetRepairs(noRepairs{})
@@ -74,8 +74,8 @@ func (m *Mesh) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return m.c.Log.Run(work) })
 	g.Go(func() error { return m.trim(work) })
-	g.Go(func() error { return m.dialer.pursueAll(work) })
-	g.Go(func() error { return m.dialer.dialAgain(work) })
+	g.Go(func() error { return m.dialer.manageDialLoops(work) })
+	g.Go(func() error { return m.dialer.redialConfigured(work) })
 	g.Go(func() error { return m.dialer.dialHints(work) })
 	g.Go(func() error { return m.publishRows(work) })
 	if m.c.Listener != nil {
@@ -88,7 +88,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 		case <-work.Done():
 			return nil
 		}
-		m.farewell(work)
+		m.shutDownLinks(work)
 		stop()
 		return nil
 	})

@@ -22,10 +22,10 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// unproven is the error for a connection that failed to authenticate.
-type unproven struct{ error }
+// authError is the error for a connection that failed to authenticate.
+type authError struct{ error }
 
-func (u unproven) Unwrap() error { return u.error }
+func (u authError) Unwrap() error { return u.error }
 
 // Refusals of peers where only one side uses TLS.
 var (
@@ -33,42 +33,42 @@ var (
 	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this host has none: set ClusterSecretFile")
 )
 
-// prove authenticates an accepted connection through the guard, if there is one. It returns
+// authenticate authenticates an accepted connection through the guard, if there is one. It returns
 // nil, nil for a connection that is not secured; head is what was read from it.
-func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) (net.Conn, error) {
+func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)]byte) (net.Conn, error) {
 	isTLS := head[0] == 0x16 && head[1] == 3
 	switch {
 	case m.c.Guard == nil && isTLS:
-		m.turnAway(conn, goaway{Reason: "refused: " + errTLS.Error()}) // the dialler expects TLS and recognises that this is none
-		return nil, unproven{errTLS}
+		m.writeRefusal(conn, goaway{Reason: "refused: " + errTLS.Error()}) // the dialler expects TLS and recognises that this is none
+		return nil, authError{errTLS}
 	case m.c.Guard == nil, m.c.AllowPlain && !isTLS:
 		return nil, nil
 	case string(head[:]) == Magic:
-		m.turnAway(conn, goaway{Reason: "refused: " + errNoTLS.Error()})
-		return nil, unproven{errNoTLS}
+		m.writeRefusal(conn, goaway{Reason: "refused: " + errNoTLS.Error()})
+		return nil, authError{errNoTLS}
 	case !isTLS:
 		return nil, nil
 	}
-	proven, err := m.eager.begin(netconn.RemoteIP(conn), time.Now())
+	proven, err := m.handshakes.begin(netconn.RemoteIP(conn), time.Now())
 	if err != nil {
-		deny(conn)
-		return nil, unproven{err}
+		denyHandshake(conn)
+		return nil, authError{err}
 	}
-	safe, err := m.c.Guard.Server(ctx, &begun{rawsock.UnderTLS(conn), head[:]})
+	safe, err := m.c.Guard.Server(ctx, &prefixedConn{rawsock.UnderTLS(conn), head[:]})
 	if netconn.Interrupted(err) {
 		return nil, err
 	}
 	if err != nil {
-		return nil, unproven{err}
+		return nil, authError{err}
 	}
 	proven()
 	_, err = io.ReadFull(safe, head[:])
 	if errors.Is(err, io.EOF) { // lateral join has tried the secret
-		err = errKnock
+		err = errPortCheck
 	}
 	if err == nil && string(head[:]) == netconn.KeysQuestion && m.c.Keys != nil {
 		binary.Write(safe, binary.BigEndian, m.c.Keys())
-		err = errKnock
+		err = errPortCheck
 	}
 	if err == nil && string(head[:]) != Magic {
 		err = fmt.Errorf("%w: under TLS it opens with % x", ErrProtocol, head)
@@ -82,7 +82,9 @@ func (m *Mesh) prove(ctx context.Context, conn net.Conn, head [len(Magic)]byte) 
 
 // Overloaded reports whether a connection was refused without a handshake, because there were
 // too many.
-func Overloaded(why error) bool { return errors.Is(why, errEager) || errors.Is(why, errFlood) }
+func Overloaded(why error) bool {
+	return errors.Is(why, errHandshakeRate) || errors.Is(why, errHandshakeFlood)
+}
 
 // PlainLinks names the linked peers that have not authenticated.
 func (r *MemberList) PlainLinks() (names []string) {
@@ -95,15 +97,15 @@ func (r *MemberList) PlainLinks() (names []string) {
 	return names
 }
 
-// begun is a connection from which something has been read already.
-type begun struct {
+// prefixedConn is a connection from which something has been read already.
+type prefixedConn struct {
 	net.Conn
 	head []byte
 }
 
-func (b *begun) NetConn() net.Conn { return b.Conn }
+func (b *prefixedConn) NetConn() net.Conn { return b.Conn }
 
-func (b *begun) Read(p []byte) (int, error) {
+func (b *prefixedConn) Read(p []byte) (int, error) {
 	if len(b.head) == 0 {
 		return b.Conn.Read(p)
 	}
@@ -113,7 +115,7 @@ func (b *begun) Read(p []byte) (int, error) {
 }
 
 // readHello reads the peer's first frame: its hello, or the reason for a refusal.
-func (m *Mesh) readHello(in *input) (*hello, error) {
+func (m *Mesh) readHello(in *connReader) (*hello, error) {
 	t, p, err := m.frames.read(in, nil)
 	switch {
 	case errors.Is(err, io.EOF):
@@ -126,7 +128,7 @@ func (m *Mesh) readHello(in *input) (*hello, error) {
 			return nil, err
 		}
 		if g.Duplicate {
-			return nil, linkedAlready{cache.NodeID(g.ID)}
+			return nil, duplicateLinkError{cache.NodeID(g.ID)}
 		}
 		return nil, errGoodbye{g}
 	case t != frameHello:
@@ -160,7 +162,7 @@ func (m *Mesh) accept(ctx context.Context) error {
 			wait = min(2*wait, time.Second)
 			continue
 		}
-		drop := m.halfOpen.Add(conn, netconn.RemoteIP(conn), netconn.Limits{Total: maxHalfOpen, PerIP: maxFromOne})
+		drop := m.halfOpen.Add(conn, netconn.RemoteIP(conn), netconn.Limits{Total: maxHalfOpen, PerIP: maxHalfOpenPerAddr})
 		if drop != nil {
 			drop.Close()
 		}
@@ -176,11 +178,11 @@ func (m *Mesh) accept(ctx context.Context) error {
 func (m *Mesh) serve(ctx context.Context, conn net.Conn) {
 	m.counters.accepted.Add(1)
 	undo := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
-	l, err := m.welcome(ctx, conn)
+	l, err := m.acceptLink(ctx, conn)
 	undo()
 	m.halfOpen.Remove(conn)
 	if err != nil {
-		m.refused(conn, err)
+		m.recordRefusal(conn, err)
 		conn.Close()
 		return
 	}
@@ -189,20 +191,20 @@ func (m *Mesh) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// refused counts a refused connection and logs it at a limited rate.
-func (m *Mesh) refused(conn net.Conn, err error) {
+// recordRefusal counts a refused connection and logs it at a limited rate.
+func (m *Mesh) recordRefusal(conn net.Conn, err error) {
 	switch {
 	case errors.Is(err, errDuplicate), errors.Is(err, errSelf):
 		return
-	case errors.Is(err, errKnock), errors.Is(err, errCheck):
+	case errors.Is(err, errPortCheck), errors.Is(err, errHTTPCheck):
 		m.counters.refused.Add(1)
 		m.c.Logger.Debug("port check", "from", conn.RemoteAddr().String(), "error", err)
 		return
 	case errors.Is(err, net.ErrClosed):
-		err = errCrowded
+		err = errTooManyHalfOpen
 	}
 	m.counters.refused.Add(1)
-	if un := (unproven{}); errors.As(err, &un) && m.c.Refuse != nil {
+	if un := (authError{}); errors.As(err, &un) && m.c.Refuse != nil {
 		if a := netconn.RemoteIP(conn); a.IsValid() {
 			m.c.Refuse(a, un.error)
 		}
@@ -210,17 +212,17 @@ func (m *Mesh) refused(conn net.Conn, err error) {
 	if errors.Is(err, ErrProtocol) {
 		m.counters.bad.Add(1)
 	}
-	if m.often.Allow() {
-		m.c.Logger.Warn("connection refused", "from", conn.RemoteAddr().String(), "error", cause(err), "refused_so_far", m.counters.refused.Load())
+	if m.logLimiter.Allow() {
+		m.c.Logger.Warn("connection refused", "from", conn.RemoteAddr().String(), "error", stripAddrs(err), "refused_so_far", m.counters.refused.Load())
 	}
 }
 
-// errKnock is a connection that was closed before anything was sent: a check whether the port
+// errPortCheck is a connection that was closed before anything was sent: a check whether the port
 // is open.
-var errKnock = errors.New("it was closed before anything was sent")
+var errPortCheck = errors.New("it was closed before anything was sent")
 
-// errCheck is a load balancer's HTTP health check, which is repeated every second.
-var errCheck = errors.New("it speaks HTTP, which the mesh port does not serve: check the port by TCP, or /readyz where that is served")
+// errHTTPCheck is a load balancer's HTTP health check, which is repeated every second.
+var errHTTPCheck = errors.New("it speaks HTTP, which the mesh port does not serve: check the port by TCP, or /readyz where that is served")
 
 // isHTTP reports whether a connection opens with an HTTP/1 request.
 func isHTTP(head [4]byte) bool {
@@ -231,30 +233,30 @@ func isHTTP(head [4]byte) bool {
 	return false
 }
 
-// welcome reads the dialler's hello, answers it and adopts the link. It returns nil, nil when
+// acceptLink reads the dialler's hello, answers it and adopts the link. It returns nil, nil when
 // another protocol has handled the connection.
-func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *Link, e error) {
+func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
 	var head [len(Magic)]byte
 	n, err := io.ReadFull(conn, head[:])
 	if n == 0 && errors.Is(err, io.EOF) {
-		return nil, errKnock
+		return nil, errPortCheck
 	}
 	if n == 0 && m.c.Other != nil && errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil {
-		return nil, m.other(ctx, conn, nil) // a Java node sends nothing until it has a message
+		return nil, m.handOffConn(ctx, conn, nil) // a Java node sends nothing until it has a message
 	} else if err != nil {
-		return nil, fmt.Errorf("it sent only %d bytes: %w", n, cause(err))
+		return nil, fmt.Errorf("it sent only %d bytes: %w", n, stripAddrs(err))
 	}
 	if isHTTP(head) {
-		return nil, errCheck
+		return nil, errHTTPCheck
 	}
-	opening, asked, err := m.asked(conn, head)
+	opening, asked, err := m.answerProbe(conn, head)
 	if asked || err != nil {
 		conn.Close()
 		return nil, err
 	}
 	raw := conn
-	switch safe, err := m.prove(ctx, conn, head); {
+	switch safe, err := m.authenticate(ctx, conn, head); {
 	case err != nil:
 		return nil, err
 	case safe != nil:
@@ -265,11 +267,11 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 			}
 		}()
 	case string(head[:]) != Magic && m.c.Other == nil:
-		return nil, fmt.Errorf("%w: it opens with % x; %s", ErrProtocol, head, guess(head))
+		return nil, fmt.Errorf("%w: it opens with % x; %s", ErrProtocol, head, guessProtocol(head))
 	case string(head[:]) != Magic:
-		return nil, m.other(ctx, conn, opening)
+		return nil, m.handOffConn(ctx, conn, opening)
 	}
-	in := newInput(conn)
+	in := newConnReader(conn)
 	if in.opensLifeline() {
 		return nil, m.acceptLifeline(ctx, raw, conn, in)
 	}
@@ -278,37 +280,37 @@ func (m *Mesh) welcome(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 		return nil, err
 	}
 	own := m.hello(conn, 0)
-	if err := m.check(h); err != nil {
+	if err := m.checkHello(h); err != nil {
 		if errors.Is(err, errSelf) {
 			conn.Write(appendJSON(nil, frameHello, own)) // from which the dialler sees that it has reached itself
 		} else {
-			m.turnAway(conn, goaway{Reason: "refused: " + err.Error()})
+			m.writeRefusal(conn, goaway{Reason: "refused: " + err.Error()})
 		}
 		return nil, err
 	}
 	if !m.halfOpen.Keep(raw) {
-		return nil, errCrowded
+		return nil, errTooManyHalfOpen
 	}
 	conn.SetDeadline(time.Time{})
 	l := m.newLink(conn, false, own, h, in)
 	l.Out.Queue(appendJSON(nil, frameHello, own)) // the first frame on the link
 	if err := m.adopt(l); err != nil {
-		m.turnAway(conn, goaway{Reason: err.Error(), Duplicate: errors.Is(err, errDuplicate), ID: id(m.ID())})
+		m.writeRefusal(conn, goaway{Reason: err.Error(), Duplicate: errors.Is(err, errDuplicate), ID: id(m.ID())})
 		return nil, err
 	}
 	return l, nil
 }
 
-// asked answers a dialler that only wants to know whether a member listens here. opening is
+// answerProbe answers a dialler that only wants to know whether a member listens here. opening is
 // everything read from the connection, starting with head.
-func (m *Mesh) asked(conn net.Conn, head [len(Magic)]byte) (opening []byte, is bool, err error) {
+func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte, is bool, err error) {
 	q := m.c.Question
 	if !strings.HasPrefix(q, string(head[:])) {
 		return head[:], false, nil
 	}
 	opening = append(make([]byte, 0, len(q)), head[:]...)[:len(q)]
 	if n, err := io.ReadFull(conn, opening[len(head):]); err != nil {
-		return nil, false, fmt.Errorf("it sent only %d bytes: %w", len(head)+n, cause(err))
+		return nil, false, fmt.Errorf("it sent only %d bytes: %w", len(head)+n, stripAddrs(err))
 	}
 	if string(opening) != q {
 		return opening, false, nil
@@ -317,23 +319,23 @@ func (m *Mesh) asked(conn net.Conn, head [len(Magic)]byte) (opening []byte, is b
 	return nil, true, err
 }
 
-// other hands a connection to another protocol until it ends. That protocol limits the number
+// handOffConn hands a connection to another protocol until it ends. That protocol limits the number
 // of its connections itself.
-func (m *Mesh) other(ctx context.Context, conn net.Conn, head []byte) error {
+func (m *Mesh) handOffConn(ctx context.Context, conn net.Conn, head []byte) error {
 	conn.SetDeadline(time.Time{})
 	m.halfOpen.Remove(conn)
 	m.c.Other(ctx, conn, head)
 	return nil
 }
 
-// turnAway sends the reason why there will be no link.
-func (m *Mesh) turnAway(conn net.Conn, g goaway) {
-	conn.SetWriteDeadline(time.Now().Add(farewellTime))
+// writeRefusal sends the reason why there will be no link.
+func (m *Mesh) writeRefusal(conn net.Conn, g goaway) {
+	conn.SetWriteDeadline(time.Now().Add(goawayTimeout))
 	conn.Write(appendJSON(nil, frameGoaway, g))
 }
 
-// guess names the protocol that an unknown connection seems to use.
-func guess(head [4]byte) string {
+// guessProtocol names the protocol that an unknown connection seems to use.
+func guessProtocol(head [4]byte) string {
 	switch {
 	case head == [4]byte{0xac, 0xed, 0, 5}:
 		return "that is a Java object stream of a JCS 1.3 or 2 node, which this port does not accept"

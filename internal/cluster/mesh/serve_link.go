@@ -12,9 +12,9 @@ import (
 	"lateral/cache"
 )
 
-// up announces a new link to the directory, the log and all members.
-func (m *Mesh) up(l *Link) {
-	p := m.seenPeer(l)
+// handleLinkUp announces a new link to the directory, the log and all members.
+func (m *Mesh) handleLinkUp(l *Link) {
+	p := m.directoryEntry(l)
 	m.c.Directory.Learn(p)
 	m.c.Directory.Linked(p.ID, true)
 	m.dialer.linkUp(p.ID)
@@ -23,7 +23,7 @@ func (m *Mesh) up(l *Link) {
 		level = slog.LevelDebug
 	}
 	m.c.Logger.Log(m.work, level, "link up", "peer", l.Name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
-	m.row.linked(l.seen())
+	m.row.linked(l.memberInfo())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.healthDue.Store(true)
 	m.On.SharesChanged.emit()
@@ -37,21 +37,21 @@ func (m *Mesh) up(l *Link) {
 	m.supervisor.wake()
 }
 
-// down announces the end of a link.
-func (m *Mesh) down(l *Link) {
+// handleLinkDown announces the end of a link.
+func (m *Mesh) handleLinkDown(l *Link) {
 	m.On.LinkDown.emit(l)
-	if bye := (errGoodbye{}); errors.As(l.why(), &bye) && bye.Exits {
+	if bye := (errGoodbye{}); errors.As(l.endReason(), &bye) && bye.Exits {
 		l.peer.processEnded("it has said goodbye")
 	}
 	m.awaitSwap(l)
-	current := m.release(l)
+	current := m.releaseLink(l)
 	m.On.LinkReleased.emit(l)
 	m.On.MembersEnded.emit()
 	if !current {
 		m.c.Logger.Debug("link replaced", "peer", l.Name())
 		return
 	}
-	why := l.why()
+	why := l.endReason()
 	m.c.Logger.Info("link down", "peer", l.Name(), "error", why, "lasted", time.Since(l.since).Round(time.Millisecond))
 	m.rowChanged()
 	if bye := (errGoodbye{}); l.isCounted() && (!errors.As(why, &bye) || bye.Unread) {
@@ -64,7 +64,7 @@ func (m *Mesh) down(l *Link) {
 // swap does not count as an outage.
 func (m *Mesh) awaitSwap(l *Link) {
 	var g errGoodbye
-	if !errors.As(l.why(), &g) || !g.Duplicate {
+	if !errors.As(l.endReason(), &g) || !g.Duplicate {
 		return
 	}
 	ctx, cancel := context.WithTimeout(m.work, m.c.OpenTimeout)
@@ -72,10 +72,10 @@ func (m *Mesh) awaitSwap(l *Link) {
 	l.peer.await(ctx, func() bool { return l.peer.active != l })
 }
 
-// release removes a link from its peer, unless another has replaced it. No link is adopted
+// releaseLink removes a link from its peer, unless another has replaced it. No link is adopted
 // meanwhile, because the directory must be notified, and the reason stored, before the next
 // link is up.
-func (m *Mesh) release(l *Link) bool {
+func (m *Mesh) releaseLink(l *Link) bool {
 	p, broke := l.peer, l.broke()
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
@@ -83,17 +83,17 @@ func (m *Mesh) release(l *Link) bool {
 	current, left := p.active == l, p.left || l.IsLightPeer()
 	if current {
 		p.left = left
-		p.m.plain.Add(-l.plain())
+		p.m.legacyLinks.Add(-l.legacyCount())
 		p.active, p.lostAt = nil, time.Now()
 		p.noteEndLocked(l, broke)
-		p.announceLocked()
+		p.notifyLocked()
 	}
 	p.mu.Unlock()
-	m.ackers.Wake()
+	m.ackNotifier.Wake()
 	m.supervisor.wake()
 	if current {
 		m.row.unlinked(p.id)
-		m.dialer.linkDown(p.id, l.why())
+		m.dialer.linkDown(p.id, l.endReason())
 		m.On.Unlinked.emit(Unlinking{p, left})
 		m.frontier.Unlinked(p.id)
 		m.c.Directory.Linked(p.id, false)
@@ -104,8 +104,8 @@ func (m *Mesh) release(l *Link) bool {
 	return current
 }
 
-// seenPeer describes a linked peer for the directory.
-func (m *Mesh) seenPeer(l *Link) Peer {
+// directoryEntry describes a linked peer for the directory.
+func (m *Mesh) directoryEntry(l *Link) Peer {
 	h := &l.peerHello
 	p := Peer{ID: cache.NodeID(h.ID), Node: cache.NodeID(h.Node), Host: h.Host, Service: h.Service, Endpoint: h.Endpoint,
 		PID: h.PID, Receive: h.isDialled(), Heard: time.Now(), Source: "link"}
@@ -125,12 +125,12 @@ func (l *Link) run(work context.Context) {
 	ctx := l.life
 	defer context.AfterFunc(work, l.stop)()
 	l.frontDue.Store(true)
-	l.Out.Queue(AppendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
-	l.m.up(l)
+	l.Out.Queue(AppendFrame(nil, frameResume, l.resumePayload())) // queued first, so that it precedes the first change
+	l.m.handleLinkUp(l)
 	var loops sync.WaitGroup
 	loops.Go(func() {
 		if err := l.write(ctx); err != nil {
-			l.cannotWrite(ctx, err)
+			l.handleWriteError(ctx, err)
 		}
 	})
 	for _, loop := range l.loops {
@@ -141,13 +141,13 @@ func (l *Link) run(work context.Context) {
 	l.End(l.read())
 	loops.Wait()
 	<-closed
-	if errors.Is(l.why(), ErrProtocol) {
+	if errors.Is(l.endReason(), ErrProtocol) {
 		l.m.counters.bad.Add(1)
 	}
 	l.m.repairs.Follow(l.peer)
 	l.m.On.LinkEnding.emit(l)
 	close(l.done)
-	l.m.down(l)
+	l.m.handleLinkDown(l)
 }
 
 // serveLink runs an adopted link for as long as the mesh runs.

@@ -61,8 +61,8 @@ func (s *Settings) Bounded() *Settings {
 	return nil
 }
 
-// A side is what is known of the settings at one end of a link.
-type side struct {
+// A endpointSettings is what is known of the settings at one end of a link.
+type endpointSettings struct {
 	Settings
 	service  string
 	receives bool
@@ -71,8 +71,8 @@ type side struct {
 	modes    map[string]coherence.Mode // of the regions that exist there
 }
 
-func newSide(h *hello, modes map[string]coherence.Mode) *side {
-	s := &side{service: h.Service, receives: h.Receive, version: h.Version, tooOld: h.isTooOldForDatabases(), modes: map[string]coherence.Mode{}}
+func newEndpointSettings(h *hello, modes map[string]coherence.Mode) *endpointSettings {
+	s := &endpointSettings{service: h.Service, receives: h.Receive, version: h.Version, tooOld: h.isTooOldForDatabases(), modes: map[string]coherence.Mode{}}
 	if h.Settings != nil {
 		s.Settings = *h.Settings
 	}
@@ -85,7 +85,7 @@ func newSide(h *hello, modes map[string]coherence.Mode) *side {
 
 // region returns the settings of a region that a side declares or has created. If only its mode
 // is known, whole is false.
-func (s *side) region(name string) (r RegionSettings, whole bool) {
+func (s *endpointSettings) region(name string) (r RegionSettings, whole bool) {
 	r, whole = s.Regions[name]
 	mode, exists := s.modes[name]
 	if whole || !exists {
@@ -102,11 +102,11 @@ func (m *Mesh) differences(l *Link) []cache.SettingDifference {
 	for _, r := range m.c.Regions() {
 		modes[r.Name()] = r.Mode()
 	}
-	return compareSides(newSide(&l.own, modes), newSide(&l.peerHello, l.peer.sharedRegions()))
+	return compareSettings(newEndpointSettings(&l.ownHello, modes), newEndpointSettings(&l.peerHello, l.peer.sharedRegions()))
 }
 
-// compareSides is symmetric, so that both ends of a link come to the same verdict.
-func compareSides(here, there *side) []cache.SettingDifference {
+// compareSettings is symmetric, so that both ends of a link come to the same verdict.
+func compareSettings(here, there *endpointSettings) []cache.SettingDifference {
 	list := compareDatabases(here, there)
 	for _, name := range sortedKeys(here.Regions, here.modes) {
 		if name != "" {
@@ -132,7 +132,7 @@ func sortedKeys[A, B any](a map[string]A, b map[string]B) []string {
 // compareDatabases compares the maps of two nodes that serve Redis clients. Services with
 // different names may serve different applications, each with a map of its own. Only if they
 // declare the same regions, an entry that one of them lacks counts as forgotten.
-func compareDatabases(here, there *side) (list []cache.SettingDifference) {
+func compareDatabases(here, there *endpointSettings) (list []cache.SettingDifference) {
 	if len(here.Databases) == 0 || len(there.Databases) == 0 {
 		return nil
 	}
@@ -155,7 +155,9 @@ func compareDatabases(here, there *side) (list []cache.SettingDifference) {
 	return list
 }
 
-func (s *side) isLocal(region string) bool { return s.Regions[region].mode() == coherence.Local }
+func (s *endpointSettings) isLocal(region string) bool {
+	return s.Regions[region].mode() == coherence.Local
+}
 
 func mappedTo(s cache.Setting) cache.Setting {
 	where := cmp.Or(s.Where, "no RespMap or --resp-map for it")
@@ -167,7 +169,7 @@ func mappedTo(s cache.Setting) cache.Setting {
 
 // compareRegion compares a region that both sides have. The other settings of different modes
 // are not comparable.
-func compareRegion(name string, here, there *side) (list []cache.SettingDifference) {
+func compareRegion(name string, here, there *endpointSettings) (list []cache.SettingDifference) {
 	a, wholeHere := here.region(name)
 	b, wholeThere := there.region(name)
 	mode := a.mode()
@@ -206,7 +208,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	return list
 }
 
-func modeEffect(a, b coherence.Mode, here, there *side) string {
+func modeEffect(a, b coherence.Mode, here, there *endpointSettings) string {
 	local := a == coherence.Local || b == coherence.Local
 	switch {
 	case local && here.service != there.service && here.Kind != there.Kind:

@@ -45,12 +45,12 @@ func (m *Mesh) checkClock(h *hello) error {
 	}
 	now := m.c.Now().UnixMilli()
 	if off := h.Now - now; max(off, -off) <= m.c.MaxSkew.Milliseconds() {
-		m.agreed.Store(now - m.Age().Milliseconds())
+		m.clockAgreedAt.Store(now - m.Age().Milliseconds())
 	}
 	if shared {
 		return nil
 	}
-	return m.ahead("its clock", h.Now, now)
+	return m.checkSkew("its clock", h.Now, now)
 }
 
 // ConfirmsClock reports whether the machine of a linked peer shows the time of the SharedClock.
@@ -60,14 +60,14 @@ func (r *MemberList) ConfirmsClock() bool {
 
 func (m *Mesh) beyondSkew(ms int64) bool { return m.c.MaxSkew > 0 && ms > m.c.MaxSkew.Milliseconds() }
 
-// ahead returns an error if a peer's time (ms) is too far ahead of now, the local one.
-func (m *Mesh) ahead(what string, ms, now int64) error {
+// checkSkew returns an error if a peer's time (ms) is too far ahead of now, the local one.
+func (m *Mesh) checkSkew(what string, ms, now int64) error {
 	by := ms - now
 	if !m.beyondSkew(by) {
 		return nil
 	}
 	m.counters.skewed.Add(1)
-	return errAhead{fmt.Errorf("%s is %v "+aheadOf+", at most %v is allowed (MaxClockSkew): whatever it writes would win over all others; set both clocks by NTP, and restart a service that wrote while its clock was ahead",
+	return clockAheadError{fmt.Errorf("%s is %v "+aheadOf+", at most %v is allowed (MaxClockSkew): whatever it writes would win over all others; set both clocks by NTP, and restart a service that wrote while its clock was ahead",
 		what, (time.Duration(by) * time.Millisecond).Round(time.Millisecond), m.c.MaxSkew)}
 }
 
@@ -76,12 +76,12 @@ func (l *Link) VersionAhead(e *cache.Element, now int64) error {
 	if l.m.sharesClock(&l.peerHello) {
 		return nil
 	}
-	return l.m.ahead("the stamp of a change", max(e.Stamp.UnixMilli(), e.LifeBegan()), now)
+	return l.m.checkSkew("the stamp of a change", max(e.Stamp.UnixMilli(), e.LifeBegan()), now)
 }
 
-// errAhead refuses a peer because of its clock. The peer is sent the reason, as it cannot
+// clockAheadError refuses a peer because of its clock. The peer is sent the reason, as it cannot
 // detect that itself.
-type errAhead struct{ error }
+type clockAheadError struct{ error }
 
 // aheadOf is the part of that text by which every version recognises it.
 const aheadOf = "ahead of this node's clock"
@@ -106,7 +106,7 @@ func (d *Dialer) Refused() (why string) {
 // ClockAgreed reports whether some member's clock was within MaxSkew of the current setting of
 // this node's clock.
 func (m *Mesh) ClockAgreed() bool {
-	was := m.agreed.Load()
+	was := m.clockAgreedAt.Load()
 	off := m.c.Now().UnixMilli() - m.Age().Milliseconds() - was
 	return was != 0 && max(off, -off) <= m.c.MaxSkew.Milliseconds()
 }

@@ -22,7 +22,7 @@ func (l *Link) IsLightPeer() bool { return l.peerHello.LightPeer }
 func (i *identity) isDialled() bool { return i.Port != 0 && !i.LightPeer }
 
 // isCounted reports whether the two ends of a link are members of each other's frontier.
-func (l *Link) isCounted() bool { return !l.own.LightPeer && !l.peerHello.LightPeer }
+func (l *Link) isCounted() bool { return !l.ownHello.LightPeer && !l.peerHello.LightPeer }
 
 // isCounted is that of its links. It is true of a member that has had none, except on a spoke. p may be nil.
 func (m *Mesh) isCounted(p *Member) bool {
@@ -31,11 +31,13 @@ func (m *Mesh) isCounted(p *Member) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.known.LightPeer
+	return !p.lastHello.LightPeer
 }
 
 // hides reports whether the entry of a row is kept from the peer.
-func (l *Link) hides(s *seen) bool { return s.LightPeer && l.IsLightPeer() && s.ID != l.peerHello.ID }
+func (l *Link) hides(s *memberInfo) bool {
+	return s.LightPeer && l.IsLightPeer() && s.ID != l.peerHello.ID
+}
 
 // dropUnlisted makes a spoke forget the members that its peers have forgotten, which others learn from the frontier.
 // One without any link keeps all, as it has no other way back.
@@ -66,6 +68,6 @@ func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
 
 // isKnownLightPeer reports whether a link or a peer has shown a member to be a spoke.
 func (m *Mesh) isKnownLightPeer(id cache.NodeID) bool {
-	s, _ := m.names.get(id)
+	s, _ := m.memberInfos.get(id)
 	return s.LightPeer || (!m.c.LightPeer && !m.isCounted(m.memberList.Find(id)))
 }

@@ -24,7 +24,7 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		if p.ID == m.ID() {
 			continue
 		}
-		st.Members = append(st.Members, member(p))
+		st.Members = append(st.Members, memberStatus(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
 	st.Members = m.withoutOtherLightPeers(st.Members)
@@ -60,15 +60,15 @@ func (m *Mesh) knownToPeers(listed []cache.Member) (out []cache.Member) {
 				continue
 			}
 			known[n.String()] = true
-			s, _ := m.names.get(n)
-			out = append(out, member(Peer{ID: n, Node: cache.NodeID(s.Node), Host: s.Host, Service: s.Service, Endpoint: s.Endpoint, PID: s.PID,
+			s, _ := m.memberInfos.get(n)
+			out = append(out, memberStatus(Peer{ID: n, Node: cache.NodeID(s.Node), Host: s.Host, Service: s.Service, Endpoint: s.Endpoint, PID: s.PID,
 				Receive: s.isDialled(), Heard: heard, Source: "peer"}))
 		}
 	}
 	return out
 }
 
-func member(p Peer) cache.Member {
+func memberStatus(p Peer) cache.Member {
 	c := cache.Member{Host: p.Host, Service: p.Service, Endpoint: p.Endpoint, PID: p.PID, Source: p.Source, Heard: p.Heard,
 		Stale: p.Stale, Receive: p.Receive}
 	if p.ID != 0 {
@@ -99,7 +99,7 @@ func (m *Mesh) linkStatus(l *Link) cache.LinkStatus {
 	if l.peerHello.Receive {
 		st.Lag = m.c.Log.Lag(l.peer.acked.Load(), m.c.Now().UnixMilli())
 	}
-	st.Behind, st.Travel = m.behind(l.peer.id), l.peer.canary.status()
+	st.Behind, st.Travel = m.replicationLag(l.peer.id), l.peer.latency.status()
 	if n := l.peerHello.Siblings; len(n) <= maxSiblings {
 		st.Siblings = n
 	}

@@ -171,7 +171,7 @@ func TestGoodbyeIsBounded(t *testing.T) {
 		all[0].put(all[0].state, "k", "v")
 		began := time.Now()
 		all[0].close()
-		if took := time.Since(began); took > flushTime+2*farewellTime {
+		if took := time.Since(began); took > flushTime+2*goawayTimeout {
 			t.Errorf("leaving took %v", took)
 		}
 		n.HealAll()
@@ -211,8 +211,8 @@ func TestForgottenWithoutGoodbye(t *testing.T) {
 			synctest.Wait()
 			a.dialer.mu.Lock()
 			defer a.dialer.mu.Unlock()
-			if len(a.memberList.All()) != peers || len(a.dialer.pursuits) != 0 || len(a.dialer.failures) != 0 {
-				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.memberList.All()), len(a.dialer.pursuits), a.dialer.failures)
+			if len(a.memberList.All()) != peers || len(a.dialer.dialLoops) != 0 || len(a.dialer.failures) != 0 {
+				t.Errorf("%d peers, %d pursuits, %v are kept", len(a.memberList.All()), len(a.dialer.dialLoops), a.dialer.failures)
 			}
 		}
 		kept(1) // the frontier still waits for it, and has its name
@@ -246,7 +246,7 @@ func TestHearsayIsRepeated(t *testing.T) {
 		c.book.forget(1)
 		time.Sleep(time.Second)
 		n.HealAll()
-		t.Logf("linked after %v", settled(t, 2*relearnEvery, all...))
+		t.Logf("linked after %v", settled(t, 2*directoryRefreshInterval, all...))
 		for _, s := range all {
 			s.close()
 		}
@@ -311,7 +311,7 @@ func TestHealIsNoticed(t *testing.T) {
 			until(t, 10*time.Second, "cut", func() bool { return !a.book.linked(2) && !b.book.linked(1) })
 			time.Sleep(time.Minute + time.Duration(i)*137*time.Millisecond)
 			n.HealAll()
-			until(t, 3*maxMissed/2, "linked again", func() bool { return a.book.linked(2) && b.book.linked(1) })
+			until(t, 3*maxReconnectBackoff/2, "linked again", func() bool { return a.book.linked(2) && b.book.linked(1) })
 		}
 	})
 }

@@ -192,7 +192,7 @@ func TestHalfOpenFromOne(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if k := waiting(a); k != maxFromOne+1 {
+		if k := waiting(a); k != maxHalfOpenPerAddr+1 {
 			t.Errorf("%d are waited for", k)
 		}
 		slow.SetReadDeadline(time.Now().Add(time.Millisecond))

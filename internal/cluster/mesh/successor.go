@@ -13,13 +13,13 @@ import (
 // have been reassigned, or may belong to a load balancer or to a NAT gateway for containers.
 // replaced has the only two proofs that a process without a goodbye has ended.
 
-// An answer is the result of the last dial to an address.
-type answer struct {
-	id      cache.NodeID // the endpoint that answered; 0: none
-	refused bool         // nothing listens there
-	unnamed bool         // the host name could not be resolved
-	behind  bool         // leads to this node, through an address that is not its own
-	at      time.Time
+// An dialResult is the result of the last dial to an address.
+type dialResult struct {
+	id         cache.NodeID // the endpoint that answered; 0: none
+	refused    bool         // nothing listens there
+	unresolved bool         // the host name could not be resolved
+	viaProxy   bool         // leads to this node, through an address that is not its own
+	at         time.Time
 }
 
 // A Lead says where the last dial to an address led, see Dialer.Led.
@@ -37,10 +37,10 @@ const (
 func (d *Dialer) Led(addr string) Lead {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	switch a := d.answers[addr]; {
-	case a.unnamed:
+	switch a := d.results[addr]; {
+	case a.unresolved:
 		return ToNoName
-	case a.behind:
+	case a.viaProxy:
 		return ToSelfOnly
 	case a.id == d.memberList.self():
 		return ToSelf
@@ -50,30 +50,30 @@ func (d *Dialer) Led(addr string) Lead {
 	return NotYet
 }
 
-// maxAnswers bounds the addresses whose last result is kept.
-const maxAnswers = 4 * maxMembers
+// maxDialResults bounds the addresses whose last result is kept.
+const maxDialResults = 4 * maxMembers
 
-// answered stores the result of a dial.
-func (d *Dialer) answered(addr string, a answer) {
+// recordResult stores the result of a dial.
+func (d *Dialer) recordResult(addr string, a dialResult) {
 	a.at = time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.answers) >= maxAnswers {
-		clear(d.answers)
+	if len(d.results) >= maxDialResults {
+		clear(d.results)
 	}
-	d.answers[addr] = a
+	d.results[addr] = a
 }
 
 // ledElsewhere reports whether the last dial to an address reached another endpoint than id.
 func (d *Dialer) ledElsewhere(addr string, id cache.NodeID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	a := d.answers[addr]
+	a := d.results[addr]
 	return id != 0 && a.id != 0 && a.id != id
 }
 
-// A trace is what is known of a member without a link.
-type trace struct {
+// A memberTrace is what is known of a member without a link.
+type memberTrace struct {
 	identity
 	addrs []string
 	self  bool      // one of its addresses leads to this node
@@ -81,22 +81,22 @@ type trace struct {
 }
 
 // traceOf collects it from discovery, the last link and peers' rows.
-func (m *Mesh) traceOf(p Peer) trace {
-	t := trace{identity: identity{ID: id(p.ID), Host: p.Host, Service: p.Service, Endpoint: p.Endpoint}, addrs: p.Addrs, self: p.Self, heard: p.Heard}
-	if s, ok := m.names.get(p.ID); ok {
+func (m *Mesh) traceOf(p Peer) memberTrace {
+	t := memberTrace{identity: identity{ID: id(p.ID), Host: p.Host, Service: p.Service, Endpoint: p.Endpoint}, addrs: p.Addrs, self: p.Self, heard: p.Heard}
+	if s, ok := m.memberInfos.get(p.ID); ok {
 		t.identity = s.identity
 	}
 	known := m.memberList.Find(p.ID)
 	if known != nil {
 		known.mu.Lock()
-		if known.known.ID != 0 {
-			t.identity = known.known.identity
+		if known.lastHello.ID != 0 {
+			t.identity = known.lastHello.identity
 		}
 		if known.lostAt.After(t.heard) {
 			t.heard = known.lostAt
 		}
-		if len(t.addrs) == 0 && known.at != "" {
-			t.addrs = []string{known.at}
+		if len(t.addrs) == 0 && known.dialAddr != "" {
+			t.addrs = []string{known.dialAddr}
 		}
 		known.mu.Unlock()
 	}
@@ -169,10 +169,10 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		}
 		ok := seated
 		if !ok {
-			by, ok = m.replaced(&t, byName[t.name()])
+			by, ok = m.findSuccessor(&t, byName[t.name()])
 		}
 		if ok {
-			logged := m.memberList.ensure(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
+			logged := m.memberList.ensure(p.ID).replaced.Swap(true) // its pursuit and manageDialLoops may both get here
 			if !logged {
 				m.c.Logger.Info("peer replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
 			}
@@ -187,41 +187,43 @@ func (m *Mesh) dropReplaced(known []Peer) {
 	}
 }
 
-// replaced finds the successor that proves that a member's process has ended.
+// findSuccessor finds the successor that proves that a member's process has ended.
 //
 // One proof is the seat: two processes cannot listen on the same port of one network namespace
 // (dropReplaced checks that). The other is for members without a seat, or with a new one after
 // a reboot. All of this must hold: a linked member has the same service and host name; it
 // started after this one had gone silent, so the two are not machines cloned from one image;
 // and at every address of this one, another endpoint answers now, or none.
-func (m *Mesh) replaced(t *trace, named []successor) (by successor, ok bool) {
+func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, ok bool) {
 	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.memberList.upElsewhere(cache.NodeID(t.ID)) {
 		return by, false
 	}
 	for _, s := range named {
-		if s.ID != t.ID && (s.began.IsZero() || s.began.After(t.heard.Add(-m.noticed()))) && m.dialer.absent(t, s.at) {
+		if s.ID != t.ID && (s.began.IsZero() || s.began.After(t.heard.Add(-m.detectionDelay()))) && m.dialer.isGoneFromAddrs(t, s.at) {
 			return s, true
 		}
 	}
 	return by, false
 }
 
-// absent reports whether a member no longer answers at any of its addresses, one of which
+// isGoneFromAddrs reports whether a member no longer answers at any of its addresses, one of which
 // (taken) its successor may have.
-func (d *Dialer) absent(t *trace, taken string) bool {
+func (d *Dialer) isGoneFromAddrs(t *memberTrace, taken string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, a := range t.addrs {
-		if x := d.answers[a]; a != taken && !x.refused && (x.id == 0 || x.id == cache.NodeID(t.ID)) {
+		if x := d.results[a]; a != taken && !x.refused && (x.id == 0 || x.id == cache.NodeID(t.ID)) {
 			return false
 		}
 	}
 	return true
 }
 
-// noticed is how long a member may still seem alive after its end: until its last link has
+// detectionDelay is how long a member may still seem alive after its end: until its last link has
 // timed out and peers have reported that.
-func (m *Mesh) noticed() time.Duration { return m.c.LinkTimeout + relearnEvery + time.Second }
+func (m *Mesh) detectionDelay() time.Duration {
+	return m.c.LinkTimeout + directoryRefreshInterval + time.Second
+}
 
 // upElsewhere reports whether a linked peer has a link with a member.
 func (r *MemberList) upElsewhere(id cache.NodeID) bool {

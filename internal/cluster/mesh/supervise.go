@@ -29,21 +29,21 @@ type Supervisor struct {
 	sharesChanged func()
 	memberList    *MemberList
 	dialer        *Dialer
-	ackers        *Notifier
+	ackNotifier   *Notifier
 	counters      *counters
 	layer         Layer
 	repairs       Repairs
 
 	hasSessions  atomic.Bool              // one of the regions has Acks
 	hasLinked    atomic.Bool              // one of them has Acks=linked, and is not ordered
-	ackTimeout   atomic.Int64             // ns: the longest of the regions with Acks=linked, and at least usualTimeout
+	ackTimeout   atomic.Int64             // ns: the longest of the regions with Acks=linked, and at least defaultAckTimeout
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
 	large        largeChanges
 
 	released atomic.Bool // see Mesh.ReleaseOrdered
 
 	poke      chan struct{}
-	pauses    pauses
+	pauses    pauseDetector
 	monitored atomic.Bool              // Vitals are read, so pauses matter even without Acks=linked
 	unloaded  atomic.Bool              // a region may not be loaded yet
 	filled    atomic.Pointer[[]Region] // of which this node has a full copy
@@ -51,18 +51,18 @@ type Supervisor struct {
 	takesNotices atomic.Bool // see Supervisor.TakesNotices
 	noting       sync.Mutex  // held by noteRegions, so that an older list does not replace a newer one
 
-	mu         sync.Mutex       // guards what follows
-	loads      map[string]*load // by region
-	reconciled time.Time
-	asked      uint64    // the last Ask
-	resuming   time.Time // when a pause ended that peers have yet to confirm; zero if none
-	isolated   uint64    // a change that none of the peers on two or more hosts has acknowledged; 0 if none
-	holding    string    // why clients are held back although the regions are loaded
-	until      int64     // for the gates of loaded regions
-	stopping   time.Time // when the handover began; zero before
-	stopAsk    uint64    // the Ask of that moment
-	memory     Memory    // of this node
-	changed    chan struct{}
+	mu          sync.Mutex             // guards what follows
+	loads       map[string]*regionLoad // by region
+	reconciled  time.Time
+	asked       uint64    // the last Ask
+	resuming    time.Time // when a pause ended that peers have yet to confirm; zero if none
+	isolated    uint64    // a change that none of the peers on two or more hosts has acknowledged; 0 if none
+	blockReason string    // why clients are held back although the regions are loaded
+	until       int64     // for the gates of loaded regions
+	stopping    time.Time // when the handover began; zero before
+	stopAsk     uint64    // the Ask of that moment
+	memory      Memory    // of this node
+	changed     chan struct{}
 
 	databasesLoaded bool // the ordered regions have been loaded; see reconcileOrdered
 }
@@ -134,7 +134,7 @@ func (s *Supervisor) supervise(ctx context.Context) error {
 			timer.Reset(next)
 		}
 		if len(peers) > handful { // each of N peers causes reviews, and each review visits N peers
-			sleep.For(ctx, time.Duration(len(peers))*pursuePausePerPeer)
+			sleep.For(ctx, time.Duration(len(peers))*debouncePerPeer)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	paused := s.pauses.note(wall, periodic)
 	if paused && s.AwaitsLinked() {
 		s.resuming = now
-		s.ask(now, s.reconciled)
+		s.requestConfirmations(now, s.reconciled)
 	}
 	s.reconciled = now
 	s.noteVersions(peers)
@@ -160,10 +160,10 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 		s.resuming = time.Time{}
 	}
 	holding, excluding := s.reconcilePeers(peers, now)
-	s.hold(cmp.Or(holding, s.reconcileIsolation(peers)))
+	s.setBlockReason(cmp.Or(holding, s.reconcileIsolation(peers)))
 	s.layer.Reconciled(s.reconcileOrdered())
 	switch {
-	case s.holding != "" || !s.resuming.IsZero():
+	case s.blockReason != "" || !s.resuming.IsZero():
 		s.setServingFlags(0)
 		return reconcileSoon
 	case leased:
@@ -180,21 +180,21 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	return 0
 }
 
-// hold records why clients are held back, and logs the beginning and the end.
-func (s *Supervisor) hold(why string) {
+// setBlockReason records why clients are held back, and logs the beginning and the end.
+func (s *Supervisor) setBlockReason(why string) {
 	switch {
-	case why != "" && s.holding == "":
+	case why != "" && s.blockReason == "":
 		s.c.Logger.Warn("holding clients back until this host has caught up", "because", why)
-	case why == "" && s.holding != "":
+	case why == "" && s.blockReason != "":
 		s.c.Logger.Info("serving clients again")
 	}
-	s.holding = why
+	s.blockReason = why
 }
 
-func (s *Supervisor) isHolding() bool {
+func (s *Supervisor) isBlockingClients() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.holding != ""
+	return s.blockReason != ""
 }
 
 // reconcilePeers updates exclusions and reports. It returns why a peer makes this node hold its
@@ -208,11 +208,11 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 		p.noteSilenceLocked(now, !paused)
 		admitted := p.reconcileExclusionLocked(now, logged)
 		overdue := p.overdueLocked(now, logged)
-		p.testLocked(now, disputed)
-		if p.vouchesLocked(now) && !overdue {
+		p.pingIfDisputedLocked(now, disputed)
+		if p.isSoundLinkLocked(now) && !overdue {
 			keepingUp++
 		}
-		unreached := p.unreachedLocked(now)
+		unreached := p.unresponsiveLinkLocked(now)
 		p.mu.Unlock()
 		if unreached != nil {
 			unreached.Abandon(fmt.Errorf("it does not keep up, and has not answered for %v", s.c.LinkTimeout))
@@ -221,14 +221,14 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 			s.c.Logger.Info("a peer keeps up again", "peer", p.Name())
 		}
 	}
-	common := report{Ask: s.asked, Stopping: !s.stopping.IsZero(),
+	common := healthReport{Ask: s.asked, Stopping: !s.stopping.IsZero(),
 		Paused: s.AwaitsLinked() && s.pausedWithin(repeatWindow), Memory: s.memory}
 	for _, p := range peers {
 		p.mu.Lock()
-		p.objectLocked(now, keepingUp, logged)
+		p.excludeInReturnLocked(now, keepingUp, logged)
 		p.reportLocked(common, keepingUp)
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
-		holding = cmp.Or(holding, p.holdsUsLocked(now))
+		holding = cmp.Or(holding, p.blockReasonLocked(now))
 		if holding != "" {
 			s.setServingFlags(0) // before the report leaves, which confirms the exclusion
 		}
@@ -238,7 +238,7 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 }
 
 // reportLocked completes the report for the peer, and has it sent if it has changed.
-func (p *Member) reportLocked(r report, keepingUp int) {
+func (p *Member) reportLocked(r healthReport, keepingUp int) {
 	h := &p.health
 	r.Excluded, r.Ping, r.Pong = h.exclusion.cause, h.exclusion.ping, h.in.Ping
 	if r.Excluded != "" || h.in.Excluded != "" {
@@ -246,8 +246,8 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
 	p.reconcileRefusalLocked(&r)
-	h.ruling = p.ruleLocked(&r)
-	r.Overruled = h.ruling == overrule
+	h.verdict = p.evaluateExclusionLocked(&r)
+	r.Overruled = h.verdict == overrule
 	r.Confirmed = h.out.Confirmed
 	p.watched.Store(r.Confirmed < h.asked || r.Excluded != "") // before the check, so that no acknowledgement is missed
 	if p.caughtUpLocked(h.askedAt) {
@@ -289,7 +289,7 @@ func (s *Supervisor) reconcileIsolation(peers []*Member) string {
 	late := hostSet{}
 	for _, p := range peers {
 		p.mu.Lock()
-		keepsUp, has, host := p.keepsUpLocked(), p.caughtUpLocked(s.isolated), p.known.Host
+		keepsUp, has, host := p.keepsUpLocked(), p.caughtUpLocked(s.isolated), p.lastHello.Host
 		p.mu.Unlock()
 		if keepsUp && has {
 			clear(late)

@@ -23,25 +23,25 @@ type OutageTracker struct {
 	// Settle is how long the mesh may take to notice that discovery has dropped a peer.
 	Settle time.Duration
 
-	state  atomic.Pointer[suspect] // of all current outages; nil: there is none. Its until is the earliest end by Settle
+	state  atomic.Pointer[outage] // of all current outages; nil: there is none. Its until is the earliest end by Settle
 	losses atomic.Uint64
 
 	mu     sync.Mutex // guards what follows, and the writing of state
-	missed map[cache.NodeID]suspect
+	missed map[cache.NodeID]outage
 }
 
-// A suspect is the time during which changes may have been missed. A zero until means that the
+// A outage is the time during which changes may have been missed. A zero until means that the
 // outage goes on.
-type suspect struct{ since, until time.Time }
+type outage struct{ since, until time.Time }
 
-func (s *suspect) over(now time.Time) bool { return !s.until.IsZero() && !now.Before(s.until) }
+func (s *outage) over(now time.Time) bool { return !s.until.IsZero() && !now.Before(s.until) }
 
 // Since returns when the oldest current outage began; ok is false if there is none.
 func (s *OutageTracker) Since() (since time.Time, ok bool) {
 	p := s.state.Load()
 	if p != nil && p.over(time.Now()) {
 		s.mu.Lock()
-		s.sum()
+		s.publishSummaryLocked()
 		p = s.state.Load()
 		s.mu.Unlock()
 	}
@@ -66,10 +66,10 @@ func (s *OutageTracker) Linked(id cache.NodeID, up bool) {
 		}
 		d.until = time.Time{}
 		s.losses.Add(1)
-		s.note(id, d)
+		s.setOutageLocked(id, d)
 	case missed && !d.until.IsZero(): // discovery reports it again
 		d.until = time.Time{}
-		s.note(id, d)
+		s.setOutageLocked(id, d)
 	}
 	s.mu.Unlock()
 	s.Directory.Linked(id, up)
@@ -85,25 +85,25 @@ func (s *OutageTracker) caughtUp(id cache.NodeID) {
 	defer s.mu.Unlock()
 	if _, missed := s.missed[id]; missed {
 		delete(s.missed, id)
-		s.sum()
+		s.publishSummaryLocked()
 	}
 }
 
 // Left handles a goodbye, right after the end of the peer's link. Discovery may have dropped
 // the peer in between because of its datagram.
 func (s *OutageTracker) Left(id cache.NodeID) {
-	s.excuse(id)
+	s.cancelOutage(id)
 	s.Directory.Left(id)
 }
 
-// excuse ends the outage of a peer from which no change is missing, and does not count it as a loss.
-func (s *OutageTracker) excuse(id cache.NodeID) {
+// cancelOutage ends the outage of a peer from which no change is missing, and does not count it as a loss.
+func (s *OutageTracker) cancelOutage(id cache.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, missed := s.missed[id]; missed {
 		delete(s.missed, id)
 		s.losses.Add(^uint64(0))
-		s.sum()
+		s.publishSummaryLocked()
 	}
 }
 
@@ -123,32 +123,32 @@ func (s *OutageTracker) Peers() []Peer {
 	for id, d := range s.missed {
 		if d.until.IsZero() && !believed[id] {
 			d.until = time.Now().Add(s.Settle)
-			s.note(id, d)
+			s.setOutageLocked(id, d)
 		}
 	}
 	return peers
 }
 
-// note and sum are called with mu held.
-func (s *OutageTracker) note(id cache.NodeID, d suspect) {
+// setOutageLocked and sum are called with mu held.
+func (s *OutageTracker) setOutageLocked(id cache.NodeID, d outage) {
 	if s.missed == nil {
-		s.missed = map[cache.NodeID]suspect{}
+		s.missed = map[cache.NodeID]outage{}
 	}
 	s.missed[id] = d
-	s.sum()
+	s.publishSummaryLocked()
 }
 
-// sum drops the outages that are over and publishes a summary of the others.
-func (s *OutageTracker) sum() {
+// publishSummaryLocked drops the outages that are over and publishes a summary of the others.
+func (s *OutageTracker) publishSummaryLocked() {
 	now := time.Now()
-	var all *suspect
+	var all *outage
 	for id, d := range s.missed {
 		if d.over(now) {
 			delete(s.missed, id)
 			continue
 		}
 		if all == nil {
-			all = &suspect{since: d.since, until: d.until}
+			all = &outage{since: d.since, until: d.until}
 		}
 		if d.since.Before(all.since) {
 			all.since = d.since

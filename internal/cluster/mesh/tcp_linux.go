@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// leastTrip returns the kernel's measurement (tcp_info.tcpi_min_rtt), which is not available
+// minRoundTrip returns the kernel's measurement (tcp_info.tcpi_min_rtt), which is not available
 // before the first segment has been acknowledged.
-func leastTrip(conn net.Conn) (d time.Duration) {
+func minRoundTrip(conn net.Conn) (d time.Duration) {
 	control(conn, func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Min_rtt != math.MaxUint32 {
 			d = time.Duration(info.Min_rtt) * time.Microsecond

@@ -27,14 +27,14 @@ func TestLeastTrip(t *testing.T) {
 	}
 	defer accepted.Close()
 	for _, c := range []net.Conn{dialled, accepted} {
-		if d := leastTrip(rawConn(c)); d <= 0 || d > time.Second {
+		if d := minRoundTrip(rawConn(c)); d <= 0 || d > time.Second {
 			t.Errorf("a packet takes %v there and back", d)
 		}
 	}
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
-	if d := leastTrip(a); d != 0 {
+	if d := minRoundTrip(a); d != 0 {
 		t.Errorf("%v in memory", d)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func leastTrip(net.Conn) time.Duration { return 0 }
+func minRoundTrip(net.Conn) time.Duration { return 0 }
 
 func packetCounts(net.Conn) (sent, lost uint32) { return 0, 0 }
 

@@ -27,7 +27,7 @@ func oneEach(t *testing.T, n *memnet.Net, stations ...*station) {
 				continue
 			}
 			la, lb := a.memberList.ensure(b.id).Link(), b.memberList.ensure(a.id).Link()
-			if la == nil || lb == nil || la.conn.LocalAddr().String() != lb.conn.RemoteAddr().String() || la.out == lb.out {
+			if la == nil || lb == nil || la.conn.LocalAddr().String() != lb.conn.RemoteAddr().String() || la.outbound == lb.outbound {
 				t.Errorf("%d and %d do not speak of the same link", a.id, b.id)
 			}
 		}
@@ -136,9 +136,9 @@ func TestStaticAddressIsOneLink(t *testing.T) {
 // prefer is a strict order that both ends compute alike.
 func TestPreferIsSymmetric(t *testing.T) {
 	mk := func(own, peer, dial uint64, out bool) *Link {
-		l := &Link{out: out, own: hello{identity: identity{ID: id(own)}}, peerHello: hello{identity: identity{ID: id(peer)}}}
+		l := &Link{outbound: out, ownHello: hello{identity: identity{ID: id(own)}}, peerHello: hello{identity: identity{ID: id(peer)}}}
 		if out {
-			l.own.Dial = dial
+			l.ownHello.Dial = dial
 		} else {
 			l.peerHello.Dial = dial
 		}
@@ -151,9 +151,9 @@ func TestPreferIsSymmetric(t *testing.T) {
 	dials := []dial{{1, 1}, {1, 2}, {2, 1}, {2, 7}}
 	for _, x := range dials {
 		for _, y := range dials {
-			atOne := prefer(mk(1, 2, x.nr, x.by == 1), mk(1, 2, y.nr, y.by == 1))
-			atTwo := prefer(mk(2, 1, x.nr, x.by == 2), mk(2, 1, y.nr, y.by == 2))
-			back := prefer(mk(1, 2, y.nr, y.by == 1), mk(1, 2, x.nr, x.by == 1))
+			atOne := isPreferredLink(mk(1, 2, x.nr, x.by == 1), mk(1, 2, y.nr, y.by == 1))
+			atTwo := isPreferredLink(mk(2, 1, x.nr, x.by == 2), mk(2, 1, y.nr, y.by == 2))
+			back := isPreferredLink(mk(1, 2, y.nr, y.by == 1), mk(1, 2, x.nr, x.by == 1))
 			if atOne != atTwo || x != y && atOne == back || x == y && atOne {
 				t.Errorf("%v over %v: %v at one end, %v at the other, %v reversed", x, y, atOne, atTwo, back)
 			}
@@ -172,7 +172,7 @@ func TestRefusedDuplicateIsNoLink(t *testing.T) {
 		b.run()
 		settled(t, time.Second, a, b)
 		for range 3 {
-			if _, err := b.dial(t.Context(), a.addr, a.id, b.dialer.turn(t.Context())); fmt.Sprint(err) != a.addr+": "+errDuplicate.Error() {
+			if _, err := b.dial(t.Context(), a.addr, a.id, b.dialer.acquirePermit(t.Context())); fmt.Sprint(err) != a.addr+": "+errDuplicate.Error() {
 				t.Errorf("%v", err)
 			}
 		}

@@ -39,19 +39,19 @@ func (m *Mesh) trimOnce() (long bool) {
 	st := m.c.Log.Status()
 	read := st.Next - 1
 	for _, p := range m.memberList.All() {
-		if p.reads() && !m.frontier.Ended(p.id) {
+		if p.followsLog() && !m.frontier.Ended(p.id) {
 			read = min(read, p.acked.Load())
 		}
 	}
-	if most := m.arrivedLocked(); most < read && most+1 >= st.First { // changes that no peer has are about to be dropped; ackedLocked needs their time
-		m.unheard = m.ackedLocked()
+	if most := m.highestAckedLocked(); most < read && most+1 >= st.First { // changes that no peer has are about to be dropped; ackedTimeLocked needs their time
+		m.trimmedUnackedTime = m.ackedTimeLocked()
 	}
 	return m.c.Log.Trim(read)
 }
 
-// reads reports whether the peer has had a link and follows the log.
-func (p *Member) reads() bool {
+// followsLog reports whether the peer has had a link and follows the log.
+func (p *Member) followsLog() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.known.ID != 0 && p.known.Receive && !p.lapsed.Load()
+	return p.lastHello.ID != 0 && p.lastHello.Receive && !p.lapsed.Load()
 }

@@ -15,7 +15,7 @@ import (
 func (r *MemberList) RoundTrip(writer cache.NodeID) time.Duration {
 	for _, l := range r.Links() {
 		if cache.NodeID(l.peerHello.Node) == writer {
-			return leastTrip(rawConn(l.conn))
+			return minRoundTrip(rawConn(l.conn))
 		}
 	}
 	return 0

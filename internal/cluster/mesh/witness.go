@@ -5,11 +5,11 @@ package mesh
 import "time"
 
 // Of a node and the peer that it excludes, the one with more other peers that keep up is the
-// healthy one (ruleLocked). But an idle peer keeps up however bad the link is. So while there is an
+// healthy one (evaluateExclusionLocked). But an idle peer keeps up however bad the link is. So while there is an
 // exclusion, both ends put their other peers to the test that the excluded one has to pass.
 
-// A witness is what a node knows of its link with a peer that it does not exclude.
-type witness struct {
+// A linkEvidence is what a node knows of its link with a peer that it does not exclude.
+type linkEvidence struct {
 	pinged  time.Time
 	waiting bool      // for the answer to that ping
 	failed  time.Time // when an answer was last late
@@ -25,10 +25,10 @@ func (p *Member) disputed() bool {
 	return p.active != nil && (p.health.exclusion.cause != "" || p.health.in.Excluded != "")
 }
 
-// testLocked pings a peer during a dispute, and notes late answers.
-func (p *Member) testLocked(now time.Time, disputed bool) {
-	w, x := &p.health.witness, &p.health.exclusion
-	if !disputed || p.active == nil || x.cause != "" || p.known.Version < HealthVersion {
+// pingIfDisputedLocked pings a peer during a dispute, and notes late answers.
+func (p *Member) pingIfDisputedLocked(now time.Time, disputed bool) {
+	w, x := &p.health.evidence, &p.health.exclusion
+	if !disputed || p.active == nil || x.cause != "" || p.lastHello.Version < HealthVersion {
 		w.waiting = false
 		return
 	}
@@ -42,17 +42,17 @@ func (p *Member) testLocked(now time.Time, disputed bool) {
 	}
 }
 
-// vouchesLocked reports whether the link with a peer shows that this node's host is healthy.
-func (p *Member) vouchesLocked(now time.Time) bool {
-	w := &p.health.witness
+// isSoundLinkLocked reports whether the link with a peer shows that this node's host is healthy.
+func (p *Member) isSoundLinkLocked(now time.Time) bool {
+	w := &p.health.evidence
 	sound := now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
 	return p.keepsUpLocked() && sound
 }
 
-// objectLocked excludes a peer in return if both ends are equally well with others, and the peer
+// excludeInReturnLocked excludes a peer in return if both ends are equally well with others, and the peer
 // lags too. A node that holds its clients back has no write that could find that out.
-func (p *Member) objectLocked(now time.Time, vouching int, logged uint64) {
-	h, w := &p.health, &p.health.witness
+func (p *Member) excludeInReturnLocked(now time.Time, vouching int, logged uint64) {
+	h, w := &p.health, &p.health.evidence
 	if p.acked.Load() >= w.sent { // not caughtUpLocked: priority frames pass what clogs the link
 		w.sent, w.sentAt = logged, now
 	}

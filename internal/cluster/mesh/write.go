@@ -25,12 +25,12 @@ type Writer struct {
 	priority priorityLane
 
 	// What the peer has been sent:
-	beaten       time.Time // the last heartbeat
-	row          uint64    // the number of the last change of this node's row
-	fronts       fronts
-	loaded       map[string]bool // regions announced as loaded; nil before the first frame
-	shown        map[string]bool // regions
-	shownInForce []string        // exact regions that are in force
+	lastBeat         time.Time // the last heartbeat
+	row              uint64    // the number of the last change of this node's row
+	frontierState    frontierSendState
+	loaded           map[string]bool // regions announced as loaded; nil before the first frame
+	announced        map[string]bool // regions
+	announcedInForce []string        // exact regions that are in force
 
 	urgent, head, tail []byte      // reused buffers
 	batch              net.Buffers // what the ordered lane has still to write of its current batch
@@ -47,22 +47,22 @@ func (l *Link) write(ctx context.Context) error {
 	w := &Writer{l: l, priority: priorityLane{l: l}}
 	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Out.Wake() })
 	defer w.beat.Stop()
-	w.beaten = time.Now()
+	w.lastBeat = time.Now()
 	limitUnsent(rawConn(l.conn))
 	_, out := rawsock.Raw(l.conn)
 	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
-	first := w.small(nil)
+	first := w.appendUrgent(nil)
 	first = append(slices.Concat(w.blocks...), first...)
 	l.m.counters.bytesOut.Add(int64(len(first)))
 	if err := rawsock.WriteSmall(l.conn, first); err != nil {
-		return cause(err)
+		return stripAddrs(err)
 	}
 	for {
 		pieces, err := w.next()
 		if err != nil {
 			return err
 		}
-		if len(pieces) == 0 && l.Out.farewellSent() {
+		if len(pieces) == 0 && l.Out.goawaySent() {
 			return l.hangUp()
 		}
 		if len(pieces) == 0 {
@@ -76,7 +76,7 @@ func (l *Link) write(ctx context.Context) error {
 		n, err := out.WriteBuffers(pieces) // without pieces: the rest of a frame of the bypass
 		l.m.counters.bytesOut.Add(n)
 		if err != nil {
-			return cause(err)
+			return stripAddrs(err)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (l *Link) write(ctx context.Context) error {
 func (w *Writer) next() (net.Buffers, error) {
 	l := w.l
 	w.releaseWritten()
-	w.urgent = w.small(reuse(w.urgent))
+	w.urgent = w.appendUrgent(reuse(w.urgent))
 	fragmented := len(w.batch) > 0
 	if !fragmented {
 		if err := w.nextBatch(); err != nil {
@@ -135,24 +135,24 @@ func (w *Writer) nextBatch() error {
 	l := w.l
 	w.priority.passed(w.first, w.end)
 	w.head = l.Out.takeLayer(l.Out.takeOrdered(reuse(w.head)))
-	records, err := w.changes()
+	records, err := w.nextRecords()
 	if err != nil {
 		return err
 	}
 	frame := l.Out.takeBulk()
 	w.tail = l.m.On.AfterChanges.appendTo(w, w.tail[:0])
 	busy := len(w.urgent)+len(w.head)+len(frame)+len(w.tail) > 0
-	if busy && time.Since(w.beaten) >= l.m.c.Heartbeat/2 {
+	if busy && time.Since(w.lastBeat) >= l.m.c.Heartbeat/2 {
 		w.urgent = w.appendBeat(w.urgent) // sent together with other frames
 	}
-	w.tail = w.front(w.tail, next(w.cur))
+	w.tail = w.appendFrontier(w.tail, cursorSeq(w.cur))
 	w.batch = append(w.batchSpace[:0], w.head, records, frame, w.tail)
 	return nil
 }
 
 // reuse empties a buffer, and drops it if one large frame has made it grow.
 func reuse(buf []byte) []byte {
-	if cap(buf) > maxKept {
+	if cap(buf) > maxKeptBuffer {
 		return nil
 	}
 	return buf[:0]
@@ -171,8 +171,8 @@ func appendAck(buf []byte, received uint64) []byte {
 	return binary.BigEndian.AppendUint64(AppendHeader(buf, frameAck, 8), received)
 }
 
-// small collects the frames of the urgent lane from the queue and the flags. It may add blocks, which precede them.
-func (w *Writer) small(buf []byte) []byte {
+// appendUrgent collects the frames of the urgent lane from the queue and the flags. It may add blocks, which precede them.
+func (w *Writer) appendUrgent(buf []byte) []byte {
 	l := w.l
 	acknowledges := l.ackDue.Swap(false)
 	var received uint64
@@ -180,14 +180,14 @@ func (w *Writer) small(buf []byte) []byte {
 		received = l.peer.received.Load() // first, so that it passes no express frame
 	}
 	w.blocks, buf = l.Out.takeUrgent(w.blocks, buf)
-	if l.moreDue.Swap(false) {
-		buf = w.shares(buf)
+	if l.sharesDue.Swap(false) {
+		buf = w.appendShares(buf)
 	}
 	if l.healthDue.Swap(false) {
 		buf = w.appendHealth(buf)
 	}
 	if l.rowDue.Swap(false) {
-		buf = w.rows(buf)
+		buf = w.appendRow(buf)
 	}
 	buf = l.m.On.Urgent.appendTo(w, buf)
 	if acknowledges {
@@ -202,10 +202,10 @@ func (w *Writer) small(buf []byte) []byte {
 	return buf
 }
 
-// rows appends the changes of this node's row that the peer has not been sent yet.
-func (w *Writer) rows(buf []byte) []byte {
+// appendRow appends the changes of this node's row that the peer has not been sent yet.
+func (w *Writer) appendRow(buf []byte) []byte {
 	l := w.l
-	f, told, more := l.m.row.tell(w.row, l)
+	f, told, more := l.m.row.nextFrame(w.row, l)
 	w.row = told
 	if more {
 		l.rowDue.Store(true)
@@ -217,8 +217,8 @@ func (w *Writer) rows(buf []byte) []byte {
 	return appendJSON(buf, frameRow, f)
 }
 
-// next returns the number of the change that a cursor reads next, or 0 without a cursor.
-func next(cur *changelog.Cursor) uint64 {
+// cursorSeq returns the number of the change that a cursor reads next, or 0 without a cursor.
+func cursorSeq(cur *changelog.Cursor) uint64 {
 	if cur == nil {
 		return 0
 	}
@@ -233,7 +233,7 @@ func (l *Link) hangUp() error {
 		return errors.New("goodbye")
 	}
 	l.in.timeout.Store(0)
-	l.conn.SetReadDeadline(time.Now().Add(farewellTime))
+	l.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
 	half.CloseWrite()
 	return nil
 }
@@ -242,10 +242,10 @@ func (l *Link) hangUp() error {
 // The next is due after Heartbeat.
 func (w *Writer) appendBeat(buf []byte) []byte {
 	l := w.l
-	w.beaten = time.Now()
+	w.lastBeat = time.Now()
 	w.beat.Reset(l.m.c.Heartbeat)
 	l.frontDue.Store(true)
-	w.wantRound()
+	w.requestRoundIfNeeded()
 	l.mu.Lock()
 	e := l.pong
 	l.mu.Unlock()
@@ -266,7 +266,7 @@ func (w *Writer) appendBeat(buf []byte) []byte {
 }
 
 // NextChange returns the first change that the peer has not been sent, or 0 if it does not follow the log.
-func (w *Writer) NextChange() uint64 { return next(w.cur) }
+func (w *Writer) NextChange() uint64 { return cursorSeq(w.cur) }
 
 // Link returns the link that it writes to.
 func (w *Writer) Link() *Link { return w.l }

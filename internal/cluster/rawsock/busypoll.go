@@ -20,12 +20,12 @@ import (
 // The state is that of the process, like the scheduler's. Nothing polls before EnableBusyPoll.
 
 var (
-	started  = time.Now()
-	limit    atomic.Int64 // of one poll, in ns
-	expected atomic.Int64 // since started, until which polls may begin; 0: none
+	started      = time.Now()
+	pollLimit    atomic.Int64 // of one poll, in ns
+	pollDeadline atomic.Int64 // since started, until which polls may begin; 0: none
 
-	turn   sync.Mutex // held while polling
-	shared = poller{now: func() time.Duration { return time.Since(started) }, readable: anyReadable}
+	pollMu        sync.Mutex // held while polling
+	processPoller = poller{now: func() time.Duration { return time.Since(started) }, readable: anyReadable}
 )
 
 // MaxBusyPoll is the largest argument of EnableBusyPoll. A poll that takes longer has lost the processor to another
@@ -37,44 +37,44 @@ func EnableBusyPoll(d time.Duration) {
 	if !supported || runtime.GOMAXPROCS(0) < 2 {
 		d = 0
 	}
-	limit.Store(int64(d))
+	pollLimit.Store(int64(d))
 }
 
 // ExpectAnswer announces that an answer, or the next request, is due.
 func ExpectAnswer() {
-	if d := limit.Load(); d > 0 {
-		expected.Store(int64(time.Since(started)) + d)
+	if d := pollLimit.Load(); d > 0 {
+		pollDeadline.Store(int64(time.Since(started)) + d)
 	}
 }
 
 // BusyPoll is called before waiting until a descriptor is readable.
 func BusyPoll(fd int) {
-	until := expected.Load()
+	until := pollDeadline.Load()
 	if until == 0 {
 		return
 	}
-	acquired := turn.TryLock()
+	acquired := pollMu.TryLock()
 	if !acquired { // one thread that stays awake is enough
 		return
 	}
-	defer turn.Unlock()
-	if now := shared.now(); int64(now) > until {
-		expected.CompareAndSwap(until, 0)
+	defer pollMu.Unlock()
+	if now := processPoller.now(); int64(now) > until {
+		pollDeadline.CompareAndSwap(until, 0)
 	} else {
-		shared.poll(fd, now, time.Duration(limit.Load()))
+		processPoller.poll(fd, now, time.Duration(pollLimit.Load()))
 	}
 }
 
 // Polling is paid from a budget, so that it stops by itself where peers are too far away, clients
 // pause, or other processes need the processor.
 const (
-	refill    = 200                   // the budget grows by the elapsed time divided by this
-	saved     = 30 * time.Microsecond // and by this, the cost of a wake-up, for each successful poll
-	maxBudget = 20 * time.Millisecond // outlasts a few pauses of the machine or the collector
-	maxCharge = 5 * time.Millisecond  // of one poll: the process may have been stopped
+	budgetRefillDivisor = 200                   // the budget grows by the elapsed time divided by this
+	wakeUpCost          = 30 * time.Microsecond // and by this, the cost of a wake-up, for each successful poll
+	maxBudget           = 20 * time.Millisecond // outlasts a few pauses of the machine or the collector
+	maxCharge           = 5 * time.Millisecond  // of one poll: the process may have been stopped
 
-	maxSockets = 8
-	remembered = 10 * time.Millisecond // a descriptor may be closed by then, which only ends a poll
+	maxSockets  = 8
+	fdRetention = 10 * time.Millisecond // a descriptor may be closed by then, which only ends a poll
 )
 
 type poller struct {
@@ -89,7 +89,7 @@ type poller struct {
 
 func (p *poller) poll(fd int, began, limit time.Duration) {
 	p.remember(fd, began)
-	p.budget = min(p.budget+(began-p.refilled)/refill, maxBudget)
+	p.budget = min(p.budget+(began-p.refilled)/budgetRefillDivisor, maxBudget)
 	p.refilled = began
 	if p.budget <= 0 {
 		return
@@ -98,7 +98,7 @@ func (p *poller) poll(fd int, began, limit time.Duration) {
 		ready := p.readable(p.fds)
 		switch took := p.now() - began; {
 		case ready && took < MaxBusyPoll:
-			p.budget += saved
+			p.budget += wakeUpCost
 			return
 		case took >= limit:
 			p.budget -= min(took, maxCharge)
@@ -110,7 +110,7 @@ func (p *poller) poll(fd int, began, limit time.Duration) {
 func (p *poller) remember(fd int, now time.Duration) {
 	n := 0
 	for i, other := range p.fds {
-		if other != fd && now-p.lastWait[i] < remembered && len(p.fds)-i < maxSockets {
+		if other != fd && now-p.lastWait[i] < fdRetention && len(p.fds)-i < maxSockets {
 			p.fds[n], p.lastWait[n] = other, p.lastWait[i]
 			n++
 		}

@@ -44,11 +44,11 @@ func TestRecentSocketsArePolled(t *testing.T) {
 	for fd := range 20 {
 		p.remember(fd, 0)
 	}
-	p.remember(15, remembered/2)
+	p.remember(15, fdRetention/2)
 	if want := []int{13, 14, 16, 17, 18, 19, 15}; len(p.fds) > maxSockets || !slices.Equal(p.fds[len(p.fds)-len(want):], want) {
 		t.Errorf("%v", p.fds)
 	}
-	p.remember(2, remembered)
+	p.remember(2, fdRetention)
 	if !slices.Equal(p.fds, []int{15, 2}) {
 		t.Errorf("later: %v", p.fds)
 	}

@@ -47,35 +47,35 @@ func WriteSmall(conn net.Conn, b []byte) error {
 	return nil
 }
 
-type ordinary struct{ conn net.Conn }
+type plainWriter struct{ conn net.Conn }
 
-func (o ordinary) WriteBuffers(b net.Buffers) (int64, error) { return b.WriteTo(o.conn) }
+func (o plainWriter) WriteBuffers(b net.Buffers) (int64, error) { return b.WriteTo(o.conn) }
 
-// A roomReporter is a connection that knows how many bytes it takes without blocking, as one in memory does.
-type roomReporter interface{ WriteRoom() int }
+// A capacityReporter is a connection that knows how many bytes it takes without blocking, as one in memory does.
+type capacityReporter interface{ WriteRoom() int }
 
 // writerOf returns the writer of a connection without raw system calls.
 func writerOf(conn net.Conn) BuffersWriter {
 	for inner := conn; ; {
 		switch c := inner.(type) {
-		case roomReporter:
-			return &roomWriter{conn: conn, room: c}
+		case capacityReporter:
+			return &capacityWriter{conn: conn, room: c}
 		case interface{ NetConn() net.Conn }:
 			inner = c.NetConn()
 		default:
-			return ordinary{conn}
+			return plainWriter{conn}
 		}
 	}
 }
 
-// A roomWriter is a TryWriter, so that simulated links take the same paths as sockets.
-type roomWriter struct {
+// A capacityWriter is a TryWriter, so that simulated links take the same paths as sockets.
+type capacityWriter struct {
 	conn   net.Conn
-	room   roomReporter
+	room   capacityReporter
 	unsent []byte
 }
 
-func (w *roomWriter) TryWrite(b []byte) (complete bool) {
+func (w *capacityWriter) TryWrite(b []byte) (complete bool) {
 	if w.room.WriteRoom() >= 2*len(b)+smallPacket { // TLS adds less
 		n, _ := w.conn.Write(b) // WriteBuffers meets an error again
 		b = b[n:]
@@ -84,7 +84,7 @@ func (w *roomWriter) TryWrite(b []byte) (complete bool) {
 	return len(b) == 0
 }
 
-func (w *roomWriter) WriteBuffers(b net.Buffers) (int64, error) {
+func (w *capacityWriter) WriteBuffers(b net.Buffers) (int64, error) {
 	if unsent := w.unsent; len(unsent) > 0 {
 		w.unsent = nil
 		if _, err := w.conn.Write(unsent); err != nil {

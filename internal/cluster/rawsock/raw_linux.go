@@ -74,8 +74,8 @@ const maxRaw = 256 << 10
 // maxVectors is the kernel's IOV_MAX. A call with more buffers fails.
 const maxVectors = 1024
 
-// vectored is one direction of a socket.
-type vectored struct {
+// vectoredIO is one direction of a socket.
+type vectoredIO struct {
 	fd      syscall.RawConn
 	call    *transferCall
 	attempt func(fd uintptr) (done bool) // v.try, bound once
@@ -88,13 +88,13 @@ type vectored struct {
 	err     error
 }
 
-func newVectored(conn syscall.RawConn, call *transferCall) *vectored {
-	v := &vectored{fd: conn, call: call}
+func newVectored(conn syscall.RawConn, call *transferCall) *vectoredIO {
+	v := &vectoredIO{fd: conn, call: call}
 	v.attempt = v.try
 	return v
 }
 
-func (v *vectored) try(fd uintptr) (done bool) {
+func (v *vectoredIO) try(fd uintptr) (done bool) {
 	n, err := v.call.onVectors(fd, v.vectors)
 	if err != ErrWouldBlock {
 		v.n, v.err = n, err
@@ -107,7 +107,7 @@ func (v *vectored) try(fd uintptr) (done bool) {
 }
 
 // transfer makes one successful call for the bytes of the buffers from an offset on.
-func (v *vectored) transfer(await func(func(uintptr) bool) error, offset int, buffers ...[]byte) (int, error) {
+func (v *vectoredIO) transfer(await func(func(uintptr) bool) error, offset int, buffers ...[]byte) (int, error) {
 	v.vectors = v.vectors[:0]
 	v.n, v.err = 0, nil
 	for _, b := range buffers {
@@ -131,7 +131,7 @@ func (v *vectored) transfer(await func(func(uintptr) bool) error, offset int, bu
 	return v.n, cmp.Or(err, v.err)
 }
 
-func (v *vectored) Read(b []byte) (int, error) {
+func (v *vectoredIO) Read(b []byte) (int, error) {
 	n, err := v.transfer(v.fd.Read, 0, b)
 	if n == 0 && err == nil && len(b) > 0 {
 		return 0, io.EOF
@@ -139,7 +139,7 @@ func (v *vectored) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (v *vectored) WriteBuffers(buffers net.Buffers) (written int64, err error) {
+func (v *vectoredIO) WriteBuffers(buffers net.Buffers) (written int64, err error) {
 	if unsent := v.unsent; unsent != nil {
 		v.unsent = nil
 		_, err = v.WriteBuffers(net.Buffers{unsent})
@@ -150,7 +150,7 @@ func (v *vectored) WriteBuffers(buffers net.Buffers) (written int64, err error) 
 	return written, err
 }
 
-func (v *vectored) TryWrite(b []byte) (complete bool) {
+func (v *vectoredIO) TryWrite(b []byte) (complete bool) {
 	v.noWait = true
 	n, _ := v.transfer(v.fd.Write, 0, b) // WriteBuffers meets an error again
 	v.noWait = false
@@ -160,7 +160,7 @@ func (v *vectored) TryWrite(b []byte) (complete bool) {
 	return n == len(b)
 }
 
-func (v *vectored) writeSmall(b []byte) error {
+func (v *vectoredIO) writeSmall(b []byte) error {
 	for len(b) > 0 {
 		var n int
 		var failure error

@@ -75,7 +75,7 @@ func TestWriteBuffersOfAnyNumberAndSize(t *testing.T) {
 func TestTryWriteKeepsWhatDoesNotFit(t *testing.T) {
 	for _, secured := range []bool{false, true} {
 		from, to := loopback(t)
-		if _, w := Raw(from); w == (ordinary{from}) {
+		if _, w := Raw(from); w == (plainWriter{from}) {
 			t.Skip("no raw system calls on this system")
 		}
 		if secured {

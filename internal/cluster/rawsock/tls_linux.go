@@ -11,19 +11,19 @@ import (
 // UnderTLS prepares a connection for a TLS layer, so that Raw applies to that as well.
 func UnderTLS(conn net.Conn) net.Conn {
 	in, out := Raw(conn)
-	if v, ok := out.(*vectored); ok {
-		return &corkable{Conn: conn, in: in, out: v}
+	if v, ok := out.(*vectoredIO); ok {
+		return &corkableConn{Conn: conn, in: in, out: v}
 	}
 	return conn
 }
 
-// A corkable is a socket that can collect TLS records for one system call.
-type corkable struct {
+// A corkableConn is a socket that can collect TLS records for one system call.
+type corkableConn struct {
 	net.Conn
 	in io.Reader
 
 	mu      sync.Mutex // guards the fields below: a reader of TLS writes too, such as alerts
-	out     *vectored
+	out     *vectoredIO
 	opened  bool // the handshake and the first frames, which go in small packets, are over
 	corked  bool
 	records []byte
@@ -32,10 +32,10 @@ type corkable struct {
 // maxCorked bounds the bytes that are copied to spare system calls. It has room for a fragment of the mesh.
 const maxCorked = 160 << 10
 
-func (c *corkable) NetConn() net.Conn          { return c.Conn }
-func (c *corkable) Read(b []byte) (int, error) { return c.in.Read(b) }
+func (c *corkableConn) NetConn() net.Conn          { return c.Conn }
+func (c *corkableConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
-func (c *corkable) Write(b []byte) (int, error) {
+func (c *corkableConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.corked {
@@ -53,9 +53,9 @@ func (c *corkable) Write(b []byte) (int, error) {
 }
 
 // corkableUnder returns nil unless a connection is a layer over the result of UnderTLS.
-func corkableUnder(conn net.Conn) *corkable {
+func corkableUnder(conn net.Conn) *corkableConn {
 	switch c := conn.(type) {
-	case *corkable:
+	case *corkableConn:
 		return c
 	case interface{ NetConn() net.Conn }:
 		return corkableUnder(c.NetConn())
@@ -65,7 +65,7 @@ func corkableUnder(conn net.Conn) *corkable {
 
 type tlsWriter struct {
 	tls  net.Conn
-	c    *corkable
+	c    *corkableConn
 	err  error       // of TLS, which cannot go on after one
 	step net.Buffers // reused by writeStep
 }

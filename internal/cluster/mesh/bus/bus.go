@@ -41,22 +41,22 @@ type Bus struct {
 	config Config
 	meshes []*mesh.Mesh
 
-	owings  atomic.Uint64 // how often a peer has come to be owed messages; changed under mu
-	settled atomic.Uint64 // owings at the last Settle
+	debts        atomic.Uint64 // how often a peer has come to be owed messages; changed under mu
+	settledDebts atomic.Uint64 // owings at the last Settle
 
-	mu        sync.Mutex // guards what follows, and the peers; no other lock is taken under it
-	server    Server
-	own       counts
-	holding   bool
-	recorded  bool // the peers record what this node misses, so the end of a link is no loss; see RecordMissed
-	debut     debut
-	peers     []*peer
-	older     []*mesh.Link // see compat.go
-	last      uint64       // numbers records, questions and streams
-	met       int          // peers so far
-	questions map[uint64]*question
-	watching  bool          // see watchSilence
-	changed   chan struct{} // closed when a wait may be over; nil if there is none
+	mu           sync.Mutex // guards what follows, and the peers; no other lock is taken under it
+	server       Server
+	own          subscriberCounts
+	holding      bool
+	recorded     bool // the peers record what this node misses, so the end of a link is no loss; see RecordMissed
+	startup      startupLog
+	peers        []*peer
+	legacyLinks  []*mesh.Link // see compat.go
+	lastSerial   uint64       // numbers records, questions and streams
+	peersCreated int          // peers so far
+	requests     map[uint64]*pendingRequest
+	watching     bool          // see watchSilence
+	changed      chan struct{} // closed when a wait may be over; nil if there is none
 }
 
 // A Receipt stands for what was queued for some peers up to a call. It is zero if that call has queued nothing.
@@ -72,7 +72,7 @@ func (r *Receipt) Add(other Receipt) {
 }
 
 // New returns a Bus without peers.
-func New(c Config) *Bus { return &Bus{config: c, questions: map[uint64]*question{}} }
+func New(c Config) *Bus { return &Bus{config: c, requests: map[uint64]*pendingRequest{}} }
 
 // Attached reports whether there can be peers.
 func (b *Bus) Attached() bool { return len(b.meshes) > 0 }
@@ -117,11 +117,11 @@ func (b *Bus) send(p *peer, r record) Receipt {
 	if !p.linked() {
 		return Receipt{}
 	}
-	b.last++
-	r.serial = b.last
+	b.lastSerial++
+	r.serial = b.lastSerial
 	p.queue = append(p.queue, r)
 	p.links[0].Link.Out.Wake()
-	return Receipt{b.last, p.bit}
+	return Receipt{b.lastSerial, p.bit}
 }
 
 // Publish sends a message to the peers that may have a subscriber for it.
@@ -133,7 +133,7 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	}
 	wanted := make([]candidate, 0, 8)
 	b.mu.Lock()
-	b.noteDebut(t, text)
+	b.recordStartupMessage(t, text)
 	for _, p := range b.peers {
 		p.recordTopic(t)
 		a := p.subscribers.audience(t)
@@ -170,7 +170,7 @@ func (b *Bus) ReportLoss() {
 
 func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 	if p.isExcluded() {
-		b.cutOff(p)
+		b.notifyExcluded(p)
 		return receipt
 	}
 	r := record{kind: messageRecord, name: t.encode(), body: text}
@@ -179,9 +179,9 @@ func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 		p.record = nil
 	}
 	if !p.linked() {
-		p.keep(r)
+		p.addToBacklog(r)
 		if t != lossTopic {
-			b.owe(p)
+			b.markOwed(p)
 		}
 		return receipt
 	}
@@ -196,7 +196,7 @@ func (b *Bus) Unacknowledged() (receipt Receipt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
-		if r := (Receipt{p.lastMessage, p.bit}); p.lacks(r) {
+		if r := (Receipt{p.lastMessage, p.bit}); p.hasUnacked(r) {
 			receipt.Add(r)
 		}
 	}
@@ -221,7 +221,7 @@ func (b *Bus) Crowded() bool {
 
 // Await returns when each peer has handled what a receipt stands for, or has lost its link.
 func (b *Bus) Await(ctx context.Context, r Receipt) error {
-	behind := func(p *peer) bool { return p.lacks(r) }
+	behind := func(p *peer) bool { return p.hasUnacked(r) }
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.awaitLocked(ctx, func() bool { return !slices.ContainsFunc(b.peers, behind) })

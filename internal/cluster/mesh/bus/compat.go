@@ -42,10 +42,10 @@ func CompatTopic(channel string) Topic {
 func (b *Bus) Older() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.older) == 0 {
+	if len(b.legacyLinks) == 0 {
 		return ""
 	}
-	return textfmt.Host(b.older[0].Name())
+	return textfmt.Host(b.legacyLinks[0].Name())
 }
 
 // CheckSize fails for a message that such a host could not get.
@@ -61,7 +61,7 @@ func (b *Bus) CheckSize(t Topic, size int) error {
 
 func (b *Bus) compatPublish(t Topic, text string) {
 	b.mu.Lock()
-	if len(b.older) == 0 {
+	if len(b.legacyLinks) == 0 {
 		b.mu.Unlock()
 		return
 	}

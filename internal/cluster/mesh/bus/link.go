@@ -16,7 +16,7 @@ const (
 	frameBus mesh.FrameType = 74
 	frameAck mesh.FrameType = 75
 
-	since = 9
+	busVersion = 9
 )
 
 // A link is the state of the bus for one link of a mesh.
@@ -37,8 +37,8 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 		return &link{Link: l, bus: b, decoder: decoder{canReceive: b.config.CanReceive}}
 	})
 	m.Handle(
-		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Since: since, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
-		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Since: since, Receive: mesh.With(of, (*link).receiveAck)},
+		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Since: busVersion, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
+		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Since: busVersion, Receive: mesh.With(of, (*link).receiveAck)},
 	)
 	m.On.LinkUp.Add(func(l *mesh.Link) {
 		if l.Process().Node != m.Config().Node {
@@ -51,13 +51,13 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 	m.On.AfterChanges.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendFrame(buf) })
 }
 
-func (l *link) sends() bool { return l.peer != nil && l.peer.links[0] == l }
+func (l *link) isSendLink() bool { return l.peer != nil && l.peer.links[0] == l }
 
 func (l *link) appendFrame(buf []byte) []byte {
 	l.bus.mu.Lock()
 	defer l.bus.mu.Unlock()
 	p := l.peer
-	if !l.sends() || p.encoder.sent == len(p.queue) {
+	if !l.isSendLink() || p.encoder.sent == len(p.queue) {
 		return buf
 	}
 	from := len(buf)
@@ -70,7 +70,7 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 	n, p := in.Uvarint64(), l.peer
 	l.bus.mu.Lock()
 	defer l.bus.mu.Unlock()
-	if !l.sends() || n > uint64(p.encoder.sent) {
+	if !l.isSendLink() || n > uint64(p.encoder.sent) {
 		return mesh.ProtocolErrorf("an acknowledgement of records that were not sent")
 	}
 	clear(p.queue[:n])
@@ -79,7 +79,7 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 		p.queue = nil // a burst leaves no large array
 	}
 	p.encoder.sent -= int(n)
-	p.reconciles = 0
+	p.silenceChecks = 0
 	p.reconcileSubscription()
 	l.bus.wake()
 	return nil
@@ -118,7 +118,7 @@ func (l *link) handle(r *record) error {
 	if r.kind < openRecord || r.kind > holdingRecord || (needsTopic && !isTopic) {
 		return mesh.ProtocolErrorf("an unknown record of the bus")
 	}
-	server, news, fenced := l.note(r, topic)
+	server, news, fenced := l.updatePeer(r, topic)
 	if r.kind == messageRecord && topic.Kind == Everything {
 		r.kind = openRecord // both mean a gap
 	}
@@ -159,8 +159,8 @@ func (l *link) send(r record) {
 	l.bus.send(l.peer, r)
 }
 
-// answer carries out a request that concerns the bus itself. It reports whether the request is for the Server instead.
-func (b *Bus) answer(p *peer, r *record) (forServer bool) {
+// handleBusRequest carries out a request that concerns the bus itself. It reports whether the request is for the Server instead.
+func (b *Bus) handleBusRequest(p *peer, r *record) (forServer bool) {
 	switch r.name {
 	case verbOvertakes:
 		b.noteOvertaking(r.body)
@@ -176,9 +176,9 @@ func (b *Bus) answer(p *peer, r *record) (forServer bool) {
 	return false
 }
 
-// note updates the state of the peer, and reports whether the record is news to the Server, and
+// updatePeer updates the state of the peer, and reports whether the record is news to the Server, and
 // whether a message may have been overtaken.
-func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
+func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) {
 	b, p := l.bus, l.peer
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -188,7 +188,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 	news = true
 	switch r.kind {
 	case openRecord:
-		p.from, p.subscribers, p.complete = l, counts{}, false
+		p.from, p.subscribers, p.complete = l, subscriberCounts{}, false
 		restarted := p.theirStream != "" && p.theirStream != r.name // the peer had forgotten this node
 		if restarted {
 			p.received = 0
@@ -200,7 +200,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 			b.fenceAll()
 			b.passLossOn(p)
 		}
-		news, p.unheard = news || p.unheard, false
+		news, p.missedSubscription = news || p.missedSubscription, false
 	case subscribersRecord:
 		topic.Name = strings.Clone(topic.Name)
 		p.subscribers.set(topic, int(min(r.number, math.MaxInt32)))
@@ -221,12 +221,12 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 			b.passLossOn(p)
 		}
 	case requestRecord:
-		news = b.answer(p, r)
+		news = b.handleBusRequest(p, r)
 	case replyRecord:
 		if r.number == p.fence {
 			p.fence = 0
 		}
-		if q := b.questions[r.number]; q != nil && q.awaited[p.node] {
+		if q := b.requests[r.number]; q != nil && q.awaited[p.node] {
 			q.addReply(p, r)
 			b.stopAwaiting(q, p.node)
 		}

@@ -11,19 +11,19 @@ import (
 // So the younger of two processes makes up for the time before their first link. It sends the messages that it has
 // published so far, or a gap if it has not kept them. And it tells its Server of a loss if a client has subscribed already.
 
-// A debut has what this process did that an older peer may not have seen.
-type debut struct {
+// A startupLog has what this process did that an older peer may not have seen.
+type startupLog struct {
 	published uint64
 	kept      []record // all that were published, or else none
 	size      int
 
 	subscribed bool // a client has; not counting those of the last process, for which the peers keep records
-	inherits   bool // those are being restored
+	restoring  bool // those are being restored
 }
 
-// noteDebut is called for each message that this node publishes.
-func (b *Bus) noteDebut(t Topic, text string) {
-	d := &b.debut
+// recordStartupMessage is called for each message that this node publishes.
+func (b *Bus) recordStartupMessage(t Topic, text string) {
+	d := &b.startup
 	d.published++
 	if !b.Attached() || d.published != uint64(len(d.kept))+1 {
 		return
@@ -42,11 +42,11 @@ func (b *Bus) noteDebut(t Topic, text string) {
 	}
 }
 
-// meet prepares a peer for its first link.
-func (b *Bus) meet(p *peer, l *link) {
+// prepareFirstLink prepares a peer for its first link.
+func (b *Bus) prepareFirstLink(p *peer, l *link) {
 	if l.Link.PeerIsOlder() && l.Link.Permits(frameBus) {
-		p.published, p.queue = b.debut.published, slices.Clone(b.debut.kept)
-		p.unheard = b.debut.subscribed && !p.lightPeer
+		p.published, p.queue = b.startup.published, slices.Clone(b.startup.kept)
+		p.missedSubscription = b.startup.subscribed && !p.lightPeer
 	}
 }
 
@@ -60,5 +60,5 @@ func (b *Bus) Inherit(restore func()) {
 func (b *Bus) setInherits(inherits bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.debut.inherits = inherits
+	b.startup.restoring = inherits
 }

@@ -33,40 +33,40 @@ func (b *Bus) Node() cache.NodeID {
 }
 
 // Unsettled reports whether a publisher may have been answered for a message that is still on its way.
-func (b *Bus) Unsettled() bool { return b.owings.Load() != b.settled.Load() }
+func (b *Bus) Unsettled() bool { return b.debts.Load() != b.settledDebts.Load() }
 
 // Settle returns when no message of another node can overtake those that this one has published so far.
 func (b *Bus) Settle(ctx context.Context) {
 	for {
-		owings := b.forsakeAbsent()
+		owings := b.dropOwedMessages()
 		err := b.Await(ctx, b.Unacknowledged())
 		if err != nil {
 			return
 		}
-		if b.owings.Load() == owings { // no link has ended during the wait
-			b.settled.Store(owings)
+		if b.debts.Load() == owings { // no link has ended during the wait
+			b.settledDebts.Store(owings)
 			return
 		}
 	}
 }
 
-// owe notes that a peer without a link has not acknowledged a message.
-func (b *Bus) owe(p *peer) {
-	if !p.owed && !p.forsaken {
+// markOwed notes that a peer without a link has not acknowledged a message.
+func (b *Bus) markOwed(p *peer) {
+	if !p.owed && !p.owedDropped {
 		p.owed = true
-		b.owings.Add(1)
+		b.debts.Add(1)
 	}
 }
 
-// forsakeAbsent turns what is owed to peers without a link into a gap.
-func (b *Bus) forsakeAbsent() (owings uint64) {
+// dropOwedMessages turns what is owed to peers without a link into a gap.
+func (b *Bus) dropOwedMessages() (owings uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if !p.owed {
 			continue
 		}
-		p.owed, p.forsaken = false, true
+		p.owed, p.owedDropped = false, true
 		if p.absence != nil {
 			p.dropQueue()
 		}
@@ -74,7 +74,7 @@ func (b *Bus) forsakeAbsent() (owings uint64) {
 			b.announceOvertaking(p.node)
 		}
 	}
-	return b.owings.Load()
+	return b.debts.Load()
 }
 
 func (b *Bus) announceOvertaking(node cache.NodeID) {
@@ -124,8 +124,8 @@ func (b *Bus) hasLeft(ctx context.Context, node cache.NodeID) bool {
 func (b *Bus) fenceAll() {
 	for _, p := range b.peers {
 		if p.mayPublish() {
-			b.last++
-			p.fence = b.last
+			b.lastSerial++
+			p.fence = b.lastSerial
 			b.askToFlush(p)
 		}
 	}

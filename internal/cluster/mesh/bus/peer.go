@@ -30,31 +30,31 @@ type peer struct {
 	bit       uint64  // in a Receipt; sharing it only makes a wait longer
 	links     []*link // this node sends on the first
 
-	stream       string   // names the numbering of its messages
-	queue        []record // not acknowledged
-	reconciles   int      // since its last acknowledgement; see silence.go
-	encoder      encoder
-	lastMessage  uint64   // its serial
-	subscription uint64   // the serial of the report of a new subscriber, until that is acknowledged; or 0
-	published    uint64   // messages for it, also those that were dropped
-	onward       []uint64 // the serials of the requests that it is still passing on to other spokes
+	stream        string   // names the numbering of its messages
+	queue         []record // not acknowledged
+	silenceChecks int      // since its last acknowledgement; see silence.go
+	encoder       encoder
+	lastMessage   uint64   // its serial
+	subscription  uint64   // the serial of the report of a new subscriber, until that is acknowledged; or 0
+	published     uint64   // messages for it, also those that were dropped
+	onward        []uint64 // the serials of the requests that it is still passing on to other spokes
 
-	from        *link // on which it sends
-	theirStream string
-	received    uint64 // messages
-	subscribers counts
-	complete    bool // subscribers has them all
-	serves      bool
-	holding     bool
-	ended       bool
-	unheard     bool   // it was not told of a new subscriber, so its next link or its end counts as a loss
-	excluded    bool   // see isExcluded
-	left        bool   // its last link has ended with a goodbye
-	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
+	from               *link // on which it sends
+	theirStream        string
+	received           uint64 // messages
+	subscribers        subscriberCounts
+	complete           bool // subscribers has them all
+	serves             bool
+	holding            bool
+	ended              bool
+	missedSubscription bool   // it was not told of a new subscriber, so its next link or its end counts as a loss
+	excluded           bool   // see isExcluded
+	left               bool   // its last link has ended with a goodbye
+	fence              uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
 
 	// These are false while it is linked.
-	owed     bool // it has not acknowledged a message for which the publisher has been answered
-	forsaken bool // it was owed some, and is sent a gap in their place
+	owed        bool // it has not acknowledged a message for which the publisher has been answered
+	owedDropped bool // it was owed some, and is sent a gap in their place
 
 	absence *absence     // nil while it is linked, and after the grace period
 	record  *topicRecord // nil unless it restarts, and all that its subscribers have missed is known
@@ -70,7 +70,7 @@ type absence struct {
 
 func (p *peer) linked() bool { return len(p.links) > 0 }
 
-func (p *peer) lacks(r Receipt) bool {
+func (p *peer) hasUnacked(r Receipt) bool {
 	queued := len(p.queue) > 0 && p.queue[0].serial <= r.serial
 	passing := len(p.onward) > 0 && p.onward[0] <= r.serial
 	return r.peers&p.bit != 0 && p.linked() && (queued || passing)
@@ -78,10 +78,10 @@ func (p *peer) lacks(r Receipt) bool {
 
 func isControl(r record) bool { return r.kind != messageRecord }
 
-// keep queues a message for the next link, if there is room.
-func (p *peer) keep(r record) {
+// addToBacklog queues a message for the next link, if there is room.
+func (p *peer) addToBacklog(r record) {
 	a := p.absence
-	if a == nil || p.forsaken {
+	if a == nil || p.owedDropped {
 		return
 	}
 	p.queue = append(p.queue, r)
@@ -108,24 +108,24 @@ func (b *Bus) peerOf(node cache.NodeID) *peer {
 func (b *Bus) linkUp(l *link) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if l.Link.Version() < since {
-		b.older = append(b.older, l.Link)
+	if l.Link.Version() < busVersion {
+		b.legacyLinks = append(b.legacyLinks, l.Link)
 		return
 	}
 	process := l.Link.Process()
 	p := b.peerOf(process.Node)
 	if p == nil {
 		b.forgetAbsent()
-		b.last++
-		b.met++
-		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.Link.IsLight(), lightPeer: l.Link.IsLightPeer()}
-		b.meet(p, l)
+		b.lastSerial++
+		b.peersCreated++
+		p = &peer{bit: 1 << (b.peersCreated % 64), node: process.Node, stream: fmt.Sprint(b.lastSerial), host: process.Host, light: l.Link.IsLight(), lightPeer: l.Link.IsLightPeer()}
+		b.prepareFirstLink(p, l)
 		b.peers = append(b.peers, p)
 	}
 	l.peer, p.links, p.absence = p, append(p.links, l), nil
-	p.left, p.owed, p.forsaken = false, false, false
+	p.left, p.owed, p.owedDropped = false, false, false
 	if len(p.links) == 1 {
-		b.open(p)
+		b.openStream(p)
 	}
 }
 
@@ -136,11 +136,11 @@ func (b *Bus) forgetAbsent() {
 	}
 }
 
-// open begins the stream on a peer's first link. Its queue has only messages.
-func (b *Bus) open(p *peer) {
+// openStream begins the stream on a peer's first link. Its queue has only messages.
+func (b *Bus) openStream(p *peer) {
 	own, serves := b.own, b.server != nil
 	if p.isExcluded() {
-		own, serves, p.queue = counts{}, false, nil
+		own, serves, p.queue = subscriberCounts{}, false, nil
 	}
 	head := []record{{kind: openRecord, name: p.stream, number: p.published - uint64(len(p.queue))}}
 	for kind, names := range own.names {
@@ -155,7 +155,7 @@ func (b *Bus) open(p *peer) {
 	if serves {
 		head = append(head, record{kind: servingRecord})
 	}
-	p.queue, p.encoder, p.reconciles = append(head, p.queue...), encoder{}, 0
+	p.queue, p.encoder, p.silenceChecks = append(head, p.queue...), encoder{}, 0
 	b.askToFlush(p)
 	p.links[0].Link.Out.Wake()
 }
@@ -166,17 +166,17 @@ func (b *Bus) linkEnding(l *link) {
 	defer b.wake()
 	p := l.peer
 	if p == nil {
-		b.older = slices.DeleteFunc(b.older, func(other *mesh.Link) bool { return other == l.Link })
+		b.legacyLinks = slices.DeleteFunc(b.legacyLinks, func(other *mesh.Link) bool { return other == l.Link })
 		return
 	}
-	for _, q := range b.questions {
+	for _, q := range b.requests {
 		if q.awaited[p.node] {
 			q.err = fmt.Errorf("the link with %s has ended", p.host)
 			b.stopAwaiting(q, p.node)
 		}
 	}
 	if p.from == l {
-		p.from, p.subscribers, p.complete = nil, counts{}, false
+		p.from, p.subscribers, p.complete = nil, subscriberCounts{}, false
 	}
 	p.excluded = p.isExcluded() // while the link still shows it
 	wasFirst := p.links[0] == l
@@ -186,11 +186,11 @@ func (b *Bus) linkEnding(l *link) {
 	}
 	p.queue = slices.DeleteFunc(p.queue, isControl)
 	if p.linked() {
-		b.open(p)
+		b.openStream(p)
 		return
 	}
 	if len(p.queue) > 0 {
-		b.owe(p)
+		b.markOwed(p)
 	}
 	p.reconcileSubscription()
 	a := &absence{link: l, silent: l.isSilent()}
@@ -214,7 +214,7 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 func (b *Bus) processEnded(node cache.NodeID) {
 	b.mu.Lock()
 	p, server := b.peerOf(node), b.server
-	missed := p != nil && p.unheard && p.absence == nil && !p.left
+	missed := p != nil && p.missedSubscription && p.absence == nil && !p.left
 	if p != nil {
 		p.ended = true
 	}

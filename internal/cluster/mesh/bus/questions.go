@@ -31,15 +31,15 @@ type Reply struct {
 	Host, Text string
 }
 
-type question struct {
-	id      uint64
-	awaited map[cache.NodeID]bool
-	replies []Reply
-	err     error
-	then    func() // see whenAnswered
+type pendingRequest struct {
+	id         uint64
+	awaited    map[cache.NodeID]bool
+	replies    []Reply
+	err        error
+	onAnswered func() // see whenAnswered
 }
 
-func (q *question) addReply(from *peer, r *record) {
+func (q *pendingRequest) addReply(from *peer, r *record) {
 	if r.skipped {
 		q.err = fmt.Errorf("this host has no memory for the reply of %s", from.host)
 		return
@@ -67,10 +67,10 @@ func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]
 }
 
 // ask sends a request to those of the linked peers with a Server that pass a test.
-func (b *Bus) ask(verb, text string, addressed func(*peer) bool) *question {
-	b.last++
-	q := &question{id: b.last, awaited: map[cache.NodeID]bool{}}
-	b.questions[q.id] = q
+func (b *Bus) ask(verb, text string, addressed func(*peer) bool) *pendingRequest {
+	b.lastSerial++
+	q := &pendingRequest{id: b.lastSerial, awaited: map[cache.NodeID]bool{}}
+	b.requests[q.id] = q
 	for _, p := range b.peers {
 		if p.linked() && p.serves && addressed(p) {
 			q.awaited[p.node] = true
@@ -80,24 +80,24 @@ func (b *Bus) ask(verb, text string, addressed func(*peer) bool) *question {
 	return q
 }
 
-func (b *Bus) awaitReplies(ctx context.Context, q *question) ([]Reply, error) {
-	defer delete(b.questions, q.id)
+func (b *Bus) awaitReplies(ctx context.Context, q *pendingRequest) ([]Reply, error) {
+	defer delete(b.requests, q.id)
 	err := b.awaitLocked(ctx, func() bool { return len(q.awaited) == 0 })
 	return q.replies, cmp.Or(err, q.err)
 }
 
 // whenAnswered takes the place of awaitReplies where no goroutine waits. then is called under Bus.mu.
-func (b *Bus) whenAnswered(q *question, then func()) {
-	q.then = then
+func (b *Bus) whenAnswered(q *pendingRequest, then func()) {
+	q.onAnswered = then
 	b.stopAwaiting(q, 0)
 }
 
 // stopAwaiting follows the reply of a node, or the end of its link.
-func (b *Bus) stopAwaiting(q *question, node cache.NodeID) {
+func (b *Bus) stopAwaiting(q *pendingRequest, node cache.NodeID) {
 	delete(q.awaited, node)
-	if len(q.awaited) == 0 && q.then != nil {
-		delete(b.questions, q.id)
-		q.then()
+	if len(q.awaited) == 0 && q.onAnswered != nil {
+		delete(b.requests, q.id)
+		q.onAnswered()
 	}
 	b.wake()
 }

@@ -73,7 +73,7 @@ type decoder struct {
 	header      record
 	split, size int
 	arrived     int    // bytes of the name and the body; 0 between records
-	sofar       []byte // the arrived bytes that are kept
+	partial     []byte // the arrived bytes that are kept
 	kept        int    // how many bytes are kept in all: size, unless the record is skipped
 }
 
@@ -95,7 +95,7 @@ func (d *decoder) next(in *valuecodec.Reader) (r record, whole bool, err error) 
 		if d.arrived < d.size {
 			return r, false, nil
 		}
-		text, d.sofar, d.arrived = borrow.String(d.sofar), nil, 0
+		text, d.partial, d.arrived = borrow.String(d.partial), nil, 0
 	}
 	r = d.header
 	r.name, r.body = text[:d.split], text[d.split:]
@@ -123,9 +123,9 @@ func (d *decoder) checkMemory() {
 // collect allocates the declared size only when an eighth of it has arrived.
 func (d *decoder) collect(text string) {
 	d.arrived += len(text)
-	text = text[:min(len(text), d.kept-len(d.sofar))]
-	if d.arrived >= d.kept/8 && cap(d.sofar) < d.kept {
-		d.sofar = append(make([]byte, 0, d.kept), d.sofar...)
+	text = text[:min(len(text), d.kept-len(d.partial))]
+	if d.arrived >= d.kept/8 && cap(d.partial) < d.kept {
+		d.partial = append(make([]byte, 0, d.kept), d.partial...)
 	}
-	d.sofar = append(d.sofar, text...)
+	d.partial = append(d.partial, text...)
 }

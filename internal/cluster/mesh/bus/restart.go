@@ -37,7 +37,7 @@ const (
 
 // A topicRecord has the topics of the messages that the subscribers of a restarting peer may have missed.
 type topicRecord struct {
-	subscribers counts
+	subscribers subscriberCounts
 	peers       []*peer // of this node, when the record began
 	topics      map[Topic]bool
 	size        int
@@ -161,5 +161,5 @@ func (b *Bus) servedOnlyBy(nodes []cache.NodeID) bool {
 	isOther := func(p *peer) bool {
 		return p.mayPublish() && !p.isExcluded() && !p.left && !p.ended && !slices.Contains(nodes, p.node)
 	}
-	return len(b.older) == 0 && !slices.ContainsFunc(b.peers, isOther)
+	return len(b.legacyLinks) == 0 && !slices.ContainsFunc(b.peers, isOther)
 }

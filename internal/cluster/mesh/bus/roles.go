@@ -30,11 +30,11 @@ func (l *link) refuseRecord(r *record) error {
 	return nil
 }
 
-// cutOff takes the place of a message for such a peer. One that has had messages before is sent a loss, once, so
+// notifyExcluded takes the place of a message for such a peer. One that has had messages before is sent a loss, once, so
 // that it disconnects its subscribers.
-func (b *Bus) cutOff(p *peer) {
+func (b *Bus) notifyExcluded(p *peer) {
 	if p.complete {
-		p.complete, p.subscribers = false, counts{}
+		p.complete, p.subscribers = false, subscriberCounts{}
 		p.published++
 		b.send(p, record{kind: messageRecord, name: lossTopic.encode()})
 	}

@@ -10,14 +10,14 @@ import (
 // A client waits for the acknowledgements of all peers that have a subscriber. The link of a silent one would last for
 // LinkTimeout, so it is ended after the AnswerTimeout for which a write would wait.
 
-// reconcilesPerTimeout is the number of reviews in that time. They are counted, so that a pause of this process is one.
-const reconcilesPerTimeout = 8
+// checksPerTimeout is the number of reviews in that time. They are counted, so that a pause of this process is one.
+const checksPerTimeout = 8
 
 // watchSilence begins the reviews, which go on while a peer lacks a record.
 func (b *Bus) watchSilence() {
 	if !b.watching && b.Attached() {
 		b.watching = true
-		time.AfterFunc(b.answerTimeout()/reconcilesPerTimeout, b.reconcileSilence)
+		time.AfterFunc(b.answerTimeout()/checksPerTimeout, b.reconcileSilence)
 	}
 }
 
@@ -36,12 +36,12 @@ func (b *Bus) silentLinks() (silent []*link) {
 	b.watching = false
 	for _, p := range b.peers {
 		if !p.linked() || len(p.queue) == 0 {
-			p.reconciles = 0
+			p.silenceChecks = 0
 			continue
 		}
 		b.watchSilence()
-		p.reconciles++
-		if p.reconciles > reconcilesPerTimeout && p.links[0].isSilent() {
+		p.silenceChecks++
+		if p.silenceChecks > checksPerTimeout && p.links[0].isSilent() {
 			silent = append(silent, p.links[0])
 		}
 	}

@@ -38,7 +38,7 @@ func (b *Bus) isBeyondHub(p *peer) bool { return p.lightPeer && b.IsLightPeer() 
 func (p *peer) mayPublish() bool { return p.serves && !p.lightPeer }
 
 // askOnward sends a request to the other spokes. It returns nil if there is no link with the hub.
-func (b *Bus) askOnward(hub *peer, verb, text string) *question {
+func (b *Bus) askOnward(hub *peer, verb, text string) *pendingRequest {
 	if hub == nil || !hub.linked() {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (b *Bus) requestOnward(hub *peer, verb, text string) Receipt {
 	if q == nil {
 		return Receipt{}
 	}
-	serial := b.last
+	serial := b.lastSerial
 	hub.onward = append(hub.onward, serial)
 	b.whenAnswered(q, func() {
 		hub.onward = slices.DeleteFunc(hub.onward, func(other uint64) bool { return other == serial })
@@ -80,7 +80,7 @@ func (b *Bus) passLossOn(from *peer) {
 	}
 }
 
-func encodeReplies(q *question) string {
+func encodeReplies(q *pendingRequest) string {
 	failure := ""
 	if q.err != nil {
 		failure = q.err.Error()
@@ -94,7 +94,7 @@ func encodeReplies(q *question) string {
 }
 
 // onwardReplies returns those of the spokes, from the answered question of askOnward.
-func onwardReplies(q *question) (replies []Reply, err error) {
+func onwardReplies(q *pendingRequest) (replies []Reply, err error) {
 	if len(q.replies) == 0 {
 		return nil, q.err
 	}

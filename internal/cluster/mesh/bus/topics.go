@@ -34,14 +34,14 @@ func decodeTopic(text string) (t Topic, ok bool) {
 	return Topic{Kind(text[0]), text[1:]}, true
 }
 
-// counts has the subscribers of one node.
-type counts struct {
+// subscriberCounts has the subscribers of one node.
+type subscriberCounts struct {
 	names    [kinds]map[string]int
 	patterns []pattern // immutable; nil after a change
 }
 
 // set keeps the name, so that a subscription takes no more memory than its client is charged.
-func (c *counts) set(t Topic, n int) {
+func (c *subscriberCounts) set(t Topic, n int) {
 	if t.Kind == Pattern {
 		c.patterns = nil
 	}
@@ -72,7 +72,7 @@ type pattern struct {
 	subscribers int
 }
 
-func (c *counts) audience(t Topic) audience {
+func (c *subscriberCounts) audience(t Topic) audience {
 	a := audience{direct: c.names[t.Kind][t.Name]}
 	if t.Kind != Channel {
 		return a
@@ -101,13 +101,13 @@ func (a audience) size(channel string, matches Matcher) int {
 func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	added := n > b.own.names[t.Kind][t.Name] && !b.debut.inherits
+	added := n > b.own.names[t.Kind][t.Name] && !b.startup.restoring
 	b.own.set(t, n)
 	receipt := b.broadcast(record{kind: subscribersRecord, number: uint64(n), name: t.encode()})
 	if added {
-		b.debut.subscribed = true
+		b.startup.subscribed = true
 		for _, p := range b.peers {
-			p.subscription = b.last
+			p.subscription = b.lastSerial
 			p.reconcileSubscription()
 		}
 	}
@@ -117,19 +117,19 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 // reconcileSubscription follows a new subscriber, an acknowledgement, and the end of a link. A peer that has lost its
 // link before it knew of a subscriber may not have noticed that yet, so no gap in its numbers would show a loss.
 func (p *peer) reconcileSubscription() {
-	if p.subscription == 0 || p.lacks(Receipt{p.subscription, p.bit}) {
+	if p.subscription == 0 || p.hasUnacked(Receipt{p.subscription, p.bit}) {
 		return
 	}
 	p.subscription = 0
 	if !p.linked() && p.mayPublish() && !p.isExcluded() && !p.ended {
-		p.unheard = true
+		p.missedSubscription = true
 	}
 }
 
 // Receivers counts the clients of all linked nodes, this one included, that a message would reach.
 func (b *Bus) Receivers(t Topic, matches Matcher) (n int) {
 	all := make([]audience, 0, 8)
-	b.eachNode(func(c *counts) { all = append(all, c.audience(t)) })
+	b.eachNode(func(c *subscriberCounts) { all = append(all, c.audience(t)) })
 	for _, a := range all {
 		n += a.size(t.Name, matches)
 	}
@@ -138,18 +138,18 @@ func (b *Bus) Receivers(t Topic, matches Matcher) (n int) {
 
 // Subscribers counts those that have subscribed to the topic itself.
 func (b *Bus) Subscribers(t Topic) (n int) {
-	b.eachNode(func(c *counts) { n += c.names[t.Kind][t.Name] })
+	b.eachNode(func(c *subscriberCounts) { n += c.names[t.Kind][t.Name] })
 	return n
 }
 
 // Names returns the sorted names of the topics of a kind that have any.
 func (b *Bus) Names(kind Kind) (names []string) {
-	b.eachNode(func(c *counts) { names = slices.AppendSeq(names, maps.Keys(c.names[kind])) })
+	b.eachNode(func(c *subscriberCounts) { names = slices.AppendSeq(names, maps.Keys(c.names[kind])) })
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-func (b *Bus) eachNode(visit func(*counts)) {
+func (b *Bus) eachNode(visit func(*subscriberCounts)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	visit(&b.own)

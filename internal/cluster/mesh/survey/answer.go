@@ -23,14 +23,14 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	if q.Kind == kindSettle {
 		ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 		defer cancel()
-		return &response{}, in.delivered(ctx)
+		return &response{}, in.awaitDelivered(ctx)
 	}
 	if q.Kind == kindHistory && in.own.History != nil {
 		a, err := in.own.History(ctx, asker, q.History)
 		return &response{History: a}, err
 	}
 	if q.Kind == kindSurvey {
-		s, err := in.surveyed(ctx, cache.NodeID(q.Of))
+		s, err := in.answerSurvey(ctx, cache.NodeID(q.Of))
 		return &response{Survey: s}, err
 	}
 	r := in.mesh.Held(q.Region) // a request creates no region
@@ -41,7 +41,7 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	case !knows:
 		return nil, fmt.Errorf("its region %.100s cannot tell", q.Region)
 	case q.Kind == kindKeys:
-		return in.knows(k, q.Keys)
+		return in.answerKeys(k, q.Keys)
 	case !r.Mode().Replicated():
 		return nil, fmt.Errorf("its region %.100s is not replicated", q.Region)
 	case q.From < 0 || q.From > q.To || q.To > converge.Buckets || q.Level < 0 || q.Level > maxRequestLevel:
@@ -57,12 +57,12 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 		}
 		return a, nil
 	case kindFind:
-		return in.finds(r, g, q)
+		return in.answerFind(r, g, q)
 	}
 	return nil, fmt.Errorf("a request of kind %.40q", q.Kind)
 }
 
-func (in *Inspector) knows(k Knower, keys [][]byte) (*response, error) {
+func (in *Inspector) answerKeys(k Knower, keys [][]byte) (*response, error) {
 	if len(keys) > maxRequestKeys {
 		return nil, fmt.Errorf("a request for %d keys, at most %d are allowed", len(keys), maxRequestKeys)
 	}
@@ -74,10 +74,10 @@ func (in *Inspector) knows(k Knower, keys [][]byte) (*response, error) {
 	return a, nil
 }
 
-func (in *Inspector) finds(r mesh.Region, g converge.Range, q *request) (*response, error) {
+func (in *Inspector) answerFind(r mesh.Region, g converge.Range, q *request) (*response, error) {
 	words := converge.ReadWords(&valuecodec.Reader{Rest: string(q.Words)}, converge.CellsOf(maxRequestLevel))
 	a, room := &response{}, maxRequestBytes
-	for _, e := range converge.Find(r.Digest(), r, g, uint64(q.Salt), words, offered(in.c.Now())) {
+	for _, e := range converge.Find(r.Digest(), r, g, uint64(q.Salt), words, isLiveOrRemoved(in.c.Now())) {
 		room -= len(e.Key)
 		if room < 0 || len(a.Keys) >= maxSuspects {
 			a.More = true
@@ -88,10 +88,10 @@ func (in *Inspector) finds(r mesh.Region, g converge.Range, q *request) (*respon
 	return a, nil
 }
 
-// delivered returns when everything written here before the call has been applied by all
+// awaitDelivered returns when everything written here before the call has been applied by all
 // linked peers, or replaced by something newer there, or when ctx ends.
-func (in *Inspector) delivered(ctx context.Context) error {
-	if err := in.logged(ctx); err != nil {
+func (in *Inspector) awaitDelivered(ctx context.Context) error {
+	if err := in.awaitLogged(ctx); err != nil {
 		return err
 	}
 	last := in.mesh.Logged()
@@ -106,9 +106,9 @@ func (in *Inspector) delivered(ctx context.Context) error {
 	return in.own.Committed(ctx)
 }
 
-// logged returns when every change that has a version by now is in the log. A range removal is
+// awaitLogged returns when every change that has a version by now is in the log. A range removal is
 // visible in the region before it is in the log.
-func (in *Inspector) logged(ctx context.Context) error {
+func (in *Inspector) awaitLogged(ctx context.Context) error {
 	if in.c.Clock == nil {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 	count := pending.Add(1)
 	if count > maxPending {
 		pending.Add(-1)
-		l.Out.Queue(appendJSONOf(frameSaw, number, response{Error: "it is busy with other requests"}))
+		l.Out.Queue(numberedJSONFrame(frameSaw, number, response{Error: "it is busy with other requests"}))
 		return nil
 	}
 	in.mesh.Go(func(ctx context.Context) {
@@ -149,7 +149,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 		if err != nil {
 			a = &response{Error: err.Error()}
 		}
-		l.Out.Queue(appendJSONOf(frameSaw, number, a))
+		l.Out.Queue(numberedJSONFrame(frameSaw, number, a))
 	})
 	return nil
 }
@@ -160,18 +160,18 @@ func refuseRequest(l *mesh.Link, s *mesh.Payload) error {
 }
 
 func refuse(l *mesh.Link, number uint64) {
-	l.Out.Answer(appendJSONOf(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
+	l.Out.Answer(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
 }
 
-// surveyed answers a survey, from this endpoint or from a linked member.
-func (in *Inspector) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
+// answerSurvey answers a survey, from this endpoint or from a linked member.
+func (in *Inspector) answerSurvey(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
 	if of != 0 && of != in.mesh.ID() {
 		p := in.memberList.Find(of)
 		if p == nil {
 			return nil, errGone
 		}
 		if l := p.Link(); l != nil {
-			return in.survey(ctx, l, 0)
+			return in.requestSurvey(ctx, l, 0)
 		}
 		return nil, errGone
 	}
@@ -194,8 +194,8 @@ func (in *Inspector) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surv
 	return &s, nil
 }
 
-// tidied bounds a peer's survey and makes its texts safe to display.
-func tidied(s *cache.Surveyed) *cache.Surveyed {
+// sanitizeSurvey bounds a peer's survey and makes its texts safe to display.
+func sanitizeSurvey(s *cache.Surveyed) *cache.Surveyed {
 	s.Interfaces = s.Interfaces[:min(len(s.Interfaces), maxSurveyed)]
 	for i := range s.Interfaces {
 		x := &s.Interfaces[i]
@@ -221,8 +221,8 @@ func tidied(s *cache.Surveyed) *cache.Surveyed {
 	return s
 }
 
-// survey requests the survey of a peer, or of a member linked with it.
-func (in *Inspector) survey(ctx context.Context, l *mesh.Link, of cache.NodeID) (*cache.Surveyed, error) {
+// requestSurvey requests the survey of a peer, or of a member linked with it.
+func (in *Inspector) requestSurvey(ctx context.Context, l *mesh.Link, of cache.NodeID) (*cache.Surveyed, error) {
 	a, err := in.inspect(ctx, l, request{Kind: kindSurvey, Of: word(of)})
 	switch {
 	case err != nil:
@@ -230,7 +230,7 @@ func (in *Inspector) survey(ctx context.Context, l *mesh.Link, of cache.NodeID) 
 	case a.Survey == nil:
 		return nil, errNoSurvey
 	}
-	return tidied(a.Survey), nil
+	return sanitizeSurvey(a.Survey), nil
 }
 
 // Bounds of the faults that a peer reports.
@@ -248,9 +248,9 @@ func cleanFaults(list []cache.Fault) []cache.Fault {
 	return list
 }
 
-// offered selects the elements that are live or removed, and leaves out evicted and expired
+// isLiveOrRemoved selects the elements that are live or removed, and leaves out evicted and expired
 // ones.
-func offered(at time.Time) func(e *cache.Element) bool {
+func isLiveOrRemoved(at time.Time) func(e *cache.Element) bool {
 	now := at.UnixMilli()
 	return func(e *cache.Element) bool {
 		return e.State != cache.Forgotten && (e.State != cache.Live || !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now))

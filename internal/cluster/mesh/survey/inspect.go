@@ -153,7 +153,7 @@ func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*res
 	if !g.Expect(l, number) {
 		return nil, errGone
 	}
-	l.Out.Queue(appendJSONOf(frameLook, number, q))
+	l.Out.Queue(numberedJSONFrame(frameLook, number, q))
 	select {
 	case a := <-answers:
 		switch {
@@ -168,8 +168,8 @@ func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*res
 	}
 }
 
-// appendJSONOf returns a frame with a number and JSON.
-func appendJSONOf(t mesh.FrameType, number uint64, v any) []byte {
+// numberedJSONFrame returns a frame with a number and JSON.
+func numberedJSONFrame(t mesh.FrameType, number uint64, v any) []byte {
 	p, err := json.Marshal(v)
 	if err != nil { // our own types always marshal
 		panic(err)

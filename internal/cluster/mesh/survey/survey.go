@@ -26,13 +26,13 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 	out := cache.Survey{Cluster: in.c.Cluster, Group: in.c.Group, At: in.c.Now().UTC()}
 	out.Members = append(out.Members, cache.Surveyed{Party: cache.Party{Host: in.c.Host, Service: in.c.Service, Endpoint: in.c.Endpoint, PID: in.c.PID}, ID: in.mesh.ID().String(), Receive: in.c.Receive, Asked: "self"})
 	var ask []func() (*cache.Surveyed, error)
-	ask = append(ask, func() (*cache.Surveyed, error) { return in.surveyed(ctx, 0) })
+	ask = append(ask, func() (*cache.Surveyed, error) { return in.answerSurvey(ctx, 0) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true, 0: true}
 	for _, l := range in.memberList.Links() {
 		p := l.Member()
 		known[p.ID()] = true
 		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
-		ask = append(ask, func() (*cache.Surveyed, error) { return in.survey(ctx, l, 0) })
+		ask = append(ask, func() (*cache.Surveyed, error) { return in.requestSurvey(ctx, l, 0) })
 	}
 	for _, p := range in.c.Directory.Peers() {
 		if known[p.ID] && p.ID != 0 {
@@ -53,9 +53,9 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 		out.Members = append(out.Members, s)
 		ask = append(ask, func() (*cache.Surveyed, error) {
 			if relay == nil {
-				return nil, in.whyNot(p)
+				return nil, in.unreachableReason(p)
 			}
-			return in.survey(ctx, relay, p.ID)
+			return in.requestSurvey(ctx, relay, p.ID)
 		})
 	}
 	var all sync.WaitGroup
@@ -83,8 +83,8 @@ func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
 	return nil
 }
 
-// whyNot returns the reason why a member can't be asked.
-func (in *Inspector) whyNot(p mesh.Peer) error {
+// unreachableReason returns the reason why a member can't be asked.
+func (in *Inspector) unreachableReason(p mesh.Peer) error {
 	reasons := in.dialer.Failures()
 	why := reasons[p.ID.String()]
 	for _, a := range p.Addrs {

@@ -20,7 +20,7 @@ func TestTidied(t *testing.T) {
 		s.Interfaces = append(s.Interfaces, cache.SurveyedInterface{Name: "e\x00", Reason: "\r"})
 		s.Regions[fmt.Sprint("r", i, "\x07")] = "\x1b"
 	}
-	tidied(s)
+	sanitizeSurvey(s)
 	if len(s.Heard) != maxSurveyed || len(s.Reached) != maxSurveyed || len(s.Interfaces) != maxSurveyed || len(s.Regions) != maxSurveyed {
 		t.Errorf("%d heard, %d reached, %d interfaces, %d regions", len(s.Heard), len(s.Reached), len(s.Interfaces), len(s.Regions))
 	}

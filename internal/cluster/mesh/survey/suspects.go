@@ -14,76 +14,76 @@ import (
 	"lateral/internal/base/role"
 )
 
-func (v *verifying) lacking(member *cache.VerifyMember, err error) {
+func (v *verification) markUnreachable(member *cache.VerifyMember, err error) {
 	member.Why = err.Error()
-	v.because("%s could not be asked: %s", member.Name, member.Why)
+	v.addReason("%s could not be asked: %s", member.Name, member.Why)
 }
 
-func (v *verifying) because(format string, args ...any) {
+func (v *verification) addReason(format string, args ...any) {
 	v.Why = append(v.Why, fmt.Sprintf(format, args...))
 }
 
-// known is what one member knows of the suspects, or why it could not be asked.
-type known struct {
-	of  map[string]cache.Known
-	err error
+// memberKnowledge is what one member knows of the suspects, or why it could not be asked.
+type memberKnowledge struct {
+	byKey map[string]cache.Known
+	err   error
 }
 
-// question asks all members about the suspects, waits, and asks again.
-func (v *verifying) question(ctx context.Context) {
+// checkSuspects asks all members about the suspects, waits, and asks again.
+func (v *verification) checkSuspects(ctx context.Context) {
 	keys := slices.Sorted(maps.Keys(v.suspects))
-	first := v.table(ctx, keys)
-	keys = slices.DeleteFunc(keys, func(k string) bool { return len(lacking(k, first, nil)) == 0 })
-	if len(keys) == 0 || v.failed(first) {
+	first := v.queryMembers(ctx, keys)
+	keys = slices.DeleteFunc(keys, func(k string) bool { return len(membersLacking(k, first, nil)) == 0 })
+	if len(keys) == 0 || v.recordFailures(first) {
 		return
 	}
-	if errs := v.settled(ctx); len(errs) > 0 {
+	if errs := v.awaitReplication(ctx); len(errs) > 0 {
 		v.Why = append(v.Why, errs...)
 		return
 	}
-	second := v.table(ctx, keys)
-	if v.failed(second) {
+	second := v.queryMembers(ctx, keys)
+	if v.recordFailures(second) {
 		return
 	}
 	for _, k := range keys {
-		if without := lacking(k, second, first); len(without) > 0 {
+		if without := membersLacking(k, second, first); len(without) > 0 {
 			v.Differences = append(v.Differences, v.difference(k, second, without))
 		}
 	}
 }
 
-// failed records the members that could not be asked, and reports whether there are any.
-func (v *verifying) failed(t []known) (some bool) {
+// recordFailures records the members that could not be asked, and reports whether there are any.
+func (v *verification) recordFailures(t []memberKnowledge) (some bool) {
 	for i, k := range t {
 		if k.err != nil && v.Members[i].Why == "" {
-			v.lacking(&v.Members[i], k.err)
+			v.markUnreachable(&v.Members[i], k.err)
 		}
 		some = some || k.err != nil
 	}
 	return some
 }
 
-// table asks all members what they know of keys: this node first, then the links.
-func (v *verifying) table(ctx context.Context, keys []string) []known {
-	out := make([]known, 1+len(v.links))
+// queryMembers asks all members what they know of keys: this node first, then the links.
+func (v *verification) queryMembers(ctx context.Context, keys []string) []memberKnowledge {
+	out := make([]memberKnowledge, 1+len(v.links))
 	var all sync.WaitGroup
 	all.Go(func() {
-		out[0].of = map[string]cache.Known{}
+		out[0].byKey = map[string]cache.Known{}
 		own, now := v.r.(Knower), v.in.c.Now().UnixMilli()
 		for _, k := range keys {
-			out[0].of[k] = own.Known(now, k)
+			out[0].byKey[k] = own.Known(now, k)
 		}
 	})
 	for i, l := range v.links {
-		all.Go(func() { out[1+i].of, out[1+i].err = v.in.askKnown(ctx, l, v.Region, keys) })
+		all.Go(func() { out[1+i].byKey, out[1+i].err = v.in.askKnown(ctx, l, v.Region, keys) })
 	}
 	all.Wait()
 	return out
 }
 
-// settled waits until everything that any member wrote before is replicated, and returns the
+// awaitReplication waits until everything that any member wrote before is replicated, and returns the
 // reasons why that could not be confirmed.
-func (v *verifying) settled(ctx context.Context) (why []string) {
+func (v *verification) awaitReplication(ctx context.Context) (why []string) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout+time.Second)
 	defer cancel()
 	errs := make([]error, 1+len(v.links))
@@ -101,44 +101,44 @@ func (v *verifying) settled(ctx context.Context) (why []string) {
 	return why
 }
 
-// lacking returns the members without the newest element of a key that another member holds.
+// membersLacking returns the members without the newest element of a key that another member holds.
 // With the answers from before, it returns only members whose state has not changed since.
-func lacking(key string, now, before []known) (without []int) {
+func membersLacking(key string, now, before []memberKnowledge) (without []int) {
 	top := cache.Stamp{}
 	past := before
 	if past == nil {
 		past = now
 	}
 	for _, t := range past {
-		if k := t.of[key]; k.State != cache.KnownExpired && k.State != cache.KnownForgotten && k.Newest().Compare(top) > 0 {
+		if k := t.byKey[key]; k.State != cache.KnownExpired && k.State != cache.KnownForgotten && k.Newest().Compare(top) > 0 {
 			top = k.Newest()
 		}
 	}
 	for i, t := range now {
-		k, old := t.of[key], past[i].of[key]
-		if k.Stamp == old.Stamp && k.Checksum == old.Checksum && slices.ContainsFunc(now, func(o known) bool { return otherMembers(k, o.of[key]) }) {
+		k, old := t.byKey[key], past[i].byKey[key]
+		if k.Stamp == old.Stamp && k.Checksum == old.Checksum && slices.ContainsFunc(now, func(o memberKnowledge) bool { return contentsDiffer(k, o.byKey[key]) }) {
 			without = append(without, i)
 			continue
 		}
 		if !k.Newest().Before(top) || k.Newest() != old.Newest() || k.State != old.State {
 			continue
 		}
-		if slices.ContainsFunc(now, func(o known) bool { h := o.of[key]; return outdoes(&h, &k, top) }) {
+		if slices.ContainsFunc(now, func(o memberKnowledge) bool { h := o.byKey[key]; return supersedes(&h, &k, top) }) {
 			without = append(without, i)
 		}
 	}
 	return without
 }
 
-// otherMembers reports whether two copies of a collection have one stamp and different members.
+// contentsDiffer reports whether two copies of a collection have one stamp and different members.
 // Either may lack a change.
-func otherMembers(a, b cache.Known) bool {
+func contentsDiffer(a, b cache.Known) bool {
 	return a.Stamp == b.Stamp && a.Checksum != b.Checksum && a.Checksum != 0 && b.Checksum != 0
 }
 
-// outdoes reports whether a member holds something of a key, at least as new as top, that the
+// supersedes reports whether a member holds something of a key, at least as new as top, that the
 // other lacks and should have.
-func outdoes(h, lacks *cache.Known, top cache.Stamp) bool {
+func supersedes(h, lacks *cache.Known, top cache.Stamp) bool {
 	switch {
 	case h.Newest().Before(top), h.State == cache.KnownForgotten, h.State == cache.KnownExpired:
 		return false
@@ -157,10 +157,10 @@ func hasEnded(k *cache.Known) bool {
 	return k.State == cache.KnownExpired || k.State == cache.KnownTombstone
 }
 
-func (v *verifying) difference(key string, t []known, without []int) cache.Difference {
+func (v *verification) difference(key string, t []memberKnowledge, without []int) cache.Difference {
 	d := cache.Difference{KeyName: cache.NameKey(key), Raw: key}
 	for i, k := range t {
-		h := cache.Holding{Member: v.Members[i].Name, Own: i == 0, Known: k.of[key]}
+		h := cache.Holding{Member: v.Members[i].Name, Own: i == 0, Known: k.byKey[key]}
 		h.Writer = v.in.memberList.WriterName(h.Stamp.Node)
 		d.Held = append(d.Held, h)
 	}

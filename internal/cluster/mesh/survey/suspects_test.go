@@ -42,16 +42,16 @@ func TestLacking(t *testing.T) {
 		{"what the only one has forgotten", []cache.Known{is(live(60), cache.KnownForgotten), none, none}, nil, nil},
 		{"removed and forgotten meanwhile", []cache.Known{live(40), none, live(40)}, []cache.Known{none, none, dead(45)}, nil},
 	} {
-		table := func(ks []cache.Known) (out []known) {
+		table := func(ks []cache.Known) (out []memberKnowledge) {
 			for _, k := range ks {
-				out = append(out, known{of: map[string]cache.Known{"k": k}})
+				out = append(out, memberKnowledge{byKey: map[string]cache.Known{"k": k}})
 			}
 			return out
 		}
 		if c.now == nil {
 			c.now = c.was
 		}
-		if got := lacking("k", table(c.now), table(c.was)); !slices.Equal(got, c.lacks) {
+		if got := membersLacking("k", table(c.now), table(c.was)); !slices.Equal(got, c.lacks) {
 			t.Errorf("%s: %v lack it, want %v", c.what, got, c.lacks)
 		}
 	}

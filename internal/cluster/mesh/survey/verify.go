@@ -47,7 +47,7 @@ const (
 // long as ctx allows, at most settleTimeout per step.
 func (in *Inspector) Verify(ctx context.Context, region string) cache.RegionVerdict {
 	for n := 1; ; n++ {
-		v := &verifying{in: in, suspects: map[string]bool{}}
+		v := &verification{in: in, suspects: map[string]bool{}}
 		v.RegionVerdict = cache.RegionVerdict{Region: region, Endpoint: in.c.Endpoint, Verdict: cache.Unknown, At: in.c.Now().UTC()}
 		v.run(ctx)
 		if !v.again || n == maxVerifies || ctx.Err() != nil {
@@ -56,8 +56,8 @@ func (in *Inspector) Verify(ctx context.Context, region string) cache.RegionVerd
 	}
 }
 
-// verifying is one comparison.
-type verifying struct {
+// verification is one comparison.
+type verification struct {
 	cache.RegionVerdict
 	in       *Inspector
 	r        mesh.Region
@@ -67,7 +67,7 @@ type verifying struct {
 	again    bool
 }
 
-func (v *verifying) run(ctx context.Context) {
+func (v *verification) run(ctx context.Context) {
 	v.r = v.in.mesh.Held(v.Region)
 	if v.in.own.Hosts != nil {
 		v.hosts = v.in.own.Hosts(v.Region)
@@ -75,19 +75,19 @@ func (v *verifying) run(ctx context.Context) {
 	own, knows := v.r.(Knower)
 	switch {
 	case v.r == nil:
-		v.because("this host has no %s", textfmt.Region(v.Region))
+		v.addReason("this host has no %s", textfmt.Region(v.Region))
 		return
 	case v.isWitness(v.in.c.Node):
-		v.because("this host is a witness, and has no copy to compare")
+		v.addReason("this host is a witness, and has no copy to compare")
 		return
 	case !v.r.Mode().Replicated() || !knows:
-		v.because("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
+		v.addReason("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
 		return
 	}
 	v.Members = []cache.VerifyMember{{Name: v.in.mesh.Name(), ID: v.in.mesh.ID().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
-	v.gather()
+	v.collectMembers()
 	var all sync.WaitGroup
-	found := make([]unlike, len(v.links))
+	found := make([]digestComparison, len(v.links))
 	for i, l := range v.links {
 		all.Go(func() { found[i] = v.compare(ctx, l) })
 	}
@@ -95,7 +95,7 @@ func (v *verifying) run(ctx context.Context) {
 	for i, f := range found {
 		v.Members[1+i].Digest, v.Members[1+i].Elements = f.digest, f.elements
 		if f.err != nil {
-			v.lacking(&v.Members[1+i], f.err)
+			v.markUnreachable(&v.Members[1+i], f.err)
 		}
 		v.More = v.More || f.more
 		for _, k := range f.keys {
@@ -107,13 +107,13 @@ func (v *verifying) run(ctx context.Context) {
 		}
 	}
 	if len(v.suspects) > 0 && ctx.Err() == nil {
-		v.question(ctx)
+		v.checkSuspects(ctx)
 	}
-	v.judge()
+	v.setVerdict()
 }
 
-// gather collects the members that hold the region, linked or not.
-func (v *verifying) gather() {
+// collectMembers collects the members that hold the region, linked or not.
+func (v *verification) collectMembers() {
 	in := v.in
 	var missing []cache.VerifyMember
 	v.links, _ = in.memberList.ReplicaLinks(v.Region)
@@ -124,11 +124,11 @@ func (v *verifying) gather() {
 		v.Members = append(v.Members, cache.VerifyMember{Name: l.Member().Name(), ID: l.Member().ID().String()})
 	}
 	if v.hosts != nil {
-		v.gatherMissing()
+		v.addUnlinkedHosts()
 		return
 	}
 	for _, p := range in.c.Directory.Peers() {
-		if known[p.ID] || !p.Receive || (p.ID != 0 && in.elsewhere(p.ID, v.Region)) {
+		if known[p.ID] || !p.Receive || (p.ID != 0 && in.isNonReplica(p.ID, v.Region)) {
 			continue
 		}
 		name := p.Host + "/" + p.Service + "." + p.Endpoint
@@ -138,30 +138,30 @@ func (v *verifying) gather() {
 		missing = append(missing, cache.VerifyMember{Name: name, ID: p.ID.String(), Why: "it is not linked"})
 		known[p.ID] = p.ID != 0
 	}
-	v.Members = append(v.Members, v.silent(known)...)
+	v.Members = append(v.Members, v.silentMembers(known)...)
 	for _, x := range missing {
-		v.because("%s is not linked: what it holds is unknown", textfmt.Host(x.Name))
+		v.addReason("%s is not linked: what it holds is unknown", textfmt.Host(x.Name))
 	}
 	v.Members = append(v.Members, missing...)
 }
 
-// silent returns the members that discovery has dropped and that are not known to have ended:
+// silentMembers returns the members that discovery has dropped and that are not known to have ended:
 // they may return with their elements.
-func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMember) {
+func (v *verification) silentMembers(known map[cache.NodeID]bool) (out []cache.VerifyMember) {
 	set, _, _, _ := v.in.frontier.Set()
 	for _, s := range set {
-		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.in.elsewhere(s.ID, v.Region) {
+		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.in.isNonReplica(s.ID, v.Region) {
 			continue
 		}
 		x := cache.VerifyMember{Name: v.in.memberList.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
-		v.because("%s is unreachable, and not known to have ended", textfmt.Host(x.Name))
+		v.addReason("%s is unreachable, and not known to have ended", textfmt.Host(x.Name))
 		out = append(out, x)
 	}
 	return out
 }
 
-// elsewhere reports whether a member is known not to replicate a region.
-func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
+// isNonReplica reports whether a member is known not to replicate a region.
+func (in *Inspector) isNonReplica(member cache.NodeID, region string) bool {
 	p := in.memberList.Find(member)
 	if p == nil {
 		return false
@@ -170,23 +170,23 @@ func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
 	return p.IsWithout(region) || (l != nil && !l.Receives())
 }
 
-func (v *verifying) isWitness(process cache.NodeID) bool {
+func (v *verification) isWitness(process cache.NodeID) bool {
 	return slices.ContainsFunc(v.hosts, func(h Host) bool { return h.Witness && h.Process == process })
 }
 
-// gatherMissing adds the listed copies that have no link. No other process can return with elements.
-func (v *verifying) gatherMissing() {
+// addUnlinkedHosts adds the listed copies that have no link. No other process can return with elements.
+func (v *verification) addUnlinkedHosts() {
 	for _, h := range v.hosts {
 		linked := slices.ContainsFunc(v.in.memberList.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
 		if !linked && !h.Witness && h.Process != v.in.c.Node {
-			v.because("%s is not linked: what it holds is unknown", textfmt.Host(h.Name))
+			v.addReason("%s is not linked: what it holds is unknown", textfmt.Host(h.Name))
 			v.Members = append(v.Members, cache.VerifyMember{Name: h.Name, ID: h.Process.String(), Why: "it is not linked"})
 		}
 	}
 }
 
-// unlike is the result of the first comparison with a peer.
-type unlike struct {
+// digestComparison is the result of the first comparison with a peer.
+type digestComparison struct {
 	digest   string
 	elements int
 	keys     []string
@@ -195,13 +195,13 @@ type unlike struct {
 }
 
 // compare finds the keys for which a peer holds something else.
-func (v *verifying) compare(ctx context.Context, l *mesh.Link) (c unlike) {
-	c.more, c.err = v.piece(ctx, l, converge.All, &c)
+func (v *verification) compare(ctx context.Context, l *mesh.Link) (c digestComparison) {
+	c.more, c.err = v.compareRange(ctx, l, converge.All, &c)
 	return c
 }
 
-// piece compares a range of buckets; more reports that there are too many differences to list.
-func (v *verifying) piece(ctx context.Context, l *mesh.Link, g converge.Range, c *unlike) (more bool, err error) {
+// compareRange compares a range of buckets; more reports that there are too many differences to list.
+func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converge.Range, c *digestComparison) (more bool, err error) {
 	d := v.r.Digest()
 	for level := converge.FirstLevel; level != 0 && level <= maxRequestLevel; level = converge.NextLevel(level) {
 		salt := uint64(0)
@@ -231,7 +231,7 @@ func (v *verifying) piece(ctx context.Context, l *mesh.Link, g converge.Range, c
 		if len(theirs)+len(mine) == 0 && salt == 0 {
 			continue // a change was being applied, or two words collide
 		}
-		for _, e := range converge.Find(d, v.r, g, salt, mine, offered(v.in.c.Now())) {
+		for _, e := range converge.Find(d, v.r, g, salt, mine, isLiveOrRemoved(v.in.c.Now())) {
 			c.keys = append(c.keys, e.Key)
 		}
 		if len(theirs) == 0 {
@@ -253,7 +253,7 @@ func (v *verifying) piece(ctx context.Context, l *mesh.Link, g converge.Range, c
 		if len(c.keys) >= maxSuspects {
 			return true, nil
 		}
-		truncated, err := v.piece(ctx, l, g, c)
+		truncated, err := v.compareRange(ctx, l, g, c)
 		more = more || truncated
 		if err != nil {
 			return more, err
@@ -262,8 +262,8 @@ func (v *verifying) piece(ctx context.Context, l *mesh.Link, g converge.Range, c
 	return more, nil
 }
 
-// judge sets the result.
-func (v *verifying) judge() {
+// setVerdict sets the result.
+func (v *verification) setVerdict() {
 	slices.SortFunc(v.Differences, func(a, b cache.Difference) int { return cmp.Compare(a.Raw, b.Raw) })
 	v.Total = len(v.Differences)
 	v.Differences = v.Differences[:min(v.Total, cache.MaxDifferences)]
@@ -273,11 +273,11 @@ func (v *verifying) judge() {
 	case len(v.Why) > 0:
 	case v.More:
 		v.again = true
-		v.because("too much is being written at the moment: ask again when there is less traffic")
+		v.addReason("too much is being written at the moment: ask again when there is less traffic")
 	default:
 		v.Verdict = cache.Equal
 		if len(v.Members) == 1 {
-			v.because("no other host is known")
+			v.addReason("no other host is known")
 		}
 	}
 	v.More = v.More && v.Total > 0
