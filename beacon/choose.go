@@ -14,19 +14,21 @@ import (
 
 var noAddr netip.Addr
 
-// A choice is an interface to use, with the reason if it needs one.
+// A choice is an interface that was selected for multicast.
 type choice struct {
-	name   string
-	ifi    *net.Interface // nil if it does not exist
+	name string
+	ifi  *net.Interface // nil if it does not exist
+	// reason explains why the interface is a fallback. It is "" for a regular choice.
 	reason string
 	remedy string // what to do about the reason
 
 	missingRoute string // see InterfaceStatus
 }
 
-// choose selects from the interfaces of the host. It has no side effects: route looks up the
-// kernel's route and is called only if needed, and sends reports whether an interface that is
-// not named explicitly can send to the group.
+// choose selects the interfaces to use from all, the interfaces of the host. names is
+// Config.Interfaces. choose has no side effects. It calls route, which looks up the kernel's route,
+// only if names is empty. sends reports whether an interface can send to the group, and filters the
+// interfaces that are not named explicitly.
 func choose(group netip.Addr, names []string, all []net.Interface, route func(netip.Addr) (string, error), sends func(*net.Interface) bool) []choice {
 	var list []choice
 	add := func(name, reason, remedy string) {
@@ -39,6 +41,7 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 		}
 		list = append(list, c)
 	}
+	// Add the named interfaces. "*" falls back to loopback if no other interface is usable.
 	for _, n := range names {
 		if n != "*" {
 			add(n, "", "")
@@ -52,6 +55,8 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 			add(f, "", "")
 		}
 	}
+	// Without names, follow the kernel's route. If there is none, fall back to loopback and work
+	// out what advice to give.
 	if len(names) == 0 {
 		name, err := route(group)
 		if err == nil && name != "" {
@@ -59,11 +64,14 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 		} else {
 			how := routeCommand(group, "IFACE")
 			if group.Is4() && isRouteBlocked(err) {
-				how = fmt.Sprintf("ip route add %v dev IFACE", group) // because the usual route may be the very one that refuses
+				// Advise a route for this group alone, because the route for the whole range may be
+				// the one that blocks it.
+				how = fmt.Sprintf("ip route add %v dev IFACE", group)
 			}
 			usable := usableInterfaces(all, sends)
 			if group.Is4() && len(usable) == 0 && len(usableInterfaces(all, func(*net.Interface) bool { return true })) > 0 {
-				how = ipv6GroupAdvice // there is no address to which a route could lead
+				// No route can help if no interface has an IPv4 address.
+				how = ipv6GroupAdvice
 			}
 			for _, f := range loopbacks(all) {
 				add(f, noRoute(group, err, how), how)
@@ -77,7 +85,7 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 	return list
 }
 
-// withInterface completes a command if there is only one interface to choose.
+// withInterface replaces the placeholder IFACE in a command if there is only one usable interface.
 func withInterface(command string, usable []string) string {
 	if len(usable) > 1 {
 		return command
@@ -85,9 +93,10 @@ func withInterface(command string, usable []string) string {
 	return strings.Replace(command, "IFACE", usable[0], 1)
 }
 
-// usableInterfaces returns the interfaces that are up and support multicast, without loopback, and that
-// can send. The others are not joined, because a socket can join on only 20 interfaces
-// (net.ipv4.igmp_max_memberships), and container hosts have many bridges without an address.
+// usableInterfaces returns the names of the non-loopback interfaces that are up, support multicast
+// and can send. The group is not joined on the others, because a socket can join on only 20
+// interfaces (net.ipv4.igmp_max_memberships), and container hosts have many bridges without an
+// address.
 func usableInterfaces(all []net.Interface, sends func(*net.Interface) bool) (names []string) {
 	for _, i := range all {
 		if i.Flags&net.FlagUp != 0 && i.Flags&net.FlagMulticast != 0 && i.Flags&net.FlagLoopback == 0 && sends(&i) {
@@ -118,8 +127,8 @@ func noRoute(group netip.Addr, err error, remedy string) string {
 // ipv6GroupAdvice is the remedy for a host without an IPv4 address.
 const ipv6GroupAdvice = "no interface has an IPv4 address: give all hosts an IPv6 group, such as UdpDiscoveryAddr=ff02::4:77"
 
-// routeCommand returns the command that adds a route for the group: for 224.x the usual one, for
-// others the smallest well-known range that contains it.
+// routeCommand returns the command that adds a route for the group: the customary 224.0.0.0/8 for
+// 224.x, and otherwise the whole multicast range.
 func routeCommand(group netip.Addr, ifname string) string {
 	switch {
 	case !group.Is4():
@@ -131,14 +140,15 @@ func routeCommand(group netip.Addr, ifname string) string {
 	}
 }
 
-// isRouteBlocked reports whether a route refuses packets to the group (ip route add prohibit,
-// unreachable or blackhole).
+// isRouteBlocked reports whether err means that a route blocks packets to the group (ip route add
+// prohibit, unreachable or blackhole).
 func isRouteBlocked(err error) bool {
 	return errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.EINVAL)
 }
 
-// pickSource chooses the source address on an interface that has addrs, or returns why there
-// is none. Loopback addresses are used on loopback only, and other addresses elsewhere only.
+// pickSource chooses the source address for an interface with the addresses addrs, or returns the
+// reason why there is none. asked is Config.Source. Loopback addresses are used only on loopback
+// interfaces, and other addresses only on other interfaces.
 func pickSource(group, asked netip.Addr, loopback bool, addrs []netip.Addr) (netip.Addr, string) {
 	if asked.IsValid() {
 		if asked.IsLoopback() && !loopback {
@@ -149,6 +159,7 @@ func pickSource(group, asked netip.Addr, loopback bool, addrs []netip.Addr) (net
 		}
 		return asked, ""
 	}
+	// Use a link-local address only if there is no other.
 	var local netip.Addr
 	for _, a := range addrs {
 		if a.Is4() != group.Is4() || a.IsLoopback() != loopback {

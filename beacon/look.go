@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// pollInterval is how long a change of the interfaces may go unnoticed. A check costs one
-	// netlink dump of the links and one of the addresses for each chosen interface.
+	// pollInterval is how often the interfaces are checked for changes. A check costs one netlink
+	// dump of the links, and one dump of the addresses for each selected interface.
 	pollInterval = time.Second
 	// missingRouteLogInterval is how often a missing route is logged.
 	missingRouteLogInterval = 5 * time.Minute
 )
 
-// A linkState distinguishes an interface from an earlier one of the same name or index, and from
-// itself before it went down: in each case the kernel or the switch may have dropped the group
-// membership.
+// A linkState identifies an interface and its state. It changes when the interface is replaced by
+// another with the same name or index, or goes down or up. In each case the kernel or the switch
+// may have dropped the group membership, so the group must be joined again.
 type linkState struct {
 	index   int
 	mac     string
@@ -38,7 +38,7 @@ func linkStateOf(i *net.Interface) linkState {
 	return linkState{i.Index, string(i.HardwareAddr), i.Flags&net.FlagUp != 0, i.Flags&net.FlagRunning != 0}
 }
 
-// updatePorts compares the interfaces of the host with the ports and updates the ports.
+// updatePorts selects the interfaces to use, and brings b.ports in line with their current state.
 func (b *Beacon) updatePorts(now time.Time) {
 	all, err := net.Interfaces()
 	if err != nil {
@@ -51,6 +51,7 @@ func (b *Beacon) updatePorts(now time.Time) {
 	if b.closed {
 		return
 	}
+	// Keep the ports of interfaces that are still selected, and shut the others down.
 	ports := make([]*port, len(list))
 	for i, c := range list {
 		if ports[i] = b.portLocked(c.name); ports[i] == nil {
@@ -71,8 +72,8 @@ func (b *Beacon) updatePorts(now time.Time) {
 	b.reportLocked(now, list)
 }
 
-// canSend reports whether an interface has a source address and is not a port of a bridge:
-// packets on such a port reach only the one container behind it, and the bridge has the
+// canSend reports whether an interface has a source address and is not a port of a bridge. Packets
+// on a bridge port would reach only the one container behind it, and it is the bridge that has the
 // network's address.
 func (b *Beacon) canSend(i *net.Interface) bool {
 	addr, _ := pickSource(b.cfg.Group.Addr(), b.cfg.Source, false, addrsOf(i))
@@ -83,9 +84,11 @@ func (b *Beacon) canSend(i *net.Interface) bool {
 	return err != nil
 }
 
-// adjustLocked brings a port into the best state that its interface allows.
+// adjustLocked joins the group and opens a sender for a port, as far as the state of its interface
+// allows.
 func (b *Beacon) adjustLocked(p *port, c choice) {
 	s := &p.status
+	// If the interface has changed, start over, because the membership may be gone.
 	if l := linkStateOf(c.ifi); l != p.link {
 		b.leaveLocked(p)
 		p.closeSender("")
@@ -114,10 +117,10 @@ func (b *Beacon) adjustLocked(p *port, c choice) {
 	b.updateSenderLocked(p, c)
 }
 
-// joinLocked joins the group on an interface. A socket can join on a limited number of them
-// (Linux: net.ipv4.igmp_max_memberships, 20), and a container host may have more networks. If
-// the limit is reached, the interface of the kernel's route to the group replaces another one,
-// because it is the most likely to lead to other hosts.
+// joinLocked joins the group on an interface. A socket can join on only a limited number of
+// interfaces (on Linux net.ipv4.igmp_max_memberships, 20), and a container host may have more. At
+// the limit, the interface of the kernel's route to the group displaces another, because it is the
+// most likely to lead to other hosts.
 func (b *Beacon) joinLocked(p *port, i *net.Interface) error {
 	err := b.recv.join(i)
 	if !errors.Is(err, syscall.ENOBUFS) {
@@ -140,7 +143,7 @@ func (b *Beacon) joinLocked(p *port, i *net.Interface) error {
 	return full
 }
 
-// updateSenderLocked gives the port a sender with the right source address.
+// updateSenderLocked ensures that the port has a sending socket with the right source address.
 func (b *Beacon) updateSenderLocked(p *port, c choice) {
 	addr, why := pickSource(b.cfg.Group.Addr(), b.cfg.Source, p.status.Loopback, addrsOf(c.ifi))
 	if !addr.IsValid() {
@@ -164,14 +167,15 @@ func (b *Beacon) updateSenderLocked(p *port, c choice) {
 
 func (b *Beacon) leaveLocked(p *port) {
 	if p.status.Joined {
-		// the kernel drops the membership of a deleted interface itself; if the leave failed
-		// on an existing one, the join that follows fails
+		// The error can be ignored. The kernel drops the membership of a deleted interface itself,
+		// and if leaving fails on an existing interface, the next join fails too.
 		b.recv.leave(p.link.index)
 		p.status.Joined = false
 	}
 }
 
-// reportLocked logs changes of state, and repeats a missing route from time to time.
+// reportLocked logs changes in the state of the ports, and periodically repeats the error about a
+// missing route.
 func (b *Beacon) reportLocked(now time.Time, list []choice) {
 	for _, p := range b.ports {
 		s := p.status

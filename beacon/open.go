@@ -19,18 +19,18 @@ type Beacon struct {
 	recv *groupSocket
 	poke chan struct{} // capacity 1: makes Run check the interfaces now
 	done chan struct{} // closed by Close
-	tick time.Duration // time between two checks: pollInterval
+	tick time.Duration // time between two checks; normally pollInterval
 
-	mu            sync.Mutex // guards what follows; held during system calls that don't block
+	mu            sync.Mutex // guards the fields below; may be held during non-blocking system calls
 	ports         []*port    // sorted by name
 	closed        bool
 	routeLoggedAt time.Time // when the missing route was last logged
 }
 
-// A port is one chosen interface, whether it exists or not.
+// A port holds the state of one selected interface, which may not exist at present.
 type port struct {
 	status InterfaceStatus
-	link   linkState    // of the interface when the group was joined
+	link   linkState    // the interface's state when the group was joined
 	send   *net.UDPConn // nil while it can't send
 	logged string       // the state last logged
 }
@@ -123,7 +123,7 @@ func (b *Beacon) Close() error {
 	return b.recv.Close()
 }
 
-// portLocked returns the port of an interface, or nil if that is not chosen.
+// portLocked returns the port for the named interface, or nil if the interface is not selected.
 func (b *Beacon) portLocked(name string) *port {
 	i, ok := slices.BinarySearchFunc(b.ports, name, func(p *port, n string) int { return strings.Compare(p.status.Interface, n) })
 	if !ok {
@@ -132,7 +132,7 @@ func (b *Beacon) portLocked(name string) *port {
 	return b.ports[i]
 }
 
-// closeSender closes the sender and sets the reason.
+// closeSender closes the port's sending socket, and records the reason in its status.
 func (p *port) closeSender(reason string) {
 	if p.send != nil {
 		p.send.Close()

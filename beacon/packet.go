@@ -36,7 +36,8 @@ func (b *Beacon) Read(buf []byte) (n int, from Source, err error) {
 	}
 }
 
-// accept checks the source of a packet.
+// accept checks the source of a packet that arrived on the interface with the given index, and
+// counts the packet. ok is false if the packet must be dropped.
 func (b *Beacon) accept(addr netip.AddrPort, index int) (from Source, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -50,7 +51,8 @@ func (b *Beacon) accept(addr netip.AddrPort, index int) (from Source, ok bool) {
 			return Source{}, false
 		}
 		if ip.Zone() != "" {
-			// the current name, because package net caches names for a minute
+			// Use the interface's current name as the zone, because package net caches names for a
+			// minute.
 			ip = ip.WithZone(p.status.Interface)
 		}
 		p.status.Heard++
@@ -59,7 +61,7 @@ func (b *Beacon) accept(addr netip.AddrPort, index int) (from Source, ok bool) {
 	return Source{}, false
 }
 
-// Send implements Conn. An interface that fails is checked again at once.
+// Send implements Conn. A failure on an interface triggers an immediate check of the interfaces.
 func (b *Beacon) Send(packet []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,7 +90,7 @@ func (b *Beacon) Send(packet []byte) error {
 	return errors.Join(errs...)
 }
 
-// hint adds a remedy where one is known.
+// hint returns advice to append to a send error, or "" if there is none.
 func (b *Beacon) hint(err error, s InterfaceStatus) string {
 	switch {
 	case !errors.Is(err, syscall.ENETUNREACH):

@@ -22,8 +22,8 @@ type groupSocket struct {
 	p6    *ipv6.PacketConn
 }
 
-// listen binds the group's port, shared, on no particular address: a socket bound to ff02::x
-// would be tied to one interface.
+// listen opens the receiving socket on the group's port, which it shares with other processes. It
+// binds the wildcard address, because a socket bound to ff02::x would be tied to one interface.
 func listen(group netip.AddrPort) (*groupSocket, error) {
 	network := "udp6"
 	if group.Addr().Is4() {
@@ -36,12 +36,13 @@ func listen(group netip.AddrPort) (*groupSocket, error) {
 		}
 		return err
 	}}
-	// no packet is sent and no name resolved, so there is nothing to cancel
+	// This sends no packet and resolves no name, so there is nothing to cancel.
 	c, err := lc.ListenPacket(context.Background(), network, ":"+strconv.Itoa(int(group.Port())))
 	if err != nil {
 		return nil, err
 	}
 	g := &groupSocket{UDPConn: c.(*net.UDPConn), group: &net.UDPAddr{IP: group.Addr().AsSlice()}}
+	// Request each packet's destination and interface, by which Read filters.
 	if group.Addr().Is4() {
 		g.p4 = ipv4.NewPacketConn(g.UDPConn)
 		err = g.p4.SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
@@ -94,7 +95,7 @@ func dial(i *net.Interface, from netip.Addr, ttl int) (*net.UDPConn, error) {
 	if from.Is6() {
 		network = "udp6"
 		if from.IsLinkLocalUnicast() {
-			// the number, because package net caches names for a minute
+			// Use the interface's index as the zone, because package net caches names for a minute.
 			local.Zone = strconv.Itoa(i.Index)
 		}
 	}

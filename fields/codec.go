@@ -18,14 +18,14 @@ const (
 	kindStamp = 2
 )
 
-// Value encodes a hash. Fields that were written since it was decoded get the
-// stamp of the element that will hold it.
+// Value encodes the hash. Fields that were written since the hash was decoded take the stamp of the
+// element in which the value is stored.
 func (h *Hash) Value() cache.Value {
 	h.prune()
 	return h.value()
 }
 
-// AppendValue appends the bytes of Value.
+// AppendValue appends the encoded hash to b. The bytes are the same as those that Value returns.
 func (h *Hash) AppendValue(b []byte) []byte {
 	h.prune()
 	return h.append(b)
@@ -75,11 +75,11 @@ func (h *Hash) append(b []byte) []byte {
 	return b
 }
 
-// Decode takes the value of an element with the given stamp apart. Names and
-// values are parts of it. Errors wrap ErrHash.
+// Decode parses an encoded hash. stamp is the stamp of the element that holds it. The names and
+// values in the result are substrings of value. Errors wrap ErrHash.
 func Decode(value string, stamp cache.Stamp) (Hash, error) { return decode(value, stamp, nil) }
 
-// Reset is Decode into the memory of h.
+// Reset decodes a hash into h, reusing h's memory. See [Decode] for the arguments.
 func (h *Hash) Reset(value string, stamp cache.Stamp) (err error) {
 	*h, err = decode(value, stamp, h.fields[:0])
 	return err
@@ -91,6 +91,7 @@ func decode(value string, stamp cache.Stamp, room []field) (Hash, error) {
 	if s.Bad != "" {
 		return Hash{}, s.err()
 	}
+	// A field takes at least two bytes, so do not allocate for more fields than the input can hold.
 	h.fields = slices.Grow(room, min(n, len(s.Rest)/2))
 	live := 0
 	for range n {
@@ -128,8 +129,9 @@ func Lookup(value, name string) (v string, ok bool) {
 	return "", false
 }
 
-// Stamps calls yield with the name and the version of each field that has a value, until that returns
-// false. It takes the bytes of a hash and the stamp of its element, and stops at an invalid field.
+// Stamps calls yield with the name and stamp of each field that has a value, until yield returns
+// false. value is an encoded hash, and stamp is the stamp of its element. Stamps stops at the first
+// invalid field.
 func Stamps(value string, stamp cache.Stamp, yield func(name string, s cache.Stamp) bool) {
 	s := hashReader{valuecodec.Reader{Rest: value}}
 	_, n := s.head()
@@ -141,19 +143,20 @@ func Stamps(value string, stamp cache.Stamp, yield func(name string, s cache.Sta
 	}
 }
 
-// Count is Len of the bytes of a hash.
+// Count returns the number of fields with a value in an encoded hash, without decoding the fields.
 func Count(value string) int {
 	s := hashReader{valuecodec.Reader{Rest: value}}
 	h, _ := s.head()
 	return h.live
 }
 
-// hashReader reads the parts of a hash.
+// A hashReader reads the parts of an encoded hash.
 type hashReader struct{ valuecodec.Reader }
 
 func (s *hashReader) err() error { return fmt.Errorf("%w: %s", ErrHash, s.Bad) }
 
-// head reads everything before the fields.
+// head reads everything before the fields. n is the number of fields that follow, including removed
+// ones.
 func (s *hashReader) head() (h Hash, n int) {
 	if s.Byte() != version {
 		s.Fail("an unknown version of the form")

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fields holds hashes: values made of named fields, each with a stamp
-// of its own, so that what two nodes write into one hash at once is merged
-// field by field.
+// Package fields implements hashes: values that consist of named fields. Each field has its own
+// stamp (version), so that concurrent writes to one hash on two nodes are merged field by field.
 //
-// # Form
+// # Encoding
 //
-// The bytes of a cache.Value of the form cache.FormHash. Numbers are those of
-// encoding/binary's uvarint unless said otherwise; a text is its length and its
-// bytes; a stamp is two big-endian uint64, time and writer.
+// A hash is stored as the bytes of a cache.Value with the form cache.FormHash. Numbers are uvarints
+// as in encoding/binary, unless stated otherwise. A text is its length followed by its bytes. A
+// stamp is two big-endian uint64 values, the time and the writer.
 //
 //	byte     1, the version of this form
 //	uvarint  number of fields that have a value
@@ -20,41 +19,42 @@
 //	  stamp  if the kind says so
 //	  text   value, if the kind says so
 //
-// A writer does not know the stamp that its write will get, so what it writes has none of its
-// own: it is the element's. The next write spells it out. A field without a value was removed:
-// its stamp keeps older values out.
+// A writer does not yet know the stamp that its write will get. The fields that it writes therefore
+// have no stamp of their own, and take the element's stamp. The next write stores that stamp
+// explicitly. A field without a value is a tombstone: it was removed, and its stamp keeps older
+// values from coming back.
 //
-// # Merge
+// # Merging
 //
-// Join keeps of each field what has the larger stamp, the larger of two floors,
-// and nothing at or below the floor. It is idempotent, commutative and
-// associative. A hash that is replaced, removed or runs out of its lifetime
-// becomes the floor of its successor. A hash with fields from before a floor
-// that it does not know was removed by one node while another wrote to it: all
-// of it goes, the later fields too. So a session that was logged out does not
-// come back, whole or in part, because a request wrote a field of it elsewhere
-// at the same time.
+// [Join] keeps the version of each field that has the larger stamp. It keeps the larger of the two
+// floors, and drops everything at or below it. The operation is idempotent, commutative and
+// associative.
 //
-// Merge is Join for versions of any kind. A removal, or a text, that has ended a
-// hash which was written to later gets a version that is newer than that hash, and
-// keeps the stamp that it had (cache.Attributes.Written). Only what was written
-// before that stamp is removed, so a hash that was begun between the two remains.
+// When a hash is replaced, removed or expires, that version becomes the floor of the next hash
+// under the key. If a hash has fields from before a floor that it does not know about, one node
+// removed it while another wrote to it. The whole hash is then dropped, including the later fields.
+// For example, a session that was logged out does not come back, even in part, because a concurrent
+// request on another node wrote one of its fields.
 //
-// The removals of fields are forgotten when they are a day older than the
-// element or when there are more than MaxRemoved, oldest first. Until a sync
-// has brought all replicas together, nodes may disagree on those; a value that
-// old which arrives later is then taken for new.
+// [Merge] extends this to versions that are not hashes, namely removals and plain values. If such a
+// version wins against a later write to the hash that it replaced, it gets a stamp newer than that
+// write, and keeps its original stamp in cache.Attributes.Written. It removes only what was written
+// before the original stamp, so a hash that was created between the two stamps survives.
+//
+// The tombstones of fields are dropped, oldest first, when they are a day older than the element or
+// when there are more than MaxRemoved. Replicas may disagree about such fields until they have been
+// synchronized. If an old value of such a field arrives later, it is taken to be new.
 //
 // # Limits
 //
-// A hash has at most MaxFields fields, names and values are at most as long as
-// cache.MaxKey and cache.MaxValue, all of it together fits into one value. A
-// write costs as much as the hash is long: it is meant for sessions and
-// objects of up to some hundred fields. Nodes hold larger hashes of Redis clients as
-// trees, and hand them to Go programs in this form as long as they fit it.
+// A hash has at most MaxFields fields. Names are limited to cache.MaxKey and values to
+// cache.MaxValue, and the whole hash must fit into one value. The cost of a write grows with the
+// size of the hash, so the format is meant for sessions and objects with up to a few hundred
+// fields. Nodes store larger hashes of Redis clients as trees, and convert them to this format for
+// Go programs as long as they fit.
 //
-// Fields have no lifetimes. The expiry of a field would be no event of the region, so watchers
-// and client-side caches would keep the field forever.
+// In this format, fields have no TTLs. The expiry of a field would not be an event of the region,
+// so watchers and client-side caches would keep the field forever.
 //
 // # Example
 //

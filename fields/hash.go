@@ -16,28 +16,31 @@ import (
 )
 
 const (
-	// MaxFields bounds what a decoder makes room for: a field takes two bytes
-	// at least, in memory eighty.
+	// MaxFields is the maximum number of fields in a hash. It bounds the decoder's allocations: a
+	// field can be encoded in two bytes, but takes eighty in memory.
 	MaxFields = 1 << 16
 	// MaxRemoved is how many removed fields a hash remembers.
 	MaxRemoved = 1024
 )
 
-// keepRemoved is how long a removal is remembered: as long as a peer may be cut
-// off and come back with what was removed (region.DefaultRetention).
+// keepRemoved is how long the removal of a field is remembered. It equals the time for which a peer
+// may be partitioned and then come back with the removed value (region.DefaultRetention).
 const keepRemoved = 24 * time.Hour
 
-// ErrHash is wrapped by errors about bytes that are no hash.
+// ErrHash is wrapped by the errors for bytes that are not a valid hash.
 var ErrHash = errors.New("not a hash")
 
-// A Hash is a decoded value. The zero Hash is empty.
+// A Hash is a decoded hash. The zero Hash is empty.
 type Hash struct {
+	// floor is the stamp at or below which no field belongs to this hash.
 	floor  cache.Stamp
 	fields []field // ascending by name
-	live   int
+	// live is the number of fields that have a value.
+	live int
 }
 
-// field is one name. A zero stamp is that of the write that is being made.
+// A field is one entry of a hash, or its tombstone if gone is set. A zero stamp marks a field
+// changed by the write in progress.
 type field struct {
 	name, value string
 	stamp       cache.Stamp
@@ -49,7 +52,7 @@ func (f *field) above(floor cache.Stamp) bool {
 	return !f.gone && (f.stamp.IsZero() || floor.Time < f.stamp.Time)
 }
 
-// search returns the index that a name has, or would have.
+// search returns the index of the named field, or the index at which to insert it.
 func (h *Hash) search(name string) (i int, found bool) {
 	i = sort.Search(len(h.fields), func(i int) bool { return h.fields[i].name >= name })
 	return i, i < len(h.fields) && h.fields[i].name == name
@@ -67,7 +70,8 @@ func (h *Hash) Get(name string) (value string, ok bool) {
 	return h.fields[i].value, true
 }
 
-// Stamp returns the version of a field's last write or removal, zero if the hash has none.
+// Stamp returns the stamp of a field's last write or removal. It is zero if the hash has no record
+// of the field, or the field was changed since the hash was decoded.
 func (h *Hash) Stamp(name string) cache.Stamp {
 	i, ok := h.search(name)
 	if !ok {
@@ -76,7 +80,7 @@ func (h *Hash) Stamp(name string) cache.Stamp {
 	return h.fields[i].stamp
 }
 
-// All offers the fields that have a value, ascending by name.
+// All returns an iterator over the fields that have a value, sorted by name.
 func (h *Hash) All() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for i := range h.fields {
@@ -87,8 +91,8 @@ func (h *Hash) All() iter.Seq2[string, string] {
 	}
 }
 
-// Set writes a field and reports whether it had no value before. An error says
-// that the hash is full.
+// Set writes a field, and reports whether it had no value before. It fails with cache.ErrTooLarge
+// if the hash is full.
 func (h *Hash) Set(name, value string) (fresh bool, err error) {
 	i, ok := h.search(name)
 	switch {
@@ -107,8 +111,9 @@ func (h *Hash) Set(name, value string) (fresh bool, err error) {
 	return fresh, nil
 }
 
-// Remove takes a field's value away and reports whether it had one. With
-// traced, which is for values that travel, older values are kept out.
+// Remove deletes a field, and reports whether it had a value. If traced is true, it leaves a
+// tombstone, so that merging cannot bring an older value back. Set traced for hashes that are
+// replicated.
 func (h *Hash) Remove(name string, traced bool) bool {
 	i, ok := h.search(name)
 	if !ok || h.fields[i].gone {
@@ -123,8 +128,8 @@ func (h *Hash) Remove(name string, traced bool) bool {
 	return true
 }
 
-// Renew makes of a hash one of another key: all of its fields are written now,
-// and nothing of its past remains.
+// Renew prepares a hash for storing under another key. It discards the floor and the tombstones,
+// and marks all fields as newly written.
 func (h *Hash) Renew() {
 	h.floor = cache.Stamp{}
 	h.fields = slices.DeleteFunc(h.fields, func(f field) bool { return f.gone })
@@ -143,7 +148,8 @@ type Version struct {
 	Removed     bool
 }
 
-// Versions returns all that replicas merge: the floor, and the fields with the removed ones.
+// Versions returns the state that replicas merge: the floor, and all fields including the removed
+// ones.
 func (h *Hash) Versions() (floor cache.Stamp, versions []Version) {
 	for _, f := range h.fields {
 		versions = append(versions, Version{f.name, f.value, f.stamp, f.gone})
@@ -151,8 +157,8 @@ func (h *Hash) Versions() (floor cache.Stamp, versions []Version) {
 	return h.floor, versions
 }
 
-// FromVersions is the inverse of Versions, for up to MaxFields versions in any order. Of
-// several versions of a field the newest counts.
+// FromVersions builds a hash from a floor and up to MaxFields versions, in any order. It is the
+// inverse of [Hash.Versions]. If a field has several versions, the newest is used.
 func FromVersions(floor cache.Stamp, versions []Version) Hash {
 	h := Hash{floor: floor, fields: make([]field, len(versions))}
 	for i, v := range versions {
@@ -164,16 +170,16 @@ func FromVersions(floor cache.Stamp, versions []Version) Hash {
 	return h
 }
 
-// compact drops what a hash need not remember: everything at or below the
-// floor, and removals that are old, as seen from the newest of its stamps, or
-// too many.
+// compact drops the fields at or below the floor, the tombstones that are more than keepRemoved
+// older than newest, and the oldest tombstones beyond MaxRemoved. It also recounts h.live.
 func (h *Hash) compact(newest cache.Stamp) {
 	horizon := newest.UnixMilli() - keepRemoved.Milliseconds()
 	removed, current := 0, 0
 	for current < len(h.fields) && h.fields[current].above(h.floor) {
 		current++
 	}
-	if h.live = current; current == len(h.fields) { // as with most writes
+	// Fast path for most writes: every field has a value and is above the floor.
+	if h.live = current; current == len(h.fields) {
 		return
 	}
 	h.fields = slices.DeleteFunc(h.fields, func(f field) bool {
@@ -196,8 +202,8 @@ func (h *Hash) compact(newest cache.Stamp) {
 	}
 }
 
-// dropOldestTombstones drops the n oldest removals; of those with one stamp, by name,
-// so that every replica drops the same.
+// dropOldestTombstones drops the n oldest tombstones. Ties are broken by name, so that every
+// replica drops the same ones.
 func (h *Hash) dropOldestTombstones(n int) {
 	var old []field
 	for _, f := range h.fields {

@@ -12,16 +12,22 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Merge is the region.Join of regions that hold hashes. What is no hash – a text, or
-// a removal – takes the place of all that was written before it (Element.Written),
-// and ends the hashes that hold any of that. joined has a larger stamp than both, the
-// same wherever these two meet.
+// Merge merges two versions of an element. Regions that may hold hashes use it as their merge
+// function. If same is true, the result is simply newer. Otherwise joined has a larger stamp than
+// both, and every node that merges these two versions computes the same stamp.
+//
+// A version that is not a hash, namely a plain value or a removal, replaces everything written
+// before it (see cache.Element.Written). It also ends any hash that contains fields from before
+// that time.
 func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
-	of, other := &newer, &older // which of them remains, or gives its attributes
+	// of is the version that survives, or that provides the attributes of the result.
+	of, other := &newer, &older
 	var value cache.Value
 	var mark cache.NodeID
 	switch {
 	case isHash(&newer):
+		// The newer version is a hash, so merge by field. An older version that is not a hash acts
+		// as a floor, and may win.
 		past := older
 		if !isHash(&older) {
 			past.Stamp = older.Written()
@@ -35,6 +41,8 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 	case newer.Written().Compare(older.Stamp) >= 0:
 		return newer, true
 	case isHash(&older):
+		// The newer version is not a hash, and was originally written before the older hash. The
+		// hash survives if it has no fields from before that write.
 		var survives bool
 		if value, survives = begunAfter(newer.Written(), &older); !survives {
 			return newer, true
@@ -43,8 +51,11 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 	case older.Written().Compare(newer.Written()) <= 0:
 		return newer, true
 	default:
+		// Neither is a hash, and the version with the older stamp was originally written later.
 		of, other, value = other, of, older.Value
 	}
+	// Build a version that is newer than both. Its writer is derived from the content, so that it
+	// is the same on all nodes.
 	joined = *of
 	joined.Value, joined.Accessed = value, max(older.Accessed, newer.Accessed)
 	joined.Attr = joinAttr(of, other)
@@ -57,8 +68,9 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 
 func isHash(e *cache.Element) bool { return e.State == cache.Live && e.Value.Form == cache.FormHash }
 
-// begunAfter returns what is left of a hash that is older than the version of a
-// removal, or of a text, but not than the removal itself; false if that has ended it.
+// begunAfter returns what remains of the hash e after a removal or plain value that was originally
+// written at the stamp removal, which is before e's stamp. ok is false if that write has ended the
+// hash.
 func begunAfter(removal cache.Stamp, e *cache.Element) (v cache.Value, ok bool) {
 	h, err := Decode(e.Value.Bytes, e.Stamp)
 	if err != nil || h.endedBy(removal) {
@@ -69,9 +81,9 @@ func begunAfter(removal cache.Stamp, e *cache.Element) (v cache.Value, ok bool) 
 	return j.value(), true
 }
 
-// joinAttr returns the attributes of a joined version: those of one of the two, with
-// the later lifetime. That stays as old as it is, since its writer may change it
-// before receiving the joined version.
+// joinAttr returns the attributes of a merged version: the attributes of the version of, with
+// whichever TTL was set later. The TTL keeps its original time, because its writer may change it
+// again before receiving the merged version.
 func joinAttr(of, other *cache.Element) *cache.Attributes {
 	a := cache.Attributes{}
 	if of.State == cache.Live && of.Attr != nil {
@@ -85,9 +97,12 @@ func joinAttr(of, other *cache.Element) *cache.Attributes {
 	return &a
 }
 
-// Join merges hashes: newer is one, older anything. Bytes that
-// are no hash, which a peer may send, are left to the larger stamp. Where newer
-// was written into a hash that older had ended, older is what remains.
+// Join merges the hash newer with older, which may be any kind of version. If same is true, the
+// result is newer's value. Otherwise mark is a writer ID derived from the result, for use in its
+// stamp.
+//
+// If either hash cannot be decoded, which can happen with data from a peer, newer wins. If newer is
+// a write to a hash that older had already removed or replaced, older wins.
 func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, same bool) {
 	if isHash(&older) && supersedes(&newer, &older) {
 		return newer.Value, 0, true
@@ -96,6 +111,8 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if err != nil {
 		return newer.Value, 0, true
 	}
+	// An older version that is not a hash counts as an empty hash, whose floor is that version's
+	// stamp.
 	o := Hash{floor: older.Stamp}
 	if older.State == cache.Live && older.Value.Form == cache.FormHash {
 		if o, err = Decode(older.Value.Bytes, older.Stamp); err != nil {
@@ -106,6 +123,8 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if floor.Before(n.floor) {
 		floor = n.floor
 	}
+	// A hash that has fields from before the other's floor was removed concurrently, and is dropped
+	// as a whole.
 	if n.endedBy(floor) {
 		value = older.Value
 		if value.Form == cache.FormHash {
@@ -118,34 +137,36 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	}
 	j := merge(&o, &n)
 	j.compact(newer.Stamp)
-	if len(j.fields) > MaxFields || j.equal(&n) { // too many for one value: the newer alone
+	// Use newer alone if the merge adds nothing, or has too many fields for one value.
+	if len(j.fields) > MaxFields || j.equal(&n) {
 		return newer.Value, 0, true
 	}
 	value = j.value()
 	return value, markOf(value), false
 }
 
-// markOf derives a writer from the content of a merge that equals neither of its versions. The
-// merge gets a version just above the larger one, so equal merges on different nodes have equal
-// versions and the digests still agree.
+// markOf derives a writer ID from the content of a merge result that equals neither input. The
+// result's stamp is just above the newer input's, with this ID. Equal merges on different nodes
+// thus get equal stamps, and the replicas' digests still agree.
 func markOf(v cache.Value) cache.NodeID { return cache.NodeID(xxh3.HashString(v.Bytes) | 1) }
 
-// markOfWhole is markOf for what is no hash: when it was written is a part of what it is.
+// markOfWhole derives a writer ID for a merge result that is not a hash, from its bytes and its
+// original write stamp.
 func markOfWhole(e *cache.Element) cache.NodeID {
 	b := valuecodec.AppendStamp(make([]byte, 0, valuecodec.StampSize), e.Written())
 	return cache.NodeID(xxh3.HashSeed(b, xxh3.HashString(e.Value.Bytes)) | 1)
 }
 
-// endedBy reports whether a hash was removed or replaced at floor by a node, and
-// is written to by another that had not heard of it: it has fields from before
-// and does not know the floor. Its later fields alone would be a part of an
-// object, which no writer ever meant to leave.
+// endedBy reports whether the hash was removed or replaced at floor while another node, unaware of
+// that, kept writing to it. That shows in fields from before the floor, in a hash whose own floor
+// is older. Keeping only the later fields would leave a partial object that no writer intended.
 func (h *Hash) endedBy(floor cache.Stamp) bool {
 	return h.floor.Before(floor) && slices.ContainsFunc(h.fields, func(f field) bool { return !f.stamp.IsZero() && f.stamp.Compare(floor) <= 0 })
 }
 
-// supersedes recognises the usual case of Join without an allocation: newer has no removals, and a
-// version of each field of older that is no older.
+// supersedes detects the usual case of Join without allocating. It reports whether newer has the
+// same floor as older, has no tombstones, and has every field of older in the same or a later
+// version.
 func supersedes(newer, older *cache.Element) bool {
 	n, o := hashReader{valuecodec.Reader{Rest: newer.Value.Bytes}}, hashReader{valuecodec.Reader{Rest: older.Value.Bytes}}
 	ours, count := n.head()

@@ -18,8 +18,8 @@ import (
 	"lateral/fields"
 )
 
-// startTimeField is the name of the field with the time at which a session began, ms since 1970. Fields
-// of the program have no empty names.
+// startTimeField is the name of the field that holds the session's start time, in milliseconds
+// since 1970. It cannot collide with the application's fields, whose names must not be empty.
 const startTimeField = ""
 
 // A Session is the session of one request. Its methods may be called concurrently until the
@@ -28,19 +28,20 @@ type Session struct {
 	s *Sessions
 
 	mu       sync.Mutex // guards the fields below
-	cookieID string     // the id in the browser's cookie
-	id       string     // "" if there is none yet
-	token    string     // of the last known write
+	cookieID string     // the ID in the request's cookie
+	id       string     // "" if the session has no ID yet
+	token    string     // identifies the last known write
 	values   map[string]string
-	since    int64 // when it began, 0 if there is none
+	since    int64 // the session's start time in ms since 1970; 0 if there is no session
 
 	writes    map[string]*string // changes by the request; nil removes a field
-	old       string             // the id before Renew
+	old       string             // the ID to invalidate after Renew or End
 	ended     bool
-	committed bool // the response has begun
+	committed bool // the response has begun, so the session can no longer change
 }
 
-// load reads the session with an id; if there is none the result is an empty one.
+// load reads the session with the given ID. If it does not exist or has expired, load returns an
+// empty session.
 func (s *Sessions) load(ctx context.Context, id, token string) (*Session, error) {
 	ses := &Session{s: s, cookieID: id, values: map[string]string{}, writes: map[string]*string{}}
 	if id == "" {
@@ -64,8 +65,9 @@ func (s *Sessions) load(ctx context.Context, id, token string) (*Session, error)
 	return ses, nil
 }
 
-// beganAt returns 0 if the field is missing: a field that was written while the session ended
-// elsewhere may remain, and is not a session.
+// beganAt returns the session's start time, or 0 if that field is missing. A hash without it is not
+// a session: it can be left over from a write that raced with the end of the session on another
+// node.
 func beganAt(h *fields.Hash) int64 {
 	text, _ := h.Get(startTimeField)
 	ms, _ := strconv.ParseInt(text, 10, 64)
@@ -80,7 +82,7 @@ func (ses *Session) Get(name string) (value string, ok bool) {
 	return value, ok
 }
 
-// All yields the values of the session, in no order.
+// All returns an iterator over the session's names and values, in no particular order.
 func (ses *Session) All() iter.Seq2[string, string] {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
@@ -94,8 +96,8 @@ func (ses *Session) Exists() bool {
 	return !ses.ended && (ses.id != "" || len(ses.writes) > 0)
 }
 
-// Set changes a value, which is written when the response begins. The first value creates a
-// session. After the response has begun Set returns ErrLate. The name "" is reserved.
+// Set sets a value, which is stored when the response begins. Setting the first value creates the
+// session. Once the response has begun, Set returns ErrLate. The name must not be empty.
 func (ses *Session) Set(name, value string) error { return ses.write(name, &value) }
 
 // Remove removes a value.
@@ -121,9 +123,9 @@ func (ses *Session) write(name string, value *string) error {
 	return nil
 }
 
-// Renew gives the session a new id and invalidates the old one everywhere. It must be called
-// whenever the rights of the user change, so that an id that an attacker has planted or seen
-// is useless. Its lifetime starts again.
+// Renew gives the session a new ID, invalidates the old ID on all nodes, and restarts the session's
+// Config.Life. Call it whenever the user's privileges change, so that an ID that an attacker has
+// planted or seen becomes useless.
 func (ses *Session) Renew() error {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
@@ -133,20 +135,22 @@ func (ses *Session) Renew() error {
 	if ses.id != "" {
 		ses.old, ses.id, ses.token, ses.since = ses.id, "", "", 0
 	}
-	for name, value := range ses.values { // under the new id all fields have to be written
+	// All fields must be written again under the new ID.
+	for name, value := range ses.values {
 		ses.writes[name] = &value
 	}
 	return nil
 }
 
-// End removes the session everywhere, with the cookie.
+// End deletes the session on all nodes, and deletes the cookie.
 func (ses *Session) End() error {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
 	if ses.committed {
 		return ErrLate
 	}
-	// Also if there is no session: its removal may not have been acknowledged.
+	// Remove the cookie's ID even if no session was found, because an earlier removal may not have
+	// been acknowledged.
 	ses.old = cmp.Or(ses.id, ses.old, ses.cookieID)
 	ses.id, ses.token, ses.since, ses.ended = "", "", 0, true
 	clear(ses.values)
@@ -154,7 +158,8 @@ func (ses *Session) End() error {
 	return nil
 }
 
-// commit writes the changes, once. changed means that the browser must get a new id or token.
+// commit stores the session's changes. Only the first call has an effect. changed means that the
+// cookie must be updated.
 func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 	ses.mu.Lock()
 	defer ses.mu.Unlock()
@@ -162,7 +167,8 @@ func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 		return false, nil
 	}
 	ses.committed = true
-	if ses.old != "" { // first: two valid ids would be worse than none
+	// Remove the old ID first, because two valid IDs would be worse than none.
+	if ses.old != "" {
 		if _, err := ses.s.do(ctx, cache.Command{Op: cache.Remove, Key: keyOf(ses.old)}); err != nil {
 			return false, err
 		}
@@ -175,14 +181,16 @@ func (ses *Session) commit(ctx context.Context) (changed bool, err error) {
 		ses.id, ses.since = newID(), now
 	}
 	token, err := ses.put(ctx, now)
-	if err == nil && token == "" { // it was ended elsewhere meanwhile, and stays so
+	// The session was ended elsewhere during this request, and must stay ended.
+	if err == nil && token == "" {
 		ses.id = ""
 	}
 	ses.token = token
 	return true, err
 }
 
-// current returns the version of a session that a write builds on. The memory of an ordered region may be behind.
+// current returns the version of a session on which a write is based. In an ordered region, local
+// memory may be behind, so it runs a full Get command.
 func (s *Sessions) current(ctx context.Context, key string) (cache.Element, bool, error) {
 	if s.store.Mode() != "ordered" {
 		e, found := s.store.Get(s.store.Now(), key)
@@ -192,9 +200,12 @@ func (s *Sessions) current(ctx context.Context, key string) (cache.Element, bool
 	return rep.Element, rep.Found, err
 }
 
-// put merges the changes into the current session.
+// put applies the request's changes to the stored session, and returns a token for the write. The
+// token is "" if the session no longer exists.
 func (ses *Session) put(ctx context.Context, now int64) (token string, err error) {
 	key, fresh := keyOf(ses.id), ses.since == now
+	// Read, modify and write conditionally. Retry if another request changed the session in
+	// between.
 	for range maxTries {
 		e, found, err := ses.s.current(ctx, key)
 		if err != nil {
@@ -229,7 +240,7 @@ func (ses *Session) put(ctx context.Context, now int64) (token string, err error
 	return "", ErrBusy
 }
 
-// do carries out a write and waits for acknowledgements as the region's settings demand.
+// do runs a write, and waits for the acknowledgements that the region's settings require.
 func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	began := s.store.Now()
 	rep, err := s.store.Do(ctx, c)
@@ -239,7 +250,7 @@ func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error)
 	return rep, err
 }
 
-// attributesFor returns the attributes for a session that began at a given time.
+// attributesFor returns the TTLs to store with a session that began at since.
 func (s *Sessions) attributesFor(since, now int64) *cache.Attributes {
 	a := *s.store.Attributes()
 	a.Eternal, a.MaxIdle = false, s.c.Idle

@@ -21,35 +21,42 @@ const (
 	DefaultIdle = 30 * time.Minute
 	DefaultLife = 12 * time.Hour
 
-	idBytes   = 32   // of randomness
+	idBytes   = 32   // random bytes in a session ID
 	maxCookie = 1024 // longer cookies are ignored: id and token have about 100 bytes
-	maxTries  = 100  // attempts of one request to write a session that others change
+	maxTries  = 100  // attempts to write a session that other requests keep changing
 )
 
 // Errors of sessions.
 var (
-	// ErrLate: the header of the response has been sent, so nothing can be changed.
+	// ErrLate means that the session cannot be changed, because the response header has been sent.
 	ErrLate = errors.New("the answer has begun")
-	// ErrBusy: the session was changed by others at every attempt.
+	// ErrBusy means that the session could not be written, because other requests changed it at
+	// every attempt.
 	ErrBusy = errors.New("the session is being written by others all the time")
 )
 
 // Config configures Sessions.
 type Config struct {
-	Region string        // name of the region; use one with Acks for sessions that survive the loss of a node
-	Idle   time.Duration // a session ends after this time without a request; 0 is DefaultIdle
-	Life   time.Duration // and this time after it began or was renewed; 0 is DefaultLife
+	// Region is the name of the region. Use a region with Acks if sessions must survive the loss of
+	// a node.
+	Region string
+	// Idle is how long a session lasts without a request. Zero means DefaultIdle.
+	Idle time.Duration
+	// Life is how long a session lasts at most after it began or was renewed. Zero means
+	// DefaultLife.
+	Life time.Duration
 
-	Name     string        // of the cookie; "" is __Host-session, or session with Insecure
+	// the cookie's name; the default is __Host-session, or session with Insecure
+	Name     string
 	SameSite http.SameSite // 0 is Lax
 	// Insecure allows the cookie on connections without TLS: for development.
 	Insecure bool
-	// Persistent keeps the cookie when the browser closes, for Life.
+	// Persistent keeps the cookie for the duration Life, even if the browser is closed.
 	Persistent bool
 
-	// Fail answers a request whose session could not be read or written. Errors wrap those of
-	// package cache: ErrNotReplicated, ErrNotCurrent, ErrStopping. nil answers 503 with
-	// Retry-After.
+	// Fail writes the response for a request whose session could not be read or written. The error
+	// may wrap an error of package cache, such as ErrNotReplicated, ErrNotCurrent or ErrStopping.
+	// The default responds with 503 and Retry-After.
 	Fail func(w http.ResponseWriter, r *http.Request, err error)
 }
 
@@ -60,7 +67,8 @@ type Sessions struct {
 	c     Config
 }
 
-// New returns sessions in a region of a node. It writes nothing.
+// New returns a session manager that stores sessions in a region of n. It writes nothing to the
+// region.
 func New(n *lateral.Node, c Config) (*Sessions, error) {
 	if c.Region == "" {
 		return nil, errors.New("httpsession: Config names no region; set one, as in Region: \"SessionCache\"")
@@ -90,7 +98,8 @@ func unavailable(w http.ResponseWriter, _ *http.Request, _ error) {
 	http.Error(w, "the session cannot be read or kept at the moment; try again", http.StatusServiceUnavailable)
 }
 
-// newID never fails: crypto/rand ends the program if the system has no randomness.
+// newID returns a random session ID. It cannot fail, because crypto/rand ends the program if the
+// system has no randomness.
 func newID() string {
 	var b [idBytes]byte
 	rand.Read(b[:])
@@ -103,7 +112,8 @@ func keyOf(id string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// cookieOf returns the id and the token of a request, "" if it has no valid ones.
+// cookieOf returns the session ID and the write token from a request's cookie. Each is "" if it is
+// missing or invalid.
 func (s *Sessions) cookieOf(r *http.Request) (id, token string) {
 	c, err := r.Cookie(s.c.Name)
 	if err != nil || len(c.Value) > maxCookie {
@@ -114,7 +124,8 @@ func (s *Sessions) cookieOf(r *http.Request) (id, token string) {
 		return "", ""
 	}
 	if t, err := cache.ParseToken(token); err != nil || t.UnixMilli() > s.store.Now()+time.Minute.Milliseconds() {
-		token = "" // the browser can change it: an invalid one must not make requests fail
+		// The browser can tamper with the token, and an invalid one must not make requests fail.
+		token = ""
 	}
 	return id, token
 }

@@ -23,9 +23,9 @@ func From(ctx context.Context) *Session {
 	return ses
 }
 
-// Wrap provides each request with its session, and writes the changes of the handler before
-// the response begins. If that fails Config.Fail answers, and the handler's response is
-// dropped.
+// Wrap returns a handler that loads each request's session for next, which gets it with [From].
+// Changes to the session are stored before the response begins. If that fails, Config.Fail writes
+// the response, and the output of next is discarded.
 func (s *Sessions) Wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, token := s.cookieOf(r)
@@ -40,7 +40,8 @@ func (s *Sessions) Wrap(next http.Handler) http.Handler {
 	})
 }
 
-// An sessionWriter is a ResponseWriter that writes the session before the first byte of the response.
+// A sessionWriter is a ResponseWriter that stores the session before the first byte of the response
+// is sent.
 type sessionWriter struct {
 	http.ResponseWriter
 	r      *http.Request
@@ -49,7 +50,8 @@ type sessionWriter struct {
 	failed bool
 }
 
-// begin reports whether the handler's response may be sent.
+// begin stores the session and sets its headers on the first call. It reports whether the handler's
+// response may be sent.
 func (a *sessionWriter) begin() bool {
 	if a.begun {
 		return !a.failed
@@ -59,7 +61,7 @@ func (a *sessionWriter) begin() bool {
 	switch {
 	case err != nil:
 		a.failed = true
-		clear(a.Header()) // of a response that is not sent
+		clear(a.Header()) // drop the headers of the handler's discarded response
 		a.ses.s.c.Fail(a.ResponseWriter, a.r, err)
 	case changed:
 		a.ses.s.setCookie(a.ResponseWriter, a.ses.id, a.ses.token)
@@ -70,10 +72,10 @@ func (a *sessionWriter) begin() bool {
 	return !a.failed
 }
 
-// preventSharedCaching prevents shared caches from showing the response to other users. Any handler may
-// read the session, even after the first byte, so every response varies with the cookie. Some
-// caches ignore Vary; so the response to a browser with a session is private, unless the
-// handler sets Cache-Control.
+// preventSharedCaching keeps shared caches from showing the response to other users. Every response
+// gets Vary: Cookie, because any handler may read the session, even after the first byte. Some
+// caches ignore Vary, so a response to a browser with a session is also marked private, unless the
+// handler has made its own choice in Cache-Control.
 func preventSharedCaching(h http.Header, personal bool) {
 	if !headerContains(h, "Vary", "cookie", "*") {
 		h.Add("Vary", "Cookie")
@@ -83,7 +85,7 @@ func preventSharedCaching(h http.Header, personal bool) {
 	}
 }
 
-// headerContains reports whether a header contains one of some words, in lower case.
+// headerContains reports whether the named header lists one of words, which must be in lower case.
 func headerContains(h http.Header, name string, words ...string) bool {
 	for _, line := range h.Values(name) {
 		for item := range strings.SplitSeq(line, ",") {
@@ -97,7 +99,9 @@ func headerContains(h http.Header, name string, words ...string) bool {
 }
 
 func (a *sessionWriter) WriteHeader(status int) {
-	if status < 200 && status != http.StatusSwitchingProtocols { // 100, 103: the final response follows
+	// Informational responses such as 100 and 103 precede the final one, so the session can still
+	// change.
+	if status < 200 && status != http.StatusSwitchingProtocols {
 		a.ResponseWriter.WriteHeader(status)
 	} else if a.begin() {
 		a.ResponseWriter.WriteHeader(status)
@@ -118,7 +122,7 @@ func (a *sessionWriter) Flush() {
 	}
 }
 
-// Hijack hands the connection over, after writing the session.
+// Hijack stores the session, and then hands the connection over to the handler.
 func (a *sessionWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if !a.begin() {
 		return nil, nil, http.ErrNotSupported
@@ -126,5 +130,6 @@ func (a *sessionWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return http.NewResponseController(a.ResponseWriter).Hijack()
 }
 
-// Unwrap is for http.ResponseController: deadlines and full duplex.
+// Unwrap lets http.ResponseController reach the underlying writer, to set deadlines and enable full
+// duplex.
 func (a *sessionWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

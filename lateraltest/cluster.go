@@ -17,18 +17,18 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// MaxNodes of a cluster.
+// MaxNodes is the maximum number of nodes in a cluster.
 const MaxNodes = 100
 
-// Limits of waiting, in the time of the bubble.
+// Timeouts, which are in virtual time inside a synctest bubble.
 const (
-	startMax    = time.Minute     // until the mesh is complete, in New and Restart
-	convergeMax = 2 * time.Minute // AssertConverged: above the minute between two syncs
+	startMax    = time.Minute     // for WaitComplete, which New calls
+	convergeMax = 2 * time.Minute // for AssertConverged; longer than the minute between two syncs
 )
 
-// Default is the cache.ccf of clusters that are given none: regions that are
-// not declared replicate their values, Invalidated drops what peers remove,
-// Sessions holds each value on one more node before its put returns.
+// Default is the cache.ccf that New uses if it is given no files. Undeclared regions replicate
+// their values. The region Invalidated sends only removals to peers. In the region Sessions, a put
+// returns only when one other node has the value.
 const Default = `jcs.default=MESH
 jcs.region.Invalidated=MESH
 jcs.region.Invalidated.elementattributes=org.apache.jcs.engine.ElementAttributes
@@ -46,8 +46,8 @@ jcs.auxiliary.MESH.attributes.UdpDiscoveryEnabled=true
 jcs.auxiliary.MESH.attributes.IssueRemoveOnPut=false
 `
 
-// A Cluster is some nodes, numbered from 0, each on a host of its own. Its
-// methods are for the goroutine of the test: they end it if they fail.
+// A Cluster is a set of nodes, numbered from 0, each on its own simulated host. Call its methods
+// from the test's goroutine, because they end the test with t.Fatal if they fail.
 type Cluster struct {
 	t     testing.TB
 	net   *memnet.Net
@@ -55,12 +55,12 @@ type Cluster struct {
 	nodes []*testHost
 }
 
-// A testHost is what runs on a host.
+// A testHost is one simulated host, and the node that runs on it.
 type testHost struct {
-	node   *lateral.Node // nil: killed or stopped
+	node   *lateral.Node // nil after Kill or Stop
 	edge   *memnet.Edge
 	cancel context.CancelFunc
-	disk   *memfs.Disk // has its state directory, and outlasts its nodes
+	disk   *memfs.Disk // holds the state directory, and survives restarts of the node
 }
 
 // A machine is the network and the disk of a node.
@@ -71,10 +71,10 @@ type machine struct {
 
 func (m machine) FS() vfs.FS { return m.fs }
 
-// New starts a cluster and returns when its mesh is complete and each node is
-// ready. It ends with the test. The files are what every node reads, a
-// program's own cache.ccf for example; none is Default. Regions, ports and
-// multicast groups are used as they say; names of interfaces are not looked at.
+// New starts a cluster, and returns when all nodes are linked and ready. The cluster is shut down
+// when the test ends. Every node reads the given files, such as your program's own cache.ccf, or
+// [Default] if there are none. Their regions, ports and multicast groups apply, but interface names
+// are ignored.
 func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 	t.Helper()
 	if nodes < 1 || nodes > MaxNodes {
@@ -93,7 +93,7 @@ func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 	return c
 }
 
-// close ends all nodes at once. What they would wait for could not come.
+// close kills all nodes. A graceful stop would wait for peers that are stopping too.
 func (c *Cluster) close() {
 	for i := range c.nodes {
 		if c.nodes[i].node != nil {
@@ -126,7 +126,7 @@ func (c *Cluster) start(i int) {
 // Len returns how many nodes there are, running or not.
 func (c *Cluster) Len() int { return len(c.nodes) }
 
-// Node returns a node that runs.
+// Node returns node i. It fails the test if that node is not running.
 func (c *Cluster) Node(i int) *lateral.Node {
 	c.t.Helper()
 	if i < 0 || i >= len(c.nodes) {
@@ -138,8 +138,8 @@ func (c *Cluster) Node(i int) *lateral.Node {
 	return c.nodes[i].node
 }
 
-// In returns a region of a node, as lateral.In. It waits for a new region to be loaded, so that
-// a fault that the test causes next does not hold the first call back.
+// In returns the named region of node i, with values encoded by codec. It waits until the region is
+// loaded, so that a fault that the test injects next does not block the first call on the region.
 func In[V any](c *Cluster, i int, region string, codec lateral.Codec[V]) *lateral.Region[V] {
 	c.t.Helper()
 	r, err := lateral.In(c.Node(i), region, codec)
@@ -147,7 +147,9 @@ func In[V any](c *Cluster, i int, region string, codec lateral.Codec[V]) *latera
 		c.t.Fatal(err)
 	}
 	if store, err := c.Node(i).Store(region); err == nil {
-		store.AwaitLoaded(context.Background()) // beside a fault it may fail, as the first call then does
+		// Ignore the error. If a fault is already active, the test's first call fails in the same
+		// way.
+		store.AwaitLoaded(context.Background())
 	}
 	return r
 }
@@ -162,8 +164,8 @@ func (c *Cluster) running() (out []*lateral.Node) {
 	return out
 }
 
-// WaitComplete returns when every node that runs has a link to every other and
-// is ready. It fails the test after a minute, with what is missing.
+// WaitComplete waits until every running node is ready and linked with every other. After a minute
+// it fails the test, and reports what is missing.
 func (c *Cluster) WaitComplete() {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startMax)

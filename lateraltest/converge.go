@@ -13,14 +13,14 @@ import (
 	"lateral/cache"
 )
 
-// AssertConverged fails the test unless the nodes that run come to agree within
-// two minutes: the mesh is complete, every write has been applied at every
-// node, and each region whose values travel holds the same elements everywhere.
-// It waits for that; in a bubble no time goes by outside. Of invalidated regions,
-// which need not hold the same, it says that every removal has arrived.
+// AssertConverged waits until the running nodes agree, and fails the test if they do not within two
+// minutes (of virtual time, inside a bubble). They agree when the mesh is complete, every write has
+// been applied on every node, and each replicated region holds the same elements everywhere.
+// Invalidated regions may hold different elements, so for them it checks only that every removal
+// has arrived.
 //
-// Elements that expire meanwhile are no difference. The program under test
-// should have stopped writing.
+// Elements that expire in the meantime do not count as differences. The program under test should
+// have stopped writing.
 func (c *Cluster) AssertConverged() {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), convergeMax)
@@ -38,7 +38,7 @@ func (c *Cluster) AssertConverged() {
 	}
 }
 
-// disagreement says what the nodes do not agree on, "" if they agree.
+// disagreement describes how the running nodes differ, or returns "" if they agree.
 func (c *Cluster) disagreement(ctx context.Context) string {
 	nodes := c.running()
 	for _, n := range nodes {
@@ -50,6 +50,7 @@ func (c *Cluster) disagreement(ctx context.Context) string {
 	if len(nodes) < 2 {
 		return "" // a node agrees with itself
 	}
+	// Wait for the writes in flight, and then compare the replicas.
 	for _, n := range nodes {
 		short, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := n.Barrier(short)
@@ -67,7 +68,8 @@ func (c *Cluster) disagreement(ctx context.Context) string {
 		switch have := holders(nodes, r.Region); {
 		case r.Verdict != cache.Equal && !isHeldByOneNode(r):
 			out = append(out, verdictText(r))
-		case len(r.Members) < have: // one that was just named
+		// The nodes may not have told each other yet about a region that was just created.
+		case len(r.Members) < have:
 			out = append(out, fmt.Sprintf("region %s is held by %d nodes, of which %d know of each other", r.Region, have, len(r.Members)))
 		}
 	}
@@ -84,13 +86,14 @@ func holders(nodes []*lateral.Node, region string) (n int) {
 	return n
 }
 
-// isHeldByOneNode reports whether a region is held by one node alone: there is nothing
-// that it could be compared with.
+// isHeldByOneNode reports whether a region has only one member, so that there is nothing to compare
+// it with.
 func isHeldByOneNode(r cache.RegionVerdict) bool {
 	return r.Verdict == cache.Unknown && len(r.Members) == 1
 }
 
-// verdictText says in a line what members hold of a few keys that differ.
+// verdictText summarizes a verdict in one line, with each member's state for the first few keys
+// that differ.
 func verdictText(r cache.RegionVerdict) string {
 	b := &strings.Builder{}
 	fmt.Fprintf(b, "region %s is %s", r.Region, r.Verdict)

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lateraltest is a cluster in memory, for tests of programs that embed
-// a node: real nodes with all that they do, on a network that is a data
-// structure. What takes minutes on a LAN – a partition, a killed service, the
-// lifetime of a session – takes milliseconds, and nothing leaves the process.
+// Package lateraltest provides an in-memory cluster for testing programs that embed a Lateral node.
+// It runs real nodes on a simulated network. Scenarios that take minutes on a LAN, such as a
+// partition, a killed service or an expiring session, take milliseconds, and nothing leaves the
+// process.
 //
-// Use it in a bubble of testing/synctest, where time is virtual: it goes on
-// when all goroutines wait, so time.Sleep(time.Hour) returns at once and
-// a test means the same on a slow machine.
+// Use it inside a testing/synctest bubble. There time is virtual and advances when all goroutines
+// are blocked, so time.Sleep(time.Hour) returns at once, and a test behaves the same on a slow
+// machine.
 //
 //	func TestLogin(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {
@@ -19,19 +19,19 @@
 //		})
 //	}
 //
-// All goroutines must have ended when the bubble does: end what you have
-// started, also handlers and clients; the nodes end by themselves. Real sockets
-// and files must not be waited for in a bubble: hand requests to handlers with
-// httptest.NewRecorder. Outside a bubble a cluster works just so, in real time.
+// All goroutines must exit before the bubble ends. The nodes stop automatically, but you must stop
+// whatever you start, including handlers and clients. Do not wait for real sockets or files in a
+// bubble: call handlers directly, with httptest.NewRecorder. Outside a bubble, a cluster works the
+// same way in real time.
 //
 // # What is real and what is not
 //
-// Nodes are those of lateral.Open, with discovery by multicast, links, heartbeats, syncs,
-// acknowledgements and lifetimes. The network has delays and loses connections, but no
-// bandwidth, and knows addresses only: TcpServers and DnsPeers by name find nothing. All nodes
-// share one clock and one process, so a killed node's goroutines end in an orderly way, though
-// nothing of it reaches the network.
+// The nodes are created by lateral.Open, and have real multicast discovery, links, heartbeats,
+// synchronization, acknowledgements and TTLs. The network simulates delays and broken connections,
+// but not bandwidth. It has no DNS, so host names in TcpServers and DnsPeers do not resolve. All
+// nodes share one clock and one process. The goroutines of a killed node therefore exit cleanly,
+// but nothing that they send reaches the network.
 //
-// Each host has a state directory in memory, which is empty in a new cluster. Regions with Persist
-// outlast Stop, and Kill except for the changes of the last second.
+// Each host has an in-memory state directory, which is empty in a new cluster. Regions with Persist
+// survive Stop. They also survive Kill, except for the changes of the last second.
 package lateraltest

@@ -8,9 +8,9 @@ import (
 	"lateral"
 )
 
-// Partition separates the given nodes from all the others: what they send is
-// dropped silently, both ways, as by a firewall. Among themselves each side
-// goes on. Links notice within LinkTimeout of the ccf, 5 s by default.
+// Partition separates the given nodes from all others. Traffic between the two sides is silently
+// dropped in both directions, as by a firewall, while the nodes within each side stay connected.
+// Nodes notice the failure within the ccf's LinkTimeout, 5 seconds by default.
 func (c *Cluster) Partition(side ...int) {
 	c.t.Helper()
 	in := make([]bool, len(c.nodes))
@@ -27,7 +27,7 @@ func (c *Cluster) Partition(side ...int) {
 	}
 }
 
-// Block drops silently what goes from one node to another, one way.
+// Block silently drops all traffic from one node to another, in that direction only.
 func (c *Cluster) Block(from, to int) {
 	c.t.Helper()
 	c.check(from)
@@ -35,12 +35,12 @@ func (c *Cluster) Block(from, to int) {
 	c.net.Block(addr(from), addr(to))
 }
 
-// Heal ends every Partition and Block. Links are up again within seconds: see
-// WaitComplete, AssertConverged.
+// Heal undoes every Partition and Block. Links come back within seconds; use WaitComplete or
+// AssertConverged to wait for that.
 func (c *Cluster) Heal() { c.net.HealAll() }
 
-// Cut breaks the connections between two nodes, as a router that restarts: both
-// ends see a reset, what is on the way is lost. They link again by themselves.
+// Cut breaks the connections between two nodes, as a restarting router would. Both ends see a
+// reset, and data in flight is lost. The nodes reconnect automatically.
 func (c *Cluster) Cut(a, b int) {
 	c.t.Helper()
 	c.check(a)
@@ -48,8 +48,7 @@ func (c *Cluster) Cut(a, b int) {
 	c.net.Cut(addr(a), addr(b))
 }
 
-// Delay has whatever two nodes send each other take so long, each way. 0 is
-// the network as it was made.
+// Delay sets the one-way latency between two nodes, in both directions. Zero restores the default.
 func (c *Cluster) Delay(a, b int, d time.Duration) {
 	c.t.Helper()
 	c.check(a)
@@ -58,9 +57,8 @@ func (c *Cluster) Delay(a, b int, d time.Duration) {
 	c.net.SetDelay(addr(b), addr(a), d)
 }
 
-// Kill ends a node as a failure of its host does: at once, with a reset of its
-// connections and without a goodbye. What was on the way is lost, and so is
-// its memory.
+// Kill simulates a crash of node i. It stops at once, its connections are reset, and it sends no
+// goodbye. Its memory and any data in flight are lost.
 func (c *Cluster) Kill(i int) {
 	c.t.Helper()
 	c.Node(i)
@@ -68,12 +66,12 @@ func (c *Cluster) Kill(i int) {
 	m.edge.Die()
 	m.disk.Kill()
 	m.cancel()
-	m.node.Close() // its goroutines end; the network hears nothing of it
+	m.node.Close() // waits for the node's goroutines; nothing reaches the network
 	m.node = nil
 }
 
-// Stop ends a node in an orderly way, as Node.Close does, and returns what that
-// returned: an error says which sessions could not be handed over.
+// Stop shuts node i down gracefully, and returns the result of Node.Close. An error says which data
+// could not be handed over to peers.
 func (c *Cluster) Stop(i int) error {
 	c.t.Helper()
 	err := c.Node(i).Close()
@@ -82,9 +80,9 @@ func (c *Cluster) Stop(i int) error {
 	return err
 }
 
-// Restart starts a node on the host of one that was killed or stopped, with an
-// empty memory but for its regions with Persist, and returns it. One that runs is
-// killed first. It does not wait until the node is linked: see WaitComplete.
+// Restart starts a new node on host i, and returns it. If a node is still running there, it is
+// killed first. The new node starts empty, except for regions with Persist. Restart does not wait
+// until the node is linked; use WaitComplete for that.
 func (c *Cluster) Restart(i int) *lateral.Node {
 	c.t.Helper()
 	c.check(i)

@@ -14,18 +14,19 @@ import (
 	"lateral/cache"
 )
 
-// One call in sampleOne frequent calls is timed: a get of a RESP client takes some hundred
-// nanoseconds, and reading the clock twice a tenth of that.
+// Only one in sampleOne frequent calls is timed. A RESP get takes a few hundred nanoseconds, and
+// reading the clock twice would add a tenth to that.
 const sampleOne = 64
 
-// SampleRate is the number of calls that one chosen by Timer.Sample stands for.
+// SampleRate is the sampling rate of [Timer.Sample]: on average it times one call in SampleRate.
 const SampleRate = sampleOne
 
-// callBounds, in seconds, range from a get in memory to a call that waits for peers.
+// callBounds are the histogram's bucket bounds in seconds. They range from a get in memory to a
+// call that waits for peers.
 var callBounds = []float64{1e-6, 2.5e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 1e-2, 2.5e-2, 5e-2, 0.1, 0.25, 0.5, 1, 5}
 
-// maxTimed is how many regions have their own histograms; each has up to 88 series, where
-// other metrics of a region have one.
+// maxTimed is the number of regions that get their own histograms. It is low because each such
+// region has up to 88 series, whereas other metrics have one series per region.
 const maxTimed = 50
 
 var (
@@ -41,7 +42,8 @@ func callFamilies() []Family {
 	return []Family{{gets.Name, Histogram, callLabels, gets.Help}, {puts.Name, Histogram, callLabels, puts.Help}}
 }
 
-// Calls times the calls of clients. Its methods may be called concurrently.
+// Calls is a prometheus.Collector of the duration of client calls. Its methods are safe for
+// concurrent use.
 type Calls struct {
 	gets, puts *prometheus.HistogramVec
 
@@ -50,8 +52,8 @@ type Calls struct {
 	fronts map[[2]string]*Front // by API and region label
 }
 
-// NewCalls returns a collector of histograms. Up to maxTimed of the given regions get their
-// own series before any that clients name.
+// NewCalls returns a collector of call durations. Only a limited number of regions get their own
+// series, and the given regions have priority over regions that clients use later.
 func NewCalls(regions ...string) *Calls {
 	c := &Calls{gets: prometheus.NewHistogramVec(gets, callLabels), puts: prometheus.NewHistogramVec(puts, callLabels),
 		labels: labelLimiter{limit: maxTimed}, fronts: map[[2]string]*Front{}}
@@ -65,7 +67,8 @@ func (c *Calls) Describe(out chan<- *prometheus.Desc) { c.gets.Describe(out); c.
 // Collect implements prometheus.Collector.
 func (c *Calls) Collect(out chan<- prometheus.Metric) { c.gets.Collect(out); c.puts.Collect(out) }
 
-// A Front times the calls of one API for one region.
+// A Front holds the timers for the reads and writes of one API, such as http or resp, on one
+// region.
 type Front struct{ Get, Put Timer }
 
 // Front returns the timers of an API (http, resp) for a region. Frequent callers should keep
@@ -86,8 +89,8 @@ func (c *Calls) Front(front, region string) *Front {
 	return f
 }
 
-// Do returns do with every call timed, for APIs that are less frequently called. Calls for
-// regions that do not exist are not timed.
+// Do wraps do so that every get and put is timed, without sampling. It is meant for APIs with a low
+// call rate. Calls for regions that do not exist are not timed.
 func (c *Calls) Do(front string, do cache.Do) cache.Do {
 	return func(ctx context.Context, cmd cache.Command) (cache.Reply, error) {
 		since := time.Now()
@@ -103,7 +106,8 @@ func (c *Calls) Do(front string, do cache.Do) cache.Do {
 // A Timer observes the duration of calls.
 type Timer struct{ observer prometheus.Observer }
 
-// Sample returns the current time for one call in sampleOne, otherwise the zero time.
+// Sample returns the current time for one call in [SampleRate], chosen at random, and otherwise the
+// zero time. Pass the result to [Timer.End].
 func (t *Timer) Sample() time.Time {
 	if rand.Uint32()%sampleOne != 0 {
 		return time.Time{}
@@ -118,7 +122,7 @@ func (t *Timer) End(since time.Time) {
 	}
 }
 
-// timerFor returns the timer of an operation, nil if there is none.
+// timerFor returns the timer for an operation, or nil if the operation is not timed.
 func (f *Front) timerFor(op cache.Op) *Timer {
 	switch op {
 	case cache.Get:
@@ -129,7 +133,7 @@ func (f *Front) timerFor(op cache.Op) *Timer {
 	return nil
 }
 
-// Sampled times a sample of the calls of an API.
+// Sampled runs c with do, and times one in [SampleRate] gets and puts.
 func (f *Front) Sampled(ctx context.Context, c cache.Command, do cache.Do) (cache.Reply, error) {
 	t := f.timerFor(c.Op)
 	if t == nil {

@@ -14,15 +14,18 @@ import (
 
 // Config configures a Collector.
 type Config struct {
+	// Status returns the node's status, as lateral.Node.Status does.
 	Status func() cache.Status
 	// Mesh derives from a Status whether the mesh is complete.
 	Mesh func(cache.Status) cache.MeshStatus
-	// Reasons returns why a node is not ready; nil: the reasons follow from its Status.
+	// Reasons returns why the node is not ready. If it is nil, the reasons are derived from the
+	// Status.
 	Reasons func(*cache.Status) []cache.Reason
-	// Sampled returns the codes of the problems that show only over time, as lateral.History.Sampled
-	// does; nil: those conditions have no series.
+	// Sampled returns the codes of the problems that can only be detected over time, as
+	// lateral.History.Sampled does. If it is nil, those conditions have no series.
 	Sampled func() []string
-	// Healthy returns the verdict on the cluster, as lateral.History.Status has it; nil: it follows from the Status of this node.
+	// Healthy reports whether the cluster is healthy, as in lateral.History.Status. If it is nil,
+	// health is derived from this node's Status.
 	Healthy func() bool
 }
 
@@ -47,7 +50,7 @@ func listNode() []Family {
 	return slices.Concat(nodeLevel.list(), reasonLevel.list(), healthLevel.list(), memoryLevel.list(), shareLevel.list(), persistLevel.list())
 }
 
-// listParts returns the metrics of its regions and endpoints.
+// listParts returns the metrics of a node's regions, tiers, replication, endpoints and links.
 func listParts() []Family {
 	return slices.Concat(regionLevel.list(), diskLevel.list(), remoteLevel.list(), exactLevel.list(), orderLevel.list(),
 		endpointLevel.list(), linkLevel.list(), []Family{propagation})
@@ -90,6 +93,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			links = append(links, link{st.Endpoints[i].Endpoint, l})
 		}
 	}
+	// Assign the label values first. regionName, which is used below, depends on that.
 	endpoints, regions, peers := c.group(&st, links)
 	nodeLevel.collect(out, single(&node))
 	reasonLevel.collect(out, groupByLabels(countReasons(node.reasons), func(w *reasonCount) []string { return []string{w.name} }))
@@ -107,7 +111,8 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	collectPropagation(out, peers)
 }
 
-// group groups endpoints, regions and links by their labels.
+// group decides which endpoints, regions and peers get their own series, and groups the items by
+// their label values.
 func (c *Collector) group(st *cache.Status, links []link) ([]*labelGroup[endpoint], []*labelGroup[region], []*labelGroup[link]) {
 	var endpoints, regions, peers []string
 	for i := range st.Endpoints {
@@ -131,8 +136,8 @@ func (c *Collector) group(st *cache.Status, links []link) ([]*labelGroup[endpoin
 		})
 }
 
-// regionName returns the label of a region after group. Auxiliaries need no limit, as they are
-// those of the ccf.
+// regionName returns the label value for a region, as assigned by the last call of group. Auxiliary
+// names need no such limit, because they come from the ccf file.
 func (c *Collector) regionName(name string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

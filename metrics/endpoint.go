@@ -10,10 +10,11 @@ var endpointInfos = []info[endpoint]{
 	{name: "endpoint_info", help: "Where an endpoint is; always 1.", labels: []string{"cluster", "group"}, of: func(e *endpoint) []string { return []string{e.Cluster, e.Group} }},
 }
 
-// counterKeys are the keys of all named counters in the Status.
+// counterKeys lists the keys of EndpointStatus.Counters that are exported as metrics.
 var counterKeys []string
 
-// namedCounter returns the metric of one of them.
+// namedCounter returns the metric for one key of EndpointStatus.Counters, and adds the key to
+// counterKeys.
 func namedCounter(name, key, help string) family[endpoint] {
 	counterKeys = append(counterKeys, key)
 	return family[endpoint]{name: name, help: help, kind: Counter, join: sum, of: func(e *endpoint) float64 {
@@ -92,7 +93,8 @@ var endpointFamilies = []family[endpoint]{
 	namedCounter("discovery_packets_unproven_total", "packets_unproven", "Datagrams refused: sealed with another secret, forged, replayed or too old, or one side has no secret."),
 }
 
-// observing reads a field of what an observer has seen.
+// observing adapts a function of cache.Observed for use as an endpoint metric. Endpoints without
+// ListenOnly get no series.
 func observing(of func(o *cache.Observed) int64) func(e *endpoint) float64 {
 	return func(e *endpoint) float64 {
 		if e.Observed == nil {

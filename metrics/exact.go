@@ -4,7 +4,8 @@ package metrics
 
 import "lateral/cache"
 
-// An exactGroup is the group of a region with Mode=exact.
+// An exactGroup is the status of the Raft group of a region with Mode=exact, with values derived
+// from it.
 type exactGroup struct {
 	region string
 	*cache.ExactStatus

@@ -8,10 +8,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// prefix of every name.
+// prefix begins the name of every metric.
 const prefix = "lateral_"
 
-// Kind of a metric.
+// A Kind is the type of a metric.
 type Kind string
 
 // Kinds, as Prometheus names them.
@@ -21,7 +21,7 @@ const (
 	Histogram Kind = "histogram"
 )
 
-// A Family is all series of one name.
+// A Family describes one metric, that is, all series with the same name.
 type Family struct {
 	Name   string
 	Kind   Kind
@@ -29,10 +29,10 @@ type Family struct {
 	Help   string
 }
 
-// unknown is the value of a metric that is not known: there is no series then.
+// unknown is returned for a value that is not available. No series is exported for it.
 var unknown = math.NaN()
 
-// A family is a row of a table: a metric of a T.
+// A family defines one metric whose value is computed from a T.
 type family[T any] struct {
 	name, help string
 	kind       Kind
@@ -41,7 +41,7 @@ type family[T any] struct {
 	desc       *prometheus.Desc // set by newMetricSet
 }
 
-// Joins for values that share labels.
+// sum, most and least combine the values of items that share their labels.
 func sum(a, b float64) float64   { return a + b }
 func most(a, b float64) float64  { return max(a, b) }
 func least(a, b float64) float64 { return min(a, b) }
@@ -54,7 +54,8 @@ func gauge[T any](name, help string, join func(a, b float64) float64, of func(*T
 	return family[T]{name: name, help: help, kind: Gauge, join: join, of: of}
 }
 
-// boolGauge is a gauge that is 1 or 0.
+// boolGauge returns a gauge that is 1 for true and 0 for false. For items that share their labels,
+// it is 1 only if all are true.
 func boolGauge[T any](name, help string, of func(*T) bool) family[T] {
 	return gauge(name, help, least, func(t *T) float64 {
 		if of(t) {
@@ -64,15 +65,15 @@ func boolGauge[T any](name, help string, of func(*T) bool) family[T] {
 	})
 }
 
-// An info is a gauge that is 1 and has the information in labels.
+// An info defines a gauge that is always 1, and carries its information in labels.
 type info[T any] struct {
 	name, help string
-	labels     []string // in addition to those of the level
+	labels     []string // in addition to the labels of the metricSet
 	of         func(*T) []string
 	desc       *prometheus.Desc
 }
 
-// A metricSet has all metrics with the same labels.
+// A metricSet holds the metrics that are computed from a T and have the same labels.
 type metricSet[T any] struct {
 	labels   []string
 	families []family[T]
@@ -112,13 +113,16 @@ func describe(out chan<- *prometheus.Desc, families []Family) {
 	}
 }
 
-// A labelGroup has the items that share the values of a level's labels.
+// A labelGroup holds the items that have the same label values, and are therefore combined into one
+// series per metric.
 type labelGroup[T any] struct {
 	labels []string
-	shared bool // it is "other", for which there is no info
+	shared bool // a label has the value "other", so no info metrics are exported
 	of     []*T
 }
 
+// collect exports every metric of the set once per group. It combines the known values of a group's
+// items, and skips a metric that has none.
 func (l *metricSet[T]) collect(out chan<- prometheus.Metric, rows []*labelGroup[T]) {
 	for _, r := range rows {
 		if !r.shared {
@@ -145,7 +149,7 @@ func (l *metricSet[T]) collect(out chan<- prometheus.Metric, rows []*labelGroup[
 	}
 }
 
-// collectInfos writes the info of each item, once if two share all labels.
+// collectInfos exports the info metrics of a group's items, without duplicates.
 func (l *metricSet[T]) collectInfos(out chan<- prometheus.Metric, r *labelGroup[T]) {
 	for _, f := range l.infos {
 		said := map[string]bool{}

@@ -18,7 +18,7 @@ var conditionFamilies = []family[condition]{
 		func(c *condition) float64 { return float64(c.n) }),
 }
 
-// conditionsOf counts the problems of each condition that can be detected here.
+// conditionsOf counts the current problems for each health condition that this node can detect.
 func conditionsOf(st *cache.Status, sampled func() []string) (out []condition) {
 	inStatus, inSamples := map[string]int{}, map[string]int{}
 	for _, p := range health.Of(*st).Problems() {

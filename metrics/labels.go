@@ -7,25 +7,26 @@ import (
 	"strings"
 )
 
-// The maximum numbers of names with their own series. Clients can create regions by naming
-// them, and peers in containers come and go under new names.
+// The maximum numbers of names that get their own series. Limits are needed because clients can
+// create regions just by using them, and peers in containers come and go under new names.
 const (
 	maxEndpoints = 32
 	maxRegions   = 200
 	maxPeers     = 200
 )
 
-// other is the label of all names without their own series.
+// other is the label value for all names without their own series.
 const other = "other"
 
-// labelLimiter limits how many names have their own series, first come, first served. A name
-// keeps its place while it exists; after that the place is reused when it is needed.
+// A labelLimiter limits how many names get their own series, on a first come, first served basis. A
+// name keeps its slot for as long as it exists. After that, the slot is reused when it is needed.
 type labelLimiter struct {
 	limit int
 	taken map[string]bool
 }
 
-// admit gives places to the names that exist, as far as there are any.
+// admit gives a slot to each name in present that has none, as long as slots are available. If they
+// run short, it first frees the slots of names that are no longer present.
 func (s *labelLimiter) admit(present []string) {
 	if s.taken == nil {
 		s.taken = map[string]bool{}
@@ -51,7 +52,7 @@ func (s *labelLimiter) admit(present []string) {
 	}
 }
 
-// name returns the label of a name.
+// name returns the label value for a name: the name itself if it has a slot, and otherwise "other".
 func (s *labelLimiter) name(name string) string {
 	if s.taken[name] {
 		return name
@@ -70,7 +71,8 @@ func clean(labels []string) []string {
 // key joins several labels to one string.
 func key(labels []string) string { return strings.Join(labels, "\x00") }
 
-// groupByLabels groups items that share the values of their labels, in the order of the first.
+// groupByLabels groups the items that have the same label values. Groups are in the order of their
+// first items.
 func groupByLabels[T any](all []T, labels func(*T) []string) (out []*labelGroup[T]) {
 	at := map[string]*labelGroup[T]{}
 	for i := range all {
@@ -87,7 +89,7 @@ func groupByLabels[T any](all []T, labels func(*T) []string) (out []*labelGroup[
 	return out
 }
 
-// single returns the row of an item without labels, or none for nil.
+// single returns one unlabelled group that holds item, or no group if item is nil.
 func single[T any](item *T) []*labelGroup[T] {
 	if item == nil {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 )
 
-// A link is a link of an endpoint.
+// A link is the status of one link, with the name of its local endpoint.
 type link struct {
 	endpoint string
 	cache.LinkStatus
@@ -24,8 +24,8 @@ func peerOf(l *cache.LinkStatus) string {
 	return l.To.Host + "/" + l.To.Service
 }
 
-// native reports whether a link is one of the mesh. Links with Java nodes have no information
-// about clocks and lag.
+// native reports whether the link uses Lateral's own protocol. Links with Java nodes have no
+// information about clocks and lag.
 func (l *link) native() bool { return l.Protocol == "mesh" }
 
 var linkInfos = []info[link]{
@@ -75,7 +75,7 @@ var propagation = Family{Name: prefix + "link_propagation_seconds", Kind: Histog
 
 var propagationDesc = prometheus.NewDesc(propagation.Name, propagation.Help, propagation.Labels, nil)
 
-// collectPropagation writes the histograms of propagation.
+// collectPropagation exports the histograms of how long changes take to reach each peer.
 func collectPropagation(out chan<- prometheus.Metric, rows []*labelGroup[link]) {
 	for _, r := range rows {
 		var h cache.Histogram

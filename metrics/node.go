@@ -9,11 +9,11 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A nodeState is a node with what is derived from its Status.
+// A nodeState is a node's Status together with the values derived from it.
 type nodeState struct {
 	cache.Status
 	mesh    cache.MeshStatus
-	reasons []cache.Reason // why it is not ready
+	reasons []cache.Reason // why the node is not ready
 	healthy bool
 }
 
@@ -40,7 +40,7 @@ func differingSettings(v *nodeState) float64 {
 	return countOf(v.mesh.Faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }
 
-// A reasonCount is the number of reasons with one name.
+// A reasonCount is the number of reasons with one name for which the node is not ready.
 type reasonCount struct {
 	name string
 	n    float64
@@ -51,7 +51,7 @@ var reasonFamilies = []family[reasonCount]{
 		func(w *reasonCount) float64 { return w.n }),
 }
 
-// countReasons counts the reasons by name, including names without any.
+// countReasons counts the reasons by name. Names that do not occur get a count of zero.
 func countReasons(reasons []cache.Reason) (out []reasonCount) {
 	for _, name := range cache.ReasonNames {
 		out = append(out, reasonCount{name, countOf(reasons, func(r cache.Reason) bool { return r.Name == name })})

@@ -58,10 +58,11 @@ func listResp() []Family {
 	return slices.Concat(respLevel.list(), commandLevel.list(), errorLevel.list())
 }
 
-// Resp is a prometheus.Collector of a service's RESP API. The names are those of its own
-// commands and errors, whatever clients send.
+// Resp is a prometheus.Collector for a service's Redis (RESP) API. Label values are limited to
+// Lateral's own command and error names, whatever clients send.
 type Resp struct {
-	// Status returns that of the RESP API; if it is nil or returns nil there are no series.
+	// Status returns the statistics of the RESP API. If it is nil or returns nil, no series are
+	// exported.
 	Status func() *cache.RespStatus
 }
 

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// readTracker are the data that current requests were given for their sessions. A request is
-// identified by the channel that ends its context: contexts that scs derives from it have the
-// same one.
+// A readTracker remembers the session data that each running request has loaded, so that CommitCtx
+// can tell whether the request changed it. A request is identified by the Done channel of its
+// context, which the contexts that scs derives from it share.
 type readTracker struct {
 	mu            sync.Mutex
 	data          map[readKey]string
-	uncancellable []readKey // of contexts without such a channel, in order
+	uncancellable []readKey // the entries of contexts without a Done channel, oldest first
 }
 
 type readKey struct {
@@ -25,10 +25,12 @@ type readKey struct {
 	token   string
 }
 
-// maxUncancellable limits what is remembered for contexts that never end.
+// maxUncancellable limits the entries for contexts without a Done channel, which are never removed
+// by the end of a request.
 const maxUncancellable = 1024
 
-// note records the data of a session that a request was given, until the request ends.
+// note records the session data that a request has loaded. The entry is dropped when the request
+// ends.
 func (r *readTracker) note(ctx context.Context, token, data string) {
 	k := readKey{ctx.Done(), token}
 	r.mu.Lock()
@@ -63,8 +65,8 @@ func (r *readTracker) lookup(ctx context.Context, token string) (data string, kn
 	return data, known
 }
 
-// sameSession reports whether two encodings are of the same session. The encoding of scs (gob) has
-// the values in random order.
+// sameSession reports whether two encodings represent the same session. Comparing the bytes is not
+// enough, because scs encodes with gob, which writes map entries in random order.
 func sameSession(a, b string) bool {
 	if a == b {
 		return true

@@ -1,32 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package scsstore keeps the sessions of github.com/alexedwards/scs/v2 in a region of a node. So
-// programs that use that library share them between instances behind a load balancer, without a
-// separate server:
+// Package scsstore stores the sessions of github.com/alexedwards/scs/v2 in a region of a Lateral
+// node. Programs that use scs can thus share sessions between instances behind a load balancer,
+// without a separate server:
 //
 //	store, err := scsstore.New(node, "Sessions")
 //	manager := scs.New()
 //	manager.Store = store
 //
-// It does not import scs: a Store has the methods of its Store and CtxStore, the latter since scs
-// 2.5.
+// The package does not import scs. [Store] implements its interfaces Store and, since scs 2.5,
+// CtxStore.
 //
 // In a replicated region with Acks=K, an acknowledged session survives the loss of any K nodes, and
-// is found on every node. Use Acks=all: the next request then finds its newest state on whatever
-// node it arrives. With fewer, a node that has not acknowledged a change may serve the previous
-// state until the change arrives.
+// can be found on every node. Use Acks=all, so that the next request sees the session's newest
+// state on whichever node it arrives. With fewer acknowledgements, a node may serve the previous
+// state until the change reaches it.
 //
-// With an IdleTimeout scs stores a session at the end of each request, also of one that has only
-// read. Such a commit extends the session's lifetime and writes nothing: it undoes no change by
-// another request, and no log-out. A session that was ended elsewhere during a request stays ended.
+// With an IdleTimeout, scs stores the session at the end of every request, even one that only read
+// it. Such a commit only extends the session's TTL, so it cannot undo another request's change or a
+// logout. A session that was ended elsewhere during a request stays ended.
 //
-// scs loads and stores sessions as a whole. If two concurrent requests change one session, here or
-// on two nodes, the one that stores later wins on every node, and the other's change is lost, even a
-// log-out that has not arrived yet. That is so with every store of that library; package
-// httpsession merges changes.
+// scs loads and stores each session as a whole. If two concurrent requests change one session, on
+// the same node or on two, the later commit wins on every node. The other change is lost, even if
+// it is a logout that has not arrived yet. All scs stores behave this way; package httpsession
+// merges changes instead.
 //
-// Tokens are not in the region: its keys are their hashes, so nobody who lists keys can take over a
-// session. Therefore there is no method All, and scs's Iterate does not work.
+// The keys in the region are hashes of the session tokens, so a list of keys cannot be used to take
+// over a session. For that reason there is no method All, and scs's Iterate does not work.
 package scsstore
 
 import (
@@ -40,18 +40,20 @@ import (
 	"lateral/cache"
 )
 
-// A Store keeps sessions. Its methods may be called concurrently.
+// A Store stores scs sessions in a region. Its methods are safe for concurrent use.
 //
-// Errors wrap those of package cache: ErrNotReplicated (fewer peers than Acks have
-// acknowledged within AckTimeout; the session is stored here, and being sent), ErrStopping,
-// ErrClosed, ErrTooLarge (more than cache.MaxValue, 64 MiB). scs passes them to its ErrorFunc.
+// Its errors, which scs passes to its ErrorFunc, wrap errors of package cache: ErrStopping,
+// ErrClosed, ErrTooLarge (more than cache.MaxValue, 64 MiB) or ErrNotReplicated. ErrNotReplicated
+// means that fewer peers than Acks have acknowledged the write within AckTimeout. The session is
+// then stored on this node, and is still being sent.
 type Store struct {
 	node  *lateral.Node
 	store *lateral.Store
 	reads *readTracker // a pointer keeps Store comparable
 }
 
-// New returns sessions in a region of a node. It writes nothing.
+// New returns a Store that keeps sessions in the named region of n. It writes nothing to the
+// region.
 func New(n *lateral.Node, region string) (*Store, error) {
 	if region == "" {
 		return nil, errors.New("scsstore: no region is named; name one, as in New(node, \"SessionCache\")")
@@ -69,8 +71,8 @@ func keyOf(token string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// FindCtx returns the data of a session; a miss asks the peers, if the region's settings allow
-// it.
+// FindCtx returns the data of a session. On a miss it queries the peers, if the region's settings
+// allow that.
 func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found bool, err error) {
 	rep, err := s.node.Do(ctx, cache.Command{Op: cache.Get, Region: s.store.Name(), Key: keyOf(token)})
 	if err != nil || !rep.Found {
@@ -80,10 +82,10 @@ func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found b
 	return []byte(rep.Element.Value.Bytes), true, nil
 }
 
-// CommitCtx stores a session until a given time, and returns when as many peers have it as the
-// region's Acks say. If the data is what FindCtx returned in the same request it is not stored
-// again, and only its lifetime is extended. scs handles idle times itself, so the region's own
-// do not apply.
+// CommitCtx stores a session until expiry, and waits for the acknowledgements that the region's
+// Acks setting requires. If data is unchanged from what FindCtx returned in the same request, it
+// only extends the session's TTL. The region's own idle time does not apply, because scs handles
+// idle timeouts itself.
 func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry time.Time) error {
 	life := expiry.Sub(time.UnixMilli(s.store.Now()))
 	if life <= 0 {
@@ -100,6 +102,8 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	if sameSession(was, c.Value.Bytes) {
 		return s.extendTTL(ctx, c.Key, &attr)
 	}
+	// The request changed an existing session. Write conditionally, so that a session that was
+	// deleted in the meantime is not created again.
 	for range maxTries {
 		e, found, err := s.current(ctx, c.Key)
 		if err != nil || !found {
@@ -125,38 +129,40 @@ func (s *Store) current(ctx context.Context, key string) (cache.Element, bool, e
 	return rep.Element, rep.Found, err
 }
 
-// extendTTL changes when a session expires, unless it has ended. It does not wait for peers: the
-// request has only read.
+// extendTTL changes when a session expires, unless the session no longer exists. It does not wait
+// for peers, because the request has only read.
 func (s *Store) extendTTL(ctx context.Context, key string, attr *cache.Attributes) error {
 	e, found, err := s.current(ctx, key)
 	if err != nil || !found {
 		return err
 	}
 	c := cache.Command{Op: cache.Expire, Region: s.store.Name(), Key: key, Attr: attr, Acks: cache.NoAcks}
-	if _, here := s.store.Get(s.store.Now(), key); !here && s.store.Asks() { // memory has no room for it
+	// The session was found in an auxiliary but did not fit in memory, so pass it along with the
+	// command.
+	if _, here := s.store.Get(s.store.Now(), key); !here && s.store.Asks() {
 		c.SeenAttr, c.Value, c.Stamp, c.Accessed = e.Attr, e.Value, e.Stamp, e.Accessed
 	}
 	_, err = s.node.Do(ctx, c)
 	return err
 }
 
-// DeleteCtx ends a session, even if there is none here, and returns when as many peers have
-// removed it as the region's Acks say.
+// DeleteCtx deletes a session on all nodes, even if this node does not have it. It waits for the
+// acknowledgements that the region's Acks setting requires.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	s.reads.forget(readKey{ctx.Done(), token})
 	_, err := s.node.Do(ctx, cache.Command{Op: cache.Remove, Region: s.store.Name(), Key: keyOf(token)})
 	return err
 }
 
-// Find is FindCtx without a context.
+// Find returns the data of a session. It calls [Store.FindCtx] with a background context.
 func (s *Store) Find(token string) (data []byte, found bool, err error) {
 	return s.FindCtx(context.Background(), token)
 }
 
-// Commit is CommitCtx without a context.
+// Commit stores a session until expiry. It calls [Store.CommitCtx] with a background context.
 func (s *Store) Commit(token string, data []byte, expiry time.Time) error {
 	return s.CommitCtx(context.Background(), token, data, expiry)
 }
 
-// Delete is DeleteCtx without a context.
+// Delete deletes a session. It calls [Store.DeleteCtx] with a background context.
 func (s *Store) Delete(token string) error { return s.DeleteCtx(context.Background(), token) }

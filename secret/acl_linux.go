@@ -15,19 +15,23 @@ const (
 	aclMask  = 0x10
 )
 
-// maxACL is more than the size of any list that a file system stores.
+// maxACL is larger than any access control list that a file system stores.
 const maxACL = 64 << 10
 
-// checkACL reports whether a file has an access control list that lets only its owner, root and
-// this user open it, and whether it names this user. Without a list, or if it admits others,
-// ok is false. systemd gives a service its credentials in this way (LoadCredential=): they
-// belong to root, and the group bits of their mode, 0440, are only the mask of the list.
+// checkACL inspects a file's POSIX access control list. ok is true if the file has a list that
+// admits only the file's owner, root and u. named is true if the list grants u read access.
+//
+// systemd passes credentials to a service in this way (LoadCredential=). The files belong to root
+// and have mode 0440, but their group bits are only the mask of the list.
 func (u User) checkACL(path string) (named, ok bool) {
 	b := make([]byte, maxACL)
 	n, err := unix.Getxattr(path, "system.posix_acl_access", b)
-	if err != nil || n < 4 || (n-4)%8 != 0 || binary.LittleEndian.Uint32(b) != 2 { // the version of the format
+	// The attribute is a 4-byte format version, which must be 2, followed by 8-byte entries of tag,
+	// permissions and ID.
+	if err != nil || n < 4 || (n-4)%8 != 0 || binary.LittleEndian.Uint32(b) != 2 {
 		return false, false
 	}
+	// Find the mask first, because it limits the permissions of the other entries.
 	mask := uint16(7)
 	for e := b[4:n]; len(e) > 0; e = e[8:] {
 		if binary.LittleEndian.Uint16(e) == aclMask {

@@ -16,25 +16,26 @@ import (
 	"time"
 )
 
-// Certificates are valid at any time, so that the proof of the secret needs no clock. An expiry would protect
-// nothing: a process's key is only in its memory, beside the secret.
+// Certificates are valid at all times, so that authentication does not depend on clocks. An expiry
+// date would protect nothing, because a process's key exists only in its memory, where the secret
+// is too.
 var (
 	validFrom  = time.Unix(0, 0)
 	validUntil = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280: no expiry
 )
 
-// authorityName is the issuer's name, before the fingerprint.
+// authorityName is the start of the issuer's name. The secret's fingerprint follows it.
 const authorityName = "lateral secret "
 
-// An authority signs certificates with a key that is derived from the secret. Its own
-// certificate is the same on all nodes, byte for byte.
+// An authority is a certificate authority whose key is derived from a secret. Its own certificate
+// is identical on all nodes, byte for byte.
 type authority struct {
 	secret Secret
 	key    ed25519.PrivateKey
 	cert   *x509.Certificate
 	roots  *x509.CertPool
 
-	certificate func() *tls.Certificate // of this process
+	certificate func() *tls.Certificate // returns this process's certificate, which is issued on first use
 }
 
 func newAuthority(s Secret) *authority {
@@ -67,6 +68,7 @@ func sign(t, parent *x509.Certificate, public any, key ed25519.PrivateKey) *x509
 	panic(fmt.Sprintf("secret: a certificate cannot be made: %v", err))
 }
 
+// issue generates a key for this process, and signs a certificate for it.
 func (a *authority) issue() *tls.Certificate {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil { // crypto/rand does not fail
@@ -76,7 +78,7 @@ func (a *authority) issue() *tls.Certificate {
 	rand.Read(serial)
 	c := sign(&x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial),
-		Subject:      pkix.Name{CommonName: "lateral node"}, // no names: any host that connects can read it
+		Subject:      pkix.Name{CommonName: "lateral node"}, // anonymous, because any host that connects can read it
 		NotBefore:    validFrom,
 		NotAfter:     validUntil,
 		KeyUsage:     x509.KeyUsageDigitalSignature,
@@ -85,13 +87,16 @@ func (a *authority) issue() *tls.Certificate {
 	return &tls.Certificate{Certificate: [][]byte{c.Raw}, PrivateKey: key, Leaf: c}
 }
 
-// check returns the authority that signed the other side's certificate, after checking its role.
+// check verifies the peer's certificate for the given role, and returns the authority that signed
+// it.
 func (k *derivedKeys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*authority, error) {
 	if len(shown) == 0 {
 		return nil, errors.New("it presents no certificate")
 	}
 	leaf := shown[0]
-	now := leaf.NotAfter // the builds up to c582e3b date theirs
+	// Ignore the validity period by verifying at the certificate's own expiry time. Releases up to
+	// c582e3b issue certificates with real dates.
+	now := leaf.NotAfter
 	for _, a := range k.authorities {
 		if leaf.Issuer.CommonName != a.cert.Subject.CommonName {
 			continue
@@ -108,7 +113,8 @@ func (k *derivedKeys) check(shown []*x509.Certificate, role x509.ExtKeyUsage) (*
 	return nil, fmt.Errorf("its certificate is from %.64q, not derived from a cluster secret: it has CertFile, or is not a Lateral node", leaf.Issuer.CommonName)
 }
 
-// certificateError returns an error that says what is wrong with a certificate.
+// certificateError turns a verification error into a message that says what is wrong with the
+// certificate.
 func certificateError(err error, leaf *x509.Certificate, now time.Time) error {
 	if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired {
 		return fmt.Errorf("its certificate is good from %s to %s, and here it is %s: it has expired, or the clocks differ",
@@ -120,7 +126,8 @@ func certificateError(err error, leaf *x509.Certificate, now time.Time) error {
 	return fmt.Errorf("its certificate cannot be accepted: %w", err)
 }
 
-// isFingerprint keeps arbitrary bytes from unauthenticated peers out of logs and terminals.
+// isFingerprint reports whether s has the form of a fingerprint. The check keeps arbitrary bytes
+// from unauthenticated peers out of logs and terminals.
 func isFingerprint(s string) bool {
 	return len(s) == 2*fingerprintSize && strings.Trim(s, "0123456789abcdef") == ""
 }

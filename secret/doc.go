@@ -1,25 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package secret reads the cluster's shared secret from a file, and derives from it the keys that
-// seal announcements and authenticate both ends of a link.
+// Package secret authenticates the nodes of a cluster to each other. It reads the cluster's shared
+// secret from a file, and derives the keys that protect discovery announcements and authenticate
+// both ends of a link. It also checks the passwords of API clients.
 //
 // # The file
 //
-// A secret is 256 random bits. The file has one in each line, as 52 characters of base32 (RFC
-// 4648, lower case, no padding) or 64 of hexadecimal; lines that are empty or begin with # are
+// A secret is 256 random bits. The file has one secret per line, as 52 characters of base32 (RFC
+// 4648, lower case, no padding) or 64 hexadecimal digits. Lines that are empty or begin with # are
 // skipped:
 //
 //	# Cluster secret of Lateral, made 2026-11-22, fingerprint 4e0b2a91.
 //	k5hx3b6q… (52 characters)
 //
-// All secrets of a file are valid at once; the first one is used for sending. So a secret can be
-// replaced while the cluster runs (docs/reference/security.md). The file must belong to the process's user
-// or to root, and no other user may read it.
+// All secrets in the file are valid at the same time, and the first is used for sending. This
+// allows a secret to be replaced while the cluster runs (docs/reference/security.md). The file must
+// belong to the process's user or to root, and no other user may be able to read it.
 //
 // # Derived keys
 //
-// Every use has its own key, by HKDF-SHA256 (RFC 5869) with the purpose as info and no salt: the
-// secret has full entropy.
+// Each purpose has its own key, derived with HKDF-SHA256 (RFC 5869). The purpose is the info
+// parameter. There is no salt, because the secret has full entropy.
 //
 //	"lateral fingerprint v1"     4 bytes, identifies a secret in messages and packets
 //	"lateral announce mac v1"    32 bytes, HMAC-SHA256
@@ -28,7 +29,7 @@
 //
 // # Sealed announcements
 //
-// Seal encrypts, then authenticates (numbers are big-endian):
+// [Ring.Seal] encrypts a packet and then authenticates it. Numbers are big-endian:
 //
 //	offset size
 //	 0     4    fingerprint of the secret
@@ -37,26 +38,37 @@
 //	28          what is sealed, encrypted
 //	end   32    HMAC-SHA256 of all before it
 //
-// A packet is accepted within MaxAge of its time, and once on each interface: one that is sent on
-// two interfaces may be received on both.
+// A packet is accepted only within MaxAge of its timestamp, and only once per network interface.
+// The limit is per interface because a packet that is sent on two interfaces may be received on
+// both.
 //
 // # Links
 //
-// The authority signs a certificate for each process, for a key that never leaves the process,
-// which needs no clock. It contains no names, as any host that connects can read it. Links
-// are TLS 1.3 only; both sides present such a certificate and check the other's. The dialler sends
-// the fingerprint of its secret in the clear (as server name), so that a listener with several
-// secrets answers with the same one, and one without it can report the reason. Sessions are not
-// resumed: each link is authenticated again.
+// Each process generates a key that never leaves it, and signs a certificate for that key with the
+// authority, a certificate authority derived from the secret. The certificate does not expire, so
+// checking it needs no clock. It contains no names, because any host that connects can read it.
+//
+// Links use TLS 1.3 only. Both sides present such a certificate and verify the other's. The dialing
+// side sends the fingerprint of its secret in the clear, as the server name. A listener with
+// several secrets can thus answer with the same one, and a listener without that secret can report
+// the reason. TLS sessions are not resumed, so each link is authenticated anew.
 //
 // # APIs
 //
-// A Door checks the tokens and passwords of clients of the HTTP and RESP APIs; a Certificate is
-// what their listeners present. Neither depends on the secret.
+// A [Door] checks the tokens and passwords of clients of the HTTP and RESP APIs. A [Certificate] is
+// the TLS certificate of their listeners. Neither depends on the cluster's secret.
 //
-// # Not protected against
+// # Limits of protection
 //
-// A party that has the secret is a member, and may do all that members may. Announcements have
-// no forward secrecy: recorded ones can be decrypted with the secret later. Sizes and times of
-// packets are visible.
+// Any party that has the secret is a member, and can do everything that members can. Announcements
+// have no forward secrecy: recorded packets can be decrypted later with the secret. The sizes and
+// timing of packets are visible.
+//
+// # Reading the source
+//
+//   - secret.go defines a secret and its derived keys.
+//   - ring.go holds the valid secrets and reloads their file.
+//   - seal.go encrypts announcements and detects replays.
+//   - tls.go authenticates links, with certificates from authority.go.
+//   - door.go checks the passwords of API clients.
 package secret

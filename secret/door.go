@@ -16,7 +16,7 @@ import (
 	"lateral/internal/cluster/netconn"
 )
 
-// Rights are the rights of a client of an API.
+// Rights is the level of access that an API client has.
 type Rights int
 
 const (
@@ -25,31 +25,35 @@ const (
 	All
 )
 
-// ErrWord refuses a wrong password or token.
+// ErrWord means that a password or token is wrong.
 var ErrWord = errors.New("wrong password or token")
 
-// ErrGuesses is wrapped while no password of a host is checked, until the minute is over.
+// ErrGuesses means that an address has sent too many wrong passwords. All its attempts are rejected
+// until the minute is over.
 var ErrGuesses = errors.New("too many wrong passwords from this address")
 
-// A Door authenticates the clients of an API by the password or token in a private file. Its
-// methods may be called concurrently.
+// A Door authenticates API clients by a password or token, which it reads from a private file.
+// There can be one password for full access and one for read-only access. Its methods are safe for
+// concurrent use.
 type Door struct {
-	all, reads string             // files; "": there is none
-	fixed      *[sha256.Size]byte // the hash of a password for full access that is in no file
-	now        func() time.Time
-	passwords  atomic.Pointer[passwordHashes]
-	guesses    netconn.Guesses
+	all, reads string // paths of the password files; "" if not configured
+	// the hash of a full-access password that was given directly, without a file
+	fixed     *[sha256.Size]byte
+	now       func() time.Time
+	passwords atomic.Pointer[passwordHashes]
+	guesses   netconn.Guesses
 }
 
-// passwordHashes has the hashes of the passwords, so that comparing does not reveal their length.
+// passwordHashes holds the hashes of the current passwords. Comparing hashes does not reveal the
+// length of a password.
 type passwordHashes struct {
 	stamps           [2]fileVersion
 	all, reads       [sha256.Size]byte
 	hasAll, hasReads bool
 }
 
-// OpenDoor reads the password for full access and the one for read-only access from their
-// files; one of the two may be "". now is nil for time.Now.
+// OpenDoor returns a Door that reads the full-access password from the file all, and the read-only
+// password from the file reads. One of the two may be "". A nil now means time.Now.
 func OpenDoor(all, reads string, now func() time.Time) (*Door, error) {
 	if now == nil {
 		now = time.Now
@@ -58,7 +62,8 @@ func OpenDoor(all, reads string, now func() time.Time) (*Door, error) {
 	return d, d.Reload()
 }
 
-// NewDoor is OpenDoor for a password for full access that is not in a file, given as its SHA-256.
+// NewDoor returns a Door whose full-access password is given as its SHA-256 hash. reads is the file
+// with the read-only password, or "". A nil now means time.Now.
 func NewDoor(all [sha256.Size]byte, reads string, now func() time.Time) (*Door, error) {
 	if now == nil {
 		now = time.Now
@@ -110,9 +115,10 @@ func (d *Door) Run(ctx context.Context, log *slog.Logger) error {
 	})
 }
 
-// Enter checks a password that came from an address, in constant time. After too many different wrong
-// ones from one host the right one is refused too, for a minute: otherwise each answer would
-// be one more guess.
+// Enter checks a password from the address addr in constant time, and returns the client's rights.
+// After too many different wrong passwords from one host, even the correct one is rejected for a
+// minute. Otherwise an attacker could keep guessing, since each answer would still reveal whether
+// the guess was right.
 func (d *Door) Enter(addr, word string) (Rights, error) {
 	w, sum := d.passwords.Load(), sha256.Sum256([]byte(word))
 	all := subtle.ConstantTimeCompare(sum[:], w.all[:]) == 1 && w.hasAll
@@ -129,7 +135,8 @@ func (d *Door) Enter(addr, word string) (Rights, error) {
 	return Nothing, ErrWord
 }
 
-// whenChanged calls f whenever the result of look changes, until ctx ends.
+// whenChanged polls look until ctx is done, and calls f each time the result changes. seen is the
+// initial result.
 func whenChanged[T comparable](ctx context.Context, seen T, look func() T, f func()) error {
 	sleep.Every(ctx, pollInterval, func() {
 		if now := look(); now != seen {

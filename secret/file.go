@@ -55,7 +55,7 @@ func writeAndClose(f *os.File, text string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// Text returns the contents of a file with some secrets.
+// Text returns the contents of a secret file that holds the secrets in list.
 func Text(list []Secret, now time.Time) string {
 	var b strings.Builder
 	for i, s := range list {
@@ -68,19 +68,19 @@ func Text(list []Secret, now time.Time) string {
 	return b.String()
 }
 
-// A User is the number of the user for whom the permissions of a file are checked. A process
-// checks them for itself, Me; programs run by root that inspect the files of services do so
-// for the user of the service.
+// A User is the ID of the user for which file permissions are checked. A process normally checks
+// them for itself (see [Me]). A program that runs as root and inspects a service's files checks
+// them for the service's user.
 type User int
 
-// Owner stands for the owner of the file, if the user is unknown.
+// Owner is used if the user is unknown. It stands for the owner of the file being checked.
 const Owner User = -1
 
-// Read reads a file of secrets; the first one is used for sending. It refuses a file that
-// others may read or change.
+// Read reads a file of secrets, the first of which is used for sending. It rejects a file that
+// other users can read or change.
 func Read(path string) ([]Secret, error) { return Me().Read(path) }
 
-// Read is Read for the user.
+// Read reads a file of secrets. It rejects a file that is not private to user u.
 func (u User) Read(path string) ([]Secret, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -101,7 +101,8 @@ func (u User) Read(path string) ([]Secret, error) {
 	return list, nil
 }
 
-// readPrivate returns up to limit bytes of an open file, unless that is no regular file, or others may read or change it.
+// readPrivate returns up to limit bytes of an open file. It fails if the file is not a regular
+// file, or if other users can read or change it.
 func (u User) readPrivate(path string, f *os.File, limit int64) ([]byte, error) {
 	st, err := f.Stat()
 	if err != nil {

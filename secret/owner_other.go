@@ -9,10 +9,11 @@ import "io/fs"
 // Me is the user of this process.
 func Me() User { return Owner }
 
-// UserOf is not supported here.
+// UserOf returns Owner, because file owners are not available on this platform.
 func UserOf(string) User { return Owner }
 
-// checkPrivate relies on the system's access lists, which the mode does not show.
+// checkPrivate accepts every file. This platform relies on access control lists, which the file
+// mode does not show.
 func (User) checkPrivate(string, fs.FileInfo) error { return nil }
 
 func keepOwner(string, fs.FileInfo) {}

@@ -18,7 +18,8 @@ import (
 // Me is the user of this process.
 func Me() User { return User(os.Geteuid()) }
 
-// UserOf returns the owner of a file: for /proc/PID, the user that a process runs as.
+// UserOf returns the owner of a file, or Owner if that cannot be determined. For /proc/PID, it is
+// the user that the process runs as.
 func UserOf(path string) User {
 	st, err := os.Stat(path)
 	if err != nil {
@@ -30,8 +31,8 @@ func UserOf(path string) User {
 	return Owner
 }
 
-// checkPrivate refuses a file that others than its owner may read or write, whose owner is neither
-// the user nor root, or that the user may not open.
+// checkPrivate returns an error if a file is accessible to other users, belongs to neither u nor
+// root, or cannot be opened by u.
 func (u User) checkPrivate(path string, st fs.FileInfo) error {
 	owner := u
 	if s, ok := st.Sys().(*syscall.Stat_t); ok {
@@ -44,6 +45,7 @@ func (u User) checkPrivate(path string, st fs.FileInfo) error {
 	if u.readsByGroup(path, st) {
 		return nil
 	}
+	// Group permission bits are acceptable if they only reflect an ACL that admits no other user.
 	if m&0o077 != 0 {
 		alone := false
 		if m&0o007 == 0 {
@@ -53,6 +55,7 @@ func (u User) checkPrivate(path string, st fs.FileInfo) error {
 			return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can read it has access; run: %s", path, ErrLoose, m, u.fixCommand(path, owner, "chmod 600 "+path))
 		}
 	}
+	// The owner can read and change the file, so it must be u or root.
 	switch {
 	case owner == u, owner == 0 && named:
 		return nil
@@ -64,9 +67,9 @@ func (u User) checkPrivate(path string, st fs.FileInfo) error {
 	return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Its owner can read and change it; run: %s", path, ErrLoose, owner, u, u.fixCommand(path, owner, ""))
 }
 
-// readsByGroup reports whether root has given a file to a group of the user, for reading only.
-// Kubernetes mounts a Secret so (fsGroup), and Debian keeps TLS keys so (ssl-cert). Root's own group
-// does not count: many containers run in it.
+// readsByGroup reports whether the file belongs to root and is read-only for one of u's groups.
+// Kubernetes mounts a Secret this way (fsGroup), and Debian stores TLS keys this way (ssl-cert).
+// Root's own group does not count, because many containers run in it.
 func (u User) readsByGroup(path string, st fs.FileInfo) bool {
 	s, ok := st.Sys().(*syscall.Stat_t)
 	if !ok || s.Uid != 0 || s.Gid == 0 || st.Mode().Perm()&^0o200 != 0o440 {
@@ -77,7 +80,7 @@ func (u User) readsByGroup(path string, st fs.FileInfo) bool {
 
 func (u User) inGroup(gid int) bool {
 	if u == Me() {
-		groups, _ := os.Getgroups() // without them the primary group still counts
+		groups, _ := os.Getgroups() // on an error, the primary group still counts
 		return gid == os.Getegid() || slices.Contains(groups, gid)
 	}
 	account, err := user.LookupId(strconv.Itoa(int(u)))
@@ -88,8 +91,9 @@ func (u User) inGroup(gid int) bool {
 	return slices.Contains(groups, strconv.Itoa(gid))
 }
 
-// fixCommand returns the command that lets a user read owner's file of secrets, combined with more.
-// Another user's file is copied: that user may need it.
+// fixCommand returns a shell command that lets u read a secret file that belongs to owner. more is
+// a further command to include. A file of another non-root user is copied rather than taken over,
+// because that user may still need it.
 func (u User) fixCommand(path string, owner User, more string) string {
 	run := fmt.Sprintf("chown %d %s", u, path)
 	switch {
@@ -98,12 +102,13 @@ func (u User) fixCommand(path string, owner User, more string) string {
 	case owner != 0:
 		return fmt.Sprintf("install -m 600 -o %d %s %s.%d, and name that copy in the configuration", u, path, path, u)
 	case more != "":
-		run += " && " + more // the user could not read it otherwise
+		run += " && " + more // without the chown, u could not read the file after the chmod
 	}
 	return run
 }
 
-// explainOpenError says which user must own a file that cannot be opened.
+// explainOpenError adds advice on the file's ownership to a permission error. It returns other
+// errors unchanged.
 func (u User) explainOpenError(path string, err error) error {
 	if u == Owner || !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -115,7 +120,7 @@ func (u User) explainOpenError(path string, err error) error {
 	return fmt.Errorf("%w: the process runs as user %d, and a secret file is readable only by its owner; run: %s", err, u, u.fixCommand(path, owner, ""))
 }
 
-// checkWriteProtected refuses a file that others than the user or root could have changed.
+// checkWriteProtected returns an error if a user other than u or root could have changed the file.
 func (u User) checkWriteProtected(path string, st fs.FileInfo) error {
 	if m := st.Mode().Perm(); m&0o022 != 0 {
 		return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can write it can become a peer; run: chmod go-w %s", path, ErrWritable, m, path)

@@ -14,11 +14,11 @@ import (
 
 // The limits of a file.
 const (
-	maxFile    = 16 << 10 // comments included
+	maxFile    = 16 << 10 // bytes, including comments
 	maxSecrets = 8        // a rotation needs two; each costs a check per packet and link
 )
 
-// Errors in a file; the errors of Parse and Read wrap one of them.
+// Errors about the contents or permissions of a file. Parse and Read wrap them.
 var (
 	ErrWeak  = errors.New("not a secret of 256 random bits")
 	ErrLoose = errors.New("others than its owner may read the file")
@@ -27,7 +27,7 @@ var (
 	ErrWritable = errors.New("others than its owner may change the file")
 )
 
-// Parse parses the text of a file. Errors never quote it.
+// Parse parses the contents of a secret file. Errors never quote the contents.
 func Parse(text []byte) ([]Secret, error) {
 	if len(text) > maxFile {
 		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrFile, maxFile)
@@ -62,7 +62,7 @@ func parseLine(line string) (s Secret, err error) {
 	case base32NoPad.EncodedLen(Size):
 		b, err = base32NoPad.DecodeString(strings.ToUpper(line))
 		if err == nil && !strings.EqualFold(base32NoPad.EncodeToString(b), line) {
-			err = errors.New("the last character has surplus bits") // in the last character: a typing error
+			err = errors.New("the last character has surplus bits") // probably a typo
 		}
 	case hex.EncodedLen(Size):
 		b, err = hex.DecodeString(line)
@@ -79,8 +79,9 @@ func parseLine(line string) (s Secret, err error) {
 	return s, nil
 }
 
-// weakness returns how 32 bytes differ from random ones; "" if they do not. Random ones have
-// about 30 different values, and so have their differences: fewer than 16 occur once in 10^20.
+// weakness describes why 32 bytes do not look random, or returns "" if they do. Random bytes have
+// about 30 distinct values, and so do the differences between neighbours. Fewer than 16 occur with
+// a probability of 1 in 10^20.
 func weakness(b []byte) string {
 	var values, steps [256]bool
 	nv, ns, text := 0, 0, true

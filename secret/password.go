@@ -9,9 +9,8 @@ import (
 	"lateral/internal/base/password"
 )
 
-// ReadPassword returns the first line of a file, the password or token for the clients of an
-// API. Like Read it refuses a file that others may read or change. Errors never quote the
-// contents.
+// ReadPassword returns the first line of a file, which is a password or token for API clients. It
+// rejects a file that other users can read or change. Errors never quote the contents.
 func ReadPassword(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 	"time"
 )
 
-// A PKI authenticates links by the operator's own certificates: this node's, and that of the
-// authority that signs those of all members and of no other party. Its methods may be called
-// concurrently.
+// A PKI authenticates links with the operator's own certificates instead of a cluster secret. It
+// needs this node's certificate, and the certificate of a CA that signs only cluster members. Its
+// methods are safe for concurrent use.
 type PKI struct {
 	user          User
 	cert, key, ca string // files, PEM
@@ -32,12 +32,14 @@ type tlsMaterial struct {
 	roots  *x509.CertPool
 }
 
-// OpenPKI reads the three files; now is the wall clock, nil time.Now.
+// OpenPKI reads the node's certificate, its key and the CA's certificate from PEM files. now is the
+// wall clock; nil means time.Now.
 func OpenPKI(cert, key, ca string, now func() time.Time) (*PKI, error) {
 	return Me().OpenPKI(cert, key, ca, now)
 }
 
-// OpenPKI is OpenPKI for the user.
+// OpenPKI reads the node's certificate, its key and the CA's certificate, and checks the files'
+// permissions for user u. A nil now means time.Now.
 func (u User) OpenPKI(cert, key, ca string, now func() time.Time) (*PKI, error) {
 	if now == nil {
 		now = time.Now
@@ -61,6 +63,8 @@ func (p *PKI) Reload() error {
 	if !n.roots.AppendCertsFromPEM(ca) {
 		return fmt.Errorf("%s: there is no certificate in it (PEM) to check peers with", p.ca)
 	}
+	// Verify this node's certificate as a peer would, so that a mistake shows up now rather than on
+	// every link.
 	for _, role := range [...]x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth} {
 		if err := n.check([]*x509.Certificate{n.cert.Leaf}, role, p.now()); err != nil {
 			return fmt.Errorf("%s: no peer would accept it (hosts dial and are dialled, so it needs clientAuth and serverAuth): %w", p.cert, err)
@@ -85,8 +89,8 @@ func (u User) readKey(cert, key string) (pair tls.Certificate, err error) {
 	return pair, nil
 }
 
-// readShared reads a file that is not secret but must be protected against changes, as all
-// trust depends on it.
+// readShared reads a file that is not secret but must be write-protected, such as the CA's
+// certificate, on which all trust depends.
 func (u User) readShared(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -121,7 +125,8 @@ func (p *PKI) Run(ctx context.Context, log *slog.Logger) error {
 	})
 }
 
-// check checks a member's certificate. The member also sends intermediate authorities.
+// check verifies a member's certificate, shown[0], for the given role. The remaining certificates
+// are intermediate CAs.
 func (n *tlsMaterial) check(shown []*x509.Certificate, role x509.ExtKeyUsage, now time.Time) error {
 	if len(shown) == 0 {
 		return errors.New("it presents no certificate")
@@ -137,8 +142,8 @@ func (n *tlsMaterial) check(shown []*x509.Certificate, role x509.ExtKeyUsage, no
 	return nil
 }
 
-// explainError returns a readable error for a failed handshake or link. If this node's certificate
-// has expired, that is the cause.
+// explainError returns a readable error for a failed handshake or link. If the peer aborted and
+// this node's certificate has expired, it reports the expiry as the cause.
 func (p *PKI) explainError(n *tlsMaterial, err error) error {
 	if ends := n.cert.Leaf.NotAfter; isRemote(err) && p.now().After(ends) {
 		return fmt.Errorf("this host's certificate has expired, it was good until %s: put a new one into %s and %s; they are reloaded automatically",
@@ -147,7 +152,8 @@ func (p *PKI) explainError(n *tlsMaterial, err error) error {
 	return explainTLSError(err)
 }
 
-// Client is Ring.Client with the operator's own certificates.
+// Client runs the TLS handshake on a dialed connection, using the operator's certificates. After an
+// error, the caller must close raw.
 func (p *PKI) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	n := p.tlsMaterial.Load()
 	cfg := baseTLSConfig(func(cs tls.ConnectionState) error {
@@ -157,7 +163,7 @@ func (p *PKI) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return p.handshake(ctx, tls.Client(raw, cfg), n, nil)
 }
 
-// Server is Ring.Server with the operator's own certificates.
+// Server runs the TLS handshake on an accepted connection, using the operator's certificates.
 func (p *PKI) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	n := p.tlsMaterial.Load()
 	var reason error
@@ -172,6 +178,8 @@ func (p *PKI) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return p.handshake(ctx, tls.Server(raw, cfg), n, &reason)
 }
 
+// handshake runs the TLS handshake. If it fails and *reason was set during it, that more specific
+// error is reported.
 func (p *PKI) handshake(ctx context.Context, t *tls.Conn, n *tlsMaterial, reason *error) (net.Conn, error) {
 	if err := t.HandshakeContext(ctx); err != nil {
 		if reason != nil && *reason != nil {

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A Ring holds the valid secrets, the first one for sending, and what is derived from them.
-// Its methods may be called concurrently.
+// A Ring holds the valid cluster secrets and the keys derived from them. The first secret is used
+// for sending. Its methods are safe for concurrent use.
 type Ring struct {
 	user User
 	path string // "" if there is no file
@@ -25,24 +25,25 @@ type Ring struct {
 	replays replayCache
 
 	mu         sync.Mutex                         // guards the fields below
-	stamp      fileVersion                        // of the file when it was read
-	configured []Secret                           // of the file, or of NewRing
+	stamp      fileVersion                        // the file's version when it was last read
+	configured []Secret                           // the secrets from the file or from NewRing
 	override   func(configured []Secret) []Secret // may be nil
-	links      map[*tlsLink]struct{}              // they are closed when their secret is removed
+	links      map[*tlsLink]struct{}              // open links, each of which is closed when its secret is removed
 }
 
-// derivedKeys are the secrets of a ring and what is derived from each, in the same order.
+// derivedKeys holds the secrets of a ring and the keys derived from each, in parallel slices.
 type derivedKeys struct {
 	secrets     []Secret
 	seals       []seal
 	authorities []*authority
 }
 
-// A fileVersion identifies a version of a file.
+// A fileVersion is compared to detect that a file has changed.
 type fileVersion struct {
 	at   time.Time
 	size int64
-	mode os.FileMode // a file that was refused as too open is read again after a chmod
+	// included so that a file rejected for its permissions is read again after a chmod
+	mode os.FileMode
 }
 
 func fileVersionOf(path string) (s fileVersion) {
@@ -52,8 +53,8 @@ func fileVersionOf(path string) (s fileVersion) {
 	return s
 }
 
-// NewRing returns a ring of secrets without a file; there must be at least one. now is the
-// wall clock, nil time.Now.
+// NewRing returns a Ring for secrets that do not come from a file. There must be at least one
+// secret. now is the wall clock; nil means time.Now.
 func NewRing(now func() time.Time, list ...Secret) *Ring {
 	if now == nil {
 		now = time.Now
@@ -63,10 +64,10 @@ func NewRing(now func() time.Time, list ...Secret) *Ring {
 	return r
 }
 
-// OpenRing reads a file of secrets.
+// OpenRing returns a Ring with the secrets in a file. A nil now means time.Now.
 func OpenRing(path string, now func() time.Time) (*Ring, error) { return Me().OpenRing(path, now) }
 
-// OpenRing is OpenRing for the user.
+// OpenRing returns a Ring with the secrets in a file, whose permissions it checks for user u.
 func (u User) OpenRing(path string, now func() time.Time) (*Ring, error) {
 	at := fileVersionOf(path)
 	list, err := u.Read(path)
@@ -84,7 +85,8 @@ func (r *Ring) set(list []Secret) {
 	for _, s := range list {
 		k.seals = append(k.seals, newSeal(s))
 		a := newAuthority(s)
-		if old != nil { // certificates in use are kept
+		// Reuse the authority of a secret that stays valid, so that its certificate stays the same.
+		if old != nil {
 			if i := slices.Index(old.secrets, s); i >= 0 {
 				a = old.authorities[i]
 			}
@@ -94,7 +96,7 @@ func (r *Ring) set(list []Secret) {
 	r.keys.Store(k)
 }
 
-// Fingerprints returns those of the secrets; the first one is used for sending.
+// Fingerprints returns the fingerprints of the valid secrets. The first secret is used for sending.
 func (r *Ring) Fingerprints() (out []string) {
 	for _, s := range r.keys.Load().secrets {
 		out = append(out, s.Fingerprint())
@@ -120,8 +122,9 @@ func (r *Ring) Reload() (changed bool, err error) {
 	return r.applyLocked(), nil
 }
 
-// Override makes the valid secrets the result of f, now and after each Reload. That must not be empty. Links are
-// closed as by Reload.
+// Override sets a function that computes the valid secrets from the configured ones. It is applied
+// immediately and after each Reload, and must return at least one secret. Links that were
+// authenticated with a removed secret are closed.
 func (r *Ring) Override(f func(configured []Secret) []Secret) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -142,14 +145,14 @@ func (r *Ring) applyLocked() (changed bool) {
 	return true
 }
 
-// Configured returns the secrets of the file, or of NewRing, before any Override.
+// Configured returns the secrets from the file or from NewRing, without any Override applied.
 func (r *Ring) Configured() []Secret {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.configured)
 }
 
-// Secrets returns the valid ones; the first is used for sending.
+// Secrets returns the valid secrets. The first is used for sending.
 func (r *Ring) Secrets() []Secret { return slices.Clone(r.keys.Load().secrets) }
 
 // pollInterval is how often files are checked for changes.

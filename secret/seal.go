@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// The layout of what Seal returns; doc.go has the table.
+// The layout of a sealed packet. The package comment has the table.
 const (
 	timeAt  = fingerprintSize
 	nonceAt = timeAt + 8
@@ -26,7 +26,7 @@ const (
 
 	nonceSize = aes.BlockSize
 
-	// Overhead is by how many bytes a sealed packet is longer than its text.
+	// Overhead is the number of bytes that sealing adds to a text.
 	Overhead = textAt + macSize
 )
 
@@ -34,17 +34,18 @@ const (
 const (
 	// MaxSealed is the largest packet that Open accepts; announcements are smaller.
 	MaxSealed = 1 << 10
-	// MaxAge is the largest difference between the time of a packet and ours, in both
-	// directions: more than the clocks of one network differ, too little to make use of a
-	// recorded packet.
+	// MaxAge is the largest accepted difference, in either direction, between a packet's timestamp
+	// and the local clock. It exceeds the usual clock skew within a network, but is too short to
+	// make a recorded packet useful.
 	MaxAge = 30 * time.Second
-	// maxReplayEntries limits the packets that are remembered against replay. Only authentic ones are;
-	// 300 members that send ten a second each, more than they do, for twice MaxAge stay below
-	// it.
+	// maxReplayEntries limits the packets in one generation of the replay cache, which records only
+	// authentic packets. 300 members that each send ten packets a second, which is more than they
+	// do, stay below the limit for twice MaxAge.
 	maxReplayEntries = 1 << 18
 )
 
-// Why a packet is refused. ErrOther comes as *Other.
+// The errors with which Ring.Open rejects a packet. For a packet that is sealed with an unknown
+// secret, it returns an *Other.
 var (
 	ErrForged   = errors.New("it forges packets: they claim this cluster's secret, and their seal is not made with it")
 	ErrAge      = errors.New("its time is not ours")
@@ -53,7 +54,7 @@ var (
 	ErrFull     = errors.New("the replay cache is full")
 )
 
-// Other refuses a party that uses a secret which this node does not have.
+// Other is the error for a peer that uses a secret which this node does not have.
 type Other struct{ Fingerprint string }
 
 func (o *Other) Error() string { return "it uses another secret, fingerprint " + o.Fingerprint }
@@ -106,13 +107,13 @@ func (s *seal) open(b []byte) (text []byte, sent time.Time, err error) {
 	return text, time.UnixMilli(int64(binary.BigEndian.Uint64(b[timeAt:]))), nil
 }
 
-// Seal appends text, sealed with the first secret.
+// Seal encrypts and authenticates text with the first secret, and appends the packet to buf.
 func (r *Ring) Seal(buf, text []byte) []byte {
 	return r.keys.Load().seals[0].append(buf, text, r.now())
 }
 
-// Open returns the text of a sealed packet that was received on an interface. Its error is or
-// wraps one of those above, or is an *Other.
+// Open verifies and decrypts a sealed packet that was received on the network interface via. The
+// error is an *Other, or matches ErrForged, ErrAge, ErrReplayed, ErrShort or ErrFull.
 func (r *Ring) Open(b []byte, via string) ([]byte, error) {
 	if len(b) < Overhead || len(b) > MaxSealed {
 		return nil, ErrShort
@@ -125,6 +126,8 @@ func (r *Ring) Open(b []byte, via string) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		// The timestamp is trustworthy now that the packet is authenticated. Checking it limits how
+		// long the replay cache must remember the packet.
 		now := r.now()
 		switch d := sent.Sub(now); {
 		case d > MaxAge:
@@ -137,8 +140,9 @@ func (r *Ring) Open(b []byte, via string) ([]byte, error) {
 	return nil, &Other{hex.EncodeToString(b[:fingerprintSize])}
 }
 
-// OpenUndated is Open without the checks of time and repetition. A member has sealed the text, but anyone may have
-// recorded it, so it is no more than a hint. It returns nil for a packet that is not authentic.
+// OpenUndated verifies and decrypts a sealed packet without checking its age or whether it is a
+// replay. The text comes from a member, but anyone may have recorded and resent it, so treat it
+// only as a hint. OpenUndated returns nil if the packet is not authentic.
 func (r *Ring) OpenUndated(b []byte) []byte {
 	if len(b) < Overhead || len(b) > MaxSealed {
 		return nil
@@ -151,24 +155,28 @@ func (r *Ring) OpenUndated(b []byte) []byte {
 	return nil
 }
 
-// replayCache remembers packets in two generations: a packet is in one of them for at least twice
-// MaxAge, which is as long as its time is acceptable.
+// A replayCache remembers the packets received recently, in two generations. A packet stays in the
+// cache for at least twice MaxAge, which covers the time in which its timestamp is acceptable.
 type replayCache struct {
 	mu       sync.Mutex // guards the fields below
 	new, old map[replayKey]struct{}
-	turned   time.Time // when the current generation was begun
+	turned   time.Time // when the current generation was started
 }
 
 type replayKey struct {
 	nonce [nonceSize]byte
-	via   string // there are few interfaces, and this host names them
+	// the receiving interface; a sender cannot choose the name, and there are few
+	via string
 }
 
+// add records a packet. It returns ErrReplayed if the packet was seen before, and ErrFull if the
+// cache is full.
 func (h *replayCache) add(nonce [nonceSize]byte, via string, now time.Time) error {
 	p := replayKey{nonce, via}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if age := now.Sub(h.turned); h.new == nil || age > 2*MaxAge || age < -2*MaxAge { // the clock was set back
+	// Start a new generation when the current one is old enough, or when the clock was set back.
+	if age := now.Sub(h.turned); h.new == nil || age > 2*MaxAge || age < -2*MaxAge {
 		h.old, h.new, h.turned = h.new, map[replayKey]struct{}{}, now
 	}
 	_, a := h.new[p]

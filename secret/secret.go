@@ -13,7 +13,8 @@ import (
 	"strings"
 )
 
-// Size of a secret in bytes: it cannot be found by search, so no slow hash is needed.
+// Size is the size of a secret in bytes. It is too large for a brute-force search, so no slow hash
+// is needed.
 const Size = 32
 
 // The purposes of derived keys. A purpose is never reused for something else.
@@ -35,10 +36,10 @@ func New() Secret {
 	return s
 }
 
-// base32NoPad is base32 without padding.
+// base32NoPad is the encoding of secrets in a file.
 var base32NoPad = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// Text returns the secret itself, only for its file.
+// Text returns the secret itself, in base32. Use it only to store the secret.
 func (s Secret) Text() string { return strings.ToLower(base32NoPad.EncodeToString(s.key[:])) }
 
 // derive returns a key of n bytes for a purpose.
@@ -58,7 +59,7 @@ func (s Secret) Fingerprint() string {
 	return hex.EncodeToString(s.derive(forFingerprint, fingerprintSize))
 }
 
-// Format prints the fingerprint, forevery verb.
+// Format prints the fingerprint instead of the secret, for every verb.
 func (s Secret) Format(f fmt.State, _ rune) { fmt.Fprint(f, "secret ", s.Fingerprint()) }
 
 // LogValue prints the fingerprint in logs.

@@ -9,8 +9,9 @@ import (
 	"sync/atomic"
 )
 
-// A Certificate is what a listener presents to its clients: one by the operator, which they
-// check by its names. Its methods may be called concurrently.
+// A Certificate is the TLS certificate that an API listener presents to its clients. The operator
+// provides it, and clients verify it by host name as usual. Its methods are safe for concurrent
+// use.
 type Certificate struct {
 	cert, key string // files, PEM
 	shown     atomic.Pointer[loadedCertificate]
@@ -21,8 +22,8 @@ type loadedCertificate struct {
 	cert   tls.Certificate
 }
 
-// OpenCertificate reads a certificate with its chain, and its key, which must be as private as
-// the cluster's secret.
+// OpenCertificate reads a certificate with its chain, and its key. The key file must not be
+// accessible to other users.
 func OpenCertificate(cert, key string) (*Certificate, error) {
 	c := &Certificate{cert: cert, key: key}
 	return c, c.Reload()
@@ -55,8 +56,8 @@ func (c *Certificate) Run(ctx context.Context, log *slog.Logger) error {
 	})
 }
 
-// Config returns the configuration for listeners. Some clients do not support TLS 1.3; for 1.2
-// Go offers only ciphers with forward secrecy.
+// Config returns the TLS configuration for a listener, with the given ALPN protocols. It allows TLS
+// 1.2, for which Go offers only ciphers with forward secrecy.
 func (c *Certificate) Config(protocols ...string) *tls.Config {
 	// Links require TLS 1.3; clients are other programs, which may have only 1.2.
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: protocols,

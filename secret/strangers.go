@@ -18,8 +18,8 @@ const maxStrangers = 64
 // strangerTime is for how long a party is listed after its last refusal.
 const strangerTime = 5 * time.Minute
 
-// Strangers remembers which parties were refused, and why, to report them. The zero value is
-// ready to use; its methods may be called concurrently.
+// Strangers records the peers that failed authentication, and why, for status reports. The zero
+// value is ready to use. Its methods are safe for concurrent use.
 type Strangers struct {
 	mu   sync.Mutex // guards the fields below
 	list map[netip.Addr]*refusal
@@ -28,19 +28,20 @@ type Strangers struct {
 // A refusal is what is known about one refused party.
 type refusal struct {
 	cache.Stranger
-	vague bool // only the other side knows the reason in detail
+	vague bool // only the peer knows the exact reason
 }
 
-// Refuse records that a party was refused. fresh reports whether party or reason are new.
+// Refuse records that a peer was rejected. fresh reports whether the peer or the reason is new.
 func (s *Strangers) Refuse(addr netip.Addr, why string, now time.Time) (fresh bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.noteLocked(addr, why, false, now)
 }
 
-// Mention is Refuse for a reason that does not replace a better one that is already known: two
-// parties that refuse each other do so whichever connects, with different reasons. vague marks
-// the least informative one.
+// Mention records a rejection, but keeps a recently recorded reason unless that one is vague and
+// why is not. Two nodes that reject each other get different errors depending on which one dials,
+// and this keeps the reason stable. vague marks a reason whose details only the peer knows. fresh
+// reports whether the peer or the recorded reason is new.
 func (s *Strangers) Mention(addr netip.Addr, why string, vague bool, now time.Time) (fresh bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,14 +81,14 @@ func (s *Strangers) forgetLocked() {
 	delete(s.list, oldest)
 }
 
-// Forget takes a party off the list, because it has been accepted since.
+// Forget removes a peer from the list. Call it when the peer has been accepted.
 func (s *Strangers) Forget(addr netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.list, addr.Unmap())
 }
 
-// List returns the recently refused parties, by address.
+// List returns the recently rejected peers, sorted by address.
 func (s *Strangers) List(now time.Time) (out []cache.Stranger) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

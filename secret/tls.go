@@ -14,16 +14,16 @@ import (
 	"sync"
 )
 
-// protocol is what both sides name in the handshake (ALPN): TLS for other purposes is refused
-// there.
+// protocol is the ALPN name that both sides send, so that TLS connections for other protocols fail
+// in the handshake.
 const protocol = "lateral"
 
 // serverSuffix follows the fingerprint of the secret in the server name that a dialler sends.
 const serverSuffix = ".lateral"
 
-// baseTLSConfig is the common TLS configuration. The other side's certificate is only checked by
-// VerifyConnection, on both sides: names do not matter, as peers are dialled at the address of
-// their announcements.
+// baseTLSConfig returns the TLS configuration that both ends of a link share. The standard
+// verification is disabled, and verify alone checks the peer's certificate. Host names do not
+// matter, because peers are dialed at the addresses from their announcements.
 func baseTLSConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -35,13 +35,14 @@ func baseTLSConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	}
 }
 
-// A tlsLink is a link under TLS. The ring forgets it when it is closed.
+// A tlsLink is a link that is secured with TLS. Closing it removes it from its Ring.
 type tlsLink struct {
 	*tls.Conn
 	forget       func()
 	explainError func(error) error
-	own          *authority // that signed our certificate; nil: the operator's PKI
-	theirs       *authority
+	// the authority that signed this node's certificate; nil with the operator's PKI
+	own    *authority
+	theirs *authority
 }
 
 func (c *tlsLink) Read(b []byte) (int, error) {
@@ -57,8 +58,8 @@ func (c *tlsLink) Close() error {
 	return c.Conn.Close()
 }
 
-// Client secures a dialled connection by TLS. Errors are readable; after one the caller has to
-// close the connection.
+// Client runs the TLS handshake on a dialed connection. Errors are worded for operators. After an
+// error, the caller must close raw.
 func (r *Ring) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	k := r.keys.Load()
 	c := &tlsLink{own: k.authorities[0], explainError: explainTLSError}
@@ -77,16 +78,18 @@ func (r *Ring) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return r.registerLink(c)
 }
 
-// Server secures an accepted connection by TLS, until the deadline that it has. Errors are
-// readable.
+// Server runs the TLS handshake on an accepted connection, subject to the deadline that is set on
+// raw. Errors are worded for operators.
 func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	k := r.keys.Load()
 	c := &tlsLink{own: k.authorities[0], explainError: explainTLSError}
-	var reason error // from the dialler's first message; it explains more than the error of the handshake
+	// a problem found in the ClientHello, which explains more than the handshake's error
+	var reason error
 	cfg := baseTLSConfig(func(cs tls.ConnectionState) (err error) {
 		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageClientAuth)
 		return err
 	})
+	// Answer with a certificate from the secret that the dialer uses, if this node has it.
 	cfg.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		var own *authority
 		if own, reason = k.authorityFor(h); own != nil {
@@ -105,8 +108,9 @@ func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return r.registerLink(c)
 }
 
-// authorityFor reads a dialler's first message: which secret does it use, and must the handshake
-// fail? It continues in any case, as our certificate tells the other side best what is wrong.
+// authorityFor returns the authority of the secret that a ClientHello asks for, or nil. An error
+// says why the handshake is going to fail. The caller continues the handshake anyway, because this
+// node's certificate is what best shows the dialer the problem.
 func (k *derivedKeys) authorityFor(h *tls.ClientHelloInfo) (*authority, error) {
 	if err := oldVersion(h); err != nil {
 		return nil, err
@@ -130,7 +134,8 @@ func oldVersion(h *tls.ClientHelloInfo) error {
 	return errors.New("it does not offer TLS 1.3, which is required")
 }
 
-// registerLink registers a link, which is closed when one of its secrets is removed.
+// registerLink adds a link to the ring, so that it is closed when one of its secrets is removed. It
+// fails if that happened during the handshake.
 func (r *Ring) registerLink(c *tlsLink) (net.Conn, error) {
 	c.forget = sync.OnceFunc(func() {
 		r.mu.Lock()
@@ -151,21 +156,22 @@ func (r *Ring) validLocked(c *tlsLink) bool {
 	return slices.Contains(k.secrets, c.own.secret) && slices.Contains(k.secrets, c.theirs.secret)
 }
 
-// closeRevokedLinksLocked closes the links whose secret was removed. Both sides then connect again
-// with a valid one.
+// closeRevokedLinksLocked closes the links whose secret was removed. Both sides then reconnect with
+// a valid secret.
 func (r *Ring) closeRevokedLinksLocked() {
 	for c := range r.links {
 		if !r.validLocked(c) {
 			delete(r.links, c)
-			c.NetConn().Close() // at once: the other side is no longer trusted
+			c.NetConn().Close() // skip the TLS shutdown, because the peer is no longer trusted
 		}
 	}
 }
 
-// ErrTheyRefuse is wrapped if the other side has refused without a detailed reason.
+// ErrTheyRefuse is wrapped by the error for a connection that the peer has rejected without giving
+// a detailed reason.
 var ErrTheyRefuse = errors.New("it does not accept this host's certificate")
 
-// explainTLSError converts a TLS error into one that an operator can act on.
+// explainTLSError converts a TLS error into a message that an operator can act on.
 func explainTLSError(err error) error {
 	if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
 		return fmt.Errorf("it answers without TLS: that host has no cluster secret; give it this cluster's with ClusterSecretFile (%w)", err)

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package stock holds cache.ccf files in the style in which Open-Xchange 6
-// ships them, in our own words, for the demo and for tests: what works with
-// these works with a stock installation.
+// Package stock provides cache.ccf files for the demo and for tests. They are written for this
+// project, but modelled on the files that Open-Xchange 6 ships, so that what works with them also
+// works with a stock installation.
 //
-// As on a cluster's nodes, TcpServers is commented out and the UDP settings
-// are active. The typing error MailAccountr in the admindaemon's file is
-// genuine: that file was shipped with it.
+// As on the nodes of a cluster, TcpServers is commented out and the UDP settings are active. The
+// typo MailAccountr in the admindaemon's file is deliberate: the original was shipped with it.
 package stock
 
 import (
@@ -20,16 +19,15 @@ import (
 //go:embed groupware admindaemon
 var tree embed.FS
 
-// FS is the files as they lie below a configuration directory:
-// groupware/cache.ccf, groupware/sessioncache.ccf, groupware/mailcache.ccf and
-// admindaemon/cache.ccf.
+// FS holds the files in the layout of a configuration directory: groupware/cache.ccf,
+// groupware/sessioncache.ccf, groupware/mailcache.ccf and admindaemon/cache.ccf.
 var FS fs.FS = tree
 
-// Services are the processes that have files here.
+// Services lists the services for which FS has files.
 var Services = []string{"groupware", "admindaemon"}
 
-// order is the order in which a service reads its files: only the first may
-// have jcs.default.
+// order lists each service's files in the order in which it reads them. Only the first file may set
+// jcs.default.
 var order = map[string][]string{
 	"groupware":   {"cache.ccf", "sessioncache.ccf", "mailcache.ccf"},
 	"admindaemon": {"cache.ccf"},

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command dashboard is a program that embeds a node and shows it to people:
+// Command dashboard is an example of a program that embeds a node and serves its web dashboard:
 //
 //	go run ./examples/dashboard
 //	go run ./examples/dashboard -page 127.0.0.1:8081 -name two    # a second one, on the same host or segment
 //
-// Its page, and the HTTP interface that curl can ask, are on loopback: any user who reaches
-// the address may do everything. For others give web.Entrance a Door and TLS.
+// The dashboard and the HTTP API listen on loopback without authentication, so any user that can
+// reach the address has full access. To serve other hosts, give web.Entrance a Door (for passwords)
+// and TLS.
 package main
 
 import (
@@ -27,8 +28,8 @@ import (
 	"lateral/web"
 )
 
-// file is the node's cache.ccf: regions replicate their values, and others are
-// found by multicast on the interface of -interface.
+// file is the node's cache.ccf. Regions replicate their values, and peers are found by multicast on
+// the loopback interface.
 const file = `jcs.default=MESH
 jcs.default.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
 jcs.default.cacheattributes.MaxObjects=10000
@@ -55,7 +56,8 @@ func main() {
 	}
 }
 
-// run serves until ctx ends. It tells where the dashboard is once it is there.
+// run serves the dashboard until ctx is done. It calls ready with the dashboard's URL once the port
+// is open.
 func run(ctx context.Context, name, page string, ready func(url string)) error {
 	cfg, err := ccf.Parse(ccf.Source{Name: "cache.ccf", Data: []byte(file)})
 	if err != nil {
@@ -75,17 +77,19 @@ func run(ctx context.Context, name, page string, ready func(url string)) error {
 		return err
 	}
 	url := "http://" + ln.Addr().String() + "/"
+	// Connect the HTTP API and the dashboard to the node.
 	front := &web.Front{Do: n.Do, Status: n.Status, Attributes: n.Attributes, Verify: n.Verify, Explain: n.Explain,
 		Dashboard: &web.Dashboard{
 			Look:    func(context.Context) web.View { return web.NodeView(n.Status(), n.Mesh()) },
 			History: n.History(),
 			Watch:   n.WatchRegion,
-			Writes:  func(*http.Request) bool { return true }, // on loopback
+			Writes:  func(*http.Request) bool { return true }, // allow writes, since the page is on loopback
 		}}
-	go func() { // what the program is there for
+	// This stands in for the program's real work: write a key every second.
+	go func() {
 		for tick := time.NewTicker(time.Second); ; {
 			if err := visits.Put(ctx, name, time.Now()); err != nil {
-				return // the node has ended
+				return // the node has stopped
 			}
 			select {
 			case <-tick.C:

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command sessions is a web program in two instances behind a load balancer,
-// whose sessions outlive an instance:
+// Command sessions is an example of a web application with two instances behind a load balancer,
+// whose sessions survive the loss of an instance:
 //
 //	go run ./examples/sessions
 //
-// It starts both, logs in, kills the instance that answered, and is still logged
-// in. All is one process here, in earnest each is one on a host of its own.
+// It starts both instances, logs in, kills the instance that answered, and shows that the user is
+// still logged in. Here everything runs in one process. In production, each instance would run on
+// its own host.
 package main
 
 import (
@@ -30,8 +31,8 @@ import (
 	"lateral/httpsession"
 )
 
-// file is the cache.ccf of both, each with a port of its own: a session is on
-// one more node before its request is answered (Acks).
+// file is the cache.ccf of both instances, with placeholders for their ports. With Acks=1, a
+// session is stored on a second node before the response is sent.
 const file = `jcs.default=MESH
 jcs.region.Sessions=MESH
 jcs.region.Sessions.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
@@ -55,12 +56,14 @@ func main() {
 // An instance is a web server and the node that it embeds.
 type instance struct {
 	node   *lateral.Node
-	kill   context.CancelFunc // without a goodbye
+	kill   context.CancelFunc // stops the node without handing its data over
 	server http.Server
 	url    *url.URL
 	dead   atomic.Bool
 }
 
+// start starts an instance whose node listens on the port own, and connects to its peer on the port
+// other.
 func start(name, own, other string) (*instance, error) {
 	cfg, err := ccf.Parse(ccf.Source{Name: name + ".ccf", Data: []byte(strings.NewReplacer("OWN", own, "OTHER", other).Replace(file))})
 	if err != nil {
@@ -75,6 +78,7 @@ func start(name, own, other string) (*instance, error) {
 	if err != nil {
 		return i, err
 	}
+	// Two pages: /login stores the user in the session, and / shows it.
 	mux := http.NewServeMux()
 	mux.HandleFunc("/login", func(w http.ResponseWriter, r *http.Request) {
 		ses := httpsession.From(r.Context())
@@ -91,7 +95,7 @@ func start(name, own, other string) (*instance, error) {
 	return i, err
 }
 
-// serve starts a server on loopback and tells where.
+// serve starts a server on a free loopback port, and returns its URL.
 func serve(s *http.Server) (*url.URL, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -103,7 +107,7 @@ func serve(s *http.Server) (*url.URL, error) {
 
 func (i *instance) stop() { i.dead.Store(true); i.kill(); i.server.Close(); i.node.Close() }
 
-// balance sends requests to the first instance that lives.
+// balance returns a load balancer that sends requests to the first instance that is alive.
 func balance(all []*instance) http.Handler {
 	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(all[slices.IndexFunc(all, func(i *instance) bool { return !i.dead.Load() })].url)
@@ -123,13 +127,15 @@ func run(out io.Writer, port1, port2 string) error {
 	if err := all[0].node.WaitComplete(context.Background(), len(all)); err != nil {
 		return err
 	}
+	// Put the load balancer in front of both instances.
 	proxy := &http.Server{Handler: balance(all)}
 	front, err := serve(proxy)
 	if err != nil {
 		return err
 	}
 	defer proxy.Close()
-	jar, _ := cookiejar.New(nil) // it has no error
+	// Act as a browser that keeps its cookies. cookiejar.New never fails.
+	jar, _ := cookiejar.New(nil)
 	browser := &http.Client{Jar: jar}
 	for _, path := range []string{"/login?user=anna", "/", "kill", "/"} {
 		if path == "kill" {
