@@ -47,10 +47,10 @@
 // parse.go runs the steps of parsing, in this order:
 //
 //   - lex.go splits a file into entries.
-//   - entries.go merges the files of a service, adds the prefix to short keys, and expands ${}
+//   - merge.go merges the files of a service, adds the prefix to short keys, and expands ${}
 //     variables.
-//   - place.go assigns each key to a region, an auxiliary or a pool.
-//   - block.go parses the values, by JCS's rules (value.go) or by Lateral's (own.go).
+//   - keypath.go assigns each key to a region, an auxiliary or a pool.
+//   - block.go parses the values, by JCS's rules (value.go) or by Lateral's (value_native.go).
 //   - regions.go, mode.go and auxiliaries.go build and cross-check the Config.
-//   - guard.go rejects a secret, certificate or cluster name that would have no effect.
+//   - security_guard.go rejects a secret, certificate or cluster name that would have no effect.
 package ccf
