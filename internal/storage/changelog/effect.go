@@ -94,7 +94,7 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 		return "", ErrPart
 	}
 	j.joined = j.joined[:end]
-	// skip the copy if Gather has already put the bytes in place
+	// Skip the copy if Gather has already put the bytes in place.
 	if place := j.joined[offset:]; len(place) > 0 && &place[0] != &borrow.Bytes(e.Value.Bytes)[0] {
 		copy(place, e.Value.Bytes)
 	}

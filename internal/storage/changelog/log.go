@@ -42,7 +42,8 @@ type Log struct {
 	mu     sync.Mutex // guards the fields below
 	limit  int
 	chunks []*chunk // oldest first
-	// buffers of dropped chunks; without reuse they would be half of a write's garbage
+	// spare holds the buffers of dropped chunks for reuse. New buffers would make up half of a
+	// write's garbage.
 	spare       [][]byte
 	newest      uint64 // see Newest
 	reserved    []byte // see Reserve; may be nil
@@ -56,7 +57,7 @@ type Log struct {
 	retainBytes int
 	numbers     map[string]uint64
 	names       []string
-	// number of the last change's region; the next change usually has the same
+	// lastRegion is the region number of the last change, which the next change usually shares.
 	lastRegion  uint64
 	wake        chan struct{} // closed and replaced to wake the waiting cursors
 	waiting     int           // number of cursors waiting on wake
@@ -75,7 +76,8 @@ type chunk struct {
 	count   uint64
 	buf     []byte
 	readers int // number of readers that may still use buf
-	// if not empty, the value of a single record whose head is in buf; see SharesValue
+	// If value is not empty, the chunk holds a single record, with its head in buf and its value
+	// here. See SharesValue.
 	value       string
 	isLaterPart bool // value is a part of a split value, but not the first part
 }
@@ -287,6 +289,7 @@ func (l *Log) chunkWithSpace(n int) *chunk {
 		reserved, l.reserved = l.reserved, nil
 		size = cap(reserved)
 	}
+	// Drop old chunks first, so that the new chunk can reuse one of their buffers.
 	dropped := l.dropFor(size)
 	k := &chunk{first: l.next}
 	if reserved != nil {

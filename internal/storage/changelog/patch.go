@@ -23,7 +23,8 @@ func AppendRun(b []byte, offset int, text string) []byte {
 // AppendDifference appends to the patch b the runs in which next differs from old. old must not be
 // longer than next, and is treated as padded with zeros.
 func AppendDifference(b []byte, old, next string) []byte {
-	// block sizes for comparing; a gap below fine would not justify a new run
+	// Skip equal data in coarse blocks, and find runs in fine blocks. A gap shorter than fine would
+	// not be worth starting a new run.
 	const coarse, fine = 512, 8
 	equal := func(at, size int) bool {
 		part := next[at:min(at+size, len(next))]

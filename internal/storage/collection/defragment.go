@@ -27,7 +27,8 @@ func (c *Collection) MoveLeaf(position int, to []byte) {
 		i, inner := (*link).childAt(rank)
 		link, rank = &(*link).children[i].node, inner
 	}
-	// copy the node but keep its old owner, because the copy shares the long slice
+	// Copy a leaf that c does not own. The copy keeps the old owner, because it still shares the
+	// original's slice of long strings.
 	if (*link).owner != c.owner {
 		*link = new(**link)
 	}

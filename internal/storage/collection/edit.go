@@ -40,11 +40,12 @@ type Edit struct {
 	incrementedFrom cache.Stamp
 	planned         cache.Stamp    // see Plan
 	changes         []memberChange // at most one per name
-	// maps names to the first len(index) changes; nil while there are few changes
+	// index maps names to positions in changes, and covers the first len(index) changes. It is nil
+	// while there are few changes.
 	index map[string]int
 	len   int // number of members once the changes are applied
 	bytes int // size of those members; members removed by spans are still included
-	// for a list: the last position assigned at each End; zero before the first Push
+	// ends holds the last list position assigned at each End, or zero before the first Push there.
 	ends  [2]uint64
 	delta Delta           // the result of Commit
 	first [2]memberChange // backing array for changes, which saves most edits an allocation

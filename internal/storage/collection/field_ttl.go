@@ -23,7 +23,7 @@ import (
 // A ttl says when a field expires.
 type ttl struct {
 	deadline int64 // first Unix ms at which the field is gone, or noDeadline
-	// when the TTL was set, as a cache.Stamp.Time; not before the member's stamp
+	// set is when the TTL was set, as a cache.Stamp.Time. It is not before the member's stamp.
 	set uint64
 }
 

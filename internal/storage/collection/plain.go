@@ -291,6 +291,7 @@ func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
 	for _, s := range e.spans {
 		e.base.members.walk(s.from, s.to, restore)
 	}
+	// A small hash also has to get its insertion order back.
 	if e.base.members.isUnsorted() {
 		return e.appendMoves(b), limit >= 0 && !e.maySort(added)
 	}

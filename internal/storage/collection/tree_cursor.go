@@ -160,7 +160,7 @@ func (c *treeCursor) atEdge() bool {
 func (c *treeCursor) splitAtEdge(t *tree, m *Member) (right *treeNode) {
 	const manyLeaves = 8 * maxLeafBytes
 	full := c.leaf
-	// the largest gap between size classes; with less unused, a copy might gain nothing
+	// Size classes are up to a sixth apart, so with less unused space a copy might gain nothing.
 	full.shrinkBuffer(cap(full.data) / 6)
 	right = &treeNode{owner: c.owner}
 	if t.root.weight > manyLeaves { // allocate at full size, since growing in steps creates garbage

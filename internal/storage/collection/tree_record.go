@@ -27,7 +27,8 @@ const (
 	hasTTL
 	hasLongName
 	hasLongValue
-	// the value is a stream entry without its field names, which are in treeNode.fields
+	// sharesFields means that the value is a stream entry without its field names, which are in
+	// treeNode.fields.
 	sharesFields
 )
 
@@ -96,6 +97,7 @@ func (n *treeNode) parse(o sortOrder, at int, r *leafRecord) (next int) {
 		stored = max(stored-numbersSize, 0)
 	}
 	r.name, r.value = data[at:at+stored], data[at+stored:next]
+	// A long name or value is stored in n.long, and the record holds only its index.
 	if r.flags&hasLongName != 0 {
 		r.slots[0] = slotOf(r.name)
 		r.name = n.long[r.slots[0]]

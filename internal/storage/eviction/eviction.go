@@ -134,9 +134,11 @@ func ParseSize(text string) (int64, error) {
 // A Rule is the eviction configuration of one region, derived from the Settings.
 type Rule struct {
 	Policy
-	// the region is a Redis database, so its bounds may cause writes to be refused
+	// Database is true if the region is a Redis database, whose bounds may cause writes to be
+	// refused.
 	Database bool
-	// the policy was set for this database, not inherited from the global setting
+	// Chosen is true if the policy was set for this database rather than inherited from the global
+	// setting.
 	Chosen       bool
 	Limit        int64 // the database's own memory limit in bytes; 0 means none
 	LogFactor    int64

@@ -16,7 +16,8 @@ import (
 // keys on all hosts.
 type Shortfall struct {
 	FormerRoom int64
-	// zero while the new limit is being applied, and may still turn out to suffice
+	// Since is when the shortfall was confirmed. It is zero while the new limit is being applied
+	// and may still turn out to suffice.
 	Since time.Time
 }
 

@@ -29,12 +29,13 @@ type Spool struct {
 
 	records []byte // changelog records that have not been moved to blocks yet
 	blocks  []spooledBlock
-	// values shared with the region; reading a copy back would use just as much memory
+	// large holds big values, which are shared with the region. Reading a copy back from the file
+	// would use just as much memory.
 	large []cache.Element
 
 	file    *os.File // nil until the first block
 	failure error    // the first error from the file; later blocks stay in memory
-	// total size of the blocks in memory, which is counted against the budget
+	// inMemory is the total size of the blocks kept in memory. It is counted against the budget.
 	inMemory int64
 }
 
@@ -127,7 +128,7 @@ func (s *Spool) write(records []byte) (err error) {
 		os.Remove(s.file.Name())
 	}
 	file, done := s.file, make(chan error, 1)
-	// in a goroutine, because a write to a stalled disk cannot be interrupted
+	// Write in a goroutine, because a write to a stalled disk cannot be interrupted.
 	go func() {
 		_, err := file.Write(records)
 		done <- err

@@ -19,7 +19,8 @@ const maxInterned = 1024
 // attributes can share one pointer.
 type Attributes struct {
 	Default *cache.Attributes // the region's default attributes
-	// Default with LifeFrom set to cache.OwnLife, for a write that keeps the key's TTL
+	// Kept equals Default with LifeFrom set to cache.OwnLife. It is for a write that keeps the
+	// key's TTL.
 	Kept      *cache.Attributes
 	ttlCaches [16]atomic.Pointer[ttlAttrCache] // one cache per attribute template, filled from index 0
 

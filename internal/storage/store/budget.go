@@ -33,12 +33,14 @@ type Budget struct {
 	overLimit          atomic.Bool  // a hint that eviction is needed
 	noVictim           atomic.Bool  // the last attempt to get below limit failed
 	noVictimForReplica atomic.Bool  // the last attempt to get below replicaCapacity failed
-	// used after SetLimit; raises the ceilings until usage is within the limit
+	// usedAtLimitChange is the usage when SetLimit last set a limit. If it is above the limit, the
+	// ceilings count from it until usage has fallen within the limit.
 	usedAtLimitChange atomic.Int64
 	replicaCapacity   atomic.Int64             // see SetCopyRoom
 	backlog           atomic.Pointer[Snapshot] // see throttleForSnapshot
 	pins              atomic.Int32             // number of Pin calls without a matching Unpin
-	// pace may throttle; set with sendsReads, and also while files are loaded
+	// paced enables throttling in pace. It is set together with sendsReads, and also while the
+	// files are being loaded.
 	paced          atomic.Bool
 	heap           Heap         // may be nil
 	tolerance      atomic.Int64 // bytes allowed above the limit; see reconcileTolerance
@@ -62,7 +64,7 @@ type Budget struct {
 
 	readsWanted int64 // when SendReads was last called with true (ms)
 
-	// held while evicting or registering a table; taken before a shard's lock
+	// mu is held while evicting or registering a table. It is taken before a shard's lock.
 	mu           sync.Mutex
 	pools        [numClasses]victimPool
 	samplesTaken int

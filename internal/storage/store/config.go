@@ -17,7 +17,8 @@ type Config struct {
 	Budget  *Budget // may be nil
 	Order   Order   // the table's replication log; may be nil
 	Session bool    // the table holds sessions, so the Budget evicts from other tables first
-	// evicted elements survive elsewhere, so elements without a TTL may be evicted too
+	// HasCopies is true if evicted elements survive elsewhere, such as on disk. Elements without a
+	// TTL may then be evicted too.
 	HasCopies bool
 	Marker    string // the key whose presence Table.Marked reports
 

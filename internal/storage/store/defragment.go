@@ -38,9 +38,11 @@ func (e *Entry) movable() []byte {
 type defragmentation struct {
 	census   heapCensus
 	capacity [len(sizeClasses)]int32 // objects per span, indexed by size class / 8
-	// allocations that block gaps in sparse spans, so the allocator does not offer them again
+	// gapFillers are allocations that occupy gaps in sparse spans, so that the allocator does not
+	// offer those gaps again.
 	gapFillers []*byte
-	// bytes that may still be copied into new spans; no span is freed until the run ends
+	// growth is how many more bytes may be copied into new spans. It is limited because no span is
+	// freed until the run ends.
 	growth int64
 }
 
@@ -58,7 +60,7 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 	const bytesPerPlug, growthPart = 1 << 10, 64
 	size := max(b.used.Load(), b.limit.Load(), 64<<20)
 	d.growth = size / growthPart
-	// a size class in active use needs some gaps for garbage between collections
+	// A size class in active use needs some gaps for the garbage between two collections.
 	density := 17.0 / 16
 	if thorough {
 		density = 257.0 / 256
@@ -94,7 +96,7 @@ func (b *Budget) eachMovableIn(s *shard, visit valueVisitor) {
 	defer s.mu.Unlock()
 	var slot uint32
 	var leaf int
-	// stop if there is a time index, since it would keep the old memory alive
+	// Stop if the shard has a time index, because the index would keep the old memory alive.
 	for steps := 1; slot < s.used && s.byTime == nil; steps++ {
 		switch e := s.at(slot); {
 		case e.free(), e.extra == nil && visit.skipByAddress(uintptr(unsafe.Pointer(e.head))):
@@ -140,7 +142,8 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit valueVisitor) (next int
 	if to == nil {
 		return next
 	}
-	// skip during a freeze: transactions read collections without the shard's lock
+	// Do not move the leaf during a freeze, because a transaction reads collections without the
+	// shard's lock.
 	thawed := b.freeze.evictions.TryRLock()
 	if thawed {
 		e.privateCollection().MoveLeaf(position, to)

@@ -16,7 +16,8 @@ type Entry struct {
 	head    *header // start of the allocation with the key and value (entry_layout.go)
 	*traits         // nil if and only if the slot is free
 	time    uint64  // the stamp's time; the stamp's node is traits.writer
-	// last access in Unix ms << tickBits; the eviction policy uses the low bits
+	// accessed is the time of the last access in Unix ms, shifted left by tickBits. The eviction
+	// policy uses the low bits.
 	accessed uint64
 }
 
@@ -152,7 +153,7 @@ func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 		return
 	}
 	whole, roomy := rec.Whole, uint32(0)
-	// if only the attributes change, keep the allocation
+	// If the value is the one already stored, as when only the TTL changes, keep its allocation.
 	if !e.free() && e.extra != nil && isJoined(e.extra.data, rec.Key, rec.Value.Bytes) {
 		whole, roomy = e.extra.data, e.head.Load()&extraCapacityBit
 	}

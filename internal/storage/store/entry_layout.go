@@ -52,7 +52,8 @@ const MaxPrivate = 8 << 10
 type extra struct {
 	head   header
 	keyLen uint32
-	// key followed by value; while private, the allocation has patchCapacity bytes
+	// data is the key followed by the value. While it is private, its allocation has patchCapacity
+	// bytes.
 	data   string
 	object any            // cache.Value.Held: a Go value, or a collection
 	hidden *HiddenVersion // see Record.Hidden
@@ -138,7 +139,7 @@ func (e *Entry) repack(value string, t *traits, l entryTTL, b *Budget) {
 	if old == nil || e.head == head {
 		return
 	}
-	// even if it is not reused, so that tests catch callers that still read it
+	// Release the memory even if it is not reused, so that tests catch callers that still read it.
 	borrow.Release(old)
 	if b.spares.inUse() {
 		b.spares.put(old, b.sparesCapacity())
@@ -162,7 +163,7 @@ func (e *Entry) reserve(key string, h uint32, from *spares) (value []byte) {
 		copy(b[keyOffset(h):], key)
 		e.head = (*header)(unsafe.Pointer(&b[0]))
 	}
-	// not atomic: no reader runs, and an atomic store would wait for the copy
+	// A plain store is safe because no reader is running. An atomic store would wait for the copy.
 	*(*uint32)(unsafe.Pointer(e.head)) = h
 	return e.packed()[keyOffset(h)+len(key):]
 }

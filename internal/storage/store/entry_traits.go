@@ -24,7 +24,8 @@ type flags struct {
 	state  cache.State // may also be evictedMarker; call Table.recount before changing it
 	form   cache.Form
 	shared bool // see Record.Shared
-	// under ByMRU, whether the entry was read since its last put; otherwise Record.ShortensLife
+	// Under ByMRU, mark is set if the entry has been read since its last put. Under other policies
+	// it holds Record.ShortensLife.
 	mark bool
 }
 

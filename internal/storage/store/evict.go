@@ -86,7 +86,8 @@ func (t *Table) evictFrom(state cache.State) bool {
 		t.evictForBounds(s, slot)
 	}
 	s.mu.Unlock()
-	// fall back to sampling: repeated TTL changes can keep the oldest value unwritten
+	// If the backing tier does not have the victim yet, sample another. Waiting might not help,
+	// because the TTL of an old value can be changed again and again.
 	if unwritten && isLive(state) {
 		return t.evictSampled()
 	}

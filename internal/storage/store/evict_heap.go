@@ -22,7 +22,7 @@ type Policy uint8
 
 const (
 	ByStamp Policy = iota // oldest version first; used by all replicated regions
-	// first in, first out; overwriting a key counts as a new arrival (JCS: FIFO)
+	// ByArrival is first in, first out (JCS: FIFO). Overwriting a key counts as a new arrival.
 	ByArrival
 	ByAccess    // least recently used first (JCS: LRU)
 	ByMRU       // most recently read first (JCS: MRU)
@@ -55,7 +55,8 @@ func (p Policy) order(e *Entry) uint64 {
 // separate heaps and bounds, so that removing a key never evicts an element.
 type evictHeap struct {
 	slots []uint32 // slots[0] is evicted next
-	// parallel to slots: each entry's sort key when last computed, a lower bound
+	// ranks[i] is the sort key of slots[i] when it was last computed, which is a lower bound on the
+	// current key.
 	ranks []uint64
 	least atomic.Uint64 // ranks[0], for choosing among shards; MaxUint64 if empty, 0 before rankAll
 }
@@ -143,7 +144,7 @@ func (t *Table) ranksEarly() bool {
 	return t.policy == ByArrival
 }
 
-// rank puts an entry into the heap of its state.
+// rank adds a new entry to the eviction heap for its state.
 func (s *shard) rank(p Policy, e *Entry, slot uint32) {
 	if !isLive(e.state) {
 		s.valueless++
@@ -161,7 +162,7 @@ func (s *shard) push(h *evictHeap, slot uint32, rank uint64) {
 	h.noteLeast()
 }
 
-// unrank takes a slot out of its heap, if it is in one.
+// unrank removes slot from the heap h, if the slot is in a heap.
 func (s *shard) unrank(h *evictHeap, slot uint32) {
 	if h == &s.dead {
 		s.valueless--

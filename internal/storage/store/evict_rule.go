@@ -14,16 +14,18 @@ import (
 type activeRule struct {
 	eviction.Rule
 	chosen eviction.Rule // the rule as passed to SetRule
-	// every use of a key is recorded, and uses are reported to replicas (usage.go)
+	// tracksUses is set if every use of a key is recorded, and uses are reported to the other
+	// replicas (usage.go).
 	tracksUses bool
-	// the rule, not Config.Policy, also chooses victims at MaxObjects and MaxBytes
+	// governsBounds is set if the rule, rather than Config.Policy, also chooses the victims when
+	// MaxObjects or MaxBytes is exceeded.
 	governsBounds bool
 }
 
 // SetRule changes the table's eviction rule. It takes no lock, and does not evict anything itself.
 func (t *Table) SetRule(r eviction.Rule) {
 	chosen := r
-	// evicted keys survive elsewhere, so use the default policy
+	// If evicted keys survive elsewhere, eviction loses nothing, so use the default policy.
 	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) {
 		r.Policy = eviction.Policy{}
 	}
@@ -68,7 +70,8 @@ func (t *Table) Admit() bool {
 		return true
 	}
 	t.evictToBounds()
-	// may still be over the limit: on a replica the primary evicts, and a freeze postpones eviction
+	// The table may still be over its limit, because a replica leaves eviction to the primary and a
+	// freeze postpones it. Refuse the write only if there is nothing to evict.
 	return !t.Refuses()
 }
 
@@ -120,7 +123,8 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 		at, _ := head.Ends()
 		return at
 	case atomic.LoadUint64(&e.accessed)&wasRead != 0:
-		// a key that was read ages half as fast, since most unread keys will never be read
+		// A key that has been read ages half as fast, because most keys that have not been read yet
+		// never will be.
 		return (e.lastUse() + now) / 2
 	}
 	return e.lastUse()

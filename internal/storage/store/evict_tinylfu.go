@@ -43,10 +43,11 @@ type lfuState struct {
 	evicted       [2]uint64 // evictions by side: [0] from outside the window, [1] from the window
 }
 
-// A ghost remembers an evicted key.
+// A ghost remembers the use count of an evicted key, in case the key comes back.
 type ghost struct {
 	check uint16 // low bits of the key's hash
-	// use count << 1; the low bit is set if the key was evicted from the window
+	// uses is the use count shifted left by 1. The low bit is set if the key was evicted from the
+	// window.
 	uses  uint8
 	epoch uint8
 }

@@ -23,7 +23,8 @@ type evictionClass uint8
 const (
 	caches evictionClass = iota
 	sessions
-	// this and the next class hold the tables with a Config.Order, for SetCopyRoom
+	// replicatedCaches and replicatedSessions contain only the tables with a Config.Order. They are
+	// used to enforce the capacity set by SetCopyRoom.
 	replicatedCaches
 	replicatedSessions
 	numClasses
@@ -321,7 +322,7 @@ func (t *Table) walkEvictable(s *shard, n int, visit func(e *Entry, slot uint32)
 	if n == 0 {
 		return 0
 	}
-	// larger than any slot count and so coprime to it: the walk visits each slot once
+	// The prime is larger than any number of slots, so the walk visits each slot once.
 	const prime = 2654435761
 	used := uint64(s.used)
 	slot, stride := rand.Uint64N(used), prime%used

@@ -109,7 +109,8 @@ func (s *shard) expiredKeys(now int64) (keys []string) {
 		if ok && at <= now {
 			keys = append(keys, e.Key())
 		}
-		// even if expired: a replica keeps an idle key until the primary removes it
+		// Include keys that have already expired, because a replica keeps an idle key until the
+		// primary removes it.
 		if ok {
 			s.earliestExpiry = min(s.earliestExpiry, at)
 		}

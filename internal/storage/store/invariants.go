@@ -11,6 +11,7 @@ import (
 // The table must not be in use.
 func (t *Table) Check() {
 	var elements, dead, markers, bytes, deadBytes int64
+	// Recount everything from the entries.
 	for i := range t.shards {
 		s := &t.shards[i]
 		t.checkShard(s)
@@ -30,6 +31,7 @@ func (t *Table) Check() {
 			}
 		}
 	}
+	// The table's counters must agree with the recount, and the table must be within its bounds.
 	found := [...]int64{elements, dead, markers, bytes, deadBytes}
 	counted := [...]int64{t.elements.Load(), t.dead.Load(), t.markers.Load(), t.bytes.Load(), t.deadBytes.Load()}
 	invariant.Check(counted == found, "the counters are %v, the entries give %v", counted, found)
@@ -65,6 +67,7 @@ func (t *Table) checkShard(s *shard) {
 			weighed.volatile++
 		}
 	}
+	// Each entry must have exactly one cell in the index.
 	for _, cell := range s.index {
 		if cell != 0 {
 			cells++

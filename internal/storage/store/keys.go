@@ -13,7 +13,8 @@ import "slices"
 // so that each memory page is loaded once rather than once per shard. The result keeps that order,
 // because writing the reply reads the keys again.
 func (t *Table) Keys(now int64, match func(key string) bool) []string {
-	// kept in pieces, since growing one slice would leave four times its size as garbage
+	// Collect the keys in pieces, because growing a single slice would leave four times its size as
+	// garbage.
 	var found [MaxShards][][]string
 	var turns []int // the shard of each piece
 	var removals [MaxShards]uint32

@@ -4,8 +4,7 @@
 
 package store
 
-// prefetch has the processor bring the cache line of an address, without
-// waiting for it.
+// prefetch asks the CPU to load the cache line at address p, and returns without waiting.
 //
 //go:noescape
 func prefetch(p uintptr)

@@ -33,7 +33,8 @@ func (t *Table) Get(now int64, key string) (el cache.Element, ok bool) {
 	}
 	e.load(&el)
 	t.runlock(s)
-	// the fields are expired for this reader, but the horizon has not reached them
+	// These fields have expired for this reader, but may not be removed yet (see Horizon). Hide
+	// them.
 	if fieldsDue {
 		return withoutDueFields(el, now)
 	}
@@ -120,6 +121,7 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 		result = Miss
 	case e.form == cache.FormBytes && (e.attr.Eternal || (now != 0 && !e.Expired(now))):
 		s.hits.Add(1)
+		// Skip touch where nothing depends on the time of the read.
 		if r := t.rule.Load(); t.policy != ByStamp || !e.attr.Eternal || r.Database || r.tracksUses {
 			t.touch(s, e, now)
 		}
@@ -184,6 +186,7 @@ func (t *Table) View(now int64, key string, kind collection.Kind, f func(*collec
 	if e == nil || e.state != cache.Live || e.Expired(now) {
 		return false
 	}
+	// A packed collection is read through a pooled Unpacker, to avoid allocating.
 	c := e.boxedCollection()
 	if e.holdsPackedCollection() {
 		u := unpackers.Get().(*collection.Unpacker)

@@ -37,7 +37,8 @@ type Record struct {
 	// Whole and PurgeAfter are inputs to Table.Store. They are zero in a record that was read from
 	// a table.
 	Whole string // see cache.Command.Whole
-	// for a tombstone: the time that must be stable before purging, if later than its stamp
+	// PurgeAfter is the time that must be stable before a tombstone is purged, if that is later
+	// than the tombstone's stamp.
 	PurgeAfter uint64
 }
 
@@ -126,7 +127,7 @@ const evictedMarker cache.State = 255
 // strings in Prev.
 type Write struct {
 	Now int64 // ms since 1970
-	// the time against which the TTL of a version from another node is checked
+	// LogTime is the time against which the TTL of a version from another node is checked.
 	LogTime int64
 	Hash    uint64 // hash of the key
 	Prev    Record // the key's previous record; zero unless Found

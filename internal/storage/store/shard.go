@@ -37,9 +37,11 @@ type shard struct {
 
 	seed   uint64 // the table's hash seed
 	number int    // index in Table.shards
-	// one cell per entry; linear probing; length a power of two; 1/16 to 3/4 full
+	// index is a hash table with linear probing and one cell per entry. Its length is a power of
+	// two, and it is kept between 1/16 and 3/4 full.
 	index []uint32
-	// the bits of a cell that hold the slot: the largest index length so far, minus 1
+	// slotMask selects the bits of a cell that hold the slot. It is the largest index length so
+	// far, minus 1.
 	slotMask  uint32
 	chunks    []*chunk                    // an entry keeps its slot, and so its address, until it is removed or compact runs
 	layout    atomic.Pointer[shardLayout] // index and chunks for Warm, which takes no lock
@@ -48,7 +50,8 @@ type shard struct {
 	removals  uint32                      // incremented whenever a slot is freed; may wrap around
 	valueless int                         // number of entries that are not live
 	ranked    bool                        // pos and the heaps are built; until then they are empty
-	// heap position by slot; kept outside the entries so that sifting need not load them
+	// pos maps a slot to its position in a heap. It is separate from the entries, so that sifting
+	// does not have to load them.
 	pos        []uint32
 	live       evictHeap // elements; with ByFrequency, only those in the admission window
 	dead       evictHeap // tombstones and other entries without a value
@@ -61,14 +64,15 @@ type shard struct {
 	snapshots []*snapshotPart // the snapshots in progress
 	newest    uint64          // upper bound on the stamp times of all entries
 
-	// passes over the slots that release the lock midway; they block compaction
+	// activePasses counts the running passes over the slots that release the lock midway. They
+	// block compaction.
 	activePasses    atomic.Int32
 	reports         useReports
 	tally           shardTally
 	sparesPermanent bool // see evict_volatile.go; changed only with Table.evicting held as well
 
 	evictable atomic.Int64 // evictable weight last seen by Budget.evictableLately; needs no lock
-	// buffer that lets a key with an inline TTL be evicted without allocating
+	// victimAttr is a buffer that lets a key with an inline TTL be evicted without allocating.
 	victimAttr cache.Attributes
 
 	// earliestExpiry is a time (Unix ms) before which no element of the shard expires, or 0 if
@@ -156,7 +160,7 @@ func (s *shard) insert(hash uint32) (*Entry, uint32) {
 	return e, slot
 }
 
-// largeIndex is the length from which rebuilding an index takes milliseconds.
+// largeIndex is the index length at which a rebuild starts to take milliseconds.
 const largeIndex = 1 << 15
 
 // indexCapacity returns how many entries the index holds before it doubles. All shards fill at the

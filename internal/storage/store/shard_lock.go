@@ -12,7 +12,8 @@ package store
 // running goroutines. Single-key writers hold entryLock together with mu. Passes over a whole shard
 // need not hold it.
 const (
-	// a put into a large region has about five cache misses while it holds the lock
+	// spinTries has to cover a put into a large region, which has about five cache misses while it
+	// holds the lock.
 	spinTries  = 100
 	pauseTurns = 40 // loop iterations between two tries, about 20 ns
 )

@@ -19,7 +19,7 @@ type Snapshot struct {
 	parts      []*snapshotPart // by shard
 
 	copying sync.Mutex // guards sink and err; taken before a shard's lock
-	sink    Sink       // nil after the end
+	sink    Sink       // nil after Close
 	err     error
 
 	mu     sync.Mutex // guards the queue; taken under a shard's lock
@@ -173,7 +173,7 @@ func (m *Snapshot) copyStep(s *shard, p *snapshotPart, from uint32) error {
 			// Boxed values and collections are queued, and reach the sink after the shard is
 			// unlocked.
 			m.enqueue(e)
-		// only lend the bytes, so that the next write can still reuse their memory
+		// Only lend the bytes to the sink, so that the next write can still reuse their memory.
 		default:
 			lent = cache.Element{Key: e.LentKey(), Value: cache.Value{Bytes: e.Bytes(), Form: e.form}, Attr: e.AttrIn(&attr),
 				Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}

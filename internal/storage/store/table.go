@@ -52,10 +52,11 @@ type Table struct {
 	shards         []shard                    // the length is a power of two
 	traits         traitCache                 // also pads the fields that reads use away from the counters' cache line
 
-	// serializes evictions, so that two writers do not both evict for one excess; taken before a
-	// shard's lock
+	// evicting serializes evictions, so that two writers that see one element too many do not evict
+	// two. It is taken before a shard's lock.
 	evicting sync.Mutex
-	// round-robin position of evictCold and evictVolatile; guarded by evicting
+	// nextShard is the round-robin position of evictCold and evictVolatile. It is guarded by
+	// evicting.
 	nextShard int
 
 	pool       victimPool  // victims for evictSampled; guarded by evicting

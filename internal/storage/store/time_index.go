@@ -45,7 +45,7 @@ const timeIndexIdle = 60_000
 func (t *Table) Since(now, from int64, n int, yield func(at int64, key string)) (next int64) {
 	found, next := t.since(now, from, max(n, 1))
 	for _, d := range found {
-		// still yield a key that has just left memory, as it may not be on disk yet
+		// A key that has just left memory is still yielded, because it may not be on disk yet.
 		if !t.expiredInMemory(now, d.key) {
 			yield(d.at, d.key)
 		}
@@ -89,7 +89,7 @@ func (t *Table) indexByTime() {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
-		// from here on writers update the index, even while the lock is released below
+		// From here on writers update the index, including while the lock is released below.
 		s.byTime = &t.byTime
 		s.activePasses.Add(1)
 		for slot := uint32(0); slot < s.used; slot++ {

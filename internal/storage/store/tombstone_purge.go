@@ -23,7 +23,8 @@ type purgeQueue struct {
 	next int // index of the first reference that has not been processed
 }
 
-// minPurgeQueue is the length up to which stale references are not removed.
+// minPurgeQueue is the slack in a purge queue's length, so that short queues are not searched for
+// stale references.
 const minPurgeQueue = 64
 
 // indexTombstone adds a tombstone to the purge queue. When the queue grows beyond twice the number

@@ -46,7 +46,8 @@ func (t *Table) RecordAccess(now int64, key string, at int64) (later bool) {
 // Flags in the low bits of Entry.accessed under the ByStamp policy. Writes preserve them.
 const (
 	wasRead = 1 << iota
-	// the recorded read was reported to the peers when it happened, or came from a peer
+	// wasSent is set if the recorded read was reported to the peers when it happened, or came from
+	// a peer.
 	wasSent
 	readBits = wasRead | wasSent
 )

@@ -21,7 +21,8 @@ const (
 	frequencyShift = 2 // the counter is stored above readBits
 	maxFrequency   = 255
 	frequencyBits  = maxFrequency << frequencyShift
-	// initial count; counters are stored XORed with it, so that zero bits decode to it
+	// newFrequency is the count of a new key. Counters are stored XORed with it, so that an entry
+	// whose bits are zero has this count.
 	newFrequency = 5
 )
 

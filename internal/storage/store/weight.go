@@ -77,7 +77,7 @@ type shardTally struct {
 	live, dead    int64
 	volatile      int   // number of live entries with a TTL
 	volatileBytes int64 // weight of the live entries with a TTL
-	// weight of free slots, heaps and spare index space, as of the last reweigh
+	// overhead is the weight of free slots, heaps and spare index space, as of the last reweigh.
 	overhead   int64
 	unreported int64 // net change in weight that has not been added to the Budget yet
 }

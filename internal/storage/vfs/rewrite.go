@@ -34,6 +34,7 @@ func RewriteRange(f File, from, to int64) error {
 	}
 	from -= from % maxPageSize
 	to = min((to+maxPageSize-1)/maxPageSize*maxPageSize, size)
+	// Handle one piece at a time: read it, drop it from the page cache, and write it back.
 	buf := make([]byte, min(max(to-from, 0), rewriteStep))
 	for from < to {
 		end := min(from-from%rewriteStep+rewriteStep, to)
