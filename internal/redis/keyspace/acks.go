@@ -9,14 +9,22 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// writeTracker records to which regions a session has written, for what has to follow.
+// A writeTracker records which regions a session has written to, so that the session can wait for
+// acknowledgements and keyspace events afterwards.
 type writeTracker struct {
-	unacked       Regions // with Acks, in the current request
-	unackedSince  int64   // no later than the first of those writes
-	deferred      Regions // with a backing tier, in earlier requests; see DeferAcks
+	// unacked holds the regions written by the current request whose settings require
+	// acknowledgements. unackedSince is a time in ms no later than the first of these writes.
+	unacked      Regions
+	unackedSince int64
+	// deferred holds the regions for which earlier requests still have to wait for a backing tier;
+	// see DeferAcks.
+	deferred      Regions
 	deferredSince int64
-	unsettled     Regions // since the last SettleEvents, while regions are watched
-	written       Regions // for Acknowledged
+	// unsettled holds the regions written since the last SettleEvents. It is filled only while
+	// events are being watched.
+	unsettled Regions
+	// written holds every region that the session has written to, for Acknowledged and Synced.
+	written Regions
 }
 
 // NoteWrite records that a region is about to be written to. The methods of the session call it
@@ -32,7 +40,8 @@ func (s *Session) NoteWrite(r *Region) {
 	s.NoteForwarded(r)
 }
 
-// NoteForwarded is NoteWrite for a write whose acknowledgements the primary waits for.
+// NoteForwarded records that a write to a region is about to be forwarded to the primary. The
+// primary waits for the acknowledgements, so the session does not.
 func (s *Session) NoteForwarded(r *Region) {
 	w := &s.writes
 	if s.space.WatchingEvents() {
@@ -46,8 +55,8 @@ func (s *Session) NoteForwarded(r *Region) {
 	}
 }
 
-// deferFlush reports whether a write to a region is to be held back, because the loop will send it
-// together with others.
+// deferFlush reports whether a write to r should be held back from peers. If the session runs in an
+// event loop, it registers r with the loop, which sends several writes together.
 func (s *Session) deferFlush(r *Region) bool {
 	if s.loop == nil {
 		return false
@@ -56,8 +65,9 @@ func (s *Session) deferFlush(r *Region) bool {
 	return true
 }
 
-// Finish ends a request. It waits, outside the gate, for the acknowledgements that the regions'
-// settings demand. The error takes the place of the request's reply.
+// Finish ends a request. It waits, outside the command lock, for the acknowledgements that the
+// regions' settings require. If it returns an error, the client must get that error instead of the
+// request's reply.
 func (s *Session) Finish() error {
 	s.EndRequest()
 	if len(s.writes.unacked) == 0 {
@@ -66,7 +76,8 @@ func (s *Session) Finish() error {
 	return awaitAcks(s)
 }
 
-// EndRequest is Finish for a session that cannot wait.
+// EndRequest releases the values fetched for the current request. It does not wait for
+// acknowledgements, so a session that must not block calls it instead of Finish.
 func (s *Session) EndRequest() {
 	if s.fetchedBytes > 0 || len(s.fetched) > 0 {
 		s.dropFetched()
@@ -85,7 +96,8 @@ func awaitAcks(s *Session) error {
 	return unacked.awaitAcks(s.ctx, s.writes.unackedSince)
 }
 
-// TakeAcks returns the wait of Session.Finish for another goroutine, or nil if there is nothing to wait for.
+// TakeAcks returns a function that waits for the acknowledgements of the current request, so that
+// another goroutine can do the waiting. It returns nil if there is nothing to wait for.
 func TakeAcks(s *Session) (await func() error) {
 	if len(s.writes.unacked) == 0 {
 		return nil
@@ -95,8 +107,12 @@ func TakeAcks(s *Session) (await func() error) {
 	return func() error { return unacked.awaitAcks(s.ctx, since) }
 }
 
-// DeferAcks may precede Finish or TakeAcks. If the request waits only for backing tiers, it leaves that to TakeDeferred, so
-// that a pipeline costs one round trip to the tier. With crowded that wait has to come before the next request.
+// DeferAcks postpones the current request's wait for acknowledgements if the request waits only for
+// backing tiers. The wait is later returned by TakeDeferred, so a whole pipeline costs one round
+// trip to the tier. Call DeferAcks before Finish or TakeAcks.
+//
+// If crowded is true, the tier is falling behind, and the caller must do the deferred wait before
+// the next request.
 func DeferAcks(s *Session) (crowded bool) {
 	w := &s.writes
 	if len(w.unacked) == 0 || !w.unacked.All(func(r *Region) bool { return r.Backed() && r.backing.IsOnlyAck() }) {
@@ -112,7 +128,8 @@ func DeferAcks(s *Session) (crowded bool) {
 // HasDeferred reports whether TakeDeferred would return a wait.
 func HasDeferred(s *Session) bool { return len(s.writes.deferred) > 0 }
 
-// TakeDeferred is TakeAcks for the requests that DeferAcks has taken.
+// TakeDeferred returns a function that waits for the acknowledgements postponed by DeferAcks, or
+// nil if there are none.
 func TakeDeferred(s *Session) (await func()) {
 	if !HasDeferred(s) {
 		return nil
@@ -131,8 +148,9 @@ func (rs Regions) awaitAcks(ctx context.Context, since int64) error {
 	return nil
 }
 
-// Acknowledged waits until want peers have all that the session has written, or ctx ends. It returns
-// how many have, in the region in which they are fewest.
+// Acknowledged implements WAIT. It blocks until want peers have acknowledged all of the session's
+// writes, or ctx is done. It returns the number of peers that have acknowledged, taking the minimum
+// over the regions written.
 func (s *Session) Acknowledged(ctx context.Context, want int) int {
 	for _, r := range s.writes.written {
 		r.sendHeld()
@@ -147,7 +165,7 @@ func (s *Session) Acknowledged(ctx context.Context, want int) int {
 	return fewest
 }
 
-// The refusals of Synced. The first has the words of Redis.
+// Errors returned by Synced. errNoLocalFiles uses the same text as Redis.
 const (
 	errNoLocalFiles  = wire.Error("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
 	errSyncUnordered = wire.Error("ERR WAITAOF needs databases with Mode=ordered")
@@ -155,29 +173,35 @@ const (
 
 func (r *Region) persists() bool { return r.memory != nil && r.memory.Region.HasJournal() }
 
-// AllSyncable reports whether the order can sync the changes of all regions to this host's disk.
+// AllSyncable reports whether every region is ordered and persisted, so that the replicator can
+// sync its changes to this host's disk.
 func (rs Regions) AllSyncable() bool {
 	return !slices.ContainsFunc(rs, func(r *Region) bool { return !r.Ordered || !r.persists() })
 }
 
-// Synced waits until all that the session has written is synced to the disks of this host, if own is 1, and of so
-// many others, or until ctx ends. It returns the same two numbers for where that is so.
+// Synced implements WAITAOF. It blocks until the session's writes are synced to this host's disk
+// (if own is 1) and to the disks of the given number of other hosts, or until ctx is done. onOwn is
+// 1 if the writes are synced locally, and onOthers is the number of other hosts that have synced
+// them.
 func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers int, err error) {
 	regions := s.writes.written
 	if len(regions) == 0 {
 		regions = Regions{s.selected.db.Base}
 	}
+	// Reject requests that these regions cannot satisfy.
 	switch {
 	case regions.AllSyncable():
 	case own > 0 && !slices.ContainsFunc(regions, (*Region).persists):
 		return 0, 0, errNoLocalFiles
-	case own == 0 && s.Transaction().Active(): // it counts no host there, and so needs no order
+	// Inside a transaction the answer is always zero, so the mode does not matter.
+	case own == 0 && s.Transaction().Active():
 	case !regions.Ordered():
 		return 0, 0, errSyncUnordered
 	case own > 0:
 		return 0, 0, errNoLocalFiles
 	}
-	if s.Transaction().Active() { // its writes are not in the log yet
+	// A transaction's writes are not in the log yet, so no host has synced them.
+	if s.Transaction().Active() {
 		return 0, 0, nil
 	}
 	isOwn, onOthers := s.WritePermit.replicator.AwaitSynced(ctx, own > 0, others)
@@ -187,8 +211,8 @@ func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers 
 	return onOwn, onOthers, nil
 }
 
-// SettleEvents returns when the events of the session's writes have been handled. It is called
-// before their replies are sent.
+// SettleEvents blocks until the keyspace events of the session's writes have been handled. Call it
+// before sending the replies to these writes.
 func (s *Session) SettleEvents() {
 	for _, r := range s.writes.unsettled {
 		s.space.Settle(r)

@@ -14,39 +14,48 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Backing is a remote tier that has all keys of a region. So it lists them, and its failure is no miss. It comes and
-// goes while the region is in use.
+// A Backing is a backing tier: a remote server that stores all keys of a region, of which memory
+// caches a part. Key listings therefore come from the tier, and a failed read is an error rather
+// than a cache miss. The tier can be turned on and off while the region is in use.
 type Backing interface {
-	// Watch calls changed now, and under the exclusive gate whenever State or the Store's tiers have changed.
+	// Watch calls changed once immediately. It calls it again, under the exclusive command lock,
+	// whenever State or the Store's tiers change.
 	Watch(changed func())
-	// State reports whether the region has the tier, and whether that has been given all keys. Until then memory has.
+	// State reports whether the region has a backing tier, and whether all keys have been copied to
+	// the tier. Until they have, memory holds all keys.
 	State() (backed, whole bool)
-	// NeedsPrimary reports whether this host is a follower whose tiers, of any kind, may lack a key or a write.
+	// NeedsPrimary reports whether this host is a replica whose tiers, of any kind, may be missing
+	// a key or a write.
 	NeedsPrimary() bool
-	// Pin precedes a read of a key. It returns nil without the tier, and on another host than the primary.
+	// Pin starts tracking a key, and must be called before the key is read from the tier. It
+	// returns nil if there is no tier or this host is not the primary.
 	Pin(key string) Pin
-	// Pinned returns what a pin knows of a key. The element may have expired.
+	// Pinned returns the state of a pinned key. known is false if no pin has that state. The
+	// element may have expired.
 	Pinned(key string) (e cache.Element, found, known bool)
-	// IsOnlyAck reports whether a write waits for nothing but the tier. Such a wait cannot fail.
+	// IsOnlyAck reports whether the backing tier is the only thing a write has to wait for. That
+	// wait cannot fail.
 	IsOnlyAck() bool
 	// Crowded reports whether a writer has to wait for the tier before its next write.
 	Crowded() bool
 	// Count returns how many keys match.
 	Count(ctx context.Context, match func(key string) bool) (int, error)
-	// Scan returns about n keys, and a cursor of 45 bits, which is 0 at the end.
+	// Scan returns about n keys and the next cursor, which has 45 bits and is 0 at the end.
 	Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error)
 }
 
-// A Pin follows the changes of a key, from the result of a read on.
+// A Pin keeps a key available while a command needs it. Fill stores the result of reading the key,
+// and the pin tracks later changes until Release.
 type Pin = interface {
 	Fill(e cache.Element, found bool)
 	Release()
 }
 
-// Backed reports whether the region has such a tier at present.
+// Backed reports whether the region currently has a backing tier.
 func (r *Region) Backed() bool { return r.backed.Load() }
 
-// CountBacked returns how many keys that tier has, unless memory has them all.
+// CountBacked returns the number of keys in the backing tier. counted is false if memory holds all
+// keys, in which case the caller should count memory instead.
 func (r *Region) CountBacked(ctx context.Context) (n int, counted bool, err error) {
 	if !r.tierHasAllKeys.Load() {
 		return 0, false, nil
@@ -58,7 +67,8 @@ func (r *Region) CountBacked(ctx context.Context) (n int, counted bool, err erro
 	return n, true, err
 }
 
-// tierTurnedOff reports whether a listing has failed because the tier was turned off meanwhile. Memory then has all keys.
+// tierTurnedOff reports whether a listing failed because the backing tier was turned off meanwhile.
+// Memory then holds all keys.
 func (r *Region) tierTurnedOff(err error) bool {
 	backed, _ := r.backing.State()
 	return err != nil && !backed
@@ -86,16 +96,18 @@ func (l keyLister) count(r *Region) int {
 	return r.Len()
 }
 
-// failRead makes the current command fail, and keeps it from writing.
+// failRead handles an error from reading a key in r. If the error cannot be treated as a cache
+// miss, it fails the current command and prevents its writes.
 func failRead(s *Session, r *Region, err error) {
 	if r.Backed() {
 		failWithReadError(s, err)
-	} else if errors.Is(err, cache.ErrLoading) { // its disk has lost keys that another host has
+	} else if errors.Is(err, cache.ErrLoading) { // The region's disk has lost keys that another host still has.
 		failWithReadError(s, ErrLoading)
 	}
 }
 
-// failWithReadError is failRead whatever has become of the tier.
+// failWithReadError fails the current command with err and prevents its writes. It does nothing if
+// err is nil, if a transaction is being committed, or if the command has already failed this way.
 func failWithReadError(s *Session, err error) {
 	if err == nil || s.committing || s.readErr != nil {
 		return
@@ -107,7 +119,8 @@ func failWithReadError(s *Session, err error) {
 	s.Transaction().Refuse(err)
 }
 
-// TakeReadError follows a command, and returns what replaces its reply.
+// TakeReadError returns and clears the error of a read that failed during the last command. If it
+// is not nil, it replaces the command's reply.
 func TakeReadError(s *Session) (err error) {
 	if s.readErr != nil {
 		err, s.readErr = s.readErr, nil
@@ -115,7 +128,9 @@ func TakeReadError(s *Session) (err error) {
 	return err
 }
 
-// scanStored is Store.Scan of all keys, wherever they are.
+// scanStored returns about n key names of r, starting at a position, and the next position. It
+// lists the backing tier if that has all keys, and the Store otherwise. It ignores the write
+// buffer.
 func (l keyLister) scanStored(r *Region, from uint64, n int) (names []string, next uint64) {
 	if !r.tierHasAllKeys.Load() {
 		return r.Scan(from, n)
@@ -123,7 +138,9 @@ func (l keyLister) scanStored(r *Region, from uint64, n int) (names []string, ne
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
 		page, cursor, err := r.backing.Scan(l.Session.ctx, next, n)
-		if r.tierTurnedOff(err) { // the caller would take a cursor of memory for one of the tier
+		// Return all keys at once, because the caller would mistake a memory cursor for a tier
+		// cursor.
+		if r.tierTurnedOff(err) {
 			return r.Scan(0, math.MaxInt)
 		}
 		failWithReadError(l.Session, err)

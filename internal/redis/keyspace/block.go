@@ -14,35 +14,39 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A session that writes to a key carries out the reads that wait for it, the oldest first, before
-// its own next command, as in Redis. After a write by a peer one of the blocked clients does.
+// This file implements blocking reads such as BLPOP and XREAD. As in Redis, a session that writes
+// to a key serves the reads blocked on that key, oldest first, before it runs its own next command.
+// After a write by a peer, one of the blocked clients or Keyspace.Run serves them.
 
-// A Read is a command that answers from the first of its keys that has something. Its keys are
-// views of the request, which stays in its buffer while the client is blocked.
+// A Read describes a command that answers from the first of its keys that has data. Keys points
+// into the request, which stays in its buffer while the client is blocked.
 type Read struct {
 	Keys        [][]byte
-	Destination []byte // the key to which it moves the item, or nil
+	Destination []byte // the key that the item is moved to, or nil
 	Kind        collection.Kind
-	End         collection.End // from which a pop takes
-	Blocks      bool           // it waits if no key has anything
-	Timeout     time.Duration  // 0: for ever
-	// FromEnd says that it names the end of a stream, which the command replaces by an ID in its request.
+	End         collection.End // the end that a pop takes from
+	Blocks      bool           // wait if none of the keys has data
+	Timeout     time.Duration  // 0 means no timeout
+	// FromEnd is set if the read starts at the end of a stream ($). The command replaces that
+	// marker with a concrete ID in its request.
 	FromEnd bool
-	// Try carries out the read on one key. It writes nothing unless it has answered.
+	// Try attempts the read on one key. It writes to w only if it reports answered.
 	Try func(ks *Session, w *wire.Writer, key []byte) (answered bool, err error)
-	// Ready is set for a read of a consumer group, which takes entries from a stream that stays. It reports
-	// whether Try would answer. Such a read is also tried, and fails, when a key is removed or replaced.
+	// Ready is set only for consumer group reads, which consume entries without removing the
+	// stream. It reports whether Try would answer. A group read is also tried, and fails, when its
+	// key is removed or replaced.
 	Ready func(stream *collection.Collection) bool
 }
 
-// consumes reports whether the read is a write too.
+// consumes reports whether the read also modifies the key, as pops and consumer group reads do.
 func (r *Read) consumes() bool { return r.Kind != collection.Stream || r.Ready != nil }
 
-// Due reports whether the read is to be tried on an element, or on the absence of one.
+// Due reports whether the read should be tried, given the current element of one of its keys. found
+// is false if the key does not exist.
 func (r *Read) Due(e *cache.Element, found bool) bool {
 	ofKind := found && collection.KindOf(&e.Value) == r.Kind
 	if r.Ready == nil {
-		return ofKind // as in Redis, it goes on waiting while the key has another type
+		return ofKind // As in Redis, the read keeps waiting while the key has another type.
 	}
 	if !ofKind {
 		return true
@@ -54,32 +58,36 @@ func (r *Read) Due(e *cache.Element, found bool) bool {
 // A Waiter is a blocked Read.
 type Waiter struct {
 	Read
-	// Term is that in which a pop of an ordered region has blocked, and in which alone it is served; else nil.
+	// Term is the primary's term in which a consuming read of an ordered region blocked. The read
+	// is served only in that term. It is nil if the read is not tied to a term.
 	Term *replication.Term
-	// Span has the changes of such a pop, once it has been served.
+	// Span is the part of the log that holds the read's changes, once it has been served.
 	Span replication.Span
 
 	keys    []Key   // Read.Keys, resolved
-	regions Regions // that it reads or writes
-	pins    []Pin   // of those keys and the destination, beside a backing tier
+	regions Regions // the regions that the read uses
+	pins    []Pin   // pins on keys and Destination, in regions with a backing tier
 
-	// Another goroutine carries out the read, so it has a session and a reply of its own. They are used
-	// under the exclusive gate, and by the blocked client after served is closed.
+	// Another goroutine serves the read, so the Waiter has its own session and reply buffer. They
+	// are used under the exclusive command lock, and by the blocked client after served is closed.
 	session *Session
 	reply   wire.Writer
 	err     error
 	served  chan struct{}
-	deliver func(reply []byte, err error) // in place of served; see Delegate
+	deliver func(reply []byte, err error) // if set, called instead of closing served; see Delegate
 }
 
-// noReplyMemory leaves a large reply to the blocked client itself: one entry of a stream may serve thousands at once.
+// noReplyMemory refuses to reserve memory for a large reply, so the blocked client has to build
+// that reply itself. One stream entry may wake thousands of clients at once.
 type noReplyMemory struct{}
 
 func (noReplyMemory) Reserve(int) bool { return false }
 
-// Block registers a read that has found nothing. The owner of the session waits for it when the
-// command has returned: see TakeWaiter. Block returns false if the command has to answer with null:
-// the read does not block, or is part of a transaction or a script. w is the command's writer.
+// Block registers a read that found no data. After the command returns, the owner of the session
+// gets the Waiter from TakeWaiter and waits on it. w is the command's reply writer.
+//
+// Block returns false if the command must reply with null instead, because the read is non-blocking
+// or is part of a transaction or script.
 func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	if !r.Blocks || s.atomic {
 		return false, nil
@@ -88,10 +96,12 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		return false, s.readErr
 	}
 	waiter := &Waiter{Read: r}
-	if s.tx != nil { // the member that forwarded the command waits, and repeats it
+	// In an exact region, the host that forwarded the command waits and retries it.
+	if s.tx != nil {
 		s.waiter = waiter
 		return true, nil
 	}
+	// Copy the keys, and make sure that writes by peers and other APIs wake the read.
 	for _, key := range r.Keys {
 		k := s.Key(key).Clone()
 		if err := s.space.followWrites(k.Region); err != nil {
@@ -103,12 +113,16 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.keys = append(waiter.keys, k)
 		waiter.regions = waiter.regions.With(k.Region)
 	}
+	// The read is served under the command lock, where it must not wait for a backing tier, so pin
+	// its keys.
 	if r.Destination != nil {
 		waiter.regions = waiter.regions.With(s.Key(r.Destination).Region)
 		waiter.pinForWait(s.now, s.Key(r.Destination))
 	}
 	waiter.pinForWait(s.now, waiter.keys...)
 	EndBatch(s)
+	// Give the waiter its own session, which inherits the client's identity and, for a consuming
+	// read, the current term.
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected, AllowOOM: true}
 	waiter.session.Origin, waiter.session.Repeated = s.Origin, true
 	waiter.session.writes.written = s.writes.written
@@ -117,7 +131,8 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.session.WritePermit = WritePermit{replicator: s.WritePermit.replicator, held: waiter.Term}
 	}
 	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Ceiling: w.Ceiling, Room: noReplyMemory{}}
-	if w.Admit != nil { // the blocked session must not be used by the one that serves it
+	// The goroutine that serves the read must not use the blocked client's session.
+	if w.Admit != nil {
 		waiter.reply.Admit = waiter.session.Reserve
 	}
 	waiter.served = make(chan struct{})
@@ -135,7 +150,7 @@ func (s *Session) TakeWaiter() *Waiter {
 	return w
 }
 
-// followWrites lets blocked reads learn of the writes of peers and other APIs to a region.
+// followWrites makes sure that blocked reads are woken when peers or other APIs write to r.
 func (k *Keyspace) followWrites(r *Region) error {
 	if r.memory == nil {
 		return k.watchForBlockedReads()
@@ -149,7 +164,9 @@ func (k *Keyspace) followWrites(r *Region) error {
 	return nil
 }
 
-// followRemovals is followWrites for removals. A region that is followed by its events needs no more.
+// followRemovals makes sure that blocked reads are woken when keys of r are removed. A region
+// without direct memory access needs nothing here, because followWrites subscribes to all its
+// events.
 func (k *Keyspace) followRemovals(r *Region) {
 	if r.memory == nil {
 		return
@@ -162,13 +179,14 @@ func (k *Keyspace) followRemovals(r *Region) {
 	})
 }
 
-// ServeWaiters carries out the blocked reads of keys that were written, if there are any.
+// ServeWaiters serves the blocked reads whose keys have been written, if there are any.
 func (s *Session) ServeWaiters() {
 	if !s.space.waiters.due.Load() {
 		return
 	}
 	if err := s.LockUnlessBusy(); err != nil {
-		s.space.waiters.wakeIfDue() // a BUSY reply must not wait for the script
+		// Leave the work to another goroutine, so that a BUSY reply does not wait for the script.
+		s.space.waiters.wakeIfDue()
 		return
 	}
 	defer s.Unlock()
@@ -185,18 +203,24 @@ func (k *Keyspace) serveWaitersLocked(now int64) {
 	}
 }
 
+// serveQueueLocked tries to serve the reads blocked on key, in order of arrival. The caller holds
+// the command lock exclusively.
 func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 	absent := false
 	for _, w := range queue {
+		// Once the key is gone, only consumer group reads still need an answer.
 		if absent && w.Ready == nil {
 			continue
 		}
 		exported := k.export.Load() != nil && !w.regions.Ordered()
-		if exported || !w.regions.Loaded() { // the item may have been taken elsewhere
+		// The region is reserved by an Export or is not loaded, so the item may already have been
+		// taken elsewhere.
+		if exported || !w.regions.Loaded() {
 			k.waiters.postponed.Store(true)
 			continue
 		}
-		if w.Term != nil && w.Term != k.config.Replicator.Executor.Term() { // it is on its way to the next primary
+		// The read blocked in an earlier term, and is being sent to the next primary.
+		if w.Term != nil && w.Term != k.config.Replicator.Executor.Term() {
 			continue
 		}
 		w.session.now = now
@@ -205,7 +229,9 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		if due && w.Destination != nil {
 			Require(w.session, w.Destination)
 		}
-		if w.session.Missed() { // it has blocked before the tier came, or on a follower
+		// A key is neither in memory nor pinned. The read blocked before the backing tier was
+		// turned on, or on a replica.
+		if w.session.Missed() {
 			w.err = ErrMissed
 			k.waiters.remove(w)
 			w.finish()
@@ -215,7 +241,8 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		if !due {
 			continue
 		}
-		w.reply.BeginReply(!w.consumes()) // then it can be repeated
+		// A read that consumes nothing can be repeated, so its reply may be refused for its size.
+		w.reply.BeginReply(!w.consumes())
 		w.session.WritePermit.BeginSpan()
 		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
 		w.Span = w.session.WritePermit.EndSpan()
@@ -238,19 +265,22 @@ func (w *Waiter) finish() {
 	close(w.served)
 }
 
-// Delegate takes the place of Wait for a read that another member has forwarded. deliver is called under the
-// exclusive gate and in the present term, unless withdraw has been called under the gate before.
+// Delegate arranges for deliver to be called when the read is served. It is used instead of Wait
+// for reads forwarded by another host. deliver runs under the exclusive command lock and in the
+// given term. Calling withdraw under the command lock before then cancels the read.
 func (w *Waiter) Delegate(term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
 	w.Term, w.deliver = term, deliver
-	w.reply.Room = nil             // no client can repeat the read here
-	w.session.writes.written = nil // the slice is that of a session which goes on
+	// The client is on another host, so it cannot repeat the read to build a large reply.
+	w.reply.Room = nil
+	w.session.writes.written = nil // The slice belongs to a session that is still in use.
 	return w.Cancel
 }
 
-// Cancel withdraws a read that nothing waits for. The caller holds the gate.
+// Cancel withdraws a read that no goroutine is waiting on. The caller holds the command lock.
 func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }
 
-// TakeWaits returns the results of TakeDeferred and TakeAcks for a read that has been served.
+// TakeWaits returns the acknowledgement waits of a read that has been served: the results of
+// TakeDeferred and TakeAcks.
 func (w *Waiter) TakeWaits() (delay func(), await func() error) {
 	DeferAcks(w.session)
 	return TakeDeferred(w.session), TakeAcks(w.session)
@@ -265,8 +295,8 @@ func (k *Keyspace) serveWaiters() {
 	k.serveWaitersLocked(now)
 }
 
-// Wait returns when the read has been served, or has been withdrawn because ctx ended. It does not
-// use the blocked session, which must have called MayWait.
+// Wait blocks until the read has been served, or withdraws the read when ctx is done. It does not
+// use the blocked client's session, which must have called MayWait.
 func (w *Waiter) Wait(ctx context.Context) (served bool) {
 	k := w.session.space
 	for {
@@ -283,7 +313,8 @@ func (w *Waiter) Wait(ctx context.Context) (served bool) {
 
 func (w *Waiter) withdraw() (served bool) {
 	k := w.session.space
-	k.commandLock.RLock() // reads are served under the exclusive gate
+	// Reads are served under the exclusive lock, so this read cannot be served during the check.
+	k.commandLock.RLock()
 	defer k.commandLock.RUnlock()
 	select {
 	case <-w.served:
@@ -294,8 +325,9 @@ func (w *Waiter) withdraw() (served bool) {
 	}
 }
 
-// Resume takes over the writes of a read that was served, and returns its outcome. After
-// wire.ErrNoRoom the owner of the session makes room for Wanted bytes, and calls Repeat.
+// Resume transfers the write tracking of a served read to the client's session, and returns the
+// read's reply. If the error is wire.ErrNoRoom, the caller must reserve Waiter.Wanted bytes and
+// call Waiter.Repeat.
 func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	unsettled := s.writes.unsettled.With(w.session.writes.unsettled...)
 	s.writes = w.session.writes
@@ -307,13 +339,15 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	return w.reply.B, w.err
 }
 
-// Missed reports whether a read that was served has to be sent to the primary again.
+// Missed reports whether the read ended because a key was not in memory, and must be sent to the
+// primary again.
 func (w *Waiter) Missed() bool { return w.err == ErrMissed }
 
-// Wanted is the size of the reply that lacked room.
+// Wanted returns the size of the reply for which there was not enough memory.
 func (w *Waiter) Wanted() int { return w.reply.Wanted }
 
-// Repeat carries out a read of streams again. Its entries may have been removed meanwhile.
+// Repeat runs a stream read again, in the client's own session. The entries may have been removed
+// meanwhile.
 func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error) {
 	s.Lock()
 	defer s.Unlock()
@@ -321,11 +355,12 @@ func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error)
 	return answered, cmp.Or(TakeReadError(s), err)
 }
 
-// RetryPostponed has the blocked reads tried again that were passed over while a region was not
-// loaded.
+// RetryPostponed retries the blocked reads that were skipped because a region was not loaded or was
+// reserved by an Export.
 func (k *Keyspace) RetryPostponed() {
 	postponed := k.waiters.postponed.Swap(false)
-	if o := k.config.Replicator; o != nil { // a refill reports no writes
+	// A full sync does not report individual writes, so retry whenever one has made progress.
+	if o := k.config.Replicator; o != nil {
 		transferred := o.Transferred()
 		refilled := k.waiters.transferred.Swap(transferred) != transferred
 		postponed = postponed || refilled

@@ -7,16 +7,20 @@ import (
 	"lateral/internal/db/cmdlock"
 )
 
-// A Bypass lets a read run while another session holds the gate exclusively, as the primary and its followers do for
-// most writes. The result counts if the log and the db.Tx show that none of its keys was written meanwhile.
+// A Bypass lets a read run while another session holds the command lock exclusively, as the primary
+// and its replicas do for most writes. The read is optimistic: its result is valid only if the log
+// and the db.Tx show that none of its keys was written meanwhile.
 type Bypass struct {
-	s         *Session
-	db        *db.DB
+	s  *Session
+	db *db.DB
+	// lastWhole is the log ticket of the last moment at which no group was partly applied.
 	lastWhole uint64
-	mark      uint64 // of db.Tx
+	mark      uint64 // result of db.Tx.Mark
 }
 
-// BeginBypass returns one if the gate is taken and the selected database allows it. If the gate is free it may share that.
+// BeginBypass starts a Bypass if the command lock is held exclusively by others and the selected
+// database supports bypassing. If the lock turns out to be free, the session may end up holding it
+// shared, and possible is false.
 func BeginBypass(s *Session) (b Bypass, possible bool) {
 	base := s.selected.db.Base
 	if s.shared || len(s.selected.db.Regions) > 1 {
@@ -26,18 +30,20 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	if d == nil {
 		return b, false
 	}
-	shared := s.space.commandLock.Try(cmdlock.Shared) // an Export does not concern this database
+	shared := s.space.commandLock.Try(cmdlock.Shared) // No need to check for an Export, which does not reserve this database.
 	s.shared = shared
 	s.ReadClock()
 	if shared || s.space.commandLock.Hold() != nil {
 		return b, false
 	}
-	// A transaction must not find a key live that this read has found expired.
+	// Use the same time as the lock holder, so that a transaction cannot see a key as live after
+	// this read has seen it as expired.
 	s.now, possible = base.memory.Region.Table().Budget().ReaderInstant(s.now)
 	return Bypass{s, d, s.WritePermit.replicator.Reads.LastWhole(), d.Tx().Mark()}, possible
 }
 
-// Allows reports whether a key has not been written since the bypass began, nor by the group that was open then.
+// Allows reports whether the result of reading key is valid. It is not if the key was written since
+// the bypass began, or by the group that was in progress at that time.
 func (b Bypass) Allows(key []byte) bool {
 	k := b.s.Key(key)
 	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.WritePermit.replicator.Reads.UnchangedSince(b.lastWhole, k.Name)

@@ -10,13 +10,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A command claims a large amount of memory before it allocates that, and before its first change. If the claim fails,
-// the command is refused, and the writes of its transaction are undone.
+// Before a command allocates a large amount of memory, and before it changes anything, it reserves
+// that amount. If the reservation fails, the command is refused and the writes of its transaction
+// are undone.
 
-// SharesValue reports whether the log and the queue for the disk refer to a value of a size, and do not copy it.
+// SharesValue reports whether the log and the disk queue refer to a value of this size instead of
+// copying it.
 func SharesValue(size int64) bool { return size > changelog.PartSize }
 
-// Budget returns that of the node, or one without a limit if no region is in its memory. It takes no lock.
+// Budget returns the node's memory budget, or an unlimited budget if no open region has direct
+// memory access. It takes no lock.
 func (k *Keyspace) Budget() *store.Budget {
 	for _, r := range k.Regions() {
 		if r.memory != nil {
@@ -26,7 +29,7 @@ func (k *Keyspace) Budget() *store.Budget {
 	return store.NoBudget
 }
 
-// Room returns what a command may take in all. It takes no lock.
+// Room returns the total number of bytes that one command may allocate. It takes no lock.
 func (s *Session) Room() int {
 	budget := s.space.Budget()
 	room := int(min(budget.WorkRoom(), math.MaxInt))
@@ -36,16 +39,20 @@ func (s *Session) Room() int {
 	return room
 }
 
-// A memoryReservation is the memory that the running command is about to allocate, so that commands beside it do not count on it.
+// A memoryReservation is the memory that the running command is about to allocate. Reserving it
+// keeps concurrent commands from counting on the same free memory.
 type memoryReservation struct {
-	active bool // EndReservations will follow; otherwise a claim is only a check
+	// active is true between BeginReservations and EndReservations. At other times Reserve only
+	// checks, and releases at once.
+	active bool
 	bytes  int64
 }
 
-// BeginReservations precedes a command, and EndReservations follows it.
+// BeginReservations makes later reservations last until EndReservations. Call it before running a
+// command.
 func (s *Session) BeginReservations() { s.reservation.active = true }
 
-// EndReservations releases what the command has claimed.
+// EndReservations releases the memory that the command has reserved.
 func (s *Session) EndReservations() {
 	s.reservation.active = false
 	if s.reservation.bytes > 0 {
@@ -58,8 +65,9 @@ func (s *Session) releaseReservation() {
 	s.reservation.bytes = 0
 }
 
-// Reserve returns why there is no room for bytes that the command is about to allocate. It replaces the command's earlier
-// claim. A large claim measures the heap, so a loop makes one only now and then.
+// Reserve reserves memory that the command is about to allocate, or returns an error if there is
+// not enough. It replaces the command's earlier reservation. A large reservation measures the heap,
+// so loops should not call Reserve on every iteration.
 func (s *Session) Reserve(bytes int) error {
 	if bytes < store.LeastWork {
 		return nil
@@ -78,7 +86,8 @@ func (s *Session) Reserve(bytes int) error {
 
 const errCannotStore = wire.LimitError("OOM the command would store more than 'maxmemory' has room for: store less, delete keys, or raise maxmemory")
 
-// ReserveToStore is Claim for a command that keeps some of the bytes as data.
+// ReserveToStore reserves bytes of working memory for a command that will keep stored bytes as
+// data. It also fails if maxmemory does not allow that much more data.
 func (s *Session) ReserveToStore(bytes, stored int) error {
 	if stored > store.LeastWork && !s.space.Budget().CanStore(int64(stored)) {
 		return errCannotStore
@@ -86,7 +95,9 @@ func (s *Session) ReserveToStore(bytes, stored int) error {
 	return s.Reserve(bytes)
 }
 
-// checkMemory returns why a transaction may not go on. Other hosts receive all its writes before they apply the first.
+// checkMemory returns an error if the transaction has grown too large to continue. The whole
+// transaction must fit in memory, because other hosts receive all its writes before they apply the
+// first.
 func (t Transaction) checkMemory() error {
 	s, d, bytes := t.s, t.s.writeBuffer, t.bytes()
 	switch {

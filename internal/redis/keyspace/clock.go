@@ -4,9 +4,10 @@ package keyspace
 
 import "time"
 
-// A command, transaction or script has one time, by which it reads, writes and counts lifetimes.
+// A command, transaction or script sees a single point in time, which it uses for all its reads,
+// writes and TTLs.
 
-// Now is NowIn for the region of the selected database.
+// Now returns the time of the current command on the clock of the selected database, in ms since 1970.
 func (s *Session) Now() int64 { return s.NowIn(s.selected.db.Base) }
 
 // NowIn returns the time of the current command on the clock of a region, in ms since 1970.
@@ -17,8 +18,10 @@ func (s *Session) NowIn(r *Region) int64 {
 	return s.now
 }
 
-// AheadIn returns by how many ms the clock of a region is ahead of that by which the client states absolute times.
-// That is the clock of the client's host, so a wrong one concerns no other. A script that has called TIME counts by that.
+// AheadIn returns how many ms the clock of r is ahead of the clock that the client uses for
+// absolute times, as in EXPIREAT. The client's clock is normally that of the host it is connected
+// to, so a wrong clock on one host does not affect other hosts' clients. A script that has called
+// TIME uses the clock that TIME reported.
 func (s *Session) AheadIn(r *Region) int64 {
 	switch {
 	case r.Forwarded || s.tx != nil:
@@ -30,8 +33,9 @@ func (s *Session) AheadIn(r *Region) int64 {
 	return r.Ahead()
 }
 
-// CommonAhead is AheadIn for times that the clients of all hosts compare, such as the ids of streams. It is 0 for
-// an exact database.
+// CommonAhead returns how many ms the selected database's clock is ahead of the time of day that
+// all hosts agree on. It is for times that clients of different hosts compare, such as stream IDs.
+// It is 0 for an exact region.
 func CommonAhead(s *Session) int64 {
 	base := s.selected.db.Base
 	switch {
@@ -43,7 +47,7 @@ func CommonAhead(s *Session) int64 {
 	return base.Ahead()
 }
 
-// ClientTime returns the present on the clock by which clients state absolute times.
+// ClientTime returns the current time on the clock that clients use for absolute times.
 func (s *Session) ClientTime() time.Time {
 	machine, base := time.Now(), s.selected.db.Base
 	if base.Forwarded {
@@ -53,13 +57,14 @@ func (s *Session) ClientTime() time.Time {
 		s.script.readTime = true
 	}
 	now := time.UnixMilli(base.Now() - s.AheadIn(base))
-	if now.Sub(machine).Abs() < 10*time.Millisecond { // the same clock, which has microseconds
+	if now.Sub(machine).Abs() < 10*time.Millisecond { // The clocks agree, so prefer the machine's, which has microseconds.
 		return machine
 	}
 	return now
 }
 
-// ReadClock renews Now, unless the session holds the gate exclusively.
+// ReadClock updates the time returned by Now, unless the session holds the command lock
+// exclusively.
 func (s *Session) ReadClock() {
 	if s.frozen > 0 {
 		return
@@ -85,8 +90,9 @@ func (s *Session) thaw() {
 	}
 }
 
-// Overtaken reports whether a key of the selected database may have been removed by a later time than Now.
-// A read of several keys under the shared gate may then have seen two instants.
+// Overtaken reports whether a key of the selected database may have been expired at a time later
+// than Now. If so, a multi-key read under the shared command lock may have seen two different
+// points in time.
 func (s *Session) Overtaken() bool {
 	for _, r := range s.selected.db.Regions {
 		if r.memory != nil && r.memory.Region.Table().ExpiredAfter(s.now) {
@@ -96,17 +102,17 @@ func (s *Session) Overtaken() bool {
 	return false
 }
 
-// A RegionAt is a region at the time of a command.
+// A RegionAt is a region together with the time of a command.
 type RegionAt struct {
 	*Region
 	now     int64
 	session *Session // nil outside a command
 }
 
-// Now returns that time.
+// Now returns the command's time on the region's clock, in ms since 1970.
 func (r RegionAt) Now() int64 { return r.now }
 
-// Ahead is Session.AheadIn.
+// Ahead returns how many ms the region's clock is ahead of the client's; see Session.AheadIn.
 func (r RegionAt) Ahead() int64 {
 	if r.session == nil {
 		return r.Region.Ahead()

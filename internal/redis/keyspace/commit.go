@@ -10,35 +10,39 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A commit repeats the writes of a draft on the regions, by the paths of single commands. Each has passed the
-// limits, and nothing expires or is evicted meanwhile, so it finds what the draft has found.
+// Committing a write buffer replays its writes on the regions, through the same code as single
+// commands. Each write has already passed the limit checks, and no key expires or is evicted
+// meanwhile, so the replay sees the state that the transaction saw.
 //
-// Outside ordered regions the gate does not exclude peers and other APIs. If one of them has written a key that
-// the draft has read and writes, the transaction starts again. The first write is conditional as well, which
-// makes "delete the lock if it is mine" one conditional write.
+// In regions that are not ordered, the command lock does not exclude peers and other APIs. If they
+// have changed a key that the transaction both read and wrote, the transaction restarts. The first
+// write is also made conditional on the version read, so that "delete the lock if it is mine" is a
+// single conditional write.
 
-// A commitStep is one write of a draft.
+// A commitStep is one buffered write, to be replayed at commit.
 type commitStep struct {
 	key   Key
 	value *stepValue // nil for a removal
 	op    cache.Op
-	event byte // see eventShift
+	event byte // number of the keyspace event; see eventShift
 }
 
-// A stepValue has either a value, or changes, or a source, or only a lifetime.
+// A stepValue is the payload of a commitStep. It holds a whole value, changes to a collection, the
+// source of a copy, or only a new TTL.
 type stepValue struct {
 	value      cache.Value
 	changes    collection.Changes
 	attr       *cache.Attributes
-	baseExpiry int64 // when the element that it builds on expires, or 0
+	baseExpiry int64 // expiry time in ms of the element that the write builds on, or 0
 	depends    cache.Dependency
 	isText     bool
-	source     *Key // of a copy
+	source     *Key // the key to copy from, or nil
 }
 
 var errRestart = errors.New("a key was written by a peer while the transaction ran")
 
-// outdated reports whether a key that the draft writes has changed since it was read.
+// outdated reports whether any key that the transaction both read and wrote has changed since it
+// was read.
 func (d *writeBuffer) outdated(now int64) bool {
 	for k, seen := range d.read {
 		if _, written := d.keys[k]; written && !seen.holds(now, k) {
@@ -48,7 +52,7 @@ func (d *writeBuffer) outdated(now int64) bool {
 	return false
 }
 
-// holds reports whether a key is still as it was read.
+// holds reports whether k still has the version recorded in c.
 func (c writeCondition) holds(now int64, k Key) bool {
 	e, found := k.Region.probe(now, k.Name)
 	if !found && c.generation != 0 {
@@ -57,15 +61,19 @@ func (c writeCondition) holds(now int64, k Key) bool {
 	return e.Stamp == c.stamp
 }
 
-// commit returns errRestart, before it has written anything, only if mayRestart is set. Any other error is the
-// failure of a tier or the stop of the node.
+// commit applies the buffered writes, commits the in-place writes, and runs the postponed effects.
+// If mayRestart is set, it may return errRestart, in which case nothing was written. Any other
+// error means that a tier failed or the node is stopping.
 func (d *writeBuffer) commit(s *Session, mayRestart bool) (err error) {
 	if mayRestart && d.outdated(s.now) {
 		return errRestart
 	}
+	// Replaying looks keys up again, which must not count as further hits and misses.
 	hits, misses := s.Hits, s.Misses
 	s.Writing, s.committing = true, true
 	defer func() { s.Hits, s.Misses, s.committing = hits, misses, false }()
+	// Continue after a failure, because earlier writes cannot be undone. The first error is
+	// returned.
 	for i := range d.steps {
 		var failure error
 		if i == 0 && mayRestart {
@@ -85,6 +93,8 @@ func (d *writeBuffer) commit(s *Session, mayRestart bool) (err error) {
 	return err
 }
 
+// applyFirst applies the first buffered write. If the transaction read that key, the write is
+// conditional on the version read, and a conflict returns errRestart.
 func (d *writeBuffer) applyFirst(s *Session) error {
 	first := &d.steps[0]
 	seen, wasRead := d.read[first.key]
@@ -94,14 +104,18 @@ func (d *writeBuffer) applyFirst(s *Session) error {
 	s.guard = new(seen)
 	err := first.apply(s)
 	s.guard = nil
-	if err == errRestart && seen.holds(s.now, first.key) { // reads bypass this memory, so a restart would end alike
+	// The conflict is with a version that reads do not see, so a restart would fail the same way.
+	// Write unconditionally.
+	if err == errRestart && seen.holds(s.now, first.key) {
 		return first.apply(s)
 	}
 	return err
 }
 
+// apply replays one buffered write on its region.
 func (st *commitStep) apply(s *Session) error {
 	k, v := st.key, st.value
+	// A write to a region of the origin host is sent back to that host instead.
 	if _, ofOrigin := k.Region.Store.(*exportedRegion); ofOrigin {
 		s.space.originKeyspace.writes = st.append(s.space.originKeyspace.writes, s.space)
 		return nil
@@ -114,6 +128,7 @@ func (st *commitStep) apply(s *Session) error {
 	if v.source != nil {
 		return st.applyCopy(s, caller)
 	}
+	// A put that replaces both value and TTL does not depend on the old element.
 	kind := v.changes.Kind()
 	keepsTTL := v.attr != nil && v.attr.LifeFrom != 0
 	if st.op == cache.Put && kind == collection.None && !keepsTTL {
@@ -123,6 +138,7 @@ func (st *commitStep) apply(s *Session) error {
 	if st.baseExpired(s) {
 		return nil
 	}
+	// The remaining writes build on the key's current value or TTL.
 	event := s.space.eventOf(caller)
 	if kind != collection.None {
 		return st.applyChanges(s, event)
@@ -139,8 +155,8 @@ func (st *commitStep) apply(s *Session) error {
 	})
 }
 
-// baseExpired reports whether the key has expired in a tier, which has a clock of its own. The write would bring
-// it back without a lifetime.
+// baseExpired reports whether the element that the write builds on has expired in a tier, which has
+// its own clock. Applying the write would bring the key back without a TTL.
 func (st *commitStep) baseExpired(s *Session) bool {
 	r, ends := st.key.Region, st.value.baseExpiry
 	return r.tiered.Load() && ends != 0 && ends <= r.Now() && !readTiered(s, st.key).found
@@ -152,7 +168,7 @@ func (st *commitStep) applyChanges(s *Session, event Event) error {
 		e.Repeat(changes)
 		return nil
 	})
-	if err == ErrWrongType { // a peer has replaced the key, which counts as the later write
+	if err == ErrWrongType { // A peer has replaced the key, and its write counts as the later one.
 		return nil
 	}
 	return err

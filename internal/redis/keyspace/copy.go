@@ -7,8 +7,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Copy stores a value that was found, with its lifetime, under another key. event names the
-// keyspace event. Without keeps, DeleteMoved follows. The session holds the gate exclusively.
+// Copy stores v, which must exist, under the key to, with the same expiry time. event is the name
+// of the keyspace event. keeps says whether the source key stays; if it is false, the caller calls
+// DeleteMoved next. The session must hold the command lock exclusively.
 func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
 	if err := v.checkCopy(to.Region); err != nil {
 		return err
@@ -16,7 +17,9 @@ func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
 	to = to.Clone()
 	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(to.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
 	if s.buffersWrites(to.Region) && v.copiesByName(to.Region) {
-		if keeps { // the copy counts against the memory limit, whatever it shares
+		// The copy counts against the memory limit in full, even if it shares memory with the
+		// source.
+		if keeps {
 			s.writeBuffer.bytes += int(store.Weight(to.Name, &v.element.Value))
 		}
 		return s.writeBuffer.copy(s, v, to, &cmd)
@@ -24,7 +27,8 @@ func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
 	return v.putCopy(s, to, cmd)
 }
 
-// checkCopy fails if another region cannot hold all of a value.
+// checkCopy returns an error if the destination region does not support a feature that v uses:
+// consumer groups or field TTLs.
 func (v *Value) checkCopy(to *Region) error {
 	if v.isString() || to == v.region {
 		return nil
@@ -41,7 +45,8 @@ func (v *Value) checkCopy(to *Region) error {
 	return nil
 }
 
-// copiesByName reports whether a copy of the value costs a region nothing but the name of its key.
+// copiesByName reports whether the copy can be logged as a reference to the source key, instead of
+// as the whole value.
 func (v *Value) copiesByName(to *Region) bool {
 	source, destination := v.region.database(), to.database()
 	return source != nil && destination != nil && destination.CopiesFrom(source, &v.element.Value)
@@ -61,14 +66,15 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 		if err != nil {
 			return err
 		}
-		cmd.Value = s.prepared.copyOf(members).Value() // its members are written now, and merge with nothing older
+		// The members get new versions, so they do not merge with older members of the destination.
+		cmd.Value = s.prepared.copyOf(members).Value()
 	}
 	_, err := s.doWrite(to, cmd)
 	return err
 }
 
-// copy adds a step that copies what the source holds at that point of the commit. So no later write of either key
-// may join an earlier step.
+// copy buffers a step that copies whatever the source key holds when the commit reaches that step.
+// Later writes to either key therefore must not be merged into earlier steps.
 func (d *writeBuffer) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
 	from := Key{v.region, v.element.Key}.Clone()
 	for _, key := range []*writeBufferKey{d.keys[from], d.keys[to]} {
@@ -89,13 +95,16 @@ func (d *writeBuffer) copy(s *Session, v *Value, to Key, cmd *cache.Command) err
 
 func (st *commitStep) applyCopy(s *Session, caller uint64) error {
 	source := s.Lookup(*st.value.source)
-	if !source.found { // another API has removed it from a local region, which counts as the later write
+	// Another API has removed the source from a local region, and its write counts as the later
+	// one.
+	if !source.found {
 		return nil
 	}
 	return source.putCopy(s, st.key, cache.Command{Op: cache.Put, Attr: st.value.attr, Caller: caller})
 }
 
-// DeleteMoved removes a key after Copy has stored its value elsewhere. event takes the place of del.
+// DeleteMoved removes a key after Copy has stored its value elsewhere. The given keyspace event is
+// reported instead of "del".
 func (s *Session) DeleteMoved(k Key, event string) error {
 	_, err := s.doWrite(k.Clone(), cache.Command{Op: cache.Remove, Caller: s.space.events.bits(Event{classGeneric, event})})
 	return err

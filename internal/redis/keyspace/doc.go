@@ -1,58 +1,85 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package keyspace is a Redis client's view of the data: numbered databases of keys, behind which
-// stand regions. It knows no command and no connection.
+// Package keyspace presents the data as a Redis client sees it: numbered databases of keys, stored
+// in regions. It does not parse commands or handle connections.
 //
-// A Keyspace maps databases and key prefixes to regions. Each client has a Session of it, and
-// commands are made of its methods:
+// A Keyspace maps database numbers and key prefixes to regions. Each client has a Session, and
+// Redis commands are implemented with the session's methods:
 //
 //	Get, ReadText, Members, View, Field    read one key
 //	Put, Update, Count, Patch, Edit, …     write one key
 //	Scan, Keys, RandomKey                  list a database
 //	Block                                  wait for a write
 //
-// # The paths of an access
+// A region is a named set of keys with a mode. In an ordered region (Mode=ordered) only the primary
+// writes, through the storage engine in package db. In a cache region every host writes for itself.
+// An exact region (Mode=exact) forwards commands to its Raft leader.
 //
-// Only this package chooses among them, and they give the same results:
+// # Reading order
 //
-//   - The engine of a database (memory.go, write.go). A write changes the entry under the lock of its shard, and a
-//     read borrows it. A session writes to an ordered database only while it has the Turn (turn.go).
-//   - A cache.Command, for a cache region and for what is unusual. One that depends on a read is conditional on the
-//     version that was read, and Update repeats it if a client, another API or a peer wrote in between.
-//     A change of many members is computed outside the gate (large.go).
-//   - A tier (tiers.go). What memory lacks is fetched from disks, remote tiers or peers before the
-//     command starts. A key that has left memory or changed since is read from the tiers again.
-//   - A partial copy (partial.go), as beside a backing tier. A command that misses memory has no effect. It is relayed, or
-//     on the primary repeated when its keys have been read and pinned (fetch.go).
-//   - A transaction (transaction.go). MULTI and scripts write to a database in place, with an undo list. What they write
-//     to a cache region or beside a tier goes to a private view, the draft, and takes the paths above at their commit.
-//   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a
-//     Tx, as cache.Commands. One that was forwarded to the primary takes the paths above.
+//   - keyspace.go: the Keyspace, and how it opens databases and regions.
+//   - session.go: the state of one client.
+//   - read.go and write.go: reading and writing one key.
+//   - gate.go: how a session takes and releases the command lock.
+//   - transaction.go: MULTI/EXEC and scripts.
 //
-// A request that needs both the primary and this member's own regions travels with an Export (export.go). The
-// primary runs it in a draft over a Guest (guest.go).
+// # Access paths
 //
-// # The gate
+// This package chooses among several ways to reach a key. All of them give the same results.
 //
-// Every command that touches data holds the gate: shared, or exclusively if it is atomic over several
-// keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script, for
-// its lease at most, that second read of a tier, and a Scan by type that reads a disk. A transaction waits for a backing
-// tier only if it lists the keys or cannot start again, and then with a cmdlock.Hold. A session keeps
-// the shared gate from one request to the next, until it calls Release or MayWait.
+//   - The storage engine (memory.go, write.go). A write changes the entry in place under the lock
+//     of its shard, and a read borrows the entry's value. A session needs a WritePermit to write to
+//     an ordered region (turn.go).
+//   - A cache.Command, also called the general path. It serves cache regions and unusual cases. A
+//     write that depends on a read is conditional on the version that was read, and Update retries
+//     if a client, another API or a peer wrote in between. A change of many members is computed
+//     outside the command lock (large.go).
+//   - Tiers (tiers.go). Keys that are not in memory are fetched from disks, remote tiers or peers
+//     before the command starts. If a key has been evicted or changed since then, it is read from
+//     the tiers again.
+//   - A partial replica (partial.go), whose memory holds only some keys, as with a backing tier. A
+//     command that needs a missing key has no effect. A replica relays the command to the primary.
+//     The primary fetches and pins the keys, and runs the command again (fetch.go).
+//   - A transaction (transaction.go). MULTI and scripts write to an ordered region in place, with
+//     an undo list. Their writes to cache regions and to regions with a tier go to a private write
+//     buffer, and take the paths above at commit.
+//   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a Tx, as
+//     cache.Commands. A command that was forwarded to the primary takes the paths above.
 //
-// A session reads the clock when it takes the gate (clock.go), and nothing expires or is evicted while
-// it holds that exclusively.
+// A request that needs both the primary and this host's own regions is sent with an Export of the
+// keys it uses (export.go). The primary runs the request with a write buffer, in an OriginKeyspace
+// built from the Export (guest.go).
 //
-// With ordered regions the gate is that of package replication. What is written under one exclusive hold is
-// then a group, which other members apply at once under their own gates. A quick read of other keys does not wait for
-// that (bypass.go).
+// # The command lock
+//
+// Every command that touches data holds the command lock: shared, or exclusively if the command is
+// atomic over several keys. A session keeps the shared lock from one request to the next, until it
+// calls Release or MayWait.
+//
+// Code must not wait while it holds the command lock. The exceptions are:
+//
+//   - A write to a strict region within EXEC or a script, which waits at most for the region's
+//     lease.
+//   - The repeated read from a tier that is described above.
+//   - A Scan by type that reads a disk.
+//   - A transaction that lists the keys of a backing tier, or needs a key from that tier and cannot
+//     restart. It waits with a cmdlock.Hold.
+//
+// A session reads the clock when it takes the command lock (clock.go). No key expires or is evicted
+// while a session holds the lock exclusively.
+//
+// If there are ordered regions, the command lock is the replicator's. The writes made under one
+// exclusive lock then form a group, which other hosts apply atomically under their own command
+// locks. A quick read of unrelated keys does not wait for a group (bypass.go).
 //
 // # Borrowed memory
 //
-// An argument of the type []byte may be a view of the request, and is copied if it is kept; so is
-// what is passed to a collection.Edit. The string or value of a Change, and that of StoreText, is
-// kept as it is: make it with string(arg).
+// An argument of type []byte may point into the request buffer, so this package copies it before
+// retaining it. The same applies to arguments of a collection.Edit. The string or value of a
+// Change, and the string passed to StoreText, are retained without a copy: create them with
+// string(arg).
 //
-// A string or collection passed to a callback belongs to the region. The callback must not keep it,
-// which the race detector's build checks (package borrow), and must not use the Session.
+// A string or collection passed to a callback belongs to the region. The callback must not retain
+// it, which builds with the race detector check (package borrow). The callback must not use the
+// Session either.
 package keyspace

@@ -13,39 +13,48 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A writeBuffer has the writes of a transaction or script to cache regions until it ends. Its own commands read them, and
-// nothing else can: no region, link, file, tier or watcher is involved before the commit (commit.go). So it is undone by
-// being dropped. A database is written in place, and its db.Tx undoes that.
+// A writeBuffer holds the writes of a transaction or script to cache regions and to regions with a
+// tier, until the commit (commit.go). Only the transaction's own commands see these writes. No
+// region, link, file, tier or watcher is touched before the commit, so a rollback simply drops the
+// buffer.
+//
+// Ordered regions without a tier are written in place instead, and db.Tx undoes those writes.
 type writeBuffer struct {
-	keys    map[Key]*writeBufferKey // that it has written; nil for one that it has removed
+	keys map[Key]*writeBufferKey // the keys written so far; nil for a removed key
+	// cleared holds the regions that the transaction has flushed.
 	cleared Regions
-	freedIn Regions                // in which it has removed a key, or given one a lifetime
-	read    map[Key]writeCondition // what it has found of keys that others can write meanwhile
+	freedIn Regions                // regions in which a key was removed or given a TTL
+	read    map[Key]writeCondition // versions read of keys that peers or other APIs can write meanwhile
 	steps   []commitStep
 	effects []func() // see Transaction.AtCommit
 
-	bytes   int    // an estimate of its heap
-	stored  int    // the part of bytes that its puts and edits take
-	command uint64 // counts its commands
+	bytes   int    // estimated heap size of the buffer
+	stored  int    // the part of bytes taken by puts and edits
+	command uint64 // number of the current command; see Transaction.NextCommand
 
-	checked int // what Transaction.bytes was at the last check of the memory
+	checked int // value of Transaction.bytes at the last memory check
 
-	engines []regionEngine // of the regions that it has used
-	tx      *db.Tx         // nil unless one of them is written in place
-	budget  *store.Budget  // likewise
-	used    int64          // of the budget, before those writes
+	// engines records, for each region used so far, whether it is written in place.
+	engines []regionEngine
+	// tx and budget are nil unless a region is written in place. used is the budget's usage in
+	// bytes before the first in-place write.
+	tx     *db.Tx
+	budget *store.Budget
+	used   int64
 }
 
-// smallWriteBuffer is the number of steps for which memory is kept.
+// smallWriteBuffer is the largest number of steps or reads after which the buffer's memory is
+// reused for the next transaction.
 const smallWriteBuffer = 64
 
 type regionEngine struct {
 	region *Region
-	db     *db.DB // nil if the draft takes the writes
+	db     *db.DB // nil if writes to the region are buffered
 }
 
-// inPlace returns the engine of a region that the transaction writes in place, or nil. The first answer holds, although
-// a peer that merges may come or go meanwhile.
+// inPlace returns the storage engine of r if the transaction writes r in place, and nil if the
+// writes are buffered. The first answer for a region holds for the whole transaction, even if a
+// peer that merges writes joins or leaves meanwhile.
 func (d *writeBuffer) inPlace(r *Region) *db.DB {
 	for _, e := range d.engines {
 		if e.region == r {
@@ -61,7 +70,8 @@ func (d *writeBuffer) inPlace(r *Region) *db.DB {
 	return e.db
 }
 
-// inPlaceGrowth returns by how many bytes the writes in place have made the data larger, or smaller.
+// inPlaceGrowth returns by how many bytes the in-place writes have grown the data. It is negative
+// if they have shrunk it.
 func (d *writeBuffer) inPlaceGrowth() int64 {
 	if !d.tx.HasWrites() {
 		return 0
@@ -69,19 +79,21 @@ func (d *writeBuffer) inPlaceGrowth() int64 {
 	return d.budget.Used() - d.used
 }
 
-// A writeBufferKey is what a key will hold.
+// A writeBufferKey is the state that a key will have after the commit.
 type writeBufferKey struct {
-	element cache.Element    // its stamps only order the writes of the draft
-	pending *collection.Edit // makes its value, if that is ever read
-	last    *stepValue       // of its last write
+	element cache.Element    // its stamp only orders the writes within the buffer
+	pending *collection.Edit // an edit that is applied to element when the key is next read
+	last    *stepValue       // payload of the key's last step, which later writes may merge into
 
-	// The fork is changed in place unless the current command may still be reading it.
+	// fork is a private copy of the key's collection. It is edited in place unless the current
+	// command may still be reading it. To detect that, lookups counts the lookups of the key by the
+	// command with the number in command.
 	fork    *collection.Collection
 	command uint64
 	lookups int
 }
 
-// What the parts of a draft take of the heap, beside keys and values.
+// Estimated heap sizes in bytes of the parts of a write buffer, not counting keys and values.
 const (
 	stepBytes  = 48
 	valueBytes = 112
@@ -90,10 +102,12 @@ const (
 	forkBytes  = 1024
 )
 
-// maxReads bounds draft.read. A script that reads more keys takes too long to be repeated.
+// maxReads bounds writeBuffer.read. A script that reads more keys takes too long to be worth
+// restarting.
 const maxReads = 1 << 16
 
-// lookup returns what the draft makes of a key, if it has written that.
+// lookup returns the buffered state of k. written is false if the transaction has not written k. If
+// written is true and e is nil, the key was removed.
 func (d *writeBuffer) lookup(k Key) (e *cache.Element, written bool) {
 	key, written := d.keys[k]
 	if key == nil {
@@ -109,9 +123,11 @@ func (d *writeBuffer) lookup(k Key) (e *cache.Element, written bool) {
 	return &key.element, true
 }
 
-// noteRead follows a read of a region. The draft may be nil.
+// noteRead records the version of k that the transaction first read, for conflict detection at
+// commit. d may be nil.
 func (d *writeBuffer) noteRead(k Key, seen writeCondition) {
-	if d == nil || k.Region.Ordered || len(d.read) >= maxReads { // all writers of an ordered region take the gate
+	// An ordered region cannot conflict, because all its writers take the command lock.
+	if d == nil || k.Region.Ordered || len(d.read) >= maxReads {
 		return
 	}
 	if _, known := d.read[k]; !known {
@@ -119,7 +135,8 @@ func (d *writeBuffer) noteRead(k Key, seen writeCondition) {
 	}
 }
 
-// write adds a write that the region would accept. old is the element that an edit or a new lifetime is for.
+// write buffers a write that has already passed the region's checks. old is the element that an
+// edit or a new TTL applies to.
 func (d *writeBuffer) write(s *Session, k Key, cmd *cache.Command, old *cache.Element) {
 	next := commitStep{key: k, op: cmd.Op, event: byte(cmd.Caller >> eventShift)}
 	key, known := d.keys[k]
@@ -141,10 +158,12 @@ func (d *writeBuffer) write(s *Session, k Key, cmd *cache.Command, old *cache.El
 			d.keys[k] = key
 			d.bytes += entryBytes
 		}
+		// Record the write for the commit, and update what later commands of the transaction read.
 		before := d.bytes
 		needsStep := d.record(k, key, cmd, old, s.space.NamesEvents())
 		d.stored += d.bytes - before
 		d.preview(s.now, k, key, cmd, old)
+		// A write that was merged into an earlier step needs no step of its own.
 		if !needsStep {
 			return
 		}
@@ -154,14 +173,18 @@ func (d *writeBuffer) write(s *Session, k Key, cmd *cache.Command, old *cache.El
 	d.bytes += stepBytes + len(k.Name)
 }
 
-// record puts a write into key.last, where it can together with the previous one. So a series of increments keeps
-// one value, and one of pushes is few records in the log. named says that each write needs its keyspace event.
+// record stores a write in key.last, merging it with the key's previous write where possible. A
+// series of increments then keeps one value, and a series of pushes becomes a few log records. If
+// named is true, every write needs its own keyspace event. record reports whether the caller must
+// add a step.
 func (d *writeBuffer) record(k Key, key *writeBufferKey, cmd *cache.Command, old *cache.Element, named bool) (needsStep bool) {
 	if d.supersedes(k, key.last, cmd) {
 		d.bytes += len(cmd.Value.Bytes) - len(key.last.value.Bytes)
 		key.last.value = cmd.Value
 		return named
 	}
+	// Consecutive edits of a collection can be merged if no events are needed and the region has a
+	// single write order.
 	edit, isEdit := cmd.Value.Held.(*collection.Edit)
 	if isEdit && !named && key.last != nil && k.Region.OrdersWrites() {
 		extended := key.last.changes.Extend(edit)
@@ -170,6 +193,7 @@ func (d *writeBuffer) record(k Key, key *writeBufferKey, cmd *cache.Command, old
 			return false
 		}
 	}
+	// The write cannot be merged, so it gets its own payload.
 	v := new(stepValue)
 	v.attr, v.depends = cmd.Attr, cmd.Depends
 	v.baseExpiry, _ = old.Ends()
@@ -190,13 +214,16 @@ func (d *writeBuffer) record(k Key, key *writeBufferKey, cmd *cache.Command, old
 	return true
 }
 
-// supersedes reports whether a write stores a string in the same way as the last write of its key.
+// supersedes reports whether cmd can simply replace the value in last, the key's previous write:
+// both store a string, with the same attributes.
 func (d *writeBuffer) supersedes(k Key, last *stepValue, cmd *cache.Command) bool {
 	if last == nil || !last.isText || cmd.Op != cache.Put || cmd.Value.Form == cache.FormCollection {
 		return false
 	}
 	if !k.Region.OrdersWrites() && d.steps[len(d.steps)-1].value != last {
-		return false // peers apply the writes one by one, so their order shows
+		// Peers apply the writes one by one, so they would notice if this write moved ahead of
+		// another key's.
+		return false
 	}
 	if last.attr == nil || cmd.Attr == nil {
 		return last.attr == cmd.Attr
@@ -204,7 +231,8 @@ func (d *writeBuffer) supersedes(k Key, last *stepValue, cmd *cache.Command) boo
 	return *last.attr == *cmd.Attr
 }
 
-// preview makes key.element what the region will make of a write.
+// preview sets key.element to the element that the region will hold after cmd. An edit is left
+// pending until the key is read.
 func (d *writeBuffer) preview(now int64, k Key, key *writeBufferKey, cmd *cache.Command, old *cache.Element) {
 	present := cache.StampAt(now, 0)
 	e := cache.Element{Key: k.Name, Value: cmd.Value, Attr: cmp.Or(cmd.Attr, k.Region.defaults), Stamp: present, Accessed: now}
@@ -224,12 +252,13 @@ func (d *writeBuffer) preview(now int64, k Key, key *writeBufferKey, cmd *cache.
 		}
 	}
 	if key.element.Value.Form == cache.FormHash && cmd.Op == cache.Put {
-		d.bytes -= len(key.element.Value.Bytes) // see edited
+		d.bytes -= len(key.element.Value.Bytes) // edited counted the flat hash that this write replaces.
 	}
 	key.element, key.pending = e, edit
 }
 
-// edited returns the result of the pending edit, in the encoding that the region will choose.
+// edited applies the key's pending edit and returns the result, in the encoding that the region
+// will choose.
 func (d *writeBuffer) edited(key *writeBufferKey) cache.Value {
 	edit := key.pending
 	if edit.IsPlain() {
@@ -253,7 +282,7 @@ func (d *writeBuffer) edited(key *writeBufferKey) cache.Value {
 	return members.Value()
 }
 
-// len returns the number of keys that a region will have in memory.
+// len returns the number of keys that r will have in memory after the commit.
 func (d *writeBuffer) len(now int64, r *Region) (n int) {
 	cleared := slices.Contains(d.cleared, r)
 	for k, key := range d.keys {
@@ -270,10 +299,11 @@ func (d *writeBuffer) len(now int64, r *Region) (n int) {
 	if cleared {
 		return n
 	}
-	return n + r.Len() // last, as the probes remove what has expired
+	return n + r.Len() // Call Len last, because the probes above remove expired keys.
 }
 
-// scan is Store.Scan with the writes of the draft. The keys that it has added come with the first call.
+// scan returns about n key names of r and the next position, taking the buffered writes into
+// account. All keys that the transaction has added are returned by the first call (from == 0).
 func (d *writeBuffer) scan(l keyLister, r *Region, from uint64, n int) (names []string, next uint64) {
 	cleared := slices.Contains(d.cleared, r)
 	if !cleared {
@@ -282,7 +312,9 @@ func (d *writeBuffer) scan(l keyLister, r *Region, from uint64, n int) (names []
 	added := func(k Key) bool { return cleared || !k.inMemory(l.Session.now) }
 	names = slices.DeleteFunc(names, func(name string) bool {
 		key, written := d.keys[Key{r, name}]
-		return written && (key == nil || (from == 0 && added(Key{r, name}))) // that one is on a disk
+		// A stored key that counts as added is on disk only. Drop it here, because it is appended
+		// below.
+		return written && (key == nil || (from == 0 && added(Key{r, name})))
 	})
 	if from != 0 {
 		return names, next
@@ -295,7 +327,8 @@ func (d *writeBuffer) scan(l keyLister, r *Region, from uint64, n int) (names []
 	return names, next
 }
 
-// sample replaces the keys that the draft has written, in a sample of a region, by some that it stores.
+// sample adjusts a sample of key names of r for the buffered writes. It removes the keys that the
+// transaction has written, and adds some of the keys that it has stored.
 func (d *writeBuffer) sample(r *Region, names []string) []string {
 	names = slices.DeleteFunc(names, func(name string) bool {
 		_, written := d.lookup(Key{r, name})
@@ -314,7 +347,8 @@ func (d *writeBuffer) sample(r *Region, names []string) []string {
 	return names
 }
 
-// freesCapacity reports whether a write frees the room of a key, or lets that be evicted.
+// freesCapacity reports whether cmd removes an existing key, or sets a TTL, which makes the key
+// evictable.
 func freesCapacity(s *Session, k Key, cmd *cache.Command) bool {
 	if cmd.Op == cache.Remove {
 		return k.find(s, new(cache.Element))
@@ -322,7 +356,8 @@ func freesCapacity(s *Session, k Key, cmd *cache.Command) bool {
 	return cmd.Op == cache.RemoveAll || (cmd.Attr != nil && !cmd.Attr.Eternal)
 }
 
-// mayHaveCapacity reports whether a region that is full now may have room for a key by the commit.
+// mayHaveCapacity reports whether a region that is currently full may be able to store k at commit:
+// the buffer already holds k, or has freed capacity in that region.
 func (d *writeBuffer) mayHaveCapacity(k Key) bool {
 	return d.keys[k] != nil || slices.Contains(d.freedIn, k.Region)
 }
@@ -332,7 +367,7 @@ func (d *writeBuffer) hasEffect() bool {
 	return len(d.steps) > 0 || len(d.effects) > 0 || d.tx.HasWrites()
 }
 
-// reset empties the draft, and keeps the memory of a small one.
+// reset empties the buffer. A small buffer keeps its memory for the next transaction.
 func (d *writeBuffer) reset() {
 	if d.keys == nil || len(d.steps) > smallWriteBuffer || len(d.read) > smallWriteBuffer {
 		*d = writeBuffer{keys: map[Key]*writeBufferKey{}, read: map[Key]writeCondition{}}

@@ -11,12 +11,13 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Edit changes the collection of a key; an absent key is an empty collection, and an empty one is
-// removed. event names the keyspace event, or two with a + between them. If f fails, nothing is changed.
+// Edit calls f to change the collection stored at key. A missing key is an empty collection, and a
+// collection that becomes empty is removed. event is the name of the keyspace event, or two names
+// joined by "+". If f fails, nothing is changed.
 //
-// f may be called several times, and under a lock of the region. So it must be quick, must not use
-// the session or write a reply, and must keep nothing of the collection but members that it pops.
-// Before it changes many members it asks collection.Edit.Defer.
+// f may be called several times, and under a lock of the region. It must be quick, must not use the
+// session or write a reply, and must not retain anything from the collection except members that it
+// pops. Before changing many members, f should check collection.Edit.Defer.
 func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
 	if s.series.write != nil {
 		return s.editInSeries(kind, f)
@@ -25,14 +26,17 @@ func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*c
 }
 
 const (
-	// LongEdit is the number of words from which EditEach takes steps.
+	// LongEdit is the number of arguments above which EditEach works in steps.
 	LongEdit = 1024
-	// editStep is the items of a step. They are few enough to be prefetched together, and to need no index.
+	// editStep is the number of items in one step. It is small enough for the items to be
+	// prefetched together and to need no index.
 	editStep = 24
 )
 
-// EditEach is Edit for the items of a request, each of so many words. f cannot fail, and is given some of them at a
-// time, because a change takes several times the memory of a short member. It returns the sum of f's results.
+// EditEach edits the collection at key with the items of a request, such as the field-value pairs
+// of HSET. Each item consists of width words. A long request is passed to f a few items at a time,
+// because a pending change takes several times the memory of a short member. f cannot fail, and
+// must follow the rules of Edit. EditEach returns the sum of f's results.
 func (s *Session) EditEach(key []byte, kind collection.Kind, event string, words [][]byte, width int,
 	f func(e *collection.Edit, words [][]byte) int,
 ) (sum int, err error) {
@@ -50,7 +54,8 @@ func (s *Session) EditEach(key []byte, kind collection.Kind, event string, words
 	return sum, err
 }
 
-// editInSteps has changed nothing unless it is done. What makes a database decline an edit shows at the first item.
+// editInSteps applies a long EditEach to the storage engine a few items at a time, under one shard
+// lock and as one log record. If done is false, nothing has changed and the caller must use Edit.
 func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [][]byte, width int,
 	f func(*collection.Edit, [][]byte) int,
 ) (sum int, done bool) {
@@ -62,15 +67,19 @@ func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [
 	if w == nil {
 		return 0, false
 	}
+	// Find which word of an item is the member's name, and the extra bytes that an item takes in
+	// the log.
 	nameAt, further := width-1, 0
 	switch kind {
 	case collection.Hash:
 		nameAt = 0
 	case collection.List:
-		further = 16 // the place of an item
+		further = 16 // bytes for the position of a list item
 	}
 	w.Gather(wire.Size(words) + len(words)*(framing+further))
 	changedAny := false
+	// The first step has a single item. If the engine declines the edit, it does so there, before
+	// anything has changed.
 	for size := width; len(words) > 0; size = min(editStep*width, len(words)) {
 		w.Warm(size/width, func(i int) []byte { return words[i*width+nameAt] })
 		edited, changed := w.Edit(kind, func(e *collection.Edit) bool {
@@ -87,15 +96,19 @@ func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [
 	return sum, len(words) == 0
 }
 
-// EditSlowly is Edit for an f that may inspect every member. Unless they are few, it runs under no lock of the region.
+// EditSlowly edits the collection at key with an f that may inspect every member. Unless the
+// collection is small, f runs without a lock of the region. Otherwise the rules of Edit apply.
 func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
 	return s.edit(s.Key(key), kind, event, false, f)
 }
 
+// edit implements Edit and EditSlowly. If f turns out to change many members, the edit is computed
+// outside the command lock; see large.go.
 func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) error {
 	if !s.mayLeaveCommandLock() {
 		return s.editUnderCommandLock(k, kind, event, quick, f)
 	}
+	// Wait for a large edit of the same key, so as not to invalidate its snapshot.
 	if other := s.space.large.of(k); other != nil {
 		s.outsideCommandLock(func() { <-other.done })
 	}
@@ -110,6 +123,9 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 	return s.editUnderCommandLock(k, kind, event, quick, f)
 }
 
+// editUnderCommandLock edits in place through the storage engine if possible, and otherwise with a
+// read followed by a conditional write. If quick is false, only small collections are edited in
+// place.
 func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
 	const fewMembers = 128 // such as the active jobs of a queue
 	if w := s.beginWrite(k, Event{classOf(kind), event}); w != nil {
@@ -129,7 +145,7 @@ func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string
 	return s.update(k, func(old Value) (Change, error) { return old.edited(kind, event, f) })
 }
 
-// edited returns the change that f makes to the value.
+// edited runs f on the value's collection and returns the resulting Change.
 func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
 	edit, err := v.edit(kind)
 	if err != nil {
@@ -166,7 +182,8 @@ func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {
 	return collection.EditOf(v.element.Value, v.element.Stamp)
 }
 
-// Fold follows each member that is added to a result for Store. It lets the collector keep up with a large one.
+// Fold compacts a result that is being built for Store. Call it after adding each member. It also
+// pauses periodically, so that the garbage collector can keep up with a large result.
 func (s *Session) Fold(result *collection.Edit) {
 	const stepMembers = 16
 	result.Fold()
@@ -175,7 +192,8 @@ func (s *Session) Fold(result *collection.Edit) {
 	}
 }
 
-// Store replaces a key by a result of collection.Replace(kind), or removes it if that is empty.
+// Store replaces the value at key with result, which must come from collection.Replace(kind). If
+// result is empty, the key is removed.
 func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
 	if result.HasTTLs() {
 		if err := s.Key(key).Region.CheckExtension(FieldTTLs); err != nil {
@@ -196,17 +214,19 @@ type Adder struct{ replicated bool }
 // Adder returns the Adder for a key.
 func (s *Session) Adder(key []byte) Adder {
 	r := s.Key(key).Region
-	return Adder{r.replicated && !r.Ordered} // the primary has every earlier removal
+	// An ordered region needs no rewrites, because the primary has seen every earlier removal.
+	return Adder{r.replicated && !r.Ordered}
 }
 
-// Add sets a member. In a replicated region it is written even if it is there, so that this write
-// beats an earlier removal that has not arrived yet.
+// Add sets a member. In a replicated cache region it rewrites the member even if it is unchanged,
+// so that this write wins over an earlier removal that has not arrived yet.
 func (a Adder) Add(e *collection.Edit, name, value string) {
 	old, found := e.Get(name)
 	a.Replace(e, name, old, found, value)
 }
 
-// Replace is Add for a caller that has the results of Get.
+// Replace sets a member, following the same rule as Add. old and found are the results of the
+// caller's own e.Get(name).
 func (a Adder) Replace(e *collection.Edit, name, old string, found bool, value string) {
 	switch {
 	case !found:

@@ -17,9 +17,10 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A region reports that a key was written or removed, not by which command. So a session puts the
-// number of the keyspace event into the highest byte of the Caller, which the region passes on. The
-// next three bytes are the nonce of the Keyspace, the lowest four the id of the session.
+// A region reports that a key was written or removed, but not by which command. To recover the
+// Redis keyspace event, a session encodes it in the 64-bit Caller value that the region passes on
+// to watchers. The highest byte is the event's number, the next three bytes are the Keyspace's
+// nonce, and the lowest four bytes are the session ID.
 const (
 	eventShift = 56
 	nonceShift = 32
@@ -40,14 +41,15 @@ const (
 	classEvicted = 'e'
 )
 
-// NoEvent is the name for a change of a stream that Redis does not report. A write without a name would be
-// reported as xadd.
+// NoEvent is the event name for a stream change that Redis does not report. With an empty name, the
+// write would be reported as xadd.
 const NoEvent = "-"
 
-// setAndExpire stands for the two events of a SET with a lifetime.
+// setAndExpire represents the two events of a SET with a TTL.
 var setAndExpire = Event{classString, "set+expire"}
 
-// writeEvents are the events of a write by a peer or through another API, by type.
+// writeEvents holds, by value type, the event reported for a write by a peer or through another
+// API, where the command is unknown.
 var writeEvents = [...]Event{
 	collection.None:      {classString, "set"},
 	collection.Hash:      {'h', "hset"},
@@ -59,11 +61,13 @@ var writeEvents = [...]Event{
 
 func classOf(kind collection.Kind) byte { return writeEvents[kind].Class }
 
-// eventNames numbers the events that commands have caused, from 1, so that a command's event is
-// named in the command alone.
+// eventNames assigns numbers, starting at 1, to events as commands first cause them. This avoids a
+// central list of all event names.
 type eventNames struct {
-	enabled    atomic.Bool             // while no client can subscribe to events, writers pay one load
-	replicator *replication.Replicator // other members may want the names too; may be nil
+	// enabled is true while a local client may be subscribed to events. Otherwise writers skip the
+	// numbering.
+	enabled    atomic.Bool
+	replicator *replication.Replicator // reports whether other hosts want event names; may be nil
 
 	mu    sync.RWMutex // guards known; no other lock is taken under it
 	known []Event      // only grows
@@ -72,7 +76,8 @@ type eventNames struct {
 // NamesEvents reports whether a client of this node or of another may be subscribed to events.
 func (k *Keyspace) NamesEvents() bool { return k.events.enabled.Load() || k.events.wantedElsewhere() }
 
-// bits returns the bits of a Caller that name an event.
+// bits returns the event's number, shifted into its place in a Caller. It returns 0 if no client
+// needs event names.
 func (n *eventNames) bits(e Event) uint64 {
 	if e.Name == "" || (!n.enabled.Load() && !n.wantedElsewhere()) {
 		return 0
@@ -84,8 +89,9 @@ func (n *eventNames) wantedElsewhere() bool {
 	return n.replicator != nil && n.replicator.Notes.NotesWanted()
 }
 
-// note returns what tells other hosts the client and the event of a write; see Turn.needsNote. It is a uint64 for the
-// client, and the class and the name of the event. It is valid until the next call.
+// note encodes the client and the keyspace event of a write for other hosts; see
+// WritePermit.needsNote. The format is the client's Caller as a uint64, the event's class byte, and
+// the event's name. The result is valid until the next call.
 func (s *Session) note(caller uint64) string {
 	event := s.space.eventOf(caller)
 	s.noted = binary.BigEndian.AppendUint64(s.noted[:0], cmp.Or(s.Origin, s.caller))
@@ -93,10 +99,12 @@ func (s *Session) note(caller uint64) string {
 	return borrow.String(s.noted)
 }
 
-// maxEventName is longer than any of Redis.
+// maxEventName bounds an event name received from another host. It is longer than any name that
+// Redis uses.
 const maxEventName = 32
 
-// ReadNote returns the Caller that a write would have had on this member.
+// ReadNote decodes the note that the primary attached to a write, and returns the Caller that the
+// write would have had on this host.
 func (k *Keyspace) ReadNote(note string) (caller uint64) {
 	const head = 8 + 1
 	if note == db.QuietNote {
@@ -106,15 +114,16 @@ func (k *Keyspace) ReadNote(note string) (caller uint64) {
 		return 0
 	}
 	caller = binary.BigEndian.Uint64([]byte(note[:8])) & callerMask
-	if caller>>nonceShift != k.nonce { // a client of another member
+	if caller>>nonceShift != k.nonce { // a client of another host
 		caller = k.nonce << nonceShift
 	}
 	return caller | k.events.bits(Event{note[8], note[head:]})
 }
 
-// Caller identifies the session in the cluster; see Origin.
+// Caller returns the ID that identifies the session across the cluster; see Session.Origin.
 func (s *Session) Caller() uint64 { return s.caller }
 
+// number returns the number of e, assigning one if e is new. It returns 0 if all numbers are taken.
 func (n *eventNames) number(e Event) int {
 	n.mu.RLock()
 	i := slices.Index(n.known, e)
@@ -124,17 +133,18 @@ func (n *eventNames) number(e Event) int {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if i := slices.Index(n.known, e); i >= 0 { // another session was first
+	if i := slices.Index(n.known, e); i >= 0 { // another session has added it meanwhile
 		return i + 1
 	}
 	if len(n.known) == maxEvents {
-		return 0 // it is reported like a write by a peer
+		return 0 // The write is then reported like a write by a peer.
 	}
 	n.known = append(n.known, Event{e.Class, strings.Clone(e.Name)})
 	return len(n.known)
 }
 
-// eventOf returns the event in a Caller, if a session of this Keyspace has put one there.
+// eventOf returns the event encoded in caller, or the zero Event if no session of this Keyspace
+// encoded one.
 func (k *Keyspace) eventOf(caller uint64) Event {
 	number := int(caller >> eventShift)
 	if number == 0 || (caller&callerMask)>>nonceShift != k.nonce {
@@ -148,7 +158,8 @@ func (k *Keyspace) eventOf(caller uint64) Event {
 	return k.events.known[number-1]
 }
 
-// Events returns the up to three events that Redis has for a change of a region.
+// Events returns the keyspace events, at most three, that Redis would report for a change in a
+// region. Unused entries are zero.
 func (k *Keyspace) Events(change *cache.Event) [3]Event {
 	if change.Op == cache.Expire {
 		return eventsOfFieldExpiry(change)
@@ -183,7 +194,8 @@ func eventsOfWrite(change *cache.Event, named Event) [3]Event {
 	return [3]Event{first, second}
 }
 
-// split returns the one or two events of a command.
+// split separates an event name of the form "a+b" into two events. If there is no "+", second has
+// an empty name.
 func (e Event) split() (first, second Event) {
 	before, after, _ := strings.Cut(e.Name, "+")
 	return Event{e.Class, before}, Event{e.Class, after}
@@ -202,12 +214,13 @@ func eventsOfRemoval(change *cache.Event, named Event) [3]Event {
 	if !oneKey || !change.Found {
 		return [3]Event{}
 	}
-	if named.Class == classGeneric { // a key that is renamed or moved is not deleted
+	if named.Class == classGeneric { // A key that is renamed or moved gets no "del" event.
 		return [3]Event{named}
 	}
 	first, second := named.split()
 	return [3]Event{first, second, {classGeneric, "del"}}
 }
 
-// Caused reports whether the Caller of an event is this session. It may be called concurrently.
+// Caused reports whether this session made the write with the given Caller. It may be called
+// concurrently.
 func (s *Session) Caused(caller uint64) bool { return caller&callerMask == s.caller }

@@ -14,19 +14,23 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// An Export is what the primary needs of this member to run a request as if it were here: the map of
-// databases, and those keys of regions outside the order that the request uses. The primary makes a Guest of
-// it, and returns either the keys that were missing, or the writes to these regions.
+// An Export is the data that the primary needs to run a request on behalf of this host: this host's
+// database map, and the keys that the request uses in regions that are not ordered. The primary
+// builds an OriginKeyspace from it and runs the request. It returns either the keys that were
+// missing from the Export, or the writes to make to those regions.
 //
-// From its beginning to its end no other session uses such a region. The gate cannot provide that, because
-// the primary's log is applied under it. Writes of peers and of other APIs merge with those of the request.
+// While an Export is active, no other session on this host uses a region that is not ordered. The
+// command lock cannot provide this exclusion, because it is needed to apply the primary's log.
+// Writes by peers and other APIs are not excluded, and merge with the request's writes.
 type Export struct {
 	session *Session
-	keys    map[Key]bool // an empty name stands for the names of all keys
-	ended   chan struct{}
+	// the keys to send; an empty name means the list of all key names in the region
+	keys  map[Key]bool
+	ended chan struct{}
 }
 
-// BeginExport waits for a primary, and for the end of another Export. End must follow, also after an error.
+// BeginExport starts an Export. It waits until a primary is reachable and any other Export has
+// ended. The caller must call End, even after an error.
 func BeginExport(s *Session) (*Export, error) {
 	s.MayWait()
 	s.WritePermit.Leave()
@@ -35,10 +39,13 @@ func BeginExport(s *Session) (*Export, error) {
 	return x, x.reserve()
 }
 
-// primaryCheckValidity is how long an answer of the primary counts as a sign that the next will come.
+// primaryCheckValidity is how long after a reply from the primary reserve assumes that the primary
+// is still reachable.
 const primaryCheckValidity = 100 * time.Millisecond
 
-// reserve asks the primary first: the other sessions do not need one, and must not wait out its absence.
+// reserve makes x the active Export, which blocks other sessions from regions that are not ordered.
+// It first checks that the primary is reachable, because those sessions do not need a primary and
+// must not be blocked while there is none.
 func (x *Export) reserve() error {
 	k, primary := x.session.space, x.session.WritePermit.replicator
 	if k.Regions().Ordered() || k.export.Load() == x {
@@ -57,11 +64,11 @@ func (x *Export) reserve() error {
 		}
 		reached = time.Now()
 	}
-	k.Still(func() {}) // waits for the commands that began without seeing it
+	k.Still(func() {}) // Wait for the commands that started before they could see the Export.
 	return nil
 }
 
-// End lets the other sessions go on.
+// End ends the Export and unblocks the other sessions.
 func (x *Export) End() {
 	k := x.session.space
 	k.export.CompareAndSwap(x, nil)
@@ -69,7 +76,9 @@ func (x *Export) End() {
 	k.RetryPostponed()
 }
 
-// yieldToExport releases the gate and waits, if the session might use a region that an Export has reserved.
+// yieldToExport is called with the command lock held. If the session might use a region that
+// another session's Export has reserved, it releases the lock, waits for the Export to end, and
+// returns true.
 func yieldToExport(s *Session, access cmdlock.Access) (yielded bool) {
 	x := s.space.export.Load()
 	switch {
@@ -77,7 +86,8 @@ func yieldToExport(s *Session, access cmdlock.Access) (yielded bool) {
 		return false
 	case access == cmdlock.Exclusive:
 		s.space.commandLock.Unlock()
-	case s.selected.db.Regions.Ordered(): // SELECT releases the gate
+	// The session cannot switch to a reserved region unnoticed, because SELECT releases the lock.
+	case s.selected.db.Regions.Ordered():
 		return false
 	default:
 		s.space.commandLock.RUnlock()
@@ -87,14 +97,14 @@ func yieldToExport(s *Session, access cmdlock.Access) (yielded bool) {
 	return true
 }
 
-// Add includes a key, unless the primary has its region.
+// Add adds a key to the Export. Keys of ordered regions are skipped, because the primary has them.
 func (x *Export) Add(k Key) {
 	if !k.Region.Ordered && len(k.Name) <= cache.MaxKey {
 		x.keys[k] = true
 	}
 }
 
-// AddMissing includes a result of Guest.Missing.
+// AddMissing adds the keys that the primary reported with OriginKeyspace.Missing.
 func (x *Export) AddMissing(missing string) error {
 	in := valuecodec.Reader{Rest: missing}
 	for in.Rest != "" {
@@ -106,10 +116,11 @@ func (x *Export) AddMissing(missing string) error {
 	if err := commandcodec.ReadError(&in); err != nil {
 		return err
 	}
-	return x.reserve() // a region may have been opened
+	return x.reserve() // Reading the keys may have opened a region that needs to be reserved.
 }
 
-// Encode returns the argument of Keyspace.OriginKeyspace.
+// Encode reads the exported keys and encodes the Export, for Keyspace.OriginKeyspace on the
+// primary.
 func (x *Export) Encode() (b []byte, err error) {
 	space := x.session.space
 	b = appendMap(b, space.config.Map, space.config.OnDemand)
@@ -130,6 +141,7 @@ func (x *Export) Encode() (b []byte, err error) {
 	return b, nil
 }
 
+// appendContent appends the element stored at k, or all key names of the region if k has no name.
 func (x *Export) appendContent(b []byte, k Key) ([]byte, error) {
 	ctx := x.session.ctx
 	if err := k.Region.AwaitLoaded(ctx); err != nil {
@@ -150,7 +162,8 @@ func (x *Export) appendContent(b []byte, k Key) ([]byte, error) {
 	return valuecodec.AppendText(b, ""), nil
 }
 
-// Commit makes the writes that Guest.Writes has returned, and calls then as the last part of their transaction.
+// Commit applies the writes that the primary returned from OriginKeyspace.Writes, as one
+// transaction. It calls then before that transaction ends.
 func (x *Export) Commit(writes string, then func()) error {
 	s := x.session
 	var d writeBuffer

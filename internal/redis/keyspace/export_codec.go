@@ -14,7 +14,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// The format of an Export, and of what a Guest returns. Elements and outcomes are those of package commandcodec.
+// This file encodes an Export and the results of an OriginKeyspace. Elements and outcomes use the
+// formats of package commandcodec.
 //
 //	export    list of mappings; the same of those on demand; list of settings; then contents up to the end
 //	mapping   database, text prefix, text region
@@ -68,7 +69,8 @@ func readMap(in *valuecodec.Reader) (mapped Map, onDemand map[int]string) {
 	return mapped, onDemand
 }
 
-// refusalKinds decide the code of an error reply. Wire numbers: only append.
+// refusalKinds lists the errors that keep their identity when sent to the primary, because they
+// determine the code of the error reply. Their positions are wire numbers: only append.
 var refusalKinds = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrObserved}
 
 func appendSettings(b []byte, r *Region) []byte {
@@ -85,7 +87,8 @@ func appendSettings(b []byte, r *Region) []byte {
 	return b
 }
 
-// readSettings returns nil for an ordered region.
+// readSettings decodes the settings of one region of the origin, and returns a stand-in region with
+// these settings. The region is nil if it is ordered.
 func (g *OriginKeyspace) readSettings(in *valuecodec.Reader) (name string, _ *Region) {
 	name, mode := strings.Clone(in.Text()), strings.Clone(in.Text())
 	if coherence.Mode(mode) == coherence.Ordered {
@@ -100,6 +103,7 @@ func (g *OriginKeyspace) readSettings(in *valuecodec.Reader) (name string, _ *Re
 	return name, newRegion(Backend{Store: x, Forwarded: forwarded}, 0)
 }
 
+// readContent decodes one exported element, or one region's list of key names, and stores it in g.
 func (g *OriginKeyspace) readContent(in *valuecodec.Reader) {
 	at := keyLocation{in.Text(), in.Text()}
 	if at.name == "" {
@@ -145,7 +149,7 @@ func (k *Keyspace) readStep(in *valuecodec.Reader) commitStep {
 	}
 	depends := cache.Dependency(in.Byte())
 	e := commandcodec.ReadElement(in)
-	e.Value.Bytes = strings.Clone(e.Value.Bytes) // else the region would keep the whole reply
+	e.Value.Bytes = strings.Clone(e.Value.Bytes) // Copy the value, or the region would keep the whole reply in memory.
 	st.value = &stepValue{value: e.Value, attr: e.Attr, depends: depends, changes: collection.ReadChanges(in)}
 	return st
 }

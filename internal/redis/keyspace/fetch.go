@@ -11,28 +11,32 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Fetch has the keys that the requests of a batch have missed in memory, and the pins of those that were then read from
-// a backing tier. It is apart from the session, so that a forwarded request can take it out of the gate.
+// A Fetch reads keys from a backing tier for a batch of requests. It holds the keys that the
+// requests did not find in memory, and pins for the keys that it has read. It is separate from the
+// Session so that a forwarded request can run it outside the command lock.
 type Fetch struct {
-	wanted []Key // they own their names
-	ahead  bool  // these are only likely to be needed
-	limit  int   // of the bytes of one request
+	wanted []Key // keys to read in the next Run; the names are copies
+	ahead  bool  // wanted is a read-ahead: the keys may not be needed
+	limit  int   // maximum bytes fetched for one request
 
 	pins   []Pin
 	failed map[Key]error
-	kept   int // bytes of the values that were pinned for earlier requests, or ahead
-	bytes  int // the same for the current request
-	rounds int // calls of Run for it
+	kept   int // bytes of the values pinned for earlier requests or by read-ahead
+	bytes  int // bytes of the values pinned for the current request
+	rounds int // calls of Run for the current request, not counting read-ahead
 }
 
 const (
-	// maxAhead bounds the keys that are read ahead, and fetchWidth those that are asked for at a time.
+	// maxAhead bounds the number of keys read ahead. fetchWidth bounds the number of concurrent
+	// reads.
 	maxAhead, fetchWidth = 1024, MaxSeries
-	// maxKept bounds the bytes that stay pinned for further requests. These mostly find the keys in memory.
+	// maxKept bounds the bytes that stay pinned for later requests of the batch. Those requests
+	// usually find the keys in memory anyway.
 	maxKept = 1 << 20
 )
 
-// Run reads the keys that were missed, all in one round trip. The caller holds no gate.
+// Run reads the wanted keys concurrently, so that they share a round trip to the tier. The caller
+// must not hold the command lock.
 func (f *Fetch) Run(ctx context.Context) {
 	var mu sync.Mutex
 	var next atomic.Int64
@@ -53,11 +57,12 @@ func (f *Fetch) Run(ctx context.Context) {
 	f.wanted, f.ahead = nil, false
 }
 
-// read pins one key. mu guards the results in f.
+// read reads one key from the tier and pins the result. mu guards the fields of f.
 func (f *Fetch) read(ctx context.Context, k Key, mu *sync.Mutex) {
 	mu.Lock()
 	full := f.bytes > f.limit
 	mu.Unlock()
+	// Pin before reading, so that the pin sees any change made during the read.
 	pin := k.Region.backing.Pin(k.Name)
 	if pin == nil {
 		return
@@ -71,6 +76,8 @@ func (f *Fetch) read(ctx context.Context, k Key, mu *sync.Mutex) {
 	size := r.element.Value.Size()
 	mu.Lock()
 	defer mu.Unlock()
+	// Account for the value. A value that was only read ahead is dropped if too much is pinned
+	// already.
 	switch {
 	case r.err != nil:
 		pin.Release()
@@ -99,7 +106,7 @@ func (f *Fetch) fail(k Key, err error) {
 	f.failed[k] = err
 }
 
-// Release ends the pins. The Fetch may be nil.
+// Release releases all pins. f may be nil.
 func (f *Fetch) Release() {
 	if f == nil {
 		return
@@ -110,7 +117,8 @@ func (f *Fetch) Release() {
 	*f = Fetch{limit: f.limit}
 }
 
-// endRequest follows a request that has been answered.
+// endRequest resets the per-request counters after a request has been answered. It releases the
+// pins if they hold more than maxKept bytes.
 func (f *Fetch) endRequest() {
 	f.kept += f.bytes
 	if f.kept > maxKept {
@@ -126,16 +134,17 @@ func (s *Session) queueFetch(k Key) {
 	s.fetch.wanted = append(s.fetch.wanted, k.Clone())
 }
 
-// SwapFetch gives a session another Fetch, and returns the one that it had. Either may be nil.
+// SwapFetch replaces the session's Fetch with next and returns the previous one. Either may be nil.
 func SwapFetch(s *Session, next *Fetch) (last *Fetch) {
 	last, s.fetch = s.fetch, next
 	return last
 }
 
-// EndBatch releases what the requests since its last call have pinned.
+// EndBatch releases the keys that the session's requests have pinned since the last call.
 func EndBatch(s *Session) { SwapFetch(s, nil).Release() }
 
-// FetchWanted leaves the gate, and runs the session's Fetch if that has work.
+// FetchWanted reads the keys that the session's Fetch wants, if any. It releases the shared command
+// lock first.
 func FetchWanted(s *Session) {
 	if s.fetch != nil && len(s.fetch.wanted) > 0 {
 		s.MayWait()
@@ -143,13 +152,15 @@ func FetchWanted(s *Session) {
 	}
 }
 
-// MayReadAhead reports whether WantAhead can have anything to do.
+// MayReadAhead reports whether WantAhead is useful: the selected database has a backing tier, and
+// this host is the primary.
 func MayReadAhead(s *Session) bool {
 	return s.selected.db.Base.Backed() && s.WritePermit.replicator.Acts()
 }
 
-// WantAhead is given the keys that a pipeline will read, which would otherwise wait for the tier once for each. It
-// reports whether the session's Fetch has work.
+// WantAhead queues for fetching the keys that a pipeline is going to read and that are not in
+// memory. Without it, the pipeline would wait for the tier once per key. It reports whether any key
+// was queued.
 func WantAhead(s *Session, keys iter.Seq[[]byte]) (wanted bool) {
 	var last Key
 	for key := range keys {

@@ -8,28 +8,31 @@ import (
 	"lateral/internal/db/cmdlock"
 )
 
-// A Flusher sends what it has held back.
+// A Flusher holds writes back, and sends them to peers when Flush is called.
 type Flusher = interface{ Flush() }
 
-// A Loop runs the commands of many sessions in one goroutine, and sends their writes to peers
-// together. A session that waited there would hold up all others.
+// A Loop is an event loop: it runs the commands of many sessions in one goroutine, and sends their
+// writes to peers together. A session must call Detach before it blocks, or it would stall all the
+// others.
 type Loop interface {
 	// Defer records a write that the region has held back.
 	Defer(region Flusher)
 	// Flush flushes the recorded regions.
 	Flush()
-	// Detach has another goroutine continue the loop. The caller's stays with the session.
+	// Detach moves the loop to another goroutine. The calling goroutine stays with the session, and
+	// may block.
 	Detach()
 }
 
-// SetLoop says in which loop the session runs from now on; nil is a goroutine of its own.
+// SetLoop sets the event loop that runs the session. nil means that the session has its own
+// goroutine.
 func (s *Session) SetLoop(l Loop) { s.loop = l }
 
 // InLoop reports whether the session still runs in the loop that was set.
 func (s *Session) InLoop() bool { return s.loop != nil }
 
-// MayWait is called before anything that may block or take long. It releases the shared gate and
-// the loop, so that no other client waits.
+// MayWait must be called before anything that may block or take long. It releases the shared
+// command lock and detaches from the event loop, so that other clients are not delayed.
 func (s *Session) MayWait() {
 	s.Release()
 	s.loaded = nil
@@ -39,14 +42,16 @@ func (s *Session) MayWait() {
 	}
 }
 
-// Share takes the gate, shared, unless the session holds it.
+// Share takes the command lock in shared mode, unless the session already holds it.
 func (s *Session) Share() {
 	if !s.shared && !s.inGroup {
 		s.acquire(cmdlock.Shared, false)
 	}
 }
 
-// ShareUnlessBusy is Share for the beginning of a command. It fails with ErrScriptBusy.
+// ShareUnlessBusy takes the command lock in shared mode at the start of a command, unless the
+// session already holds it. It returns ErrScriptBusy if a script has held the lock beyond the busy
+// threshold.
 func (s *Session) ShareUnlessBusy() error {
 	if s.shared || s.inGroup {
 		return nil
@@ -54,14 +59,18 @@ func (s *Session) ShareUnlessBusy() error {
 	return s.acquire(cmdlock.Shared, true)
 }
 
-// acquire can fail only with unlessBusy.
+// acquire takes the command lock and reads the clock. It fails only if unlessBusy is set, with
+// ErrScriptBusy.
 func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
+	// The session's caller already holds the lock exclusively.
 	if s.inGroup {
 		s.freeze()
 		return nil
 	}
 	s.Release()
 	acquired := s.space.commandLock.Try(access) || awaitCommandLock(s, access, unlessBusy)
+	// If an Export has reserved regions that the session may use, wait for it and take the lock
+	// again.
 	for acquired && s.space.export.Load() != nil {
 		yielded := yieldToExport(s, access)
 		if !yielded {
@@ -69,7 +78,9 @@ func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
 		}
 		acquired = awaitCommandLock(s, access, unlessBusy)
 	}
-	if unlessBusy { // the command begins only now, and what others have written meanwhile is not in its span
+	// The command starts only now. Writes that others made during the wait must not be part of its
+	// span.
+	if unlessBusy {
 		s.WritePermit.BeginSpan()
 	}
 	switch {
@@ -86,18 +97,24 @@ func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
 	return nil
 }
 
+// awaitCommandLock blocks until it has the command lock. If unlessBusy is set, it gives up when a
+// slow script is marked busy.
 func awaitCommandLock(s *Session, access cmdlock.Access, unlessBusy bool) (acquired bool) {
 	began := time.Now()
 	defer func() { s.Waited += time.Since(began) }()
 	if s.loop != nil {
-		s.loop.Flush() // peers must not wait for writes that have been answered
+		// Send the writes held back by the loop first, so that peers do not wait for writes that
+		// are already acknowledged.
+		s.loop.Flush()
 	}
 	for {
 		hold := s.space.commandLock.Acquire(access)
 		if hold == nil {
 			return true
 		}
-		s.MayWait() // another client of this loop may be about to send SCRIPT KILL
+		// A slow holder has the lock. Leave the event loop, because another of its clients may be
+		// about to send SCRIPT KILL.
+		s.MayWait()
 		if !unlessBusy {
 			hold.Await()
 		}
@@ -108,10 +125,10 @@ func awaitCommandLock(s *Session, access cmdlock.Access, unlessBusy bool) (acqui
 	}
 }
 
-// Sharing reports whether the session holds the gate, shared.
+// Sharing reports whether the session holds the command lock in shared mode.
 func (s *Session) Sharing() bool { return s.shared }
 
-// Release gives up the shared gate, if the session holds it.
+// Release releases the shared command lock, if the session holds it.
 func (s *Session) Release() {
 	if s.shared {
 		s.shared = false
@@ -119,13 +136,14 @@ func (s *Session) Release() {
 	}
 }
 
-// Lock takes the gate exclusively. Nothing expires or is evicted until Unlock.
+// Lock takes the command lock exclusively. No key expires or is evicted until Unlock.
 func (s *Session) Lock() { s.acquire(cmdlock.Exclusive, false) }
 
-// LockUnlessBusy is Lock for the beginning of a command. It fails with ErrScriptBusy.
+// LockUnlessBusy takes the command lock exclusively at the start of a command. It returns
+// ErrScriptBusy if a script has held the lock beyond the busy threshold.
 func (s *Session) LockUnlessBusy() error { return s.acquire(cmdlock.Exclusive, true) }
 
-// Unlock ends Lock.
+// Unlock releases the exclusive command lock.
 func (s *Session) Unlock() {
 	s.thaw()
 	if s.inGroup {
@@ -135,7 +153,8 @@ func (s *Session) Unlock() {
 	s.space.unlock()
 }
 
-// Probe returns unless commands hang on the gate. Behind a long script they do not: they are refused.
+// Probe takes and releases the command lock, so it hangs if commands hang on that lock. It returns
+// at once during a slow script, where commands get BUSY instead of hanging.
 func (k *Keyspace) Probe() {
 	hold := k.commandLock.Acquire(cmdlock.Shared)
 	if hold == nil {
@@ -143,7 +162,8 @@ func (k *Keyspace) Probe() {
 	}
 }
 
-// Contended reports whether the gate is held exclusively, or a session waits for that. It is for tests.
+// Contended reports whether the command lock is held exclusively, or a session is waiting to hold
+// it exclusively. It is for tests.
 func (k *Keyspace) Contended() bool {
 	acquired := k.commandLock.Try(cmdlock.Shared)
 	if acquired {

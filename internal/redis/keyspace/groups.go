@@ -8,7 +8,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// OrdersWrites reports whether all writes of the region have one order: it is ordered, exact or local.
+// OrdersWrites reports whether all writes to the region happen in a single order. This is true for
+// ordered, exact and local regions.
 func (r *Region) OrdersWrites() bool { return r.Ordered || (!r.replicated && !r.invalidated) }
 
 // CheckGroups returns an error unless a consumer group may be created in the region.
@@ -19,8 +20,8 @@ func (r *Region) CheckGroups() error {
 	return r.CheckExtension("consumer groups")
 }
 
-// CheckOrder refuses the commands of consumer groups in a region that can have none. A group gives each
-// entry to one consumer, which takes one order of all writes.
+// CheckOrder returns an error if the region cannot support consumer groups. A group delivers each
+// entry to exactly one consumer, which requires a single order of all writes.
 func (r *Region) CheckOrder() error {
 	if r.OrdersWrites() {
 		return nil
@@ -29,8 +30,9 @@ func (r *Region) CheckOrder() error {
 		": use a region with Mode=ordered or Mode=exact (see docs/jcs/modes.md)")
 }
 
-// changesOnlyGroups reports whether a write that has no name has left the entries of a stream as they
-// were, as far as its result shows. Trimming looks the same.
+// changesOnlyGroups guesses, from the resulting element, whether a write without an event name
+// changed only the consumer groups of a stream and not its entries. It also reports true for a
+// trim.
 func changesOnlyGroups(e *cache.Element) bool {
 	stream, ok := e.Value.Held.(*collection.Collection)
 	return ok && stream.HasGroups() && !stream.StreamStateWrittenAt(e.Stamp)

@@ -18,32 +18,37 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A OriginKeyspace is the Keyspace of another member, as the primary makes it from an Export. Its ordered regions are the
-// primary's own. The others are excerpts, which only a Transaction may use. All is guarded by the exclusive gate.
+// An OriginKeyspace is the primary's reconstruction of the Keyspace of another host, the origin of
+// a request. It is built from an Export. Its ordered regions are the primary's own. Its other
+// regions are exportedRegions, which may be used only within a Transaction. All fields are guarded
+// by the exclusive command lock.
 type OriginKeyspace struct {
 	*Keyspace
-	// Unordered says that the primary has Mode=replicate for one of the member's ordered regions. The mesh then
-	// carries its writes, and a commit does not wait for them.
+	// Unordered is true if a region that is ordered on the origin has Mode=replicate on the
+	// primary. Writes to that region travel over the mesh, and a commit does not wait for them.
 	Unordered bool
 
-	described map[string]*Region // the regions that the member has open; nil for an ordered one
+	described map[string]*Region // the origin's open regions by name; nil for an ordered region
 
-	// Of the current request.
+	// State of the current request: the exported elements, the exported key lists, the keys that
+	// the Export lacked, and the encoded writes to return to the origin.
 	elements map[keyLocation]readResult
 	names    map[string][]string // by region
 	missing  map[keyLocation]bool
 	writes   []byte
 }
 
-// A keyLocation is a Key by the name of its region.
+// A keyLocation identifies a key by region name and key name.
 type keyLocation struct{ region, name string }
 
-// maxOriginKeyspaceRegions bounds the regions that are open although the node's map does not name them.
+// maxOriginKeyspaceRegions bounds the number of regions that are opened only because other hosts'
+// maps use them.
 const maxOriginKeyspaceRegions = 256
 
 var errIncomplete = errors.New("the request needs further keys of its origin")
 
-// OriginKeyspace decodes a result of Export.Encode, of which it keeps parts until EndRequest.
+// OriginKeyspace decodes the result of Export.Encode. The returned keyspace refers to parts of
+// export until EndRequest.
 func (k *Keyspace) OriginKeyspace(export string) (*OriginKeyspace, error) {
 	g := &OriginKeyspace{described: map[string]*Region{}}
 	g.EndRequest()
@@ -67,7 +72,8 @@ func (k *Keyspace) OriginKeyspace(export string) (*OriginKeyspace, error) {
 	return g, g.openMap()
 }
 
-// Visit moves a session that runs forwarded commands to the Keyspace of a Guest, or back.
+// Visit switches a session that runs forwarded commands to k, which is either an OriginKeyspace or
+// the node's own Keyspace.
 func (k *Keyspace) Visit(s *Session) {
 	if s.space != k {
 		s.space = k
@@ -75,16 +81,18 @@ func (k *Keyspace) Visit(s *Session) {
 	}
 }
 
-// EndRequest drops the keys of the member. The map can serve its further requests for ordered regions.
+// EndRequest drops the origin's exported keys. The database map remains usable for the origin's
+// later requests to ordered regions.
 func (g *OriginKeyspace) EndRequest() {
 	g.elements, g.names = map[keyLocation]readResult{}, map[string][]string{}
 	g.missing, g.writes = map[keyLocation]bool{}, nil
 }
 
-// Incomplete reports whether a transaction was discarded because the Export lacks a key. The Guest may be nil.
+// Incomplete reports whether the request needed a key that is not in the Export, in which case its
+// transaction is discarded. g may be nil.
 func (g *OriginKeyspace) Incomplete() bool { return g != nil && len(g.missing) > 0 }
 
-// Missing returns the argument of Export.AddMissing.
+// Missing encodes the keys that the Export lacked, for Export.AddMissing on the origin.
 func (g *OriginKeyspace) Missing() (b []byte) {
 	for at := range g.missing {
 		b = valuecodec.AppendText(valuecodec.AppendText(b, at.region), at.name)
@@ -92,14 +100,17 @@ func (g *OriginKeyspace) Missing() (b []byte) {
 	return b
 }
 
-// Writes returns the argument of Export.Commit.
+// Writes returns the encoded writes to the origin's regions, for Export.Commit on the origin.
 func (g *OriginKeyspace) Writes() []byte { return g.writes }
 
+// region returns the region that the primary uses for a region name in the origin's map.
 func (g *OriginKeyspace) region(name string) (*Region, error) {
 	r, described := g.described[name]
 	if r != nil {
 		return r, nil
 	}
+	// The region is ordered on the origin, or the origin has not opened it yet. Prefer the
+	// primary's own region.
 	if described && g.config.CreateOrdered != nil {
 		g.config.CreateOrdered(name)
 	}
@@ -111,6 +122,8 @@ func (g *OriginKeyspace) region(name string) (*Region, error) {
 		g.Unordered = true
 		return r, nil
 	}
+	// The primary's region is unsuitable. Use a stand-in, which either asks the origin for the
+	// region or rejects writes because the modes differ.
 	x := g.newExportedRegion(name, string(coherence.Local))
 	x.undescribed = !described
 	if described {
@@ -137,25 +150,28 @@ func (k *Keyspace) openForOriginKeyspace(name string) (*Region, error) {
 	return r, k.publish(open)
 }
 
-// An exportedRegion is the keys that an Export has of a region. Any other key counts as absent, and as missing, so that
-// one run finds many of them.
+// An exportedRegion is a Store that holds only the keys that an Export contains for one region. Any
+// other key reads as absent and is recorded as missing. The request continues, so that a single run
+// discovers many missing keys.
 type exportedRegion struct {
-	Store          // one of the primary, for its clock and its memory
+	Store          // a Store of the primary, used for its clock and memory limit
 	originKeyspace *OriginKeyspace
 	name, mode     string
 	defaults       *cache.Attributes
 	outdated       string
 
-	putRefusal, refusal error // of the member's region, for puts and for other writes
-	undescribed         bool  // the member has yet to open it
-	conflict            error // the member has it as ordered, and the primary has no copy of that
+	putRefusal, refusal error // errors that the origin's region gives for puts and for other writes
+	undescribed         bool  // the origin has not opened the region yet
+	// set if the region is ordered on the origin but not replicated to the primary
+	conflict error
 }
 
 func (g *OriginKeyspace) newExportedRegion(name, mode string) *exportedRegion {
 	return &exportedRegion{Store: g.home.Database(0).Base.Store, originKeyspace: g, name: name, mode: mode, defaults: &cache.DefaultAttributes}
 }
 
-// Conflict returns why the primary cannot stand in for an ordered region of a Guest, or nil.
+// Conflict returns an error if r is ordered on the origin host but has an incompatible mode on the
+// primary.
 func (r *Region) Conflict() error {
 	if x, ok := r.Store.(*exportedRegion); ok {
 		return x.conflict
@@ -196,6 +212,8 @@ func (x *exportedRegion) Scan(uint64, int) ([]string, uint64) { return x.Sample(
 
 func (x *exportedRegion) Check(c cache.Command) error {
 	if x.undescribed {
+		// Report an arbitrary key as missing, so that the origin opens the region and sends its
+		// settings.
 		x.Get(0, escape)
 	}
 	if c.Op == cache.Put {
@@ -204,7 +222,7 @@ func (x *exportedRegion) Check(c cache.Command) error {
 	return cmp.Or(store.Check(&c), x.conflict, x.refusal)
 }
 
-// Do and Put refuse what has bypassed the draft.
+// Do and Put always fail: writes to an exported region must go through the write buffer.
 func (x *exportedRegion) Do(context.Context, cache.Command) (cache.Reply, error) {
 	return cache.Reply{}, errors.ErrUnsupported
 }

@@ -30,7 +30,8 @@ func (s *Session) Key(arg []byte) Key {
 	return r.key(key)
 }
 
-// key resolves a client's key in the region. A Store without direct memory finds the variant of a Java object itself.
+// key converts a client's key to a Key in r. For the key of a Java object, it looks up the variant
+// that is stored. A Store without direct memory access does that lookup itself.
 func (r *Region) key(key string) Key {
 	name := nameOf(key)
 	if name[0] == 0 && r.memory != nil {
@@ -41,8 +42,9 @@ func (r *Region) key(key string) Key {
 
 const escape = jcs.KeyEscape
 
-// nameOf returns the name in the cache for a client's key. A Java object that is not a String
-// has a text by which clients name it (jcs.KeyName).
+// nameOf returns the name under which a client's key is stored. Keys that have a special meaning in
+// the cache are escaped. Java keys other than Strings are addressed by a text form (jcs.KeyName),
+// which is converted back here.
 func nameOf(key string) string {
 	if key == "" || key[0] == 0 || cache.IsPrefix(key) {
 		return escape + key
@@ -53,7 +55,8 @@ func nameOf(key string) string {
 	return key
 }
 
-// ClientKey returns the key by which clients name an element. Members of groups have none.
+// ClientKey returns the key under which Redis clients see a stored element. ok is false for members
+// of JCS groups, which have no such key.
 func ClientKey(name string) (key string, ok bool) {
 	return jcs.ClientKey(name)
 }

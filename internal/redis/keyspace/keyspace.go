@@ -25,51 +25,56 @@ type Config struct {
 	Map  Map
 	Open func(region string) (Backend, error)
 
-	// OnDemand names the regions of further databases, which are opened when first used. None may be
-	// forwarded. Exists reports whether the node has such a region already, because a peer uses it.
+	// OnDemand maps additional database numbers to regions, which are opened on first use. These
+	// regions must not be forwarded. Exists reports whether the node already has such a region
+	// because a peer uses it.
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
-	// Replicator is required if a region is ordered. Its gate is then that of the Keyspace.
+	// Replicator is required if any region is ordered. The Keyspace then uses the replicator's
+	// command lock.
 	Replicator *replication.Replicator
-	// CreateOrdered makes a region that another member has as ordered, unless the node has it. It may be nil.
+	// CreateOrdered creates a region that is ordered on another host, unless this node already has
+	// it. It may be nil.
 	CreateOrdered func(region string)
-	// Atomic is replication.Config.Atomic for a node without an Order. It may be nil.
+	// Atomic is called when an atomic group of writes begins (true) and ends (false) on a node
+	// without a Replicator; see replication.Config.Atomic. It may be nil.
 	Atomic func(open bool)
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int
-	// UnboundedRoom is Session.Room while the data has no limit. It takes no lock, and may be nil.
+	// UnboundedRoom returns how many bytes one command may allocate while the data has no memory
+	// limit. It must not take a lock, and may be nil.
 	UnboundedRoom func() int
-	// OnEvents is called with the changes of a region, in their order; see WatchEvents.
+	// OnEvents receives the changes of a region, in order; see WatchEvents.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger
 }
 
-// A Keyspace is the databases of a node, and what their sessions share. Its methods may be called
-// concurrently.
+// A Keyspace holds the databases of a node and the state that their sessions share. Its methods may
+// be called concurrently.
 type Keyspace struct {
 	*common
 	config         Config
 	prefixes       []Prefix        // longest first
-	fallback       *Database       // stands for every database that is not open; nil except in a TxSession
+	fallback       *Database       // returned for any database that is not open; nil except in a TxSession
 	mapSum         uint64          // see MapSum
-	originKeyspace *OriginKeyspace // nil unless the map is that of another member
+	originKeyspace *OriginKeyspace // set only if this Keyspace uses another host's map
 
 	opening sync.Mutex // held to replace open, and to start watching regions
 	open    atomic.Pointer[catalog]
 }
 
-// common is what the Keyspace of a node shares with its guests.
+// common is the state that a node's Keyspace shares with its OriginKeyspaces.
 type common struct {
-	home   *Keyspace              // the one with the node's own map
-	nonce  uint64                 // in the Caller of each write, to distinguish it from those of other APIs
-	export atomic.Pointer[Export] // the one that has reserved the regions outside the order, or nil
+	home   *Keyspace              // the Keyspace with the node's own map
+	nonce  uint64                 // part of each write's Caller, to tell it from writes of other APIs
+	export atomic.Pointer[Export] // the Export that has reserved the regions that are not ordered, or nil
 
 	commandLock *cmdlock.Lock // see the package comment
-	script      runningScript // the one that holds the gate
+	script      runningScript // the script that holds the command lock, if any
 
-	writeBuffer writeBuffer // of the transaction that holds the gate
+	writeBuffer writeBuffer // used by the transaction that holds the command lock
 
 	busyThreshold atomic.Int64 // a time.Duration
 	stopping      atomic.Bool
@@ -81,11 +86,11 @@ type common struct {
 	unmapped unmappedDatabases
 }
 
-// A catalog is the databases and regions that are open. It is immutable once published: opening a
-// database publishes a copy.
+// A catalog lists the open databases and regions. It is immutable once published: opening a
+// database publishes a new catalog.
 type catalog struct {
-	all       Regions // by Region.Number
-	regions   Regions // those of all that the map names; the others are open for guests
+	all       Regions // indexed by Region.Number
+	regions   Regions // the subset in the map; the rest are open for OriginKeyspaces
 	databases map[int]*Database
 }
 
@@ -96,13 +101,13 @@ func (c *catalog) clone() *catalog {
 // A Database is what a client selects. It is immutable.
 type Database struct {
 	Index   int
-	Base    *Region // of the keys that have no mapped prefix
-	Regions Regions // Base first, then those of the prefixes
+	Base    *Region // holds the keys that match no mapped prefix
+	Regions Regions // Base first, then the regions of the prefixes
 }
 
 // Len counts the keys in memory.
 func (d *Database) Len() (n int) {
-	const promptly = 256 // hashes; more would hold up other clients
+	const promptly = 256 // Expire at most this many hashes first. More would delay other clients.
 	for _, r := range d.Regions {
 		if r.memory != nil {
 			r.memory.Region.Table().ExpireFields(r.Now(), promptly)
@@ -112,7 +117,7 @@ func (d *Database) Len() (n int) {
 	return n
 }
 
-// Expiring returns how many of the keys that Len counts have a lifetime.
+// Expiring returns how many of the keys in memory have a TTL.
 func (d *Database) Expiring() (n int) {
 	for _, r := range d.Regions {
 		n += r.Expiring()
@@ -120,7 +125,7 @@ func (d *Database) Expiring() (n int) {
 	return n
 }
 
-// A Prefix sends the keys that begin with a text to a region, in every database.
+// A Prefix routes all keys that begin with Text to a region, in every database.
 type Prefix struct {
 	Text   string
 	Region *Region
@@ -135,6 +140,7 @@ func New(c Config) (*Keyspace, error) {
 	return k, nil
 }
 
+// openMap opens the regions in the configured map and publishes the first catalog.
 func (k *Keyspace) openMap() error {
 	open := &catalog{databases: map[int]*Database{}}
 	bases := map[int]*Region{}
@@ -152,6 +158,7 @@ func (k *Keyspace) openMap() error {
 	if bases[0] == nil {
 		return errors.New("database 0, which every client starts with, is mapped to no region; add 0=REGION")
 	}
+	// Sort longest first, so that the first matching prefix is the most specific.
 	slices.SortFunc(k.prefixes, func(a, b Prefix) int {
 		return cmp.Or(cmp.Compare(len(b.Text), len(a.Text)), strings.Compare(a.Text, b.Text))
 	})
@@ -180,7 +187,7 @@ func newKeyspace(c Config) *Keyspace {
 	return k
 }
 
-// openRegion returns a region that the map names, and adds it to an unpublished catalog.
+// openRegion opens a mapped region and adds it to a catalog that is not published yet.
 func (k *Keyspace) openRegion(open *catalog, name string) (r *Region, err error) {
 	if k.originKeyspace != nil {
 		r, err = k.originKeyspace.region(name)
@@ -248,7 +255,7 @@ func (k *Keyspace) Database(number int64) *Database {
 func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 	k.opening.Lock()
 	defer k.opening.Unlock()
-	if d := k.Databases()[index]; d != nil { // another client was first
+	if d := k.Databases()[index]; d != nil { // another client has opened it meanwhile
 		return d, nil
 	}
 	open := k.open.Load().clone()
@@ -256,7 +263,7 @@ func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.Forwarded { // routes are made once, for the mapped regions
+	if r.Forwarded { // Forwarding routes are set up once at startup, for mapped regions only.
 		return nil, fmt.Errorf("region %s runs its commands on another node, and has to be mapped", r.Name())
 	}
 	open.databases[index] = k.newDatabase(index, r)
@@ -276,8 +283,8 @@ func (k *Keyspace) publish(open *catalog) error {
 	return nil
 }
 
-// OpenUsed opens the databases that only clients of other nodes have selected so far, so that
-// what concerns all databases covers them too.
+// OpenUsed opens the on-demand databases that only clients of other nodes have used so far, so that
+// operations on all databases, such as FLUSHALL, include them.
 func (k *Keyspace) OpenUsed() {
 	for index, name := range k.config.OnDemand {
 		if k.config.Exists(name) {
@@ -306,7 +313,8 @@ func (k *Keyspace) RegionNamed(name string) *Region {
 	return k.Regions().named(name)
 }
 
-// MapSum is equal on nodes that map databases and prefixes to the same regions.
+// MapSum returns a checksum of the database map. It is equal on nodes that map databases and
+// prefixes to the same regions.
 func (k *Keyspace) MapSum() uint64 { return k.mapSum }
 
 func sumOfMap(mapped Map, onDemand map[int]string) (sum uint64) {

@@ -11,14 +11,17 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A change of many members is computed from a snapshot, outside the event loop, the gate and the
-// region's locks, and then stored in a short step. If the key has been written meanwhile, the change
-// is made again in the usual way, for which other clients wait. So is one in a transaction or script.
+// An edit that changes many members is computed from a snapshot, outside the event loop, the
+// command lock and the region's locks. The result is then stored in one short step. If the key was
+// written meanwhile, the edit is redone under the command lock, where it delays other clients.
+// Edits in a transaction or script always run under the lock.
 
-// mayLeaveCommandLock reports whether the session holds the gate shared, and nothing depends on its keeping it.
+// mayLeaveCommandLock reports whether the session holds the command lock in shared mode and can
+// safely release it for a while.
 func (s *Session) mayLeaveCommandLock() bool { return s.shared && !s.atomic && s.series.write == nil }
 
-// outsideCommandLock calls f, if it can where no other client waits for it.
+// outsideCommandLock calls f. If possible, it releases the command lock and leaves the event loop
+// first, so that f does not delay other clients.
 func (s *Session) outsideCommandLock(f func()) {
 	if !s.mayLeaveCommandLock() {
 		f()
@@ -29,19 +32,19 @@ func (s *Session) outsideCommandLock(f func()) {
 	s.Share()
 }
 
-// largeEdits lets one large edit run at a time, and makes other edits of its key wait. Otherwise a
-// queue or a time series that is written all the time would outdate every snapshot.
+// largeEdits allows one large edit at a time, and makes other edits of the same key wait for it.
+// Otherwise a queue or time series that is written constantly would invalidate every snapshot.
 type largeEdits struct {
-	mu      sync.Mutex                // held for the whole edit; never waited for under the gate
+	mu      sync.Mutex                // held for the whole edit; never acquired under the command lock
 	current atomic.Pointer[largeEdit] // or nil
 }
 
 type largeEdit struct {
 	key  Key
-	done chan struct{} // closed at its end
+	done chan struct{} // closed when the edit ends
 }
 
-// of returns the large edit of a key, or nil.
+// of returns the running large edit if it is for k, and nil otherwise.
 func (l *largeEdits) of(k Key) *largeEdit {
 	if edit := l.current.Load(); edit != nil && edit.key == k {
 		return edit
@@ -49,12 +52,13 @@ func (l *largeEdits) of(k Key) *largeEdit {
 	return nil
 }
 
-// beginLarge begins a large edit of a key that owns its name. It returns outside the gate.
+// beginLarge registers a large edit of k, whose name must not be borrowed from a request. It
+// returns without the command lock.
 func (s *Session) beginLarge(k Key) {
 	s.MayWait()
 	s.space.large.mu.Lock()
 	s.space.large.current.Store(&largeEdit{k, make(chan struct{})})
-	s.space.Still(func() {}) // waits for the edits that began without seeing this one
+	s.space.Still(func() {}) // Wait for the edits that started before they could see this one.
 }
 
 func (l *largeEdits) end() {
@@ -67,7 +71,8 @@ var (
 	errOutdated = errors.New("the key was written during a large edit")
 )
 
-// runDeferrable calls the f of an edit that other clients wait for.
+// runDeferrable runs the edit function f while other clients are waiting. It returns errDeferred if
+// f declined to make a large change there; see collection.Edit.Defer.
 func runDeferrable(e *collection.Edit, f func(*collection.Edit) error) error {
 	e.Hurry()
 	err := f(e)
@@ -77,7 +82,8 @@ func runDeferrable(e *collection.Edit, f func(*collection.Edit) error) error {
 	return err
 }
 
-// editLarge carries out an edit that was deferred. After errOutdated nothing has changed.
+// editLarge computes a deferred edit outside the command lock and stores the result. If the key was
+// written meanwhile, it changes nothing and returns errOutdated.
 func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*collection.Edit) error) error {
 	k = k.Clone()
 	s.beginLarge(k)
@@ -87,6 +93,7 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 	tried, endPlan := false, func() {}
 	defer func() { endPlan() }()
 	return s.update(k, func(old Value) (change Change, err error) {
+		// update calls this function a second time only after a conflict.
 		if tried {
 			return Change{}, errOutdated
 		}
@@ -99,7 +106,8 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 	})
 }
 
-// planLargePut has the region prepare the put of a value, if that is a large edit. end must follow the put.
+// planLargePut does the expensive part of storing v in advance, if v is a large edit. The caller
+// must call end after the put.
 func planLargePut(k Key, v cache.Value) (end func()) {
 	edit, ok := v.Held.(*collection.Edit)
 	if !ok || !edit.Large() || k.Region.memory == nil {
@@ -112,16 +120,19 @@ func planLargePut(k Key, v cache.Value) (end func()) {
 	return k.Region.memory.Region.Plan(k.Region.Now(), k.Name, edit)
 }
 
-// A preparedCopy is a replacement with the members of a large collection.
+// A preparedCopy is a copy of a large collection that PrepareCopy has built in advance.
 type preparedCopy struct {
-	source *collection.Collection // nil: there is none
+	source *collection.Collection // the collection that was copied, or nil if nothing is prepared
 	edit   *collection.Edit
 }
 
-// PrepareCopy does the work of a following Copy in advance, if a key holds a large collection. The
-// caller holds the gate exclusively, and must not have read or written yet: unless a transaction or
-// script runs, the gate is released meanwhile. end must be called after Copy. Without replace there
-// will be no Copy to a key that exists.
+// PrepareCopy does the expensive part of a following Copy in advance, if from holds a large
+// collection. If replace is false and to exists, no Copy will follow, so it does nothing. The
+// caller must call end after Copy.
+//
+// The caller holds the command lock exclusively and must not have read or written anything yet,
+// because PrepareCopy releases the lock while it works. Inside a transaction or script it does
+// nothing.
 func (s *Session) PrepareCopy(from, to Key, replace bool) (end func()) {
 	if !s.locked || s.atomic || from == to || largeCollection(from, s.now) == nil {
 		return func() {}
@@ -146,7 +157,8 @@ func (s *Session) PrepareCopy(from, to Key, replace bool) (end func()) {
 	}
 }
 
-// largeCollection returns the collection of a key if a copy takes many new versions, else nil. It counts no read.
+// largeCollection returns the collection at k if copying it would create many member versions, and
+// nil otherwise. It does not count as a read.
 func largeCollection(k Key, now int64) *collection.Collection {
 	if k.Region.memory == nil {
 		return nil
@@ -159,7 +171,8 @@ func largeCollection(k Key, now int64) *collection.Collection {
 	return c
 }
 
-// copyOf returns a replacement that has the members of a collection.
+// copyOf returns an edit that replaces a key with the members of c. It uses the prepared copy if
+// that has the same members.
 func (p *preparedCopy) copyOf(c *collection.Collection) *collection.Edit {
 	if p.source != nil && p.source.SameMembers(c) {
 		return p.edit

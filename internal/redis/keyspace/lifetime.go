@@ -9,7 +9,7 @@ import (
 	"lateral/cache"
 )
 
-// MaxTTL is the longest lifetime that fits a time.Duration, in ms: about 292 years.
+// MaxTTL is the longest TTL that fits in a time.Duration, in ms: about 292 years.
 const MaxTTL = math.MaxInt64 / 1_000_000
 
 // Deadline returns when a value expires if it is not read, in ms since 1970 on the region's clock.
@@ -29,12 +29,13 @@ func (v *Value) Deadline() (at int64, expires bool) {
 	return at, e.Attr.MaxLife > 0 || e.Attr.MaxIdle > 0
 }
 
-// TimeLeft returns the ms up to a Deadline. A lifetime that was set after the time of the command is whole.
+// TimeLeft returns the number of ms until deadline, a result of Deadline. If the TTL was set later
+// than the command's time, it returns the full TTL and no more.
 func (v *Value) TimeLeft(deadline int64) int64 {
 	return max(deadline-max(v.now, v.element.LifeBegan()), 0)
 }
 
-// HasOwnTTL reports whether the value was given a lifetime other than the region's default.
+// HasOwnTTL reports whether the value has a TTL other than the region's default.
 func (v *Value) HasOwnTTL() bool {
 	attr, defaults := v.element.Attr, v.region.defaults
 	if attr == nil || attr == defaults || attr.Eternal {
@@ -43,7 +44,8 @@ func (v *Value) HasOwnTTL() bool {
 	return defaults.Eternal || attr.MaxLife != defaults.MaxLife || attr.MaxIdle != defaults.MaxIdle
 }
 
-// ExpireAt gives a value that was found a lifetime. If the time is over, the key is removed.
+// ExpireAt returns a Change that makes an existing value expire at the given time in ms. If that
+// time has passed, the Change removes the key.
 func (v *Value) ExpireAt(at int64) Change {
 	if at <= v.now {
 		return v.Remove()
@@ -51,7 +53,7 @@ func (v *Value) ExpireAt(at int64) Change {
 	return Change{action: setTTL, attr: v.region.expiringIn(at - v.now), event: Event{classGeneric, "expire"}}
 }
 
-// Persist returns a value that was found to the region's default lifetime.
+// Persist returns a Change that resets an existing value to the region's default TTL.
 func (v *Value) Persist() Change {
 	if !v.HasOwnTTL() {
 		return Change{}
@@ -59,9 +61,9 @@ func (v *Value) Persist() Change {
 	return Change{action: setTTL, event: Event{classGeneric, "persist"}}
 }
 
-// keptTTL returns the attributes for writing a value again without changing when it expires.
-// If it had no lifetime of its own, the region's starts again, unless a peer sets one at the same
-// time.
+// keptTTL returns the attributes for rewriting the value without changing its expiry time. If the
+// value has no TTL of its own, the region's default TTL restarts, unless a peer sets a TTL
+// concurrently.
 func (v *Value) keptTTL() *cache.Attributes {
 	if !v.found {
 		return nil
@@ -72,7 +74,8 @@ func (v *Value) keptTTL() *cache.Attributes {
 	return v.region.defaults.WithLife(&v.element)
 }
 
-// remainingTTL returns the attributes with which a copy in a region expires when v does.
+// remainingTTL returns the attributes that make a copy of v in the given region expire when v does.
+// It returns nil if v has no TTL of its own.
 func (v *Value) remainingTTL(in *Region) *cache.Attributes {
 	at, expires := v.Deadline()
 	if !expires || !v.HasOwnTTL() {
@@ -81,8 +84,8 @@ func (v *Value) remainingTTL(in *Region) *cache.Attributes {
 	return in.expiringIn(at - v.now)
 }
 
-// expiringIn returns the attributes of an element that expires so many ms after its write. The
-// region's own lifetime and idle time do not apply to it.
+// expiringIn returns the attributes of an element that expires ms milliseconds after it is written.
+// The region's default TTL and idle timeout do not apply to it.
 func (r *Region) expiringIn(ms int64) *cache.Attributes {
 	attr := *r.defaults
 	attr.Eternal = false
@@ -91,7 +94,8 @@ func (r *Region) expiringIn(ms int64) *cache.Attributes {
 	return &attr
 }
 
-// A ttlCache remembers a result of expiringIn, since a client mostly repeats one.
+// A ttlCache remembers the last result of expiringIn, because a client usually sets the same TTL
+// repeatedly.
 type ttlCache struct {
 	region *Region
 	ms     int64

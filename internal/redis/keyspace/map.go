@@ -10,18 +10,18 @@ import (
 	"lateral/cache"
 )
 
-// A Map says which region a key is in.
+// A Map assigns databases and key prefixes to regions.
 type Map []Mapping
 
-// A Mapping is one entry of a Map: a database or, in every database, the keys that begin with
-// a prefix.
+// A Mapping is one entry of a Map. It assigns to a region either one database, or the keys that
+// begin with a prefix in every database.
 type Mapping struct {
 	Database int
 	Prefix   string // "" for a database
 	Region   string
 }
 
-// MaxDatabase limits the numbers of databases.
+// MaxDatabase is the exclusive upper bound of database numbers.
 const MaxDatabase = 1 << 16
 
 func (m Mapping) from() string {

@@ -13,8 +13,8 @@ import (
 // cannot simply be split at, because region names may contain them.
 var nextMapEntry = regexp.MustCompile(`[;\s\pZ][^;=\s\pZ]+[\s\pZ]*=`)
 
-// splitMap splits a map at commas, semicolons, blanks and line ends. A text
-// without entries is returned whole, to be refused.
+// splitMap splits the text of a map into entries, at commas, semicolons, blanks and line ends. A
+// text without entries is returned as a single entry, so that parsing it reports an error.
 func splitMap(text string) []string {
 	var entries []string
 	for rest := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' || r == '\r' }) {
@@ -35,8 +35,8 @@ func splitMap(text string) []string {
 	return entries
 }
 
-// checkMapEntry refuses typing errors that would become part of a name, and so
-// send keys to another region than the intended one.
+// checkMapEntry rejects typing errors that would become part of a name and so send keys to the
+// wrong region.
 func checkMapEntry(from, region string) error {
 	for _, s := range []string{from, region} {
 		if strings.Trim(s, `"'“”‘’`) != s {

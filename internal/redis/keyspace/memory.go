@@ -8,20 +8,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A session reads the memory of a region directly, and writes to the engine of a database.
+// This file has the fast paths, which bypass the Store: a session reads a region's memory directly,
+// and writes through its storage engine (package db).
 
-// memoryOf returns the memory of a region if the session may use it now, and nil otherwise.
+// memoryOf returns the memory of r if the session may access it directly at present, and nil
+// otherwise.
 func (s *Session) memoryOf(r *Region) *Memory {
-	if s.buffersWrites(r) || s.guard != nil { // a draft has its own writes, and needs the versions of the rest
+	// A transaction must see its buffered writes, and must track the versions of the other keys.
+	if s.buffersWrites(r) || s.guard != nil {
 		return nil
 	}
-	if len(s.fetched) > 0 { // a miss in memory may be a hit there
+	if len(s.fetched) > 0 { // A key that is not in memory may be among the fetched keys.
 		return nil
 	}
 	return r.memory
 }
 
-// database returns the engine that takes the writes of a region at present, or nil.
+// database returns the storage engine that currently handles the region's writes, or nil if there
+// is none.
 func (r *Region) database() *db.DB {
 	if r.memory == nil {
 		return nil
@@ -29,7 +33,8 @@ func (r *Region) database() *db.DB {
 	return r.memory.Database()
 }
 
-// databaseOf is Region.database for a session. A transaction keeps the engine with which it has begun.
+// databaseOf returns the storage engine that the session uses for writes to r, or nil. Within a
+// transaction the answer for a region does not change.
 func (s *Session) databaseOf(r *Region) *db.DB {
 	if s.writeBuffer != nil {
 		return s.writeBuffer.inPlace(r)
@@ -37,21 +42,22 @@ func (s *Session) databaseOf(r *Region) *db.DB {
 	return r.database()
 }
 
-// buffersWrites reports whether the session's writes to a region go to a draft.
+// buffersWrites reports whether the session's writes to r go to a transaction's write buffer.
 func (s *Session) buffersWrites(r *Region) bool {
 	return s.writeBuffer != nil && s.writeBuffer.inPlace(r) == nil
 }
 
-// writable reports whether the session may write to the memory of a region without a check of the Store.
+// writable reports whether the session may write directly to the memory of r, without Store.Check.
 func (s *Session) writable(r *Region) bool {
 	m := s.memoryOf(r)
 	return m != nil && m.Writable() && s.WritePermit.mayWrite(r)
 }
 
-// beginWrite locks a key of a database. It returns nil if the caller has to use do, and else end must follow.
+// beginWrite locks k for an in-place write through the storage engine. It returns nil if that is
+// not possible, and the caller must then use doWrite. Otherwise the caller must call endWrite.
 func (s *Session) beginWrite(k Key, event Event) *db.Write {
 	d := s.databaseOf(k.Region)
-	if d == nil || !s.writable(k.Region) || !d.Complete() { // the Store paces the writes for a tier
+	if d == nil || !s.writable(k.Region) || !d.Complete() { // With a tier, writes go through the Store, which throttles them.
 		return nil
 	}
 	by := s.writer(k.Region, s.space.events.bits(event))
@@ -61,7 +67,8 @@ func (s *Session) beginWrite(k Key, event Event) *db.Write {
 	return d.Begin(&by, k.Name)
 }
 
-// writer describes a write of the session to a database. event is the bits that name it.
+// writer returns the db.Writer for a write by this session to r. event is the keyspace event, as
+// returned by eventNames.bits.
 func (s *Session) writer(r *Region, event uint64) db.Writer {
 	by := db.Writer{Now: s.now, Began: s.now, Caller: s.caller | event, More: s.InLoop(), InTx: s.writeBuffer != nil}
 	by.Named, by.SkipsAbsent = s.space.NamesEvents(), true
@@ -78,7 +85,7 @@ func (s *Session) endWrite(r *Region, w *db.Write, changed bool) {
 	}
 }
 
-// afterWrite follows a write to the memory of a region.
+// afterWrite does the bookkeeping after a direct write to the memory of r.
 func (s *Session) afterWrite(r *Region) {
 	s.NoteWrite(r)
 	s.deferFlush(r)
@@ -87,7 +94,8 @@ func (s *Session) afterWrite(r *Region) {
 	}
 }
 
-// borrow lends the string of a key to use. Unless done, the caller has to use Lookup.
+// borrow passes the string at k to use, straight from memory and without copying. If done is false,
+// the fast path did not apply and the caller must use Lookup.
 func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
 	m := s.memoryOf(k.Region)
 	if m == nil {
@@ -108,7 +116,8 @@ func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
 	return false, false
 }
 
-// view is borrow for a collection that exists.
+// view passes the collection at k to f, straight from memory. It returns false if the key does not
+// exist or the fast path does not apply, and the caller must then use Lookup.
 func (s *Session) view(k Key, kind collection.Kind, f func(*collection.Collection)) (done bool) {
 	m := s.memoryOf(k.Region)
 	if m == nil {

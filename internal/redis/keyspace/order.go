@@ -13,11 +13,13 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// FewMembers is the size up to which Redis keeps a collection as an array. Programs have come
-// to rely on what follows: one call of a scan returns all of it, and integers come sorted.
+// FewMembers is the size up to which Redis stores a collection as an array. Programs rely on two
+// side effects of that encoding: a single scan call returns all members, and integers are returned
+// sorted.
 const FewMembers = 128
 
-// SortIfFew sorts a few members: integers by value and first, others by name.
+// SortIfFew sorts members if there are at most FewMembers. Integers come first, by value, and then
+// the other members by name.
 func SortIfFew(members []collection.Member) []collection.Member {
 	if len(members) > FewMembers {
 		return members
@@ -37,13 +39,14 @@ func SortIfFew(members []collection.Member) []collection.Member {
 	return members
 }
 
-// isListedSorted reports whether a collection is small, and has no order of its own.
+// isListedSorted reports whether replies list the collection sorted, which they do if it is small
+// and has no order of its own.
 func isListedSorted(all *collection.Collection) bool {
 	unordered := all.Kind() == collection.Set || (all.Kind() == collection.Hash && !all.KeepsOrder())
 	return unordered && all.Len() <= FewMembers
 }
 
-// Listed returns all members in the order in which replies have them.
+// Listed returns all members in the order used in replies.
 func Listed(all *collection.Collection) []collection.Member {
 	members := slices.AppendSeq(make([]collection.Member, 0, all.Len()), all.All())
 	if isListedSorted(all) {
@@ -52,7 +55,8 @@ func Listed(all *collection.Collection) []collection.Member {
 	return members
 }
 
-// EachListed is Listed without memory in proportion to the collection.
+// EachListed iterates over all members in the order used in replies. It does not copy a large
+// collection.
 func EachListed(all *collection.Collection) iter.Seq[collection.Member] {
 	if !isListedSorted(all) {
 		return all.All()

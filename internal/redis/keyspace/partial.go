@@ -9,28 +9,32 @@ import (
 	"lateral/cache"
 )
 
-// The memory of a database with a backing tier is a partial copy, and so is that of a follower whose other tiers may be
-// behind. A command that misses a key there ends without an effect. The owner of the session then relays it to the
-// primary, or on the primary runs a Fetch outside the gate and repeats it.
+// This file handles partial replicas: regions whose memory holds only some of the keys. That is the
+// case with a backing tier, and on a replica whose other tiers may be out of date.
+//
+// A command that needs a key that is not in memory ends without any effect, and records a Miss. On
+// a replica, the owner of the session then relays the command to the primary. On the primary, it
+// runs a Fetch outside the command lock and repeats the command.
 
-// A Miss is why a request has to run again.
+// A Miss is the reason why a request has to run again.
 type Miss uint8
 
-// The misses. Of several, the last in this list counts.
+// The kinds of Miss. If a request has several, the one listed last wins.
 const (
 	NoMiss      Miss = iota
-	MissedKeys       // the session's Fetch wants them
-	MissedList       // it lists the tier, which it cannot do within a group
+	MissedKeys       // the session's Fetch has to read keys from the backing tier
+	MissedList       // the request lists the backing tier, which it cannot do within a group
 	MissedRelay      // only the primary can answer
 )
 
-// ErrMissed stands for the reply of such a request.
+// ErrMissed takes the place of the reply of a request that recorded a Miss and has to run again.
 var ErrMissed = errors.New("the request needs what this host does not have in memory")
 
-// Missed reports whether TakeMiss has one to return.
+// Missed reports whether the current request has recorded a Miss.
 func (s *Session) Missed() bool { return s.miss != NoMiss }
 
-// TakeMiss follows a request that may be Repeated.
+// TakeMiss returns and clears the Miss of the last request. The owner of a session with Repeated
+// set calls it after a request.
 func TakeMiss(s *Session) (miss Miss) {
 	miss, s.miss = s.miss, NoMiss
 	if miss != NoMiss {
@@ -47,10 +51,12 @@ func (r *Region) NeedsPrimary() bool {
 	return r.backing != nil && r.tiered.Load() && r.backing.NeedsPrimary()
 }
 
-// isPartial reports whether the rules of this file apply to a region.
+// isPartial reports whether the region is a partial replica, where a key that is not in memory
+// causes a Miss.
 func (r *Region) isPartial() bool { return r.Backed() || r.NeedsPrimary() }
 
-// readWithoutWaiting reads a key of such a region without a wait, if memory or a pin knows it.
+// readWithoutWaiting reads a key of a partial replica from memory or from a pin. known is false if
+// the key would have to be fetched.
 func (k Key) readWithoutWaiting(now int64) (r readResult, known bool) {
 	r.element, r.found = k.Region.probe(now, k.Name)
 	if r.found {
@@ -59,7 +65,8 @@ func (k Key) readWithoutWaiting(now int64) (r readResult, known bool) {
 	return k.readPinOrTombstone(now)
 }
 
-// readPinOrTombstone is readWithoutWaiting for a key of which memory has no value.
+// readPinOrTombstone reads a key that has no value in memory. known is true if a pin has the key's
+// state, or if a tombstone shows that the key was removed.
 func (k Key) readPinOrTombstone(now int64) (r readResult, known bool) {
 	if !k.Region.Backed() {
 		return r, false
@@ -75,7 +82,8 @@ func (k Key) readPinOrTombstone(now int64) (r readResult, known bool) {
 	return r, rec.State == cache.Tombstone
 }
 
-// needsFetch reports whether a key of such a region is yet to be fetched.
+// needsFetch reports whether a key of a partial replica still has to be fetched. It is false if
+// fetching the key has already failed.
 func (s *Session) needsFetch(k Key) bool {
 	_, known := k.readWithoutWaiting(k.Region.Now())
 	return !known && s.fetchError(k) == nil
@@ -88,15 +96,17 @@ func (s *Session) fetchError(k Key) error {
 	return s.fetch.failed[k]
 }
 
-// Expect precedes a use of a key that cannot end in a miss, such as a comparison of versions.
+// Expect makes sure that k is available, or records a Miss. Call it before using a key in a way
+// that cannot record a Miss itself, such as comparing versions.
 func Expect(s *Session, k Key) {
 	if k.Region.tiered.Load() && k.Region.isPartial() && s.needsFetch(k) {
 		s.missKey(k)
 	}
 }
 
-// Require precedes a command that writes several keys, under the exclusive gate. A miss after its first write would come
-// too late.
+// Require makes sure that key is available, or records a Miss. A command that writes several keys
+// calls it for each key, under the exclusive command lock, because a Miss after the first write
+// would be too late.
 func Require(s *Session, key []byte) {
 	k := s.Key(key)
 	if s.writeBuffer != nil || !k.Region.Backed() {
@@ -107,27 +117,30 @@ func Require(s *Session, key []byte) {
 	}
 }
 
-// RequireWritable precedes a command that writes several keys, and fails it if the backing tier refuses one of them.
+// RequireWritable fails the current command if the backing tier would refuse a write to key. A
+// command that writes several keys calls it for each key before the first write.
 func RequireWritable(s *Session, key []byte) {
 	if k := s.Key(key); s.writeBuffer == nil && s.readErr == nil && k.Region.Backed() {
 		s.readErr = k.Region.Check(cache.Command{Op: cache.Remove, Key: k.Name})
 	}
 }
 
-// maxRounds is how often a transaction starts again for keys. A script may name other keys each time, as one does that
-// makes them from a counter.
+// maxRounds bounds how often a transaction restarts to fetch keys. A script may use different keys
+// on each run, for example if it derives them from a counter.
 const maxRounds = 3
 
-// mayMiss reports whether the current request would run again.
+// mayMiss reports whether the current request can be abandoned and run again.
 func (s *Session) mayMiss() bool {
 	return s.Repeated && !s.wroteViaStore && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
 }
 
-// mayHold reports whether the transaction can wait for the tier with a cmdlock.Hold. That sends the group so far, which
-// must not have the writes of a forwarded request without its answer.
+// mayHold reports whether the current transaction can wait for the tier with a cmdlock.Hold. Taking
+// a Hold sends the group's writes so far to the replicas. That is not allowed if the group has
+// writes of a forwarded request that is not answered yet.
 func (s *Session) mayHold() bool { return s.writeBuffer != nil && (!s.inGroup || s.Preempt == 0) }
 
-// missKey ends the request, or else pins the key where that is possible.
+// missKey handles a key that is not available. It records a Miss if the request can run again.
+// Otherwise, within a transaction on the primary, it fetches and pins the key at once if possible.
 func (s *Session) missKey(k Key) {
 	most := MaxTries
 	if s.mayHold() {
@@ -154,7 +167,8 @@ func (s *Session) noteMiss(miss Miss) {
 	}
 }
 
-// waitWithHold calls wait within a transaction. Other clients wait meanwhile, but block no thread and no event loop.
+// waitWithHold calls wait within a transaction, with the command lock converted to a cmdlock.Hold.
+// Other clients still wait, but without blocking a thread or an event loop.
 func (s *Session) waitWithHold(wait func()) {
 	if s.script != nil && s.script.hold != nil {
 		wait()
@@ -166,7 +180,8 @@ func (s *Session) waitWithHold(wait func()) {
 	wait()
 }
 
-// readUnfetched reads a key that is not in hand.
+// readUnfetched reads a key of a partial replica that is neither in memory nor pinned. If the
+// request has to run again, the result's error is ErrMissed.
 func readUnfetched(s *Session, k Key) readResult {
 	if s.fetchError(k) == nil {
 		s.missKey(k)
@@ -178,9 +193,11 @@ func readUnfetched(s *Session, k Key) readResult {
 		r.err = ErrMissed
 	case s.fetchError(k) != nil:
 		r.err = s.fetchError(k)
-	case k.Region.NeedsPrimary() && !s.WritePermit.Held(): // this host has lost its role during the request
+	case k.Region.NeedsPrimary() && !s.WritePermit.Held(): // This host stopped being the primary during the request.
 		r.err = ErrLoading
-	default: // the request has begun to write, and a limit has evicted the key since
+	// The request cannot run again, typically because it has started writing and the key was
+	// evicted since. Read the tier under the command lock.
+	default:
 		r = searchUnderCommandLock(s, k)
 	}
 	if r.err != nil {
@@ -189,7 +206,9 @@ func readUnfetched(s *Session, k Key) readResult {
 	return r
 }
 
-// runListing calls f, which lists the selected database, where no other client waits for a backing tier.
+// runListing calls f, which lists the keys of the selected database, in a way that blocks other
+// clients as little as possible while f waits for a backing tier. It may record a Miss instead of
+// calling f.
 func (s *Session) runListing(f func()) {
 	regions := s.selected.db.Regions
 	listed := func(r *Region) bool { return r.tierHasAllKeys.Load() }
@@ -208,7 +227,8 @@ func (s *Session) runListing(f func()) {
 	}
 }
 
-// pinForWait pins the keys of a blocked read, which another session will serve under the gate.
+// pinForWait pins the keys of a blocked read, so that another session can serve it under the
+// command lock without waiting for the backing tier.
 func (w *Waiter) pinForWait(now int64, keys ...Key) {
 	for _, k := range keys {
 		if !k.Region.Backed() {

@@ -16,28 +16,31 @@ import (
 // A Patch changes some bytes of a string. Its functions may be called several times, and under a
 // lock of the region. So they must be quick, and must not use the session.
 type Patch struct {
-	// Length returns the length that the string is to have, at least its present one.
+	// Length returns the new length of the string, which must be at least the present length.
 	Length func(present int) (int, error)
-	// Write changes the string, which has been padded with zeros, and reports whether it has. It must
-	// not keep b.
+	// Write modifies the string, which has been padded with zeros to its new length, and reports
+	// whether it changed anything. It must not retain b.
 	Write func(b []byte) (changed bool)
-	// Spans has all bytes that Write may change. It may be nil for a short string.
+	// Spans covers all bytes that Write may change. It may be nil for a short string.
 	Spans []Span
-	// Frequent has the patches gathered for peers even if the string is short.
+	// Frequent requests that patches be batched before peers get the result, even if the string is
+	// short.
 	Frequent bool
 }
 
-// A Span is some bytes of a string.
+// A Span is a range of bytes in a string.
 type Span = store.Span
 
-// Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
-// new length. event names the keyspace event; as a field it would move the functions to the heap.
+// Patch applies p to the string at key, keeps its TTL, and returns the new length. A missing key is
+// an empty string. event is the name of the keyspace event. It is not a field of Patch because that
+// would make p's functions escape to the heap.
 func (s *Session) Patch(key []byte, event string, p Patch) (length int, err error) {
 	k := s.Key(key)
 	length, done := p.applyInPlace(s, k, event)
 	if done {
 		return length, nil
 	}
+	// General path: patch a copy of the string, and write it back conditionally.
 	err = s.update(k, func(old Value) (Change, error) {
 		present, err := old.Text()
 		if err != nil {
@@ -62,15 +65,19 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 	return length, err
 }
 
-// patchCopies is how often a string exists that is patched by the general path: as the result, and joined to its key.
+// patchCopies is the number of copies of a string that the general path allocates: the result, and
+// the result joined to its key.
 const patchCopies = 2
 
-// lengthInPlace returns the new length of a string, unless Session.Patch has an error to report.
+// lengthInPlace returns the new length for an in-place patch. ok is false if Length fails or
+// returns 0, and the general path then handles the case.
 func (p *Patch) lengthInPlace(present int) (length int, ok bool) {
 	length, err := p.Length(present)
 	return length, err == nil && length > 0
 }
 
+// applyInPlace tries to patch the string without copying it. If done is false, the caller must use
+// the general path.
 func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done bool) {
 	w := s.beginWrite(k, Event{classString, event})
 	if w == nil {
@@ -91,7 +98,8 @@ func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done b
 	return length, done
 }
 
-// applyToReplica is applyInPlace for a cache region, whose peers take only whole values.
+// applyToReplica tries to patch a string of a cache region in place. Peers of such a region accept
+// only whole values, so the region may hold the result back to batch several patches.
 func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	if !s.writable(k.Region) {
 		return 0, false
@@ -102,9 +110,10 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 			length, ok = p.lengthInPlace(present)
 			return length, ok && s.ReserveToStore(length-present, length-present) == nil
 		},
-		Write:       p.Write,
-		Frequent:    p.Frequent,
-		MayHoldBack: !k.Region.needsAcks.Load() && !s.WritePermit.Uncommitted() && !s.inGroup, // else the reply waits for peers
+		Write:    p.Write,
+		Frequent: p.Frequent,
+		// Do not hold the patch back if the reply has to wait for peers.
+		MayHoldBack: !k.Region.needsAcks.Load() && !s.WritePermit.Uncommitted() && !s.inGroup,
 	})
 	if result == region.PatchDeclined {
 		return 0, false
@@ -120,8 +129,8 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	return length, true
 }
 
-// Inspect is Lookup for a caller that needs only the type and the lifetime. A string may come without
-// its bytes, which leaves the next patch free to change them in place.
+// Inspect reads a key for a caller that needs only its type and TTL. A string may be returned
+// without its bytes, so that the next patch can still change them in place.
 func (s *Session) Inspect(k Key) Value {
 	if m := s.memoryOf(k.Region); m != nil {
 		if head, ok := m.Region.Table().Head(s.now, k.Name); ok {
@@ -132,21 +141,21 @@ func (s *Session) Inspect(k Key) Value {
 	return s.Lookup(k)
 }
 
-// holdTime is for how long the patches of a long string are gathered before peers are sent the
-// result. It bounds the traffic for one key at 128 MiB a second.
+// holdTime returns how long the patches of a string of this length are batched before peers get the
+// result. It limits the traffic for one key to 128 MiB per second.
 func holdTime(length int) time.Duration {
 	return time.Duration(1+length/(128<<10)) * time.Millisecond
 }
 
-// sendHeld gives the log what patches have held back.
+// sendHeld appends to the log the patched strings that the region has held back.
 func (r *Region) sendHeld() {
 	if r.memory != nil {
 		r.memory.Region.SendAllHeld()
 	}
 }
 
-// SendHeld gives the log all writes that have been answered. It is called when the last session has
-// ended, before the node stops.
+// SendHeld appends to the log all acknowledged writes that regions have held back. It is called
+// after the last session has ended, before the node stops.
 func (k *Keyspace) SendHeld() {
 	for _, r := range k.Regions() {
 		r.sendHeld()

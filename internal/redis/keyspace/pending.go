@@ -10,15 +10,16 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// ErrNoReplicas has the words of Redis.
+// ErrNoReplicas refuses a write because of min-replicas-to-write. It uses the same text as Redis.
 const ErrNoReplicas = wire.Error("NOREPLICAS Not enough good replicas to write.")
 
-// NeedsReplicas reports whether there is a minimum of replicas.
+// NeedsReplicas reports whether min-replicas-to-write is set.
 func (t *WritePermit) NeedsReplicas() bool {
 	return t.replicator != nil && t.replicator.MinReplicas() > 0
 }
 
-// CheckReplicas is then called before each command that writes to an ordered region.
+// CheckReplicas returns ErrNoReplicas if there are fewer replicas than min-replicas-to-write. If
+// NeedsReplicas is true, call it before each command that writes to an ordered region.
 func (t *WritePermit) CheckReplicas() error {
 	if t.replicator.LacksReplicas() {
 		return ErrNoReplicas
@@ -27,23 +28,26 @@ func (t *WritePermit) CheckReplicas() error {
 	return nil
 }
 
-// ReadsMayWait reports whether a read that has just ended needs NoteRead. It costs a few atomic loads.
+// ReadsMayWait reports whether a read that has just finished may have seen an uncommitted write, so
+// that the caller must call NoteRead. It costs a few atomic loads.
 func (t *WritePermit) ReadsMayWait() bool {
 	return t.replicator != nil && t.held == nil && t.replicator.Reads.UncommittedAny() != 0
 }
 
-// NoteRead follows the read of a key. If a write of it is under way, the reply waits until every current copy has
-// that. Otherwise the client's next read, on another host, could find the older value.
+// NoteRead records that k has just been read. If k has an uncommitted write, the reply will wait
+// until every in-sync replica has that write. Otherwise the client's next read, on another host,
+// could return an older value.
 func (t *WritePermit) NoteRead(k Key) {
 	if k.Region.Ordered {
 		t.ticket = max(t.ticket, t.replicator.Reads.Uncommitted(k.Name))
 	}
 }
 
-// NoteReadOfAll is NoteRead for a request that does not name all the keys that it reads.
+// NoteReadOfAll makes the reply wait for all uncommitted writes. It is for requests that do not
+// list the keys they read.
 func (t *WritePermit) NoteReadOfAll() { t.ticket = max(t.ticket, t.replicator.Reads.UncommittedAny()) }
 
-// Uncommitted reports whether replies have to wait.
+// Uncommitted reports whether the session's replies have to wait for a commit.
 func (t *WritePermit) Uncommitted() bool {
 	return t.ticket != 0 || (t.uncommitted != nil && !t.uncommitted.Alone())
 }
@@ -57,14 +61,15 @@ func (t *WritePermit) UncommittedTerm() *replication.Term {
 	return term
 }
 
-// BeginSpan precedes a command that may write.
+// BeginSpan records the log position before a command that may write.
 func (t *WritePermit) BeginSpan() {
 	if t.replicator != nil {
 		t.span = replication.Span{From: t.replicator.Index()}
 	}
 }
 
-// EndSpan follows it. The span has no term if the session does not have the turn.
+// EndSpan returns the part of the log written since BeginSpan. The span has no term if the session
+// does not hold the write permit.
 func (t *WritePermit) EndSpan() replication.Span {
 	if t.held != nil {
 		t.span.Term, t.span.To = t.held, t.replicator.Index()
@@ -72,15 +77,17 @@ func (t *WritePermit) EndSpan() replication.Span {
 	return t.span
 }
 
-// A Commit is what the replies of a session wait for. After an error they must not be sent.
+// A Commit represents the writes that must be committed before a session's replies are sent: its
+// own writes, and uncommitted writes that it has read. If waiting fails, the replies must not be
+// sent.
 type Commit struct {
 	replicator      *replication.Replicator
-	term            *replication.Term // nil if it has not written
+	term            *replication.Term // term of the session's writes; nil if there are none to wait for
 	ticket          uint64
 	confirmReplicas bool
 }
 
-// Finish leaves the turn, and returns the Commit of the replies so far.
+// Finish releases the write permit and returns the Commit that the replies so far must wait for.
 func (t *WritePermit) Finish() Commit {
 	if t.uncommitted == nil && t.ticket == 0 {
 		return Commit{}
@@ -94,8 +101,8 @@ func (t *WritePermit) Finish() Commit {
 	return c
 }
 
-// TakeQuorate reports whether a session that runs forwarded commands has written under a minimum of replicas since
-// the last call.
+// TakeQuorate reports whether the session has written with min-replicas-to-write set since the last
+// call. It is for sessions that run forwarded commands.
 func (t *WritePermit) TakeQuorate() bool {
 	quorate := t.confirmReplicas
 	t.confirmReplicas = false
@@ -105,7 +112,8 @@ func (t *WritePermit) TakeQuorate() bool {
 // Pending reports whether there is anything to wait for.
 func (c Commit) Pending() bool { return c.term != nil || c.ticket != 0 }
 
-// Notify calls done as replication.Term.CommitWithoutTimeout does.
+// Notify arranges for done to be called when the commit has succeeded or failed; see
+// replication.Term.CommitWithoutTimeout.
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:
@@ -128,7 +136,7 @@ func (c Commit) afterWrites(err error, done func(error)) {
 	c.replicator.Reads.CommitRead(c.ticket, done)
 }
 
-// Await is Notify for a caller that can wait.
+// Await blocks until the commit has succeeded or failed, or ctx is done.
 func (c Commit) Await(ctx context.Context) (err error) {
 	if c.term != nil {
 		err = c.term.AwaitWithoutTimeout(ctx)

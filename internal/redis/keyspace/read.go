@@ -12,7 +12,8 @@ import (
 // Get reads a key of the selected database.
 func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
 
-// Lookup reads a resolved key, from memory, from a tier or from what Fetch has brought.
+// Lookup reads a resolved key from the write buffer, from memory, from a tier, or from the values
+// that Session.Fetch has loaded.
 func (s *Session) Lookup(k Key) (v Value) {
 	v.region, v.now = k.Region, s.NowIn(k.Region)
 	if s.writeBuffer != nil {
@@ -25,7 +26,9 @@ func (s *Session) Lookup(k Key) (v Value) {
 	}
 	v.found = k.find(s, &v.element)
 	s.writeBuffer.noteRead(k, writeCondition{stamp: v.element.Stamp})
-	if !v.found && len(s.fetched) > 0 && !k.Region.Ordered { // there it is from a tier that has gone since
+	// In an ordered region, a fetched value would come from a tier that has since been turned off,
+	// so it is ignored.
+	if !v.found && len(s.fetched) > 0 && !k.Region.Ordered {
 		fetched := s.fetched[k]
 		v.element, v.found = fetched.element, fetched.found
 	}
@@ -37,7 +40,8 @@ func (s *Session) Lookup(k Key) (v Value) {
 	return v
 }
 
-// fromWriteBuffer returns an absent value with the element of a draft, which may be nil.
+// fromWriteBuffer returns v filled with an element from the write buffer, and counts a hit. If e is
+// nil, the key was removed, and it counts a miss.
 func (v Value) fromWriteBuffer(s *Session, e *cache.Element) Value {
 	if e == nil {
 		s.Misses++
@@ -65,8 +69,9 @@ func (s *Session) ReadText(key []byte, use func(text string)) (found bool, err e
 	return true, nil
 }
 
-// lend passes a string to a callback that must not keep it. The general path could let it, but a
-// command must be right on both paths, so the checking build revokes the string here too.
+// lend passes a string to a callback that must not retain it. Retaining would be safe on the
+// general path, but not on the fast path. Builds with the race detector therefore invalidate the
+// string here too, to catch commands that get it wrong.
 func lend(text string, use func(string)) {
 	lent := borrow.Lend(text)
 	use(lent)
@@ -76,14 +81,15 @@ func lend(text string, use func(string)) {
 // maxWarm is how many keys of one command are prefetched.
 const maxWarm = 32
 
-// Warm prefetches the first keys of a command, which are step arguments apart.
+// Warm prefetches the first keys of a command into the CPU cache. Every step-th element of keys is
+// a key.
 func (s *Session) Warm(keys [][]byte, step int) {
 	s.warm = s.warm[:0]
 	for i := 0; i < len(keys) && len(s.warm) < maxWarm; i += step {
 		s.warm = append(s.warm, borrow.String(keys[i]))
 	}
 	s.selected.db.Base.Warm(s.warm)
-	clear(s.warm) // they would keep a large request alive
+	clear(s.warm) // The strings would keep a large request in memory.
 }
 
 // Members returns the collection of a key as Value.Members does.
@@ -112,7 +118,7 @@ func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Coll
 // Field lends the value of a field of a hash to use, if the field exists.
 func (s *Session) Field(key, name []byte, use func(value string)) (found bool, err error) {
 	k := s.Key(key)
-	var long string // is immutable, and too long to be copied under the lock
+	var long string // an immutable value that is too long to copy under the shard lock
 	viewed := s.view(k, collection.Hash, func(hash *collection.Collection) {
 		var value string
 		value, found = hash.Get(borrow.String(name))
@@ -140,10 +146,11 @@ func (s *Session) Field(key, name []byte, use func(value string)) (found bool, e
 	return found, nil
 }
 
-// A Hash reads both encodings of a hash. A small one is searched without decoding it.
+// A Hash gives read access to a hash in either of its encodings. A small hash is a flat string,
+// which is searched without being decoded.
 type Hash struct {
-	flat string                 // of package fields; used if tree is nil
-	tree *collection.Collection // of a large or an absent hash
+	flat string                 // encoded by package fields; used if tree is nil
+	tree *collection.Collection // set for a large hash or a missing key
 }
 
 // Hash returns the value as a hash; an absent key is an empty one.
@@ -163,7 +170,7 @@ func (h Hash) Get(name string) (value string, found bool) {
 	return fields.Lookup(h.flat, name)
 }
 
-// Deadline returns when a field expires, or 0, and whether it exists.
+// Deadline returns the expiry time of a field, or 0 if it has no TTL, and whether the field exists.
 func (h Hash) Deadline(name string) (deadline int64, found bool) {
 	if h.tree != nil {
 		return h.tree.Deadline(name)
@@ -172,7 +179,8 @@ func (h Hash) Deadline(name string) (deadline int64, found bool) {
 	return 0, found
 }
 
-// ViewHash is Session.View for both encodings of a hash.
+// ViewHash lends the hash at key to f, which must be quick and must not retain it. It handles both
+// encodings of a hash.
 func ViewHash(s *Session, key []byte, f func(Hash)) error {
 	k := s.Key(key)
 	viewed := s.view(k, collection.Hash, func(tree *collection.Collection) { f(Hash{tree: tree}) })
@@ -199,7 +207,7 @@ func (h Hash) Len() int {
 	return fields.Count(h.flat)
 }
 
-// Each calls f with each field, in the order in which replies have them.
+// Each calls f with each field, in the order used in replies.
 func (h Hash) Each(f func(name, value string)) error {
 	if h.tree != nil {
 		for m := range EachListed(h.tree) {

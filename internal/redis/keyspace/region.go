@@ -16,32 +16,37 @@ import (
 // A Region is a Store with the state that a Keyspace keeps for it.
 type Region struct {
 	Store
-	// Number counts the regions that the node has opened before it.
+	// Number is the region's index in the order in which the node opened its regions.
 	Number int
-	// Forwarded is that of the Backend.
+	// Forwarded is true if the region's commands run on another host; see Backend.Forwarded.
 	Forwarded bool
-	// Ordered says that only the primary writes to it; see Turn.
+	// Ordered is true if only the primary writes to the region; see WritePermit.
 	Ordered bool
 
-	// The settings never change. They are copied here to spare each command the calls.
-	memory      *Memory // may be nil
-	strict      bool
-	replicated  bool              // removed members must leave tombstones, and rewritten ones new versions
+	// These settings never change. They are cached here to save method calls in every command.
+	memory *Memory // may be nil
+	// strict is the result of Store.Waits.
+	strict bool
+	// removed members must leave tombstones, and rewritten members need new versions
+	replicated  bool
 	invalidated bool              // peers are sent removals, not values
-	defaults    *cache.Attributes // of a key without a lifetime of its own
-	keptDefault *cache.Attributes // the same for a write that does not override a concurrent EXPIRE
-	tiers       tiers             // of the Store; not nil while tiered
-	backing     Backing           // may be nil
+	defaults    *cache.Attributes // attributes of a key without a TTL of its own
+	// default attributes for a write that must not override a concurrent EXPIRE
+	keptDefault *cache.Attributes
+	tiers       tiers   // the Store's tier methods; never nil while tiered is true
+	backing     Backing // may be nil
 
-	// These change with the backing tier, under the exclusive gate.
+	// These fields change, under the exclusive command lock, when the backing tier is turned on or
+	// off. needsAcks and searchesOnMiss cache Store.Acks and Store.Asks.
 	needsAcks, searchesOnMiss atomic.Bool
-	tiered                    atomic.Bool // it has a disk or a remote tier
+	tiered                    atomic.Bool // the region has a disk or a remote tier
 	backed                    atomic.Bool
-	tierHasAllKeys            atomic.Bool // the backing tier has been given all keys
+	tierHasAllKeys            atomic.Bool // all keys have been copied to the backing tier
 
-	followed         sync.Once   // see Keyspace.followWrites
-	removalsFollowed sync.Once   // see Keyspace.followRemovals
-	wasLoaded        atomic.Bool // it may have answered since BecameUnloaded last returned true
+	followed         sync.Once // see Keyspace.followWrites
+	removalsFollowed sync.Once // see Keyspace.followRemovals
+	// the region may have served clients since BecameUnloaded last returned true
+	wasLoaded atomic.Bool
 }
 
 func newRegion(b Backend, number int) *Region {
@@ -70,6 +75,7 @@ func newRegion(b Backend, number int) *Region {
 	return r
 }
 
+// readTiers refreshes the cached settings that depend on the region's tiers.
 func (r *Region) readTiers() {
 	r.needsAcks.Store(r.Store.Acks())
 	r.searchesOnMiss.Store(r.Store.Asks())
@@ -81,7 +87,8 @@ func (r *Region) readTiers() {
 	}
 }
 
-// probe is Get without a hit or a miss in the region's counters, where its memory allows that.
+// probe reads a key from memory. If the region has direct memory access, it does not count a hit or
+// a miss.
 func (r *Region) probe(now int64, name string) (cache.Element, bool) {
 	if r.memory != nil {
 		return r.memory.Region.Table().Probe(now, name)
@@ -94,12 +101,14 @@ func (k Key) inMemory(now int64) bool {
 	return found
 }
 
-// find reads a key from memory. For a command that writes, that is no read.
+// find reads k from memory into e. Lookups by a writing command do not count as reads in the
+// region's statistics.
 func (k Key) find(s *Session, e *cache.Element) (found bool) {
 	switch {
 	case s.Writing:
 		*e, found = k.Region.probe(s.now, k.Name)
-	case s.writeBuffer != nil && k.Region.memory != nil: // the Store would wait for the end of this transaction
+	// Read the table directly, because the Store would wait for this transaction to end.
+	case s.writeBuffer != nil && k.Region.memory != nil:
 		*e, found = k.Region.memory.Region.Table().Get(s.now, k.Name)
 	default:
 		*e, found = k.Region.Get(s.now, k.Name)
@@ -107,17 +116,19 @@ func (k Key) find(s *Session, e *cache.Element) (found bool) {
 	return found
 }
 
-// OftenWaits reports whether the region's settings make most commands wait for a peer or a tier. A backing tier does
-// not count, because it comes and goes.
+// OftenWaits reports whether the region's settings make most commands wait for a peer or a tier. A
+// backing tier is ignored, because it can be turned on and off.
 func (r *Region) OftenWaits() bool {
 	return r.strict || (!r.Backed() && (r.needsAcks.Load() || r.searchesOnMiss.Load()))
 }
 
-// HasCommonVersions reports whether the stamp of a watched key is the same on every member without tiers.
+// HasCommonVersions reports whether a key has the same stamp on every host, so that WATCH can
+// compare stamps across hosts. This is true for ordered regions without tiers.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && !r.tiered.Load() }
 
-// CheckExtension precedes the creation of an extension (package collection), which what names in the plural.
-// It fails while a member could not hold one.
+// CheckExtension returns an error if some host runs a release that cannot store extensions (see
+// package collection). Call it before creating one. what is the feature's name in the plural, for
+// the error message.
 func (r *Region) CheckExtension(what string) error {
 	name := r.Outdated()
 	if name == "" {
@@ -132,7 +143,8 @@ const FieldTTLs = "TTLs of hash fields"
 // Flush sends peers the writes that an event loop has deferred.
 func (r *Region) Flush() { r.Tell() }
 
-// Ahead returns by how many ms the clock for lifetimes is ahead of the host's, which clients use.
+// Ahead returns how many ms the clock used for TTLs is ahead of the host's clock, which clients
+// use.
 func (r *Region) Ahead() int64 {
 	if clock, ok := r.Store.(interface{ Ahead() int64 }); ok {
 		return clock.Ahead()
@@ -140,21 +152,23 @@ func (r *Region) Ahead() int64 {
 	return 0
 }
 
-// cancelled makes a call that would wait return at once.
+// cancelled is an already cancelled context. Passing it makes a blocking call return at once.
 var cancelled = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// WhyUnloaded returns nil if the region may answer clients. It does not block.
+// WhyUnloaded returns the reason why the region cannot serve clients yet, or nil if it can. It does
+// not block.
 func (r *Region) WhyUnloaded() error {
 	if !r.Loaded(r.Now()) {
 		if err := r.AwaitLoaded(cancelled); err != nil {
 			return err
 		}
 	}
-	if !r.wasLoaded.Load() { // a store for each batch would make the loops contend
+	// Load first: an atomic store for every batch would cause contention between event loops.
+	if !r.wasLoaded.Load() {
 		r.wasLoaded.Store(true)
 	}
 	return nil
@@ -162,8 +176,8 @@ func (r *Region) WhyUnloaded() error {
 
 func (r *Region) unloaded() bool { return r.WhyUnloaded() != nil }
 
-// BecameUnloaded reports, once for each time, that a region which may have answered clients is not
-// loaded now.
+// BecameUnloaded reports whether the region may have served clients and is no longer loaded. It
+// returns true once per such transition.
 func (r *Region) BecameUnloaded() bool {
 	if !r.wasLoaded.Load() || !r.unloaded() {
 		return false
@@ -175,7 +189,8 @@ func (r *Region) BecameUnloaded() bool {
 // Regions is a small set of regions.
 type Regions []*Region
 
-// With adds the regions that are missing, as append does.
+// With appends the given regions that are not yet in the set. Like append, it may modify the
+// underlying array.
 func (rs Regions) With(more ...*Region) Regions {
 	for _, r := range more {
 		if !slices.Contains(rs, r) {
@@ -193,24 +208,25 @@ func (rs Regions) named(name string) *Region {
 	return rs[i]
 }
 
-// Ordered reports whether all are ordered.
+// Ordered reports whether all regions in the set are ordered.
 func (rs Regions) Ordered() bool { return rs.All(func(r *Region) bool { return r.Ordered }) }
 
-// AnyOrdered reports whether one is.
+// AnyOrdered reports whether any region in the set is ordered.
 func (rs Regions) AnyOrdered() bool {
 	return slices.ContainsFunc(rs, func(r *Region) bool { return r.Ordered })
 }
 
-// All reports whether all have a property.
+// All reports whether has is true for every region in the set.
 func (rs Regions) All(has func(*Region) bool) bool {
 	return !slices.ContainsFunc(rs, func(r *Region) bool { return !has(r) })
 }
 
-// Loaded reports whether all may answer clients.
+// Loaded reports whether all regions in the set can serve clients.
 func (rs Regions) Loaded() bool { return !slices.ContainsFunc(rs, (*Region).unloaded) }
 
-// AwaitLoaded waits for all regions at once, so that their time limit applies once. The caller
-// cancels ctx afterwards, which ends the other waits after an error.
+// AwaitLoaded waits until all regions are loaded. It waits for them concurrently, so that their
+// timeouts do not add up. The caller must cancel ctx afterwards, to stop the remaining waits after
+// an error.
 func (rs Regions) AwaitLoaded(ctx context.Context) error {
 	results := make(chan error, len(rs))
 	for _, r := range rs {

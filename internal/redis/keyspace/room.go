@@ -4,13 +4,16 @@ package keyspace
 
 import "lateral/internal/db"
 
-// Sequential reports whether only memory bounds the region's collections.
+// Sequential reports whether the region is written through a storage engine and has no tier. The
+// size of its collections is then limited only by memory.
 func (r *Region) Sequential() bool {
 	d := r.database()
 	return d != nil && d.Complete()
 }
 
-// txDatabase returns the engine of a region if the holder of the gate is its only writer, and all keys are in its memory.
+// txDatabase returns the region's storage engine if transactions can write it in place, and nil
+// otherwise. That requires that the holder of the command lock is the only writer, and that all
+// keys are in memory.
 func (r *Region) txDatabase() *db.DB {
 	if d := r.database(); d != nil && d.Tx() != nil {
 		return d

@@ -12,30 +12,34 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A cursor has a region of the database and the position in it at which to continue. It has 53
-// bits, for clients that keep it in a signed integer (PHP) or a double: 45 for the position in hash
-// order (its lower bits are zero), and the rest for the index of the region.
+// A SCAN cursor identifies a region of the database and a position in that region. It has only 53
+// bits, for clients that store it in a signed integer (PHP) or a double. The upper 45 bits are the
+// position in hash order, whose lowest positionZeros bits are always zero and are left out. The
+// lower regionBits bits hold the region's index and the tierMark.
 const (
 	regionBits    = 8
 	positionZeros = 19
 )
 
-// A keyLister finds the keys of a session's database.
+// A keyLister lists the keys of a session's selected database.
 type keyLister struct{ Session *Session }
 
-// visible returns the client's key for an element of a region, if the selected database has it: a
-// region to which prefixes are mapped may also be another database's.
+// visible returns the client's key for an element of r, and whether that key belongs to the
+// selected database. It may not, because a region that prefixes are mapped to can also hold another
+// database.
 func (l keyLister) visible(r *Region, name string) (key string, ok bool) {
 	key, ok = ClientKey(name)
 	return key, ok && l.Session.space.RegionOf(l.Session.selected.db, key) == r
 }
 
-// hasBufferedWrites reports whether a transaction has written what the regions do not have yet.
+// hasBufferedWrites reports whether the session's transaction has writes that are not in the
+// regions yet.
 func (l keyLister) hasBufferedWrites() bool {
 	return l.Session.writeBuffer != nil && len(l.Session.writeBuffer.steps) > 0
 }
 
-// scanNames is Store.Scan as the session sees it.
+// scanNames returns about n key names of r, starting at a position, and the next position. It takes
+// the session's buffered writes into account.
 func (l keyLister) scanNames(r *Region, from uint64, n int) (names []string, next uint64) {
 	if l.hasBufferedWrites() {
 		return l.Session.writeBuffer.scan(l, r, from, n)
@@ -43,7 +47,8 @@ func (l keyLister) scanNames(r *Region, from uint64, n int) (names []string, nex
 	return l.scanStored(r, from, n)
 }
 
-// Len is Database.Len as the session sees it, with the keys of a backing tier.
+// Len returns the number of keys in the selected database, including buffered writes and keys that
+// only a backing tier has.
 func (s *Session) Len() (n int) {
 	l, d := keyLister{s}, s.selected.db
 	if !l.hasBufferedWrites() && !slices.ContainsFunc(d.Regions, (*Region).Backed) {
@@ -80,7 +85,8 @@ func (l keyLister) keys(match func(key string) bool) (keys []string) {
 	return keys
 }
 
-// matching returns all names of a region that match. Where the table has them all, no list of the others is made.
+// matching returns all key names in r that match. If memory holds all keys, it filters them in the
+// table without building a list of all names.
 func (l keyLister) matching(r *Region, match func(name string) bool) (found []string) {
 	if r.memory != nil && !r.mayHaveDisk() && !r.Backed() && !l.hasBufferedWrites() {
 		return r.memory.Region.Table().Keys(l.Session.now, match)
@@ -94,7 +100,8 @@ func (l keyLister) matching(r *Region, match func(name string) bool) (found []st
 	return found
 }
 
-// joinKeys is append, but copies nothing for the first part, which is the only one in most databases.
+// joinKeys appends more to keys. It avoids the copy if keys is empty, because most databases have
+// only one region.
 func joinKeys(keys, more []string) []string {
 	if len(keys) == 0 {
 		return more
@@ -102,11 +109,12 @@ func joinKeys(keys, more []string) []string {
 	return append(keys, more...)
 }
 
-// ManyKeys is the count above which a call of Scan would hold up other clients.
+// ManyKeys is the count above which a Scan would delay other clients, and so tries to run outside
+// the command lock.
 const ManyKeys = 2048
 
-// Scan returns about count keys that match, from a cursor on, and the next cursor, 0 at the end.
-// kind is the name of the type that they must have, or "".
+// Scan returns about count matching keys, starting at cursor, and the next cursor, which is 0 at
+// the end. If kind is not empty, only keys of that type are returned.
 func (s *Session) Scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
 	if count <= ManyKeys && !slices.ContainsFunc(s.selected.db.Regions, (*Region).mayHaveDisk) {
 		return keyLister{s}.scan(cursor, count, kind, match)
@@ -123,13 +131,16 @@ func (l keyLister) scan(cursor uint64, count int, kind string, match func(key st
 	index := int(cursor & (1<<regionBits - 1) &^ mark)
 	position := cursor >> regionBits << positionZeros
 	var marked uint64
+	// Scan the regions in turn, until one is left unfinished or there are enough keys.
 	for index < len(regions) {
 		r := regions[index]
 		marked = 0
 		if r.tierHasAllKeys.Load() {
 			marked = mark
 		}
-		if cursor&mark != marked { // the tier has come or gone, and lists the keys in another order than memory
+		// The backing tier was turned on or off since the last call. It lists keys in a different
+		// order than memory, so restart the region.
+		if cursor&mark != marked {
 			position = 0
 		}
 		var names []string
@@ -158,7 +169,8 @@ func (l keyLister) scan(cursor uint64, count int, kind string, match func(key st
 	return keys, position>>positionZeros<<regionBits | marked | uint64(index)
 }
 
-// tierMark returns the bit of a cursor which says that its position is one of a backing tier, or 0 if the index needs it.
+// tierMark returns the cursor bit that marks a position as belonging to a backing tier. It returns
+// 0 if there are so many regions that the index needs this bit.
 func tierMark(regions Regions) uint64 {
 	const mark = 1 << (regionBits - 1)
 	if len(regions) > mark {
@@ -181,7 +193,8 @@ func (l keyLister) hasKind(r *Region, name, kind string) bool {
 	return found && collection.KindOf(&e.Value).String() == kind
 }
 
-// readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
+// readFromDisk reads a key from the region's tiers. Without a backing tier it queries by pattern,
+// because a Get would also ask peers and move the element into memory.
 func (l keyLister) readFromDisk(r *Region, name string) (cache.Element, bool) {
 	if r.Backed() {
 		read := search(l.Session.ctx, Key{r, name}, withoutPeers)
@@ -198,9 +211,9 @@ func (l keyLister) readFromDisk(r *Region, name string) (cache.Element, bool) {
 	return cache.Element{}, false
 }
 
-// sampleSize is among how many keys RandomKey chooses if a region's memory does not draw one. In a
-// region with no more keys all are equally likely; in a larger one the candidates follow each other
-// in hash order from a random position on.
+// sampleSize is the number of candidates that RandomKey chooses from when it cannot draw a key
+// directly from memory. In a region with at most this many keys, all are equally likely. In a
+// larger region, the candidates are consecutive in hash order, starting at a random position.
 const sampleSize = 64
 
 // RandomKey returns a key of the selected database, if it has any.
@@ -232,7 +245,8 @@ func (l keyLister) randomKeyOf(r *Region) (key string, found bool) {
 	if keys := l.sampleKeys(r); len(keys) > 0 {
 		return keys[rand.IntN(len(keys))], true
 	}
-	// Nearly all keys have expired, are on disk, or are another database's.
+	// Sampling found nothing: nearly all keys have expired, are on disk, or belong to another
+	// database. Scan for one instead.
 	l.Session.runListing(func() { key, found = l.firstKeyOf(r) })
 	return key, found
 }

@@ -13,20 +13,21 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Script is one run of a script within a Transaction. It may take any time, so this file decides what
-// other clients see meanwhile, and how it is ended.
+// A Script is one run of a script within a Transaction. A script can run for any length of time, so
+// Script controls what other clients see meanwhile, and how the script can be stopped.
 type Script struct {
 	session     *Session
 	interpreter Interpreter
 	number      uint64    // see runningScript
-	began       Selection // the session's; the regions of its database were loaded then
-	readTime    bool      // it has called TIME
+	began       Selection // the session's database at the start, whose regions were loaded then
+	readTime    bool      // the script has called TIME
 
-	hold *cmdlock.Hold // nil until it is slow
+	hold *cmdlock.Hold // nil until the script becomes slow
 }
 
-// A runningScript is all that other goroutines know of the script of a Keyspace. They keep no reference to a run, so
-// its memory may serve the next.
+// A runningScript lets other goroutines kill the script that is running in a Keyspace. They
+// identify a run by its number and keep no pointer to the Script, so its memory can be reused for
+// the next run.
 type runningScript struct {
 	mu          sync.Mutex  // guards the fields below; no lock is taken under it
 	interpreter Interpreter // nil unless a script runs
@@ -34,7 +35,7 @@ type runningScript struct {
 	killed      bool
 }
 
-// anyRun stands for the number of whichever script runs.
+// anyRun is the run number that makes kill stop whichever script is running.
 const anyRun = 0
 
 func (r *runningScript) begin(interpreter Interpreter) (number uint64) {
@@ -52,7 +53,7 @@ func (r *runningScript) end() (killed bool) {
 	return r.killed
 }
 
-// kill reports whether it has come before the end of a run.
+// kill cancels the run with the given number. It returns false if that run is not in progress.
 func (r *runningScript) kill(number uint64) (killed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,11 +67,12 @@ func (r *runningScript) kill(number uint64) (killed bool) {
 
 // An Interpreter runs a script.
 type Interpreter interface {
-	// Cancel ends the script soon. It may be called concurrently, but not after Script.Run has returned.
+	// Cancel makes the script stop soon. It may be called concurrently, but not after Script.Run
+	// has returned.
 	Cancel(why error)
 }
 
-// Replies with the words of Redis, since many programs compare the whole text.
+// These errors use the same text as Redis, because many programs compare the whole message.
 const (
 	ErrLoading    = wire.Error("LOADING Redis is loading the dataset in memory")
 	ErrScriptBusy = wire.Error("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
@@ -82,8 +84,8 @@ var ErrPreempted = errors.New("the script is slow, and starts again where it hol
 
 var errStopping = errors.New("the script was ended because the host stops")
 
-// Run calls run as a part of the session's transaction. It returns an error if the script was killed.
-// A SELECT lasts until then.
+// Run calls run, which executes the script, as part of the session's transaction. It returns an
+// error if the script was killed. A SELECT in the script is undone when Run returns.
 func (sc *Script) Run(s *Session, interpreter Interpreter, run func()) (err error) {
 	*sc = Script{session: s, interpreter: interpreter, began: s.selected}
 	s.script = sc
@@ -102,7 +104,9 @@ func (sc *Script) end() error {
 		k.endHold()
 	}
 	if sc.hold != nil && s.inGroup {
-		k.config.Replicator.Executor.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
+		// Log the reply even if there are no writes, so that a later primary does not repeat a
+		// killed script.
+		k.config.Replicator.Executor.Changing()
 	}
 	if killed {
 		return errKilled
@@ -110,19 +114,21 @@ func (sc *Script) end() error {
 	return nil
 }
 
-// InScript reports whether a script runs the current command.
+// InScript reports whether the current command was called by a script.
 func (s *Session) InScript() bool { return s.script != nil }
 
-// stopTimeout is for how long a script may run while the node stops.
+// stopTimeout is how long a script may run once the node is stopping.
 const stopTimeout = 5 * time.Second
 
-// Poll is called every few milliseconds once the script is slow. It returns the heap that its writes hold.
+// Poll is called every few milliseconds once the script is slow, with the time it has run so far.
+// It cancels the script or marks it busy as needed, and returns the estimated heap bytes held by
+// the script's writes.
 func (sc *Script) Poll(took time.Duration) (held int) {
 	s, k := sc.session, sc.session.space
-	if s.writeBuffer == nil { // an exact region has a time limit
+	if s.writeBuffer == nil { // Scripts in an exact region have their own time limit.
 		return 0
 	}
-	if k.originKeyspace.Incomplete() { // it may loop for want of a key
+	if k.originKeyspace.Incomplete() { // The Export lacked a key, which may be why the script is looping.
 		sc.interpreter.Cancel(errIncomplete)
 		return s.Transaction().bytes()
 	}
@@ -130,8 +136,11 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 		s.Transaction().Cancel(ErrPreempted)
 		return s.Transaction().bytes()
 	}
+	// Convert the command lock to a Hold, so that other clients can wait without blocking and can
+	// kill the script.
 	if sc.hold == nil {
-		s.MayWait() // another client of the event loop may be about to send SCRIPT KILL
+		// Another client of the same event loop may be about to send SCRIPT KILL.
+		s.MayWait()
 		number := sc.number
 		sc.hold = k.beginHold(func() bool { return k.script.kill(number) })
 	}
@@ -144,7 +153,8 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if k.stopping.Load() && took >= stopTimeout {
 		sc.interpreter.Cancel(errStopping)
 	}
-	if err := s.Transaction().checkMemory(); err != nil { // peers may fill memory, and nothing is evicted
+	// Peers may fill memory while the script runs, and nothing is evicted meanwhile.
+	if err := s.Transaction().checkMemory(); err != nil {
 		sc.interpreter.Cancel(err)
 	}
 	return s.Transaction().bytes()
@@ -153,8 +163,9 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 // LeftDatabase reports whether the script has selected another database than the one it began in.
 func (sc *Script) LeftDatabase() bool { return sc.session.selected.db != sc.began.db }
 
-// RequireLoaded fails if a command of the script needs a region of another database that is not
-// loaded. A script cannot wait, as it holds the gate, so it is cancelled with an Unloaded.
+// RequireLoaded returns ErrLoading if a command of the script needs a region of another database
+// that is not loaded. The script holds the command lock and cannot wait, so it is also cancelled
+// with an Unloaded error.
 func (sc *Script) RequireLoaded(needed Regions) error {
 	for _, r := range needed {
 		if !slices.Contains(sc.began.db.Regions, r) && r.unloaded() {
@@ -165,13 +176,14 @@ func (sc *Script) RequireLoaded(needed Regions) error {
 	return nil
 }
 
-// An Unloaded cancels a script that has to wait for a region.
+// An Unloaded is the reason for cancelling a script that needs a region that is not loaded.
 type Unloaded struct{ Region *Region }
 
 func (Unloaded) Error() string { return cache.ErrLoading.Error() }
 func (Unloaded) Unwrap() error { return cache.ErrLoading }
 
-// Cancel refuses the running script. If its transaction can start again it ends, and TakeCancellation returns why.
+// Cancel records why as a refusal of the running script's transaction. If the transaction can be
+// restarted, it also stops the script, and TakeCancellation returns why.
 func (t Transaction) Cancel(why error) {
 	t.Refuse(why)
 	if t.s.repeatable {
@@ -180,23 +192,25 @@ func (t Transaction) Cancel(why error) {
 	}
 }
 
-// Cancelled reports whether TakeCancellation has a reason to return.
+// Cancelled reports whether the transaction was cancelled and has to be restarted.
 func (t Transaction) Cancelled() bool { return t.s.cancellation != nil }
 
-// TakeCancellation returns why the last transaction has to start again, or nil. It has had no effect then.
+// TakeCancellation returns and clears the reason why the last transaction has to be restarted, or
+// nil. A cancelled transaction has had no effect.
 func (t Transaction) TakeCancellation() error {
 	why := t.s.cancellation
 	t.s.cancellation = nil
 	return why
 }
 
-// KillScript ends the script that runs on this node, or else a slow one on another member, and reports
-// whether it has. Nothing that the script has written remains.
+// KillScript stops the script running on this node or, if there is none, a slow script on another
+// host. It reports whether a script was killed. The script's writes are discarded.
 func KillScript(s *Session) (killed bool, err error) {
 	k := s.space
 	hold := k.commandLock.Hold()
 	killed = k.script.kill(anyRun)
-	if killed && hold != nil { // so that the next command is not refused
+	// Wait for the script to end, so that the client's next command does not get BUSY.
+	if killed && hold != nil {
 		s.MayWait()
 		hold.Await()
 	}
@@ -208,16 +222,17 @@ func KillScript(s *Session) (killed bool, err error) {
 	return k.config.Replicator.Scripts.KillScript(s.ctx)
 }
 
-// Busy reports whether a script has passed the threshold, on this node or on the primary.
+// Busy reports whether a script has exceeded the busy threshold, on this node or on the primary.
 func (k *Keyspace) Busy() bool {
 	return k.commandLock.Hold().Busy() || (k.config.Replicator != nil && k.config.Replicator.Scripts.PrimaryBusy())
 }
 
-// BusyThreshold returns after how long a script makes the Keyspace busy; 0 is never.
+// BusyThreshold returns how long a script may run before other clients get BUSY. 0 means no limit.
 func (k *Keyspace) BusyThreshold() time.Duration { return time.Duration(k.busyThreshold.Load()) }
 
-// SetBusyThreshold changes that.
+// SetBusyThreshold sets how long a script may run before other clients get BUSY.
 func (k *Keyspace) SetBusyThreshold(d time.Duration) { k.busyThreshold.Store(int64(d)) }
 
-// StopScripts keeps an endless script from holding up the stop of the node.
+// StopScripts limits scripts to stopTimeout, so that an endless script cannot keep the node from
+// stopping.
 func (k *Keyspace) StopScripts() { k.stopping.Store(true) }

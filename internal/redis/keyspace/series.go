@@ -9,27 +9,30 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A editSeries is requests of a pipeline that repeat a command on one collection, as a producer or a
-// bulk load sends them. They share a db.Write, and with it a third of the cost of a write.
+// An editSeries is a run of pipelined requests that repeat one command on the same collection, as
+// producers and bulk loads send them. The requests share one db.Write, which accounts for about a
+// third of the cost of a write.
 type editSeries struct {
-	write    *db.Write // holds the lock of the collection's shard; nil: there is no series
+	write    *db.Write // holds the lock of the collection's shard; nil outside a series
 	declined bool      // the last request needs the general path
 	changed  bool
 }
 
-// MaxSeries is the most requests of a series.
+// MaxSeries is the maximum number of requests in a series.
 const MaxSeries = collection.WarmAtOnce
 
-// ErrDeclined is returned by Edit within a series. The request has had no effect and gets no reply:
-// it is run again after the series.
+// ErrDeclined is returned by Edit within a series if the edit needs the general path. The request
+// has had no effect and gets no reply. It runs again after the series.
 var ErrDeclined = errors.New("the edit needs the general path")
 
-// RunSeries runs requests that each make one Edit of a key, by calling run with their index until
-// that returns false. It returns how many are done, which may be none. member returns the name that
-// a request will look up, for a prefetch; it may be nil.
+// RunSeries runs up to n requests that each make one Edit of key, under a single shard lock. It
+// calls run with the index of each request until run returns false. It returns the number of
+// requests completed, which may be 0. member returns the name that a request will look up, for
+// prefetching; it may be nil.
 func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run func(i int) (more bool)) (done int) {
+	// Several situations require the requests to run one by one.
 	k := s.Key(key)
-	if s.space.NamesEvents() { // each write needs its event
+	if s.space.NamesEvents() { // each write needs its own keyspace event
 		return 0
 	}
 	if k.Region.needsAcks.Load() { // each reply has to wait for the acknowledgement of its own write
@@ -38,7 +41,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if s.space.waiters.awaited(k) { // a blocked read is served before the writer's next command
 		return 0
 	}
-	if s.space.large.of(k) != nil { // each request has to wait for that
+	if s.space.large.of(k) != nil { // each request has to wait for the large edit
 		return 0
 	}
 	w := s.beginWrite(k, Event{})
@@ -60,7 +63,8 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	w.End()
 	if changed {
 		s.NoteWrite(k.Region)
-		for range done { // the loop paces its flushes by the number of writes
+		// Register each write, because the event loop decides when to flush by counting them.
+		for range done {
 			s.deferFlush(k.Region)
 		}
 	}
@@ -69,7 +73,8 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 
 func (s *Session) editInSeries(kind collection.Kind, f func(*collection.Edit) error) error {
 	done, changed := s.series.write.Edit(kind, func(e *collection.Edit) bool {
-		// What a pop removes is copied into its reply while the shard is locked, so it must be short.
+		// A popped member is copied into the reply while the shard is locked, so accept only short
+		// ones.
 		return runDeferrable(e, f) == nil && e.Freed() <= collection.MaxMutable
 	})
 	if !done {

@@ -21,58 +21,68 @@ import (
 type Session struct {
 	// Hits and Misses count reads of keys. The owner of the session collects and resets them.
 	Hits, Misses int64
-	// Writing says that the current command writes, so that the regions do not count its lookups as reads.
+	// Writing is true while the current command is a write, so that regions do not count its
+	// lookups as reads.
 	Writing bool
-	// AllowOOM says that Redis would run the current command with its memory full. See cache.Command.AllowOOM.
+	// AllowOOM is true if Redis would run the current command even when memory is full. See
+	// cache.Command.AllowOOM.
 	AllowOOM bool
-	// Waited adds up the time for which the session has waited for others. Its owner resets it.
+	// Waited accumulates the time that the session has spent waiting for others. The owner of the
+	// session resets it.
 	Waited      time.Duration
 	WritePermit WritePermit
-	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
+	// Origin is set while the session runs commands forwarded by another host. It is the Caller of
+	// the client's session on that host. Otherwise it is 0.
 	Origin uint64
-	// OriginHost describes that member. It is nil for a client of this one.
+	// OriginHost describes the host that forwarded the commands. It is nil for a local client.
 	OriginHost *OriginHost
-	// Preempt is after how long a script is cancelled with ErrPreempted; 0 is never.
+	// Preempt is how long a script may run before it is cancelled with ErrPreempted. 0 means no
+	// limit.
 	Preempt time.Duration
-	// Repeated says that the owner repeats or relays a request that has Missed.
+	// Repeated is true if the owner of the session handles a Miss, by repeating or relaying the
+	// request.
 	Repeated bool
 
 	space    *Keyspace
 	ctx      context.Context
-	client   fmt.Stringer // its address, for the log
-	caller   uint64       // in each write; unique among the sessions of the node
+	client   fmt.Stringer // the client's address, for the log
+	caller   uint64       // attached to each write; unique among the node's sessions
 	selected Selection
 	tx       Tx // nil except in a TxSession
 
-	loop    Loop      // the event loop that runs the session; nil: the goroutine may block
-	shared  bool      // it holds the gate, shared
-	locked  bool      // it holds the gate exclusively
-	inGroup bool      // its caller holds the gate exclusively; see InGroup
-	atomic  bool      // a transaction or script runs, and no other session of the Keyspace touches data
-	now     int64     // ms of the node's clock; read when the gate is taken, so that a pipeline reads the clock once
-	frozen  int       // the depth of calls of Lock; now stands still meanwhile
-	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
+	loop    Loop // the event loop that runs the session; nil if the goroutine may block
+	shared  bool // the session holds the command lock in shared mode
+	locked  bool // the session holds the command lock exclusively
+	inGroup bool // the session's caller holds the command lock exclusively; see InGroup
+	atomic  bool // a transaction or script is running, and no other session touches data
+	// now is the time in ms on the node's clock. It is read when the command lock is taken, so that
+	// a pipeline reads the clock once.
+	now    int64
+	frozen int // nesting depth of Lock calls; the time does not advance while positive
+	// database known to have all regions loaded; reset for each batch and wait
+	loaded *Database
 
-	// Of the current request.
-	writeBuffer   *writeBuffer    // of the transaction that runs; nil in a Tx, and during the commit
-	repeatable    bool            // that transaction can start again
-	refusal       error           // see Transaction.Refuse
-	committing    bool            // the writes are those of a draft
-	guard         *writeCondition // of the next write, which fails with errRestart
-	script        *Script         // that is running
-	cancellation  error           // see Transaction.Cancel
-	reservation   memoryReservation
-	series        editSeries         // see RunSeries
-	prepared      preparedCopy       // see PrepareCopy
-	waiter        *Waiter            // registered by Block, and not yet taken
-	fetched       map[Key]readResult // from tiers and peers; an entry goes when its key is written
-	fetchedBytes  int                // of the values in fetched
-	wroteViaStore bool               // it has written beside a tier, and so cannot run again
-	miss          Miss               // see TakeMiss
-	readErr       error              // see TakeReadError
+	// State of the current request.
+	writeBuffer  *writeBuffer    // buffer of the running transaction; nil in a Tx and during the commit
+	repeatable   bool            // the running transaction can be restarted
+	refusal      error           // see Transaction.Refuse
+	committing   bool            // the write buffer is being committed
+	guard        *writeCondition // condition for the next write, which returns errRestart if it fails
+	script       *Script         // the running script, or nil
+	cancellation error           // see Transaction.Cancel
+	reservation  memoryReservation
+	series       editSeries   // see RunSeries
+	prepared     preparedCopy // see PrepareCopy
+	waiter       *Waiter      // registered by Block, and not yet taken
+	// values from tiers and peers; an entry is deleted when its key is written
+	fetched       map[Key]readResult
+	fetchedBytes  int   // total size of the values in fetched
+	wroteViaStore bool  // the request has written through the Store, so it cannot be repeated
+	miss          Miss  // see TakeMiss
+	readErr       error // see TakeReadError
 
 	writes writeTracker
-	fetch  *Fetch // of the current batch; nil until that misses a key
+	fetch  *Fetch // for the current batch; nil until a key has to be fetched
 
 	// Reused, so that frequent commands do not allocate.
 	lastTTL ttlCache
@@ -81,11 +91,12 @@ type Session struct {
 	noted   []byte // see note
 }
 
-// OriginHost is what forwarded commands need to know of the host of their client.
+// OriginHost describes the host that a forwarded command's client is connected to.
 type OriginHost struct {
-	Ahead         int64 // see Region.Ahead
-	LacksRoom     bool  // see replication.Replicator.LacksRoom
-	LacksReplicas bool  // by its own minimum, which it cannot apply to a script
+	Ahead     int64 // see Region.Ahead
+	LacksRoom bool  // see replication.Replicator.LacksRoom
+	// the origin's min-replicas-to-write is not met, which it cannot enforce for a script
+	LacksReplicas bool
 }
 
 // NewSession returns a session that has database 0 selected. ctx cancels its waits. id must be
@@ -102,7 +113,7 @@ func (k *Keyspace) NewSession(ctx context.Context, id uint64, client fmt.Stringe
 // Keyspace returns the Keyspace of the session.
 func (s *Session) Keyspace() *Keyspace { return s.space }
 
-// Context returns the context that ends with the session.
+// Context returns a context that is cancelled when the session ends.
 func (s *Session) Context() context.Context { return s.ctx }
 
 // Client returns the address of the client.
@@ -110,16 +121,16 @@ func (s *Session) Client() string { return s.client.String() }
 
 // A Selection is the outcome of a client's last SELECT.
 type Selection struct {
-	db  *Database // never nil: after a refusal it is the one that was selected before
+	db  *Database // never nil: a refused SELECT leaves the previous database here
 	err error     // why the last SELECT was refused
 }
 
 // Database returns the selected database.
 func (s *Session) Database() *Database { return s.selected.db }
 
-// SelectErr returns an error after a refused Select, until another succeeds. No command may touch
-// data meanwhile: some libraries ignore the refusal, and the application would go on in the
-// previous database, where clearing a cache would delete the sessions.
+// SelectErr returns an error from a refused Select until another Select succeeds. No command may
+// touch data meanwhile. Some client libraries ignore a refused SELECT, so the application would
+// keep using the previous database, where flushing its cache could delete, say, its login sessions.
 func (s *Session) SelectErr() error { return s.selected.err }
 
 // Selection returns the current selection, for Restore.
@@ -131,7 +142,7 @@ func (s *Session) Restore(earlier Selection) { s.selected = earlier }
 // Reset selects database 0.
 func (s *Session) Reset() { s.selected = Selection{db: s.space.Database(0)} }
 
-// ErrDatabase refuses the number of a database that is mapped to no region.
+// ErrDatabase is returned for a database number that is not mapped to a region.
 const ErrDatabase = wire.Error("ERR DB index is out of range")
 
 // TrySelect selects a database if there is one with that number, and changes nothing otherwise.
@@ -161,7 +172,7 @@ func (s *Session) Select(number int64) error {
 	return ErrDatabase
 }
 
-// ErrCrossRegion refuses what would need a forwarded region and another one at once.
+// ErrCrossRegion is returned for a request that needs both an exact region and another region.
 var ErrCrossRegion = errors.New("a command, transaction or script that uses an exact region " +
 	"must have all its keys in that region, and a script must name one in KEYS")
 
@@ -179,14 +190,15 @@ func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 	return r.key(key), nil
 }
 
-// BeginBatch is called before the requests that have arrived together.
+// BeginBatch must be called before running a batch of requests that arrived together.
 func (s *Session) BeginBatch() { s.loaded = nil }
 
 // KnownLoaded reports whether CheckLoaded has succeeded for the selected database since the batch
 // began or the session waited. So a pipeline pays for one check.
 func (s *Session) KnownLoaded() bool { return s.loaded == s.selected.db }
 
-// CheckLoaded reports whether all regions of the selected database may answer.
+// CheckLoaded reports whether all regions of the selected database can serve clients, and remembers
+// a positive result for KnownLoaded.
 func (s *Session) CheckLoaded() bool {
 	if !s.selected.db.Regions.Loaded() {
 		return false
@@ -195,13 +207,14 @@ func (s *Session) CheckLoaded() bool {
 	return true
 }
 
-// unmappedDatabases has the numbers that clients have selected in vain, so that each is logged once.
+// unmappedDatabases holds the unmapped database numbers that clients have tried to select, so that
+// each is logged once.
 type unmappedDatabases struct {
 	mu   sync.Mutex
 	seen map[int64]bool
 }
 
-// maxUnmapped limits how many are remembered and logged.
+// maxUnmapped limits how many unmapped database numbers are remembered and logged.
 const maxUnmapped = 64
 
 func (u *unmappedDatabases) add(number int64) (added bool) {

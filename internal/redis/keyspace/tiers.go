@@ -11,22 +11,26 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A key of a region with tiers can leave memory at any time, so a miss there proves nothing, and a
-// stamp cannot be the condition of a write. The key's generation serves for both: it is taken before
-// each read, and what was read holds for as long as it is the same.
+// In a region with tiers, a key can be evicted from memory at any time. A miss in memory therefore
+// does not prove that the key is absent, and a write cannot be made conditional on a stamp alone.
+// The key's generation solves both problems: it is recorded before each read, and the result of the
+// read stays valid as long as the generation is unchanged.
 
-// tiers is what a Store with a disk or a remote tier adds.
+// tiers is implemented by a Store that can have a disk or a remote tier.
 type tiers interface {
-	// Generation grows with every change of a key, and is 0 only without a tier. It does not keep the key.
+	// Generation returns a number that increases with every change of the key. It is 0 only if
+	// there is no tier. It does not retain key.
 	Generation(key string) uint64
 }
 
-// A readResult is the outcome of a search for a key.
+// A readResult is the outcome of searching memory and tiers for a key.
 type readResult struct {
 	element    cache.Element
 	found      bool
 	generation uint64 // 0 in a region without tiers
-	err        error  // a tier did not answer: reads take that for a miss, and writes that depend on the key fail
+	// err is set if a tier did not answer. Reads treat that as a miss, except with a backing tier;
+	// see failRead. Writes that depend on the key fail.
+	err error
 }
 
 func (r readResult) value(in *Region, now int64) Value {
@@ -37,7 +41,7 @@ func (r readResult) value(in *Region, now int64) Value {
 	return v
 }
 
-// at returns what has become of an earlier reading by now, if only time has passed.
+// at returns the result as of a later time, with an expired element or expired fields removed.
 func (r readResult) at(now int64) readResult {
 	e := &r.element
 	ended := e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), now, now)
@@ -47,14 +51,15 @@ func (r readResult) at(now int64) readResult {
 	return r
 }
 
-// MayFetch reports whether Fetch can have anything to do in the selected database.
+// MayFetch reports whether Session.Fetch can be needed for any key of the selected database.
 func (s *Session) MayFetch() bool {
 	return s.selected.db.Base.searchesOnMiss.Load() || len(s.space.prefixes) > 0
 }
 
-// Fetch reads a key that memory lacks from disks, remote tiers or peers, if the region's settings
-// allow it, and keeps it until Finish. It is called before a command, which holds the gate and should
-// not wait. After an error, all that was fetched is dropped. In a partial copy it only notes a Miss.
+// Fetch loads a key that is not in memory from disks, remote tiers or peers, if the region's
+// settings allow it, and keeps the value until Finish. Call it before the command, because the
+// command holds the command lock and should not wait. If Fetch fails, all values fetched so far are
+// dropped. In a partial replica it only records a Miss.
 func (s *Session) Fetch(key []byte) error {
 	k := s.Key(key)
 	if !k.Region.searchesOnMiss.Load() {
@@ -70,10 +75,13 @@ func (s *Session) Fetch(key []byte) error {
 	s.MayWait()
 	k = k.Clone()
 	origin := cache.Application
-	if k.Region.Ordered && s.WritePermit.Held() { // a next primary would wait for the end of the turn
+	// Do not wait for peers while holding the write permit, because a new primary would have to
+	// wait for its release.
+	if k.Region.Ordered && s.WritePermit.Held() {
 		origin = withoutPeers
 	}
 	fetched := search(s.ctx, k, origin)
+	// With tiers, remember a miss too, so that the command does not search again.
 	if !fetched.found && !k.Region.tiered.Load() {
 		return nil
 	}
@@ -97,7 +105,8 @@ func (s *Session) dropFetched() {
 // withoutPeers is the origin of a Get that asks only disks and remote tiers.
 const withoutPeers = cache.FromDisk
 
-// search looks for a key in memory and behind it. k must own its name.
+// search looks for a key in memory and then in tiers and, depending on origin, peers. The name of k
+// must not be borrowed from a request.
 func search(ctx context.Context, k Key, origin cache.Origin) (r readResult) {
 	if k.Region.tiered.Load() {
 		r.generation = k.Region.tiers.Generation(k.Name)
@@ -106,13 +115,14 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r readResult) {
 	if err == nil {
 		r.element, r.found = reply.Element, reply.Found
 	}
-	if _, ofTier := errors.AsType[region.TierError](err); ofTier || k.Region.Backed() { // a peer that does not answer is a miss
+	// A peer that does not answer counts as a miss, not as an error.
+	if _, ofTier := errors.AsType[region.TierError](err); ofTier || k.Region.Backed() {
 		r.err = err
 	}
 	return r
 }
 
-// lookupTiered is Lookup in a region with tiers.
+// lookupTiered implements Lookup for a region with tiers.
 func lookupTiered(s *Session, k Key) Value {
 	r := readTiered(s, k)
 	failRead(s, k.Region, r.err)
@@ -126,7 +136,8 @@ func lookupTiered(s *Session, k Key) Value {
 	return v
 }
 
-// readTiered reads a key from memory, from what has been fetched if that is still current, or else from the tiers.
+// readTiered reads a key from memory, from an earlier fetch if that is still valid, or else from
+// the tiers.
 func readTiered(s *Session, k Key) (r readResult) {
 	generation := k.Region.tiers.Generation(k.Name)
 	r.found = k.find(s, &r.element)
@@ -147,6 +158,8 @@ func readTiered(s *Session, k Key) (r readResult) {
 	return r
 }
 
+// searchUnderCommandLock reads a key from the tiers without releasing the command lock. It detaches
+// from the event loop first, because the read may block.
 func searchUnderCommandLock(s *Session, k Key) readResult {
 	if s.loop != nil {
 		s.loop.Detach()
@@ -155,7 +168,7 @@ func searchUnderCommandLock(s *Session, k Key) readResult {
 	return search(s.ctx, k.Clone(), withoutPeers)
 }
 
-// tieredVersionOf is versionOf in a region with tiers.
+// tieredVersionOf returns the current version of a watched key in a region with tiers.
 func tieredVersionOf(k Key) (v watchedVersion) {
 	if k.Region.invalidated {
 		v.removals = k.Region.Removals(k.Name)
@@ -165,7 +178,7 @@ func tieredVersionOf(k Key) (v watchedVersion) {
 	if k.Region.isPartial() {
 		r, known = k.readWithoutWaiting(k.Region.Now())
 	} else {
-		r = search(context.Background(), k.Clone(), withoutPeers) // a tier has its own time limit
+		r = search(context.Background(), k.Clone(), withoutPeers) // The tier applies its own timeout.
 	}
 	switch {
 	case !known:
@@ -176,13 +189,15 @@ func tieredVersionOf(k Key) (v watchedVersion) {
 	return watchedVersion{stamp: r.element.Stamp, portable: portableVersion(k.Region, &r.element)}
 }
 
-// portableVersion is the same wherever an element is found, though tiers encode collections and lifetimes
-// differently.
+// portableVersion returns a version of e that is the same whether e was read from memory or from a
+// tier, although tiers encode collections and TTLs differently.
 func portableVersion(r *Region, e *cache.Element) cache.Stamp {
 	v := e.Stamp
 	if e.Value.Form == cache.FormCollection {
 		members, err := collection.Of(e.Value, e.Stamp)
-		if err == nil && r.Ordered { // memory holds it plain, and a tier with versions
+		// In an ordered region, memory stores the collection without member versions and a tier
+		// stores it with them, so ignore them.
+		if err == nil && r.Ordered {
 			v.Node ^= cache.NodeID(members.PlainChecksum())
 		} else if err == nil {
 			v.Node ^= cache.NodeID(members.Checksum())
@@ -194,5 +209,5 @@ func portableVersion(r *Region, e *cache.Element) cache.Stamp {
 	return v
 }
 
-// Evicted reports whether the key is of a region with tiers, and not in memory.
+// Evicted reports whether the key is not in memory and its region has tiers, which may hold it.
 func (k Key) Evicted() bool { return k.Region.tiered.Load() && !k.inMemory(k.Region.Now()) }

@@ -9,27 +9,31 @@ import (
 	"lateral/cache"
 )
 
-// A Transaction is the part of a session that runs several commands as one: those of EXEC, or of a script.
+// A Transaction groups the Session methods for running several commands atomically, for EXEC or a
+// script.
 //
-// An error that Redis has too, such as a wrong type, fails one command, and the others count. A refusal that
-// Redis does not have discards all of them, since no application expects it between two writes.
+// An error that Redis would also return, such as WRONGTYPE, fails only that command, and the other
+// commands take effect. An error that Redis does not have is called a refusal. It discards the
+// whole transaction, because no application expects such an error between two writes.
 type Transaction struct{ s *Session }
 
-// Transaction returns that part.
+// Transaction returns the session's transaction methods.
 func (s *Session) Transaction() Transaction { return Transaction{s} }
 
-// A Discarded is the error of a transaction of which nothing was written.
+// A Discarded is the error of a transaction that was rolled back, so that nothing was written.
 type Discarded struct{ Cause error }
 
 func (d Discarded) Error() string { return d.Cause.Error() }
 func (d Discarded) Unwrap() error { return d.Cause }
 
-// maxRestartTime is for how long a transaction starts again because of peers, while other clients wait.
-// After that its writes merge with theirs.
+// maxRestartTime bounds how long a transaction keeps restarting because of conflicting writes by
+// peers, since other clients wait meanwhile. After that, it commits anyway and its writes merge
+// with the peers' writes.
 const maxRestartTime = time.Second
 
-// Run calls f while no other session touches data, and then commits what f has written. If repeatable, f may be
-// called again, and only its last call counts. A call within f is a part of the outer one.
+// Run calls f while no other session touches data, and then commits f's writes. If repeatable is
+// true, f may be called again after a conflict, and only its last call takes effect. A nested Run
+// is part of the outer transaction.
 func (t Transaction) Run(repeatable bool, f func()) error {
 	s := t.s
 	if s.atomic {
@@ -41,17 +45,20 @@ func (t Transaction) Run(repeatable bool, f func()) error {
 	}
 	s.atomic, s.repeatable = true, repeatable
 	defer t.end()
-	if s.tx != nil { // it can take writes back
+	if s.tx != nil { // The Tx of an exact region does its own rollback.
 		f()
 		return nil
 	}
 	selected := s.selected
+	// Retry after conflicts. Once the attempts or the time are used up, commit without checking for
+	// conflicts.
 	for try := 1; ; try++ {
 		mayRestart := repeatable && try < MaxTries
 		if try > 2 && selected.db.Base.Now()-s.now > maxRestartTime.Milliseconds() {
 			mayRestart = false
 		}
 		err := t.attempt(f, mayRestart)
+		// Undo any SELECT made by the failed attempt.
 		if err != nil {
 			s.selected = selected
 		}
@@ -66,6 +73,8 @@ func (t Transaction) end() {
 	t.s.Unlock()
 }
 
+// attempt runs f once with a fresh write buffer, and commits or discards its writes. It returns
+// errRestart after a conflict.
 func (t Transaction) attempt(f func(), mayRestart bool) error {
 	s, d := t.s, &t.s.space.writeBuffer
 	defer d.reset()
@@ -73,7 +82,9 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 	s.writeBuffer, s.refusal = d, nil
 	f()
 	if term := s.WritePermit.held; term != nil {
-		t.Refuse(term.Err()) // after a pause the request may have run on the next primary
+		// If the term has ended, as after a long pause, the request may already have run on the
+		// next primary.
+		t.Refuse(term.Err())
 	}
 	doomed := t.Doomed()
 	s.writeBuffer = nil
@@ -89,22 +100,24 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 // Active reports whether a transaction or script runs. Its commands must not wait.
 func (t Transaction) Active() bool { return t.s.atomic }
 
-// NextCommand is called before each command. What earlier ones have read may change from then on.
+// NextCommand must be called before each command of the transaction. Collections that earlier
+// commands have read may be modified in place from then on.
 func (t Transaction) NextCommand() {
 	if d := t.s.writeBuffer; d != nil {
 		d.command++
 	}
 }
 
-// Refuse records a refusal that Redis does not have, unless it is nil.
+// Refuse records an error that Redis does not have, which makes the transaction discard its writes.
+// Only the first refusal is kept. Refuse does nothing if why is nil or no transaction is running.
 func (t Transaction) Refuse(why error) {
 	if t.s.atomic && t.s.refusal == nil {
 		t.s.refusal = why
 	}
 }
 
-// Doomed returns the refusal for which the transaction will be discarded, or nil. One that only reads has
-// nothing to discard, and keeps its other replies.
+// Doomed returns the refusal that will discard the transaction, or nil. A transaction that only
+// reads has nothing to discard, so Doomed returns nil and its other replies stand.
 func (t Transaction) Doomed() error {
 	if d := t.s.writeBuffer; d != nil && d.hasEffect() {
 		return t.s.refusal
@@ -112,8 +125,8 @@ func (t Transaction) Doomed() error {
 	return nil
 }
 
-// AtCommit postpones an effect until the writes are made, and reports whether a transaction runs. The effect
-// holds so many bytes until then.
+// AtCommit postpones effect until the transaction commits. bytes is the memory that effect retains
+// until then. AtCommit returns false, and does nothing, if there is no write buffer.
 func (t Transaction) AtCommit(bytes int, effect func()) (postponed bool) {
 	d := t.s.writeBuffer
 	if d == nil {
@@ -125,7 +138,8 @@ func (t Transaction) AtCommit(bytes int, effect func()) (postponed bool) {
 	return true
 }
 
-// write adds a write to the draft. k must own its name.
+// write checks a write against the region's limits and adds it to the write buffer. The name of k
+// must not be borrowed from a request.
 func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error {
 	s := t.s
 	if !s.WritePermit.mayWrite(k.Region) {
@@ -148,10 +162,11 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 	return nil
 }
 
-// memoryCheckStep is by how much a draft grows between two checks of the memory.
+// memoryCheckStep is how many bytes a transaction may grow between two memory checks.
 const memoryCheckStep = 256 << 10
 
-// writeBufferCopies is how often a write of a draft exists: the commit stores it, and logs it.
+// writeBufferCopies is the number of copies of a buffered write during the commit: in the buffer,
+// in the region, and in the log.
 const writeBufferCopies = 3
 
 // bytes estimates the heap that the writes of the transaction take.
@@ -160,7 +175,8 @@ func (t Transaction) bytes() int {
 	return writeBufferCopies*d.bytes + max(d.tx.Bytes(), int(d.inPlaceGrowth()))
 }
 
-// noteGrowth follows each write.
+// noteGrowth is called after each write. Every memoryCheckStep bytes, it refuses the transaction if
+// memory is running out.
 func (t Transaction) noteGrowth() {
 	if d := t.s.writeBuffer; t.bytes() >= d.checked+memoryCheckStep {
 		d.checked = t.bytes()
@@ -168,12 +184,14 @@ func (t Transaction) noteGrowth() {
 	}
 }
 
-// CheckWrites returns the error for one of the keys that a command is about to store or remove, so that it fails
-// before the first. They are step arguments apart.
+// CheckWrites checks all keys that a command is about to store or remove, so that the command can
+// fail before its first write. Every step-th element of keys is a key.
 func (t Transaction) CheckWrites(op cache.Op, keys [][]byte, step int) error {
 	for i := 0; i < len(keys) && len(keys) > step; i += step {
 		k := t.s.Key(keys[i])
-		if len(k.Name) <= cache.MaxKey && len(t.s.space.prefixes) == 0 { // else the region refuses all or none
+		// With a single region and a valid key length, either all writes are refused or none, so no
+		// check is needed.
+		if len(k.Name) <= cache.MaxKey && len(t.s.space.prefixes) == 0 {
 			continue
 		}
 		if err := k.Region.Check(cache.Command{Op: op, Key: k.Name, AllowOOM: t.s.AllowOOM}); err != nil {

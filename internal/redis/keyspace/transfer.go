@@ -7,17 +7,17 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// What copying keys to and from other servers needs.
+// This file supports copying keys to and from other servers.
 
-// Still calls f while no command runs, and no group of the primary's changes is applied. The caller must not
-// hold the gate.
+// Still calls f while no command runs and no group from the primary's log is being applied. The
+// caller must not hold the command lock.
 func (k *Keyspace) Still(f func()) {
 	k.commandLock.Lock()
 	defer k.commandLock.Unlock()
 	f()
 }
 
-// ValueOf returns a live element of the region as a read at a time would.
+// ValueOf converts a live element of the region to the Value that a read at time now would return.
 func (r *Region) ValueOf(e *cache.Element, now int64) Value {
 	v := Value{element: *e, region: r, now: now}
 	v.found = exists(e) && collection.DropExpired(&v.element, now)
@@ -32,7 +32,7 @@ func (c Change) Restored() Change {
 	return c
 }
 
-// Resolve is Session.Key for a key of any database.
+// Resolve converts a client's key in the given database to a Key.
 func (k *Keyspace) Resolve(database int, key string) (Key, error) {
 	d := k.Database(int64(database))
 	if d == nil {
@@ -41,8 +41,8 @@ func (k *Keyspace) Resolve(database int, key string) (Key, error) {
 	return k.RegionOf(d, key).key(key), nil
 }
 
-// Changed returns the version time at which a value that was found was last written or given a lifetime.
+// Changed returns the stamp time of the last write or TTL change of an existing value.
 func (v *Value) Changed() uint64 { return max(v.element.Stamp.Time, v.element.Attr.LifeFrom) }
 
-// Present returns the region at the time of its clock.
+// Present returns the region paired with the current time on its clock.
 func (r *Region) Present() RegionAt { return RegionAt{r, r.Now(), nil} }

@@ -9,22 +9,27 @@ import (
 	"lateral/internal/db/replication"
 )
 
-// A WritePermit is a session's right to write to ordered regions, which only the primary has. The session
-// takes it before such a command, keeps it through a pipeline, and leaves it before it waits for its
-// client or for other members. The replies of what it has written meanwhile are sent after one commit.
+// A WritePermit is a session's right to write to ordered regions. It can be taken only on the
+// primary. A session takes the permit before a write command, keeps it through a pipeline, and
+// releases it before waiting for its client or for other hosts. The replies to all writes made
+// meanwhile are sent after a single commit.
 type WritePermit struct {
-	replicator      *replication.Replicator // nil: no region is ordered
-	held            *replication.Term
-	uncommitted     *replication.Term // the first in which the session has run a command since its last commit
-	ticket          uint64            // the largest of what it has read without the turn, and may not show yet; see NoteRead
-	confirmReplicas bool              // it has written under a minimum of replicas
-	span            replication.Span  // of the current command; see BeginSpan
+	replicator *replication.Replicator // nil if no region is ordered
+	// held is the term in which the permit was taken, or nil if it is not held.
+	held *replication.Term
+	// the first term in which the session took the permit since its last commit
+	uncommitted     *replication.Term
+	ticket          uint64           // newest uncommitted write that the session has read; see NoteRead
+	confirmReplicas bool             // the session has written with min-replicas-to-write set
+	span            replication.Span // log range of the current command; see BeginSpan
 }
 
-// errNoWritePermit refuses a write that no caller has expected to reach an ordered region.
+// errNoWritePermit is returned when a command unexpectedly writes to an ordered region without the
+// write permit.
 var errNoWritePermit = errors.New("this host is not the primary, so it cannot write a key of a database that the command does not name")
 
-// Take takes the turn if this member is the primary.
+// Take acquires the write permit if this host is the primary, and reports whether the session holds
+// it.
 func (t *WritePermit) Take() (taken bool) {
 	if t.held != nil && t.held.Lasts() {
 		return true
@@ -37,13 +42,13 @@ func (t *WritePermit) Take() (taken bool) {
 	return t.held != nil
 }
 
-// Held reports whether the session has the turn.
+// Held reports whether the session holds the write permit.
 func (t *WritePermit) Held() bool { return t.held != nil }
 
-// Term returns that of the turn, or nil.
+// Term returns the term in which the write permit is held, or nil.
 func (t *WritePermit) Term() *replication.Term { return t.held }
 
-// Leave gives the turn up, if the session has it.
+// Leave releases the write permit, if the session holds it.
 func (t *WritePermit) Leave() {
 	if t.held != nil {
 		t.held = nil
@@ -54,10 +59,12 @@ func (t *WritePermit) Leave() {
 // mayWrite reports whether the session may write to a region now.
 func (t *WritePermit) mayWrite(r *Region) bool { return !r.Ordered || t.held != nil }
 
-// needsNote reports whether another member has to learn the event and the client of a write to a region.
+// needsNote reports whether a write to r must carry a note that gives other hosts its keyspace
+// event and client.
 func (t *WritePermit) needsNote(r *Region) bool { return r.Ordered && t.replicator.Notes.NotesWanted() }
 
-// lock takes the gate exclusively. What is written until unlock reaches other members as a whole.
+// lock takes the command lock exclusively and begins a group. The writes made until unlock are
+// applied atomically on other hosts.
 func (k *Keyspace) lock() {
 	k.commandLock.Lock()
 	k.beginGroup()
@@ -80,8 +87,9 @@ func (k *Keyspace) unlock() {
 	k.commandLock.Unlock()
 }
 
-// beginHold makes the exclusive lock a cmdlock.Hold. The holder adds nothing to the log until shorten, so the group so far
-// goes to other members and to the disk.
+// beginHold converts the exclusive command lock to a cmdlock.Hold, for a holder that is slow. The
+// holder appends nothing to the log until endHold, so the group's writes so far are sent to other
+// hosts and to disk.
 func (k *Keyspace) beginHold(kill func() bool) *cmdlock.Hold {
 	if k.config.Replicator != nil {
 		k.config.Replicator.Executor.Suspend()
@@ -92,6 +100,7 @@ func (k *Keyspace) beginHold(kill func() bool) *cmdlock.Hold {
 	return k.commandLock.Prolong(kill)
 }
 
+// endHold converts the Hold back to an ordinary exclusive lock, and resumes the group.
 func (k *Keyspace) endHold() {
 	k.commandLock.Shorten()
 	k.holdChanged()
@@ -108,8 +117,9 @@ func (k *Keyspace) holdChanged() {
 	}
 }
 
-// InGroup calls f, for a session that runs forwarded commands. The caller is an replication.Handler, so the
-// gate is held exclusively, and this member is the primary.
+// InGroup calls f with the session set up to run forwarded commands. The caller must be a
+// replication.Handler, so this host is the primary and the command lock is already held
+// exclusively.
 func (s *Session) InGroup(f func()) {
 	s.inGroup = true
 	s.WritePermit.held = s.WritePermit.replicator.Executor.Term()

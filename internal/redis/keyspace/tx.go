@@ -9,7 +9,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Tx is a private view of one region, in which the commands run that another member has forwarded.
+// A Tx is a private view of one exact region. The region's leader runs forwarded commands in it.
 type Tx interface {
 	Now() int64
 	Ahead() int64 // see Region.Ahead
@@ -17,14 +17,14 @@ type Tx interface {
 	Get(key string) (cache.Element, bool)
 	Scan(from uint64, n int) (keys []string, next uint64)
 	Do(cache.Command) (cache.Reply, error)
-	// Abort takes back what the current command or transaction has written, and fails it.
+	// Abort rolls back the writes of the current command or transaction, and fails it with why.
 	Abort(why error) error
-	// Fence returns a number that grows with every write of the region.
+	// Fence returns a fencing token: a number that increases with every write to the region.
 	Fence(written cache.Stamp) int64
 }
 
-// A TxSession is a Session with a Tx as its only region. It has a Keyspace of its own, which maps keys as
-// that of the forwarding member does. A key of any other region aborts the Tx.
+// A TxSession is a Session whose only region is a Tx. It has its own Keyspace, which maps keys the
+// same way as the host that forwarded the command. Using a key of any other region aborts the Tx.
 type TxSession struct {
 	*Session
 	own, foreign *Database
@@ -41,7 +41,7 @@ func NewTxSession(r *Region) *TxSession {
 	t := &TxSession{
 		Session: s,
 		own:     &Database{Base: own, Regions: Regions{own}},
-		foreign: &Database{Base: foreign, Regions: Regions{own}}, // a listing there has the keys with a prefix
+		foreign: &Database{Base: foreign, Regions: Regions{own}}, // A listing in another database shows this region's prefixed keys.
 	}
 	k.fallback = t.foreign
 	k.open.Store(&catalog{regions: Regions{own, foreign}, databases: map[int]*Database{}})
@@ -53,20 +53,22 @@ type forwardedClient struct{}
 
 func (forwardedClient) String() string { return "forwarded" }
 
-// ResetMapping drops all mappings, and says whether the region is the database that is selected.
+// ResetMapping drops all mappings. selected says whether the client's selected database is mapped
+// to the session's region.
 func (t *TxSession) ResetMapping(selected bool) {
 	t.space.prefixes = t.space.prefixes[:0]
 	clear(t.space.Databases()) // this catalog is not shared
 	t.selected = Selection{db: t.database(selected)}
 }
 
-// MapPrefix adds a prefix, after all longer ones. own says whether it is mapped to the region.
+// MapPrefix adds a key prefix to the mapping. Longer prefixes must be added first. own says whether
+// the prefix is mapped to the session's region.
 func (t *TxSession) MapPrefix(text string, own bool) {
 	t.space.prefixes = append(t.space.prefixes, Prefix{text, t.database(own).Base})
 }
 
-// MapDatabase adds a number under which a script can select the region. Scripts of lock libraries
-// begin with SELECT.
+// MapDatabase adds a database number under which a script can select the session's region. The
+// scripts of some lock libraries begin with SELECT.
 func (t *TxSession) MapDatabase(index int) { t.space.Databases()[index] = t.own }
 
 func (t *TxSession) database(own bool) *Database {
@@ -76,7 +78,7 @@ func (t *TxSession) database(own bool) *Database {
 	return t.foreign
 }
 
-// Begin prepares for a command or, with multi, a transaction.
+// Begin prepares the session to run a command in tx, or a transaction if multi is true.
 func (t *TxSession) Begin(tx Tx, multi bool) {
 	t.tx = tx
 	t.now = tx.Now()
@@ -85,13 +87,14 @@ func (t *TxSession) Begin(tx Tx, multi bool) {
 	t.Hits, t.Misses = 0, 0
 }
 
-// Refusal returns the first that Transaction.Refuse has recorded since Begin, or nil.
+// Refusal returns the first error that Transaction.Refuse has recorded since Begin, or nil.
 func (t *TxSession) Refusal() error { return t.refusal }
 
 // End releases the Tx.
 func (t *TxSession) End() { t.tx = nil }
 
-// CheckMemory returns the error for a command that needs memory, if the node has none left.
+// CheckMemory returns an error if a command that needs memory must be refused, because this host or
+// the client's host has none left.
 func (s *Session) CheckMemory() error {
 	if s.OriginHost != nil && s.OriginHost.LacksRoom {
 		return cache.ErrMemory
@@ -99,15 +102,15 @@ func (s *Session) CheckMemory() error {
 	return s.selected.db.Base.CheckMemory()
 }
 
-// AllowMoves says whether the following writes belong to a command that shrinks or moves data, which
-// a full Tx still has to take.
+// AllowMoves sets whether the following writes belong to a command that shrinks or moves data. A Tx
+// must accept such writes even when it is full.
 func (s *Session) AllowMoves(allow bool) {
 	if limited, ok := s.tx.(interface{ AllowMoves(bool) }); ok {
 		limited.AllowMoves(allow)
 	}
 }
 
-// Fence returns the fencing token of a key if that holds the given string.
+// Fence returns the fencing token of key, if the key's value is the string holder.
 func (s *Session) Fence(key []byte, holder string) (token int64, held bool, err error) {
 	if s.tx == nil {
 		return 0, false, wire.Error("ERR only regions with Mode=exact have fencing tokens")
@@ -119,7 +122,8 @@ func (s *Session) Fence(key []byte, holder string) (token int64, held bool, err 
 	return s.tx.Fence(v.element.Stamp), true, nil
 }
 
-// txStore is the current Tx of a session as a Store. With foreign it stands for all other regions.
+// txStore adapts a session's current Tx to the Store interface. If foreign is true, it represents
+// all other regions, and any access to keys aborts the Tx.
 type txStore struct {
 	Store   // for the settings and the acknowledgements of the region
 	session *Session

@@ -4,7 +4,8 @@ package keyspace
 
 import "lateral/internal/storage/eviction"
 
-// Glance is Inspect for a command that Redis does not count as a use of the key.
+// Glance reads the type and TTL of a key, where possible without marking it as used for the
+// eviction policy. It is for commands that Redis does not count as a use.
 func Glance(s *Session, k Key) Value {
 	if m := s.memoryOf(k.Region); m != nil {
 		if head, ok := m.Region.Table().Glance(s.now, k.Name); ok && exists(&head) {
@@ -17,12 +18,12 @@ func Glance(s *Session, k Key) Value {
 
 // A Usage is what the eviction policy knows of a key.
 type Usage struct {
-	Last      int64 // ms; 0 if memory lacks the key
+	Last      int64 // time of last use in ms; 0 if the key is not in memory
 	Frequency uint8
-	Counted   bool // the policy is one of LFU
+	Counted   bool // the policy is LFU, so Frequency is meaningful
 }
 
-// Usage is no use of the key.
+// UsageOf returns the eviction policy's data about k. It does not count as a use of the key.
 func UsageOf(s *Session, k Key) (u Usage) {
 	if m := k.Region.memory; m != nil {
 		u.Last, u.Frequency = m.Region.Table().Usage(s.now, k.Name)

@@ -24,13 +24,13 @@ type Value struct {
 	now     int64 // when it was read, on the clock of the region
 	found   bool
 
-	// These are set only in a region with tiers; see reading.
+	// These fields are set only in a region with tiers; see readResult.
 	generation uint64
 	err        error
 }
 
-// exists reports whether Redis would have a live element. A hash that has lost its last field stays
-// in the region, for the tombstones of its fields.
+// exists reports whether a live element is visible to Redis clients. A hash without fields is not,
+// although it stays in the region to keep the tombstones of its fields.
 func exists(e *cache.Element) bool {
 	return e.Value.Form != cache.FormHash || fields.Count(e.Value.Bytes) > 0
 }
@@ -38,16 +38,17 @@ func exists(e *cache.Element) bool {
 // Found reports whether the key existed.
 func (v *Value) Found() bool { return v.found }
 
-// Kind returns the type of a value that was found; a string is collection.None.
+// Kind returns the type of an existing value. A string is collection.None.
 func (v *Value) Kind() collection.Kind { return collection.KindOf(&v.element.Value) }
 
-// Raw returns a value that was found as the region holds it.
+// Raw returns an existing value in the form in which the region stores it.
 func (v *Value) Raw() cache.Value { return v.element.Value }
 
-// Written returns when a value that was found was last written, in ms since 1970.
+// Written returns when an existing value was last written, in ms since 1970.
 func (v *Value) Written() int64 { return v.element.Stamp.UnixMilli() }
 
-// Version returns a stamp that changes with the value or its lifetime; zero if none was found.
+// Version returns a stamp that changes whenever the value or its TTL changes. It is zero for a
+// missing key.
 func (v *Value) Version() cache.Stamp { return v.element.Version() }
 
 func (v *Value) isString() bool {
@@ -55,8 +56,9 @@ func (v *Value) isString() bool {
 	return form != cache.FormHash && form != cache.FormCollection
 }
 
-// Text returns a string; an absent key is "". Values of Java nodes have types that Redis does not
-// know, and are read as strings: an object that only Java can read is the bytes of its stream.
+// Text returns the value as a string, or "" for a missing key. Values written by Java nodes have
+// types that Redis does not know, and are converted to strings. An object that only Java can decode
+// is returned as its serialized bytes.
 func (v *Value) Text() (string, error) {
 	if !v.found {
 		return "", nil
@@ -71,7 +73,8 @@ func textOf(v cache.Value) string {
 	return jcs.ClientText(v)
 }
 
-// Members returns a collection of one of some kinds; an absent key is an empty one of the first.
+// Members returns the value as a collection, or ErrWrongType if it is not of one of the given
+// kinds. A missing key is an empty collection of the first kind.
 func (v *Value) Members(kinds ...collection.Kind) (*collection.Collection, error) {
 	if !v.found {
 		return collection.Empty(kinds[0]), nil
@@ -82,15 +85,15 @@ func (v *Value) Members(kinds ...collection.Kind) (*collection.Collection, error
 	return collection.Of(v.element.Value, v.element.Stamp)
 }
 
-// A Change is what Update is to do with a key. The zero Change leaves it as it is. Its value is kept,
-// so it must not be a view of the request.
+// A Change tells Update what to do with a key. The zero Change leaves the key unchanged. Its value
+// is retained, so it must not point into the request buffer.
 type Change struct {
 	action  action
 	depends cache.Dependency
 	value   cache.Value
 	whole   string            // see cache.Command.Whole
-	attr    *cache.Attributes // nil: the region's defaults
-	event   Event             // zero: set or del
+	attr    *cache.Attributes // nil means the region's defaults
+	event   Event             // if zero, the default event, such as set or del, is reported
 }
 
 type action uint8
@@ -99,23 +102,25 @@ const (
 	keep action = iota
 	put
 	remove
-	setTTL // the value stays
+	setTTL // change only the TTL
 )
 
-// A Kept is a value that outlasts its request.
+// A Kept is a string value copied out of a request, so that it can be stored.
 type Kept struct {
 	cache.Value
 	whole string
 }
 
-// KeepText copies the string of a request. It follows its key in one allocation, so that memory can take a long one as it is.
+// KeepText copies text out of the request. The key and the text share one allocation, so that the
+// region can store a long value without copying it again.
 func (s *Session) KeepText(key, text []byte) Kept {
 	name := s.Key(key).Name
 	whole := borrow.Join(name, borrow.String(text))
 	return Kept{cache.Value{Bytes: whole[len(name):]}, whole}
 }
 
-// Of returns a change that stores the Value of k, and needs no further copy of it.
+// Of attaches k's allocation to c, a Change that stores k.Value, so that the region does not copy
+// the value again.
 func (k Kept) Of(c Change) Change {
 	if c.action == put {
 		c.whole = k.whole
@@ -123,7 +128,7 @@ func (k Kept) Of(c Change) Change {
 	return c
 }
 
-// Remove removes the key.
+// Remove returns a Change that removes the key.
 func (v *Value) Remove() Change {
 	if !v.found {
 		return Change{}
@@ -131,10 +136,11 @@ func (v *Value) Remove() Change {
 	return Change{action: remove}
 }
 
-// Replace stores a value with the region's default lifetime.
+// Replace returns a Change that stores next with the region's default TTL.
 func (v *Value) Replace(next cache.Value) Change { return Change{action: put, value: next} }
 
-// ReplaceUntil stores a value that expires at a time. If that is over, the key is removed.
+// ReplaceUntil returns a Change that stores next with the expiry time at, in ms. If that time has
+// passed, the Change removes the key.
 func (v *Value) ReplaceUntil(next cache.Value, at int64) Change {
 	if at <= v.now {
 		return v.Remove()
@@ -142,13 +148,14 @@ func (v *Value) ReplaceUntil(next cache.Value, at int64) Change {
 	return Change{action: put, value: next, attr: v.region.expiringIn(at - v.now), event: setAndExpire}
 }
 
-// Overwrite stores a value and keeps the lifetime.
+// Overwrite returns a Change that stores next and keeps the key's TTL.
 func (v *Value) Overwrite(next cache.Value) Change {
 	return Change{action: put, value: next, attr: v.keptTTL()}
 }
 
-// Rewrite stores a string that was computed from the old one. It keeps the lifetime and the type of
-// a Java value, and fails if that type cannot hold the string. event names the keyspace event.
+// Rewrite returns a Change that stores a string computed from the old value. It keeps the TTL and,
+// for a Java value, the Java type. It fails if that type cannot represent text. event is the name
+// of the keyspace event.
 func (v *Value) Rewrite(text, event string) (Change, error) {
 	next, err := v.ofSameType(text)
 	if err != nil {
@@ -174,12 +181,13 @@ func (v *Value) ofSameType(text string) (cache.Value, error) {
 	return next, nil
 }
 
-// Depending returns the change with a note of how it follows from the old value. A replicated region
-// reports it if a peer has written the key concurrently.
+// Depending returns c annotated with how the new value depends on the old one. A replicated region
+// uses this to report a concurrent write of the key by a peer.
 func (c Change) Depending(how cache.Dependency) Change {
 	c.depends = how
 	return c
 }
 
-// Text returns the string that a read finds after the change: 3 is 3.0 in a Java Double.
+// Text returns the string that a read will return after the change. It may differ from what was
+// written: in a Java Double, "3" becomes "3.0".
 func (c *Change) Text() string { return textOf(c.value) }

@@ -12,13 +12,14 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// waiterRegistry are the blocked reads of all sessions.
+// A waiterRegistry holds the blocked reads of all sessions.
 type waiterRegistry struct {
-	count       atomic.Int64  // so that writers pay one load while there are none
-	due         atomic.Bool   // ready is not empty
-	wake        chan struct{} // has any blocked client serve the ready keys; room for one
-	postponed   atomic.Bool   // a read was not tried, as one of its regions was not loaded
-	transferred atomic.Uint64 // Order.Transferred at the last RetryPostponed
+	count atomic.Int64  // number of blocked reads; lets writers skip the mutex when it is 0
+	due   atomic.Bool   // ready is not empty
+	wake  chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
+	// a read was skipped because its region was unavailable; see RetryPostponed
+	postponed   atomic.Bool
+	transferred atomic.Uint64 // value of Replicator.Transferred at the last RetryPostponed
 
 	mu    sync.Mutex        // guards the fields below; no other lock is taken under it
 	byKey map[Key][]*Waiter // in the order of arrival; no queue is empty
@@ -35,7 +36,7 @@ func (ws *waiterRegistry) add(w *Waiter) {
 			ws.byKey[k] = append(queue, w)
 		}
 	}
-	// A peer may have written between the read and now.
+	// Try the read once more, because a peer may have written since it found nothing.
 	ws.ready = append(ws.ready, w.keys...)
 	ws.due.Store(true)
 }
@@ -68,7 +69,7 @@ func (ws *waiterRegistry) awaited(k Key) bool {
 	return len(ws.byKey[k]) > 0
 }
 
-// noteWrite marks a key as ready if a read is blocked on it. It does not keep the name.
+// noteWrite marks k as ready if a read is blocked on it. It does not retain the name of k.
 func (ws *waiterRegistry) noteWrite(k Key) {
 	if ws.count.Load() == 0 {
 		return
@@ -84,7 +85,8 @@ func (ws *waiterRegistry) noteWrite(k Key) {
 	}
 }
 
-// noteRemoval is noteWrite for the removal of a key, or of many.
+// noteRemoval marks k as ready after its removal. If many keys were removed, it marks all keys that
+// have blocked reads.
 func (ws *waiterRegistry) noteRemoval(k Key, many bool) {
 	if !many {
 		ws.noteWrite(k)
@@ -93,7 +95,8 @@ func (ws *waiterRegistry) noteRemoval(k Key, many bool) {
 	}
 }
 
-// noteEvents records the writes of peers and of other APIs.
+// noteEvents wakes the reads blocked on keys that a region's events concern. This covers writes by
+// peers and other APIs.
 func (ws *waiterRegistry) noteEvents(r *Region, events []cache.Event) {
 	for i := range events {
 		switch e := &events[i]; e.Kind {

@@ -13,21 +13,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// regionWatchers watch the regions while a client depends on their events. Otherwise they cost writers nothing.
+// regionWatchers subscribes to the events of the regions while a client depends on them. At other
+// times it costs writers nothing.
 //
 // As in Redis, the events of a session's write are handled before its reply is sent
-// (Session.SettleEvents). The goroutine of each region therefore only handles the events of peers,
-// of other APIs and of expiry.
+// (Session.SettleEvents). Each region's goroutine is therefore needed only for events caused by
+// peers, other APIs and expiry.
 type regionWatchers struct {
-	wanted   store.Interest // by the server; guarded by Keyspace.opening
-	blocking bool           // a read has blocked on a region without Memory, and learns of writes by its events; likewise
-	writes   atomic.Bool    // writes to some region are watched
+	wanted store.Interest // the events that the server wants; guarded by Keyspace.opening
+	// blocking is set once a read has blocked on a region without Memory, which can report writes
+	// only through events. Guarded by Keyspace.opening.
+	blocking bool
+	writes   atomic.Bool // writes to some region are watched
 
-	all       atomic.Pointer[[]*regionWatcher] // by Region.Number; nil: no region is watched
-	unstarted chan *regionWatcher              // for Run; has room for every region
+	all       atomic.Pointer[[]*regionWatcher] // indexed by Region.Number; nil if no region is watched
+	unstarted chan *regionWatcher              // watchers for Run to start; has capacity for every region
 }
 
-// A regionWatcher has the events of one region.
+// A regionWatcher receives the events of one region.
 type regionWatcher struct {
 	region *Region
 	events watcher
@@ -42,21 +45,24 @@ type watcher interface {
 	SetInterest(store.Interest)
 }
 
-// watcherQueueSize is how many events of a region may be queued. More become one event of the kind Missed.
+// watcherQueueSize is how many events of a region may be queued. Further events are replaced by one
+// event of kind Missed.
 const watcherQueueSize = 1 << 16
 
-// WatchingEvents reports whether the writes of a session have events to settle.
+// WatchingEvents reports whether writes are being watched, so that sessions must call SettleEvents
+// before they reply.
 func (k *Keyspace) WatchingEvents() bool { return k.watchers.writes.Load() }
 
 // An Interest says which events the clients of a server depend on.
 type Interest struct {
 	Losses  bool // keys that expire or are evicted
-	Writes  bool // and all other changes
-	Names   bool // with the results of Events
-	Callers bool // with what Session.Caused needs
+	Writes  bool // all other changes too
+	Names   bool // event names, for Keyspace.Events
+	Callers bool // the writer of each change, for Session.Caused
 }
 
-// WatchEvents has Config.OnEvents called for every change of an interest that begins after it returns, until the next call.
+// WatchEvents sets which events are passed to Config.OnEvents. It covers every change that begins
+// after WatchEvents returns, until the next call.
 func (k *Keyspace) WatchEvents(i Interest) error {
 	home := k.home
 	home.opening.Lock()
@@ -68,6 +74,8 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 		k.watchers.wanted = store.Losses
 	}
 	k.events.enabled.Store(i.Names)
+	// Changes that arrive through the log carry their event name and client only if this host asks
+	// for notes.
 	if o := k.config.Replicator; o != nil && (i.Names || i.Callers) {
 		o.Notes.ReadNotes(home.ReadNote)
 	} else if o != nil {
@@ -76,7 +84,7 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 	return home.watchLocked(home.open.Load().all)
 }
 
-// watchForBlockedReads watches the regions without Memory for good.
+// watchForBlockedReads starts watching all changes of the regions without Memory, and never stops.
 func (k *Keyspace) watchForBlockedReads() error {
 	home := k.home
 	home.opening.Lock()
@@ -88,7 +96,9 @@ func (k *Keyspace) watchForBlockedReads() error {
 	return home.watchLocked(home.open.Load().all)
 }
 
-// watchLocked gives the regions watchers, unless none is needed yet: all of them, or none.
+// watchLocked creates watchers for the regions that have none, and updates the interest of all
+// watchers. It does nothing if no events have been wanted yet. If it fails, no watcher is added.
+// The caller holds Keyspace.opening.
 func (k *Keyspace) watchLocked(regions Regions) error {
 	var watched, added []*regionWatcher
 	if all := k.watchers.all.Load(); all != nil {
@@ -96,6 +106,7 @@ func (k *Keyspace) watchLocked(regions Regions) error {
 	} else if k.watchers.wanted == store.None && !k.watchers.blocking {
 		return nil
 	}
+	// Regions are only ever appended, so the new ones are at the end.
 	for _, r := range regions[len(watched):] {
 		w, err := watch(r)
 		if err != nil {
@@ -106,6 +117,7 @@ func (k *Keyspace) watchLocked(regions Regions) error {
 		}
 		added = append(added, w)
 	}
+	// All watchers were created. Hand them to Run and publish them.
 	for _, w := range added {
 		k.watchers.unstarted <- w
 	}
@@ -148,7 +160,7 @@ func (k *Keyspace) Run(ctx context.Context) {
 					k.handleEvents(w)
 				}
 			})
-		case <-k.waiters.wake: // a pop that was forwarded has no goroutine of its own
+		case <-k.waiters.wake: // A forwarded pop has no goroutine of its own that could serve it.
 			k.serveWaiters()
 		case <-ctx.Done():
 			return
@@ -156,15 +168,15 @@ func (k *Keyspace) Run(ctx context.Context) {
 	}
 }
 
-// Settle returns when all events of a region up to now have been handled.
+// Settle blocks until all events that r has produced so far have been handled.
 func (k *Keyspace) Settle(r *Region) {
 	if all := k.watchers.all.Load(); all != nil {
 		k.handleEvents((*all)[r.Number])
 	}
 }
 
-// handleEvents handles the queued events. Those that arrive meanwhile belong to changes that began
-// later.
+// handleEvents handles the events currently queued for a region. Events that arrive meanwhile
+// belong to changes that began later, and are left for the next call.
 func (k *Keyspace) handleEvents(w *regionWatcher) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,48 +10,58 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The limits of a Watchlist. One name may be as long as an argument.
+// The limits of a Watchlist. The total size is limited separately, because one key name may be as
+// long as any argument.
 const (
-	maxWatched      = 1 << 16  // keys
-	maxWatchedBytes = 16 << 20 // of their names
+	maxWatched      = 1 << 16  // number of keys
+	maxWatchedBytes = 16 << 20 // total length of the key names
 )
 
-// A Watchlist has the keys that a client watches, with what they were then. The zero value is empty.
+// A Watchlist holds the keys that a client watches with WATCH, and their versions at that time. The
+// zero value is empty.
 type Watchlist struct {
 	keys  map[Key]watchedVersion
-	bytes int // of the names in keys
+	bytes int // total length of the names in keys
 }
 
-// A watchedVersion is what a watched key was. In an invalidated region an absent key is about to be filled
-// from its source. A removal by a client that has changed the source then counts as a change, though
-// it finds nothing here.
+// A watchedVersion is the state of a key when it was watched.
+//
+// In a region that replicates by invalidation, a client typically watches a missing key in order to
+// fill it from the source of truth. If another client changes the source and removes the key
+// meanwhile, that must count as a change, even though there was nothing to remove. The removals
+// counter detects this.
 type watchedVersion struct {
-	stamp    cache.Stamp // zero: the key was absent
+	stamp    cache.Stamp // zero if the key did not exist
 	portable cache.Stamp // see portableVersion
-	ttl      uint64      // of its lifetime, which EXPIRE changes apart from the value
-	removals uint64      // of a key that was absent, in an invalidated region
+	ttl      uint64      // version of the TTL, which EXPIRE changes without changing the value
+	removals uint64      // Store.Removals for a missing key in an invalidated region
 }
 
-// unknownVersion is that of no key, and counts as a change.
+// unknownVersion marks a key whose version could not be determined. It always counts as changed.
 var unknownVersion = watchedVersion{stamp: cache.Stamp{Time: 1}, portable: cache.Stamp{Time: 1}}
 
+// versionOf returns the current version of k, for WATCH.
 func versionOf(k Key) (v watchedVersion) {
 	if k.Region.tiered.Load() {
 		return tieredVersionOf(k)
 	}
 	var removals uint64
 	if k.Region.invalidated {
-		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts
+		// Read the counter before the element, so that a removal between the two reads counts as a
+		// change.
+		removals = k.Region.Removals(k.Name)
 	}
 	e, _ := k.Region.probe(k.Region.Now(), k.Name)
 	v.portable = portableVersion(k.Region, &e)
-	if k.Region.Ordered { // the primary compares it, and is sent the stamp alone
+	// The primary does the comparison and gets only the stamp, so the stamp must cover the TTL too.
+	if k.Region.Ordered {
 		v.stamp = e.Version()
 		return v
 	}
 	v.stamp = e.Stamp
 	if e.Value.Form == cache.FormCollection {
-		v.stamp = e.Version() // a late change by a peer leaves the stamp as it is
+		// A peer's change that arrives late does not change the collection's own stamp.
+		v.stamp = e.Version()
 	}
 	if v.stamp.IsZero() {
 		v.removals = removals
@@ -62,7 +72,7 @@ func versionOf(k Key) (v watchedVersion) {
 	return v
 }
 
-// Add watches those of some keys that are not watched yet.
+// Add watches the given keys. Keys that are already watched keep their earlier version.
 func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 	if len(l.keys)+len(keys) > maxWatched || l.bytes+wire.Size(keys) > maxWatchedBytes {
 		return wire.OverLimit("a client may watch %d keys of %d MiB together", maxWatched, maxWatchedBytes>>20)
@@ -78,7 +88,8 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 	return nil
 }
 
-// Expect is the function of that name for all watched keys.
+// Expect makes sure that the versions of all watched keys can be read, or records a Miss in the
+// session.
 func (l *Watchlist) Expect(s *Session) {
 	for k := range l.keys {
 		Expect(s, k)
@@ -92,7 +103,8 @@ func (l *Watchlist) set(k Key, v watchedVersion) {
 	if !l.Has(k) {
 		l.bytes += len(k.Name)
 	}
-	l.keys[k.Clone()] = v // an assignment replaces the map's key, too
+	// Always clone the name, because assigning to an existing entry replaces the map's key too.
+	l.keys[k.Clone()] = v
 }
 
 // Size estimates the memory of the list.
@@ -107,7 +119,7 @@ func (l *Watchlist) Has(k Key) bool {
 	return watched
 }
 
-// Set watches a key of a forwarded region, at the Value.Version that another member has reported.
+// Set watches a key of an exact region, at the Value.Version that the region's leader has reported.
 func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, watchedVersion{stamp: stamp}) }
 
 // Fail watches a key after its version could not be read, so that it counts as changed.
@@ -134,8 +146,9 @@ func (l *Watchlist) Changed() bool {
 	return false
 }
 
-// DropInvalidated follows a transaction that has only stored values. It removes those of keys that
-// a peer has invalidated since Changed was called: the gate excludes only the sessions of this node.
+// DropInvalidated is called after a transaction that only stored values. It removes from this node
+// the watched keys that were missing and that a peer has invalidated since Changed was called. That
+// race exists because the command lock excludes only this node's sessions.
 func (l *Watchlist) DropInvalidated(s *Session) {
 	for k, v := range l.keys {
 		if !k.Region.invalidated || !v.stamp.IsZero() {
@@ -148,10 +161,11 @@ func (l *Watchlist) DropInvalidated(s *Session) {
 	}
 }
 
-// Version returns what Watchlist.All would yield for the key.
+// Version returns the key's current stamp, in the form that Watchlist.All yields.
 func (k Key) Version() cache.Stamp { return versionOf(k).stamp }
 
-// AppendVersion appends a key with its present version, for Keyspace.ReadVersion on another member.
+// AppendVersion appends the key and its current version to b, for Keyspace.ReadVersion on another
+// host.
 func (k Key) AppendVersion(b []byte) []byte { return versionOf(k).append(b, k) }
 
 func (v watchedVersion) append(b []byte, k Key) []byte {
@@ -161,7 +175,8 @@ func (v watchedVersion) append(b []byte, k Key) []byte {
 	return valuecodec.AppendStamp(valuecodec.AppendStamp(k.append(b), v.stamp), v.portable)
 }
 
-// AppendOrdered appends the versions of the keys of ordered regions, and reports whether another key has changed.
+// AppendOrdered appends the watched keys of ordered regions with their versions, for the primary to
+// check. It checks the other watched keys locally, and reports whether any of them has changed.
 func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
 	for k, v := range l.keys {
 		if k.Region.Ordered {
@@ -173,7 +188,8 @@ func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
 	return b, changed
 }
 
-// Adopt watches the keys in results of Key.AppendVersion, at the versions that another member has given them.
+// Adopt watches the keys in versions, at the versions given there. versions is a sequence of
+// Key.AppendVersion results from another host.
 func (l *Watchlist) Adopt(space *Keyspace, versions string) {
 	for in := (valuecodec.Reader{Rest: versions}); in.Rest != "" && in.Bad == ""; {
 		key := space.readKey(&in)
@@ -184,7 +200,8 @@ func (l *Watchlist) Adopt(space *Keyspace, versions string) {
 	}
 }
 
-// ReadVersion reads a key, and reports whether it has another version here. Both are zero if the reader fails.
+// ReadVersion decodes one result of Key.AppendVersion, and reports whether the key has a different
+// version on this host. If decoding fails, both results are zero.
 func (k *Keyspace) ReadVersion(in *valuecodec.Reader) (key Key, changed bool) {
 	key = k.readKey(in)
 	stamp, portable := in.Stamp(), in.Stamp()

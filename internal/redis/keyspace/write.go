@@ -14,13 +14,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// doWrite carries out a write that is a command. k must own its name.
+// doWrite executes a write given as a cache.Command. It sends the write to the write buffer, the
+// storage engine or the Store, whichever applies. The name of k must not be borrowed from a
+// request.
 func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	if s.readErr != nil {
 		return reply, s.readErr
 	}
 	d := s.databaseOf(k.Region)
 	inPlace := d != nil && d.Complete()
+	// Only the storage engine can store a folded edit as it is; see collection.Edit.Fold.
 	if edit, ok := cmd.Value.Held.(*collection.Edit); ok && !inPlace {
 		edit.Unfold()
 	}
@@ -42,6 +45,7 @@ func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err erro
 	} else {
 		reply, err = s.doInStore(k, &cmd)
 	}
+	// A write through the Store cannot be undone, so the request must not be repeated after it.
 	s.wroteViaStore = s.wroteViaStore || (!inPlace && !reply.Conflict && !s.atomic)
 	if reply.Conflict && s.guard != nil {
 		return reply, errRestart
@@ -50,7 +54,7 @@ func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err erro
 }
 
 func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, error) {
-	if !s.committing { // else the draft has checked it
+	if !s.committing { // During a commit, the write was already checked when it was buffered.
 		if err := r.Check(*cmd); err != nil {
 			return cache.Reply{}, err
 		}
@@ -62,7 +66,9 @@ func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, e
 
 func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 	s.NoteWrite(k.Region)
-	cmd.Checked = s.committing || (s.wroteViaStore && k.Region.Backed()) // a tier that fails must not refuse half of a command
+	// Skip the check after a command's first write, so that a failing backing tier cannot refuse
+	// half of the command.
+	cmd.Checked = s.committing || (s.wroteViaStore && k.Region.Backed())
 	cmd.AllowOOM = s.AllowOOM
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
@@ -70,12 +76,14 @@ func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 		s.WritePermit.replicator.Notes.Note(k.Name, s.note(cmd.Caller))
 	}
 	if cmd.Value.Held != nil {
-		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
+		// Blocked reads of the key are served when this session has finished its command.
+		s.space.waiters.noteWrite(k)
 	}
 	return k.Region.Do(s.ctx, *cmd)
 }
 
-// forgetFetched keeps later commands of a transaction from finding what a write has replaced.
+// forgetFetched drops the fetched values that a write replaces, so that later commands of a
+// transaction do not read them.
 func forgetFetched(s *Session, k Key, op cache.Op) {
 	switch op {
 	case cache.Expire:
@@ -86,25 +94,28 @@ func forgetFetched(s *Session, k Key, op cache.Op) {
 	}
 }
 
-// Put stores a string with the region's default lifetime, whatever the key held.
+// Put stores a string with the region's default TTL, replacing whatever the key held.
 func (s *Session) Put(key, value []byte) error { return s.put(s.Key(key), value, nil) }
 
-// PutFor is Put with a lifetime of so many ms.
+// PutFor stores a string with a TTL of ms milliseconds, replacing whatever the key held.
 func (s *Session) PutFor(key, value []byte, ms int64) error {
 	k := s.Key(key)
 	return s.put(k, value, s.lastTTL.of(k.Region, ms))
 }
 
+// put stores a string through the fastest path that applies. attr is nil for the default TTL.
 func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	var event Event
 	if attr != nil {
 		event = setAndExpire
 	}
 	text, whole := borrow.String(value), ""
-	if len(text) > store.MaxPrivate && !s.buffersWrites(k.Region) { // too long to copy under the lock
+	// The value is too long to copy under the shard lock, so copy it in advance.
+	if len(text) > store.MaxPrivate && !s.buffersWrites(k.Region) {
 		whole = borrow.Join(k.Name, text)
 		text = whole[len(k.Name):]
 	}
+	// Fastest path: write in place through the storage engine.
 	if w := s.beginWrite(k, event); w != nil {
 		admitted := w.Admits(len(text), attr)
 		if admitted {
@@ -116,13 +127,16 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		}
 	}
 	bits := s.space.events.bits(event)
-	if s.writeBuffer != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) { // Store.Put has its own time
+	// Store.Put reads the clock itself. Use a command where the write is transactional, is ordered,
+	// or must count its TTL from the frozen time.
+	if s.writeBuffer != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) {
 		if whole == "" {
 			text = borrow.Keep(value)
 		}
 		_, err := s.doWrite(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}, Whole: whole, Attr: attr, Caller: bits})
 		return err
 	}
+	// In a cache region, try to write directly to memory, and fall back to Store.Put.
 	if whole == "" && s.writable(k.Region) && k.Region.memory.Region.InPlace() {
 		stored := k.Region.memory.Region.PutBytes(s.now, k.Name, text, attr, s.InLoop())
 		if stored {
@@ -137,8 +151,9 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	return k.Region.Put(s.ctx, whole, len(k.Name), attr, s.caller|bits, s.deferFlush(k.Region))
 }
 
-// TrySwap stores a string if a key of a database holds an expected one, with a lifetime of so many ms or, for 0, the
-// database's. After false nothing has changed, and the caller uses Update.
+// TrySwap is a fast path for compare-and-swap: it stores value if key holds the string expected. ms
+// is the new TTL, or 0 for the region's default. If it returns false, nothing has changed and the
+// caller must use Update.
 func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 	k, event := s.Key(key), Event{}
 	var attr *cache.Attributes
@@ -162,8 +177,8 @@ func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 	return done
 }
 
-// TryExpire gives a key of a database a lifetime of so many ms, which are more than 0. After false nothing has changed,
-// and the caller uses Update.
+// TryExpire is a fast path that sets the TTL of key to ms, which must be positive. If it returns
+// false, nothing has changed and the caller must use Update.
 func TryExpire(s *Session, key []byte, ms int64) (done bool) {
 	k := s.Key(key)
 	w := s.beginWrite(k, Event{classGeneric, "expire"})
@@ -182,11 +197,12 @@ func TryExpire(s *Session, key []byte, ms int64) (done bool) {
 // its read and its write.
 const MaxTries = 1000
 
-// optimisticTries is the number of conflicts after which a command excludes the other sessions.
-// A slow one, such as LREM on a long list, would never win against a stream of quick ones.
+// optimisticTries is the number of conflicts after which a command takes the command lock
+// exclusively. Otherwise a slow command, such as LREM on a long list, would never win against a
+// stream of quick ones.
 const optimisticTries = 4
 
-// ErrBusy ends a command after MaxTries.
+// ErrBusy is returned when a command still conflicts after MaxTries attempts.
 var ErrBusy = errors.New("the key is being written by others all the time; try again")
 
 // Update reads a key, calls decide with it, and makes the change that decide returns. If the key was
@@ -200,7 +216,8 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	k = k.Clone()
 	old := s.Lookup(k)
 	inMemory := old.found
-	if len(s.fetched) > 0 && !k.Region.tiered.Load() { // an element that was fetched is not what the write will find
+	// The condition must describe memory, which does not hold an element that was only fetched.
+	if len(s.fetched) > 0 && !k.Region.tiered.Load() {
 		_, inMemory = k.Region.probe(s.now, k.Name)
 	}
 	exclusive := false
@@ -211,6 +228,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		}
 	}()
 	for try := range MaxTries {
+		// After a few conflicts, lock out the other sessions.
 		if try == optimisticTries && s.shared {
 			s.Lock()
 			exclusive = true
@@ -218,7 +236,8 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		if old.err != nil {
 			return old.err
 		}
-		old.now = s.now // it moves while a large edit or a retry waits for the gate
+		// The time advances while a large edit or a retry waits for the command lock.
+		old.now = s.now
 		change, err := decide(old)
 		if err != nil || change.action == keep {
 			return err
@@ -227,6 +246,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		if s.buffersWrites(k.Region) {
 			return s.Transaction().write(k, &cmd, &old.element)
 		}
+		// Write on the condition that the key still has the version that was read.
 		seen := writeCondition{generation: old.generation}
 		if inMemory {
 			seen.stamp = old.element.Stamp
@@ -236,11 +256,13 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		if err != nil || !reply.Conflict {
 			return err
 		}
-		if !reply.Found && k.Region.tiered.Load() { // it may have left memory
+		// Conflict. If the key is not in memory, it may have been evicted, so read the tiers again.
+		if !reply.Found && k.Region.tiered.Load() {
 			old = readTiered(s, k).value(k.Region, s.now)
 			inMemory = old.found
 			continue
 		}
+		// Otherwise retry with the current element, which the reply contains.
 		inMemory = reply.Found
 		old.generation = 0
 		old.element = reply.Element
@@ -249,9 +271,10 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	return ErrBusy
 }
 
-// A writeCondition is what a write expects of a key; see cache.Command.Seen.
+// A writeCondition is the version that a key must have for a conditional write to succeed; see
+// cache.Command.Seen.
 type writeCondition struct {
-	stamp      cache.Stamp // zero: no element
+	stamp      cache.Stamp // zero if there must be no element
 	generation uint64      // 0 in a region without tiers
 }
 
@@ -269,7 +292,7 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 	case setTTL:
 		cmd.Op = cache.Expire
 		cmd.SeenAttr = old.Attr
-		if !inMemory { // the region may have no element to take them from
+		if !inMemory { // The region may not have the element in memory, so pass it along.
 			cmd.Value = old.Value
 			cmd.Stamp = old.Stamp
 			cmd.Accessed = old.Accessed
@@ -278,10 +301,11 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 	return cmd
 }
 
-// UpdateInt replaces a string by the integer that next makes of it, and keeps its lifetime. next may be
-// called several times, and must not keep the string.
+// UpdateInt replaces the string at key with the integer that next computes from it, and keeps the
+// TTL. next may be called several times, and must not retain the string.
 func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64, error)) (n int64, err error) {
 	k := s.Key(key)
+	// Fast path: rewrite an existing string in place.
 	if w := s.beginWrite(k, Event{classString, "incrby"}); w != nil {
 		text, isText := w.Text()
 		if isText {
@@ -296,6 +320,7 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 			return n, err
 		}
 	}
+	// General path, which also handles a missing key and other types.
 	err = s.update(k, func(old Value) (Change, error) {
 		text, err := old.Text()
 		if err != nil {
@@ -325,7 +350,7 @@ func (s *Session) Delete(key []byte) (found bool, err error) {
 	return reply.Found || elsewhere, err
 }
 
-// StoreText replaces a key by a string, which the session keeps, or removes it if that is empty.
+// StoreText stores text at key without copying it. If text is empty, it removes the key instead.
 func (s *Session) StoreText(key []byte, text string) error {
 	cmd := cache.Command{Op: cache.Remove}
 	if text != "" {
