@@ -20,20 +20,20 @@
 //   - keyspace.go: the Keyspace, and how it opens databases and regions.
 //   - session.go: the state of one client.
 //   - read.go and write.go: reading and writing one key.
-//   - gate.go: how a session takes and releases the command lock.
+//   - command_lock.go: how a session takes and releases the command lock.
 //   - transaction.go: MULTI/EXEC and scripts.
 //
 // # Access paths
 //
 // This package chooses among several ways to reach a key. All of them give the same results.
 //
-//   - The storage engine (memory.go, write.go). A write changes the entry in place under the lock
+//   - The storage engine (fast_path.go, write.go). A write changes the entry in place under the lock
 //     of its shard, and a read borrows the entry's value. A session needs a WritePermit to write to
-//     an ordered region (turn.go).
+//     an ordered region (write_permit.go).
 //   - A cache.Command, also called the general path. It serves cache regions and unusual cases. A
 //     write that depends on a read is conditional on the version that was read, and Update retries
 //     if a client, another API or a peer wrote in between. A change of many members is computed
-//     outside the command lock (large.go).
+//     outside the command lock (edit_large.go).
 //   - Tiers (tiers.go). Keys that are not in memory are fetched from disks, remote tiers or peers
 //     before the command starts. If a key has been evicted or changed since then, it is read from
 //     the tiers again.
@@ -43,12 +43,12 @@
 //   - A transaction (transaction.go). MULTI and scripts write to an ordered region in place, with
 //     an undo list. Their writes to cache regions and to regions with a tier go to a private write
 //     buffer, and take the paths above at commit.
-//   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a Tx, as
+//   - A Tx (exact_tx.go). A command that was forwarded to the leader of an exact region runs in a Tx, as
 //     cache.Commands. A command that was forwarded to the primary takes the paths above.
 //
 // A request that needs both the primary and this host's own regions is sent with an Export of the
 // keys it uses (export.go). The primary runs the request with a write buffer, in an OriginKeyspace
-// built from the Export (guest.go).
+// built from the Export (origin_keyspace.go).
 //
 // # The command lock
 //
@@ -70,7 +70,7 @@
 //
 // If there are ordered regions, the command lock is the replicator's. The writes made under one
 // exclusive lock then form a group, which other hosts apply atomically under their own command
-// locks. A quick read of unrelated keys does not wait for a group (bypass.go).
+// locks. A quick read of unrelated keys does not wait for a group (command_lock_bypass.go).
 //
 // # Borrowed memory
 //

@@ -103,7 +103,7 @@ func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f f
 }
 
 // edit implements Edit and EditSlowly. If f turns out to change many members, the edit is computed
-// outside the command lock; see large.go.
+// outside the command lock; see edit_large.go.
 func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) error {
 	if !s.mayLeaveCommandLock() {
 		return s.editUnderCommandLock(k, kind, event, quick, f)

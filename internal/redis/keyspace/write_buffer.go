@@ -14,7 +14,7 @@ import (
 )
 
 // A writeBuffer holds the writes of a transaction or script to cache regions and to regions with a
-// tier, until the commit (commit.go). Only the transaction's own commands see these writes. No
+// tier, until the commit (write_buffer_commit.go). Only the transaction's own commands see these writes. No
 // region, link, file, tier or watcher is touched before the commit, so a rollback simply drops the
 // buffer.
 //
