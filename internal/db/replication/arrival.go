@@ -55,7 +55,7 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	e.core.mu.Lock()
 	defer e.core.mu.Unlock()
 	m := e.memberList.members[from]
-	if m == nil || m.link == nil || !m.ordered {
+	if m == nil || m.link == nil || !m.replicates {
 		return errMessage
 	}
 	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
@@ -69,6 +69,6 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		r.epochNumber = 0 // it is sent back
 	}
 	r.forbidden = !r.service.permits(origin)
-	e.core.queue.add(job{request: r})
+	e.core.queue.add(executorJob{request: r})
 	return nil
 }

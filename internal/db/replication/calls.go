@@ -28,11 +28,11 @@ type Call struct {
 	declines  int       // how often a primary has had no memory for it
 	expires   time.Time // from when on it is not sent, and ends with ErrWithdrawn; may be zero
 
-	attempt
+	callAttempt
 }
 
-// An attempt is one sending of a call.
-type attempt struct {
+// An callAttempt is one sending of a call.
+type callAttempt struct {
 	id          uint64
 	to          *member // nil: this member
 	link        Link    // nil if that has ended, or to is nil
@@ -92,14 +92,14 @@ func (cs *Calls) Submit(s Service, payload []byte, done func(reply []byte, err e
 }
 
 // Try submits a request for a caller that does not watch its client. The request fails with ErrWithdrawn rather than be sent
-// after maxUnwatched, and the caller then waits with Block. A pooled payload is of borrow.Take, and is given up.
+// after maxTryWait, and the caller then waits with Block. A pooled payload is of borrow.Take, and is given up.
 func (cs *Calls) Try(s Service, payload []byte, pooled bool, done func(reply []byte, err error)) {
 	now := time.Now()
-	cs.submit(&Call{service: s, payload: payload, pooled: pooled, done: done, since: now, expires: now.Add(maxUnwatched)})
+	cs.submit(&Call{service: s, payload: payload, pooled: pooled, done: done, since: now, expires: now.Add(maxTryWait)})
 }
 
-// maxUnwatched outlasts a planned handover, and is less than the time after which a client gives up.
-const maxUnwatched = 100 * time.Millisecond
+// maxTryWait outlasts a planned handover, and is less than the time after which a client gives up.
+const maxTryWait = 100 * time.Millisecond
 
 func (c *Call) isExpired(now time.Time) bool { return !c.expires.IsZero() && now.After(c.expires) }
 
@@ -192,14 +192,14 @@ func (cs *Calls) withdraw(c *Call) (unsent bool) {
 func (cs *Calls) sendWithdrawal(c *Call) {
 	switch {
 	case c.to == nil:
-		cs.core.queue.push(job{withdraw: requestKey{id: c.id}})
+		cs.core.queue.push(executorJob{withdraw: requestKey{id: c.id}})
 	case c.link != nil:
 		c.link.Send(binary.AppendUvarint([]byte{withdrawMessage}, c.id), true)
 	}
 }
 
-// parkedOwn notes that a call waits for an item, which does not count as waiting for a primary.
-func (cs *Calls) parkedOwn(id uint64) {
+// noteParkedLocally notes that a call waits for an item, which does not count as waiting for a primary.
+func (cs *Calls) noteParkedLocally(id uint64) {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
 	if c := cs.sent[id]; c != nil {
@@ -225,26 +225,26 @@ func (cs *Calls) sendWaiting(now time.Time) {
 			kept = append(kept, c)
 			continue
 		}
-		cs.send(c, attempt{to: to, epochNumber: epochNumber, at: now}, i == 0 && i == last)
+		cs.send(c, callAttempt{to: to, epochNumber: epochNumber, at: now}, i == 0 && i == last)
 	}
 	clear(cs.waiting[len(kept):])
 	cs.waiting = kept
 }
 
-// maxCopied is the size up to which a request or reply is copied into its message.
-const maxCopied = 4 << 20
+// maxInlinePayload is the size up to which a request or reply is copied into its message.
+const maxInlinePayload = 4 << 20
 
-func (cs *Calls) send(c *Call, a attempt, single bool) {
+func (cs *Calls) send(c *Call, a callAttempt, single bool) {
 	cs.lastID++
 	a.id = cs.lastID
 	if a.epochNumber != c.epochNumber { // a blocked pop may outlast many primaries
 		c.since = a.at
 	}
-	c.attempt = a
+	c.callAttempt = a
 	cs.sent[c.id] = c
 	if a.to == nil {
 		r := &Request{Payload: c.payload, executor: cs.core.queue.executor, requestKey: requestKey{id: c.id}, node: cs.core.config.Node, epochNumber: a.epochNumber, service: c.service}
-		cs.core.queue.push(job{request: r})
+		cs.core.queue.push(executorJob{request: r})
 		return
 	}
 	c.link, c.gaps = a.to.link, cs.core.followed.gaps
@@ -254,30 +254,30 @@ func (cs *Calls) send(c *Call, a attempt, single bool) {
 	}
 	message := binary.AppendUvarint(append(cs.buffer[:0], requestMessage), c.id)
 	message = append(binary.AppendUvarint(message, a.epochNumber), byte(c.service))
-	if len(c.payload) > maxCopied {
+	if len(c.payload) > maxInlinePayload {
 		c.link.SendLong(slices.Clone(message), c.payload)
 		return
 	}
 	message = append(message, c.payload...)
 	c.link.Send(message, single)
-	if cap(message) <= maxRecorded {
+	if cap(message) <= maxLoggedReply {
 		cs.buffer = message
 	}
 }
 
-func (cs *Calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks) {
+func (cs *Calls) handleReply(from *member, in *valuecodec.Reader, then *callbacks) {
 	c := cs.sent[in.Uvarint64()]
-	s := status(in.Byte())
+	s := replyStatus(in.Byte())
 	position := in.Uvarint64()
 	if in.Bad != "" || c == nil || c.link != from.link || c.answered {
 		return
 	}
 	if s == statusUnsuited && in.Rest == declinedForMemory {
-		cs.takeDeclineForMemory(c, then)
+		cs.handleDeclineForMemory(c, then)
 		return
 	}
 	if s != statusDone {
-		cs.takeRefusal(c, s, then)
+		cs.handleRefusal(c, s, then)
 		return
 	}
 	c.reply, c.hasReply = in.Rest, true
@@ -286,7 +286,7 @@ func (cs *Calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks)
 	cs.deliverAnswered(then)
 }
 
-func (cs *Calls) takeOwnReply(id uint64, s status, reply []byte) {
+func (cs *Calls) handleLocalReply(id uint64, s replyStatus, reply []byte) {
 	var then callbacks
 	cs.core.mu.Lock()
 	defer cs.core.unlock(&then)
@@ -295,11 +295,11 @@ func (cs *Calls) takeOwnReply(id uint64, s status, reply []byte) {
 	case s == statusDone:
 		cs.finish(c, reply, nil, &then)
 	default:
-		cs.takeRefusal(c, s, &then)
+		cs.handleRefusal(c, s, &then)
 	}
 }
 
-func (cs *Calls) takeRefusal(c *Call, s status, then *callbacks) {
+func (cs *Calls) handleRefusal(c *Call, s replyStatus, then *callbacks) {
 	switch {
 	case s == statusNotRun:
 		cs.resend(c, then)
@@ -345,7 +345,7 @@ func (cs *Calls) deliverAnswered(then *callbacks) {
 		return
 	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
-		if (c.position > 0 || c.service == barrier) && (!cs.core.followed.whole || cs.syncs.deliverable() < c.position) {
+		if (c.position > 0 || c.service == barrier) && (!cs.core.followed.complete || cs.syncs.deliverableIndex() < c.position) {
 			return false
 		}
 		if c.pooled && c.position > 0 { // the echoes of its values have been applied
@@ -387,7 +387,7 @@ func (cs *Calls) orphan(c *Call) {
 		cs.resend(c, nil)
 		return
 	}
-	if !c.ran && c.gaps == cs.core.followed.gaps && c.epochNumber == cs.core.followed.appliedIn {
+	if !c.ran && c.gaps == cs.core.followed.gaps && c.epochNumber == cs.core.followed.appliedEpoch {
 		c.notBefore = max(c.notBefore, cs.core.followed.applied)
 	}
 	cs.orphans = append(cs.orphans, c)
@@ -406,7 +406,7 @@ func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 	cs.abandonBarriers(then)
 	cs.deliverAnswered(then)
 	cs.sendWaiting(now)
-	maxWait, why := maxVacancy, errNoPrimary
+	maxWait, why := maxNoPrimaryWait, errNoPrimary
 	if cs.core.isRemoved() {
 		maxWait, why = removedPause, errRemoved
 	}
@@ -420,7 +420,7 @@ func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 		return overdue || c.isExpired(now)
 	})
 	for _, c := range cs.sent {
-		if c.withdrawn && len(c.payload) > maxOvertaken { // the first may have overtaken the request
+		if c.withdrawn && len(c.payload) > maxInOrderSize { // the first may have overtaken the request
 			cs.sendWithdrawal(c)
 		}
 	}
@@ -430,12 +430,12 @@ func (cs *Calls) addBarrier(inquiry []byte, now time.Time, done func(answer []by
 	cs.waiting = append(cs.waiting, &Call{service: barrier, payload: inquiry, since: now, done: done})
 }
 
-// maxOvertaken is the size up to which a message is sure to count as small.
-const maxOvertaken = 64 << 10
+// maxInOrderSize is the size up to which a message is sure to count as small.
+const maxInOrderSize = 64 << 10
 
 // abandonBarriers spares orphans the wait for the files, or for a refill, which brings no marks.
 func (cs *Calls) abandonBarriers(then *callbacks) {
-	follows := cs.core.followed.whole || (!cs.core.followed.unfinished && cs.core.state.Refused == "" && cs.core.runsRules())
+	follows := cs.core.followed.complete || (!cs.core.followed.fullSyncPending && cs.core.state.Refused == "" && cs.core.runsRules())
 	if follows && !cs.core.isRemoved() {
 		return
 	}
@@ -455,7 +455,7 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	defer cs.core.unlock(&then)
 	in := valuecodec.Reader{Rest: string(answer)}
 	for _, c := range orphans {
-		known := outcome{fate: fate(in.Byte()), reply: in.Text()}
+		known := requestOutcome{fate: requestFate(in.Byte()), reply: in.Text()}
 		if in.Bad != "" || known.fate == fateUnknown {
 			known = cs.outcomeInLog(c, barrierErr)
 		}
@@ -478,14 +478,14 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 
 // outcomeInLog returns what the marks that this member has applied say of a call. That needs no ledger, which
 // a primary lacks if it has restarted meanwhile.
-func (cs *Calls) outcomeInLog(c *Call, barrierErr error) outcome {
+func (cs *Calls) outcomeInLog(c *Call, barrierErr error) requestOutcome {
 	switch {
 	case barrierErr != nil, c.gaps != cs.core.followed.gaps:
-		return outcome{}
+		return requestOutcome{}
 	case c.ran:
-		return outcome{fate: fateOfMarked(c.hasReply), reply: c.reply}
+		return requestOutcome{fate: fateOfMarked(c.hasReply), reply: c.reply}
 	}
-	return outcome{fate: fateNotRun}
+	return requestOutcome{fate: fateNotRun}
 }
 
 // failWaiting ends the calls of clients that have not been sent. Barriers stay, as other calls depend on them.
@@ -530,8 +530,8 @@ func (cs *Calls) choosePrimary() {
 		next.clock = 0
 	}
 	if cs.memberList.primaryName() != "" {
-		cs.memberList.vacant = time.Time{}
-	} else if cs.memberList.vacant.IsZero() {
-		cs.memberList.vacant = time.Now()
+		cs.memberList.noPrimarySince = time.Time{}
+	} else if cs.memberList.noPrimarySince.IsZero() {
+		cs.memberList.noPrimarySince = time.Now()
 	}
 }

@@ -15,12 +15,12 @@ import (
 
 // A Term is a time in which this member acts as the primary.
 type Term struct {
-	lead        *Lead
-	epochNumber uint64
-	epoch       view.EpochID
-	doubts      uint64 // core.doubts at its beginning
-	ctx         context.Context
-	cancel      context.CancelFunc
+	lead         *Lead
+	epochNumber  uint64
+	epoch        view.EpochID
+	dataDiscards uint64 // core.dataDiscards at its beginning
+	ctx          context.Context
+	cancel       context.CancelFunc
 }
 
 // Lasts reports whether the term has not ended. A writer that has entered it may finish in either case.
@@ -66,13 +66,13 @@ func (e *Executor) Leave() {
 	}
 }
 
-// maxVacancy bounds the wait of a command for a primary. It outlasts the default of TakeoverAfter.
-const maxVacancy = 40 * time.Second
+// maxNoPrimaryWait bounds the wait of a command for a primary. It outlasts the default of TakeoverAfter.
+const maxNoPrimaryWait = 40 * time.Second
 
-var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxVacancy)
+var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxNoPrimaryWait)
 
 func (l *Lead) beginTerm() {
-	t := &Term{lead: l, epochNumber: l.core.state.EpochNumber, epoch: l.core.View().Epoch(), doubts: l.core.doubts.Load()}
+	t := &Term{lead: l, epochNumber: l.core.state.EpochNumber, epoch: l.core.View().Epoch(), dataDiscards: l.core.dataDiscards.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	l.core.state.Acting, l.drained = true, false
 	l.core.term.Store(t)
@@ -85,7 +85,7 @@ func (l *Lead) endTerm() {
 	}
 	l.core.state.Acting = false
 	t.cancel()
-	l.core.queue.push(job{endOfTerm: true})
+	l.core.queue.push(executorJob{endOfTerm: true})
 }
 
 type enteredKey struct{}
@@ -107,22 +107,22 @@ func WithRelay(ctx context.Context) context.Context { return context.WithValue(c
 // MayRelay reports whether a context comes from WithRelay.
 func MayRelay(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }
 
-// A commit is a reply that waits until every member that answers reads has the log up to a position.
+// A pendingCommit is a reply that waits until every member that answers reads has the log up to a position.
 // A command that has changed nothing waits too, since what it has read may not be committed yet.
-type commit struct {
-	number    uint64
-	position  uint64
-	origin    *member // which is not waited for, as it applies the log before it replies; may be nil
-	link      Link    // on which done holds a reply back; may be nil
-	term      *Term
-	since     time.Time
-	noTimeout bool // it waits for longer than maxVacancy
-	late      bool // the copy had been given up before, so position is not one of the term's log
-	done      func(error)
+type pendingCommit struct {
+	number       uint64
+	position     uint64
+	origin       *member // which is not waited for, as it applies the log before it replies; may be nil
+	link         Link    // on which done holds a reply back; may be nil
+	term         *Term
+	since        time.Time
+	noTimeout    bool // it waits for longer than maxNoPrimaryWait
+	afterDiscard bool // the copy had been given up before, so position is not one of the term's log
+	done         func(error)
 }
 
 // abort ends a commit of an Order that is closed.
-func (c commit) abort() {
+func (c pendingCommit) abort() {
 	c.done(errClosedInDoubt)
 	if c.link != nil {
 		c.link.Wake()
@@ -133,24 +133,24 @@ func (c commit) abort() {
 var ErrDeposed = fmt.Errorf("%w: another host has become the primary meanwhile", cache.ErrInDoubt)
 
 var (
-	errNoCopies      = fmt.Errorf("%w: the other hosts have not confirmed it within %v", cache.ErrInDoubt, maxVacancy)
+	errNoCopies      = fmt.Errorf("%w: the other hosts have not confirmed it within %v", cache.ErrInDoubt, maxNoPrimaryWait)
 	errClosedInDoubt = fmt.Errorf("%w: %w", cache.ErrInDoubt, cache.ErrClosed)
 )
 
 // Alone reports whether the writes of a term may be answered at once, as they go to no other member and no file.
 func (t *Term) Alone() bool {
-	return t.lead.reads.alone.Load() && !t.doubted()
+	return t.lead.reads.alone.Load() && !t.dataDiscarded()
 }
 
 // Err returns an error if another member is known to have acted as the primary since the term began.
 func (t *Term) Err() error {
-	if t.doubted() {
+	if t.dataDiscarded() {
 		return ErrDeposed
 	}
 	return nil
 }
 
-func (t *Term) doubted() bool { return t.doubts != t.lead.core.doubts.Load() }
+func (t *Term) dataDiscarded() bool { return t.dataDiscards != t.lead.core.dataDiscards.Load() }
 
 // Commit calls done when all that has been written so far may be answered, or with cache.ErrInDoubt.
 // Any goroutine may call done, which must not block. The changes leave with the next Flush.
@@ -160,11 +160,11 @@ func (t *Term) Commit(done func(error)) { t.commit(false, done) }
 // popped, whereas one that waits learns the outcome when the network is whole again.
 func (t *Term) CommitWithoutTimeout(done func(error)) { t.commit(true, done) }
 
-func (t *Term) commit(patient bool, done func(error)) {
+func (t *Term) commit(noTimeout bool, done func(error)) {
 	var then callbacks
 	t.lead.core.mu.Lock()
 	defer t.lead.core.unlock(&then)
-	t.lead.addCommit(commit{position: t.lead.core.logEnd(), term: t, noTimeout: patient, done: done}, &then)
+	t.lead.addCommit(pendingCommit{position: t.lead.core.logEnd(), term: t, noTimeout: noTimeout, done: done}, &then)
 	t.lead.advanceLocked(&then)
 }
 
@@ -174,12 +174,12 @@ func (t *Term) Await(ctx context.Context) error { return t.await(ctx, false) }
 // AwaitWithoutTimeout is CommitWithoutTimeout for such a caller.
 func (t *Term) AwaitWithoutTimeout(ctx context.Context) error { return t.await(ctx, true) }
 
-func (t *Term) await(ctx context.Context, patient bool) error {
+func (t *Term) await(ctx context.Context, noTimeout bool) error {
 	if t.Alone() {
 		return nil
 	}
 	result := make(chan error, 1)
-	t.commit(patient, func(err error) { result <- err })
+	t.commit(noTimeout, func(err error) { result <- err })
 	t.lead.flushLog()
 	select {
 	case err := <-result:
@@ -189,24 +189,24 @@ func (t *Term) await(ctx context.Context, patient bool) error {
 	}
 }
 
-func (l *Lead) addCommit(c commit, then *callbacks) {
+func (l *Lead) addCommit(c pendingCommit, then *callbacks) {
 	if l.core.closed {
 		then.add(c.abort)
 		return
 	}
 	c.number, c.since = l.lastCommit.Add(1), time.Now()
-	c.late = c.term.doubted()
+	c.afterDiscard = c.term.dataDiscarded()
 	l.commits = append(l.commits, c)
 }
 
-// A quorum is how far the members that are waited for have acknowledged.
-type quorum struct {
+// A ackProgress is how far the members that are waited for have acknowledged.
+type ackProgress struct {
 	slowest       *member
 	least, second uint64
 }
 
-func (l *Lead) quorum() quorum {
-	q := quorum{least: math.MaxUint64, second: math.MaxUint64}
+func (l *Lead) ackProgress() ackProgress {
+	q := ackProgress{least: math.MaxUint64, second: math.MaxUint64}
 	for _, f := range l.replicas {
 		if f.awaited() {
 			q.add(f.member, f.acked)
@@ -216,7 +216,7 @@ func (l *Lead) quorum() quorum {
 	return q
 }
 
-func (q *quorum) add(m *member, acked uint64) {
+func (q *ackProgress) add(m *member, acked uint64) {
 	if acked < q.least {
 		q.slowest, q.least, q.second = m, acked, q.least
 	} else {
@@ -225,7 +225,7 @@ func (q *quorum) add(m *member, acked uint64) {
 }
 
 // without returns how far all but one member have acknowledged. That may be nil.
-func (q *quorum) without(m *member) uint64 {
+func (q *ackProgress) without(m *member) uint64 {
 	if m != nil && m == q.slowest {
 		return q.second
 	}
@@ -236,10 +236,10 @@ func (q *quorum) without(m *member) uint64 {
 // they join into fewer packets.
 const maxUnbatched = 4
 
-// links is a small set.
-type links []Link
+// linkSet is a small set.
+type linkSet []Link
 
-func (ls links) with(l Link) links {
+func (ls linkSet) with(l Link) linkSet {
 	if l == nil || slices.Contains(ls, l) {
 		return ls
 	}
@@ -249,21 +249,21 @@ func (ls links) with(l Link) links {
 // advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
 // next one has their changes.
 func (l *Lead) advanceLocked(then *callbacks) {
-	q, leads, durable := l.quorum(), l.core.leading.Load(), l.durable()
+	q, leads, durable := l.ackProgress(), l.core.leading.Load(), l.durable()
 	shown := min(l.syncs.flushed, durable.index)
 	l.core.log.Pin(q.least)
 	if leads {
 		l.core.log.Commit(min(q.least, shown))
 	}
-	due := make(links, 0, 8)
-	l.commits = slices.DeleteFunc(l.commits, func(c commit) bool {
+	due := make(linkSet, 0, 8)
+	l.commits = slices.DeleteFunc(l.commits, func(c pendingCommit) bool {
 		var err error
-		switch inLog := !c.term.doubted(); {
+		switch inLog := !c.term.dataDiscarded(); {
 		case inLog && leads && c.number <= durable.commit && c.position <= min(q.without(c.origin), durable.index):
 		case inLog && !leads && c.position <= l.core.log.Committed():
 		case c.term.settled():
-			err = c.verdict()
-		case l.core.reconciled.Sub(c.since) > maxVacancy && (!c.noTimeout || l.core.isRemoved()):
+			err = c.settledResult()
+		case l.core.reconciled.Sub(c.since) > maxNoPrimaryWait && (!c.noTimeout || l.core.isRemoved()):
 			err = errNoCopies
 		default:
 			return false

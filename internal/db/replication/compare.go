@@ -52,7 +52,7 @@ type Comparisons struct {
 	lead     *Lead
 	executor *Executor
 
-	turn chan struct{} // has room for one, which the primary takes for each
+	permit chan struct{} // has room for one, which the primary takes for each
 
 	lastID uint64
 	sums   map[cache.NodeID]Sum // of the one with lastID, by process
@@ -90,7 +90,7 @@ func (c *Comparisons) reconcile(now time.Time) {
 		return
 	}
 	switch {
-	case c.outvoted != "" && c.core.followed.whole: // the next primary is to find it too
+	case c.outvoted != "" && c.core.followed.complete: // the next primary is to find it too
 		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
 	case !c.core.Acts() || len(c.lead.replicas) == 0:
@@ -105,7 +105,7 @@ func (c *Comparisons) compareInBackground(regions ...string) {
 	c.running = true
 	c.core.tasks.Go(func() {
 		for _, region := range regions {
-			c.Compare(c.core.life, region) // it reports what it finds, and one that fails is made up for by the next
+			c.Compare(c.core.runCtx, region) // it reports what it finds, and one that fails is made up for by the next
 		}
 		c.core.mu.Lock()
 		defer c.core.mu.Unlock()
@@ -115,8 +115,8 @@ func (c *Comparisons) compareInBackground(regions ...string) {
 
 // compare runs on the primary.
 func (c *Comparisons) compare(region string) Comparison {
-	c.turn <- struct{}{}
-	defer func() { <-c.turn }()
+	c.permit <- struct{}{}
+	defer func() { <-c.permit }()
 	id, asked := c.begin()
 	if len(asked) == 0 {
 		return Comparison{}
@@ -131,7 +131,7 @@ func (c *Comparisons) compare(region string) Comparison {
 		return Comparison{}
 	}
 	c.core.awaitView(term.Context(), maxSumWait, func() bool {
-		return !slices.ContainsFunc(asked, func(a askedCopy) bool {
+		return !slices.ContainsFunc(asked, func(a comparedReplica) bool {
 			_, answered := c.sums[a.process]
 			return !answered && c.stillFollows(a) != nil
 		})
@@ -144,14 +144,14 @@ func (c *Comparisons) compare(region string) Comparison {
 	return c.compareSums(region, own, asked)
 }
 
-// An askedCopy is a follower as it was when the mark was logged.
-type askedCopy struct {
+// An comparedReplica is a follower as it was when the mark was logged.
+type comparedReplica struct {
 	process      cache.NodeID
 	subscription uint64
 }
 
 // stillFollows returns nil if the copy has been left out since, or has subscribed anew.
-func (c *Comparisons) stillFollows(a askedCopy) *replicaState {
+func (c *Comparisons) stillFollows(a comparedReplica) *replicaState {
 	f := c.lead.replicas[a.process]
 	if f == nil || !f.listed || f.feed == nil || f.subscription != a.subscription {
 		return nil
@@ -159,13 +159,13 @@ func (c *Comparisons) stillFollows(a askedCopy) *replicaState {
 	return f
 }
 
-func (c *Comparisons) begin() (id uint64, asked []askedCopy) {
+func (c *Comparisons) begin() (id uint64, asked []comparedReplica) {
 	c.core.mu.Lock()
 	defer c.core.mu.Unlock()
 	c.lastID, c.sums = c.lastID+1, map[cache.NodeID]Sum{}
 	for process, f := range c.lead.replicas {
 		if f.listed && f.feed != nil {
-			asked = append(asked, askedCopy{process, f.subscription})
+			asked = append(asked, comparedReplica{process, f.subscription})
 		}
 	}
 	return c.lastID, asked
@@ -183,14 +183,14 @@ func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum)
 	now := max(c.core.config.Now().UnixMilli(), c.ticks.reached.Load()) // no copy has removed what expires later
 	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.core.config.Node))
 	mark = binary.AppendUvarint(binary.AppendUvarint(mark, id), uint64(now))
-	sum := c.core.host.Copy.Snapshot(region, now, func() { c.core.mark(string(mark) + region) })
+	sum := c.core.host.Copy.Snapshot(region, now, func() { c.core.appendMark(string(mark) + region) })
 	if sum == nil {
 		return nil, nil
 	}
 	return term, sum
 }
 
-func (c *Comparisons) compareSums(region string, own Sum, asked []askedCopy) (result Comparison) {
+func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplica) (result Comparison) {
 	sums := map[*replicaState]Sum{}
 	votes := map[Sum]int{own: 1}
 	for _, a := range asked {
@@ -221,7 +221,7 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []askedCopy) (re
 		}
 		result.Differing = append(result.Differing, name)
 		c.core.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "region", database, "keys", sum.Keys, "expected_keys", right.Keys)
-		c.lead.loseFeed(f, fmt.Errorf("its content of database %s differs", database))
+		c.lead.requireFullSync(f, fmt.Errorf("its content of database %s differs", database))
 	}
 	slices.Sort(result.Equal)
 	slices.Sort(result.Differing)
@@ -229,7 +229,7 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []askedCopy) (re
 }
 
 // Compare takes a follower's image. A mark that an earlier primary has logged has no reader any more.
-func (t target) Compare(mark string) {
+func (t subscriptionTarget) Compare(mark string) {
 	in := valuecodec.Reader{Rest: mark[1:]}
 	primary, id, now := cache.NodeID(in.Uint64()), in.Uvarint64(), int64(in.Uvarint64())
 	t.core.mu.Lock()

@@ -100,9 +100,9 @@ func (v *Views) reconcileOldHosts(now time.Time) {
 		if !prevails && v.core.runsRules() {
 			v.machine.RefusedHost(v.now(), m.host)
 		}
-		if now.Sub(m.beaten) >= v.core.config.Silence/beatsPerSilence && m.link.Idle() {
+		if now.Sub(m.heartbeatSentAt) >= v.core.config.Silence/beatsPerSilence && m.link.Idle() {
 			m.link.Send(v.heartbeatForOld(m.old, prevails), true)
-			m.beaten = now
+			m.heartbeatSentAt = now
 		}
 	}
 }

@@ -32,10 +32,10 @@ type Lead struct {
 
 	replicas        map[cache.NodeID]*replicaState // by process; nil unless this member leads
 	activeFullSyncs atomic.Int32                   // that are being sent
-	allPresent      time.Time                      // when no host was absent last
+	allInSyncAt     time.Time                      // when no host was absent last
 	lastCopyDelay   time.Duration                  // see SetLastCopyDelay
 
-	commits    []commit                   // by position; they may outlast the lead
+	commits    []pendingCommit            // by position; they may outlast the lead
 	lastCommit atomic.Uint64              // the number of the last commit
 	drained    bool                       // the end of the last term's writes has caused a review
 	settling   bool                       // a barrier for a settlement is under way
@@ -44,16 +44,16 @@ type Lead struct {
 
 // A replicaState is another copy as the primary sees it. core.mu guards it.
 type replicaState struct {
-	member        *member // nil while it has no subscription
-	subscription  uint64
-	feed          *replica.Feed // nil during a refill, and while it needs one
-	filled        *replica.Feed // that of a refill, until the follower has all of it
-	filling       *replica.Feed // that of a refill under way
-	endFullSync   context.CancelFunc
-	needsFullSync bool // it needs one, and has not been offered one yet
+	member           *member // nil while it has no subscription
+	subscription     uint64
+	feed             *replica.Feed // nil during a refill, and while it needs one
+	finishedSyncFeed *replica.Feed // that of a refill, until the follower has all of it
+	fullSyncFeed     *replica.Feed // that of a refill under way
+	endFullSync      context.CancelFunc
+	needsFullSync    bool // it needs one, and has not been offered one yet
 
 	acked     uint64
-	whole     bool   // it has a whole copy, up to acked
+	complete  bool   // it has a whole copy, up to acked
 	notified  uint64 // how far it knows the others to be
 	announced uint64 // the end of the log when its link was last flushed
 	expected  uint64 // the end of the log when probes last began to wait for it
@@ -109,8 +109,8 @@ func (l *Lead) replicaOf(process cache.NodeID) *replicaState {
 
 var errTooSmall = errors.New("its maxmemory was set below the size of the data")
 
-// awaitCopies is given the processes that every write must reach.
-func (l *Lead) awaitCopies(listed []cache.NodeID) {
+// setAwaitedReplicas is given the processes that every write must reach.
+func (l *Lead) setAwaitedReplicas(listed []cache.NodeID) {
 	for _, process := range listed {
 		l.replicaOf(process).joined = false
 	}
@@ -123,7 +123,7 @@ func (l *Lead) awaitCopies(listed []cache.NodeID) {
 			delete(l.replicas, process)
 		case f.member == nil:
 		case f.member.state.TooSmall && f.feed != nil:
-			l.loseFeed(f, errTooSmall)
+			l.requireFullSync(f, errTooSmall)
 		case f.needsFullSync && !f.listed && f.member.received.View.Epoch() == l.core.View().Epoch():
 			// No host drops a copy that counts, or one whose position the rules have not seen.
 			f.needsFullSync = false
@@ -147,11 +147,11 @@ func (l *Lead) transferTime(f *replicaState) time.Duration {
 	if !f.listed || f.feed == nil {
 		return 0
 	}
-	return min(time.Duration(l.core.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
+	return min(time.Duration(l.core.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxNoPrimaryWait/2)
 }
 
-// reconcileCopies returns view.Input.InSync and Late.
-func (l *Lead) reconcileCopies(now time.Time) (inSync, late []cache.NodeID) {
+// reconcileReplicas returns view.Input.InSync and Late.
+func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 	l.reconcilePaces()
 	for process, f := range l.replicas {
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
@@ -181,7 +181,7 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	f.late = f.late || overdue
 	barred := overdue || f.isLeftOut()
 	f.joined = f.joined && !barred
-	if !f.whole || f.acked < f.sample {
+	if !f.complete || f.acked < f.sample {
 		return
 	}
 	f.sampledAt, f.late = time.Time{}, overdue
@@ -191,8 +191,8 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	}
 }
 
-// A subscribe message asks for the log, as JSON. With ID 0 it ends the subscription.
-type subscribe struct {
+// A subscribeRequest message asks for the log, as JSON. With ID 0 it ends the subscription.
+type subscribeRequest struct {
 	ID       uint64        `json:"id"`
 	Epoch    view.EpochID  `json:"epoch"`
 	Position view.Position `json:"position"`
@@ -201,7 +201,7 @@ type subscribe struct {
 }
 
 func (l *Lead) receiveSubscribe(m *member, text string) error {
-	var s subscribe
+	var s subscribeRequest
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return errMessage
 	}
@@ -211,7 +211,7 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 		return nil
 	}
 	f := l.replicaOf(m.process)
-	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
+	f.member, f.subscription, f.complete, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
 	fits := f.listed || m.state.Limit == 0 || l.core.host.Copy.Size() <= m.state.Limit // else it refuses the offer
 	if fits && !m.state.TooSmall && v.Contains(s.Position) {
@@ -239,12 +239,12 @@ func (f *replicaState) unsubscribe() {
 	if f.endFullSync != nil {
 		f.endFullSync()
 	}
-	f.member, f.subscription, f.feed, f.filled, f.endFullSync = nil, 0, nil, nil, nil
-	f.filling, f.needsFullSync, f.joined = nil, false, false
+	f.member, f.subscription, f.feed, f.finishedSyncFeed, f.endFullSync = nil, 0, nil, nil, nil
+	f.fullSyncFeed, f.needsFullSync, f.joined = nil, false, false
 }
 
 func (l *Lead) beginFullSync(f *replicaState) {
-	ctx, cancel := context.WithCancel(l.core.life)
+	ctx, cancel := context.WithCancel(l.core.runCtx)
 	f.endFullSync, f.acked = cancel, 0
 	link, id := f.member.link, f.subscription
 	l.activeFullSyncs.Add(1)
@@ -256,7 +256,7 @@ func (l *Lead) beginFullSync(f *replicaState) {
 			return flush(false)
 		})
 		if err == nil {
-			l.noteFilling(f, id, fullSync.Feed)
+			l.setFullSyncFeed(f, id, fullSync.Feed)
 			err = l.core.host.Copy.Export(fullSync)
 		}
 		if err == nil {
@@ -270,11 +270,11 @@ func (l *Lead) beginFullSync(f *replicaState) {
 // IsSendingFullSync reports whether a follower is being sent this member's copy.
 func (l *Lead) IsSendingFullSync() bool { return l.activeFullSyncs.Load() > 0 }
 
-func (l *Lead) noteFilling(f *replicaState, id uint64, feed *replica.Feed) {
+func (l *Lead) setFullSyncFeed(f *replicaState, id uint64, feed *replica.Feed) {
 	l.core.mu.Lock()
 	defer l.core.mu.Unlock()
 	if f.subscription == id {
-		f.filling = feed
+		f.fullSyncFeed = feed
 		l.retainLog()
 	}
 }
@@ -285,16 +285,16 @@ func (l *Lead) endFullSync(f *replicaState, id uint64, fullSync *replica.FullSyn
 	switch {
 	case f.subscription != id:
 	case err != nil:
-		l.loseFeed(f, err)
+		l.requireFullSync(f, err)
 	default:
-		f.filled, f.filling = fullSync.Feed, nil
+		f.finishedSyncFeed, f.fullSyncFeed = fullSync.Feed, nil
 	}
 }
 
-func (l *Lead) loseFeed(f *replicaState, why error) {
+func (l *Lead) requireFullSync(f *replicaState, why error) {
 	l.core.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
-	f.feed, f.filling = nil, nil
-	f.whole, f.joined, f.needsFullSync = false, false, true
+	f.feed, f.fullSyncFeed = nil, nil
+	f.complete, f.joined, f.needsFullSync = false, false, true
 	l.core.wake()
 }
 
@@ -304,17 +304,17 @@ func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	if in.Bad != "" || f == nil || f.member != m || f.subscription != id {
 		return
 	}
-	if f.filled != nil {
-		f.feed, f.filled = f.filled, nil
+	if f.finishedSyncFeed != nil {
+		f.feed, f.finishedSyncFeed = f.finishedSyncFeed, nil
 		m.link.Wake()
 	}
 	if f.feed == nil {
 		return
 	}
-	f.acked, f.whole = max(f.acked, min(index, l.core.log.Index())), f.whole || whole
+	f.acked, f.complete = max(f.acked, min(index, l.core.log.Index())), f.complete || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
 		l.evaluateSample(f, time.Now())
-		if f.whole && (f.late || !f.listed) && !f.isLeftOut() {
+		if f.complete && (f.late || !f.listed) && !f.isLeftOut() {
 			l.core.wake()
 		}
 	}
@@ -332,7 +332,7 @@ func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 		l.core.mu.Unlock()
 		return
 	}
-	q := l.quorum()
+	q := l.ackProgress()
 	feed, upTo := f.feed, l.syncs.flushed
 	committed := min(q.without(f.member), upTo, l.durable().index)
 	f.notified = committed
@@ -346,7 +346,7 @@ func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 	l.core.mu.Lock()
 	defer l.core.mu.Unlock()
 	if f.feed == feed {
-		l.loseFeed(f, err)
+		l.requireFullSync(f, err)
 	}
 }
 
@@ -368,7 +368,7 @@ func (l *Lead) retainLog() {
 	}
 	sent := uint64(math.MaxUint64)
 	for _, f := range l.replicas {
-		if feed := cmp.Or(f.feed, f.filled, f.filling); feed != nil {
+		if feed := cmp.Or(f.feed, f.finishedSyncFeed, f.fullSyncFeed); feed != nil {
 			sent = min(sent, feed.Sent())
 		}
 	}
@@ -388,10 +388,10 @@ func (l *Lead) trimLog() {
 	}
 	absent := l.HasAbsent()
 	now := l.core.config.Now()
-	if !absent || l.allPresent.IsZero() {
-		l.allPresent = now
+	if !absent || l.allInSyncAt.IsZero() {
+		l.allInSyncAt = now
 	}
-	if !absent || now.Sub(l.allPresent) > keptForAbsent {
+	if !absent || now.Sub(l.allInSyncAt) > keptForAbsent {
 		l.core.log.Trim(needed)
 	}
 }

@@ -20,34 +20,34 @@ import (
 
 // core is what all parts of an Order share: the host, its copy of the log, its role, and the lock. It calls no part.
 type core struct {
-	config  Config
-	host    Host
-	poke    chan struct{}   // a review is due
-	life    context.Context // of tasks; it ends with Run
-	endLife context.CancelFunc
-	tasks   sync.WaitGroup
+	config    Config
+	host      Host
+	wakeup    chan struct{}   // a review is due
+	runCtx    context.Context // of tasks; it ends with Run
+	cancelRun context.CancelFunc
+	tasks     sync.WaitGroup
 
 	commandLock cmdlock.Lock
 	log         *replica.Log // nil before Open
-	marker      marker
-	ledger      ledger
+	marker      fileMarker
+	ledger      outcomeLedger
 	watchdog    watchdog.Watchdog
-	queue       queue // the jobs of the executor
-	clock       monotonic
+	queue       jobQueue // the jobs of the executor
+	clock       monotonicClock
 
-	view        atomic.Pointer[view.View] // the one in force; never nil again once it is set
-	loading     atomic.Bool               // see Loading
-	removed     atomic.Bool               // the view has removed this host
-	leading     atomic.Bool               // this member is the primary of the view
-	term        atomic.Pointer[Term]      // nil unless this member leads and runs writes
-	doubts      atomic.Uint64             // how often the copy has been given up, with the writes under way
-	writers     atomic.Int64              // between Enter and Leave; the role does not move before it is 0
-	transferred atomic.Uint64
-	minReplicas atomic.Int64
+	view         atomic.Pointer[view.View] // the one in force; never nil again once it is set
+	loading      atomic.Bool               // see Loading
+	removed      atomic.Bool               // the view has removed this host
+	leading      atomic.Bool               // this member is the primary of the view
+	term         atomic.Pointer[Term]      // nil unless this member leads and runs writes
+	dataDiscards atomic.Uint64             // how often the copy has been given up, with the writes under way
+	writers      atomic.Int64              // between Enter and Leave; the role does not move before it is 0
+	transferred  atomic.Uint64
+	minReplicas  atomic.Int64
 
 	mu         sync.Mutex // guards the fields below, and those of the parts, members and calls unless they say otherwise
 	closed     bool
-	followed   followed
+	followed   followState
 	state      State // what this member announces; each part sets the fields that concern it
 	self       view.HostID
 	changed    chan struct{} // closed at the next review; may be nil
@@ -55,7 +55,7 @@ type core struct {
 	resumed    time.Time     // the end of the last pause of this process
 }
 
-func (c *core) wake() { sleep.Wake(c.poke) }
+func (c *core) wake() { sleep.Wake(c.wakeup) }
 
 // callbacks are collected under core.mu, and called after it is released.
 type callbacks []func()
@@ -102,7 +102,7 @@ func (c *core) awaitView(ctx context.Context, limit time.Duration, holds func() 
 		}
 		select {
 		case <-changed:
-		case <-c.life.Done():
+		case <-c.runCtx.Done():
 			return cache.ErrClosed
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -136,11 +136,11 @@ func (c *core) Acts() bool { return c.term.Load() != nil }
 // loads the regions from peers that have them in another mode.
 func (c *core) Follows() bool { return !c.Acts() && c.HasViews() }
 
-// grace is how long a member without a link may take to come back.
-func (c *core) grace() time.Duration { return c.config.Silence / 4 }
+// reconnectGrace is how long a member without a link may take to come back.
+func (c *core) reconnectGrace() time.Duration { return c.config.Silence / 4 }
 
-// promptTime is the longest round trip of a heartbeat over a good link. It includes the wait for the next.
-func (c *core) promptTime() time.Duration {
+// maxGoodRoundTrip is the longest round trip of a heartbeat over a good link. It includes the wait for the next.
+func (c *core) maxGoodRoundTrip() time.Duration {
 	return c.host.AckTimeout + c.config.Silence/beatsPerSilence
 }
 
@@ -157,8 +157,8 @@ func (c *core) logEnd() uint64 {
 	return p.Index
 }
 
-// mark appends a mark: a removal without a version, which changes no region.
-func (c *core) mark(mark string) {
+// appendMark appends a mark: a removal without a version, which changes no region.
+func (c *core) appendMark(mark string) {
 	change := cache.Change{Op: cache.Remove}
 	change.Element.Value.Bytes = mark
 	c.log.Append(&change, "")

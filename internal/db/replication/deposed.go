@@ -17,8 +17,8 @@ import (
 
 // A settlement is the view in force when such a barrier was answered.
 type settlement struct {
-	view   *view.View
-	doubts uint64 // core.doubts when the barrier was sent
+	view         *view.View
+	dataDiscards uint64 // core.dataDiscards when the barrier was sent
 }
 
 // errUndone ends a commit whose last record the history lacks. Earlier writes of the same commit may count.
@@ -43,12 +43,12 @@ func (s Span) Fate() (kept, undone bool) {
 
 func (t *Term) settled() bool {
 	s := t.lead.settlement.Load()
-	return s != nil && s.doubts > t.doubts
+	return s != nil && s.dataDiscards > t.dataDiscards
 }
 
-// verdict returns the result of a commit whose term is settled.
-func (c *commit) verdict() error {
-	if c.late {
+// settledResult returns the result of a commit whose term is settled.
+func (c *pendingCommit) settledResult() error {
+	if c.afterDiscard {
 		return ErrDeposed
 	}
 	kept, undone := Span{Term: c.term, From: max(c.position, 1) - 1, To: c.position}.Fate()
@@ -79,11 +79,11 @@ func wasAnswered(barrierErr error) bool {
 
 // reconcileSettlement sends a barrier if a commit waits for one.
 func (o *Replicator) reconcileSettlement(now time.Time) {
-	needed := slices.ContainsFunc(o.Lead.commits, func(c commit) bool { return c.term.doubted() })
+	needed := slices.ContainsFunc(o.Lead.commits, func(c pendingCommit) bool { return c.term.dataDiscarded() })
 	if !needed || o.Lead.settling {
 		return
 	}
 	o.Lead.settling = true
-	doubts := o.doubts.Load()
+	doubts := o.dataDiscards.Load()
 	o.Calls.addBarrier(nil, now, func(_ []byte, err error) { o.Lead.settle(doubts, err) })
 }

@@ -72,7 +72,7 @@ func (s *valueRefSource) note(index uint64, value string) {
 }
 
 // Request is that of replica.Target.
-func (t target) Request(id uint64) string {
+func (t subscriptionTarget) Request(id uint64) string {
 	t.core.mu.Lock()
 	defer t.core.mu.Unlock()
 	if c := t.calls.sent[id]; c != nil {

@@ -32,39 +32,39 @@ type Following struct {
 
 	subscription  *replica.Subscription // nil without one
 	id            uint64
-	busy          int       // goroutines that are changing the copy
-	unwritten     *progress // what is in memory, and may not be in the files; nil if they have all
-	frames, noted uint64    // the numbers of the last progress, and of the last that the files have
-	awaitsFiles   bool      // the goroutine of awaitFiles runs
-	due           *progress // for the next write of that goroutine
+	busy          int            // goroutines that are changing the copy
+	unwritten     *applyProgress // what is in memory, and may not be in the files; nil if they have all
+	frames, noted uint64         // the numbers of the last progress, and of the last that the files have
+	awaitsFiles   bool           // the goroutine of awaitFiles runs
+	due           *applyProgress // for the next write of that goroutine
 
 	acked uint64 // the last that the primary was sent
 
 	epoch view.EpochID // of the subscription
 
-	cleared   bool               // the copy is empty, for a refill
-	endFilled context.CancelFunc // nil unless it is under way
-	retryAt   time.Time          // after a refusal
+	cleared      bool               // the copy is empty, for a refill
+	cancelFilled context.CancelFunc // nil unless it is under way
+	retryAt      time.Time          // after a refusal
 
 	// See refuseWrite.
 	refusedAt     view.Position // the end of the log when a write was last refused
 	wantsFullSync bool          // the next subscription does not ask to resume
 }
 
-// followed is how far this member has followed the log of a primary. Calls, syncs and ticks wait for it to advance.
-type followed struct {
-	link       Link // of the subscription
-	whole      bool // the copy is the primary's log up to applied
-	applied    uint64
-	appliedIn  uint64         // the claim of the epoch whose log that is
-	awaited    []cache.NodeID // see replica.Subscription.Awaited
-	origins    []cache.NodeID // of the requests that have been applied since the last acknowledgement
-	unfinished bool           // Copy.Filled is due or under way, so the copy does not count yet
-	gaps       uint64         // changes whenever marks may have been skipped
+// followState is how far this member has followed the log of a primary. Calls, syncs and ticks wait for it to advance.
+type followState struct {
+	link            Link // of the subscription
+	complete        bool // the copy is the primary's log up to applied
+	applied         uint64
+	appliedEpoch    uint64         // the claim of the epoch whose log that is
+	awaited         []cache.NodeID // see replica.Subscription.Awaited
+	origins         []cache.NodeID // of the requests that have been applied since the last acknowledgement
+	fullSyncPending bool           // Copy.Filled is due or under way, so the copy does not count yet
+	gaps            uint64         // changes whenever marks may have been skipped
 }
 
-// progress is how far a subscription has come.
-type progress struct {
+// applyProgress is how far a subscription has come.
+type applyProgress struct {
 	number  uint64 // 0 if it needs no write
 	index   uint64
 	awaited []cache.NodeID
@@ -84,28 +84,28 @@ func (f *Following) reconcile() {
 	}
 	f.id++
 	f.epoch, f.core.followed.awaited = v.Epoch(), nil
-	f.core.followed.link, f.subscription = f.memberList.primary.link, f.core.log.Subscribe(f.id, v.Epoch(), target{f})
+	f.core.followed.link, f.subscription = f.memberList.primary.link, f.core.log.Subscribe(f.id, v.Epoch(), subscriptionTarget{f})
 	position, _ := f.core.log.Position()
 	if f.wantsFullSync {
 		position, f.wantsFullSync = view.Position{}, false
 	}
-	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
+	f.sendSubscribe(subscribeRequest{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
 	f.cleared = false
 }
 
-func (f *Following) sendSubscribe(s subscribe) {
+func (f *Following) sendSubscribe(s subscribeRequest) {
 	text, _ := json.Marshal(&s) // numbers cannot fail
 	f.core.followed.link.Send(append([]byte{subscribeMessage}, text...), true)
 }
 
 func (f *Following) unsubscribe() {
 	if f.subscription != nil {
-		f.sendSubscribe(subscribe{})
+		f.sendSubscribe(subscribeRequest{})
 		f.syncs.reset()
 	}
 	f.awaitFiles() // the next subscription acknowledges what this one has applied
 	f.noted = f.frames
-	f.subscription, f.core.followed.link, f.core.followed.whole, f.unwritten = nil, nil, false, nil
+	f.subscription, f.core.followed.link, f.core.followed.complete, f.unwritten = nil, nil, false, nil
 	f.calls.logged = nil
 	for _, m := range f.memberList.members {
 		m.tick = Tick{}
@@ -134,14 +134,14 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 		f.views.machine.Suspended(f.views.now())
 	}
 	// An earlier subscription may have ended between applying a frame and writing it, so the first progress needs a write too.
-	inFiles := f.core.host.Files == nil || (f.core.followed.whole && f.core.log.Index() == index)
+	inFiles := f.core.host.Files == nil || (f.core.followed.complete && f.core.log.Index() == index)
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
 	case err == replica.ErrValueRef:
 		f.unsubscribe()
 		f.core.wake()
-	case err != nil && f.keepsCopyAfter(err):
+	case err != nil && f.keepsDataAfter(err):
 		f.refuseWrite(err)
 	case err != nil:
 		f.reads.lease.Store(0)
@@ -151,14 +151,14 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 			pause = 0
 		}
 		f.refuse(err, pause)
-		f.changeCopy(func() error { f.clearCopy(); return nil })
+		f.discardData(func() error { f.clearData(); return nil })
 	case s != f.subscription:
 		f.core.wake()
 	case s.Whole() && f.unwritten == nil && inFiles:
-		f.noteApplied(progress{index: f.core.log.Index(), awaited: s.Awaited()}, &then)
+		f.noteApplied(applyProgress{index: f.core.log.Index(), awaited: s.Awaited()}, &then)
 	case s.Whole():
 		f.frames++
-		f.unwritten = &progress{f.frames, f.core.log.Index(), s.Awaited()}
+		f.unwritten = &applyProgress{f.frames, f.core.log.Index(), s.Awaited()}
 	default:
 		f.core.transferred.Add(1)
 	}
@@ -166,7 +166,7 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 }
 
 // lastUnwritten returns what has been applied and waits for a write to the files, or nil.
-func (f *Following) lastUnwritten() *progress {
+func (f *Following) lastUnwritten() *applyProgress {
 	f.core.mu.Lock()
 	defer f.core.mu.Unlock()
 	return f.unwritten
@@ -192,7 +192,7 @@ func (f *Following) awaitFiles() {
 }
 
 // nextDue returns nil when the goroutine of awaitFiles is to end.
-func (f *Following) nextDue() *progress {
+func (f *Following) nextDue() *applyProgress {
 	f.core.mu.Lock()
 	defer f.core.mu.Unlock()
 	p := f.due
@@ -204,7 +204,7 @@ func (f *Following) nextDue() *progress {
 }
 
 // noteWritten ignores a progress that another goroutine has passed, or that belongs to an ended subscription.
-func (f *Following) noteWritten(p *progress) {
+func (f *Following) noteWritten(p *applyProgress) {
 	var then callbacks
 	f.core.mu.Lock()
 	defer f.core.unlock(&then)
@@ -218,48 +218,48 @@ func (f *Following) noteWritten(p *progress) {
 	f.noteApplied(*p, &then)
 }
 
-func (f *Following) noteApplied(p progress, then *callbacks) {
-	first := !f.core.followed.whole
-	f.core.followed.whole, f.core.followed.applied, f.core.followed.appliedIn = true, p.index, f.epoch.First
+func (f *Following) noteApplied(p applyProgress, then *callbacks) {
+	first := !f.core.followed.complete
+	f.core.followed.complete, f.core.followed.applied, f.core.followed.appliedEpoch = true, p.index, f.epoch.First
 	if first {
-		f.becomeWhole()
+		f.onDataComplete()
 	}
 	f.core.followed.awaited = p.awaited
 	f.syncs.begin()
 	f.commitByPeers(then)
-	f.probes.settle(f.memberList.primary)
+	f.probes.clearIfAnswered(f.memberList.primary)
 	f.acknowledge(first, then)
 }
 
 // acknowledge tells the origins and the primary how far this whole copy has come, if that is news.
 func (f *Following) acknowledge(first bool, then *callbacks) {
 	f.ackToOrigins(then)
-	if first || f.syncs.stored() > f.acked {
+	if first || f.syncs.ackableIndex() > f.acked {
 		link, ack := f.core.followed.link, f.ack()
 		then.add(func() { link.Send(ack, true) }) // after the replies, for which clients wait
 	}
 }
 
 func (f *Following) ack() []byte {
-	f.acked = f.syncs.stored()
+	f.acked = f.syncs.ackableIndex()
 	ack := binary.AppendUvarint(append(make([]byte, 0, 16), ackMessage), f.id)
-	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.core.followed.unfinished)))
+	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.core.followed.fullSyncPending)))
 }
 
-// becomeWhole follows the first frame of a subscription, or the last of a refill.
-func (f *Following) becomeWhole() {
+// onDataComplete follows the first frame of a subscription, or the last of a refill.
+func (f *Following) onDataComplete() {
 	f.core.marker.mark(f.core.log, true)
-	f.core.ledger.begin(logPlace{f.core.followed.appliedIn, f.core.followed.applied})
+	f.core.ledger.begin(logPlace{f.core.followed.appliedEpoch, f.core.followed.applied})
 	f.core.state.Refused = ""
 	f.core.wake()
-	if !f.core.followed.unfinished {
+	if !f.core.followed.fullSyncPending {
 		f.views.machine.SplitBrain = nil
 	}
-	if !f.core.followed.unfinished || f.endFilled != nil || f.core.closed {
+	if !f.core.followed.fullSyncPending || f.cancelFilled != nil || f.core.closed {
 		return
 	}
-	ctx, cancel := context.WithCancel(f.core.life)
-	f.endFilled = cancel
+	ctx, cancel := context.WithCancel(f.core.runCtx)
+	f.cancelFilled = cancel
 	f.core.followed.gaps++
 	f.core.tasks.Go(func() {
 		defer cancel()
@@ -269,8 +269,8 @@ func (f *Following) becomeWhole() {
 		if ctx.Err() != nil {
 			return
 		}
-		f.core.followed.unfinished, f.endFilled, f.views.machine.SplitBrain = false, nil, nil
-		if f.core.followed.whole {
+		f.core.followed.fullSyncPending, f.cancelFilled, f.views.machine.SplitBrain = false, nil, nil
+		if f.core.followed.complete {
 			f.core.followed.link.Send(f.ack(), true)
 		}
 	})
@@ -307,29 +307,29 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 		f.reads.advance(then)
 	}
 	splitBrain := cmp.Or(f.views.machine.SplitBrain, f.core.View().Loss(position))
-	diverged := splitBrain != nil && !partial && !f.core.followed.unfinished && !f.core.View().Contains(position)
-	f.changeCopy(func() error {
+	diverged := splitBrain != nil && !partial && !f.core.followed.fullSyncPending && !f.core.View().Contains(position)
+	f.discardData(func() error {
 		err := f.core.host.Copy.Fits(size)
 		if err == nil && diverged {
 			err = f.core.host.Copy.SetAside(*splitBrain)
 		}
 		if err == nil {
-			f.clearCopy()
+			f.clearData()
 		}
 		return err
 	})
 }
 
-// changeCopy ends the subscription, and has a goroutine clear the copy before the next.
-func (f *Following) changeCopy(clear func() error) {
+// discardData ends the subscription, and has a goroutine clear the copy before the next.
+func (f *Following) discardData(clear func() error) {
 	f.unsubscribe()
-	if f.endFilled != nil {
-		f.endFilled()
+	if f.cancelFilled != nil {
+		f.cancelFilled()
 	}
-	f.endFilled = nil
+	f.cancelFilled = nil
 	f.busy++
 	f.core.followed.gaps++
-	f.core.doubts.Add(1)
+	f.core.dataDiscards.Add(1)
 	f.core.wake() // commits now wait for a settlement
 	f.core.tasks.Go(func() {
 		err := clear()
@@ -339,13 +339,13 @@ func (f *Following) changeCopy(clear func() error) {
 		if err != nil {
 			f.refuse(err, refusedPause)
 		} else {
-			f.cleared, f.core.followed.unfinished = time.Now().After(f.retryAt), true
+			f.cleared, f.core.followed.fullSyncPending = time.Now().After(f.retryAt), true
 		}
 		f.core.wake()
 	})
 }
 
-func (f *Following) clearCopy() {
+func (f *Following) clearData() {
 	f.core.commandLock.Lock()
 	defer f.core.commandLock.Unlock()
 	f.core.log.Reset(view.Position{}, true)
@@ -354,20 +354,22 @@ func (f *Following) clearCopy() {
 	f.core.host.Copy.Clear()
 }
 
-// target is the replica.Target of the subscription.
-type target struct{ *Following }
+// subscriptionTarget is the replica.Target of the subscription.
+type subscriptionTarget struct{ *Following }
 
-func (t target) Prepare(size int) { t.core.host.Copy.Prepare(size) }
+func (t subscriptionTarget) Prepare(size int) { t.core.host.Copy.Prepare(size) }
 
-func (t target) Admit(size int) error { return t.core.host.Copy.Admit(size) }
+func (t subscriptionTarget) Admit(size int) error { return t.core.host.Copy.Admit(size) }
 
-func (t target) EffectCost(c cache.Change) int { return t.core.host.Copy.EffectCost(c) }
+func (t subscriptionTarget) EffectCost(c cache.Change) int { return t.core.host.Copy.EffectCost(c) }
 
-func (t target) BeginFullSync() { t.core.host.Copy.BeginFullSync() }
+func (t subscriptionTarget) BeginFullSync() { t.core.host.Copy.BeginFullSync() }
 
-func (t target) Restore(kind byte, c *cache.Change) error { return t.core.host.Copy.Restore(kind, c) }
+func (t subscriptionTarget) Restore(kind byte, c *cache.Change) error {
+	return t.core.host.Copy.Restore(kind, c)
+}
 
-func (t target) Apply(changes []replica.Change, more func() []replica.Change, endMark string) error {
+func (t subscriptionTarget) Apply(changes []replica.Change, more func() []replica.Change, endMark string) error {
 	apply := func() (err error) {
 		for next := changes; next != nil; next = more() {
 			err = t.core.host.Copy.Apply(next)

@@ -19,9 +19,9 @@ func (f *Following) receiveWithinMemory(s *replica.Subscription, frame string) e
 	return s.Receive(frame)
 }
 
-// keepsCopyAfter reports whether an error of the subscription is a refusal that leaves a whole copy. Half of a full
+// keepsDataAfter reports whether an error of the subscription is a refusal that leaves a whole copy. Half of a full
 // sync is of no use, and is dropped.
-func (f *Following) keepsCopyAfter(err error) bool {
+func (f *Following) keepsDataAfter(err error) bool {
 	_, refused := errors.AsType[replica.Refusal](err)
 	_, partial := f.core.log.Position()
 	return refused && !partial

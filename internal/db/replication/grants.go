@@ -35,8 +35,8 @@ func (g *Grants) begin() {
 
 func (g *Grants) now() view.Time { return time.Since(g.core.clock.began) }
 
-// describeLights completes the input of a step. A primary that has just been elected has no directory yet.
-func (g *Grants) describeLights(in *view.Input) {
+// addLightHostInput completes the input of a step. A primary that has just been elected has no directory yet.
+func (g *Grants) addLightHostInput(in *view.Input) {
 	if !g.core.leading.Load() {
 		return
 	}
@@ -60,8 +60,8 @@ func (g *Grants) reconcilePace(m *member) {
 	m.outpaced = m.pace().slow && (m.outpaced || pace{delay: g.stalls.late}.outpaces(m.pace()))
 }
 
-// enforce follows a step on the primary.
-func (g *Grants) enforce(out view.Output) {
+// applyStep follows a step on the primary.
+func (g *Grants) applyStep(out view.Output) {
 	g.terms = partial.Terms{Lease: g.core.config.Silence, Entries: directoryEntries(g.core.host.Room().Bytes)}
 	g.core.state.Announces = g.core.host.MayGrant == nil || g.core.host.MayGrant()
 	if out.Writes && g.core.state.Announces {
@@ -139,7 +139,7 @@ func (r *Request) Grant(region, key string, expires int64, value []byte) {
 // Invalidate takes a key that the request will write back from the light hosts.
 func (r *Request) Invalidate(region, key string) {
 	if r.invalidations.Done == nil {
-		r.invalidations.Done = func() { r.executor.core.queue.push(job{resume: r}) }
+		r.invalidations.Done = func() { r.executor.core.queue.push(executorJob{resume: r}) }
 	}
 	r.executor.grants.directory.Invalidate(region, key, &r.invalidations)
 }

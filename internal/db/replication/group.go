@@ -14,9 +14,9 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// A group is what is written under one exclusive hold of the gate. Marks enclose it in the log, and
+// A writeGroup is what is written under one exclusive hold of the gate. Marks enclose it in the log, and
 // other members apply it as a whole or not at all.
-type group struct {
+type writeGroup struct {
 	open    atomic.Bool
 	partial atomic.Bool // the regions have a part of a group; see AwaitWhole
 
@@ -25,11 +25,11 @@ type group struct {
 
 	// These belong to the holder of the gate.
 	term    *Term // nil if this member did not act when the group began
-	answers []answer
+	answers []groupAnswer
 	bytes   int // of their replies
 }
 
-type answer struct {
+type groupAnswer struct {
 	request   *Request
 	reply     []byte
 	hasEffect bool // else the request may as well run again
@@ -44,9 +44,9 @@ const (
 // The replies in an end mark go to every copy, so their size is bounded. A write with a larger reply is in doubt if
 // the link with the primary ends before that has arrived.
 const (
-	maxRecorded        = 1 << 20
-	maxRecordedOfWrite = 8 << 20
-	maxLongMark        = 32 << 20 // beyond it a mark takes only replies up to maxRecorded
+	maxLoggedReply      = 1 << 20
+	maxLoggedWriteReply = 8 << 20
+	maxEndMarkBytes     = 32 << 20 // beyond it a mark takes only replies up to maxLoggedReply
 )
 
 // Begin begins a group. The caller has locked the gate exclusively.
@@ -60,7 +60,7 @@ func (e *Executor) Resume() {
 	if invariant.Enabled {
 		e.checkGroup(false)
 	}
-	e.noteWhole()
+	e.noteGroupBoundary()
 	e.group.open.Store(true)
 	e.core.config.Atomic(true)
 }
@@ -83,7 +83,7 @@ func (e *Executor) Changing() {
 	needed := e.core.writers.Load() > 0 // a writer may outlast its term, and the group then has none
 	g.marked = needed
 	if g.marked {
-		e.core.mark(beginMark)
+		e.core.appendMark(beginMark)
 	}
 }
 
@@ -117,13 +117,13 @@ func (e *Executor) closeGroup() (due bool) {
 	g.mu.Lock()
 	marked := g.marked
 	if marked {
-		e.core.mark(e.recordAnswers())
+		e.core.appendMark(e.recordAnswers())
 	}
 	g.marked = false
 	g.open.Store(false)
 	g.partial.Store(false)
 	g.mu.Unlock()
-	e.noteWhole()
+	e.noteGroupBoundary()
 	if marked {
 		e.core.marker.mark(e.core.log, true)
 	}
@@ -140,7 +140,7 @@ func (e *Executor) closeGroup() (due bool) {
 // recordAnswers enters the outcomes of the group in the ledger, and returns its end mark.
 func (e *Executor) recordAnswers() string {
 	g := &e.group
-	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxRecorded))
+	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxLoggedReply))
 	mark[0] = endMark
 	for _, a := range g.answers {
 		included := a.request.recordsReply() && a.fitsAfter(len(mark)) && (a.hasEffect || !a.request.light)
@@ -155,18 +155,18 @@ func (e *Executor) recordAnswers() string {
 		mark = binary.AppendUvarint(mark, a.request.id)
 		mark = valuecodec.AppendText(append(mark, byte(bit(included)+bit(included && a.request.delayed))), reply)
 		if !a.request.Local() {
-			e.core.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
+			e.core.ledger.note(a.request.node, requestOutcome{a.request.id, fateOfMarked(included), reply})
 		}
 	}
 	return stringOf(mark)
 }
 
 // fitsAfter reports whether an end mark that has so many bytes takes the reply.
-func (a *answer) fitsAfter(bytes int) bool {
-	if len(a.reply) <= maxRecorded {
+func (a *groupAnswer) fitsAfter(bytes int) bool {
+	if len(a.reply) <= maxLoggedReply {
 		return true
 	}
-	return a.hasEffect && len(a.reply) <= maxRecordedOfWrite && bytes+len(a.reply) <= maxLongMark
+	return a.hasEffect && len(a.reply) <= maxLoggedWriteReply && bytes+len(a.reply) <= maxEndMarkBytes
 }
 
 func (e *Executor) commitAnswers() {
@@ -181,7 +181,7 @@ func (e *Executor) commitAnswers() {
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
 		patient := a.request.Local() && a.request.service.waitsWithoutTimeout() // another origin inquires by itself
-		e.lead.addCommit(commit{position: position, origin: origin, link: a.request.link, term: g.term, noTimeout: patient, done: done}, &then)
+		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, noTimeout: patient, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0
@@ -220,8 +220,8 @@ func (e *Executor) repliesAtOnce(r *Request) bool {
 	return !r.Local() && r.service != barrier && !e.core.View().IsCurrent(r.node)
 }
 
-// noteWhole is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
-func (e *Executor) noteWhole() {
+// noteGroupBoundary is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
+func (e *Executor) noteGroupBoundary() {
 	if e.group.term != nil {
 		e.core.log.NoteWhole()
 	}

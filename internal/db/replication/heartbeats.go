@@ -83,10 +83,10 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 	b.announced = b.core.state
 	ticked := false
 	for _, m := range b.memberList.members {
-		if !m.votes() || b.ignores(m) {
+		if !m.participates() || b.ignores(m) {
 			continue
 		}
-		due := changed || m.beaten.IsZero() || (now.Sub(m.beaten) >= b.beatInterval(m) && b.beatsFor(m) && m.link.Idle())
+		due := changed || m.heartbeatSentAt.IsZero() || (now.Sub(m.heartbeatSentAt) >= b.beatInterval(m) && b.needsPeriodicHeartbeats(m) && m.link.Idle())
 		var rules *view.Heartbeat
 		if stepped {
 			rules = b.rulesFor(m, due)
@@ -100,7 +100,7 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 		}
 		m.link.Send(b.heartbeat(m, rules), true)
 		if stepped {
-			m.beaten = now
+			m.heartbeatSentAt = now
 		}
 	}
 }
@@ -118,15 +118,15 @@ func (b *Heartbeats) beatInterval(m *member) time.Duration {
 	return b.core.config.Silence / beatsPerSilence
 }
 
-// beatsFor reports whether a member gets heartbeats without news. Followers without a vote need none of each other.
-func (b *Heartbeats) beatsFor(m *member) bool {
+// needsPeriodicHeartbeats reports whether a member gets heartbeats without news. Followers without a vote need none of each other.
+func (b *Heartbeats) needsPeriodicHeartbeats(m *member) bool {
 	v := b.core.View()
 	switch {
 	case !m.watched.IsZero():
 		return true
 	case b.core.IsLight(), m.state.Light:
 		return false
-	case !b.memberList.vacant.IsZero(), m.received.View.ID() != v.ID():
+	case !b.memberList.noPrimarySince.IsZero(), m.received.View.ID() != v.ID():
 		return true
 	}
 	return v.Host(m.received.ID).Votes && v.Host(b.core.self).Votes

@@ -121,7 +121,7 @@ func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lack
 	settled := func() bool {
 		m := v.memberList.find(func(m *member) bool {
 			mayLead := !m.received.Witness && !m.received.CannotVote && v.core.View().MayLead(m.received.Identity)
-			return m.stays() && mayLead && m.state.Refused == "" && !v.memberList.isOutsider(m)
+			return m.isStayingHost() && mayLead && m.state.Refused == "" && !v.memberList.isOutsider(m)
 		})
 		if m == nil || !v.core.leading.Load() || v.core.View().HasHeir(v.core.self) {
 			return true
@@ -145,7 +145,9 @@ func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lack
 // maxSuccessorRounds ends the wait for a refill that starts over again and again.
 const maxSuccessorRounds = 60
 
-func (m *member) stays() bool { return m.votes() && !m.received.Stopping && !m.state.Light }
+func (m *member) isStayingHost() bool {
+	return m.participates() && !m.received.Stopping && !m.state.Light
+}
 
 // Stop has the others go on without this member, and waits briefly until they do.
 func (v *Views) Stop(ctx context.Context) {
@@ -153,7 +155,7 @@ func (v *Views) Stop(ctx context.Context) {
 	v.core.awaitView(ctx, v.core.config.Silence*5/4, func() bool {
 		inForce := v.core.View()
 		heir := v.memberList.find(func(m *member) bool {
-			return m.stays() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
+			return m.isStayingHost() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
 		})
 		return heir == nil || inForce.Host(v.core.self).ID == 0 || v.out.Spared
 	})
@@ -266,10 +268,10 @@ func (o *Replicator) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	st := cache.OrderStatus{Primary: o.MemberList.primaryName(), IsPrimary: o.state.Acting, Relays: o.Reads.Relays() && !o.IsLight()}
-	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.MemberList.vacant.IsZero() && time.Since(o.MemberList.vacant) > o.config.Silence {
-		st.Problem = "no host has been the primary for " + time.Since(o.MemberList.vacant).Round(time.Second).String() + ", so writes wait"
+	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.MemberList.noPrimarySince.IsZero() && time.Since(o.MemberList.noPrimarySince) > o.config.Silence {
+		st.Problem = "no host has been the primary for " + time.Since(o.MemberList.noPrimarySince).Round(time.Second).String() + ", so writes wait"
 	}
-	st.Problem = cmp.Or(o.Views.awaited(), st.Problem)
+	st.Problem = cmp.Or(o.Views.bootstrapBlocker(), st.Problem)
 	if name := o.Scripts.busyMember(); name != "" {
 		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
 	}
@@ -289,7 +291,7 @@ func (o *Replicator) Unready() string {
 	case refusal != "" && !v.HasRemoved(o.self):
 		return refusal
 	case v == nil:
-		return cmp.Or(o.Views.awaited(), "this host has not reached its cluster yet")
+		return cmp.Or(o.Views.bootstrapBlocker(), "this host has not reached its cluster yet")
 	case o.IsLight():
 		return "this light host reaches no primary"
 	case v.HasRemoved(o.self):
@@ -307,7 +309,7 @@ func (o *Replicator) Unready() string {
 	case o.MemberList.primaryActs() && !o.MemberList.primary.state.Tier.admits(o.state.Tier):
 		return "this host has another tier than " + textfmt.Host(o.MemberList.primary.received.Name) +
 			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
-	case o.MemberList.primaryActs() && o.followed.unfinished:
+	case o.MemberList.primaryActs() && o.followed.fullSyncPending:
 		return "copying the data from " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs() && o.MemberList.isSlow(o.config.Node):
 		return "this host is slow, and passes its commands to " + textfmt.Host(o.MemberList.primary.received.Name)

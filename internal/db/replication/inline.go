@@ -13,7 +13,7 @@ package replication
 // the result is true, another goroutine has called resume, and the caller must leave the loop to it.
 func (o *Replicator) WorkInLoop(more bool, resume func()) (relieved bool) {
 	runs := o.queue.pending()
-	if runs && (more || o.queue.served.Load()) { // a burst is decoded by the loop while the executor's goroutine runs it
+	if runs && (more || o.queue.executorAwake.Load()) { // a burst is decoded by the loop while the executor's goroutine runs it
 		o.queue.wake()
 		runs = false
 	}

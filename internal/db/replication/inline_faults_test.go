@@ -15,12 +15,12 @@ func TestFirstProgressOfASubscriptionPassesTheFiles(t *testing.T) {
 	o.host.Files = tr
 	const start = "\x01\x01{}"
 	err := o.Following.ReceiveLog(tr, start)
-	if err != nil || o.followed.whole {
-		t.Fatalf("before a write to the files the copy counts as whole: %t, %v", o.followed.whole, err)
+	if err != nil || o.followed.complete {
+		t.Fatalf("before a write to the files the copy counts as whole: %t, %v", o.followed.complete, err)
 	}
 	o.WorkInLoop(false, nil)
-	if !o.followed.whole || !slices.Contains(tr.steps, "write") {
-		t.Errorf("after the steps %q the copy counts as whole: %t", tr.steps, o.followed.whole)
+	if !o.followed.complete || !slices.Contains(tr.steps, "write") {
+		t.Errorf("after the steps %q the copy counts as whole: %t", tr.steps, o.followed.complete)
 	}
 }
 
@@ -29,7 +29,7 @@ func TestLateReplyIsFollowedByProbes(t *testing.T) {
 	o := primaryWithRequest(tr, nil)
 	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
 	o.Receive(2, string([]byte{probeMessage, 7}))
-	o.mark(string(rune(endMark)))
+	o.appendMark(string(rune(endMark)))
 	o.FlushInLoop(nil)
 	tr.expect(t, "write set send")
 }
@@ -41,10 +41,10 @@ func TestEventLoopLeavesAStalledDiskToTheExecutor(t *testing.T) {
 	o.watchdog.Begin(func() { close(resumed) })
 	o.watchdog.ReplaceAll()
 	<-resumed
-	<-o.queue.poke
+	<-o.queue.wakeup
 	o.FlushInLoop(nil)
 	tr.expect(t, "")
-	if len(o.queue.poke) == 0 {
+	if len(o.queue.wakeup) == 0 {
 		t.Error("nothing will write the files")
 	}
 }

@@ -50,7 +50,7 @@ func primaryWithRequest(tr *trace, run func(*Replicator)) *Replicator {
 	})
 	o.Linked(fakePeer{2}, tr, new(State))
 	o.MemberList.members[2].received.View = o.View()
-	o.queue.poke, tr.steps = make(chan struct{}, 1), nil
+	o.queue.wakeup, tr.steps = make(chan struct{}, 1), nil
 	o.Receive(2, string([]byte{requestMessage, 1, 1, byte(RESP)}))
 	return o
 }
@@ -60,7 +60,7 @@ func TestLoneRequestStaysInItsLoop(t *testing.T) {
 	o := primaryWithRequest(tr, func(*Replicator) { tr.note("run") })
 	relieved := o.WorkInLoop(false, nil)
 	tr.expect(t, "run write reply send")
-	if relieved || len(o.queue.poke) > 0 {
+	if relieved || len(o.queue.wakeup) > 0 {
 		t.Error("another goroutine is woken")
 	}
 }
@@ -71,7 +71,7 @@ func TestLoopDoesNotWaitForTheCommandLock(t *testing.T) {
 	o.commandLock.Lock()
 	o.WorkInLoop(false, nil)
 	tr.expect(t, "")
-	if len(o.queue.poke) == 0 {
+	if len(o.queue.wakeup) == 0 {
 		t.Error("nothing will run the request")
 	}
 }
@@ -111,7 +111,7 @@ func TestOnlyReplicaIsProbedOnceAClientWaits(t *testing.T) {
 	tr := new(trace)
 	o := primaryWithRequest(tr, nil)
 	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
-	o.mark(string(rune(endMark)))
+	o.appendMark(string(rune(endMark)))
 	o.FlushInLoop(nil)
 	tr.expect(t, "write send")
 	o.term.Load().Commit(func(error) {})
@@ -124,7 +124,7 @@ func TestManyWaitingCommitsLeaveTheLogToTheWriteLoop(t *testing.T) {
 	tr := new(trace)
 	o := primaryWithRequest(tr, nil)
 	o.Lead.replicas[2] = &replicaState{member: o.MemberList.members[2], feed: new(replica.Feed), listed: true}
-	o.mark(string(rune(endMark)))
+	o.appendMark(string(rune(endMark)))
 	for range maxUnbatched + 1 {
 		o.term.Load().Commit(func(error) {})
 	}

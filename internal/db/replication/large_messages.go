@@ -20,8 +20,8 @@ import (
 // into the memory that the origin has announced (Request.OriginRoom).
 
 const (
-	// leastChecked is the size from which a message is checked.
-	leastChecked = 1 << 20
+	// minCheckedSize is the size from which a message is checked.
+	minCheckedSize = 1 << 20
 	// replyCopies is how often a reply exists on its origin: as a message, and in the buffer of the client.
 	replyCopies = 2
 	// declinedForMemory is the body of a reply with statusUnsuited. A build that does not know it ignores the body,
@@ -54,7 +54,7 @@ func (cs *Calls) SetReadOnly(s Service, test func(payload string) bool) {
 // AdmitMessage returns why this host refuses a message of a size that begins with head. It may wait for the collector.
 // After a refusal the caller skips the message, and calls ReceiveRefused instead of Receive.
 func (o *Replicator) AdmitMessage(head string, size int) (refusal error) {
-	if size < leastChecked || !o.HasViews() {
+	if size < minCheckedSize || !o.HasViews() {
 		return nil
 	}
 	in := valuecodec.Reader{Rest: head}
@@ -82,9 +82,9 @@ func (cs *Calls) refusalOfReply(id uint64, size, needed int) error {
 		return errReplySkipped
 	case cs.readOnly[c.service] != nil && cs.readOnly[c.service](stringOf(c.payload)):
 		return NoMemoryError{needed}
-	case c.service == barrier: // it has the outcomes of earlier writes, and maxAccount bounds it
+	case c.service == barrier: // it has the outcomes of earlier writes, and maxAccountBytes bounds it
 		return nil
-	case size <= maxCopied: // using the reserve below the system's limit is better than losing a popped job
+	case size <= maxInlinePayload: // using the reserve below the system's limit is better than losing a popped job
 		return nil
 	}
 	return errReplySkipped
@@ -99,16 +99,16 @@ func (o *Replicator) ReceiveRefused(from cache.NodeID, head string, refusal erro
 	in := valuecodec.Reader{Rest: head}
 	kind, id := in.Byte(), in.Uvarint64()
 	switch {
-	case m == nil || m.link == nil || !m.ordered || in.Bad != "":
+	case m == nil || m.link == nil || !m.replicates || in.Bad != "":
 		return errMessage
 	case kind == requestMessage:
 		o.declineForMemory(m, id, in.Uvarint64())
 	case kind == replyMessage:
-		o.Calls.takeSkippedReply(m, id, refusal, &then)
+		o.Calls.handleSkippedReply(m, id, refusal, &then)
 	default: // no other message is that large
 		return errMessage
 	}
-	o.probes.settle(m)
+	o.probes.clearIfAnswered(m)
 	return nil
 }
 
@@ -121,9 +121,9 @@ func (o *Replicator) declineForMemory(origin *member, id, epochNumber uint64) {
 	origin.link.Send(append(appendReplyHead(nil, id, s, 0), body...), true)
 }
 
-// takeDeclineForMemory sends a request again a few times before it fails. On a busy primary the memory is mostly held
+// handleDeclineForMemory sends a request again a few times before it fails. On a busy primary the memory is mostly held
 // by other large requests, which finish within moments.
-func (cs *Calls) takeDeclineForMemory(c *Call, then *callbacks) {
+func (cs *Calls) handleDeclineForMemory(c *Call, then *callbacks) {
 	c.declines++
 	if c.declines > declineRetries {
 		cs.finish(c, nil, NoMemoryError{len(c.payload)}, then)
@@ -133,7 +133,7 @@ func (cs *Calls) takeDeclineForMemory(c *Call, then *callbacks) {
 	c.at = time.Now().Add(declinePause) // sendWaiting counts its pause from this time
 }
 
-func (cs *Calls) takeSkippedReply(from *member, id uint64, refusal error, then *callbacks) {
+func (cs *Calls) handleSkippedReply(from *member, id uint64, refusal error, then *callbacks) {
 	c := cs.sent[id]
 	if c == nil || c.link != from.link || c.answered {
 		return

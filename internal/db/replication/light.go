@@ -16,7 +16,7 @@ import (
 type Light struct {
 	core       *core
 	memberList *MemberList
-	session    *session
+	session    *lightSession
 	reads      *Reads
 	views      *Views
 	calls      *Calls
@@ -63,14 +63,14 @@ func (l *Light) reconcile(then *callbacks) {
 	then.add(l.session.holder.Tidy)
 }
 
-// A session is the time in which a light host holds keys from one primary, over one link.
-type session struct {
+// A lightSession is the time in which a light host holds keys from one primary, over one link.
+type lightSession struct {
 	holder  *partial.Holder // nil unless this host is light
 	link    Link            // nil between two sessions
 	changes atomic.Uint64   // see PrimaryChanges
 }
 
-func (s *session) end() {
+func (s *lightSession) end() {
 	if s.link != nil {
 		s.holder.End()
 		s.link = nil

@@ -46,7 +46,7 @@ func (t *Ticks) renew(now time.Time) {
 		t.core.commandLock.Unlock()
 	} else if !t.queued && now.Sub(t.takenAt) > t.core.config.Silence/2 {
 		t.queued = true
-		t.core.queue.push(job{tick: true})
+		t.core.queue.push(executorJob{tick: true})
 	}
 }
 
@@ -84,7 +84,7 @@ func (t *Ticks) reconcile() {
 	if m == nil || m.tick == (Tick{}) {
 		return
 	}
-	if t.core.followed.whole && t.core.followed.applied >= m.tick.Logged {
+	if t.core.followed.complete && t.core.followed.applied >= m.tick.Logged {
 		t.reached.Store(m.tick.Time)
 		m.tick = Tick{}
 	}

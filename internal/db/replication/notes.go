@@ -54,12 +54,12 @@ func (n *Notes) reconcile() {
 func (n *Notes) Note(key, note string) {
 	mark := append(borrow.Take(1+binary.MaxVarintLen32+len(key)+len(note)), noteMark)
 	mark = append(valuecodec.AppendText(mark, key), note...)
-	n.core.mark(stringOf(mark))
+	n.core.appendMark(stringOf(mark))
 	borrow.Return(mark)
 }
 
 // ReadNote decodes a mark if it is a note.
-func (t target) ReadNote(mark string) (key string, caller uint64, isNote bool) {
+func (t subscriptionTarget) ReadNote(mark string) (key string, caller uint64, isNote bool) {
 	r := valuecodec.Reader{Rest: mark}
 	if r.Byte() != noteMark {
 		return "", 0, false

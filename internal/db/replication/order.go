@@ -27,25 +27,25 @@ import (
 // before it. What needs a later part is a method of the Order.
 type Replicator struct {
 	core
-	MemberList  MemberList  // the other members, their links, and which of them is the primary
-	session     session     // a light host's keys
-	Stalls      Stalls      // how promptly this host works
-	probes      probes      // the messages that make the kernel repeat a lost packet early
-	Ticks       Ticks       // the primary's time in the log
-	Reads       Reads       // the lease, and the reads that wait for a commit
-	Views       Views       // the rules of package view, their ballots and their record; the operator's requests
-	Heartbeats  Heartbeats  // the state that this member announces
-	Notes       Notes       // which client has made a change
-	Failovers   Failovers   // the handover on request, and that of a slow primary
-	Grants      Grants      // the primary's side of the light hosts
-	Syncs       Syncs       // how far the disk has the log
-	Lead        Lead        // the primary's side: followers, feeds, refills and commits
-	Calls       Calls       // the origin's side of requests: attempts, barriers and outcomes
-	Scripts     Scripts     // long scripts, and SCRIPT KILL
-	Light       Light       // a light host's view and lease
-	Executor    Executor    // writers, groups, and the requests that run here
-	Following   Following   // the follower's side: the subscription and the acknowledgements
-	Comparisons Comparisons // the comparison of copies by content
+	MemberList  MemberList   // the other members, their links, and which of them is the primary
+	session     lightSession // a light host's keys
+	Stalls      Stalls       // how promptly this host works
+	probes      probes       // the messages that make the kernel repeat a lost packet early
+	Ticks       Ticks        // the primary's time in the log
+	Reads       Reads        // the lease, and the reads that wait for a commit
+	Views       Views        // the rules of package view, their ballots and their record; the operator's requests
+	Heartbeats  Heartbeats   // the state that this member announces
+	Notes       Notes        // which client has made a change
+	Failovers   Failovers    // the handover on request, and that of a slow primary
+	Grants      Grants       // the primary's side of the light hosts
+	Syncs       Syncs        // how far the disk has the log
+	Lead        Lead         // the primary's side: followers, feeds, refills and commits
+	Calls       Calls        // the origin's side of requests: attempts, barriers and outcomes
+	Scripts     Scripts      // long scripts, and SCRIPT KILL
+	Light       Light        // a light host's view and lease
+	Executor    Executor     // writers, groups, and the requests that run here
+	Following   Following    // the follower's side: the subscription and the acknowledgements
+	Comparisons Comparisons  // the comparison of copies by content
 
 	hasOwnValues, peersAreEqual atomic.Bool // see peer_memory.go
 }
@@ -55,8 +55,8 @@ func New(c Config) *Replicator {
 	if c.Atomic == nil {
 		c.Atomic = func(bool) {}
 	}
-	o := &Replicator{core: core{config: c, poke: make(chan struct{}, 1)}}
-	o.MemberList = MemberList{core: &o.core, members: map[cache.NodeID]*member{}, vacant: time.Now()}
+	o := &Replicator{core: core{config: c, wakeup: make(chan struct{}, 1)}}
+	o.MemberList = MemberList{core: &o.core, members: map[cache.NodeID]*member{}, noPrimarySince: time.Now()}
 	o.Stalls = Stalls{core: &o.core, memberList: &o.MemberList}
 	o.probes = probes{core: &o.core, awaits: o.awaitsMessage, began: time.Now()}
 	o.Ticks = Ticks{core: &o.core, memberList: &o.MemberList}
@@ -73,13 +73,13 @@ func New(c Config) *Replicator {
 	o.Light = Light{core: &o.core, memberList: &o.MemberList, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
 	o.Executor = Executor{core: &o.core, memberList: &o.MemberList, ticks: &o.Ticks, reads: &o.Reads, grants: &o.Grants, calls: &o.Calls, lead: &o.Lead}
 	o.Following = Following{core: &o.core, memberList: &o.MemberList, probes: &o.probes, ticks: &o.Ticks, reads: &o.Reads, views: &o.Views, notes: &o.Notes, syncs: &o.Syncs, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor}
-	o.Comparisons = Comparisons{core: &o.core, ticks: &o.Ticks, reads: &o.Reads, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor, turn: make(chan struct{}, 1)}
-	o.queue = queue{executor: &o.Executor, poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
+	o.Comparisons = Comparisons{core: &o.core, ticks: &o.Ticks, reads: &o.Reads, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor, permit: make(chan struct{}, 1)}
+	o.queue = jobQueue{executor: &o.Executor, wakeup: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.Executor.Handle(comparison, o.Comparisons.answer)
 	o.watchdog = watchdog.Watchdog{Period: c.Silence / beatsPerSilence / 2, Delegate: o.delegate}
 	o.Calls.sent = map[uint64]*Call{}
 	o.state = State{compatState: ownCompatState}
-	o.life, o.endLife = context.WithCancel(context.Background())
+	o.runCtx, o.cancelRun = context.WithCancel(context.Background())
 	return o
 }
 
@@ -104,10 +104,10 @@ func (o *Replicator) Open(h Host) {
 		o.session.holder, o.state.Light = partial.NewHolder(h.Light), true
 	}
 	v.core.clock.began = time.Now()
-	v.recorder = recorder{save: h.Save, beforeSave: o.Syncs.syncBeforeView, saved: o.wake, stored: stored, latest: stored}
+	v.recorder = recordWriter{save: h.Save, beforeSave: o.Syncs.syncBeforeView, saved: o.wake, stored: stored, latest: stored}
 	v.stored = stored.Record
 	v.newMachine()
-	o.self, v.places = v.machine.Host, newPlaces(stored.Place, &h)
+	o.self, v.location = v.machine.Host, newLocationState(stored.Place, &h)
 	if stored.View != nil {
 		v.openBallot(stored.Ballot)
 		o.adopt(stored.View)
@@ -138,7 +138,7 @@ func (o *Replicator) Run(ctx context.Context) error {
 		case <-long:
 			o.Lead.trimLongLog()
 			continue
-		case <-o.poke:
+		case <-o.wakeup:
 		case <-timer.C:
 		}
 		timer.Reset(o.reconcile())
@@ -153,7 +153,7 @@ func (o *Replicator) close() {
 	o.mu.Lock()
 	defer o.unlock(&then)
 	o.closed = true
-	o.endLife()
+	o.cancelRun()
 	o.Lead.endTerm()
 	o.session.end()
 	if o.HasViews() {
@@ -199,7 +199,7 @@ func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	o.mu.Lock()
 	defer o.unlock(&then)
 	m := o.MemberList.members[from]
-	if m == nil || m.link == nil || !m.ordered {
+	if m == nil || m.link == nil || !m.replicates {
 		return errMessage
 	}
 	r := valuecodec.Reader{Rest: message}
@@ -229,13 +229,13 @@ func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	case partialMessage:
 		return o.receivePartial(m, r.Rest, &then)
 	case replyMessage:
-		o.Calls.takeReply(m, &r, &then)
+		o.Calls.handleReply(m, &r, &then)
 	case withdrawMessage:
-		o.Executor.takeWithdrawal(m, &r)
+		o.Executor.handleWithdrawal(m, &r)
 	default:
 		return errMessage
 	}
-	o.probes.settle(m)
+	o.probes.clearIfAnswered(m)
 	if r.Bad != "" {
 		return errMessage
 	}
@@ -278,15 +278,15 @@ func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 		m = &member{id: p.ID(), peer: p, gone: true}
 		o.MemberList.members[m.id] = m
 	}
-	m.link, m.ordered = l, hello != nil
-	m.beaten, m.confirmed = time.Time{}, 0
+	m.link, m.replicates = l, hello != nil
+	m.heartbeatSentAt, m.confirmed = time.Time{}, 0
 	m.outboundLoss, m.reportsLoss = lossMeter{}, false
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
-	o.MemberList.company.Store(true)
+	o.MemberList.hasPeers.Store(true)
 	if hello != nil {
-		o.takeState(m, *hello)
+		o.updateMemberState(m, *hello)
 		m.host, m.witness = hello.Host, hello.Witness
 	}
 	o.passRole(m)
@@ -305,7 +305,7 @@ func (o *Replicator) Unlinked(id cache.NodeID, l Link) {
 }
 
 func (o *Replicator) unlink(m *member, now time.Time) {
-	o.queue.push(job{abandon: m.link})
+	o.queue.push(executorJob{abandon: m.link})
 	o.Calls.orphanAll(m)
 	o.Lead.endFeed(m)
 	if o.followed.link == m.link {
@@ -319,8 +319,8 @@ func (o *Replicator) unlink(m *member, now time.Time) {
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
 }
 
-func (o *Replicator) takeState(m *member, s State) {
-	if s == m.state && !m.beaten.IsZero() { // a heartbeat
+func (o *Replicator) updateMemberState(m *member, s State) {
+	if s == m.state && !m.heartbeatSentAt.IsZero() { // a heartbeat
 		return
 	}
 	m.state = s
@@ -338,7 +338,7 @@ func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) e
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		return errMessage
 	}
-	o.takeState(m, h.State)
+	o.updateMemberState(m, h.State)
 	o.Ticks.receive(m, h.Tick)
 	o.Scripts.reconcile(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
@@ -363,7 +363,7 @@ func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) e
 	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
 	o.passRole(m)
 	m.lateSince = cmp.Or(m.lateSince, time.Now())
-	if v.core.clock.last-rules.Ack <= o.promptTime() {
+	if v.core.clock.last-rules.Ack <= o.maxGoodRoundTrip() {
 		m.lateSince = time.Time{}
 	}
 	return nil

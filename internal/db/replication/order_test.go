@@ -109,7 +109,7 @@ func FuzzReceive(f *testing.F) {
 // A reply travels in the urgent lane, and so may overtake its changes.
 func TestOriginAppliesBeforeReply(t *testing.T) {
 	o := newReplica(t, &fakeLink{})
-	o.followed.whole, o.followed.applied = true, 4
+	o.followed.complete, o.followed.applied = true, 4
 	got := ""
 	o.Calls.Submit(RESP, []byte("request"), func(reply []byte, _ error) { got = string(reply) })
 	o.Calls.Flush()

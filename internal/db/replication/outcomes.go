@@ -24,40 +24,40 @@ func (p logPlace) after(other logPlace) bool {
 	return p.epochNumber > other.epochNumber || (p.epochNumber == other.epochNumber && p.index > other.index)
 }
 
-// A ledger has the outcomes of other members' requests that this copy's log has had.
-type ledger struct {
+// A outcomeLedger has the outcomes of other members' requests that this copy's log has had.
+type outcomeLedger struct {
 	mu       sync.Mutex // guards what follows; no lock is taken under it
 	since    logPlace   // every mark after it has been noted; zero if there is no such place
-	accounts map[cache.NodeID]*account
+	accounts map[cache.NodeID]*originAccount
 }
 
-// An account is the part of a ledger for one origin.
-type account struct {
-	outcomes  []outcome // in the order of the log
+// An originAccount is the part of a ledger for one origin.
+type originAccount struct {
+	outcomes  []requestOutcome // in the order of the log
 	bytes     int
 	forgotten uint64       // the largest id that was dropped without a confirmation
 	confirmed confirmation // the latest, which may have overtaken the log
 }
 
-// An outcome is what is known of one request.
-type outcome struct {
+// An requestOutcome is what is known of one request.
+type requestOutcome struct {
 	id    uint64
-	fate  fate
+	fate  requestFate
 	reply string
 }
 
 // The fates of a request. These are wire numbers.
-type fate byte
+type requestFate byte
 
 const (
-	fateUnknown fate = iota
+	fateUnknown requestFate = iota
 	fateNotRun
 	fateAnswered
 	fateReplyLost // it has run
 )
 
 // fateOfMarked returns that of a request in an end mark.
-func fateOfMarked(hasReply bool) fate {
+func fateOfMarked(hasReply bool) requestFate {
 	if hasReply {
 		return fateAnswered
 	}
@@ -65,12 +65,12 @@ func fateOfMarked(hasReply bool) fate {
 }
 
 const (
-	// maxAccount bounds the bytes that are kept for an origin whose confirmations do not arrive.
-	maxAccount    = 2 * maxRecordedOfWrite
-	outcomeWeight = 32
+	// maxAccountBytes bounds the bytes that are kept for an origin whose confirmations do not arrive.
+	maxAccountBytes = 2 * maxLoggedWriteReply
+	outcomeWeight   = 32
 )
 
-func (o outcome) weight() int { return outcomeWeight + len(o.reply) }
+func (o requestOutcome) weight() int { return outcomeWeight + len(o.reply) }
 
 // A confirmation says that an origin needs no outcome of its requests up to an id, except the open ones.
 type confirmation struct {
@@ -84,7 +84,7 @@ func (c *confirmation) covers(id uint64) bool {
 }
 
 // begin says that no mark will be skipped from a place on. An earlier such place stays.
-func (l *ledger) begin(at logPlace) {
+func (l *outcomeLedger) begin(at logPlace) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.since == (logPlace{}) {
@@ -93,26 +93,26 @@ func (l *ledger) begin(at logPlace) {
 }
 
 // reset follows the loss of the copy, whose last records may belong to no history.
-func (l *ledger) reset() {
+func (l *outcomeLedger) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.since, l.accounts = logPlace{}, nil
 }
 
-func (l *ledger) accountOf(origin cache.NodeID) *account {
+func (l *outcomeLedger) accountOf(origin cache.NodeID) *originAccount {
 	if l.accounts == nil {
-		l.accounts = map[cache.NodeID]*account{}
+		l.accounts = map[cache.NodeID]*originAccount{}
 	}
 	a := l.accounts[origin]
 	if a == nil {
-		a = new(account)
+		a = new(originAccount)
 		l.accounts[origin] = a
 	}
 	return a
 }
 
 // note keeps an outcome and its reply.
-func (l *ledger) note(origin cache.NodeID, o outcome) {
+func (l *outcomeLedger) note(origin cache.NodeID, o requestOutcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.accountOf(origin)
@@ -121,14 +121,14 @@ func (l *ledger) note(origin cache.NodeID, o outcome) {
 	}
 	a.outcomes = append(a.outcomes, o)
 	a.bytes += o.weight()
-	a.shrink(maxAccount)
+	a.shrink(maxAccountBytes)
 }
 
 // shrink forgets the oldest outcomes.
-func (a *account) shrink(bytes int) {
+func (a *originAccount) shrink(bytes int) {
 	for a.bytes > bytes {
 		oldest := a.outcomes[0]
-		a.outcomes[0] = outcome{}
+		a.outcomes[0] = requestOutcome{}
 		a.outcomes = a.outcomes[1:]
 		a.bytes -= oldest.weight()
 		a.forgotten = max(a.forgotten, oldest.id)
@@ -138,7 +138,7 @@ func (a *account) shrink(bytes int) {
 	}
 }
 
-func (l *ledger) receiveConfirmation(origin cache.NodeID, in *valuecodec.Reader) {
+func (l *outcomeLedger) receiveConfirmation(origin cache.NodeID, in *valuecodec.Reader) {
 	c := confirmation{last: in.Uvarint64()}
 	for id := uint64(0); in.Rest != "" && in.Bad == ""; {
 		id += in.Uvarint64()
@@ -149,12 +149,12 @@ func (l *ledger) receiveConfirmation(origin cache.NodeID, in *valuecodec.Reader)
 	}
 }
 
-func (l *ledger) confirm(origin cache.NodeID, c confirmation) {
+func (l *outcomeLedger) confirm(origin cache.NodeID, c confirmation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.accountOf(origin)
 	a.confirmed = c
-	a.outcomes = slices.DeleteFunc(a.outcomes, func(o outcome) bool {
+	a.outcomes = slices.DeleteFunc(a.outcomes, func(o requestOutcome) bool {
 		covered := c.covers(o.id)
 		if covered {
 			a.bytes -= o.weight()
@@ -167,14 +167,14 @@ func (l *ledger) confirm(origin cache.NodeID, c confirmation) {
 }
 
 // origins returns those that have an account.
-func (l *ledger) origins() []cache.NodeID {
+func (l *outcomeLedger) origins() []cache.NodeID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Keys(l.accounts))
 }
 
 // forget drops the outcomes of an origin that may still ask for them.
-func (l *ledger) forget(origin cache.NodeID) {
+func (l *outcomeLedger) forget(origin cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.accountOf(origin)
@@ -183,18 +183,18 @@ func (l *ledger) forget(origin cache.NodeID) {
 }
 
 // close drops the account of a process that has ended.
-func (l *ledger) close(origin cache.NodeID) {
+func (l *outcomeLedger) close(origin cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.accounts, origin)
 }
 
 // answer returns a fate and a reply for each request of an inquiry.
-func (l *ledger) answer(origin cache.NodeID, inquiry string) (answer []byte) {
+func (l *outcomeLedger) answer(origin cache.NodeID, inquiry string) (answer []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.accountOf(origin)
-	byID := make(map[uint64]outcome, len(a.outcomes))
+	byID := make(map[uint64]requestOutcome, len(a.outcomes))
 	for _, o := range a.outcomes {
 		byID[o.id] = o
 	}
@@ -251,7 +251,7 @@ func (cs *Calls) recordOutcomes(outcomes string) {
 			return
 		}
 		if node != cs.core.config.Node {
-			cs.core.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)})
+			cs.core.ledger.note(node, requestOutcome{id, fateOfMarked(included), strings.Clone(reply)})
 			continue
 		}
 		c := cs.sent[id]
@@ -264,7 +264,7 @@ func (cs *Calls) recordOutcomes(outcomes string) {
 			continue
 		}
 		c.reply, c.hasReply = strings.Clone(reply), true
-		if cs.core.followed.whole && c.service != barrier && !delayed {
+		if cs.core.followed.complete && c.service != barrier && !delayed {
 			cs.logged = append(cs.logged, loggedCall{c.id, cs.core.log.Index()})
 		}
 	}
@@ -278,7 +278,7 @@ func (cs *Calls) reconcileOutcomes(now time.Time) {
 	cs.confirmedAt = now
 	cs.sendConfirmations()
 	for _, origin := range cs.core.ledger.origins() {
-		confirms := func(m *member) bool { return m.process == origin && m.ordered }
+		confirms := func(m *member) bool { return m.process == origin && m.replicates }
 		if cs.memberList.find(confirms) == nil {
 			cs.core.ledger.forget(origin)
 		}
@@ -288,7 +288,7 @@ func (cs *Calls) reconcileOutcomes(now time.Time) {
 func (cs *Calls) sendConfirmations() {
 	var message []byte
 	for _, m := range cs.memberList.members {
-		if !m.votes() || m.state.Light || m.confirmed == cs.ended {
+		if !m.participates() || m.state.Light || m.confirmed == cs.ended {
 			continue
 		}
 		if message == nil {

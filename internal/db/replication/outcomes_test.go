@@ -12,16 +12,16 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-func ask(l *ledger, id uint64, notBefore logPlace) outcome {
-	c := &Call{attempt: attempt{id: id, epochNumber: notBefore.epochNumber, notBefore: notBefore.index}}
+func ask(l *outcomeLedger, id uint64, notBefore logPlace) requestOutcome {
+	c := &Call{callAttempt: callAttempt{id: id, epochNumber: notBefore.epochNumber, notBefore: notBefore.index}}
 	in := valuecodec.Reader{Rest: string(l.answer(7, string(inquiryAbout([]*Call{c}))))}
-	return outcome{id: id, fate: fate(in.Byte()), reply: in.Text()}
+	return requestOutcome{id: id, fate: requestFate(in.Byte()), reply: in.Text()}
 }
 
 // A wrong fateNotRun would run a request twice.
 func TestLedgerDeniesOnlyWhatItWouldHaveSeen(t *testing.T) {
-	var l ledger
-	expect := func(id uint64, notBefore logPlace, want fate) {
+	var l outcomeLedger
+	expect := func(id uint64, notBefore logPlace, want requestFate) {
 		t.Helper()
 		if got := ask(&l, id, notBefore).fate; got != want {
 			t.Errorf("request %d after %v has the fate %d, want %d", id, notBefore, got, want)
@@ -36,10 +36,10 @@ func TestLedgerDeniesOnlyWhatItWouldHaveSeen(t *testing.T) {
 	expect(1, logPlace{3, 9}, fateUnknown)
 	expect(1, logPlace{2, 99}, fateUnknown)
 
-	l.note(7, outcome{2, fateAnswered, "job"})
+	l.note(7, requestOutcome{2, fateAnswered, "job"})
 	expect(2, logPlace{2, 99}, fateAnswered)
 	for id := range uint64(2) {
-		l.note(7, outcome{3 + id, fateAnswered, strings.Repeat("x", maxRecordedOfWrite)})
+		l.note(7, requestOutcome{3 + id, fateAnswered, strings.Repeat("x", maxLoggedWriteReply)})
 	}
 	expect(2, start, fateUnknown)
 	expect(4, start, fateAnswered)
@@ -63,13 +63,13 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	origin.Calls.sendConfirmations()
 
 	keeper := newReplica(t, new(fakeLink))
-	keeper.ledger.note(2, outcome{1, fateAnswered, "confirmed"})
-	keeper.ledger.note(2, outcome{2, fateAnswered, "open"})
+	keeper.ledger.note(2, requestOutcome{1, fateAnswered, "confirmed"})
+	keeper.ledger.note(2, requestOutcome{2, fateAnswered, "open"})
 	if err := keeper.Receive(2, link.sent[len(link.sent)-1]); err != nil {
 		t.Fatal(err)
 	}
-	keeper.ledger.note(2, outcome{3, fateAnswered, "confirmed before its mark"})
-	keeper.ledger.note(2, outcome{5, fateAnswered, "later"})
+	keeper.ledger.note(2, requestOutcome{3, fateAnswered, "confirmed before its mark"})
+	keeper.ledger.note(2, requestOutcome{5, fateAnswered, "later"})
 	if kept := keeper.ledger.accounts[2].outcomes; len(kept) != 2 || kept[0].id != 2 || kept[1].id != 5 {
 		t.Errorf("the ledger keeps %v", kept)
 	}
@@ -80,7 +80,7 @@ func TestPrimaryWithoutALedger(t *testing.T) {
 	for _, fullSyncDone := range []bool{false, true} {
 		link := new(fakeLink)
 		o := newReplica(t, link)
-		o.followed.whole = true
+		o.followed.complete = true
 		var reply string
 		var failure error
 		o.Calls.Submit(RESP, nil, func(b []byte, err error) { reply, failure = string(b), err })
@@ -115,7 +115,7 @@ func TestFateOfASpan(t *testing.T) {
 		o := New(Config{})
 		c.successor.EpochID = next
 		epochs := []view.Epoch{{EpochID: before}, {EpochID: own, Start: at(before)}, c.successor}
-		o.Lead.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, doubts: 1})
+		o.Lead.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, dataDiscards: 1})
 		kept, undone := Span{&Term{lead: &o.Lead, epoch: own}, c.from, c.to}.Fate()
 		if kept != c.kept || undone != c.undone {
 			t.Errorf("%+v: kept %v, undone %v", c, kept, undone)

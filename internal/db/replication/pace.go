@@ -24,9 +24,9 @@ func (p pace) outpaces(other pace) bool {
 	return !p.slow && other.slow && other.delay > max(slowDelay, paceFactor*p.delay)
 }
 
-// A gauge derives a pace from samples of a delay. It judges the average of each window, so a single long pause
+// A paceGauge derives a pace from samples of a delay. It judges the average of each window, so a single long pause
 // is one strike, and makes no host slow.
-type gauge struct {
+type paceGauge struct {
 	pace
 	windows   int // that have ended, up to maxStrikes
 	strikes   int // slow windows less prompt ones, from 0 to maxStrikes
@@ -46,7 +46,7 @@ const (
 	firstProbation, maxProbation = 2 * time.Second, 5 * time.Minute
 )
 
-func (g *gauge) add(now time.Time, delay time.Duration) {
+func (g *paceGauge) add(now time.Time, delay time.Duration) {
 	if g.began.IsZero() {
 		g.began = now
 	}
@@ -57,9 +57,9 @@ func (g *gauge) add(now time.Time, delay time.Duration) {
 }
 
 // isMeasured reports whether the samples so far would have shown a slow host.
-func (g *gauge) isMeasured() bool { return g.windows == maxStrikes }
+func (g *paceGauge) isMeasured() bool { return g.windows == maxStrikes }
 
-func (g *gauge) endWindow(now time.Time) {
+func (g *paceGauge) endWindow(now time.Time) {
 	average := g.sum / time.Duration(g.samples)
 	g.began, g.sum, g.samples = now, 0, 0
 	g.delay, g.windows = (g.delay+average)/2, min(g.windows+1, maxStrikes)

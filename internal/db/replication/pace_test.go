@@ -9,7 +9,7 @@ import (
 
 // A gaugeRun gives a gauge ten samples a second.
 type gaugeRun struct {
-	gauge
+	paceGauge
 	now time.Time
 }
 

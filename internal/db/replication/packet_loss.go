@@ -61,7 +61,7 @@ func (r *MemberList) lossyLinks(now time.Time) (lossy []cache.NodeID) {
 	v := r.core.View()
 	measures := len(v.Voters()) > 2
 	for _, m := range r.members {
-		if !measures || !m.votes() || !v.Host(m.received.ID).Votes {
+		if !measures || !m.participates() || !v.Host(m.received.ID).Votes {
 			m.outboundLoss = lossMeter{}
 			continue
 		}

@@ -48,7 +48,7 @@ func (f *Following) ackToOrigins(then *callbacks) {
 			continue
 		}
 		ack := binary.AppendUvarint(append(make([]byte, 0, 32), peerAckMessage), f.epoch.First)
-		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), f.syncs.stored())
+		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), f.syncs.ackableIndex())
 		link := m.link
 		then.add(func() { link.Send(ack, true) })
 	}
@@ -61,7 +61,7 @@ func (f *Following) receivePeerAck(m *member, in *valuecodec.Reader, then *callb
 		return
 	}
 	m.acked = ack
-	if f.core.followed.whole {
+	if f.core.followed.complete {
 		f.commitByPeers(then)
 	}
 }
@@ -111,7 +111,7 @@ func (cs *Calls) answerLogged() {
 }
 
 // noteOrigin has the next acknowledgement go to the origin of a request too, if the primary waits for that origin.
-func (f *followed) noteOrigin(process cache.NodeID) {
+func (f *followState) noteOrigin(process cache.NodeID) {
 	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
 		f.origins = append(f.origins, process)
 	}

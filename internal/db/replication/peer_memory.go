@@ -24,7 +24,7 @@ func (o *Replicator) reconcilePeerMemory() {
 	if v == nil {
 		return
 	}
-	equal := o.MemberList.find(func(m *member) bool { return m.votes() && !m.witness && !m.state.OnlyLogged }) == nil
+	equal := o.MemberList.find(func(m *member) bool { return m.participates() && !m.witness && !m.state.OnlyLogged }) == nil
 	var least Room
 	for _, h := range v.Hosts {
 		switch m := o.MemberList.linkedProcess(h.Process); {

@@ -23,13 +23,13 @@ type probes struct {
 	began time.Time // probes carry the time since then
 }
 
-// A probing is the state of the probes on a member's link.
-type probing struct {
-	alarm Alarm         // nil until it is needed; it is set unless due is zero
-	trip  time.Duration // the shortest round trip of a probe; 0 before the first
-	due   time.Time     // when the answer counts as late; zero if none is expected
-	gap   time.Duration // between the last probe and due
-	asked bool          // the member has sent a probe, so an answer for it is late
+// A probeState is the state of the probes on a member's link.
+type probeState struct {
+	alarm        Alarm         // nil until it is needed; it is set unless due is zero
+	minRoundTrip time.Duration // the shortest round trip of a probe; 0 before the first
+	due          time.Time     // when the answer counts as late; zero if none is expected
+	gap          time.Duration // between the last probe and due
+	asked        bool          // the member has sent a probe, so an answer for it is late
 }
 
 const (
@@ -48,7 +48,7 @@ func (p *probes) expect(m *member) {
 	if state.alarm == nil {
 		state.alarm = m.link.NewAlarm(func() { p.sendDue(m) })
 	}
-	gap := probeSlack + 2*state.trip
+	gap := probeSlack + 2*state.minRoundTrip
 	due := time.Now().Add(gap)
 	if state.due.IsZero() || due.Before(state.due) { // overlapping writes share an alarm, which then rings early
 		state.alarm.Set(gap)
@@ -56,8 +56,8 @@ func (p *probes) expect(m *member) {
 	state.gap, state.due = gap, due
 }
 
-// settle clears the alarm of a member that has answered. m may be nil.
-func (p *probes) settle(m *member) {
+// clearIfAnswered clears the alarm of a member that has answered. m may be nil.
+func (p *probes) clearIfAnswered(m *member) {
 	if m != nil && !m.probing.due.IsZero() && !p.awaits(m) {
 		m.probing.due = time.Time{}
 		m.probing.alarm.Clear()
@@ -65,11 +65,11 @@ func (p *probes) settle(m *member) {
 }
 
 // end follows the end of the link.
-func (state *probing) end() {
+func (state *probeState) end() {
 	if state.alarm != nil {
 		state.alarm.Close()
 	}
-	*state = probing{}
+	*state = probeState{}
 }
 
 func (p *probes) sendDue(m *member) {
@@ -100,7 +100,7 @@ func (p *probes) receivePong(m *member, in *valuecodec.Reader) {
 	trip := time.Since(p.began) - time.Duration(in.Uvarint64())
 	// The bound keeps the first echo of a host that was paused from ending the probes, which alone could correct it.
 	trip = min(trip, maxProbeGap/4)
-	if in.Bad == "" && trip > 0 && (m.probing.trip == 0 || trip < m.probing.trip) {
-		m.probing.trip = trip
+	if in.Bad == "" && trip > 0 && (m.probing.minRoundTrip == 0 || trip < m.probing.minRoundTrip) {
+		m.probing.minRoundTrip = trip
 	}
 }

@@ -24,7 +24,7 @@ type Reads struct {
 	relays  atomic.Bool  // a primary acts, and would run the commands of this member
 	served  atomic.Bool  // it has had a lease or relayed since the start, and has not been removed
 	alone   atomic.Bool  // it leads, and has no followers, light hosts or files
-	waiting []read
+	waiting []pendingRead
 
 	// awaitGroup says that one of those has seen a part of the open group, which no flush has sent. The end of the group
 	// has to, since its writer may in turn wait for that reader, as a client does for the writer of a tier.
@@ -72,8 +72,8 @@ func (rs *Reads) UncommittedAny() (ticket uint64) {
 	return rs.core.log.UncommittedAny()
 }
 
-// A read is a result that waits for the other copies.
-type read struct {
+// A pendingRead is a result that waits for the other copies.
+type pendingRead struct {
 	ticket uint64
 	since  time.Time
 	done   func(error)
@@ -86,8 +86,8 @@ func (rs *Reads) CommitRead(ticket uint64, done func(error)) {
 	var then callbacks
 	rs.core.mu.Lock()
 	defer rs.core.unlock(&then)
-	r := read{ticket, time.Now(), done}
-	ended := rs.end(r, &then)
+	r := pendingRead{ticket, time.Now(), done}
+	ended := rs.tryFinish(r, &then)
 	if ended {
 		return
 	}
@@ -98,13 +98,13 @@ func (rs *Reads) CommitRead(ticket uint64, done func(error)) {
 	}
 }
 
-func (rs *Reads) end(r read, then *callbacks) (ended bool) {
+func (rs *Reads) tryFinish(r pendingRead, then *callbacks) (ended bool) {
 	var err error
 	switch index, valid := rs.core.log.IndexOf(r.ticket); {
 	case valid && index <= rs.core.log.Committed():
 	case rs.core.closed:
 		err = cache.ErrClosed
-	case !valid || rs.core.reconciled.Sub(r.since) > maxVacancy:
+	case !valid || rs.core.reconciled.Sub(r.since) > maxNoPrimaryWait:
 		err = errUnconfirmed
 	default:
 		return false
@@ -114,7 +114,7 @@ func (rs *Reads) end(r read, then *callbacks) (ended bool) {
 }
 
 func (rs *Reads) advance(then *callbacks) {
-	rs.waiting = slices.DeleteFunc(rs.waiting, func(r read) bool { return rs.end(r, then) })
+	rs.waiting = slices.DeleteFunc(rs.waiting, func(r pendingRead) bool { return rs.tryFinish(r, then) })
 }
 
 // A read needs no gate if the changes under way concern other keys. It calls LastWhole first, and UnchangedSince last.

@@ -20,30 +20,30 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A record is the content of a host's file. That has it twice, as lines of JSON, since a host without it loses its place.
-type record struct {
+// A hostRecord is the content of a host's file. That has it twice, as lines of JSON, since a host without it loses its place.
+type hostRecord struct {
 	Version int `json:"version"`
 	view.Record
 	Ballot   *ballot.State `json:"ballot,omitempty"`
-	Place    place         `json:"place"`
+	Place    hostLocation  `json:"place"`
 	Checksum uint32        `json:"checksum,omitempty"` // CRC-32 of the line without this field
 }
 
 const recordVersion = 1
 
-func (r record) checksum() uint32 {
+func (r hostRecord) checksum() uint32 {
 	r.Checksum = 0
 	text, _ := json.Marshal(&r) // none of its types can fail
 	return crc32.ChecksumIEEE(text)
 }
 
-func (r record) encode() []byte {
+func (r hostRecord) encode() []byte {
 	r.Checksum = r.checksum()
 	text, _ := json.Marshal(&r)
 	return bytes.Repeat(append(text, '\n'), 2)
 }
 
-func decodeRecord(text []byte) (r record, err error) {
+func decodeRecord(text []byte) (r hostRecord, err error) {
 	r, err = decodeLine(text[:len(text)/2])
 	if err != nil {
 		return decodeLine(text[len(text)/2:])
@@ -51,19 +51,19 @@ func decodeRecord(text []byte) (r record, err error) {
 	return r, nil
 }
 
-func decodeLine(text []byte) (r record, err error) {
+func decodeLine(text []byte) (r hostRecord, err error) {
 	if err := json.Unmarshal(text, &r); err != nil {
-		return record{}, err
+		return hostRecord{}, err
 	}
 	if r.Version != recordVersion {
-		return record{}, fmt.Errorf("it has version %d, and this release reads %d", r.Version, recordVersion)
+		return hostRecord{}, fmt.Errorf("it has version %d, and this release reads %d", r.Version, recordVersion)
 	}
 	if r.Checksum != r.checksum() {
-		return record{}, errors.New("its checksum is wrong")
+		return hostRecord{}, errors.New("its checksum is wrong")
 	}
 	r.Checksum = 0
 	if err := r.View.Check(); err != nil || r.Host > view.MaxHostID {
-		return record{}, cmp.Or(err, errors.New("an invalid host"))
+		return hostRecord{}, cmp.Or(err, errors.New("an invalid host"))
 	}
 	return r, nil
 }
@@ -74,22 +74,22 @@ func ReadRecord(text []byte) (view.Record, error) {
 	return r.Record, err
 }
 
-// A recorder stores records. A slow disk delays a review only briefly: the host goes on while the write is
+// A recordWriter stores records. A slow disk delays a review only briefly: the host goes on while the write is
 // under way, and only its votes wait. It belongs to the goroutine of the reviews.
-type recorder struct {
+type recordWriter struct {
 	save       func([]byte) error
 	beforeSave func() // is called before each write, in its goroutine
 	saved      func() // is called after each write
-	latest     record
-	stored     record
-	writing    record
+	latest     hostRecord
+	stored     hostRecord
+	writing    hostRecord
 	result     chan error // nil unless a write is under way
 	retryAt    time.Time
 	problem    atomic.Pointer[string] // why the latest is not on disk, or nil
 }
 
 // store waits for the disk, unless that has failed to keep up already.
-func (r *recorder) store(latest record, maxWait time.Duration) {
+func (r *recordWriter) store(latest hostRecord, maxWait time.Duration) {
 	r.latest = latest
 	if r.isSaved() || r.result != nil || time.Now().Before(r.retryAt) {
 		return
@@ -106,17 +106,17 @@ func (r *recorder) store(latest record, maxWait time.Duration) {
 }
 
 // repeat has the latest record written once more.
-func (r *recorder) repeat() { r.stored = record{} }
+func (r *recordWriter) repeat() { r.stored = hostRecord{} }
 
 // isSaved reports whether the latest record is on disk, or no disk is used.
-func (r *recorder) isSaved() bool {
+func (r *recordWriter) isSaved() bool {
 	if len(r.result) > 0 {
 		r.finish(<-r.result)
 	}
 	return r.save == nil || (r.result == nil && r.stored == r.latest)
 }
 
-func (r *recorder) await(maxWait time.Duration) {
+func (r *recordWriter) await(maxWait time.Duration) {
 	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	select {
@@ -127,11 +127,11 @@ func (r *recorder) await(maxWait time.Duration) {
 	}
 }
 
-func (r *recorder) finish(err error) {
+func (r *recordWriter) finish(err error) {
 	r.result = nil
 	if err != nil {
 		r.problem.Store(new(err.Error()))
-		r.stored, r.retryAt = record{}, time.Now().Add(time.Second) // the file may have either record
+		r.stored, r.retryAt = hostRecord{}, time.Now().Add(time.Second) // the file may have either record
 		return
 	}
 	r.stored = r.writing
@@ -139,7 +139,7 @@ func (r *recorder) finish(err error) {
 }
 
 // close makes a last attempt.
-func (r *recorder) close(maxWait time.Duration) {
+func (r *recordWriter) close(maxWait time.Duration) {
 	if r.result != nil {
 		r.await(maxWait)
 	}
@@ -156,8 +156,8 @@ func (v *Views) FilesClosed() {
 	}
 }
 
-// A marker tells the files which position their records amount to.
-type marker struct {
+// A fileMarker tells the files which position their records amount to.
+type fileMarker struct {
 	files Files // may be nil
 
 	mu   sync.Mutex // guards what follows
@@ -166,7 +166,7 @@ type marker struct {
 }
 
 // mark is exact if no write is between the log and the files.
-func (m *marker) mark(log *replica.Log, exact bool) {
+func (m *fileMarker) mark(log *replica.Log, exact bool) {
 	if m.files == nil {
 		return
 	}

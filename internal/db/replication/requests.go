@@ -34,7 +34,7 @@ type Executor struct {
 	calls      *Calls
 	lead       *Lead
 
-	group     group
+	group     writeGroup
 	valueRefs valueRefSource
 }
 
@@ -105,16 +105,16 @@ type requestKey struct {
 }
 
 // The outcomes of a request. These are wire numbers.
-type status byte
+type replyStatus byte
 
 const (
-	statusDone status = iota
+	statusDone replyStatus = iota
 	statusNotRun
 	statusUnsuited
 	statusInDoubt
 )
 
-func statusOf(err error) status {
+func statusOf(err error) replyStatus {
 	switch err {
 	case nil:
 		return statusDone
@@ -140,7 +140,7 @@ func (r *Request) Answer(reply []byte) {
 		r.checkAnswer()
 	}
 	g := &r.executor.group
-	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.executor.core.log.Index() != r.began})
+	g.answers = append(g.answers, groupAnswer{request: r, reply: reply, hasEffect: r.published || r.executor.core.log.Index() != r.began})
 	g.bytes += len(reply)
 	if r.withdraw != nil {
 		delete(r.executor.core.queue.parked, r.requestKey)
@@ -205,7 +205,7 @@ func (r *Request) Park(withdraw func()) {
 	r.withdraw = withdraw
 	r.executor.core.queue.parked[r.requestKey] = r
 	if r.Local() {
-		r.executor.calls.parkedOwn(r.id)
+		r.executor.calls.noteParkedLocally(r.id)
 	}
 }
 
@@ -215,7 +215,7 @@ func (r *Request) Defer() { r.executor.reply(r, statusNotRun, 0, nil) }
 // Decline fails a request that has had no effect.
 func (r *Request) Decline() { r.executor.reply(r, statusUnsuited, 0, nil) }
 
-func (e *Executor) reply(r *Request, s status, position uint64, reply []byte) {
+func (e *Executor) reply(r *Request, s replyStatus, position uint64, reply []byte) {
 	e.holdReply(r, s, position, reply)
 	if !r.Local() {
 		r.link.Wake()
@@ -223,14 +223,14 @@ func (e *Executor) reply(r *Request, s status, position uint64, reply []byte) {
 }
 
 // holdReply leaves a reply to the next flush of its link, so that it shares a packet with the log.
-func (e *Executor) holdReply(r *Request, s status, position uint64, reply []byte) {
+func (e *Executor) holdReply(r *Request, s replyStatus, position uint64, reply []byte) {
 	if r.Local() {
-		e.calls.takeOwnReply(r.id, s, reply)
+		e.calls.handleLocalReply(r.id, s, reply)
 		return
 	}
-	message := borrow.Take(2 + 2*binary.MaxVarintLen64 + min(len(reply), maxRecorded))
+	message := borrow.Take(2 + 2*binary.MaxVarintLen64 + min(len(reply), maxLoggedReply))
 	message = appendReplyHead(message, r.id, s, position)
-	if len(reply) > maxCopied {
+	if len(reply) > maxInlinePayload {
 		r.link.SendLong(message, reply)
 		return
 	}
@@ -239,13 +239,13 @@ func (e *Executor) holdReply(r *Request, s status, position uint64, reply []byte
 	borrow.Return(message)
 }
 
-func appendReplyHead(message []byte, id uint64, s status, position uint64) []byte {
+func appendReplyHead(message []byte, id uint64, s replyStatus, position uint64) []byte {
 	message = binary.AppendUvarint(append(message, replyMessage), id)
 	return binary.AppendUvarint(append(message, byte(s)), position)
 }
 
-// A job is the next thing to run under the gate. One field is set.
-type job struct {
+// A executorJob is the next thing to run under the gate. One field is set.
+type executorJob struct {
 	request   *Request
 	resume    *Request // see Postpone
 	call      func()   // see PostponeFor
@@ -255,39 +255,39 @@ type job struct {
 	tick      bool // see ticks.renew
 }
 
-// queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
-type queue struct {
-	executor *Executor // answers the requests
-	handlers [services]atomic.Pointer[Handler]
-	decoders [services]atomic.Pointer[Decoder]
-	poke     chan struct{}
-	parked   map[requestKey]*Request // guarded by the gate
-	served   atomic.Bool             // the executor's goroutine is awake
-	loops    sync.WaitGroup          // that are running jobs
+// jobQueue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
+type jobQueue struct {
+	executor      *Executor // answers the requests
+	handlers      [services]atomic.Pointer[Handler]
+	decoders      [services]atomic.Pointer[Decoder]
+	wakeup        chan struct{}
+	parked        map[requestKey]*Request // guarded by the gate
+	executorAwake atomic.Bool             // the executor's goroutine is awake
+	loops         sync.WaitGroup          // that are running jobs
 
 	mu      sync.Mutex // guards what follows; no lock is taken under it
 	stopped bool
-	jobs    []job
+	jobs    []executorJob
 	next    int // the index of the first that has not been taken
 }
 
 // push adds a job for the executor's goroutine.
-func (q *queue) push(j job) {
+func (q *jobQueue) push(j executorJob) {
 	q.add(j)
 	q.wake()
 }
 
 // add adds a job that the caller will run, unless it calls wake.
-func (q *queue) add(j job) {
+func (q *jobQueue) add(j executorJob) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.jobs = append(q.jobs, j)
 }
 
-func (q *queue) wake() { sleep.Wake(q.poke) }
+func (q *jobQueue) wake() { sleep.Wake(q.wakeup) }
 
 // admitLoop counts a loop in q.loops, unless the executor has stopped.
-func (q *queue) admitLoop() (admitted bool) {
+func (q *jobQueue) admitLoop() (admitted bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.stopped {
@@ -297,27 +297,27 @@ func (q *queue) admitLoop() (admitted bool) {
 }
 
 // stop returns when no loop runs jobs any more.
-func (q *queue) stop() {
+func (q *jobQueue) stop() {
 	q.mu.Lock()
 	q.stopped = true
 	q.mu.Unlock()
 	q.loops.Wait()
 }
 
-func (q *queue) pending() bool {
+func (q *jobQueue) pending() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.next < len(q.jobs)
 }
 
 // pop takes one job at a time, so that those behind a long script can still be sent back.
-func (q *queue) pop() (j job, found bool) {
+func (q *jobQueue) pop() (j executorJob, found bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.next == len(q.jobs) {
 		return j, false
 	}
-	j, q.jobs[q.next] = q.jobs[q.next], job{}
+	j, q.jobs[q.next] = q.jobs[q.next], executorJob{}
 	q.next++
 	if 2*q.next >= len(q.jobs) {
 		q.jobs, q.next = slices.Delete(q.jobs, 0, q.next), 0
@@ -326,10 +326,10 @@ func (q *queue) pop() (j job, found bool) {
 }
 
 // takeRequests takes the requests of clients out of the queue.
-func (q *queue) takeRequests() (taken []*Request) {
+func (q *jobQueue) takeRequests() (taken []*Request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool {
+	q.jobs = slices.DeleteFunc(q.jobs, func(j executorJob) bool {
 		ofClient := j.request != nil && j.request.service != barrier
 		if ofClient {
 			taken = append(taken, j.request)
@@ -339,10 +339,10 @@ func (q *queue) takeRequests() (taken []*Request) {
 	return taken
 }
 
-func (e *Executor) takeWithdrawal(from *member, in *valuecodec.Reader) {
+func (e *Executor) handleWithdrawal(from *member, in *valuecodec.Reader) {
 	id := in.Uvarint64()
 	if in.Bad == "" {
-		e.core.queue.push(job{withdraw: requestKey{from.link, id}})
+		e.core.queue.push(executorJob{withdraw: requestKey{from.link, id}})
 	}
 }
 
@@ -368,13 +368,13 @@ func (e *Executor) serve(ctx context.Context) {
 func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool) {
 	q := &e.core.queue
 	for {
-		q.served.Store(false)
+		q.executorAwake.Store(false)
 		select {
 		case <-ctx.Done():
 			return false
-		case <-q.poke:
+		case <-q.wakeup:
 		}
-		q.served.Store(true)
+		q.executorAwake.Store(true)
 		for more := true; more; more = q.pending() {
 			if q.pending() {
 				e.core.commandLock.Lock()
@@ -415,7 +415,7 @@ func (e *Executor) runGroup() {
 	defer e.leaveGroup()
 	defer e.closeGroup()
 	began := time.Now()
-	for done := 0; done < maxGroupJobs && e.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
+	for done := 0; done < maxGroupJobs && e.group.bytes < maxLoggedReply && time.Since(began) < maxGroupTime; done++ {
 		j, found := e.core.queue.pop()
 		if !found {
 			return
@@ -424,7 +424,7 @@ func (e *Executor) runGroup() {
 	}
 }
 
-func (e *Executor) runJob(j *job) {
+func (e *Executor) runJob(j *executorJob) {
 	switch {
 	case j.request != nil:
 		e.runRequest(j.request)

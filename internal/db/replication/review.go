@@ -15,7 +15,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	o.mu.Lock()
 	defer o.unlock(&then)
 	now := time.Now()
-	if !o.reconciled.IsZero() && now.Sub(o.reconciled) > o.grace() {
+	if !o.reconciled.IsZero() && now.Sub(o.reconciled) > o.reconnectGrace() {
 		o.resumed = now
 	}
 	unsettled := o.MemberList.reconcile(now, &then)
@@ -27,7 +27,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	now = time.Now() // the disk may have taken its time
 	o.Ticks.reconcile()
 	o.Syncs.reconcile()
-	if o.followed.whole {
+	if o.followed.complete {
 		o.Following.acknowledge(false, &then)
 	}
 	o.Heartbeats.announce(now, true)
@@ -62,7 +62,7 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	if o.Views.machine.View == nil {
 		return
 	}
-	o.enforce(out)
+	o.applyStep(out)
 	room := o.host.Room()
 	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
 	o.Lead.trimLog()
@@ -72,11 +72,11 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 }
 
 func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
-	electing := !o.MemberList.vacant.IsZero() && o.MemberList.hasClaimant()
+	electing := !o.MemberList.noPrimarySince.IsZero() && o.MemberList.hasElectedPrimary()
 	switch {
 	case unsettled, electing, o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
 		return reconcileSoon
-	case o.MemberList.company.Load(), len(o.Lead.commits) > 0, !o.Acts(), view.Time(o.Reads.lease.Load()) != view.Never:
+	case o.MemberList.hasPeers.Load(), len(o.Lead.commits) > 0, !o.Acts(), view.Time(o.Reads.lease.Load()) != view.Never:
 		return o.config.Silence / beatsPerSilence / 2
 	}
 	o.reconciled = time.Time{}
@@ -112,9 +112,9 @@ func (o *Replicator) stepViews() view.Output {
 		v.recorder.store(r, o.config.Silence/8)
 		if startsEmpty {
 			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the databases start empty")
-			o.Following.clearCopy()
+			o.Following.clearData()
 			o.log.Reset(view.Position{}, false)
-			o.tasks.Go(func() { o.host.Copy.Filled(o.life) })
+			o.tasks.Go(func() { o.host.Copy.Filled(o.runCtx) })
 		}
 		o.mu.Lock()
 	}
@@ -139,18 +139,18 @@ func (o *Replicator) input() view.Input {
 	in.Idle = o.Following.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
 	if o.leading.Load() {
-		in.InSync, in.Late = o.Lead.reconcileCopies(time.Now())
+		in.InSync, in.Late = o.Lead.reconcileReplicas(time.Now())
 		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
 	}
-	o.Grants.describeLights(&in)
+	o.Grants.addLightHostInput(&in)
 	if !o.HasViews() {
-		v.describeFounder(&in)
+		v.addBootstrapInput(&in)
 	}
 	return in
 }
 
-// enforce puts the result of a step in force.
-func (o *Replicator) enforce(out view.Output) {
+// applyStep puts the result of a step in force.
+func (o *Replicator) applyStep(out view.Output) {
 	v := &o.Views
 	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
 	if next != o.View() {
@@ -160,7 +160,7 @@ func (o *Replicator) enforce(out view.Output) {
 		o.config.Logger.Error(apartText)
 	}
 	o.self, v.out = v.machine.Host, out
-	o.Stalls.ailing = out.Unsteady || o.Syncs.lagging
+	o.Stalls.diskOrLinksFail = out.Unsteady || o.Syncs.lagging
 	if out.Leads && !o.leading.Load() {
 		o.Lead.begin()
 	}
@@ -168,8 +168,8 @@ func (o *Replicator) enforce(out view.Output) {
 		o.Lead.end()
 	}
 	if out.Leads {
-		o.Lead.awaitCopies(out.Awaited)
-		o.Grants.enforce(out)
+		o.Lead.setAwaitedReplicas(out.Awaited)
+		o.Grants.applyStep(out)
 	}
 	if out.Leads && o.host.Leads != nil {
 		o.host.Leads(len(next.Hosts) > 1)
@@ -209,7 +209,7 @@ func (o *Replicator) adopt(next *view.View) {
 	for _, m := range o.MemberList.members {
 		o.passRole(m)
 		if m.link != nil && next.HasRemoved(m.host) && !was.HasRemoved(m.host) {
-			o.queue.push(job{abandon: m.link})
+			o.queue.push(executorJob{abandon: m.link})
 		}
 	}
 	o.Views.logView(was, next)

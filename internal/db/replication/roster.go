@@ -15,20 +15,20 @@ import (
 type MemberList struct {
 	core *core
 
-	members map[cache.NodeID]*member
-	primary *member     // the one that this member follows; nil: none, or itself
-	vacant  time.Time   // since when no primary acts; zero while one does
-	company atomic.Bool // a member has a link, or has not been given up yet
+	members        map[cache.NodeID]*member
+	primary        *member     // the one that this member follows; nil: none, or itself
+	noPrimarySince time.Time   // since when no primary acts; zero while one does
+	hasPeers       atomic.Bool // a member has a link, or has not been given up yet
 }
 
 // A member is another node, whether or not it has ordered regions.
 type member struct {
-	id      cache.NodeID
-	peer    Peer
-	link    Link  // nil while it has none
-	ordered bool  // it takes part in the order
-	state   State // the last that it has sent
-	tick    Tick  // its earliest that has not been reached here; zero if there is none
+	id         cache.NodeID
+	peer       Peer
+	link       Link  // nil while it has none
+	replicates bool  // it takes part in the order
+	state      State // the last that it has sent
+	tick       Tick  // its earliest that has not been reached here; zero if there is none
 
 	host                 view.HostID // as it has last named itself
 	witness              bool
@@ -42,7 +42,7 @@ type member struct {
 	acked                peerAck   // the last that it has sent to this follower
 	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last that it was sent
 	confirmed            uint64    // calls.ended at the last confirmation on its link
-	probing              probing
+	probing              probeState
 	old                  oldHost // see compat.go
 
 	stall     time.Duration  // see heartbeat
@@ -53,19 +53,19 @@ type member struct {
 	reportsLoss  bool      // the last heartbeat said that the other direction is lossy
 
 	// While this member is the primary (slow_copies.go).
-	waits    gauge // of the log for its acknowledgements
-	outpaced bool  // it is slow, and a prompt copy stands in for it
-	tooSlow  bool  // it is slower than even the last copy may be
+	waits    paceGauge // of the log for its acknowledgements
+	outpaced bool      // it is slow, and a prompt copy stands in for it
+	tooSlow  bool      // it is slower than even the last copy may be
 
-	lateSince time.Time // from when on its heartbeats have been late; zero if the last was not
-	lostAt    time.Time // when its last link ended
-	heardAt   time.Time // when that link had last delivered something
-	gone      bool      // it has no link, and nothing waits for it any more
-	watched   time.Time // since when it has to send heartbeats; zero if it has not
-	beaten    time.Time // when it was last sent the state
+	lateSince       time.Time // from when on its heartbeats have been late; zero if the last was not
+	lostAt          time.Time // when its last link ended
+	heardAt         time.Time // when that link had last delivered something
+	gone            bool      // it has no link, and nothing waits for it any more
+	watched         time.Time // since when it has to send heartbeats; zero if it has not
+	heartbeatSentAt time.Time // when it was last sent the state
 }
 
-func (m *member) votes() bool { return m.link != nil && m.ordered }
+func (m *member) participates() bool { return m.link != nil && m.replicates }
 
 // find returns the member with the smallest id among those that match, or nil.
 func (r *MemberList) find(matches func(*member) bool) (found *member) {
@@ -99,9 +99,9 @@ func (r *MemberList) reconcile(now time.Time, then *callbacks) (unsettled bool) 
 	for id, m := range r.members {
 		switch {
 		case m.link != nil:
-			r.watch(m, now, then)
+			r.closeIfSilent(m, now, then)
 		case !m.gone:
-			m.gone = r.givesUp(m, now)
+			m.gone = r.isGone(m, now)
 			unsettled = unsettled || !m.gone
 		case m == r.primary, now.Sub(m.lostAt) < keepEnded:
 		case m.state.Light, m.peer.Ended(), now.Sub(m.lostAt) > keepGone:
@@ -109,26 +109,26 @@ func (r *MemberList) reconcile(now time.Time, then *callbacks) (unsettled bool) 
 		}
 		company = company || !m.gone
 	}
-	r.company.Store(company)
+	r.hasPeers.Store(company)
 	return unsettled
 }
 
-func (r *MemberList) givesUp(m *member, now time.Time) bool {
+func (r *MemberList) isGone(m *member, now time.Time) bool {
 	lost := now.Sub(m.lostAt)
 	if m.peer.Ended() || lost >= r.core.config.LinkTimeout {
 		return true
 	}
 	greeting := !m.peer.Reached().Before(m.lostAt)
-	if greeting && now.Sub(m.heardAt) < r.core.config.Silence+r.core.grace() { // no longer than for a silent one
+	if greeting && now.Sub(m.heardAt) < r.core.config.Silence+r.core.reconnectGrace() { // no longer than for a silent one
 		return false
 	}
 	// After a pause of this process the link has ended for that reason, and the next takes its time.
-	return lost >= r.core.grace() && now.Sub(r.core.resumed) >= 2*r.core.grace()
+	return lost >= r.core.reconnectGrace() && now.Sub(r.core.resumed) >= 2*r.core.reconnectGrace()
 }
 
-// watch ends the link between the primary and another member if it is silent.
-func (r *MemberList) watch(m *member, now time.Time, then *callbacks) {
-	if !m.votes() || (r.core.state.EpochNumber == 0 && m.state.EpochNumber == 0) {
+// closeIfSilent ends the link between the primary and another member if it is silent.
+func (r *MemberList) closeIfSilent(m *member, now time.Time, then *callbacks) {
+	if !m.participates() || (r.core.state.EpochNumber == 0 && m.state.EpochNumber == 0) {
 		m.watched = time.Time{}
 		return
 	}
@@ -142,9 +142,9 @@ func (r *MemberList) watch(m *member, now time.Time, then *callbacks) {
 	}
 }
 
-// hasClaimant reports whether a member leads a view, and so is about to act.
-func (r *MemberList) hasClaimant() bool {
-	return r.core.state.EpochNumber != 0 || r.find(func(m *member) bool { return m.votes() && m.state.EpochNumber != 0 }) != nil
+// hasElectedPrimary reports whether a member leads a view, and so is about to act.
+func (r *MemberList) hasElectedPrimary() bool {
+	return r.core.state.EpochNumber != 0 || r.find(func(m *member) bool { return m.participates() && m.state.EpochNumber != 0 }) != nil
 }
 
 // primaryName is "" while none acts.
@@ -180,5 +180,5 @@ func (r *MemberList) isOutsider(m *member) bool {
 
 // linkedProcess returns nil if a process has no link.
 func (r *MemberList) linkedProcess(process cache.NodeID) *member {
-	return r.find(func(m *member) bool { return m.process == process && m.votes() })
+	return r.find(func(m *member) bool { return m.process == process && m.participates() })
 }

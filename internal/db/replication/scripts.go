@@ -23,8 +23,8 @@ type Scripts struct {
 	heartbeats *Heartbeats
 	calls      *Calls
 
-	busy  atomic.Bool // see PrimaryBusy
-	kills []*kill     // those that have no result yet
+	busy  atomic.Bool    // see PrimaryBusy
+	kills []*killRequest // those that have no result yet
 }
 
 // ErrBusy ends a call that has had no effect, because a script of the primary has passed the threshold.
@@ -60,8 +60,8 @@ func (s *Scripts) busyMember() string {
 	return ""
 }
 
-// A kill is a request to end the script of another member.
-type kill struct {
+// A killRequest is a request to end the script of another member.
+type killRequest struct {
 	member *member
 	host   string
 	script uint64
@@ -86,14 +86,14 @@ func (s *Scripts) KillScript(ctx context.Context) (killed bool, err error) {
 	}
 }
 
-func (s *Scripts) addKill() *kill {
+func (s *Scripts) addKill() *killRequest {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()
 	m := s.memberList.find(func(m *member) bool { return m.link != nil && m.state.Script != 0 })
 	if m == nil {
 		return nil
 	}
-	k := &kill{m, cmp.Or(m.received.Name, m.peer.Name()), m.state.Script, make(chan bool, 1)}
+	k := &killRequest{m, cmp.Or(m.received.Name, m.peer.Name()), m.state.Script, make(chan bool, 1)}
 	s.kills = append(s.kills, k)
 	s.core.wake()
 	return k
@@ -103,7 +103,7 @@ func (s *Scripts) reconcile(then *callbacks) {
 	p := s.memberList.primary
 	s.busy.Store(p != nil && p.link != nil && p.state.Busy) // first, or the command after SCRIPT KILL could be refused
 	s.reconcileOwnKills()
-	s.obeyKills()
+	s.handleKillRequests()
 	if s.core.state.Busy {
 		for _, r := range s.core.queue.takeRequests() {
 			then.add(r.Defer)
@@ -115,7 +115,7 @@ func (s *Scripts) reconcile(then *callbacks) {
 }
 
 func (s *Scripts) reconcileOwnKills() {
-	s.kills = slices.DeleteFunc(s.kills, func(k *kill) bool {
+	s.kills = slices.DeleteFunc(s.kills, func(k *killRequest) bool {
 		ended := k.member.gone || k.member.state.Script != k.script
 		if ended {
 			k.result <- k.member.state.Killed == k.script
@@ -128,7 +128,7 @@ func (s *Scripts) reconcileOwnKills() {
 	}
 }
 
-func (s *Scripts) obeyKills() {
+func (s *Scripts) handleKillRequests() {
 	h := s.core.commandLock.Hold()
 	if h == nil || s.memberList.find(func(m *member) bool { return m.state.Kills == h.ID }) == nil {
 		return

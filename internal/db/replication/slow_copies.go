@@ -87,7 +87,7 @@ func (l *Lead) substitutes() (prompt []*member) {
 	v, votes := l.core.View(), false
 	for process, f := range l.replicas {
 		m := f.member
-		if m != nil && v.IsCurrent(process) && m.stays() && !f.late && !m.pace().slow {
+		if m != nil && v.IsCurrent(process) && m.isStayingHost() && !f.late && !m.pace().slow {
 			prompt = append(prompt, m)
 			votes = votes || v.Host(m.received.ID).Votes
 		}
@@ -112,7 +112,7 @@ func (r *MemberList) leftOut() (list []cache.NodeID) {
 // forgetPaces drops what this member has concluded as the primary.
 func (r *MemberList) forgetPaces() {
 	for _, m := range r.members {
-		m.waits, m.outpaced, m.tooSlow = gauge{}, false, false
+		m.waits, m.outpaced, m.tooSlow = paceGauge{}, false, false
 	}
 }
 

@@ -43,7 +43,7 @@ func (s *Syncs) syncBeforeView() {
 	if !s.soleCopy.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.core.life, maxSyncWait)
+	ctx, cancel := context.WithTimeout(s.core.runCtx, maxSyncWait)
 	defer cancel()
 
 	// Files.Sync would outwait a full disk. Such a disk can still store a vote, which must not be delayed.

@@ -15,18 +15,18 @@ type Stalls struct {
 	core       *core
 	memberList *MemberList
 
-	own    gauge
-	late   time.Duration // the moving average of how late its timers fire
-	ailing bool          // its disk or its links fail, as of the last review
+	own             paceGauge
+	late            time.Duration // the moving average of how late its timers fire
+	diskOrLinksFail bool          // its disk or its links fail, as of the last review
 }
 
-// ailingDelay is what a failing disk or failing links count as. Any host that is not slow outpaces it.
-const ailingDelay = 2 * paceFactor * slowDelay
+// faultDelay is what a failing disk or failing links count as. Any host that is not slow outpaces it.
+const faultDelay = 2 * paceFactor * slowDelay
 
 // run samples until ctx ends. A witness and a host without peers delay no writes, and count as prompt.
 func (s *Stalls) run(ctx context.Context) {
 	for turn := 0; !s.core.host.Witness && ctx.Err() == nil; turn++ {
-		alone := !s.memberList.company.Load()
+		alone := !s.memberList.hasPeers.Load()
 		pause := stallPause(turn)
 		if alone {
 			pause = time.Second
@@ -48,9 +48,9 @@ func (s *Stalls) note(late time.Duration, alone bool) {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()
 	s.late += (late - s.late) / 8
-	s.own.add(time.Now(), max(late, ailingDelay*time.Duration(bit(s.ailing))))
+	s.own.add(time.Now(), max(late, faultDelay*time.Duration(bit(s.diskOrLinksFail))))
 	if alone {
-		s.own = gauge{}
+		s.own = paceGauge{}
 	}
 	if s.own.slow == s.core.state.Slow {
 		return
@@ -58,7 +58,7 @@ func (s *Stalls) note(late time.Duration, alone bool) {
 	s.core.state.Slow = s.own.slow
 	s.core.wake()
 	if s.own.slow {
-		s.core.config.Logger.Warn("this host is slow", "wait_for_processor", s.late.Round(time.Millisecond), "disk_or_links_fail", s.ailing)
+		s.core.config.Logger.Warn("this host is slow", "wait_for_processor", s.late.Round(time.Millisecond), "disk_or_links_fail", s.diskOrLinksFail)
 	} else {
 		s.core.config.Logger.Info("this host is no longer slow")
 	}

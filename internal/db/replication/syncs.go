@@ -73,7 +73,7 @@ func (s *Syncs) written() (p filePlace, ok bool) {
 	if s.core.leading.Load() {
 		return filePlace{s.flushed, s.writtenCommit}, true
 	}
-	return filePlace{index: s.core.followed.applied}, s.core.followed.whole
+	return filePlace{index: s.core.followed.applied}, s.core.followed.complete
 }
 
 // reconcile follows the setting and the requests of the members, and answers those.
@@ -117,7 +117,7 @@ func (s *Syncs) begin() {
 	s.running, s.startedAt = true, time.Now()
 	resets := s.resets
 	s.core.tasks.Go(func() {
-		err := s.core.host.Files.Sync(s.core.life)
+		err := s.core.host.Files.Sync(s.core.runCtx)
 		if err == nil { // else this host has stopped
 			s.end(place, resets)
 		}
@@ -139,21 +139,21 @@ func (s *Syncs) end(place filePlace, resets uint64) {
 	s.synced(&then)
 }
 
-// stored returns how far this follower counts as having the log.
-func (s *Syncs) stored() uint64 {
+// ackableIndex returns how far this follower counts as having the log.
+func (s *Syncs) ackableIndex() uint64 {
 	if s.core.state.Syncs {
 		return min(s.core.followed.applied, s.done.index)
 	}
 	return s.core.followed.applied
 }
 
-// deliverable returns up to where this follower may answer its clients. The primary does not wait for the origin of a
+// deliverableIndex returns up to where this follower may answer its clients. The primary does not wait for the origin of a
 // write, so the origin waits for its own disk, unless that has made the cluster go on without it.
-func (s *Syncs) deliverable() uint64 {
+func (s *Syncs) deliverableIndex() uint64 {
 	if s.lagging && !s.core.View().IsCurrent(s.core.config.Node) {
 		return s.core.followed.applied
 	}
-	return s.stored()
+	return s.ackableIndex()
 }
 
 func (s *Syncs) receiveSynced(m *member, in *valuecodec.Reader) {

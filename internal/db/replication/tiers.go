@@ -37,7 +37,7 @@ func (r *MemberList) Tiers() map[string]Tier {
 	defer r.core.mu.Unlock()
 	tiers := map[string]Tier{}
 	for _, m := range r.members {
-		if m.votes() && !m.witness && !m.state.Light && !r.core.View().HasRemoved(m.host) {
+		if m.participates() && !m.witness && !m.state.Light && !r.core.View().HasRemoved(m.host) {
 			tiers[m.peer.Name()] = m.state.Tier
 		}
 	}
@@ -51,7 +51,7 @@ func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 	e := r.executor
 	go func() {
 		wait()
-		e.core.queue.push(job{call: func() { around(func() { e.resume(r) }) }})
+		e.core.queue.push(executorJob{call: func() { around(func() { e.resume(r) }) }})
 	}()
 }
 
@@ -88,12 +88,12 @@ func (t *Term) FullSyncAll(ctx context.Context) error {
 	l.core.update(func() {
 		for _, f := range l.replicas {
 			if f.feed != nil {
-				l.loseFeed(f, errEqualize)
+				l.requireFullSync(f, errEqualize)
 			}
 		}
 	})
 	return l.core.awaitView(ctx, math.MaxInt64, func() bool {
-		return !l.HasAbsent() && !slices.ContainsFunc(slices.Collect(maps.Values(l.replicas)), func(f *replicaState) bool { return !f.whole })
+		return !l.HasAbsent() && !slices.ContainsFunc(slices.Collect(maps.Values(l.replicas)), func(f *replicaState) bool { return !f.complete })
 	})
 }
 

@@ -20,14 +20,14 @@ import (
 type Views struct {
 	core       *core
 	memberList *MemberList
-	session    *session
+	session    *lightSession
 	reads      *Reads
 
 	machine  *view.Machine  // nil before Open
 	ballot   *ballot.Ballot // nil until it is needed
 	ballotOf view.ID
-	recorder recorder
-	places   places
+	recorder recordWriter
+	location locationState
 	brief    struct{ of, view *view.View } // see withoutLights
 	out      view.Output                   // of the step that is in force
 
@@ -41,9 +41,9 @@ type Views struct {
 	takeover bool
 }
 
-// monotonic is the clock of the rules. That of Go stands still while a machine is suspended, which shows
+// monotonicClock is the clock of the rules. That of Go stands still while a machine is suspended, which shows
 // as a step of the wall clock.
-type monotonic struct {
+type monotonicClock struct {
 	began time.Time
 	last  view.Time
 	drift atomic.Int64 // of the wall clock, at the last review
@@ -53,7 +53,7 @@ type monotonic struct {
 const maxDrift = 25 * time.Millisecond
 
 // read may be called concurrently.
-func (c *monotonic) read() (now view.Time, step time.Duration) {
+func (c *monotonicClock) read() (now view.Time, step time.Duration) {
 	t := time.Now()
 	now = t.Sub(c.began)
 	return now, time.Duration(t.UnixNano()-c.began.UnixNano()-c.drift.Load()) - now
@@ -79,7 +79,7 @@ func (v *Views) now() view.Time {
 func (v *Views) newMachine() {
 	h := &v.core.host
 	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.core.config.Silence), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
-	c.Prompt, c.TakeoverAtStart = v.core.promptTime(), h.TakeoverAtStart
+	c.Prompt, c.TakeoverAtStart = v.core.maxGoodRoundTrip(), h.TakeoverAtStart
 	if h.TakeoverAfter < 0 {
 		c.TakeoverAfter = view.Never
 	}
@@ -108,14 +108,14 @@ func (v *Views) ensureBallot() *ballot.Ballot {
 	return v.ballot
 }
 
-// A vote is a message of a ballot, as JSON.
-type vote struct {
+// A ballotEnvelope is a message of a ballot, as JSON.
+type ballotEnvelope struct {
 	View view.ID `json:"view"`
 	Raft []byte  `json:"raft"`
 }
 
 func (v *Views) receiveVote(from *member, text string) error {
-	var in vote
+	var in ballotEnvelope
 	if err := json.Unmarshal([]byte(text), &in); err != nil {
 		return errMessage
 	}
@@ -145,7 +145,7 @@ func (v *Views) sendVotes() {
 		return
 	}
 	for _, message := range v.ballot.TakeMessages() {
-		text, _ := json.Marshal(vote{v.ballotOf, message.Encode()})
+		text, _ := json.Marshal(ballotEnvelope{v.ballotOf, message.Encode()})
 		for _, m := range v.memberList.members {
 			if m.link != nil && uint64(m.received.ID) == message.To() {
 				m.link.Send(append([]byte{voteMessage}, text...), true)
@@ -182,12 +182,12 @@ func (v *Views) campaign(after uint64, proposal *view.View) {
 	v.ensureBallot().Campaign(after, value)
 }
 
-func (v *Views) record() record {
+func (v *Views) record() hostRecord {
 	if v.machine.View == nil {
 		return v.recorder.latest
 	}
-	v.reconcilePlace()
-	r := record{Version: recordVersion, Record: v.machine.DiskRecord(), Place: v.places.own}
+	v.reconcileLocation()
+	r := hostRecord{Version: recordVersion, Record: v.machine.DiskRecord(), Place: v.location.own}
 	if v.hasBallot() && r.Voted {
 		r.Ballot = v.ballot.State()
 	}
@@ -230,18 +230,18 @@ func (v *Views) SetLoaded(loaded bool) {
 	}
 }
 
-// describeFounder completes the input of a member without a view.
-func (v *Views) describeFounder(in *view.Input) {
+// addBootstrapInput completes the input of a member without a view.
+func (v *Views) addBootstrapInput(in *view.Input) {
 	in.Position = view.Position{Writes: uint64(v.core.host.Copy.Keys()), Time: v.newest}
 	in.Unshared = v.restored
-	in.Loaded = v.loaded.Load() && v.awaited() == "" && v.memberList.find(v.mayBringView) == nil
+	in.Loaded = v.loaded.Load() && v.bootstrapBlocker() == "" && v.memberList.find(v.mayBringView) == nil
 	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.
 	joins := v.core.host.Merged && v.memberList.find(func(m *member) bool { return m.received.View != nil }) != nil
 	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins
 }
 
-// awaited says why a member without a view may not found one yet, or returns "".
-func (v *Views) awaited() string {
+// bootstrapBlocker says why a member without a view may not found one yet, or returns "".
+func (v *Views) bootstrapBlocker() string {
 	if v.core.host.Awaits == nil || v.core.HasViews() {
 		return ""
 	}
@@ -252,33 +252,33 @@ func (v *Views) awaited() string {
 // between two links: when both hosts dial at once, the first link ends before the second begins.
 func (v *Views) mayBringView(m *member) bool {
 	if m.link != nil {
-		return m.ordered && m.received.Sent == 0 && !m.state.Light
+		return m.replicates && m.received.Sent == 0 && !m.state.Light
 	}
 	return m.state.InView && time.Since(m.lostAt) < max(v.core.host.MaxRestartWait, v.core.config.LinkTimeout)
 }
 
-// A place is where a host was when the view last listed its process. A clone has another.
-type place struct {
+// A hostLocation is where a host was when the view last listed its process. A clone has another.
+type hostLocation struct {
 	Name string `json:"name"`
 	IP   string `json:"ip,omitempty"` // "" before its first link
 }
 
-// places is what a host knows of its own address, and of those of the others.
-type places struct {
-	own      place
+// locationState is what a host knows of its own address, and of those of the others.
+type locationState struct {
+	own      hostLocation
 	moved    bool          // this process runs at another place
 	resolved []view.HostID // the listed hosts whose address Host.Resolved has had
 }
 
-func newPlaces(stored place, h *Host) places {
+func newLocationState(stored hostLocation, h *Host) locationState {
 	readdressed := stored.IP != "" && !h.HasIP(stored.IP)
-	return places{own: stored, moved: stored != place{} && (stored.Name != h.Name || readdressed)}
+	return locationState{own: stored, moved: stored != hostLocation{} && (stored.Name != h.Name || readdressed)}
 }
 
-// reconcilePlace also covers a network that has come up after this process.
-func (v *Views) reconcilePlace() {
-	p := &v.places
-	here := place{Name: v.core.host.Name}
+// reconcileLocation also covers a network that has come up after this process.
+func (v *Views) reconcileLocation() {
+	p := &v.location
+	here := hostLocation{Name: v.core.host.Name}
 	for _, m := range v.memberList.members {
 		if m.link != nil && (here.IP != p.own.IP || here.IP == "") {
 			here.IP = m.localIP
@@ -298,7 +298,7 @@ func (v *Views) reconcilePlace() {
 // reconcileAddresses returns view.Input.Moved and Vacated. Where a DNS name stands for all hosts, as for pods, the
 // platform says which addresses exist. A host whose old address is gone from that name has no original that still runs.
 func (v *Views) reconcileAddresses() (moved bool, vacated []view.HostID) {
-	p, latest := &v.places, v.machine.View
+	p, latest := &v.location, v.machine.View
 	if v.core.host.Resolved == nil || latest == nil {
 		return p.moved, nil
 	}

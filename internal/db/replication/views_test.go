@@ -76,13 +76,13 @@ func FuzzRecord(f *testing.F) {
 func TestRecorderOutlastsItsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results, last := make(chan error, 1), ""
-		r := recorder{beforeSave: func() {}, saved: func() {}, save: func(text []byte) error {
+		r := recordWriter{beforeSave: func() {}, saved: func() {}, save: func(text []byte) error {
 			last = string(text)
 			return <-results
 		}}
 		began := time.Now()
-		r.store(record{Version: 1}, time.Second)
-		r.store(record{Version: 2}, time.Second)
+		r.store(hostRecord{Version: 1}, time.Second)
+		r.store(hostRecord{Version: 2}, time.Second)
 		if time.Since(began) != time.Second || r.problem.Load() == nil || r.isSaved() {
 			t.Fatalf("a disk that hangs has cost %v", time.Since(began))
 		}

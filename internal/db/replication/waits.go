@@ -82,7 +82,7 @@ func (o *Replicator) Failover(ctx context.Context, to view.HostID) (view.HostID,
 
 // afterSync ends the waits for this host's disk.
 func (o *Replicator) afterSync(then *callbacks) {
-	if o.followed.whole {
+	if o.followed.complete {
 		o.Following.commitByPeers(then)
 		o.Following.acknowledge(false, then)
 	} else {

@@ -104,7 +104,7 @@ type Ballot struct {
 // firstIndex follows the snapshot that has the voters.
 const firstIndex = 2
 
-var quiet = &raft.DefaultLogger{Logger: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
+var discardLogger = &raft.DefaultLogger{Logger: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
 
 // New returns the part of a voter. stored is nil if that has not voted yet.
 func New(self uint64, voters []uint64, stored *State) *Ballot {
@@ -123,7 +123,7 @@ func (b *Ballot) restart() {
 		must(b.log.Append([]*pb.Entry{{Index: new(uint64(firstIndex + i)), Term: new(e.Term), Data: e.Value}}))
 	}
 	var err error
-	b.raft, err = raft.NewRawNode(&raft.Config{ID: b.self, Storage: b.log, Applied: 1, Logger: quiet,
+	b.raft, err = raft.NewRawNode(&raft.Config{ID: b.self, Storage: b.log, Applied: 1, Logger: discardLogger,
 		ElectionTick: 10, HeartbeatTick: 1, DisableProposalForwarding: true, MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16})
 	must(err)
 }

@@ -66,7 +66,7 @@ func ServeBatch(request *replication.Request, write BatchWriter) {
 		return
 	}
 	receipt, pace := write(b)
-	reply := keptErrors.Join(binary.AppendUvarint(nil, receipt.Time), receipt.Err)
+	reply := wireErrors.Join(binary.AppendUvarint(nil, receipt.Time), receipt.Err)
 	request.AnswerDelayed(reply, pace)
 }
 
@@ -116,7 +116,7 @@ func readPart(in *valuecodec.Reader) *bulk.Part {
 
 func decodeReceipt(reply []byte, err error) Receipt {
 	if err == nil {
-		reply, err = keptErrors.Split(reply)
+		reply, err = wireErrors.Split(reply)
 	}
 	time, _ := binary.Uvarint(reply)
 	return Receipt{time, err}

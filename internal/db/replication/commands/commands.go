@@ -142,7 +142,7 @@ func Forward(ctx context.Context, o *replication.Replicator, region string, c *c
 		return cache.Reply{}, context.Cause(ctx)
 	}
 	if err == nil {
-		reply, err = keptErrors.Split(reply)
+		reply, err = wireErrors.Split(reply)
 	}
 	if err != nil {
 		return cache.Reply{}, err
@@ -150,8 +150,8 @@ func Forward(ctx context.Context, o *replication.Replicator, region string, c *c
 	return commandcodec.DecodeReply(string(reply))
 }
 
-// keptErrors keep their identity on the way from the primary. Wire numbers: only append.
-var keptErrors = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrTooLarge, cache.ErrKey, cache.ErrClosed,
+// wireErrors keep their identity on the way from the primary. Wire numbers: only append.
+var wireErrors = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrTooLarge, cache.ErrKey, cache.ErrClosed,
 	cache.ErrNotReplicated, cache.ErrLoading, cache.ErrNoMajority}
 
 // Serve handles a request on the primary. find returns this member's copy of a region, or nil.
@@ -171,7 +171,7 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 	case !store.Writes(c.Op): // it may wait for a tier
 		request.ReadAfter(func() ([]byte, bool) { return serveRead(ctx, o, r, c) })
 	case o.LacksReplicas():
-		request.Answer(outcome(cache.Reply{}, replication.ErrNoReplicas))
+		request.Answer(encodeOutcome(cache.Reply{}, replication.ErrNoReplicas))
 	default:
 		serveWrite(ctx, request, r, c)
 	}
@@ -181,7 +181,7 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 func serveRead(ctx context.Context, o *replication.Replicator, r Region, c cache.Command) (reply []byte, final bool) {
 	rep, err := r.Read(ctx, c)
 	ended := ctx.Err() != nil || !o.Acts()
-	return outcome(rep, err), err == nil || !ended
+	return encodeOutcome(rep, err), err == nil || !ended
 }
 
 func serveWrite(ctx context.Context, request *replication.Request, r Region, c cache.Command) {
@@ -200,15 +200,15 @@ func serveWrite(ctx context.Context, request *replication.Request, r Region, c c
 	}
 	request.NeedsReplicas = err == nil
 	if err != nil || !r.Awaits() {
-		request.AnswerDelayed(outcome(rep, err), delay)
+		request.AnswerDelayed(encodeOutcome(rep, err), delay)
 		return
 	}
-	request.AnswerAfter(func() []byte { return outcome(rep, r.AwaitWrites(ctx)) })
+	request.AnswerAfter(func() []byte { return encodeOutcome(rep, r.AwaitWrites(ctx)) })
 }
 
-func outcome(rep cache.Reply, err error) []byte {
+func encodeOutcome(rep cache.Reply, err error) []byte {
 	if collection.IsOversized(&rep.Element.Value) {
-		return keptErrors.Join(nil, collection.ErrOversized)
+		return wireErrors.Join(nil, collection.ErrOversized)
 	}
-	return keptErrors.Join(commandcodec.EncodeReply(&rep), err)
+	return wireErrors.Join(commandcodec.EncodeReply(&rep), err)
 }

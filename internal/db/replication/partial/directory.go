@@ -22,23 +22,23 @@ type Directory struct {
 	mu            sync.Mutex // guards what follows; Send and Wait.Done are called under it
 	clock         func() Time
 	terms         Terms
-	tracking      []*session // see Holder.Track
-	sessions      map[cache.NodeID]*session
-	bySlot        map[slot]*session
-	table         table
+	tracking      []*directorySession // see Holder.Track
+	sessions      map[cache.NodeID]*directorySession
+	bySlot        map[slot]*directorySession
+	table         holderTable
 	invalidations map[fingerprint]*invalidation
-	barriers      []*barrier // by their index
+	barriers      []*commitBarrier // by their index
 	buffer        []byte
 }
 
 // A invalidation is under way until no session has its key.
 type invalidation struct {
-	barrier *barrier // nil until the key is changed
+	barrier *commitBarrier // nil until the key is changed
 	waits   []*Wait
 }
 
-// A barrier keeps the records after an index from being committed.
-type barrier struct {
+// A commitBarrier keeps the records after an index from being committed.
+type commitBarrier struct {
 	index  uint64
 	lifted bool
 }
@@ -76,14 +76,14 @@ func (d *Directory) Wants(to cache.NodeID, region, key string) bool {
 // maxQueued bounds the grants that wait for the link of one session, and with that the delay of a recall behind them.
 const maxQueued = 2 * MaxValue
 
-func (d *Directory) wants(s *session, f fingerprint) bool {
+func (d *Directory) wants(s *directorySession, f fingerprint) bool {
 	if s == nil || s.slot == noSlot || s.revoked || d.invalidations[f] != nil || d.table.has(f, s.slot) {
 		return false
 	}
 	return s.backlog() < maxQueued
 }
 
-func (s *session) backlog() int {
+func (s *directorySession) backlog() int {
 	if s.link.Idle() {
 		s.queued = 0
 	}
@@ -99,7 +99,7 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 	if len(key) > MaxKey || len(region) > MaxKey || len(value) > MaxValue || !d.wants(s, f) {
 		return false
 	}
-	d.makeRoom()
+	d.evictIfNearlyFull()
 	if d.table.entries >= d.terms.Entries || d.invalidations[f] != nil {
 		return false
 	}
@@ -123,8 +123,8 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 	return true
 }
 
-// makeRoom recalls a key shortly before the directory is full, so that its release arrives in time.
-func (d *Directory) makeRoom() {
+// evictIfNearlyFull recalls a key shortly before the directory is full, so that its release arrives in time.
+func (d *Directory) evictIfNearlyFull() {
 	limit := d.terms.Entries
 	if d.table.entries-len(d.invalidations) < limit-limit/16 {
 		return
@@ -177,7 +177,7 @@ func (d *Directory) Changing(region, key string, end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if r := d.invalidate(fingerprintOf(region, key)); r != nil && r.barrier == nil {
-		r.barrier = d.raise(end)
+		r.barrier = d.raiseBarrier(end)
 	}
 }
 
@@ -187,7 +187,7 @@ func (d *Directory) ChangingMany(end uint64) {
 	defer d.mu.Unlock()
 	for _, s := range d.bySlot {
 		if s.barrier == nil {
-			s.barrier = d.raise(end)
+			s.barrier = d.raiseBarrier(end)
 			d.revoke(s)
 		}
 	}
@@ -219,8 +219,8 @@ func (d *Directory) Announce(region, key, note string) {
 	}
 }
 
-func (d *Directory) raise(index uint64) *barrier {
-	b := &barrier{index: index}
+func (d *Directory) raiseBarrier(index uint64) *commitBarrier {
+	b := &commitBarrier{index: index}
 	at := len(d.barriers)
 	for at > 0 && d.barriers[at-1].index > index { // writers of different keys run side by side
 		at--
@@ -230,8 +230,8 @@ func (d *Directory) raise(index uint64) *barrier {
 	return b
 }
 
-// lift takes nil too.
-func (d *Directory) lift(b *barrier) {
+// liftBarrier takes nil too.
+func (d *Directory) liftBarrier(b *commitBarrier) {
 	if b != nil {
 		b.lifted = true
 		d.publishBarrier()
@@ -249,14 +249,14 @@ func (d *Directory) publishBarrier() {
 	d.blocked.Store(index + 1)
 }
 
-// settle ends the recall of a key that no session has any more.
-func (d *Directory) settle(f fingerprint) {
+// finishInvalidation ends the recall of a key that no session has any more.
+func (d *Directory) finishInvalidation(f fingerprint) {
 	r := d.invalidations[f]
 	if r == nil || d.table.isHeld(f) {
 		return
 	}
 	delete(d.invalidations, f)
-	d.lift(r.barrier)
+	d.liftBarrier(r.barrier)
 	for _, w := range r.waits {
 		left := w.pending.Add(-1)
 		if left == 0 {

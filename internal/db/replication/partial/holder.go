@@ -31,23 +31,23 @@ type Holder struct {
 	lease  atomic.Int64 // the Time at which it ends
 	offset atomic.Int64 // ms; the primary's clock is at most this far ahead of the Time
 
-	// changing is held while the store is changed, so that no drop removes the value of a later grant.
-	changing sync.Mutex
-	cleared  uint64  // the session for which the store was last emptied
-	parts    []byte  // of the next grant
-	changed  Changed // nil before Track; it is set under both locks
+	// storeMu is held while the store is changed, so that no drop removes the value of a later grant.
+	storeMu sync.Mutex
+	cleared uint64  // the session for which the store was last emptied
+	parts   []byte  // of the next grant
+	changed Changed // nil before Track; it is set under both locks
 
 	mu      sync.RWMutex // guards what follows, and may be taken under a lock of the store
-	session *tenancy
+	session *holderSession
 	last    uint64 // numbers the sessions
 	buffer  []byte
 }
 
-// A tenancy is a session as its holder knows it.
-type tenancy struct {
+// A holderSession is a session as its holder knows it.
+type holderSession struct {
 	id      uint64
 	send    Send
-	over    atomic.Bool
+	ended   atomic.Bool
 	asked   Time  // of the last request that has been answered
 	weight  int64 // of its grants
 	present map[fingerprint]*Grant
@@ -56,7 +56,7 @@ type tenancy struct {
 
 // A Grant is the right to answer reads of one key from the Store.
 type Grant struct {
-	session     *tenancy
+	session     *holderSession
 	region, key string
 	expires     int64
 	valid       atomic.Bool
@@ -65,7 +65,7 @@ type Grant struct {
 // weight estimates its memory, with its place in a map.
 func (g *Grant) weight() int64 { return 104 + int64(len(g.region)+len(g.key)) }
 
-func (h *Holder) charge(s *tenancy, bytes int64) {
+func (h *Holder) charge(s *holderSession, bytes int64) {
 	s.weight += bytes
 	h.store.Charge(bytes)
 }
@@ -83,7 +83,7 @@ func (h *Holder) Begin(now Time, send Send) {
 func (h *Holder) begin(now Time, send Send) {
 	h.end()
 	h.last++
-	h.session = &tenancy{id: h.last, send: send, present: map[fingerprint]*Grant{}, absent: map[fingerprint]*Grant{}}
+	h.session = &holderSession{id: h.last, send: send, present: map[fingerprint]*Grant{}, absent: map[fingerprint]*Grant{}}
 	h.renew(now)
 }
 
@@ -94,8 +94,8 @@ type Changed func(region, key, note string)
 // Track has the primary announce every change from now on, for the caches of clients. Grants cannot serve for that: a
 // script or a large value gets none, and a write that changes nothing ends them. Only the first call counts.
 func (h *Holder) Track(now Time, changed Changed) {
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h.storeMu.Lock()
+	defer h.storeMu.Unlock()
 	defer h.tidy()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -121,7 +121,7 @@ func (h *Holder) End() {
 
 func (h *Holder) end() {
 	if h.session != nil {
-		h.session.over.Store(true)
+		h.session.ended.Store(true)
 		h.charge(h.session, -h.session.weight)
 	}
 	h.lease.Store(0)
@@ -172,7 +172,7 @@ func (h *Holder) Find(region, key string) *Grant {
 }
 
 // find takes a nil session too.
-func (s *tenancy) find(f fingerprint) *Grant {
+func (s *holderSession) find(f fingerprint) *Grant {
 	if s == nil {
 		return nil
 	}
@@ -188,7 +188,7 @@ const ExpiryMargin = 50
 // Allows reports whether a key has been held from Find until now, and has not expired by the primary's clock nor by this
 // host's. It gives up one that has, so that the next read is granted its absence.
 func (h *Holder) Allows(g *Grant, now Time, clock int64) bool {
-	if !h.Leased(now) || g.session.over.Load() || !g.valid.Load() { // the lease first, as it may be that of a later session
+	if !h.Leased(now) || g.session.ended.Load() || !g.valid.Load() { // the lease first, as it may be that of a later session
 		return false
 	}
 	clock = max(clock, now.Milliseconds()+h.offset.Load())
@@ -230,21 +230,21 @@ func (h *Holder) Surrender(region, key string) {
 	if h.Find(region, key) == nil {
 		return
 	}
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h.storeMu.Lock()
+	defer h.storeMu.Unlock()
 	h.Release(region, key)
 	h.store.Drop(region, key)
 }
 
 // Tidy frees the memory of sessions that have ended.
 func (h *Holder) Tidy() {
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h.storeMu.Lock()
+	defer h.storeMu.Unlock()
 	h.tidy()
 }
 
 // tidy returns the session, or nil.
-func (h *Holder) tidy() *tenancy {
+func (h *Holder) tidy() *holderSession {
 	h.mu.RLock()
 	s := h.session
 	h.mu.RUnlock()
@@ -264,19 +264,19 @@ func (h *Holder) tidy() *tenancy {
 
 // Receive handles a message of the Directory. Those of one link are passed in their order.
 func (h *Holder) Receive(now Time, message string) error {
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h.storeMu.Lock()
+	defer h.storeMu.Unlock()
 	in := valuecodec.Reader{Rest: message}
 	kind, id := in.Byte(), in.Uvarint64()
 	s := h.tidy()
 	switch {
 	case in.Bad != "", s == nil, s.id != id:
 	case kind == leaseMessage:
-		h.takeLease(s, now, &in)
+		h.handleLease(s, now, &in)
 	case kind == revokeMessage:
 		h.restart(s, now)
 	case kind == invalidationMessage:
-		h.giveBack(s, fingerprint(in.Uint64()))
+		h.handleInvalidation(s, fingerprint(in.Uint64()))
 	case kind == changedMessage && h.changed != nil:
 		region, key := in.Text(), in.Text()
 		h.changed(region, key, in.Rest)
@@ -288,7 +288,7 @@ func (h *Holder) Receive(now Time, message string) error {
 		if len(h.parts) > 0 {
 			in.Rest, h.parts = string(h.parts)+in.Rest, nil
 		}
-		h.takeGrant(s, &in)
+		h.handleGrant(s, &in)
 	default:
 		return ErrMessage
 	}
@@ -298,7 +298,7 @@ func (h *Holder) Receive(now Time, message string) error {
 	return nil
 }
 
-func (h *Holder) takeLease(s *tenancy, now Time, in *valuecodec.Reader) {
+func (h *Holder) handleLease(s *holderSession, now Time, in *valuecodec.Reader) {
 	asked, lease, clock := Time(in.Uvarint()), time.Duration(in.Uvarint()), int64(in.Uvarint())
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -309,7 +309,7 @@ func (h *Holder) takeLease(s *tenancy, now Time, in *valuecodec.Reader) {
 	}
 }
 
-func (h *Holder) restart(s *tenancy, now Time) {
+func (h *Holder) restart(s *holderSession, now Time) {
 	h.mu.Lock()
 	if h.session == s {
 		h.begin(now, s.send)
@@ -318,7 +318,7 @@ func (h *Holder) restart(s *tenancy, now Time) {
 	h.tidy()
 }
 
-func (h *Holder) giveBack(s *tenancy, f fingerprint) {
+func (h *Holder) handleInvalidation(s *holderSession, f fingerprint) {
 	var g *Grant
 	h.mu.Lock()
 	if h.session == s {
@@ -330,8 +330,8 @@ func (h *Holder) giveBack(s *tenancy, f fingerprint) {
 	}
 }
 
-// takeGrant enters a grant before the store has its value, so that an eviction in between ends it.
-func (h *Holder) takeGrant(s *tenancy, in *valuecodec.Reader) {
+// handleGrant enters a grant before the store has its value, so that an eviction in between ends it.
+func (h *Holder) handleGrant(s *holderSession, in *valuecodec.Reader) {
 	region, key := in.TextUpTo(MaxKey), in.TextUpTo(MaxKey)
 	expires, value := int64(in.Uvarint()), in.Rest
 	if in.Bad != "" {
@@ -340,7 +340,7 @@ func (h *Holder) takeGrant(s *tenancy, in *valuecodec.Reader) {
 	names := strings.Clone(region + key) // one allocation, which does not keep the message
 	g := &Grant{session: s, region: names[:len(region)], key: names[len(region):], expires: expires}
 	f := fingerprintOf(region, key)
-	h.enter(f, g, value == "")
+	h.addGrant(f, g, value == "")
 	err := h.store.Put(g.region, g.key, value)
 
 	h.mu.Lock()
@@ -356,7 +356,7 @@ func (h *Holder) takeGrant(s *tenancy, in *valuecodec.Reader) {
 	}
 }
 
-func (h *Holder) enter(f fingerprint, g *Grant, absent bool) {
+func (h *Holder) addGrant(f fingerprint, g *Grant, absent bool) {
 	limit := h.store.MaxAbsent()
 	h.mu.Lock()
 	defer h.mu.Unlock()

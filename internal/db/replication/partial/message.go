@@ -59,5 +59,5 @@ func appendKeyMessage(b []byte, kind byte, session uint64, f fingerprint) []byte
 	return binary.BigEndian.AppendUint64(appendHead(b, kind, session), uint64(f))
 }
 
-// padded allows for a clock that runs faster than that of a lease's holder.
-func padded(d time.Duration) time.Duration { return d + d/64 }
+// withClockMargin allows for a clock that runs faster than that of a lease's holder.
+func withClockMargin(d time.Duration) time.Duration { return d + d/64 }

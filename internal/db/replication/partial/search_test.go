@@ -240,7 +240,7 @@ func replay(t *testing.T, entries int, path []int) *world {
 
 // checkProgress verifies that no write waits for longer than a lease once the holder is silent.
 func checkProgress(t *testing.T, w *world, path []int) {
-	w.now += padded(lease)
+	w.now += withClockMargin(lease)
 	w.reconcile()
 	if w.directory.Barrier() < uint64(len(w.log)) || len(w.directory.invalidations) > 0 {
 		t.Fatalf("after %s and a silent lease, writes still wait", describe(path))

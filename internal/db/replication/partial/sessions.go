@@ -27,15 +27,15 @@ type Link interface {
 	Idle() bool
 }
 
-// A session is the last one of a light host, as the primary knows it.
-type session struct {
+// A directorySession is the last one of a light host, as the primary knows it.
+type directorySession struct {
 	id      uint64 // 0 for one with an earlier primary
 	link    Link
 	slot    slot
 	until   Time // the end of its lease; 0 without one
 	asked   Time // the holder's time in the request for that
 	revoked bool // it gets neither a lease nor a key any more
-	barrier *barrier
+	barrier *commitBarrier
 	queued  int // bytes of grants and changed keys since the link was last idle
 
 	// One recall at a time is timed.
@@ -48,10 +48,10 @@ type session struct {
 func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sessions, d.bySlot, d.invalidations = map[cache.NodeID]*session{}, map[slot]*session{}, map[fingerprint]*invalidation{}
+	d.sessions, d.bySlot, d.invalidations = map[cache.NodeID]*directorySession{}, map[slot]*directorySession{}, map[fingerprint]*invalidation{}
 	d.clock = clock
 	for _, process := range inherited {
-		d.sessions[process] = &session{slot: noSlot, until: clock() + padded(lease), revoked: true, barrier: d.raise(0)}
+		d.sessions[process] = &directorySession{slot: noSlot, until: clock() + withClockMargin(lease), revoked: true, barrier: d.raiseBarrier(0)}
 	}
 }
 
@@ -59,7 +59,7 @@ func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []ca
 func (d *Directory) End() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.terms, d.table, d.barriers = Terms{}, table{}, nil
+	d.terms, d.table, d.barriers = Terms{}, holderTable{}, nil
 	d.sessions, d.bySlot, d.invalidations, d.tracking = nil, nil, nil, nil
 	d.active.Store(false)
 	d.publishBarrier()
@@ -74,12 +74,12 @@ func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID
 	for _, process := range slices.Sorted(maps.Keys(d.sessions)) {
 		s := d.sessions[process]
 		if s.until != 0 && (now >= s.until || ended(process)) {
-			d.close(s)
+			d.closeSession(s)
 		}
 		if s.until != 0 {
 			leased = append(leased, process)
 		} else if !linked(process) {
-			d.close(s)
+			d.closeSession(s)
 			delete(d.sessions, process)
 		}
 	}
@@ -97,11 +97,11 @@ func (d *Directory) TakeWait(process cache.NodeID) (waited time.Duration, measur
 	return waited, waited > 0
 }
 
-// close follows the proof that the holder answers no further read in a session.
-func (d *Directory) close(s *session) {
+// closeSession follows the proof that the holder answers no further read in a session.
+func (d *Directory) closeSession(s *directorySession) {
 	s.until, s.revoked = 0, true
-	d.lift(s.barrier)
-	d.tracking = slices.DeleteFunc(d.tracking, func(other *session) bool { return other == s })
+	d.liftBarrier(s.barrier)
+	d.tracking = slices.DeleteFunc(d.tracking, func(other *directorySession) bool { return other == s })
 	delete(d.bySlot, s.slot)
 	d.active.Store(len(d.bySlot)+len(d.tracking) > 0)
 	if s.slot == noSlot {
@@ -110,11 +110,11 @@ func (d *Directory) close(s *session) {
 	d.table.vacate(s.slot)
 	s.slot = noSlot
 	for f := range d.invalidations {
-		d.settle(f)
+		d.finishInvalidation(f)
 	}
 }
 
-func (d *Directory) revoke(s *session) {
+func (d *Directory) revoke(s *directorySession) {
 	s.revoked = true
 	d.buffer = appendHead(d.buffer[:0], revokeMessage, s.id)
 	s.link.Send(d.buffer)
@@ -139,7 +139,7 @@ func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link,
 				s.waited, s.invalidatedAt = now-s.invalidatedAt, 0
 			}
 			d.table.remove(f, s.slot)
-			d.settle(f)
+			d.finishInvalidation(f)
 		}
 	default:
 		return ErrMessage
@@ -151,16 +151,16 @@ func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link,
 }
 
 // sessionOf returns the session that a request names, or nil if that is over. A later one ends the earlier.
-func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks bool) *session {
+func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks bool) *directorySession {
 	s := d.sessions[process]
 	if s != nil && (id == 0 || id > s.id) {
-		d.close(s)
+		d.closeSession(s)
 	}
 	switch {
 	case id == 0:
 		return nil
 	case s == nil || id > s.id:
-		d.sessions[process] = &session{id: id, link: link, slot: noSlot}
+		d.sessions[process] = &directorySession{id: id, link: link, slot: noSlot}
 		if tracks {
 			d.tracking = append(d.tracking, d.sessions[process])
 			d.active.Store(true)
@@ -171,7 +171,7 @@ func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks
 	return d.sessions[process]
 }
 
-func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *session, asked, echo Time) {
+func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *directorySession, asked, echo Time) {
 	lease := min(d.terms.Lease, d.terms.Until-now)
 	switch {
 	case s == nil:
@@ -187,7 +187,7 @@ func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *sessio
 		d.bySlot[s.slot] = s
 		d.active.Store(true)
 	}
-	s.asked, s.until = asked, max(s.until, now+padded(lease))
+	s.asked, s.until = asked, max(s.until, now+withClockMargin(lease))
 	message := binary.AppendUvarint(appendHead(d.buffer[:0], leaseMessage, s.id), uint64(asked))
 	d.buffer = binary.AppendUvarint(binary.AppendUvarint(message, uint64(lease)), uint64(clock))
 	s.link.Send(d.buffer)

@@ -19,16 +19,16 @@ const (
 
 func (s slot) bit() uint64 { return 1 << (s % groupSlots) }
 
-// A table says which seats hold a fingerprint. An entry takes 16 bytes for up to 64 seats, and has no pointer.
+// A holderTable says which seats hold a fingerprint. An entry takes 16 bytes for up to 64 seats, and has no pointer.
 //
 // A seat is vacated at once, and its bits are swept out in steps. It is given out again only after that.
-type table struct {
-	groups  []*group
-	entries int
-	turn    int // of the shards, for victims
+type holderTable struct {
+	groups       []*slotGroup
+	entries      int
+	victimCursor int // of the shards, for victims
 }
 
-type group struct {
+type slotGroup struct {
 	holders [shards]map[fingerprint]uint64
 
 	taken    uint64
@@ -37,7 +37,7 @@ type group struct {
 	swept    int // the shards that the sweep has passed
 }
 
-func (t *table) takeSlot() slot {
+func (t *holderTable) takeSlot() slot {
 	for i, g := range t.groups {
 		free := ^(g.taken | g.vacated | g.sweeping)
 		if free != 0 {
@@ -46,21 +46,21 @@ func (t *table) takeSlot() slot {
 			return s
 		}
 	}
-	t.groups = append(t.groups, new(group))
+	t.groups = append(t.groups, new(slotGroup))
 	return t.takeSlot()
 }
 
-func (t *table) vacate(s slot) {
+func (t *holderTable) vacate(s slot) {
 	g := t.groups[s/groupSlots]
 	g.taken &^= s.bit()
 	g.vacated |= s.bit()
 }
 
-func (t *table) has(f fingerprint, s slot) bool {
+func (t *holderTable) has(f fingerprint, s slot) bool {
 	return t.groups[s/groupSlots].holders[f%shards][f]&s.bit() != 0
 }
 
-func (t *table) add(f fingerprint, s slot) {
+func (t *holderTable) add(f fingerprint, s slot) {
 	shard := &t.groups[s/groupSlots].holders[f%shards]
 	if *shard == nil {
 		*shard = map[fingerprint]uint64{}
@@ -70,11 +70,11 @@ func (t *table) add(f fingerprint, s slot) {
 	t.entries += len(*shard)
 }
 
-func (t *table) remove(f fingerprint, s slot) {
+func (t *holderTable) remove(f fingerprint, s slot) {
 	t.clear(t.groups[s/groupSlots].holders[f%shards], f, s.bit())
 }
 
-func (t *table) clear(shard map[fingerprint]uint64, f fingerprint, slots uint64) {
+func (t *holderTable) clear(shard map[fingerprint]uint64, f fingerprint, slots uint64) {
 	switch was := shard[f]; {
 	case was&slots == 0:
 	case was&^slots == 0:
@@ -85,7 +85,7 @@ func (t *table) clear(shard map[fingerprint]uint64, f fingerprint, slots uint64)
 	}
 }
 
-func (t *table) isHeld(f fingerprint) bool {
+func (t *holderTable) isHeld(f fingerprint) bool {
 	for _, g := range t.groups {
 		if g.holders[f%shards][f]&g.taken != 0 {
 			return true
@@ -94,7 +94,7 @@ func (t *table) isHeld(f fingerprint) bool {
 	return false
 }
 
-func (t *table) slotsOf(f fingerprint) iter.Seq[slot] {
+func (t *holderTable) slotsOf(f fingerprint) iter.Seq[slot] {
 	return func(yield func(slot) bool) {
 		for i, g := range t.groups {
 			for rest := g.holders[f%shards][f] & g.taken; rest != 0; rest &= rest - 1 {
@@ -111,7 +111,7 @@ func (t *table) slotsOf(f fingerprint) iter.Seq[slot] {
 const sweepStep = 16 << 10
 
 // sweep clears the bits of vacated seats from the next shards.
-func (t *table) sweep() {
+func (t *holderTable) sweep() {
 	visited := 0
 	for _, g := range t.groups {
 		if g.sweeping == 0 {
@@ -135,12 +135,12 @@ func (t *table) sweep() {
 }
 
 // victim returns some fingerprint that is held and passes a test.
-func (t *table) victim(suits func(fingerprint) bool) (f fingerprint, found bool) {
+func (t *holderTable) victim(suits func(fingerprint) bool) (f fingerprint, found bool) {
 	const triesPerShard = 4
 	for range shards * len(t.groups) {
-		t.turn++
-		g, tries := t.groups[t.turn/shards%len(t.groups)], 0
-		for f, slots := range g.holders[t.turn%shards] {
+		t.victimCursor++
+		g, tries := t.groups[t.victimCursor/shards%len(t.groups)], 0
+		for f, slots := range g.holders[t.victimCursor%shards] {
 			if slots&g.taken != 0 && suits(f) {
 				return f, true
 			}

@@ -20,8 +20,8 @@ import (
 //
 //	position at their end; owner; number of regions, and their names; records; XXH3 of all before (8 bytes)
 
-// identity leaves out the epoch, since a position can be named by several. Its time is that of a version.
-func identity(p view.Position) (b []byte) {
+// positionKey leaves out the epoch, since a position can be named by several. Its time is that of a version.
+func positionKey(p view.Position) (b []byte) {
 	for _, n := range []uint64{p.Index, p.Writes, p.Time} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
@@ -39,7 +39,7 @@ func (l *Log) WriteBacklog(to io.Writer) error {
 	l.records.Retain(math.MaxUint64, 0)
 	cursor, err := l.records.Cursor(l.records.Status().First)
 	names := l.records.Names(0)
-	b := binary.AppendUvarint(binary.BigEndian.AppendUint64(identity(l.end), uint64(l.records.Owner())), uint64(len(names)))
+	b := binary.AppendUvarint(binary.BigEndian.AppendUint64(positionKey(l.end), uint64(l.records.Owner())), uint64(len(names)))
 	for _, name := range names {
 		b = valuecodec.AppendText(b, name)
 	}
@@ -66,7 +66,7 @@ func (l *Log) ReadBacklog(backlog string) {
 	if end < 0 || xxh3.HashString(backlog[:end]) != binary.BigEndian.Uint64([]byte(backlog[end:])) {
 		return
 	}
-	rest, fits := strings.CutPrefix(backlog[:end], string(identity(l.end)))
+	rest, fits := strings.CutPrefix(backlog[:end], string(positionKey(l.end)))
 	if !fits || l.end.Inexact {
 		return
 	}

@@ -33,7 +33,7 @@ func FuzzBacklog(f *testing.F) {
 		if !resumes(file.Bytes()) {
 			t.Error("the record is missing")
 		}
-		other := append(identity(end), text...)
+		other := append(positionKey(end), text...)
 		resumes(binary.BigEndian.AppendUint64(other, xxh3.Hash(other)))
 		other = bytes.Clone(file.Bytes())
 		other[damaged%uint(len(other))]++

@@ -99,5 +99,5 @@ func (s *Subscription) receiveValueRef(in *valuecodec.Reader) error {
 		return ErrFrame
 	}
 	s.attr, c.Element.Value.Bytes = c.Element.Attr, request[offset:][:length]
-	return s.take(&c, region, head, true)
+	return s.handleChange(&c, region, head, true)
 }

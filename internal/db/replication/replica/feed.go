@@ -27,8 +27,8 @@ const (
 	valueRefsFrame
 )
 
-// A start is the first frame of a feed.
-type start struct {
+// A startPayload is the first frame of a feed.
+type startPayload struct {
 	Position view.Position `json:"position"`
 	Owner    cache.NodeID  `json:"owner"`
 	FullSync bool          `json:"refill,omitempty"`
@@ -41,7 +41,7 @@ type Emit func(head, body []byte)
 type Feed struct {
 	log       *Log
 	id        uint64
-	start     *start // nil once it is sent
+	start     *startPayload // nil once it is sent
 	cursor    *changelog.Cursor
 	sent      atomic.Uint64 // the index of the last record
 	committed uint64        // as the follower knows it
@@ -57,7 +57,7 @@ func (l *Log) Resume(subscription uint64, from view.Position) (*Feed, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &Feed{log: l, id: subscription, start: &start{Position: from, Owner: l.records.Owner()}, cursor: cursor}
+	f := &Feed{log: l, id: subscription, start: &startPayload{Position: from, Owner: l.records.Owner()}, cursor: cursor}
 	f.sent.Store(from.Index)
 	return f, nil
 }

@@ -25,11 +25,11 @@ type Log struct {
 	records *changelog.Log
 	offset  atomic.Uint64 // from an index to the number of its record
 
-	mu      sync.Mutex // guards what follows, and the end of records
-	end     view.Position
-	whole   view.Position // before the open group, or end
-	open    bool
-	partial bool // a refill is under way
+	mu            sync.Mutex // guards what follows, and the end of records
+	end           view.Position
+	groupBoundary view.Position // before the open group, or end
+	open          bool
+	partial       bool // a refill is under way
 
 	earliest   view.EpochID // see Rename
 	earliestAt view.Position
@@ -66,7 +66,7 @@ func (l *Log) Reset(p view.Position, partial bool) {
 	}
 	l.records.Drop()
 	l.offset.Store(l.records.Next() - 1 - p.Index)
-	l.end, l.whole, l.open, l.partial = p, p, false, partial
+	l.end, l.groupBoundary, l.open, l.partial = p, p, false, partial
 	base := l.last.Load() | indexMask + 1
 	l.anyKey.Store(voidTicket)
 	l.last.Store(base + p.Index)
@@ -90,7 +90,7 @@ func (l *Log) Continue(e view.EpochID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end.Epoch, l.end.Inexact, l.end.Lacking = e, false, false
-	l.whole.Epoch, l.whole.Inexact, l.whole.Lacking = e, false, false
+	l.groupBoundary.Epoch, l.groupBoundary.Inexact, l.groupBoundary.Lacking = e, false, false
 	l.committed.Store(min(l.committed.Load(), l.last.Load()))
 }
 
@@ -101,7 +101,7 @@ func (l *Log) Position() (p view.Position, partial bool) {
 	if l.partial {
 		return p, true
 	}
-	p = l.whole
+	p = l.groupBoundary
 	if p == l.earliestAt { // else a writer of the old epoch has come after Rename
 		p.Epoch = l.earliest
 	}
@@ -132,7 +132,7 @@ func (l *Log) Append(c *cache.Change, head string) (index uint64) {
 		l.end.Time = max(l.end.Time, changelog.TimeOf(e))
 	}
 	if !l.open {
-		l.whole = l.end
+		l.groupBoundary = l.end
 	}
 	return l.end.Index
 }
@@ -231,7 +231,7 @@ func (l *Log) IndexOf(ticket uint64) (index uint64, valid bool) {
 func (l *Log) Rename(v *view.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.earliestAt != l.whole {
-		l.earliest, l.earliestAt = v.Earliest(l.whole).Epoch, l.whole
+	if l.earliestAt != l.groupBoundary {
+		l.earliest, l.earliestAt = v.Earliest(l.groupBoundary).Epoch, l.groupBoundary
 	}
 }

@@ -4,14 +4,14 @@ package replica
 
 import "lateral/internal/base/borrow"
 
-// undecoded has the records of a long group until its end mark. Decoded, short ones would take four times the memory.
-type undecoded struct {
+// undecodedRecords has the records of a long group until its end mark. Decoded, short ones would take four times the memory.
+type undecodedRecords struct {
 	chunks [][]byte
 }
 
 const undecodedChunk = 64 << 10
 
-func (b *undecoded) add(head, value string) {
+func (b *undecodedRecords) add(head, value string) {
 	size, last := len(head)+len(value), len(b.chunks)-1
 	if last < 0 || cap(b.chunks[last])-len(b.chunks[last]) < size {
 		b.chunks = append(b.chunks, make([]byte, 0, max(size, undecodedChunk)))
@@ -20,10 +20,10 @@ func (b *undecoded) add(head, value string) {
 	b.chunks[last] = append(append(b.chunks[last], head...), value...)
 }
 
-func (b *undecoded) isEmpty() bool { return len(b.chunks) == 0 }
+func (b *undecodedRecords) isEmpty() bool { return len(b.chunks) == 0 }
 
 // next removes the oldest records, and returns "" after the last.
-func (b *undecoded) next() (records string) {
+func (b *undecodedRecords) next() (records string) {
 	if len(b.chunks) == 0 {
 		b.chunks = nil
 		return ""

@@ -29,8 +29,8 @@ const (
 	checkStep = 1 << 20
 )
 
-// A forecast estimates what applying the records that have been received will allocate.
-type forecast struct {
+// A memoryForecast estimates what applying the records that have been received will allocate.
+type memoryForecast struct {
 	bytes    int
 	admitted int // the value of bytes up to which no further check is needed
 	// rebuilt has the largest EffectCost by key. Each of many APPENDs to one key reports the whole string, which
@@ -38,7 +38,7 @@ type forecast struct {
 	rebuilt map[string]int
 }
 
-func (f *forecast) reset() { f.bytes, f.admitted, f.rebuilt = 0, 0, nil }
+func (f *memoryForecast) reset() { f.bytes, f.admitted, f.rebuilt = 0, 0, nil }
 
 // checkMemory adds a record to the forecast, and returns why this host has no memory for it.
 func (s *Subscription) checkMemory(c *cache.Change, head string) error {

@@ -21,7 +21,7 @@ type Change struct {
 	Caller uint64
 	Head   string // of its record, if that is portable; an older primary leaves its own name out
 
-	lasts bool // its value is not in a frame
+	outlivesFrame bool // its value is not in a frame
 }
 
 // A Target is the copy that a subscription changes. Its methods keep no slice, and only Restore keeps strings. The parts
@@ -55,20 +55,20 @@ type Subscription struct {
 	id     uint64
 	epoch  view.EpochID
 
-	started   bool
-	filling   bool
-	owner     cache.NodeID
-	names     []string
-	awaited   []cache.NodeID
-	attr      *cache.Attributes // of the last put, which most records repeat
-	open      bool              // a group has begun
-	staged    []Change          // with the marks
-	lasting   int               // how many of those refer to no lent frame
-	copies    []byte            // has the strings of those, as far as they fit
-	undecoded undecoded         // what follows them in a long group
-	more      func() []Change   // stageUndecoded, bound once
-	callers   map[string]uint64 // from notes, by the key of a change that has not arrived yet
-	forecast  forecast          // of the memory that applying the staged and undecoded records takes
+	started      bool
+	inFullSync   bool
+	owner        cache.NodeID
+	names        []string
+	awaited      []cache.NodeID
+	attr         *cache.Attributes // of the last put, which most records repeat
+	open         bool              // a group has begun
+	staged       []Change          // with the marks
+	stagedCopied int               // how many of those refer to no lent frame
+	copies       []byte            // has the strings of those, as far as they fit
+	undecoded    undecodedRecords  // what follows them in a long group
+	more         func() []Change   // stageUndecoded, bound once
+	callers      map[string]uint64 // from notes, by the key of a change that has not arrived yet
+	forecast     memoryForecast    // of the memory that applying the staged and undecoded records takes
 
 	joiners map[uint64]*changelog.Joiner // by region, since the parts of two may alternate
 }
@@ -81,7 +81,7 @@ func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
 }
 
 // Whole reports whether the copy is the epoch's log up to its index.
-func (s *Subscription) Whole() bool { return s.started && !s.filling }
+func (s *Subscription) Whole() bool { return s.started && !s.inFullSync }
 
 // Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
 func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
@@ -94,29 +94,29 @@ var ErrFrame = errors.New("a malformed frame of the log")
 func (s *Subscription) Receive(frame string) error {
 	err := s.receive(frame)
 	s.copyStaged()
-	s.lasting = len(s.staged)
+	s.stagedCopied = len(s.staged)
 	return err
 }
 
 // copyStaged lets the changes of a group outlast their frame, if its end is still to come.
 func (s *Subscription) copyStaged() {
-	for i := s.lasting; i < len(s.staged); i++ {
+	for i := s.stagedCopied; i < len(s.staged); i++ {
 		c := &s.staged[i]
 		e := &c.Element
 		c.Head, e.Key = s.copyOf(c.Head), s.copyOf(e.Key)
-		if !c.lasts {
+		if !c.outlivesFrame {
 			e.Value.Bytes = s.copyOf(e.Value.Bytes)
 		}
 	}
 }
 
 func (s *Subscription) copyOf(text string) string {
-	const room = 128 << 10
+	const capacity = 128 << 10
 	if s.copies == nil {
-		s.copies = make([]byte, 0, room)
+		s.copies = make([]byte, 0, capacity)
 	}
 	from := len(s.copies)
-	if len(text) > room-from {
+	if len(text) > capacity-from {
 		return strings.Clone(text)
 	}
 	s.copies = append(s.copies, text...)
@@ -140,7 +140,7 @@ func (s *Subscription) receive(frame string) (err error) {
 	case kind == valueRefsFrame:
 		s.log.Commit(in.Uvarint64())
 		err = s.receiveValueRefs(&in)
-	case kind == keysFrame && s.filling:
+	case kind == keysFrame && s.inFullSync:
 		region := in.TextUpTo(cache.MaxRegion)
 		err = s.receiveKeys(strings.Clone(region), strings.Clone(in.Rest))
 	case kind == awaitedFrame:
@@ -148,8 +148,8 @@ func (s *Subscription) receive(frame string) (err error) {
 		for in.Rest != "" {
 			s.awaited = append(s.awaited, cache.NodeID(in.Uint64()))
 		}
-	case kind == filledFrame && s.filling:
-		s.filling = false
+	case kind == filledFrame && s.inFullSync:
+		s.inFullSync = false
 		s.log.complete()
 	default:
 		err = ErrFrame
@@ -168,7 +168,7 @@ const (
 )
 
 func (s *Subscription) start(text string) error {
-	var first start
+	var first startPayload
 	own, cleared := s.log.Position()
 	err := json.Unmarshal([]byte(text), &first)
 	if err != nil || first.FullSync != cleared || first.Position.Index > indexMask/2 {
@@ -181,7 +181,7 @@ func (s *Subscription) start(text string) error {
 		return ErrFrame
 	}
 	s.log.Continue(s.epoch)
-	s.started, s.filling, s.owner = true, first.FullSync, first.Owner
+	s.started, s.inFullSync, s.owner = true, first.FullSync, first.Owner
 	return nil
 }
 
@@ -219,7 +219,7 @@ func (s *Subscription) receiveChanges(records string) error {
 		}
 		head := records[:len(records)-len(rest)-len(c.Element.Value.Bytes)]
 		records = rest
-		if err := s.take(&c, region, head, false); err != nil {
+		if err := s.handleChange(&c, region, head, false); err != nil {
 			return err
 		}
 	}
@@ -239,8 +239,8 @@ func markOf(c *cache.Change) string {
 	return ""
 }
 
-// take applies a change, or keeps it until its batch or group is complete. lasts says that its value outlasts the frame.
-func (s *Subscription) take(c *cache.Change, region uint64, head string, lasts bool) (err error) {
+// handleChange applies a change, or keeps it until its batch or group is complete. lasts says that its value outlasts the frame.
+func (s *Subscription) handleChange(c *cache.Change, region uint64, head string, lasts bool) (err error) {
 	if region >= uint64(len(s.names)) {
 		return ErrFrame
 	}
@@ -343,5 +343,5 @@ func (s *Subscription) logStaged() []Change {
 func (s *Subscription) dropStaged() {
 	clear(s.staged)
 	borrow.Release(s.copies)
-	s.staged, s.lasting, s.copies = s.staged[:0], 0, s.copies[:0]
+	s.staged, s.stagedCopied, s.copies = s.staged[:0], 0, s.copies[:0]
 }

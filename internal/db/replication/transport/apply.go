@@ -14,9 +14,9 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// An applier takes the frames of the log off the read loop during a burst. Applying a write of hundreds of
+// An logApplier takes the frames of the log off the read loop during a burst. Applying a write of hundreds of
 // megabytes can outlast a lease, and the heartbeats that renew it arrive by the same link.
-type applier struct {
+type logApplier struct {
 	frames    chan []byte
 	bytes     atomic.Int64  // of the frames that are queued or being applied
 	applied   chan struct{} // has room for one
@@ -31,12 +31,12 @@ const (
 	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20
 )
 
-func newApplier() applier {
-	return applier{frames: make(chan []byte, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
+func newApplier() logApplier {
+	return logApplier{frames: make(chan []byte, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
 }
 
 // offer queues a copy of a frame, unless the read loop is to apply it.
-func (a *applier) offer(frame string) (taken bool) {
+func (a *logApplier) offer(frame string) (taken bool) {
 	a.sinceLong = min(a.sinceLong+1, burstFrames)
 	if len(frame) >= longFrame {
 		a.sinceLong = 0

@@ -11,7 +11,7 @@ import (
 type link struct {
 	*mesh.Link
 	sender   partSender
-	applier  applier
+	applier  logApplier
 	received bool // the order has got something since its last WorkInLoop; belongs to the read loop
 }
 

@@ -10,10 +10,10 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// frames collects those of the log.
-type frames struct{ buf []byte }
+// logFrameBuffer collects those of the log.
+type logFrameBuffer struct{ buf []byte }
 
-func (f *frames) emit(head, body []byte) {
+func (f *logFrameBuffer) emit(head, body []byte) {
 	f.buf = append(append(mesh.AppendHeader(f.buf, frameLog, len(head)+len(body)), head...), body...)
 }
 
@@ -22,7 +22,7 @@ func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 	if !l.Permits(frameLog) {
 		return buf
 	}
-	f := frames{buf}
+	f := logFrameBuffer{buf}
 	t.replicator.Lead.SendLog(l.Process().Node, t.linkOf(l), f.emit)
 	return f.buf
 }
@@ -31,7 +31,7 @@ func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 const bulkSize = 64 << 10
 
 func (l *link) Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error) {
-	var f frames
+	var f logFrameBuffer
 	return f.emit, func(all bool) error {
 		if len(f.buf) < bulkSize && !all {
 			return ctx.Err()

@@ -24,8 +24,8 @@ import (
 const framePart mesh.FrameType = 57
 
 const (
-	// maxParted bounds the bytes of the unfinished messages of a link: two of the largest transactions.
-	maxParted = math.MaxInt32
+	// maxUnfinishedBytes bounds the bytes of the unfinished messages of a link: two of the largest transactions.
+	maxUnfinishedBytes = math.MaxInt32
 	// maxHead is more than the head of any message takes.
 	maxHead = 64
 )
@@ -34,8 +34,8 @@ const (
 	partSize = 256 << 10
 	// partsSince is the first protocol that has parts. An earlier one is sent no message that exceeds a frame.
 	partsSince = 9
-	// trustedPart is how much of a message must have arrived before all of it is allocated.
-	trustedPart = 64
+	// preallocDivisor is how much of a message must have arrived before all of it is allocated.
+	preallocDivisor = 64
 )
 
 // A longMessage is a head and a body.
@@ -105,15 +105,15 @@ func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
 	}
 }
 
-// parts has the unfinished messages of a link. It belongs to the link's read loop.
-type parts struct {
-	byNumber map[uint64]*arrival
+// partAssembler has the unfinished messages of a link. It belongs to the link's read loop.
+type partAssembler struct {
+	byNumber map[uint64]*incomingMessage
 	bytes    int64
 	admit    func(head string, size int) (refusal error) // is given the first part of each message; may be nil
 }
 
-// An arrival is a message whose parts are being received.
-type arrival struct {
+// An incomingMessage is a message whose parts are being received.
+type incomingMessage struct {
 	size     uint64 // as the first part has announced it
 	received uint64
 	kept     []byte // all that was received, or only the head if the message is refused
@@ -121,17 +121,17 @@ type arrival struct {
 }
 
 // add returns the message that a part completes, or nil.
-func (p *parts) add(part string) (complete *arrival, err error) {
+func (p *partAssembler) add(part string) (complete *incomingMessage, err error) {
 	in := valuecodec.Reader{Rest: part}
 	number, size := in.Uvarint64(), in.Uvarint64()
 	a := p.byNumber[number]
 	first := a == nil
 	if first {
-		a = &arrival{size: size}
+		a = &incomingMessage{size: size}
 	}
 	p.bytes += int64(len(in.Rest))
 	a.received += uint64(len(in.Rest))
-	if in.Rest == "" || size > maxParted || p.bytes > maxParted || size != a.size || a.received > size {
+	if in.Rest == "" || size > maxUnfinishedBytes || p.bytes > maxUnfinishedBytes || size != a.size || a.received > size {
 		return nil, mesh.ProtocolErrorf("order: a part that fits no message")
 	}
 	if first && p.admit != nil {
@@ -148,14 +148,14 @@ func (p *parts) add(part string) (complete *arrival, err error) {
 		return a, nil
 	}
 	if p.byNumber == nil {
-		p.byNumber = map[uint64]*arrival{}
+		p.byNumber = map[uint64]*incomingMessage{}
 	}
 	p.byNumber[number] = a
 	return nil, nil
 }
 
-func (a *arrival) keep(part string) {
-	if uint64(len(a.kept)) >= a.size/trustedPart && uint64(cap(a.kept)) < a.size {
+func (a *incomingMessage) keep(part string) {
+	if uint64(len(a.kept)) >= a.size/preallocDivisor && uint64(cap(a.kept)) < a.size {
 		a.kept = borrow.Append(make([]byte, 0, a.size), borrow.String(a.kept))
 	}
 	a.kept = append(a.kept, part...)

@@ -13,9 +13,9 @@ import (
 func FuzzParts(f *testing.F) {
 	f.Add("one message of several parts", "and another")
 	f.Fuzz(func(t *testing.T, outer, inner string) {
-		new(parts).add(outer)
-		(&parts{admit: func(string, int) error { return cache.ErrMemory }}).add(outer)
-		var p parts
+		new(partAssembler).add(outer)
+		(&partAssembler{admit: func(string, int) error { return cache.ErrMemory }}).add(outer)
+		var p partAssembler
 		var got []string
 		receive := func(part []byte) {
 			a, err := p.add(string(part[mesh.HeaderSize:]))
@@ -45,7 +45,7 @@ func FuzzParts(f *testing.F) {
 
 func TestRefusedMessageIsSkipped(t *testing.T) {
 	const body = 4 * partSize
-	p := parts{admit: func(head string, size int) error {
+	p := partAssembler{admit: func(head string, size int) error {
 		if size != len(head)+body {
 			t.Errorf("%q is announced with %d bytes", head, size)
 		}
@@ -59,7 +59,7 @@ func TestRefusedMessageIsSkipped(t *testing.T) {
 		kept    int
 		refusal error
 	}{{"refused", len("refused"), cache.ErrMemory}, {"next", len("next") + body, nil}} {
-		var got *arrival
+		var got *incomingMessage
 		for part := range (longMessage{[]byte(want.head), make([]byte, body)}).split(uint64(number), partSize) {
 			var err error
 			got, err = p.add(string(part[mesh.HeaderSize:]))

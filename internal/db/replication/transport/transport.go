@@ -34,7 +34,7 @@ type Config struct {
 type layer struct {
 	mesh       *mesh.Mesh
 	replicator *replication.Replicator
-	partsOf    func(*mesh.Link) *parts
+	partsOf    func(*mesh.Link) *partAssembler
 	linkOf     func(*mesh.Link) *link
 }
 
@@ -53,7 +53,7 @@ func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
-	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return &parts{admit: t.replicator.AdmitMessage} })
+	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *partAssembler { return &partAssembler{admit: t.replicator.AdmitMessage} })
 	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t)
 	m.Handle(

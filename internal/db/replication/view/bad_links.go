@@ -29,16 +29,16 @@ func (m *Machine) timeBadLinks() {
 		p := &m.peers[i]
 		if canJudge && (p.BadLinks || !m.wasPrompt(p, steadyLeases*m.config.Lease)) {
 			p.badLinksSince = cmp.Or(p.badLinksSince, m.now)
-		} else if !canJudge || m.hears(p) {
+		} else if !canJudge || m.isResponsive(p) {
 			p.badLinksSince = 0
 		}
 	}
 }
 
-// passesOver reports whether this host has waited long enough for a restarted host with bad links. It never passes over a
+// skipsForBadLinks reports whether this host has waited long enough for a restarted host with bad links. It never passes over a
 // process that the view lists as in sync, or any host while its own files are known to lack writes.
-func (m *Machine) passesOver(id HostID) bool {
-	occupant := m.occupant(id)
+func (m *Machine) skipsForBadLinks(id HostID) bool {
+	occupant := m.runningPeer(id)
 	waitedFor := func(p peer) bool {
 		isLatest := p.ID == id && (occupant == nil || occupant.Process == p.Process)
 		return isLatest && !m.View.IsCurrent(p.Process) && p.badLinksSince != 0 && m.now-p.badLinksSince >= m.config.MaxRestartWait
@@ -46,12 +46,12 @@ func (m *Machine) passesOver(id HostID) bool {
 	return !m.Behind && slices.ContainsFunc(m.peers, waitedFor)
 }
 
-// defersToSteadyCopy reports whether this host has bad links, and leaves the election to a copy with good ones. The wait
+// defersToSteadyPeer reports whether this host has bad links, and leaves the election to a copy with good ones. The wait
 // is limited, because a host of an earlier release does not pass this one over.
-func (m *Machine) defersToSteadyCopy() bool {
+func (m *Machine) defersToSteadyPeer() bool {
 	canLead := func(p peer) bool {
 		h := m.View.Host(p.ID)
-		return h.Current && h.Votes && m.agrees(&p) && !p.BadLinks && !p.Behind && !p.CannotVote && !p.Stopping
+		return h.Current && h.Votes && m.sharesView(&p) && !p.BadLinks && !p.Behind && !p.CannotVote && !p.Stopping
 	}
 	suspect := m.restartedWithBadLinks() || m.cannotTellBadEnd()
 	return suspect && m.now-m.quorumSince < 2*m.config.MaxRestartWait && slices.ContainsFunc(m.peers, canLead)
@@ -61,6 +61,6 @@ func (m *Machine) defersToSteadyCopy() bool {
 // whether it is bad as well.
 func (m *Machine) cannotTellBadEnd() bool {
 	isBad := func(p peer) bool { return !m.wasPrompt(&p, steadyLeases*m.config.Lease) }
-	isNew := func(p peer) bool { return !isBad(p) && m.hears(&p) && m.now-p.met < m.config.Lease }
+	isNew := func(p peer) bool { return !isBad(p) && m.isResponsive(&p) && m.now-p.firstSeenAt < m.config.Lease }
 	return m.isRestarted() && slices.ContainsFunc(m.peers, isBad) && slices.ContainsFunc(m.peers, isNew)
 }

@@ -26,7 +26,7 @@ const (
 // reconcileCandidacy is given whether a majority with this host is free to elect.
 func (m *Machine) reconcileCandidacy(quorum bool) {
 	votesFor := func(h Host) bool {
-		return m.isFree(h) && (h.ID == m.Host || m.occupant(h.ID).Ballot.CompareLogs(m.in.Ballot) <= 0)
+		return m.isFree(h) && (h.ID == m.Host || m.runningPeer(h.ID).Ballot.CompareLogs(m.in.Ballot) <= 0)
 	}
 	next := noCandidacy
 	switch {
@@ -44,7 +44,7 @@ func (m *Machine) reconcileCandidacy(quorum bool) {
 // hasLogToShare reports whether a win without a proposal would change anything. Else the campaign only disturbs a candidate's.
 func (m *Machine) hasLogToShare() bool {
 	lags := func(h Host) bool {
-		return h.Votes && h.ID != m.Host && m.isFree(h) && m.occupant(h.ID).Ballot.CompareLogs(m.in.Ballot) < 0
+		return h.Votes && h.ID != m.Host && m.isFree(h) && m.runningPeer(h.ID).Ballot.CompareLogs(m.in.Ballot) < 0
 	}
 	return m.in.Ballot.HasValue || slices.ContainsFunc(m.View.Hosts, lags)
 }
@@ -54,14 +54,14 @@ func (m *Machine) hasBestCandidacy() bool {
 	waited := m.now - m.candidacySince
 	patient := waited < m.config.Lease/8
 	precedes := func(h Host) bool {
-		p := m.occupant(h.ID)
+		p := m.runningPeer(h.ID)
 		switch {
 		case p == nil || !h.Votes:
 			return false
 		case m.candidacy == toComplete:
 			senior := m.View.seniority(h.ID) > m.View.seniority(m.Host)
 			return patient || p.Able || (p.Completes && senior)
-		case patient && !m.sealed && p.Sealed && m.agrees(p):
+		case patient && !m.sealed && p.Sealed && m.sharesView(p):
 			// The peer has voted in an election that this host has missed, such as an old primary that has just
 			// returned. A new term would interrupt that election, which may be about to end.
 			return true
@@ -77,7 +77,7 @@ func (m *Machine) hasBestCandidacy() bool {
 func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
 	m.advance(now)
 	p := m.peer(from)
-	if p == nil || of != m.View.ID() || !m.counts(p.Identity, p.Moved) || !m.counts(m.self, m.in.Moved) {
+	if p == nil || of != m.View.ID() || !m.holdsVote(p.Identity, p.Moved) || !m.holdsVote(m.self, m.in.Moved) {
 		return false
 	}
 	switch {
@@ -86,8 +86,8 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 		return m.Voted
 	case m.cannotVote():
 		return false
-	case from == m.View.Epoch().Process && !p.Over && !m.over: // its campaign can only keep the primary, so no lease has to end
-	case m.free && m.isReleased():
+	case from == m.View.Epoch().Process && !p.Over && !m.epochEnded: // its campaign can only keep the primary, so no lease has to end
+	case m.free && m.promisesHaveEnded():
 		m.sealed = true
 		m.retryAt = max(m.retryAt, now+m.config.Lease/8)
 	default:
@@ -104,9 +104,9 @@ func (m *Machine) awaitDisks() {
 			return !m.Abstains()
 		}
 		takesPart := m.isFree(h) || (!m.free && m.canVote(h)) // a ballot that keeps the primary needs no free voters
-		return takesPart && !m.occupant(h.ID).Storing
+		return takesPart && !m.runningPeer(h.ID).Storing
 	}
-	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Storing })
+	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.sharesView(&p) && p.Storing })
 	if storing && m.retryAt != 0 && !m.View.hasMajority(isPrompt) {
 		place := slices.Index(m.View.Voters(), m.Host)
 		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4*time.Duration(2+place))
@@ -134,7 +134,7 @@ func (m *Machine) campaign(out *Output, proposal *View) {
 // election that is nearly over.
 func (m *Machine) latestTerm() (term uint64) {
 	for i := range m.peers {
-		if p := &m.peers[i]; m.agrees(p) {
+		if p := &m.peers[i]; m.sharesView(p) {
 			term = max(term, p.Ballot.Term)
 		}
 	}
@@ -144,7 +144,7 @@ func (m *Machine) latestTerm() (term uint64) {
 // isOutvoted reports whether too many voters have announced a later log for this host to win.
 func (m *Machine) isOutvoted() bool {
 	return !m.View.hasMajority(func(h Host) bool {
-		p := m.occupant(h.ID)
-		return !m.agrees(p) || p.Ballot.CompareLogs(m.in.Ballot) <= 0
+		p := m.runningPeer(h.ID)
+		return !m.sharesView(p) || p.Ballot.CompareLogs(m.in.Ballot) <= 0
 	})
 }

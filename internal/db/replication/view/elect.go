@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// noticeEnd gives the lease up when this host or another knows that the primary has ended.
-func (m *Machine) noticeEnd() {
+// detectEpochEnd gives the lease up when this host or another knows that the primary has ended.
+func (m *Machine) detectEpochEnd() {
 	knows := func(p peer) bool {
 		return p.Over && p.View.Epoch() == m.View.Epoch() && m.View.Host(p.ID).Process == p.Process
 	}
 	informant := slices.IndexFunc(m.peers, knows)
-	if informant >= 0 && !m.over {
+	if informant >= 0 && !m.epochEnded {
 		m.successor = m.peers[informant].Successor
 	}
 	if informant >= 0 || m.hasEnded(m.View.Host(m.View.Primary)) {
@@ -23,17 +23,17 @@ func (m *Machine) noticeEnd() {
 
 // endEpoch allows for a primary that needed no promise, and so has given leases up to its end.
 func (m *Machine) endEpoch() {
-	if !m.over && len(m.View.Voters()) <= 2 {
-		m.promised = m.now + padded(m.config.Lease)
+	if !m.epochEnded && len(m.View.Voters()) <= 2 {
+		m.promisedUntil = m.now + withClockMargin(m.config.Lease)
 	}
-	if !m.over { // a primary that wakes amid an election and resigns may have split the vote
+	if !m.epochEnded { // a primary that wakes amid an election and resigns may have split the vote
 		m.retryAt = min(m.retryAt, m.now+m.config.Lease/8)
 	}
-	m.over = true
+	m.epochEnded = true
 }
 
-// isReleased reports whether no lease rests on a promise of this host.
-func (m *Machine) isReleased() bool {
+// promisesHaveEnded reports whether no lease rests on a promise of this host.
+func (m *Machine) promisesHaveEnded() bool {
 	if m.leads() {
 		return false
 	}
@@ -42,7 +42,7 @@ func (m *Machine) isReleased() bool {
 		gaveUp := h.Process == m.self.Process || (p != nil && p.Over && p.View.Epoch() == m.View.Epoch())
 		return h.Current && h.ID != m.View.Primary && !gaveUp && !m.hasEnded(h)
 	}
-	return m.now >= max(m.promised, m.grantedUntil()) || (m.over && !slices.ContainsFunc(m.View.Hosts, mayRead))
+	return m.now >= max(m.promisedUntil, m.grantedUntil()) || (m.epochEnded && !slices.ContainsFunc(m.View.Hosts, mayRead))
 }
 
 // grantedUntil returns the end of the leases that this host has given as the primary.
@@ -53,15 +53,15 @@ func (m *Machine) grantedUntil() (end Time) {
 	return end
 }
 
-// elect is the step towards the next primary.
-func (m *Machine) elect(out *Output) {
-	m.free = m.in.Idle && m.isReleased()
-	quorum := m.free && !m.cannotVote() && m.counts(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
+// stepElection is the step towards the next primary.
+func (m *Machine) stepElection(out *Output) {
+	m.free = m.in.Idle && m.promisesHaveEnded()
+	quorum := m.free && !m.cannotVote() && m.holdsVote(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
 	if !quorum {
 		m.quorumSince = m.now
 	}
 	if m.free && m.hasData() {
-		p := m.fullerCopy()
+		p := m.peerWithMoreWrites()
 		out.AwaitsTakeover = p != nil && !m.View.MayLead(p.Identity)
 	}
 	m.awaitDisks()
@@ -69,13 +69,13 @@ func (m *Machine) elect(out *Output) {
 	switch {
 	case m.takesOver():
 		*out = Output{}
-		m.install(m.ownView(true))
+		m.install(m.electionView(true))
 		if m.leads() {
 			m.SplitBrain = nil
 		}
 	case len(m.View.Voters()) > 1 && m.hasBestCandidacy():
 		if m.candidacy == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
-			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // earlier attempts were for another value
+			m.proposal, m.retryAt, m.attempts = m.electionView(false), 0, 0 // earlier attempts were for another value
 		}
 		m.sealed = true
 		out.After = m.latestTerm()
@@ -84,8 +84,8 @@ func (m *Machine) elect(out *Output) {
 }
 
 func (m *Machine) isFree(h Host) bool {
-	p := m.occupant(h.ID)
-	return h.ID == m.Host || (m.canVote(h) && p.Free && m.counts(p.Identity, p.Moved))
+	p := m.runningPeer(h.ID)
+	return h.ID == m.Host || (m.canVote(h) && p.Free && m.holdsVote(p.Identity, p.Moved))
 }
 
 // hasData reports whether the view lists this host as current, perhaps with an earlier process.
@@ -99,7 +99,7 @@ func (m *Machine) isCandidate() bool {
 	if m.hasBadLinks() && m.now-m.quorumSince < 2*m.config.Lease {
 		return false
 	}
-	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy() && !m.defersToSteadyCopy())
+	return m.nominee() != nil || (m.isEligible() && !m.awaitsPeerWithMoreWrites() && !m.defersToSteadyPeer())
 }
 
 // nominee returns a current copy that cannot campaign for itself, unless one is there that can and stays.
@@ -108,12 +108,12 @@ func (m *Machine) nominee() (found *peer) {
 		return nil
 	}
 	for _, h := range m.View.Hosts {
-		p := m.occupant(h.ID)
+		p := m.runningPeer(h.ID)
 		switch {
 		case !h.Current || p == nil || p.Stopping || !m.View.MayLead(h.Identity):
 		case h.Votes && !p.CannotVote:
 			return nil
-		case p.Process == h.Process && m.agrees(p) && p.Free:
+		case p.Process == h.Process && m.sharesView(p) && p.Free:
 			found = cmp.Or(found, p)
 		}
 	}
@@ -124,10 +124,10 @@ func (m *Machine) nominee() (found *peer) {
 // from listing the voter as current.
 func (m *Machine) hasFinalLog(h Host) bool {
 	primary, position, stays := m.peer(m.View.Epoch().Process), m.position(), !m.isLeaving() && !m.in.Partial
-	if h.Current || !h.Votes || !m.canVote(h) || !m.agrees(primary) || !primary.Over || !primary.Free || !primary.CannotVote {
+	if h.Current || !h.Votes || !m.canVote(h) || !m.sharesView(primary) || !primary.Over || !primary.Free || !primary.CannotVote {
 		return false
 	}
-	if p := m.occupant(h.ID); p != nil {
+	if p := m.runningPeer(h.ID); p != nil {
 		position, stays = p.Position, !p.Stopping
 	}
 	return stays && !position.Inexact && m.View.comparePositions(position, primary.Position) == 0
@@ -139,14 +139,14 @@ func (m *Machine) isEligible() bool {
 		return m.hasData() || m.hasFinalLog(m.View.Host(m.Host))
 	}
 	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
-		p := m.occupant(h.ID)
+		p := m.runningPeer(h.ID)
 		switch {
-		case !h.Current || h.ID == m.Host || m.passesOver(h.ID):
+		case !h.Current || h.ID == m.Host || m.skipsForBadLinks(h.ID):
 			return false
 		case p != nil:
 			return h.Votes && !p.CannotVote && m.compareData(p) > 0
 		case h.Ephemeral:
-			return m.isAsking()
+			return m.awaitsFirstAnswers()
 		}
 		return m.silence(h.ID) < m.config.MaxRestartWait
 	})
@@ -181,8 +181,8 @@ func (v *View) seniority(id HostID) int {
 	return len(v.Hosts) - i
 }
 
-// ownView returns the next view with this host, or a better copy, as the primary. No lease of the present one is left.
-func (m *Machine) ownView(forced bool) *View {
+// electionView returns the next view with this host, or a better copy, as the primary. No lease of the present one is left.
+func (m *Machine) electionView(forced bool) *View {
 	next := m.draftView()
 	next.TakeoverAfter = m.config.TakeoverAfter
 	if next.Host(m.Host).ID == 0 {
@@ -190,18 +190,18 @@ func (m *Machine) ownView(forced bool) *View {
 	}
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
-		switch p := m.occupant(h.ID); {
+		switch p := m.runningPeer(h.ID); {
 		case h.ID == m.Host:
 			h.Identity, h.Current = m.self, true
-		case m.agrees(p) && !p.Stopping:
-			h.Identity, h.Addrs, h.Current = p.Identity, p.addrs, h.Current && m.continues(p)
+		case m.sharesView(p) && !p.Stopping:
+			h.Identity, h.Addrs, h.Current = p.Identity, p.addrs, h.Current && m.staysInSyncAfterElection(p)
 		default:
 			h.Current = false
 		}
 	}
 	primary := m.self
 	e := Epoch{EpochID: EpochID{First: next.Number, Forced: forced}, Start: m.in.Position, Moved: forced && m.in.Moved}
-	if better := cmp.Or(m.nominee(), m.fullerCopy()); m.agrees(better) && better.Free {
+	if better := cmp.Or(m.nominee(), m.peerWithMoreWrites()); m.sharesView(better) && better.Free {
 		primary, e.Start = better.Identity, better.Position
 		for i := range next.Hosts {
 			next.Hosts[i].Current = next.Hosts[i].ID == primary.ID
@@ -212,8 +212,8 @@ func (m *Machine) ownView(forced bool) *View {
 	return next
 }
 
-// continues reports whether a current copy stays one under this host.
-func (m *Machine) continues(p *peer) bool {
+// staysInSyncAfterElection reports whether a current copy stays one under this host.
+func (m *Machine) staysInSyncAfterElection(p *peer) bool {
 	order := m.View.comparePositions(p.Position, m.position())
 	if p.Witness || p.Position.Inexact || m.position().Inexact {
 		return false

@@ -15,30 +15,30 @@ type SplitBrain struct {
 	Revoke bool   `json:"revoke,omitempty"` // its deletions were made by the cluster's own clients
 }
 
-// meetPeers takes the views of others. It reports whether the primary of another branch is there.
-func (m *Machine) meetPeers() (rival bool) {
+// comparePeerViews takes the views of others. It reports whether the primary of another branch is there.
+func (m *Machine) comparePeerViews() (rival bool) {
 	m.apart = false
 	for i := range m.peers {
 		p := &m.peers[i]
 		switch {
-		case !m.hears(p) || p.View == nil || m.View.HasRemoved(p.ID) || m.View.HasRemoved(m.Host):
+		case !m.isResponsive(p) || p.View == nil || m.View.HasRemoved(p.ID) || m.View.HasRemoved(m.Host):
 		case m.View == nil && p.Apart:
 		case m.View == nil:
 			m.join(p)
 		case !m.View.IsRelated(p.View):
-			rival = m.meetUnrelated(p) || rival
+			rival = m.compareUnrelatedView(p) || rival
 		case p.View.ID() != m.View.ID():
-			rival = m.meet(p) || rival
+			rival = m.compareRelatedView(p) || rival
 		case p.Clone:
 			m.Host = HostID(m.self.Process) & MaxHostID
-			m.self.ID, m.over = m.Host, m.leads()
+			m.self.ID, m.epochEnded = m.Host, m.leads()
 		}
 	}
 	return rival
 }
 
-// meet decides between the view of this host and another.
-func (m *Machine) meet(p *peer) (rival bool) {
+// compareRelatedView decides between the view of this host and another.
+func (m *Machine) compareRelatedView(p *peer) (rival bool) {
 	behind, contested := m.View.descendsFrom(p.View)
 	if behind && !contested {
 		return false
@@ -49,47 +49,47 @@ func (m *Machine) meet(p *peer) (rival bool) {
 	switch {
 	case p.View.HasRemoved(m.Host), ahead && !contested:
 		m.install(p.View)
-	case m.isLoyal(): // the primary decides
+	case m.followsLivePrimary(): // the primary decides
 	case ahead && (!hasMore || p.View.Epoch().Process == m.self.Process):
 		m.install(p.View)
 	case p == primary && !behind, m.losesTo(p):
-		m.giveWay(p)
+		m.yieldTo(p)
 	default: // the counts stand still until one side has given way
 		return m.leads() && p.View.Epoch().Process == p.Process && !p.Over
 	}
 	return false
 }
 
-// isLoyal reports whether this host follows a primary that runs.
-func (m *Machine) isLoyal() bool {
+// followsLivePrimary reports whether this host follows a primary that runs.
+func (m *Machine) followsLivePrimary() bool {
 	primary := m.peer(m.View.Epoch().Process)
-	return m.hears(primary) && primary.View.Epoch() == m.View.Epoch() && !m.over
+	return m.isResponsive(primary) && primary.View.Epoch() == m.View.Epoch() && !m.epochEnded
 }
 
-// meetUnrelated decides between two clusters that were founded apart. Their counts of writes do not say which one the
+// compareUnrelatedView decides between two clusters that were founded apart. Their counts of writes do not say which one the
 // operator wants, so the smaller one only stops serving. A history gives way by itself if it is empty, or if neither
 // has a lasting host, and so neither a disk nor an operator.
-func (m *Machine) meetUnrelated(p *peer) (rival bool) {
+func (m *Machine) compareUnrelatedView(p *peer) (rival bool) {
 	own, theirs := m.in.Position.Writes, p.Position.Writes
 	counted := p.View.Host(p.ID).Current && !p.Behind
 	knowsAll := m.View.Host(m.Host).ID == 0 || (m.hasData() && !m.Behind)
 	size := cmp.Compare(len(p.View.Hosts), len(m.View.Hosts))
 	smaller := size > 0 || (size == 0 && m.losesTo(p))
 	switch {
-	case m.View.durableHosts() == 0 && p.View.durableHosts() == 0:
-		return m.meet(p)
-	case m.isLoyal():
+	case m.View.permanentHosts() == 0 && p.View.permanentHosts() == 0:
+		return m.compareRelatedView(p)
+	case m.followsLivePrimary():
 	case p.Process == m.View.Epoch().Process, own == 0 && knowsAll && (theirs > 0 || smaller):
-		m.giveWay(p)
+		m.yieldTo(p)
 	case theirs > 0 || !counted:
 		m.apart = m.apart || smaller
 	}
 	return false
 }
 
-// standsApart reports whether the cluster of this host serves nothing, because a larger unrelated one is there.
-func (m *Machine) standsApart() bool {
-	return m.apart || (m.isLoyal() && m.peer(m.View.Epoch().Process).Apart)
+// isApart reports whether the cluster of this host serves nothing, because a larger unrelated one is there.
+func (m *Machine) isApart() bool {
+	return m.apart || (m.followsLivePrimary() && m.peer(m.View.Epoch().Process).Apart)
 }
 
 // losesTo compares with a count that the other branch has announced. Counts only grow, so at most one gives way.
@@ -107,7 +107,7 @@ func (m *Machine) losesTo(p *peer) bool {
 	return cmp.Or(cmp.Compare(p.Position.Writes, own), p.View.Epoch().compare(m.View.Epoch())) > 0
 }
 
-func (m *Machine) giveWay(p *peer) {
+func (m *Machine) yieldTo(p *peer) {
 	if m.position().Writes > 0 || m.leads() {
 		m.SplitBrain = splitBrainOf(m.View, p.View)
 	}

@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// found makes the first view, unless a better founder is in sight. The best has the newest files.
+// bootstrap makes the first view, unless a better founder is in sight. The best has the newest files.
 //
 // Several hosts get the right to found at the moment at which the last one turns up. So each first announces that
 // right, and waits for the answers. Of two founders, at least one then knows of the other.
-func (m *Machine) found() {
+func (m *Machine) bootstrap() {
 	if !m.in.Founder {
 		m.founderSince = 0
 	} else if m.founderSince == 0 {
 		m.founderSince = m.now
 	}
-	unaware := func(p peer) bool { return m.hears(&p) && p.Ack < m.founderSince }
+	unaware := func(p peer) bool { return m.isResponsive(&p) && p.Ack < m.founderSince }
 	better := func(p peer) bool {
 		newer := cmp.Compare(p.Position.Time, m.in.Position.Time)
-		return m.hears(&p) && p.Founder && cmp.Or(newer, prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
+		return m.isResponsive(&p) && p.Founder && cmp.Or(newer, prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
 	}
 	chosen := m.in.Founder && m.in.Loaded && !slices.ContainsFunc(m.peers, unaware) && !slices.ContainsFunc(m.peers, better)
 	if (chosen || m.in.Takeover) && m.in.Idle && !m.self.Witness {
@@ -47,6 +47,6 @@ func (m *Machine) join(p *peer) {
 	case beganEmpty && m.in.Founder:
 		m.install(m.firstView())
 	default:
-		m.giveWay(p)
+		m.yieldTo(p)
 	}
 }

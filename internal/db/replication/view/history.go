@@ -119,10 +119,10 @@ func (v *View) IsRelated(other *View) bool {
 	return shortened && (slices.ContainsFunc(v.Hosts, common) || slices.ContainsFunc(other.Hosts, func(h Host) bool { return v.HasRemoved(h.ID) }))
 }
 
-// restores reports whether a copy has answered writes with which a later primary did not begin, while another copy
+// canReplace reports whether a copy has answered writes with which a later primary did not begin, while another copy
 // has no write of that primary or its successors. The first can then replace the second without any loss. restarted says that
 // the second is from files, which may lack a part of what its earlier process began with.
-func (v *View) restores(fuller, own Position, restarted bool) bool {
+func (v *View) canReplace(fuller, own Position, restarted bool) bool {
 	if fuller.Writes <= own.Writes || v.find(fuller.Epoch) < 0 {
 		return false
 	}

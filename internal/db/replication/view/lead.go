@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// lead is the step of a primary.
-func (m *Machine) lead(out *Output) {
-	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.agrees(&p) })
+// stepPrimary is the step of a primary.
+func (m *Machine) stepPrimary(out *Output) {
+	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.sharesView(&p) })
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || m.pending != nil || !sameMembers(next, m.View)
-	unfit := m.mayWrongCopy(next)
+	unfit := m.mayDropHealthyReplica(next)
 	if !unfit {
-		m.fitAt = m.now
+		m.unblockedAt = m.now
 	}
-	m.heldUp = m.now - m.fitAt
+	m.blockedFor = m.now - m.unblockedAt
 	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
 	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
 	blocked := sealed && (hopeless || m.attempts > 2)
@@ -28,7 +28,7 @@ func (m *Machine) lead(out *Output) {
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
 	case blocked, needsOthers, m.resigns():
-		m.over = true
+		m.epochEnded = true
 	case !due, unfit && m.proposal == nil:
 	case m.decidesAlone(next):
 		m.decideAlone(next)
@@ -76,8 +76,8 @@ func sameHost(a, b Host) bool {
 	return a.Identity == b.Identity && a.Current == b.Current && a.Votes == b.Votes && slices.Equal(a.Addrs, b.Addrs)
 }
 
-// partner returns the other of two voters.
-func (m *Machine) partner() (h Host, found bool) {
+// otherVoter returns the other of two voters.
+func (m *Machine) otherVoter() (h Host, found bool) {
 	voters := m.View.Voters()
 	own := slices.Index(voters, m.Host)
 	if len(voters) != 2 || own < 0 {
@@ -88,10 +88,10 @@ func (m *Machine) partner() (h Host, found bool) {
 
 // decidesAlone reports whether the primary's vote suffices for a view.
 func (m *Machine) decidesAlone(next *View) bool {
-	if other, found := m.partner(); found {
+	if other, found := m.otherVoter(); found {
 		return !next.IsCurrent(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
 	}
-	return len(m.View.Voters()) == 1 && !m.isAsking()
+	return len(m.View.Voters()) == 1 && !m.awaitsFirstAnswers()
 }
 
 // primaryLease returns until when no other host can be the primary, but for the operator's word.
@@ -102,11 +102,11 @@ func (m *Machine) primaryLease() Time {
 		return Never
 	case len(voters) > 2:
 		return m.majorityLease(voters)
-	case m.isAsking():
+	case m.awaitsFirstAnswers():
 		return 0
 	}
 	until := m.now + m.config.Lease // so that a pause ends it
-	other, found := m.partner()
+	other, found := m.otherVoter()
 	if !found || !m.View.IsPair() || m.View.TakeoverAfter == Never {
 		return until
 	}
@@ -122,8 +122,8 @@ func (m *Machine) primaryLease() Time {
 func (m *Machine) majorityLease(voters []HostID) Time {
 	var ends []Time
 	for _, id := range voters {
-		p := m.occupant(id)
-		if p != nil && p.Grants && p.View.Epoch() == m.View.Epoch() && p.Echo > m.voidBefore && m.counts(p.Identity, p.Moved) {
+		p := m.runningPeer(id)
+		if p != nil && p.Grants && p.View.Epoch() == m.View.Epoch() && p.Echo > m.voidBefore && m.holdsVote(p.Identity, p.Moved) {
 			ends = append(ends, p.Echo+m.config.Lease)
 		}
 	}
@@ -135,36 +135,36 @@ func (m *Machine) majorityLease(voters []HostID) Time {
 	return ends[len(ends)-others]
 }
 
-// grant returns the lease of a follower.
-func (m *Machine) grant(p *peer) time.Duration {
+// grantLease returns the lease of a follower.
+func (m *Machine) grantLease(p *peer) time.Duration {
 	h := m.View.Host(p.ID)
 	dropping := m.proposal != nil && !m.proposal.IsCurrent(p.Process)
-	if h.Process != p.Process || !m.keeps(h) || dropping || m.lease <= m.now {
+	if h.Process != p.Process || !m.keepsInSync(h) || dropping || m.lease <= m.now {
 		return 0
 	}
 	lease := min(m.config.Lease, m.lease-m.now)
-	p.grantedAt, p.leasedUntil = m.now, max(p.leasedUntil, p.heard+padded(lease))
+	p.grantedAt, p.leasedUntil = m.now, max(p.leasedUntil, p.heardAt+withClockMargin(lease))
 	return lease
 }
 
 // hasFailed reports whether the listed process of another host has ended, or is silent.
 func (m *Machine) hasFailed(h Host) bool {
-	return m.hasEnded(h) || (!m.hears(m.peer(h.Process)) && m.now-m.awake >= m.config.Lease)
+	return m.hasEnded(h) || (!m.isResponsive(m.peer(h.Process)) && m.now-m.awakeSince >= m.config.Lease)
 }
 
-// leaves reports whether a host is to be left out because it is removed or stops. Hosts that stop together all stay
+// isDeparting reports whether a host is to be left out because it is removed or stops. Hosts that stop together all stay
 // current, so that none of them is indispensable at the next start.
-func (m *Machine) leaves(h Host) bool {
+func (m *Machine) isDeparting(h Host) bool {
 	p := m.peer(h.Process)
 	return m.isRemoving(h.ID) || (p != nil && p.Stopping && (!m.in.Stopping || p.Ephemeral))
 }
 
-// keeps reports whether another host is current, and is to stay so.
-func (m *Machine) keeps(h Host) bool {
+// keepsInSync reports whether another host is current, and is to stay so.
+func (m *Machine) keepsInSync(h Host) bool {
 	p := m.peer(h.Process)
 	// A host that cannot note that its files are behind would take them for whole after a restart.
 	forgets := p != nil && p.Behind && p.CannotVote && m.View.hasMajority(m.canVote)
-	return h.Current && !m.leaves(h) && !forgets && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
+	return h.Current && !m.isDeparting(h) && !forgets && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
 }
 
 // mayRead reports whether a follower may still have a lease.
@@ -196,7 +196,7 @@ func (m *Machine) nextView() *View {
 		switch {
 		case h.ID == m.Host:
 			h.Addrs = m.ownAddrs(h.Addrs)
-		case m.staysCurrent(h):
+		case m.staysInSync(h):
 		case m.isRemoving(h.ID):
 			next.Removed = append(next.Removed[max(0, len(next.Removed)+1-maxRemoved):], h.ID)
 			continue
@@ -212,18 +212,18 @@ func (m *Machine) nextView() *View {
 	return next
 }
 
-// staysCurrent reports whether the next view is to list another host as current, as this one does.
-func (m *Machine) staysCurrent(h Host) bool {
+// staysInSync reports whether the next view is to list another host as current, as this one does.
+func (m *Machine) staysInSync(h Host) bool {
 	p := m.peer(h.Process)
 	stoppedTogether := m.in.Stopping && m.in.Drained && !h.Ephemeral && p != nil && p.Stopping
-	return m.keeps(h) || (h.Current && (m.mayRead(h) || stoppedTogether))
+	return m.keepsInSync(h) || (h.Current && (m.mayRead(h) || stoppedTogether))
 }
 
 // ownAddrs returns where the others reach this host.
 func (m *Machine) ownAddrs(known []string) []string {
 	var reported []string
 	for i := range m.peers {
-		if p := &m.peers[i]; m.hears(p) && p.Addr != "" {
+		if p := &m.peers[i]; m.isResponsive(p) && p.Addr != "" {
 			reported = append(reported, p.Addr)
 		}
 	}
@@ -243,7 +243,7 @@ func (m *Machine) hasLeft(h Host) bool {
 	if !h.Ephemeral {
 		return false
 	}
-	if p := m.occupant(h.ID); p != nil {
+	if p := m.runningPeer(h.ID); p != nil {
 		return p.Stopping
 	}
 	return m.hasEnded(h) || m.silence(h.ID) >= ephemeralLeases*m.config.Lease
@@ -251,7 +251,7 @@ func (m *Machine) hasLeft(h Host) bool {
 
 // hostWithoutLease returns the entry of a host that has no lease.
 func (m *Machine) hostWithoutLease(h Host) Host {
-	p := m.occupant(h.ID)
+	p := m.runningPeer(h.ID)
 	if p == nil || p.View.Epoch() != m.View.Epoch() {
 		h.Current = false
 		return h
@@ -265,7 +265,7 @@ func (m *Machine) hostWithoutLease(h Host) Host {
 func (m *Machine) admit(next *View) {
 	for i := range m.peers {
 		p := &m.peers[i]
-		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p {
+		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.runningPeer(p.ID) != p {
 			continue
 		}
 		h := m.hostWithoutLease(Host{Identity: p.Identity})

@@ -45,15 +45,15 @@ func (v *View) Precedes(later *View) bool {
 // a light host. A majority proves that if it has waited its promises out and makes no more. So does the takeover of a pair.
 func (m *Machine) outlastsLeases(next *View) bool {
 	waited := func(h Host) bool {
-		p := m.occupant(h.ID)
-		return (h.ID == m.Host && m.sealed) || (m.agrees(p) && p.Sealed && p.Free && !p.Over)
+		p := m.runningPeer(h.ID)
+		return (h.ID == m.Host && m.sealed) || (m.sharesView(p) && p.Sealed && p.Free && !p.Over)
 	}
 	v := m.View
 	switch {
-	case v == nil, next.Number != v.Number+1, m.over, !m.free:
+	case v == nil, next.Number != v.Number+1, m.epochEnded, !m.free:
 		return false
 	case len(v.Voters()) <= 2:
-		return m.givesUp(v.Host(v.Primary))
+		return m.takeoverIsDue(v.Host(v.Primary))
 	}
 	return v.hasMajority(waited)
 }

@@ -113,11 +113,11 @@ type Machine struct {
 
 	now          Time
 	in           Input   // of the last step
-	awake        Time    // since when the process has run without a pause
+	awakeSince   Time    // since when the process has run without a pause
 	voidBefore   Time    // see Suspended
 	savedAt      Time    // when the Record was last known to be on disk
 	refusedAt    Time    // when a listed host last refused this one
-	apart        bool    // see meetUnrelated
+	apart        bool    // see compareUnrelatedView
 	founderSince Time    // see found
 	storedView   uint64  // the number of that on disk when the process began, or 0
 	abandoned    EpochID // the last that it has led; a host of that branch may bring it back
@@ -128,9 +128,9 @@ type Machine struct {
 
 // epochState is dropped when the primary changes.
 type epochState struct {
-	over  bool // the primary has ended or resigned; this host takes no lease and gives none
-	heir  bool // and the primary has decided no view alone that this host lacks
-	lease Time
+	epochEnded  bool // the primary has ended or resigned; this host takes no lease and gives none
+	mayTakeOver bool // and the primary has decided no view alone that this host lacks
+	lease       Time
 
 	leasesEnded bool   // see Output
 	successor   HostID // the host that the primary hands over to on request, or 0
@@ -139,11 +139,11 @@ type epochState struct {
 
 // viewState is dropped with each new view.
 type viewState struct {
-	installed      Time
-	fitAt          Time          // when the primary was last free to decide the next view
-	heldUp         time.Duration // the time since fitAt, as of its last step as the primary
+	installedAt    Time
+	unblockedAt    Time          // when the primary was last free to decide the next view
+	blockedFor     time.Duration // the time since unblockedAt, as of its last step as the primary
 	quorumSince    Time          // from when on a majority has been free to elect
-	promised       Time          // until when this host elects no other primary
+	promisedUntil  Time          // until when this host elects no other primary
 	sealed         bool          // it has voted for another, and takes no further log
 	free           bool          // as of the last step: it may do so
 	candidacy      candidacy     // as of the last step
@@ -159,7 +159,7 @@ func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Host = cmp.Or(r.Host, self.ID)
 	self.ID = r.Host
 	r.Behind = r.Behind || r.mayLackSharedVotes()
-	m := &Machine{Record: r, config: c, self: self, now: now, awake: now, savedAt: now, storedView: r.View.ID().Number}
+	m := &Machine{Record: r, config: c, self: self, now: now, awakeSince: now, savedAt: now, storedView: r.View.ID().Number}
 	m.beginView()
 	m.sealed = r.Voted
 	return m
@@ -180,23 +180,23 @@ func (m *Machine) draftView() *View {
 }
 
 func (m *Machine) beginView() {
-	m.viewState = viewState{installed: m.now, fitAt: m.now, quorumSince: m.now, promised: m.now + padded(m.config.Lease)}
+	m.viewState = viewState{installedAt: m.now, unblockedAt: m.now, quorumSince: m.now, promisedUntil: m.now + withClockMargin(m.config.Lease)}
 }
 
-// padded allows for a clock that runs faster than that of a lease's holder.
-func padded(d time.Duration) time.Duration { return d + d/64 }
+// withClockMargin allows for a clock that runs faster than that of a lease's holder.
+func withClockMargin(d time.Duration) time.Duration { return d + d/64 }
 
 // advance notices a pause, after which the silence of the others says nothing about them.
 func (m *Machine) advance(now Time) {
 	if now-m.now >= m.config.Lease {
-		m.awake = now
+		m.awakeSince = now
 	}
 	m.now = now
 }
 
 // Suspended is called when the clock may have stood still. All that this host was granted is void.
 func (m *Machine) Suspended(now Time) {
-	m.now, m.awake, m.voidBefore, m.lease = now, now, now, 0
+	m.now, m.awakeSince, m.voidBefore, m.lease = now, now, now, 0
 }
 
 // Step applies the rules. It is called after each event, and several times in a lease.
@@ -209,21 +209,21 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	m.forgetPeers()
 	m.noteLossyLinks()
 	m.timeBadLinks()
-	rival := m.meetPeers()
+	rival := m.comparePeerViews()
 	if m.View == nil {
-		m.found()
+		m.bootstrap()
 	}
 	if m.View == nil || m.View.HasRemoved(m.Host) {
 		return out
 	}
-	m.noticeEnd()
-	m.noteFiles()
+	m.detectEpochEnd()
+	m.updateBehind()
 	if m.leads() {
-		m.lead(&out)
+		m.stepPrimary(&out)
 	}
-	m.elect(&out)
-	m.noteFiles()
-	out.Leads, out.Apart, out.SoleCopy = m.leads(), m.standsApart(), m.isSoleCopy()
+	m.stepElection(&out)
+	m.updateBehind()
+	out.Leads, out.Apart, out.SoleCopy = m.leads(), m.isApart(), m.isSoleCopy()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
 	lateLinks := 0 // a single one does not show which end is at fault
 	for i := range m.peers {
@@ -239,17 +239,19 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if out.Apart {
 		m.lease = 0
 	}
-	out.Follows = m.grants() && now < m.promised && !in.Takeover
-	if m.View.IsCurrent(m.self.Process) && !m.over && !rival {
+	out.Follows = m.supportsPrimary() && now < m.promisedUntil && !in.Takeover
+	if m.View.IsCurrent(m.self.Process) && !m.epochEnded && !rival {
 		out.Lease = m.lease
 	}
 	return out
 }
 
-func (m *Machine) leads() bool { return m.View.Epoch().Process == m.self.Process && !m.over }
+func (m *Machine) leads() bool { return m.View.Epoch().Process == m.self.Process && !m.epochEnded }
 
-// grants reports whether this host supports another as the primary.
-func (m *Machine) grants() bool { return m.View != nil && !m.leads() && !m.over && !m.sealed }
+// supportsPrimary reports whether this host supports another as the primary.
+func (m *Machine) supportsPrimary() bool {
+	return m.View != nil && !m.leads() && !m.epochEnded && !m.sealed
+}
 
 // position is zero for a copy that must not become the cluster's.
 func (m *Machine) position() Position {
@@ -268,21 +270,21 @@ func (m *Machine) Decided(now Time, v *View) {
 // install counts as a promise, since the primary may still have a lease from the earlier voters.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
-		m.epochState = epochState{over: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v)}
+		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v)}
 		if m.View.Epoch().Process == m.self.Process {
 			m.abandoned = m.View.Epoch()
 		}
 	}
 	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}
 	m.beginView()
-	if m.primaryFellSilent() {
-		m.promised = m.now + m.config.Lease/8
+	if m.newPrimaryIsSilent() {
+		m.promisedUntil = m.now + m.config.Lease/8
 	}
 }
 
-// primaryFellSilent reports whether the view's primary is new, and has not been heard for a lease, as after a crash
+// newPrimaryIsSilent reports whether the view's primary is new, and has not been heard for a lease, as after a crash
 // during its ballot. It has no lease from earlier voters, and with more than two it gets none without a promise.
-func (m *Machine) primaryFellSilent() bool {
+func (m *Machine) newPrimaryIsSilent() bool {
 	v := m.View
 	if v.Epoch().First != v.Number || len(v.Voters()) <= 2 || v.Primary == m.Host {
 		return false

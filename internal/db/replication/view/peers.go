@@ -67,11 +67,11 @@ type peer struct {
 	addrs     []string
 	ended     bool
 
-	met   Time
-	heard Time // when the heartbeat arrived that is echoed
-	echo  Time
+	firstSeenAt Time
+	heardAt     Time // when the heartbeat arrived that is echoed
+	echo        Time
 
-	arrived       Time // its last heartbeat
+	arrivedAt     Time // its last heartbeat
 	lateAt        Time // when a heartbeat last came late or the link was lossy, or 0
 	badLinksSince Time // 0 while its links are good; see timeBadLinks
 	stoppingSince Time
@@ -94,7 +94,7 @@ func (m *Machine) ensurePeer(process Process) *peer {
 	if p := m.peer(process); p != nil {
 		return p
 	}
-	p := peer{met: m.now}
+	p := peer{firstSeenAt: m.now}
 	p.Process = process
 	m.peers = append(m.peers, p)
 	return &m.peers[len(m.peers)-1]
@@ -102,7 +102,7 @@ func (m *Machine) ensurePeer(process Process) *peer {
 
 func (m *Machine) forgetPeers() {
 	m.peers = slices.DeleteFunc(m.peers, func(p peer) bool {
-		return m.now-max(p.heard, p.met) > time.Minute+2*m.config.Lease && m.View.Host(p.ID).Process != p.Process
+		return m.now-max(p.heardAt, p.firstSeenAt) > time.Minute+2*m.config.Lease && m.View.Host(p.ID).Process != p.Process
 	})
 }
 
@@ -124,19 +124,19 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	}
 	// A lease takes two round trips to renew. With a host that runs only now and then, they must fit into one of its turns.
 	gap := min(m.config.Prompt, m.config.Lease/2)
-	stale := p.heard == 0 || now-p.heard > gap
-	renews := h.Ack > p.Ack || p.heard == 0
+	stale := p.heardAt == 0 || now-p.heardAt > gap
+	renews := h.Ack > p.Ack || p.heardAt == 0
 	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2 || h.Sent-p.echo > gap))
-	if p.Ack != 0 && now-min(p.arrived, h.Ack) > m.config.Prompt {
+	if p.Ack != 0 && now-min(p.arrivedAt, h.Ack) > m.config.Prompt {
 		p.lateAt = now
 	}
-	p.arrived = now
+	p.arrivedAt = now
 	if !p.Stopping {
 		p.stoppingSince = now
 	}
 	p.Heartbeat, p.addrs = h, addrs
 	if renews {
-		p.heard, p.echo = now, h.Sent
+		p.heardAt, p.echo = now, h.Sent
 	}
 	descends, contested := h.View.descendsFrom(m.View)
 	if descends && !contested {
@@ -149,8 +149,8 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 }
 
 func (m *Machine) receivePrimary(p *peer) {
-	if m.grants() {
-		m.promised = max(m.promised, p.heard+padded(m.config.Lease))
+	if m.supportsPrimary() {
+		m.promisedUntil = max(m.promisedUntil, p.heardAt+withClockMargin(m.config.Lease))
 	}
 	if p.Lease == 0 || p.Echo < m.voidBefore {
 		m.lease = 0
@@ -158,7 +158,7 @@ func (m *Machine) receivePrimary(p *peer) {
 		m.lease = max(m.lease, p.Echo+p.Lease)
 	}
 	if p.Over {
-		m.heir, m.successor = true, p.Successor
+		m.mayTakeOver, m.successor = true, p.Successor
 		m.endEpoch()
 	}
 }
@@ -168,7 +168,7 @@ func (m *Machine) Ended(now Time, process Process) {
 	m.advance(now)
 	m.ensurePeer(process).ended = true
 	if process == m.View.Epoch().Process {
-		m.heir = m.heir || now < m.lease
+		m.mayTakeOver = m.mayTakeOver || now < m.lease
 		m.endEpoch()
 	}
 }
@@ -197,7 +197,7 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	}
 	for _, other := range m.View.hosts() {
 		q := m.peer(other.Process)
-		if p.ID == m.View.Primary && other.Votes && q != p && m.wasPrompt(q, m.config.Lease/2) && m.now-q.arrived <= m.config.Prompt {
+		if p.ID == m.View.Primary && other.Votes && q != p && m.wasPrompt(q, m.config.Lease/2) && m.now-q.arrivedAt <= m.config.Prompt {
 			h.Hears = append(h.Hears, q.Process)
 		}
 	}
@@ -205,7 +205,7 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 		h.Addr = p.addrs[0]
 	}
 	if m.leads() {
-		h.Lease = m.grant(p)
+		h.Lease = m.grantLease(p)
 	}
 	return h
 }
@@ -213,36 +213,36 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 // OwnStatus returns the part of a Status that is the same for all receivers.
 func (m *Machine) OwnStatus() Status {
 	return Status{
-		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
+		Identity: m.self, View: m.View, Grants: m.supportsPrimary(), Leased: m.now < m.lease, Over: m.epochEnded, Sealed: m.sealed, Free: m.free,
 		Able: m.candidacy == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
 		Storing: m.Abstains(), CannotVote: m.cannotVote(),
-		Behind: m.Behind, Apart: m.standsApart(), Completes: m.candidacy == toComplete,
+		Behind: m.Behind, Apart: m.isApart(), Completes: m.candidacy == toComplete,
 		Failover: m.in.Failover, Successor: m.successor, BadLinks: m.restartedWithBadLinks(),
 	}
 }
 
-// hears reports whether a peer is known to run. p may be nil.
-func (m *Machine) hears(p *peer) bool {
-	return p != nil && p.heard != 0 && !p.ended && m.now-p.heard < m.config.Lease
+// isResponsive reports whether a peer is known to run. p may be nil.
+func (m *Machine) isResponsive(p *peer) bool {
+	return p != nil && p.heardAt != 0 && !p.ended && m.now-p.heardAt < m.config.Lease
 }
 
 // Misses reports whether a voter has been silent for a lease. Only voters are sure to send each other heartbeats.
 func (m *Machine) Misses(id HostID) bool {
-	return id != m.Host && m.View.Host(id).Votes && m.View.Host(m.Host).Votes && m.occupant(id) == nil
+	return id != m.Host && m.View.Host(id).Votes && m.View.Host(m.Host).Votes && m.runningPeer(id) == nil
 }
 
-// agrees reports whether a peer that runs has this view.
-func (m *Machine) agrees(p *peer) bool { return m.hears(p) && p.View.ID() == m.View.ID() }
+// sharesView reports whether a peer that runs has this view.
+func (m *Machine) sharesView(p *peer) bool { return m.isResponsive(p) && p.View.ID() == m.View.ID() }
 
-// occupant returns the running peer that stands for a host, or nil if there is none or it is this process.
-func (m *Machine) occupant(id HostID) (best *peer) {
+// runningPeer returns the running peer that stands for a host, or nil if there is none or it is this process.
+func (m *Machine) runningPeer(id HostID) (best *peer) {
 	listed := m.View.Host(id).Process
 	precedes := func(p *peer, other Process, moved bool) bool {
 		return cmp.Or(prefer(p.Process == listed, other == listed), prefer(moved, p.Moved), cmp.Compare(other, p.Process)) > 0
 	}
 	for i := range m.peers {
 		p := &m.peers[i]
-		if p.ID == id && m.hears(p) && (best == nil || precedes(p, best.Process, best.Moved)) {
+		if p.ID == id && m.isResponsive(p) && (best == nil || precedes(p, best.Process, best.Moved)) {
 			best = p
 		}
 	}
@@ -252,14 +252,14 @@ func (m *Machine) occupant(id HostID) (best *peer) {
 	return best
 }
 
-func (m *Machine) isPresent(h Host) bool { return h.ID == m.Host || m.occupant(h.ID) != nil }
+func (m *Machine) isPresent(h Host) bool { return h.ID == m.Host || m.runningPeer(h.ID) != nil }
 
 // silence returns for how long this process has listened to a host in vain.
 func (m *Machine) silence(id HostID) time.Duration {
-	last := m.awake
+	last := m.awakeSince
 	for i := range m.peers {
 		if m.peers[i].ID == id {
-			last = max(last, m.peers[i].heard)
+			last = max(last, m.peers[i].heardAt)
 		}
 	}
 	return m.now - last
@@ -273,20 +273,20 @@ func (m *Machine) hasEnded(h Host) bool {
 	if p := m.peer(h.Process); p != nil && p.ended {
 		return true
 	}
-	if p := m.occupant(h.ID); p != nil {
+	if p := m.runningPeer(h.ID); p != nil {
 		return p.Process != h.Process && !p.Moved
 	}
 	proves := func(p peer) bool { return p.Predecessor == h.Process }
 	return h.ID == m.Host && h.Process != m.self.Process && (!m.in.Moved || slices.ContainsFunc(m.peers, proves))
 }
 
-// counts reports whether a process has the vote of its host.
-func (m *Machine) counts(who Identity, moved bool) bool {
+// holdsVote reports whether a process has the vote of its host.
+func (m *Machine) holdsVote(who Identity, moved bool) bool {
 	h := m.View.Host(who.ID)
 	if !h.Votes || h.Process == who.Process {
 		return h.Votes
 	}
-	if p := m.occupant(h.ID); p != nil && p.Process != who.Process {
+	if p := m.runningPeer(h.ID); p != nil && p.Process != who.Process {
 		return false
 	}
 	if !moved || m.hasEnded(h) {
@@ -295,7 +295,7 @@ func (m *Machine) counts(who Identity, moved bool) bool {
 	// The original may run behind a cut. It has no majority there if all other voters are here.
 	absent := slices.ContainsFunc(m.View.Hosts, func(h Host) bool { return h.Votes && !m.isPresent(h) })
 	original := m.peer(h.Process)
-	mayDecideAlone := original != nil && len(m.View.Voters()) == 2 && m.now-original.heard < m.config.MaxRestartWait
+	mayDecideAlone := original != nil && len(m.View.Voters()) == 2 && m.now-original.heardAt < m.config.MaxRestartWait
 	return !absent && !mayDecideAlone
 }
 
@@ -306,16 +306,16 @@ func (m *Machine) isClone(p *peer) bool {
 		return false
 	}
 	original := m.peer(listed)
-	return listed == m.self.Process || (m.hears(original) && original.Ack > p.met)
+	return listed == m.self.Process || (m.isResponsive(original) && original.Ack > p.firstSeenAt)
 }
 
-// isAsking reports whether a host may yet bring news of what has happened before this process awoke.
-func (m *Machine) isAsking() bool {
-	if m.now-m.awake >= m.config.Lease {
+// awaitsFirstAnswers reports whether a host may yet bring news of what has happened before this process awoke.
+func (m *Machine) awaitsFirstAnswers() bool {
+	if m.now-m.awakeSince >= m.config.Lease {
 		return false
 	}
 	return slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
-		answered := func(p peer) bool { return p.ID == h.ID && (p.Ack >= m.awake || p.ended) }
+		answered := func(p peer) bool { return p.ID == h.ID && (p.Ack >= m.awakeSince || p.ended) }
 		return h.ID != m.Host && !slices.ContainsFunc(m.peers, answered)
 	})
 }
@@ -324,7 +324,7 @@ func (m *Machine) isAsking() bool {
 func (m *Machine) isRemoving(id HostID) bool {
 	for i := range m.peers {
 		p := &m.peers[i]
-		if slices.Contains(p.Remove, id) && m.hears(p) && m.View.Host(p.ID).Process == p.Process {
+		if slices.Contains(p.Remove, id) && m.isResponsive(p) && m.View.Host(p.ID).Process == p.Process {
 			return true
 		}
 	}

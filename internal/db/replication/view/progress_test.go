@@ -100,7 +100,7 @@ func (w *world) mustServe(listed int) bool {
 // checkVotes follows each step: only a stop takes the voters of three or more lasting hosts below three.
 func (w *world) checkVotes(v *View) {
 	handed := slices.ContainsFunc(w.story, func(e event) bool { return e.what == "stop" || e.what == "takeover" })
-	if v != nil && v.durableHosts() > 2 && len(v.Voters()) < 3 && !handed {
+	if v != nil && v.permanentHosts() > 2 && len(v.Voters()) < 3 && !handed {
 		w.fail("%d hosts have %d votes", len(v.Hosts), len(v.Voters()))
 	}
 }

@@ -24,7 +24,7 @@ func (m *Machine) isSoleCopy() bool {
 // they are not in the list of hosts, because they already serve clients.
 func (m *Machine) hasOtherHosts() bool {
 	joins := func(p peer) bool {
-		return m.hears(&p) && p.View.Epoch() == m.View.Epoch() && !m.View.HasRemoved(p.ID)
+		return m.isResponsive(&p) && p.View.Epoch() == m.View.Epoch() && !m.View.HasRemoved(p.ID)
 	}
 	hasLights := len(m.View.Lights) > 0 || len(m.in.LinkedLights) > 0
 	return len(m.View.Hosts) > 1 || hasLights || slices.ContainsFunc(m.peers, joins)

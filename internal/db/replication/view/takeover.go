@@ -7,43 +7,43 @@ import "slices"
 // takesOver reports whether this host becomes the primary without a ballot.
 func (m *Machine) takesOver() bool {
 	switch {
-	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.occupant(m.Host) != nil:
+	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.runningPeer(m.Host) != nil:
 		return false
 	case m.in.Takeover:
 		return true
-	case !m.free, m.awaitsFullerCopy():
+	case !m.free, m.awaitsPeerWithMoreWrites():
 		return false
 	case m.isStranded():
 		return true
 	}
-	other, found := m.partner()
+	other, found := m.otherVoter()
 	switch {
 	case !found:
 		onlyVoter := len(m.View.Voters()) == 1 && m.View.Primary == m.Host
-		return onlyVoter && (m.hasData() || m.nominee() != nil) && !m.isAsking() && m.now-m.awake >= m.config.Discovery
+		return onlyVoter && (m.hasData() || m.nominee() != nil) && !m.awaitsFirstAnswers() && m.now-m.awakeSince >= m.config.Discovery
 	case !m.hasData():
 		return false
-	case m.heir && !m.Voted && m.View.IsCurrent(m.self.Process):
+	case m.mayTakeOver && !m.Voted && m.View.IsCurrent(m.self.Process):
 		return true
 	}
-	return !m.in.Moved && m.givesUp(other)
+	return !m.in.Moved && m.takeoverIsDue(other)
 }
 
-// givesUp reports whether this host of a pair goes on without the other, which is silent. A process that has just
+// takeoverIsDue reports whether this host of a pair goes on without the other, which is silent. A process that has just
 // started has not seen it fall silent, and cannot know for how long it has gone on alone.
-func (m *Machine) givesUp(other Host) bool {
+func (m *Machine) takeoverIsDue(other Host) bool {
 	informed := m.View.IsCurrent(m.self.Process) || m.config.TakeoverAtStart
-	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installed) >= m.takeoverAfter()
+	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installedAt) >= m.takeoverAfter()
 }
 
 func (m *Machine) takeoverAfter() Time {
-	return padded(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
+	return withClockMargin(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
 }
 
 // isStranded reports whether a ballot needs hosts that will not come back, and no host here has more
 // or still hears the primary.
 func (m *Machine) isStranded() bool {
-	better := func(p peer) bool { return m.agrees(&p) && (!p.Free || (!p.Witness && m.outranks(&p))) }
+	better := func(p peer) bool { return m.sharesView(&p) && (!p.Free || (!p.Witness && m.outranks(&p))) }
 	return m.needsLostHosts() && !slices.ContainsFunc(m.peers, better)
 }
 
@@ -63,9 +63,9 @@ func (m *Machine) needsLostHosts() bool {
 func (m *Machine) isLost(h Host) bool {
 	own := m.View.Host(m.Host)
 	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
-	met := slices.ContainsFunc(m.peers, func(p peer) bool { return p.ID == h.ID && p.heard != 0 })
+	met := slices.ContainsFunc(m.peers, func(p peer) bool { return p.ID == h.ID && p.heardAt != 0 })
 	// Beside two lasting hosts, an ephemeral one is needed only if it has writes that they lack, and it may still serve.
-	expendable := m.View.durableHosts() < 2 || m.config.TakeoverAtStart
+	expendable := m.View.permanentHosts() < 2 || m.config.TakeoverAtStart
 	switch {
 	case !h.Ephemeral:
 		return false
@@ -80,7 +80,7 @@ func (m *Machine) hasReplacements() bool {
 	newcomers := count(m.View.Host(m.Host).ID == 0)
 	for i := range m.peers {
 		p := &m.peers[i]
-		newcomers += count(m.agrees(p) && m.View.Host(p.ID).ID == 0 && !m.View.HasRemoved(p.ID))
+		newcomers += count(m.sharesView(p) && m.View.Host(p.ID).ID == 0 && !m.View.HasRemoved(p.ID))
 	}
 	voters := m.View.countHosts(func(h Host) bool { return h.Votes && m.isPresent(h) })
 	return newcomers > 0 && newcomers+voters > len(m.View.Voters())/2

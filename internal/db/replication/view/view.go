@@ -143,7 +143,7 @@ func (v *View) next() *View {
 	return &next
 }
 
-func (v *View) durableHosts() int { return v.countHosts(func(h Host) bool { return !h.Ephemeral }) }
+func (v *View) permanentHosts() int { return v.countHosts(func(h Host) bool { return !h.Ephemeral }) }
 
 func (v *View) countHosts(test func(Host) bool) (n int) {
 	for _, h := range v.hosts() {
@@ -163,7 +163,7 @@ func (v *View) HasHeir(of HostID) bool {
 }
 
 // IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
-func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.durableHosts() == 2 }
+func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.permanentHosts() == 2 }
 
 func count(b bool) int {
 	if b {

@@ -19,7 +19,7 @@ func (m *Machine) assignVotes(next *View) {
 		*Host
 		stays bool
 	}
-	lasting := next.durableHosts()
+	lasting := next.permanentHosts()
 	var candidates []candidate
 	staying := 0
 	for i := range next.Hosts {
@@ -58,7 +58,7 @@ func (m *Machine) assignVotes(next *View) {
 
 // stays reports whether a host is this one, or runs in this epoch and is not about to stop.
 func (m *Machine) stays(h Host) bool {
-	p := m.occupant(h.ID)
+	p := m.runningPeer(h.ID)
 	return h.ID == m.Host || (p != nil && p.View.Epoch() == m.View.Epoch() && !p.Stopping)
 }
 
@@ -66,8 +66,8 @@ func (m *Machine) stays(h Host) bool {
 // since, or one that has just crashed would leave the primary without a majority.
 func (m *Machine) spares(p *peer) bool {
 	confirmed := func(h Host) bool {
-		other := m.occupant(h.ID)
-		return h.ID == m.Host || (m.agrees(other) && !other.Stopping && other.heard > p.stoppingSince)
+		other := m.runningPeer(h.ID)
+		return h.ID == m.Host || (m.sharesView(other) && !other.Stopping && other.heardAt > p.stoppingSince)
 	}
 	return p.Stopping && m.proposal == nil && !m.View.IsCurrent(p.Process) && m.View.hasMajority(confirmed)
 }
@@ -75,7 +75,7 @@ func (m *Machine) spares(p *peer) bool {
 // isSpared reports whether this host may end without harm to the others.
 func (m *Machine) isSpared() bool {
 	own, primary := m.View.Host(m.Host), m.peer(m.View.Epoch().Process)
-	return !own.Current && (!own.Votes || (m.agrees(primary) && primary.Spared))
+	return !own.Current && (!own.Votes || (m.sharesView(primary) && primary.Spared))
 }
 
 // Abstains reports whether the messages of the ballot have to wait, because the Record is not on disk. After a crash
@@ -93,6 +93,6 @@ func (m *Machine) canVote(h Host) bool {
 	if h.ID == m.Host {
 		return !m.cannotVote()
 	}
-	p := m.occupant(h.ID)
-	return m.agrees(p) && !p.CannotVote
+	p := m.runningPeer(h.ID)
+	return m.sharesView(p) && !p.CannotVote
 }

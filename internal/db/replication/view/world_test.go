@@ -375,7 +375,7 @@ func (w *world) lateCopies(primary int) (late []Process) {
 	m := w.hosts[primary].machine
 	for _, p := range m.peers {
 		slow := slices.ContainsFunc(w.hosts, func(h host) bool { return h.late && h.record.Host == p.ID })
-		if slow || m.now-max(p.heard, m.awake) > lease*5/8 {
+		if slow || m.now-max(p.heardAt, m.awakeSince) > lease*5/8 {
 			late = append(late, p.Process)
 		}
 	}
@@ -401,7 +401,7 @@ func (w *world) cannotKnowGap(i int) bool {
 			return false
 		}
 	}
-	return h.unaware && w.now-h.machine.awake >= settings.MaxRestartWait
+	return h.unaware && w.now-h.machine.awakeSince >= settings.MaxRestartWait
 }
 
 func (w *world) beginEpoch(i int) {
