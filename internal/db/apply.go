@@ -29,7 +29,7 @@ func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 	w.End()
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		d.keys.NoteCopy(c.Key)
-		d.secureCopy(source, c.Key)
+		d.persistCopiedValue(source, c.Key)
 	}
 	return rep, nil
 }
@@ -76,7 +76,7 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return w.putEdit(edit, c.Attr)
 	}
-	stamp = w.begin(saveWhole)
+	stamp = w.beginChange(saveWhole)
 	value, how := c.Value, c.Value
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
@@ -85,7 +85,7 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 		how = w.patchFor(value)
 	}
 	w.storeAny(value, c.Whole, c.Attr, stamp)
-	w.wrote(how)
+	w.finishPut(how)
 	return stamp
 }
 
@@ -130,7 +130,7 @@ func (w *Write) setTTL(c *cache.Command) cache.Reply {
 // Renew gives the key the lifetime of some attributes, if it holds a string or a collection. After false nothing has
 // changed, and the caller uses Apply.
 func (w *Write) Renew(attr *cache.Attributes) (done bool) {
-	if !w.copied() || (w.at.Entry.Form() != cache.FormBytes && w.at.Entry.Form() != cache.FormCollection) {
+	if !w.heldByAllReplicas() || (w.at.Entry.Form() != cache.FormBytes && w.at.Entry.Form() != cache.FormCollection) {
 		return false
 	}
 	w.renew(attr, false)
@@ -139,16 +139,16 @@ func (w *Write) Renew(attr *cache.Attributes) (done bool) {
 
 func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 	w.saveTTL()
-	life := cache.Element{Stamp: w.begin(saved)}
+	life := cache.Element{Stamp: w.beginChange(alreadySaved)}
 	life.Attr = w.attributes(attr, life.Stamp)
 	e := w.at.Entry
 	w.restamp(e.Stamp(), e.AttrIn(new(cache.Attributes)).WithLife(&life))
 	how := cache.Value{Form: changelog.FormTTL}
-	if fetched || !w.copied() || w.logsWhole { // other copies may lack the value
+	if fetched || !w.heldByAllReplicas() || w.logsWhole { // other copies may lack the value
 		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
-		w.change.local = !w.copied()
+		w.change.local = !w.heldByAllReplicas()
 	}
-	w.wrote(how)
+	w.finishPut(how)
 }
 
 // storeFetched stores the element that a command has found in a tier, unless it has ended since.
@@ -161,7 +161,7 @@ func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 		if c.SeenGeneration == 0 {
 			return false
 		}
-		// No write has come since the command's read, so the tombstone is from hideStored, by a reader with a later time.
+		// No write has come since the command's read, so the tombstone is from tombstoneExpired, by a reader with a later time.
 		rec.Stamp = w.db.keys.Clock.Next(w.by.Now)
 	}
 	rec.Shared = w.db.keys.Shared
@@ -179,9 +179,9 @@ func wholeValue(e *store.Entry) cache.Value {
 	return rec.Value
 }
 
-// secureCopy gives the files the value of a copy if its source has been written meanwhile, perhaps before it in the
+// persistCopiedValue gives the files the value of a copy if its source has been written meanwhile, perhaps before it in the
 // journal. Only the other APIs of a local database can do that.
-func (d *DB) secureCopy(s *journal.Source, key string) {
+func (d *DB) persistCopiedValue(s *journal.Source, key string) {
 	if d.config.Files == nil || d.config.Log != nil {
 		return
 	}
@@ -191,7 +191,7 @@ func (d *DB) secureCopy(s *journal.Source, key string) {
 	w := d.lock(key, cache.Application)
 	defer w.unlock()
 	if w.at.Live() {
-		d.fileWhole(w.at.Entry.Record().Element)
+		d.persistWholeValue(w.at.Entry.Record().Element)
 	}
 }
 

@@ -27,23 +27,23 @@ type change struct {
 	standalone bool // the files get the value, because they could not repeat the effect
 	quiet      bool // watchers are not to learn of it
 
-	written cache.Value    // what the event of a put has
-	offers  store.Interest // the highest for which that suffices
+	written     cache.Value    // what the event of a put has
+	maxInterest store.Interest // the highest for which that suffices
 }
 
-// done follows each change of the entry that the log or the files get.
-func (w *Write) done(kind cache.EventKind) {
+// finishChange follows each change of the entry that the log or the files get.
+func (w *Write) finishChange(kind cache.EventKind) {
 	d, c := w.db, &w.change
 	c.Region, c.More, c.origin, c.quiet = d.keys.Name, w.by.More, w.origin, w.quiet
 	if size := len(c.Element.Value.Bytes); size > changelog.MaxCopied && size <= changelog.PartSize && !w.by.InTx {
-		w.makeValueLast()
+		w.makeValueImmutable()
 	}
-	w.tellReader(kind)
-	c.offers = store.Keys
+	w.callReader(kind)
+	c.maxInterest = store.Keys
 	switch {
 	case kind != cache.Written:
 	case c.standalone || d.watchers.Want(store.Values):
-		c.written, c.offers = w.at.Entry.Record().Value, store.Values
+		c.written, c.maxInterest = w.at.Entry.Record().Value, store.Values
 	case (w.by.InTx || d.watchers.Want(store.Keys)) && w.at.Entry.Kind() != collection.None:
 		c.written = collection.Empty(w.at.Entry.Kind()).Value()
 	}
@@ -54,9 +54,9 @@ func (w *Write) done(kind cache.EventKind) {
 	}
 }
 
-// makeValueLast gives the change bytes that the files may keep. A string that never changes needs no copy. The values
+// makeValueImmutable gives the change bytes that the files may keep. A string that never changes needs no copy. The values
 // of a Tx last anyway, as do those that are split.
-func (w *Write) makeValueLast() {
+func (w *Write) makeValueImmutable() {
 	v := &w.change.Element.Value
 	if w.change.Op == cache.Put && v.Form == cache.FormBytes && !w.at.Entry.Private() {
 		v.Bytes = w.at.Entry.Bytes()
@@ -65,16 +65,16 @@ func (w *Write) makeValueLast() {
 	}
 }
 
-// tellReader follows every change of the entry, which the Write's change describes.
-func (w *Write) tellReader(kind cache.EventKind) {
-	if w.read {
+// callReader follows every change of the entry, which the Write's change describes.
+func (w *Write) callReader(kind cache.EventKind) {
+	if w.notifyReader {
 		w.noteVersion()
 		w.db.config.Reader.Changed(w.by.Now, kind, w.origin, &w.change.Change, w.at.Entry)
 	}
 }
 
 func (w *Write) noteVersion() {
-	if w.read {
+	if w.notifyReader {
 		before := w.version
 		w.version = w.at.Entry.SharedVersion()
 		w.db.keys.History.Replaced(w.key, before, w.version)
@@ -91,7 +91,7 @@ func (d *DB) publish(c *change) {
 		d.record(c)
 	}
 	if !c.quiet {
-		d.tellLights(key, c.note)
+		d.notifyLightHosts(key, c.note)
 	}
 	if c.Op != cache.Put {
 		d.watchers.NotifyRemoved(&cache.Command{Origin: c.origin, Caller: c.caller}, c.Op, key, c.Element.Stamp, c.found)
@@ -107,10 +107,10 @@ func (d *DB) publish(c *change) {
 	event := cache.Event{Kind: cache.Written, Element: c.Element, Found: c.found, Origin: c.origin, Caller: c.caller}
 	event.Element.Value = c.written
 	event.Element.Key = strings.Clone(key)
-	d.watchers.SendUpTo(c.offers, &event)
+	d.watchers.SendUpTo(c.maxInterest, &event)
 }
 
-func (d *DB) tellLights(key, note string) {
+func (d *DB) notifyLightHosts(key, note string) {
 	if d.config.Log != nil {
 		d.config.Log.Announce(d.keys.Name, key, note)
 	}
@@ -134,7 +134,7 @@ func (d *DB) record(c *change) {
 	if c.standalone && d.config.Files != nil {
 		e := c.Element
 		e.Value, kind = c.written, 0
-		d.fileWhole(e)
+		d.persistWholeValue(e)
 	}
 	if c.head != "" && kind != 0 && d.config.Files != nil {
 		d.config.Files.AppendEncoded(kind, &c.Change, c.head)
@@ -196,7 +196,7 @@ func (d *DB) kindOf(c *cache.Change) byte {
 	return journal.Dropped
 }
 
-func (d *DB) fileWhole(e cache.Element) {
+func (d *DB) persistWholeValue(e cache.Element) {
 	d.parts.Lock()
 	defer d.parts.Unlock()
 	journal.AppendElement(d.config.Files, e, true, journal.NoFlush)

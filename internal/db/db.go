@@ -73,7 +73,7 @@ type DB struct {
 	writes  [store.MaxShards]*Write // each belongs to the holder of its shard's lock; nil before the first use
 	parts   sync.Mutex              // keeps the parts of different puts from mixing; taken under the lock of a shard
 	sweeps  atomic.Int32            // see Sweeping
-	partial partial
+	partial partialState
 
 	tiered      atomic.Bool        // Config.Tiered, until SetTiered changes it
 	wholeUpTo   store.HighWater    // see LogWholeUpTo

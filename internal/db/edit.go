@@ -27,7 +27,7 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	if !w.at.Live() {
 		return w.create(kind, f)
 	}
-	if !w.copied() || !w.at.HoldsPlain() || w.at.Entry.Kind() != kind {
+	if !w.heldByAllReplicas() || !w.at.HoldsPlain() || w.at.Entry.Kind() != kind {
 		return false, false
 	}
 	needsInverse := w.saveIfDue()
@@ -77,7 +77,7 @@ func (w *Write) perform(members *collection.Collection) {
 	if w.editing {
 		w.at.CountPut() // endEdits counts the first
 	} else {
-		w.change.Element.Stamp = w.begin(saved)
+		w.change.Element.Stamp = w.beginChange(alreadySaved)
 		w.editing, w.operations = true, w.operations[:0]
 	}
 	w.operations = w.edit.AppendOperations(w.operations)
@@ -89,7 +89,7 @@ func (w *Write) perform(members *collection.Collection) {
 func (w *Write) endEdits() {
 	if w.editing {
 		w.editing = false
-		w.wroteEffect(changelog.FormOperations)
+		w.finishEffect(changelog.FormOperations)
 	}
 }
 
@@ -147,7 +147,7 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 	if continues && w.at.Entry.Form() == cache.FormCollection {
 		attr = w.at.Entry.Attr()
 	}
-	stamp = w.begin(saveWhole)
+	stamp = w.beginChange(saveWhole)
 	if !continues || w.logsWhole {
 		w.change.Replaced = cache.Stamp{}
 	}
@@ -162,7 +162,7 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 		operations = operationsOf(members)
 	}
 	w.storeAny(members.Value(), "", attr, stamp)
-	w.wrote(cache.Value{Bytes: operations, Form: changelog.FormOperations})
+	w.finishPut(cache.Value{Bytes: operations, Form: changelog.FormOperations})
 	return stamp
 }
 

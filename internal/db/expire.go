@@ -37,7 +37,7 @@ func (w *Write) expire(now int64, fields int) {
 		w.noteExpiry(now)
 		logged := w.db.isSendingFullSync() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
 		if !logged {
-			w.lose(cache.Expired, 0)
+			w.dropUnlogged(cache.Expired, 0)
 		}
 		return
 	default: // for any copy but the primary it is still live
@@ -78,13 +78,13 @@ func (w *Write) expireFields(now int64, limit int) {
 	expiry := w.at.Collection().Expiry(now, limit)
 	w.db.table.CountExpiredFields(expiry.Len())
 	if expiry.Len() == w.at.Collection().Len() {
-		w.lose(cache.Expired, cache.Expire)
+		w.dropUnlogged(cache.Expired, cache.Expire)
 		return
 	}
 	w.at.OwnCollection().Apply(expiry, 0)
 	w.at.CollectionChanged()
 	w.noteVersion()
-	w.db.tellLights(w.key, "")
+	w.db.notifyLightHosts(w.key, "")
 	event := cache.Event{Kind: cache.Written, Op: cache.Expire, Element: cache.Element{Key: e.Key(), Stamp: e.Stamp()}, Found: true, Origin: cache.LocalOnly}
 	offers := store.Keys
 	if w.db.watchers.Want(store.Values) {
@@ -93,21 +93,21 @@ func (w *Write) expireFields(now int64, limit int) {
 	w.db.watchers.SendUpTo(offers, &event)
 }
 
-// lose drops a value without a record. op is cache.Expire if it was a hash whose last fields have expired.
-func (w *Write) lose(kind cache.EventKind, op cache.Op) {
+// dropUnlogged drops a value without a record. op is cache.Expire if it was a hash whose last fields have expired.
+func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 	e := w.at.Entry
 	key, stamp := e.Key(), e.Stamp()
 	if hidden := e.Hidden(); hidden != nil && kind == cache.Expired { // the log goes on with the version that it has hidden
 		placeholder := cache.Element{Key: key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: hidden.State}
 		w.at.Put(&store.Record{Element: placeholder, Shared: true}, w.by.Now)
 	} else if kind == cache.Expired && w.db.table.Unwritten(e) {
-		w.hideStored()
+		w.tombstoneExpired()
 	} else {
 		w.at.Drop()
 	}
 	w.change.Change = journal.Removal("", cache.Remove, key, stamp)
-	w.tellReader(kind)
-	w.db.tellLights(key, "")
+	w.callReader(kind)
+	w.db.notifyLightHosts(key, "")
 	if op == cache.Expire {
 		w.db.watchers.Send(&cache.Event{Kind: kind, Op: op, Element: cache.Element{Key: key, Stamp: stamp}})
 	} else {
@@ -118,7 +118,7 @@ func (w *Write) lose(kind cache.EventKind, op cache.Op) {
 // evict is lose for a removal that the primary has decided on, and so logs.
 func (w *Write) evict(kind cache.EventKind, heat int64) {
 	w.db.recordNotice(w.at.Entry.Key(), w.at.Entry.OrderStamp(), heat, w.origin != cache.FromLateral)
-	w.lose(kind, 0)
+	w.dropUnlogged(kind, 0)
 }
 
 // notices spares a full cache, in which nearly every write evicts, the garbage of one change for each key.
@@ -141,7 +141,7 @@ func (d *DB) Evicted(rec store.Record, version cache.Stamp) {
 	}
 	logs := d.table.Role() == store.Primary && !rec.SharedStamp().IsZero()
 	d.recordNotice(rec.Key, rec.OrderStamp(), max(rec.Accessed, rec.LifeBegan()), logs)
-	d.tellLights(rec.Key, "")
+	d.notifyLightHosts(rec.Key, "")
 	d.watchers.NotifyGone(cache.Evicted, rec.Key, rec.Stamp)
 }
 

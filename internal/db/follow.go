@@ -83,26 +83,26 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		w.change.found = true
 	}
 	if p.Op == cache.Remove {
-		w.removed()
+		w.finishRemoval()
 		return nil
 	}
-	replacedHere := !w.at.Absent() && !w.copied() && w.at.Entry.State() != cache.Tombstone
+	replacedHere := !w.at.Absent() && !w.heldByAllReplicas() && w.at.Entry.State() != cache.Tombstone
 	err := d.keys.Repeat(&w.at, p, w.by.Now)
 	switch {
 	case err == nil:
 		w.change.standalone = recalled || (p.Source != nil && !p.Source.From.Kept)
-		w.done(cache.Written)
+		w.finishChange(cache.Written)
 		return nil
 	case err != journal.ErrNoBase:
 	case replacedHere: // by the program, on this host alone
 		err = nil
 	case d.partial.inFullSync.Load(): // the key is still to come, unless only a tier has it
-		d.passLost(p)
+		d.passLostEffect(p)
 		w.at.Drop()
-		w.announce()
+		w.notifyUnappliedWrite()
 		err = nil
 	case d.tiered.Load():
-		d.passLost(p)
+		d.passLostEffect(p)
 		w.dropPartial(p.Element.Stamp)
 		err = nil
 	}
@@ -110,8 +110,8 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	return err
 }
 
-// announce tells the watchers of a write that this copy cannot repeat.
-func (w *Write) announce() {
+// notifyUnappliedWrite tells the watchers of a write that this copy cannot repeat.
+func (w *Write) notifyUnappliedWrite() {
 	if !w.db.watchers.Want(store.Keys) {
 		return
 	}
@@ -139,8 +139,8 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 	}
 }
 
-// partial keeps a part of a collection from passing for all of it, on a follower that has left the rest to a tier.
-type partial struct {
+// partialState keeps a part of a collection from passing for all of it, on a follower that has left the rest to a tier.
+type partialState struct {
 	last       atomic.Uint64 // identifies the last delta; a large one arrives in parts that have one stamp
 	dropped    atomic.Bool
 	inFullSync atomic.Bool // a key that is missing is still to come
@@ -152,7 +152,7 @@ func (w *Write) dropPartial(stamp cache.Stamp) {
 	d.partial.dropped.Store(true)
 	w.at.Drop()
 	w.change.Change = journal.Removal(d.keys.Name, cache.Remove, key, stamp)
-	w.tellReader(cache.Evicted)
+	w.callReader(cache.Evicted)
 	d.recordPart(&w.change.Change, journal.Dropped, false)
 	d.watchers.NotifyKey(key)
 	d.watchers.NotifyGone(cache.Evicted, key, stamp)

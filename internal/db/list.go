@@ -2,15 +2,15 @@
 
 package db
 
-// A list grows by chunks, so a long one is never copied and leaves no garbage. The zero list is empty.
-type list[T any] struct {
+// A chunkedList grows by chunks, so a long one is never copied and leaves no garbage. The zero list is empty.
+type chunkedList[T any] struct {
 	chunks [][]T // all but the last are full
 	len    int
 }
 
 const listChunk = 256
 
-func (l *list[T]) add(item T) {
+func (l *chunkedList[T]) add(item T) {
 	last := l.len / listChunk
 	if last == len(l.chunks) {
 		l.chunks = append(l.chunks, make([]T, 0, min(l.len, listChunk))) // the first grows as needed
@@ -19,10 +19,10 @@ func (l *list[T]) add(item T) {
 	l.len++
 }
 
-func (l *list[T]) at(i int) *T { return &l.chunks[i/listChunk][i%listChunk] }
+func (l *chunkedList[T]) at(i int) *T { return &l.chunks[i/listChunk][i%listChunk] }
 
 // reset keeps the memory of a list that has at most so many items, which must fit one chunk.
-func (l *list[T]) reset(small int) {
+func (l *chunkedList[T]) reset(small int) {
 	if l.len > small {
 		l.chunks = nil
 	}

@@ -20,39 +20,39 @@ type removal struct {
 	time   uint64      // of its stamp
 }
 
-// removals are consecutive ones. An entry has its key, so only the names of absent keys are kept.
-type removals struct {
-	all    list[removal]
-	absent list[string]
+// removalBatch are consecutive ones. An entry has its key, so only the names of absent keys are kept.
+type removalBatch struct {
+	all    chunkedList[removal]
+	absent chunkedList[string]
 }
 
 const removalBytes = int(unsafe.Sizeof(removal{}))
 
-// removing is the state of a Write between Tx.prepareRemoval and Tx.add.
-type removing struct {
+// pendingRemoval is the state of a Write between Tx.prepareRemoval and Tx.add.
+type pendingRemoval struct {
 	active bool
 	before store.Entry
 }
 
 // prepareRemoval precedes the removal of a key, and says what provides for its undo.
-func (tx *Tx) prepareRemoval(w *Write) saving {
+func (tx *Tx) prepareRemoval(w *Write) undoMode {
 	if tx.changes.len < longTx {
 		return saveWhole
 	}
-	if tx.keys.find(place{w.db, w.key}) != nil {
+	if tx.keys.find(dbKey{w.db, w.key}) != nil {
 		return saveWhole
 	}
 	tx.slot(w.key).Store(tx.open())
-	w.removing = removing{active: true}
+	w.removing = pendingRemoval{active: true}
 	if !w.at.Absent() {
 		w.removing.before = *w.at.Entry
 	}
-	return saved
+	return alreadySaved
 }
 
 func (tx *Tx) addToRemovals(w *Write) {
 	r, to := removal{before: w.removing.before, time: w.change.Element.Stamp.Time}, tx.removalsFor(w)
-	w.removing = removing{}
+	w.removing = pendingRemoval{}
 	to.all.add(r)
 	// Another host holds one record of each removal until it has them all. Here the records take the place of the
 	// entry at the commit, if there is one.
@@ -67,12 +67,12 @@ func (tx *Tx) addToRemovals(w *Write) {
 }
 
 // removalsFor returns the list of the last change if a removal may join that, and else begins a change.
-func (tx *Tx) removalsFor(w *Write) *removals {
+func (tx *Tx) removalsFor(w *Write) *removalBatch {
 	c, last := &w.change, tx.changes.at(tx.changes.len-1)
 	if last.removals != nil && last.db == w.db && last.caller == c.caller && last.note == c.note {
 		return last.removals
 	}
-	held := heldChange{change: *c, db: w.db, removals: new(removals)}
+	held := heldChange{change: *c, db: w.db, removals: new(removalBatch)}
 	held.Element.Key, held.note = "", tx.keep(c.note)
 	tx.changes.add(held)
 	tx.undos.add(undo{db: w.db, removals: held.removals})

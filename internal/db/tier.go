@@ -25,9 +25,9 @@ func (w *Write) othersMayLack() bool {
 	return w.db.table.Stored() != nil && w.at.Live() && w.at.Entry.ChangedAt() <= w.db.wholeUpTo.Load()
 }
 
-// hideStored takes the place of dropping an unwritten value that has expired. The tier may have an older version with a
+// tombstoneExpired takes the place of dropping an unwritten value that has expired. The tier may have an older version with a
 // longer life, which must not count again.
-func (w *Write) hideStored() {
+func (w *Write) tombstoneExpired() {
 	stamp := store.Successor(cache.Stamp{Time: w.at.Entry.ChangedAt(), Node: w.at.Entry.Stamp().Node})
 	tombstone := cache.Element{Key: w.key, Attr: w.db.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
 	w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
@@ -37,7 +37,7 @@ func (w *Write) hideStored() {
 // key, and has to copy the strings that it keeps. It may be nil. No write may run meanwhile.
 func (d *DB) PassLostEffects(keep func(*journal.Put)) { d.lostEffects = keep }
 
-func (d *DB) passLost(p *journal.Put) {
+func (d *DB) passLostEffect(p *journal.Put) {
 	if d.lostEffects != nil {
 		d.lostEffects(new(*p)) // a copy, so that p does not escape
 	}
@@ -71,7 +71,7 @@ func (d *DB) Reload(by *Writer, key string, stored *cache.Element) (logged int, 
 		w.at.Put(&rec, by.Now)
 		w.noteVersion()
 	}
-	if !w.copied() {
+	if !w.heldByAllReplicas() {
 		return 0, nil
 	}
 	e := w.at.Entry

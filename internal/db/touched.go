@@ -2,14 +2,14 @@
 
 package db
 
-type place struct {
+type dbKey struct {
 	db  *DB
 	key string
 }
 
-// touched is what a Tx knows of a key.
-type touched struct {
-	place         // with a copy of the key that lasts
+// touchedKey is what a Tx knows of a key.
+type touchedKey struct {
+	dbKey         // with a copy of the key that lasts
 	whole    bool // an undo has all that the key held, so later writes need none
 	inverses int  // what its other undos take
 	last     int  // its last change, counted from 1
@@ -17,16 +17,16 @@ type touched struct {
 
 // touchedKeys are those of a Tx. Most scripts write a few, which are found faster by comparing than by hashing.
 type touchedKeys struct {
-	all   list[touched]
-	later map[place]int // the indexes from fewKeys on
+	all   chunkedList[touchedKey]
+	later map[dbKey]int // the indexes from fewKeys on
 }
 
 const fewKeys = 8
 
 // find returns nil for a key that has not been added.
-func (k *touchedKeys) find(p place) *touched {
+func (k *touchedKeys) find(p dbKey) *touchedKey {
 	for i := min(k.all.len, fewKeys) - 1; i >= 0; i-- {
-		if t := k.all.at(i); t.place == p {
+		if t := k.all.at(i); t.dbKey == p {
 			return t
 		}
 	}
@@ -36,15 +36,15 @@ func (k *touchedKeys) find(p place) *touched {
 	return nil
 }
 
-func (k *touchedKeys) add(p place) *touched {
+func (k *touchedKeys) add(p dbKey) *touchedKey {
 	i := k.all.len
 	if k.later == nil {
-		k.later = map[place]int{}
+		k.later = map[dbKey]int{}
 	}
 	if i >= fewKeys {
 		k.later[p] = i
 	}
-	k.all.add(touched{place: p})
+	k.all.add(touchedKey{dbKey: p})
 	return k.all.at(i)
 }
 

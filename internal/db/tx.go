@@ -21,13 +21,13 @@ import (
 //
 // Mark and Touched may be called concurrently, and all else only by the holder of the gate.
 type Tx struct {
-	turn  atomic.Uint64       // odd while it has writes
-	all   atomic.Uint64       // the last turn that has removed many keys
-	byKey [1024]atomic.Uint64 // the last turn that has written a key, by its hash
+	sequence atomic.Uint64       // odd while it has writes
+	all      atomic.Uint64       // the last turn that has removed many keys
+	byKey    [1024]atomic.Uint64 // the last turn that has written a key, by its hash
 
 	keys    touchedKeys
-	undos   list[undo]
-	changes list[heldChange]
+	undos   chunkedList[undo]
+	changes chunkedList[heldChange]
 	sealed  int    // the changes before this one take no further write
 	texts   []byte // has the short strings of the fields above
 	bytes   int
@@ -43,7 +43,7 @@ type heldChange struct {
 	keys   int    // that a removal of everything has found
 	bytes  int64
 
-	removals *removals // if it is not nil, the change stands for these
+	removals *removalBatch // if it is not nil, the change stands for these
 }
 
 // What the parts of a Tx take of the heap, beside keys and values.
@@ -70,11 +70,11 @@ func (tx *Tx) Mark() uint64 {
 	if tx == nil {
 		return 0
 	}
-	return tx.turn.Load() &^ 1
+	return tx.sequence.Load() &^ 1
 }
 
 // TouchedAny follows such a read. If it reports true, the read may have seen a part of a transaction.
-func (tx *Tx) TouchedAny(mark uint64) bool { return tx != nil && tx.turn.Load() != mark }
+func (tx *Tx) TouchedAny(mark uint64) bool { return tx != nil && tx.sequence.Load() != mark }
 
 // Touched is TouchedAny for the read of one key.
 func (tx *Tx) Touched(mark uint64, key string) bool {
@@ -86,22 +86,22 @@ func (tx *Tx) slot(key string) *atomic.Uint64 {
 }
 
 // open returns the turn of the transaction, which it begins if necessary.
-func (tx *Tx) open() (turn uint64) {
-	turn = tx.turn.Load()
-	if turn%2 == 0 {
-		return tx.turn.Add(1)
+func (tx *Tx) open() (sequence uint64) {
+	sequence = tx.sequence.Load()
+	if sequence%2 == 0 {
+		return tx.sequence.Add(1)
 	}
-	return turn
+	return sequence
 }
 
 // touch precedes a change of a key. Its result is valid until that of another key.
-func (tx *Tx) touch(w *Write) *touched {
-	if t := tx.keys.find(place{w.db, w.key}); t != nil {
+func (tx *Tx) touch(w *Write) *touchedKey {
+	if t := tx.keys.find(dbKey{w.db, w.key}); t != nil {
 		return t
 	}
 	tx.slot(w.key).Store(tx.open())
 	tx.bytes += keyBytes
-	return tx.keys.add(place{w.db, tx.keep(w.key)})
+	return tx.keys.add(dbKey{w.db, tx.keep(w.key)})
 }
 
 func (tx *Tx) touchAll() { tx.all.Store(tx.open()) }
@@ -200,7 +200,7 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 		return false
 	}
 	last.Element.Attr, last.Element.Stamp, last.Element.Accessed = next.Element.Attr, next.Element.Stamp, next.Element.Accessed
-	last.written, last.offers = next.written, next.offers
+	last.written, last.maxInterest = next.written, next.maxInterest
 	return true
 }
 
@@ -279,10 +279,10 @@ func (tx *Tx) shrinkTables() {
 // end keeps the memory of a small transaction.
 func (tx *Tx) end() {
 	const small = 64
-	if tx.turn.Load()%2 == 0 {
+	if tx.sequence.Load()%2 == 0 {
 		return
 	}
-	tx.turn.Add(1)
+	tx.sequence.Add(1)
 	tx.keys.reset(small)
 	tx.undos.reset(small)
 	tx.changes.reset(small)

@@ -21,7 +21,7 @@ type undo struct {
 
 	whole    *store.Record // without a key if that was absent
 	dropped  iter.Seq[store.Record]
-	removals *removals
+	removals *removalBatch
 
 	form    cache.Form
 	inverse string
@@ -29,12 +29,12 @@ type undo struct {
 	stamp   cache.Stamp
 }
 
-// A saving says how Write.begin provides for the undo.
-type saving bool
+// A undoMode says how Write.beginChange provides for the undo.
+type undoMode bool
 
 const (
-	saveWhole saving = true
-	saved     saving = false // the caller has
+	saveWhole    undoMode = true
+	alreadySaved undoMode = false // the caller has
 )
 
 var absent store.Record
@@ -163,7 +163,7 @@ func (u *undo) invert(now int64) {
 	text, isText := w.Text()
 	switch {
 	case u.form == changelog.FormTTL && w.at.Live():
-	case u.form == changelog.FormOperations && w.copied() && w.at.HoldsPlain():
+	case u.form == changelog.FormOperations && w.heldByAllReplicas() && w.at.HoldsPlain():
 		members := w.at.OwnCollection()
 		members.Replay(u.inverse) // it fails only for another type, and then changes nothing
 		members.Restamp(u.stamp)

@@ -30,22 +30,22 @@ type Writer struct {
 // A Write changes one key, and holds the lock of its shard until End. It belongs to the shard, so it must not be used
 // after that.
 type Write struct {
-	db      *DB
-	at      store.Cursor
-	key     string
-	hash    uint64
-	by      Writer
-	origin  cache.Origin
-	read    bool              // the Reader follows
-	version cache.Stamp       // the SharedVersion that the Reader knows
-	attr    *cache.Attributes // those that the entry last had, or nil; see entryAttributes
+	db           *DB
+	at           store.Cursor
+	key          string
+	hash         uint64
+	by           Writer
+	origin       cache.Origin
+	notifyReader bool              // the Reader follows
+	version      cache.Stamp       // the SharedVersion that the Reader knows
+	attr         *cache.Attributes // those that the entry last had, or nil; see entryAttributes
 
-	change     change   // the last one
-	quiet      bool     // watchers are not to learn of it
-	logsWhole  bool     // the log is to get the value of that change, and not its effect
-	editing    bool     // change is edits, and is not published yet
-	gathers    bool     // see Gather
-	removing   removing // see Tx.prepareRemoval
+	change     change         // the last one
+	quiet      bool           // watchers are not to learn of it
+	logsWhole  bool           // the log is to get the value of that change, and not its effect
+	editing    bool           // change is edits, and is not published yet
+	gathers    bool           // see Gather
+	removing   pendingRemoval // see Tx.prepareRemoval
 	edit       collection.Edit
 	operations []byte // of those edits; or a patch
 	scratch    []byte
@@ -77,8 +77,8 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 	w := *kept
 	w.key, w.hash, w.origin = key, hash, origin
 	w.at.Seek(d.table, key, hash)
-	w.read = d.config.Reader.Follows()
-	if w.read {
+	w.notifyReader = d.config.Reader.Follows()
+	if w.notifyReader {
 		w.version = w.at.Entry.SharedVersion()
 	}
 	return w
@@ -110,12 +110,14 @@ func (w *Write) unlock() {
 	table.Unlock(hash)
 }
 
-// copied reports whether the key has a value that all copies hold, so that an effect may build on it.
-func (w *Write) copied() bool { return w.at.Live() && w.at.Entry.IsShared() == w.db.keys.Shared }
+// heldByAllReplicas reports whether the key has a value that all copies hold, so that an effect may build on it.
+func (w *Write) heldByAllReplicas() bool {
+	return w.at.Live() && w.at.Entry.IsShared() == w.db.keys.Shared
+}
 
 // Text returns the string of the key, if it has one that may be changed in place. It is valid until that happens.
 func (w *Write) Text() (text string, ok bool) {
-	if !w.copied() || w.at.Entry.Form() != cache.FormBytes {
+	if !w.heldByAllReplicas() || w.at.Entry.Form() != cache.FormBytes {
 		return "", false
 	}
 	return w.at.Entry.Bytes(), true
@@ -132,19 +134,19 @@ func (w *Write) Admits(size int, attr *cache.Attributes) bool {
 
 // SetText replaces what the key holds. whole is that of cache.Command, and attr may be nil.
 func (w *Write) SetText(value, whole string, attr *cache.Attributes) {
-	stamp := w.begin(saveWhole)
+	stamp := w.beginChange(saveWhole)
 	w.store(cache.Value{Bytes: value}, whole, w.attributes(attr, stamp), stamp)
-	w.wrote(cache.Value{Bytes: w.at.Entry.Bytes()})
+	w.finishPut(cache.Value{Bytes: w.at.Entry.Bytes()})
 }
 
 // Rewrite replaces a Text by one that was computed from it, and keeps its lifetime.
 func (w *Write) Rewrite(value string) {
 	attr := w.keptAttributes()
 	w.saveText()
-	stamp := w.begin(saved)
+	stamp := w.beginChange(alreadySaved)
 	w.at.CountEdits(1)
 	w.store(cache.Value{Bytes: value}, "", attr, stamp)
-	w.wrote(cache.Value{Bytes: w.at.Entry.Bytes()})
+	w.finishPut(cache.Value{Bytes: w.at.Entry.Bytes()})
 }
 
 // minPatched is the length from which a string is worth a patch, and a value a copy by reference.
@@ -164,14 +166,14 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 		w.at.Touch(w.by.Now)
 		return false
 	}
-	w.restamp(w.begin(saved), attr)
+	w.restamp(w.beginChange(alreadySaved), attr)
 	if w.logsWhole {
-		w.wrote(wholeValue(w.at.Entry))
+		w.finishPut(wholeValue(w.at.Entry))
 		return true
 	}
 	value := w.at.Entry.Bytes()
 	if length < minPatched {
-		w.wrote(cache.Value{Bytes: value})
+		w.finishPut(cache.Value{Bytes: value})
 		return true
 	}
 	patch := changelog.BeginPatch(w.operations[:0], length)
@@ -179,17 +181,17 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 		patch = changelog.AppendDifference(patch, borrow.String(w.scratch), value)
 	}
 	w.operations = appendSpans(patch, value, length, spans)
-	w.wroteEffect(changelog.FormPatch)
+	w.finishEffect(changelog.FormPatch)
 	return true
 }
 
-// wroteEffect ends a put whose effect is in the buffer for operations. The log keeps a buffer that it has to split.
-func (w *Write) wroteEffect(form cache.Form) {
+// finishEffect ends a put whose effect is in the buffer for operations. The log keeps a buffer that it has to split.
+func (w *Write) finishEffect(form cache.Form) {
 	effect := borrow.String(w.operations)
 	if len(effect) > changelog.PartSize {
 		w.operations = nil
 	}
-	w.wrote(cache.Value{Bytes: effect, Form: form})
+	w.finishPut(cache.Value{Bytes: effect, Form: form})
 }
 
 // Moves reports whether a Patch to a length copies the whole Text.
@@ -208,8 +210,8 @@ func appendSpans(patch []byte, value string, length int, spans []store.Span) []b
 	return patch
 }
 
-// begin starts a change of the key by this host, and returns its stamp.
-func (w *Write) begin(undo saving) cache.Stamp {
+// beginChange starts a change of the key by this host, and returns its stamp.
+func (w *Write) beginChange(undo undoMode) cache.Stamp {
 	w.endEdits()
 	if undo == saveWhole {
 		w.saveWhole()
@@ -217,7 +219,7 @@ func (w *Write) begin(undo saving) cache.Stamp {
 	c := &w.change
 	*c = change{found: w.at.Live(), caller: w.by.Caller, note: w.by.Note}
 	w.logsWhole = w.othersMayLack()
-	if w.copied() {
+	if w.heldByAllReplicas() {
 		c.Replaced = w.at.Entry.Stamp()
 	}
 	return w.db.keys.Clock.Next(w.by.Now)
@@ -246,12 +248,12 @@ func (w *Write) entryAttributes() *cache.Attributes {
 	return w.attr
 }
 
-// wrote ends a put. how is the new value, or the effect that has made it.
-func (w *Write) wrote(how cache.Value) {
+// finishPut ends a put. how is the new value, or the effect that has made it.
+func (w *Write) finishPut(how cache.Value) {
 	c, e := &w.change, w.at.Entry
 	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: w.entryAttributes(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 	w.at.CountPut()
-	w.done(cache.Written)
+	w.finishChange(cache.Written)
 }
 
 // removesNothing reports whether the removal of the key can be left out, because no host has it. Job queues name
@@ -259,7 +261,7 @@ func (w *Write) wrote(how cache.Value) {
 // for itself would each need the removal.
 func (w *Write) removesNothing() bool {
 	log := w.db.config.Log
-	return w.by.SkipsAbsent && w.at.Absent() && !w.read && w.db.Complete() && log != nil && log.CopiesAreEqual()
+	return w.by.SkipsAbsent && w.at.Absent() && !w.notifyReader && w.db.Complete() && log != nil && log.CopiesAreEqual()
 }
 
 // remove is the removal of the key by this host.
@@ -268,15 +270,15 @@ func (w *Write) remove() (stamp cache.Stamp) {
 	if w.by.InTx {
 		undo = w.db.config.Tx.prepareRemoval(w)
 	}
-	stamp = w.begin(undo)
+	stamp = w.beginChange(undo)
 	w.db.table.CountRemoval(w.key)
 	w.change.Change = journal.Removal("", cache.Remove, w.key, stamp)
-	w.removed()
+	w.finishRemoval()
 	return stamp
 }
 
-// removed carries out the removal that is the Write's change.
-func (w *Write) removed() {
+// finishRemoval carries out the removal that is the Write's change.
+func (w *Write) finishRemoval() {
 	d, stamp := w.db, w.change.Element.Stamp
 	if d.tiered.Load() { // until a tier has the removal, its copy must not pass for current
 		tombstone := cache.Element{Key: w.key, Attr: d.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
@@ -285,7 +287,7 @@ func (w *Write) removed() {
 		w.at.Drop()
 		d.table.Forgot().Raise(stamp.Time)
 	}
-	w.done(cache.Removed)
+	w.finishChange(cache.Removed)
 }
 
 // attributes returns what to store for the attributes of a write that has got a stamp.

@@ -26,11 +26,11 @@ import (
 // splitBrains is the wiring of package splitbrain.
 type splitBrains struct {
 	Records    splitbrain.Records
-	Incomplete atomic.Bool                 // the copy has lost keys at the start, and has not been refilled since
-	pending    atomic.Pointer[lostHistory] // from SetAside until settleSplitBrain has ended
+	Incomplete atomic.Bool                      // the copy has lost keys at the start, and has not been refilled since
+	pending    atomic.Pointer[discardedHistory] // from SetAside until settleSplitBrain has ended
 }
 
-type lostHistory struct {
+type discardedHistory struct {
 	*splitbrain.Loss
 	record splitbrain.Record
 	revoke bool
@@ -108,7 +108,7 @@ func (c *Set) SetAside(f replication.SplitBrain) error {
 		return fmt.Errorf("what this host has written apart from %s cannot be saved: %w", f.With, err)
 	}
 	record := splitbrain.Record{ID: id, Partition: p}
-	c.SplitBrains.pending.Store(&lostHistory{loss, record, f.Revoke && !c.SplitBrains.Incomplete.Load()})
+	c.SplitBrains.pending.Store(&discardedHistory{loss, record, f.Revoke && !c.SplitBrains.Incomplete.Load()})
 	c.recordSplitBrain(record)
 	return nil
 }
@@ -148,7 +148,7 @@ func (c *Set) settleSplitBrain(ctx context.Context) {
 	c.SplitBrains.pending.CompareAndSwap(lost, nil)
 }
 
-func (c *Set) compareSplitBrain(ctx context.Context, lost *lostHistory) error {
+func (c *Set) compareSplitBrain(ctx context.Context, lost *discardedHistory) error {
 	regions, release, err := c.splitBrainSnapshots(c.Process.Now())
 	defer release()
 	if err != nil {

@@ -38,11 +38,11 @@ func (o EvictionOrder) Role() store.Role {
 // Size is the least room that another copy must have. A host of about the same size may join a full cache, at the
 // cost of a few evictions.
 func (c *Set) Size() int64 {
-	needed := c.neededRoom()
+	needed := c.neededCapacity()
 	return min(needed, cmp.Or(c.Process.Limiter.Budget.Room(), needed))
 }
 
-func (c *Set) neededRoom() (sum int64) {
+func (c *Set) neededCapacity() (sum int64) {
 	for _, m := range c.Owner.Databases() {
 		if m.Keys.Table.Role() != store.Independent { // else a tier takes what has no room
 			data, _ := m.Keys.Table.Memory()
@@ -70,7 +70,7 @@ func (c *Set) reconcileShortfall() {
 	recorded := &c.Process.Limiter.Shortfall
 	switch s := recorded.Load(); {
 	case s == nil:
-	case c.Replicator.Acts(), c.Fits(c.neededRoom()) == nil:
+	case c.Replicator.Acts(), c.Fits(c.neededCapacity()) == nil:
 		recorded.Store(nil)
 	case s.Since.IsZero():
 		recorded.Store(&limits.Shortfall{FormerRoom: s.FormerRoom, Since: time.Now()})

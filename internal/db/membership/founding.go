@@ -47,17 +47,17 @@ func WithOrigin(ctx context.Context, o Origin) context.Context {
 	return context.WithValue(ctx, originKey{}, o)
 }
 
-// founding is what decides about the right to found, beside the membership.
-type founding struct {
+// foundingState is what decides about the right to found, beside the membership.
+type foundingState struct {
 	origin    Origin
 	dialledBy atomic.Pointer[string] // membership.DialledBy, whose lock is held during writes to the disk
 	Settled   atomic.Bool            // the settings that the host has brought are adopted or withdrawn
 }
 
-func (f *founding) Open(ctx context.Context) { f.origin, _ = ctx.Value(originKey{}).(Origin) }
+func (f *foundingState) Open(ctx context.Context) { f.origin, _ = ctx.Value(originKey{}).(Origin) }
 
 // acceptGrant gives a data directory the right to found, if this start has been granted it.
-func (f *founding) acceptGrant(m *membership) {
+func (f *foundingState) acceptGrant(m *membership) {
 	if f.origin == Granted {
 		m.Founder, m.DialledBy = true, ""
 	}
@@ -78,7 +78,7 @@ func (reg *Registry) dropOwnView() error {
 // address. Anyone can send such a dial, so it has no effect once there is a view.
 func (hl *List) NoteForeignDial(from netip.Addr, why error) {
 	_, foreign := errors.AsType[*secret.Other](why)
-	if !foreign || hl.Replicator == nil || hl.Replicator.HasViews() || !hl.needsRight() || hl.dialledBy() != "" {
+	if !foreign || hl.Replicator == nil || hl.Replicator.HasViews() || !hl.needsFoundingRight() || hl.foreignDialer() != "" {
 		return
 	}
 	address := from.Unmap().String()
@@ -86,7 +86,7 @@ func (hl *List) NoteForeignDial(from netip.Addr, why error) {
 	hl.Registry.updateMembership(func(m *membership) { m.DialledBy = address })
 }
 
-func (hl *List) dialledBy() string {
+func (hl *List) foreignDialer() string {
 	if address := hl.Registry.Founding.dialledBy.Load(); address != nil {
 		return *address
 	}
@@ -96,15 +96,15 @@ func (hl *List) dialledBy() string {
 // isMissedElsewhere reports whether a host of another cluster has dialled this one. Hosts get a corrected invitation
 // one after the other, so the dial of a host that has followed since does not count.
 func (hl *List) isMissedElsewhere() bool {
-	address := hl.dialledBy()
+	address := hl.foreignDialer()
 	return address != "" && !slices.ContainsFunc(hl.Net.Mesh.MemberList().Links(), func(l *mesh.Link) bool {
 		host, _, _ := net.SplitHostPort(l.RemoteAddr().String())
 		return host == address
 	})
 }
 
-// needsRight is false for a host that stores no view, because each of its starts is a first one.
-func (hl *List) needsRight() bool {
+// needsFoundingRight is false for a host that stores no view, because each of its starts is a first one.
+func (hl *List) needsFoundingRight() bool {
 	return hl.Registry.Founding.origin != Unmanaged && hl.Persists
 }
 
@@ -120,7 +120,7 @@ func (hl *List) foundingObstacle() (obstacle, problem string) {
 	const unreached = "this host has not reached its cluster yet"
 	m := hl.StartMembership()
 	named, unlinked := hl.invitedHosts()
-	lacksRight := hl.needsRight() && !m.Founder && m.Views
+	lacksRight := hl.needsFoundingRight() && !m.Founder && m.Views
 	linked := len(hl.Net.Mesh.MemberList().Linked()) + 1
 	switch {
 	case hl.Net.Config.Witness, hl.Net.Config.Light, m.Rejoins, hl.LostView:
@@ -131,8 +131,8 @@ func (hl *List) foundingObstacle() (obstacle, problem string) {
 		return cache.ObstacleUnadmitted, unreached
 	case lacksRight && hl.Registry.Founding.origin == Left:
 		return cache.ObstacleLeft, "this host has left its cluster; lateral status says how to use it again"
-	case hl.needsRight() && len(unlinked) == 0 && hl.isMissedElsewhere():
-		return cache.ObstacleReinstalled, "the cluster of " + hl.dialledBy() + ", which has another secret, misses a host at this address"
+	case hl.needsFoundingRight() && len(unlinked) == 0 && hl.isMissedElsewhere():
+		return cache.ObstacleReinstalled, "the cluster of " + hl.foreignDialer() + ", which has another secret, misses a host at this address"
 	case lacksRight:
 		return cache.ObstacleNoState, "this host has lost its state directory, and waits for another host of cluster " + hl.Net.Cluster()
 	case len(unlinked) > 0:
@@ -147,7 +147,7 @@ func (hl *List) foundingObstacle() (obstacle, problem string) {
 // a host is not linked. Each of those may have the data.
 func (hl *List) invitedHosts() (named bool, unlinked []string) {
 	for _, address := range hl.Net.Config.InvitedBy {
-		own, complete := hl.follow(address)
+		own, complete := hl.checkInvitedAddress(address)
 		named = named || own
 		if !complete {
 			unlinked = append(unlinked, address)
@@ -156,8 +156,8 @@ func (hl *List) invitedHosts() (named bool, unlinked []string) {
 	return named, unlinked
 }
 
-// follow reports whether an entry of the invitation leads to this node, and whether all other hosts behind it are linked.
-func (hl *List) follow(address string) (own, complete bool) {
+// checkInvitedAddress reports whether an entry of the invitation leads to this node, and whether all other hosts behind it are linked.
+func (hl *List) checkInvitedAddress(address string) (own, complete bool) {
 	if slices.Contains(hl.Net.Config.DnsPeers, address) {
 		return hl.Net.Discoverer.Behind(address)
 	}

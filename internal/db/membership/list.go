@@ -66,8 +66,8 @@ func (hl *List) IsUnadmitted() bool {
 	return !hl.Replicator.HasViews() && !hl.mayFound()
 }
 
-// departureMemory is how long the link of a host may last after it has left the list.
-const departureMemory = time.Minute
+// departureRetention is how long the link of a host may last after it has left the list.
+const departureRetention = time.Minute
 
 // ForgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends. Its last pass
 // keeps the files from naming a host that has just left.
@@ -101,7 +101,7 @@ func (hl *List) departed(lastListed map[string]time.Time) []string {
 	for _, h := range hosts {
 		lastListed[h.Name] = now
 	}
-	maps.DeleteFunc(lastListed, func(_ string, at time.Time) bool { return now.Sub(at) > departureMemory })
+	maps.DeleteFunc(lastListed, func(_ string, at time.Time) bool { return now.Sub(at) > departureRetention })
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(lastListed)), func(name string) bool {
 		return slices.ContainsFunc(hosts, func(h replication.HostState) bool { return h.Name == name })
 	})
@@ -120,11 +120,11 @@ func (hl *List) ForgetRemoved(l *mesh.Link) {
 	}
 }
 
-func unchanged(format string, args ...any) error {
+func hostsUnchangedError(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", cache.ErrHostsUnchanged, fmt.Errorf(format, args...))
 }
 
-var errNoReplicator = unchanged("this host has no databases or ordered regions, and so no list of hosts")
+var errNoReplicator = hostsUnchangedError("this host has no databases or ordered regions, and so no list of hosts")
 
 // IsCalled reports whether a word is the id of a host, its name with or without service and endpoint, or an address.
 func (hl *List) IsCalled(h replication.HostState, word string) bool {
@@ -151,7 +151,7 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	case len(found) == 0:
 		return none, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
 	case len(found) > 1:
-		return none, unchanged("%d hosts are called %s; name one by its id", len(found), name)
+		return none, hostsUnchangedError("%d hosts are called %s; name one by its id", len(found), name)
 	}
 	return found[0], nil
 }
@@ -200,9 +200,9 @@ func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, 
 	return h.Status(), nil
 }
 
-var errLightDecides = unchanged("a light host has no say in the list of hosts; run this on a host with all keys")
+var errLightDecides = hostsUnchangedError("a light host has no say in the list of hosts; run this on a host with all keys")
 
-var errNoList = unchanged("this host has no list of hosts yet; lateral status says what it waits for")
+var errNoList = hostsUnchangedError("this host has no list of hosts yet; lateral status says what it waits for")
 
 func (hl *List) RemoveListed(ctx context.Context, h replication.HostState) error {
 	err := hl.Replicator.Views.Remove(ctx, h.ID)
@@ -211,9 +211,9 @@ func (hl *List) RemoveListed(ctx context.Context, h replication.HostState) error
 		hl.Net.Process.Log.Warn("host removed by operator", "host", h.Name)
 		return nil
 	case !hl.Replicator.Reads.Current() && !hl.Replicator.Reads.Relays() && !hl.Net.Config.Witness && !h.Self:
-		return unchanged("%w; use a host that is ready, or if there is none, lateral takeover", err)
+		return hostsUnchangedError("%w; use a host that is ready, or if there is none, lateral takeover", err)
 	}
-	return unchanged("%w", err)
+	return hostsUnchangedError("%w", err)
 }
 
 // Leave takes this host off the list. See package lateral.
@@ -244,7 +244,7 @@ func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err er
 		return risk, err
 	}
 	if err := hl.Replicator.Views.Takeover(ctx); err != nil {
-		return "", unchanged("%w", err)
+		return "", hostsUnchangedError("%w", err)
 	}
 	hl.Net.Process.Log.Warn("takeover by operator", "risk", risk)
 	return risk, nil
@@ -254,15 +254,15 @@ func (hl *List) takeoverRisk() (string, error) {
 	st, hosts := hl.Replicator.Status(), hl.All()
 	switch {
 	case hl.Net.Config.Witness:
-		return "", unchanged("a witness has no data; run this on a host with a copy")
+		return "", hostsUnchangedError("a witness has no data; run this on a host with a copy")
 	case hl.Net.Config.Light:
-		return "", unchanged("%w", cache.ErrLight)
+		return "", hostsUnchangedError("%w", cache.ErrLight)
 	case st.Obstacle == cache.ObstacleRemoved:
-		return "", unchanged("this host was removed; lateral join --again brings it back")
+		return "", hostsUnchangedError("this host was removed; lateral join --again brings it back")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
-		return "", unchanged("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
+		return "", hostsUnchangedError("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
 	case hl.Replicator.Loading():
-		return "", unchanged("this host is still reading its files")
+		return "", hostsUnchangedError("this host is still reading its files")
 	case len(hosts) == 0:
 		return "it has never had the cluster's data, and serves without all of that", nil
 	}
@@ -272,11 +272,11 @@ func (hl *List) takeoverRisk() (string, error) {
 		switch {
 		case h.Witness:
 		case h.Loading && !h.Linked:
-			return "", unchanged("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
+			return "", hostsUnchangedError("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
 		case !h.Linked:
 			missing = append(missing, textfmt.Host(h.Name))
 		case h.Position.Writes > self.Position.Writes:
-			return "", unchanged("%s has later writes; run this there", textfmt.Host(h.Name))
+			return "", hostsUnchangedError("%s has later writes; run this there", textfmt.Host(h.Name))
 		}
 	}
 	if len(missing) == 0 {

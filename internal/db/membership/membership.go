@@ -52,7 +52,7 @@ type Registry struct {
 	Process    *local.Process
 	membership membership // as it was at the start
 	Recorder   membershipRecorder
-	Founding   founding
+	Founding   foundingState
 }
 
 // A membershipRecorder writes the file.
@@ -272,14 +272,14 @@ func (hl *List) KeepMembership(ctx context.Context) {
 		return
 	}
 	for ctx.Err() == nil {
-		hl.Registry.updateMembership(hl.renew)
+		hl.Registry.updateMembership(hl.refreshRecord)
 		sleep.For(ctx, membershipInterval)
 	}
-	hl.Registry.updateMembership(hl.renew)
+	hl.Registry.updateMembership(hl.refreshRecord)
 }
 
-// renew gives the record today's addresses, and drops the peers that have been forgotten.
-func (hl *List) renew(m *membership) {
+// refreshRecord gives the record today's addresses, and drops the peers that have been forgotten.
+func (hl *List) refreshRecord(m *membership) {
 	if m.Reset {
 		return
 	}

@@ -36,7 +36,7 @@ func (hl *List) SeekHosts(ctx context.Context) {
 		if hl.Replicator != nil && hl.IsUnadmitted() { // DNS may list a container only some time after its start
 			hl.Net.Discoverer.Refresh()
 		}
-		sought := hl.sought()
+		sought := hl.addressesToProbe()
 		maps.DeleteFunc(answered, func(address string, at time.Time) bool {
 			return time.Since(at) > seekTimeout || !slices.Contains(sought, address)
 		})
@@ -68,8 +68,8 @@ func (hl *List) probe(ctx context.Context, address string, answers chan<- string
 	}
 }
 
-// sought returns the addresses at which a missing host may be, and which the mesh does not dial by itself.
-func (hl *List) sought() (list []string) {
+// addressesToProbe returns the addresses at which a missing host may be, and which the mesh does not dial by itself.
+func (hl *List) addressesToProbe() (list []string) {
 	hosts, missing := hl.All(), hl.MissingHosts()
 	for _, h := range missing {
 		list = append(list, h.Addrs...) // none for a founder, until it has admitted a second host

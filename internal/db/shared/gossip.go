@@ -74,21 +74,21 @@ func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
 	return g
 }
 
-func shares(l *mesh.Link) bool { return l.Version() >= sinceVersion && l.LayerHello() != nil }
+func sharesSettings(l *mesh.Link) bool { return l.Version() >= sinceVersion && l.LayerHello() != nil }
 
 func send(l *mesh.Link, t mesh.FrameType, payload []byte) {
 	l.Out.SendUrgent([][]byte{mesh.AppendFrame(nil, t, payload)})
 }
 
 func (g *Gossip) linkUp(l *mesh.Link) {
-	if !shares(l) {
+	if !sharesSettings(l) {
 		return
 	}
 	if g.awaitsCluster() {
 		send(l, frameSettings, []byte{senderAwaitsCluster})
 	}
 	g.beginReports(l)
-	l.AddLoop(func(ctx context.Context) { g.answer(ctx, l) })
+	l.AddLoop(func(ctx context.Context) { g.answerConfirms(ctx, l) })
 	g.stateOf(l).unwatch = g.store.Watch(func(c Change) {
 		kind := []byte{entriesAreNew}
 		if c.Missed {
@@ -147,8 +147,8 @@ func (s *linkState) takePending() (numbers []uint64) {
 	return numbers
 }
 
-// answer waits for the disk, which the read loop must not.
-func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
+// answerConfirms waits for the disk, which the read loop must not.
+func (g *Gossip) answerConfirms(ctx context.Context, l *mesh.Link) {
 	s := g.stateOf(l)
 	for {
 		select {
@@ -161,7 +161,7 @@ func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
 			problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
 		}
 		if l.IsLightPeer() && problem == "" {
-			problem = g.confirmOnward(ctx, l)
+			problem = g.confirmForLightPeer(ctx, l)
 		}
 		for _, number := range numbers {
 			send(l, frameStored, append(binary.AppendUvarint(nil, number), problem...))
@@ -169,8 +169,8 @@ func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
 	}
 }
 
-// confirmOnward is Confirm on behalf of a spoke, which has no links with the others. It returns what has failed.
-func (g *Gossip) confirmOnward(ctx context.Context, from *mesh.Link) (problem string) {
+// confirmForLightPeer is Confirm on behalf of a spoke, which has no links with the others. It returns what has failed.
+func (g *Gossip) confirmForLightPeer(ctx context.Context, from *mesh.Link) (problem string) {
 	if g.mesh.Config().LightPeer {
 		return ""
 	}
@@ -198,7 +198,7 @@ func (g *Gossip) confirmWith(ctx context.Context, links []*mesh.Link) error {
 	defer g.requests.Close(number)
 	expected := 0
 	for _, l := range links {
-		asked := shares(l) && l.Permits(frameConfirm) && g.requests.Expect(l, number)
+		asked := sharesSettings(l) && l.Permits(frameConfirm) && g.requests.Expect(l, number)
 		if asked {
 			send(l, frameConfirm, binary.AppendUvarint(nil, number))
 			expected++

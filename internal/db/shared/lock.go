@@ -29,8 +29,8 @@ const (
 )
 
 var (
-	errOvertaken = errors.New("nothing was changed, because another host has changed the same setting meanwhile")
-	errLockLost  = errors.New("this host was slow or the primary has moved, so a simultaneous change on another host may replace it")
+	errConcurrentChange = errors.New("nothing was changed, because another host has changed the same setting meanwhile")
+	errLockLost         = errors.New("this host was slow or the primary has moved, so a simultaneous change on another host may replace it")
 )
 
 // A Lock is the right to change settings. Its holder has all changes that were made under earlier locks.
@@ -151,8 +151,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	return nil
 }
 
-// A grant is the lock as the primary sees it.
-type grant struct {
+// A lockGrant is the lock as the primary sees it.
+type lockGrant struct {
 	ticket  uint64 // 0: the lock is free
 	version uint64
 	ends    time.Time
@@ -181,6 +181,6 @@ func (s *Store) Serve(request []byte) (reply []byte) {
 
 func (s *Store) grantLocked(ticket, leastVersion uint64) (version uint64) {
 	version = max(s.nextVersion(), leastVersion, s.granted.version)
-	s.granted = grant{ticket, version, time.Now().Add(lockTime)}
+	s.granted = lockGrant{ticket, version, time.Now().Add(lockTime)}
 	return version
 }

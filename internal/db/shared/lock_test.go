@@ -30,7 +30,7 @@ func TestLateHolderLoses(t *testing.T) {
 		if got, _ := paused.Get("a"); got != "new" {
 			t.Errorf("the value is %q", got)
 		}
-		if err := late.Put(Entry{Name: "a", Value: "stale"}); err != errOvertaken {
+		if err := late.Put(Entry{Name: "a", Value: "stale"}); err != errConcurrentChange {
 			t.Errorf("a change over a later one: %v", err)
 		}
 		if err := late.Unlock(t.Context()); !errors.Is(err, errLockLost) {

@@ -16,8 +16,8 @@ const (
 
 func (e Entry) isProposed() bool { return e.Version == proposedVersion }
 
-// isChosen reports whether an entry is a setting or a user that an operator has set.
-func (e Entry) isChosen() bool {
+// isSetByOperator reports whether an entry is a setting or a user that an operator has set.
+func (e Entry) isSetByOperator() bool {
 	return !e.Unset && (strings.HasPrefix(e.Name, ConfigPrefix) || strings.HasPrefix(e.Name, AccessPrefix))
 }
 
@@ -30,7 +30,7 @@ func labelOf(name string) string {
 // Labels returns the settings and users among some entries, by the names that operators know.
 func Labels(entries []Entry) (labels []string) {
 	for _, e := range entries {
-		if e.isChosen() {
+		if e.isSetByOperator() {
 			labels = append(labels, labelOf(e.Name))
 		}
 	}
@@ -42,7 +42,7 @@ func Labels(entries []Entry) (labels []string) {
 func ProposalFile(entries []Entry) []byte {
 	var kept []Entry
 	for _, e := range entries {
-		if e.isChosen() {
+		if e.isSetByOperator() {
 			kept = append(kept, Entry{Name: e.Name, Value: e.Value, Version: proposedVersion})
 		}
 	}
@@ -95,9 +95,9 @@ func (s *Store) noteProposals(entries []Entry) {
 		switch {
 		case !e.isProposed():
 		case e.Unset:
-			delete(s.brought, e.Name)
+			delete(s.proposed, e.Name)
 		default:
-			s.brought[e.Name] = e.Value
+			s.proposed[e.Name] = e.Value
 		}
 	}
 }
@@ -107,9 +107,9 @@ func (s *Store) noteProposals(entries []Entry) {
 func (s *Store) Brought() (all, replaced []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(s.brought)) {
+	for _, name := range slices.Sorted(maps.Keys(s.proposed)) {
 		all = append(all, labelOf(name))
-		if value, isSet := s.Get(name); !isSet || value != s.brought[name] {
+		if value, isSet := s.Get(name); !isSet || value != s.proposed[name] {
 			replaced = append(replaced, labelOf(name))
 		}
 	}

@@ -65,8 +65,8 @@ type Store struct {
 
 	mu       sync.Mutex // held while entries are replaced and watchers are called
 	watchers []*func(Change)
-	granted  grant
-	brought  map[string]string // the values that this process has proposed, by name
+	granted  lockGrant
+	proposed map[string]string // the values that this process has proposed, by name
 
 	locked chan struct{} // is full while this host has a Lock, or asks for one
 
@@ -83,7 +83,7 @@ type Change struct {
 
 // New returns a store with the entries of c.
 func New(c Config) *Store {
-	s := &Store{config: c, brought: map[string]string{}, locked: make(chan struct{}, 1), saving: make(chan struct{}, 1)}
+	s := &Store{config: c, proposed: map[string]string{}, locked: make(chan struct{}, 1), saving: make(chan struct{}, 1)}
 	s.entries.Store(&map[string]Entry{})
 	s.Merge(Change{Entries: c.Entries})
 	s.noteProposals(c.Entries)
@@ -150,7 +150,7 @@ func (s *Store) put(l *Lock, entries []Entry) error {
 			e.Version = proposedVersion
 		}
 		if next[e.Name].Version > e.Version {
-			return errOvertaken
+			return errConcurrentChange
 		}
 		next[e.Name] = *e
 	}
