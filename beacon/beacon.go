@@ -61,7 +61,8 @@ type InterfaceStatus struct {
 	Sent   uint64 // packets sent
 	Failed uint64 // packets that could not be sent
 	Heard  uint64 // packets received
-	// packets rejected for having a loopback source on a non-loopback interface
+	// Dropped counts the packets that were rejected for having a loopback source on a non-loopback
+	// interface.
 	Dropped uint64
 }
 

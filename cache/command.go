@@ -18,9 +18,10 @@ const (
 	Get         Op = iota + 1
 	Put            // store a value; the region's settings decide what peers receive
 	PutIfAbsent    // store unless a live element exists (JCS: putSafe)
-	// the data source has changed: remove the key at the peers, then store the value here
+	// Update is for a key whose data source has changed. It removes the key at the peers, and then
+	// stores the value on this node.
 	Update
-	// remove one key or, if the key ends in Separator, every key with that prefix
+	// Remove removes one key or, if the key ends in Separator, every key with that prefix.
 	Remove
 	RemoveAll   // remove every key of the region
 	RemoveGroup // remove every key of the group named by Key
@@ -28,7 +29,7 @@ const (
 	GetMatching // return the live elements whose keys match Pattern
 	Merge       // merge in another node's version of an element, in any State
 	Touch       // record an access to a live element without returning its value
-	// remove a live element and return it, to at most one caller in the cluster
+	// Take removes a live element, and returns it to at most one caller in the cluster.
 	Take
 	RemoveTag // remove every element with the tag named by Key
 	Expire    // set a live element's TTL from Attr, keeping its value and version
@@ -73,7 +74,8 @@ type Command struct {
 	// which the store may retain instead of making a copy.
 	Whole string
 	Attr  *Attributes // nil selects the region's default attributes
-	// zero for Application and LocalOnly, where the region's clock assigns the stamp
+	// Stamp is the version of the write. It is zero if Origin is Application or LocalOnly, where
+	// the region's clock assigns it.
 	Stamp Stamp
 	// Hash is set on a Remove that was sent in place of a put (IssueRemoveOnPut). It is the hash of
 	// the value that was put, or 0 for none.
@@ -112,9 +114,11 @@ type Command struct {
 	// TTL counts from it.
 	Now int64
 
-	// for a Put from a peer: the version that the write replaced on that peer
+	// Replaced is set for a Put from a peer. It is the version that the write replaced on that
+	// peer.
 	Replaced Stamp
-	// for a Merge, or a Put from another node: the last access known to that node
+	// Accessed is set for a Merge, or a Put from another node. It is the last access known to that
+	// node.
 	Accessed int64
 	State    State // for a Merge: the element's state
 }

@@ -14,7 +14,8 @@ type Form uint8
 const (
 	FormBytes Form = iota // plain bytes; text is UTF-8
 	FormJava              // a Java object stream that has no simpler form
-	// a hash whose fields have separate versions and are merged one by one (package fields)
+	// FormHash is a hash whose fields have separate versions, and are merged one by one (package
+	// fields).
 	FormHash
 	FormByteArray  // plain bytes that are a byte[] in Java instead of a String
 	FormCollection // a set, a sorted set, a list or a very large hash, as Redis clients write them
@@ -253,8 +254,10 @@ type State uint8
 const (
 	Live      State = iota // has a value
 	Tombstone              // removed at Stamp; kept so that an older version cannot come back
-	// dropped on this node only; kept as a placeholder in the digest by which replicas are compared
+	// Forgotten means that the element was dropped on this node only. It remains as a placeholder
+	// in the digest by which replicas are compared.
 	Forgotten
-	// a range tombstone: Key is a FloorKey, and the elements in that range up to Stamp are removed
+	// Floor is a range tombstone. Key is a FloorKey, and the elements in that range up to Stamp are
+	// removed.
 	Floor
 )

@@ -13,7 +13,7 @@ type Event struct {
 	Op Op
 	// Element is complete for a Written event. For other kinds it has only Key and Stamp.
 	Element Element
-	// for Removed of one key: the key existed; for Written: a live element was replaced
+	// Found is set if the removal of one key found it, or if a write replaced a live element.
 	Found  bool
 	Origin Origin // set for Written and Removed
 	Caller uint64 // Command.Caller, for Written and Removed
@@ -27,7 +27,8 @@ const (
 	Written EventKind = iota // a value was stored
 	Removed                  // a command removed the element
 	Expired                  // the element's TTL ran out
-	// dropped for lack of capacity or because it was unused; peers may still hold it
+	// Evicted means that the element was dropped for lack of capacity, or because it was unused.
+	// Peers may still hold it.
 	Evicted
 	// Missed means that whatever the watcher knows about the region may be stale. Either the
 	// watcher was too slow and lost events, or the region has dropped or is bypassing its contents

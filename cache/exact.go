@@ -34,7 +34,8 @@ type ExactStatus struct {
 	Problem string `json:"problem,omitempty"` // why this member rejects commands
 	Advice  string `json:"advice,omitempty"`  // the remedy for Problem: AdviceRecover, AdviceOther, or "" if unknown
 	Joining bool   `json:"joining,omitempty"` // Problem is expected to resolve without intervention
-	// Pending lists the members that lag behind, or that should be voters and are not.
+	// Pending describes the members that the group is waiting for, because they have yet to catch
+	// up or to become voters.
 	Pending  string   `json:"pending,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -61,6 +62,7 @@ type ExactMember struct {
 	Role      string `json:"role"`              // leader, voter, learner, outside
 	Witness   bool   `json:"witness,omitempty"` // the member votes, but holds no data
 	Reachable bool   `json:"reachable"`
-	// committed log entries that the member is missing, according to the leader
+	// Lag is the number of committed log entries that the member is missing, according to the
+	// leader.
 	Lag uint64 `json:"lag"`
 }

@@ -42,15 +42,19 @@ const (
 	ObstacleOutdated   = "outdated"    // hosts that are now missing kept serving without this host
 	ObstacleNoMajority = "no-majority" // the host cannot reach a quorum
 	ObstacleUnrelated  = "unrelated"   // the host's data shares no history with the cluster's
-	// the host's files were outdated, and missing hosts may have the newer writes
+	// ObstacleLacksWrites means that the host's files were outdated, and missing hosts may have the
+	// newer writes.
 	ObstacleLacksWrites = "lacks-writes"
 
-	// the host is named in its invitation, and waits for the other founders of a new cluster
+	// ObstacleFounding means that the host is named in its invitation, and waits for the other
+	// founders of a new cluster.
 	ObstacleFounding = "founding"
 	ObstacleNoState  = "no-state" // the host has lost its state directory, and waits for another host
-	// the host was to found a cluster, but an existing cluster is missing a host at its address
+	// ObstacleReinstalled means that the host was to found a cluster, but an existing cluster is
+	// missing a host at its address.
 	ObstacleReinstalled = "reinstalled"
-	// the host is standalone after lateral leave, and has not been told to serve
+	// ObstacleLeft means that the host is standalone after lateral leave, and has not been told to
+	// serve.
 	ObstacleLeft = "left"
 )
 

@@ -6,7 +6,8 @@ import "time"
 
 // A JavaNode is a Java node as seen in its discovery datagrams and connections.
 type JavaNode struct {
-	// the address at which other nodes can reach the node; "" if they cannot determine one
+	// Addr is the address at which other nodes can reach the node, or "" if they cannot determine
+	// one.
 	Addr       string    `json:"addr"`
 	Source     string    `json:"source"`     // the source address of the node's datagrams
 	Announced  string    `json:"announced"`  // host and port in the datagrams
@@ -56,10 +57,11 @@ const MaxLatest = 20
 // ObservedNode is one Java node as it was observed.
 type ObservedNode struct {
 	ID string `json:"id"` // requester id in its messages
-	// the node's listening address if its datagrams contain one, and otherwise the source address
+	// Addr is the node's listening address if its datagrams contain one, and otherwise their source
+	// address.
 	Addr       string `json:"addr"`
 	Generation string `json:"generation"`
-	// the node is a Lateral node that speaks the JCS protocol with this node
+	// Lateral is set if this is a Lateral node that speaks the JCS protocol with the observer.
 	Lateral bool             `json:"lateral,omitempty"`
 	Since   time.Time        `json:"since"`
 	Regions []ObservedRegion `json:"regions"`
@@ -82,7 +84,7 @@ type Dispute struct {
 	Region string `json:"region"`
 	KeyName
 	Kind string `json:"kind"` // crossed, in-turn: see Observed
-	// time between the last write and the closest write with a different value
+	// Gap is the time between the last write and the closest write with a different value.
 	Gap  time.Duration `json:"gap_ns"`
 	Said []Said        `json:"said"` // the latest write of each node, the last writer first
 }

@@ -16,7 +16,8 @@ import (
 // why` shows it, and `lateral verify` compares it between nodes.
 type Known struct {
 	State KnownState `json:"state"`
-	// the version that this node shares with peers; "-" in JSON if there is none
+	// Stamp is the version that this node shares with peers. If there is none, it is zero ("-" in
+	// JSON).
 	Stamp Stamp `json:"stamp"`
 
 	Bytes int `json:"bytes,omitempty"`
@@ -27,7 +28,8 @@ type Known struct {
 	Eternal  bool          `json:"eternal,omitempty"`
 	MaxLife  time.Duration `json:"max_life_ns,omitempty"`
 	MaxIdle  time.Duration `json:"max_idle_ns,omitempty"`
-	// remaining TTL if the key is not accessed; 0 if it never expires or has no value
+	// Left is the remaining TTL if the key is not accessed. It is 0 if the key never expires or has
+	// no value.
 	Left time.Duration `json:"left_ns,omitempty"`
 
 	// Hidden is the stamp of a node-local value, if there is one. Callers on this node see that
@@ -43,13 +45,14 @@ type Known struct {
 	Retention int64  `json:"retention_ms"`        // how long a tombstone is kept at most
 	Clock     int64  `json:"clock_ms"`            // the node's time; ms since 1970
 	Room      bool   `json:"room"`                // the region is not full, so nothing is being evicted
-	Mode      string `json:"mode"`                // local, invalidate, replicate
+	Mode      string `json:"mode"`                // the region's mode, such as "replicate"
 	Strict    bool   `json:"strict,omitempty"`    // the region is served from memory only while it holds leases
 	Outage    string `json:"link_down,omitempty"` // the WhenLinkDown setting of an invalidated region
 	Bypassed  bool   `json:"bypassed,omitempty"`  // reads bypass memory, because a link is down or a lease is missing
 	Held      bool   `json:"held,omitempty"`      // the key is not cached while its data source is being changed
 	Lease     int64  `json:"lease_ms,omitempty"`  // how much longer a strict region may be served
-	// when the key, or another key that shares its invalidation counter, was last invalidated
+	// Invalid is when the key, or another key that shares its invalidation counter, was last
+	// invalidated.
 	Invalid int64 `json:"invalid_ms,omitempty"`
 }
 
@@ -69,7 +72,8 @@ const (
 	KnownExpired   KnownState = "expired"   // a value that has expired and is not deleted yet
 	KnownTombstone KnownState = "tombstone" // a removal of this key
 	KnownForgotten KnownState = "forgotten" // dropped on this node only: a newer write restores it
-	// the entry is itself a range tombstone, listed in the digest by which replicas are compared
+	// KnownFloor means that the entry is itself a range tombstone, listed in the digest by which
+	// replicas are compared.
 	KnownFloor  KnownState = "floor"
 	KnownAbsent KnownState = "absent" // nothing
 )

@@ -58,7 +58,7 @@ type OrderStatus struct {
 type BroughtSettings struct {
 	Names   []string `json:"names"`             // such as "timeout" and "user shop"
 	Pending bool     `json:"pending,omitempty"` // the host has not entered its cluster yet
-	// the entries of Names that have a different value in the cluster, or none
+	// Replaced lists the entries of Names that have a different value in the cluster, or none.
 	Replaced    []string `json:"replaced,omitempty"`
 	OwnPassword bool     `json:"own_password,omitempty"` // the host's password applies only on this host
 }
@@ -79,7 +79,8 @@ type LightStatus struct {
 // was kept in full, and the other side's writes were discarded.
 type Partition struct {
 	With string `json:"with"`
-	// time of the last write that both sides had; equal to Ended if they had none in common
+	// Began is the time of the last write that both sides had. It equals Ended if they had none in
+	// common.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
 
@@ -90,13 +91,14 @@ type Partition struct {
 	// A key is cut off with "…" where the rest may be a session ID.
 	Keys []string `json:"keys,omitempty"`
 
-	// the host whose writes were discarded; "" if the record is from a release that merges both
-	// sides
+	// Loser is the host whose writes were discarded. It is "" if the record is from a release that
+	// merges both sides.
 	Loser   string `json:"loser,omitempty"`
 	Changed int    `json:"changed,omitempty"` // number of keys that Loser had written
-	// the RDB files on Loser that hold its discarded writes; empty if it stores no data on disk
+	// Files lists the RDB files on Loser that hold its discarded writes. It is empty if that host
+	// stores no data on disk.
 	Files []string `json:"files,omitempty"`
-	// number of keys with a TTL that were deleted because Loser had deleted them
+	// Revoked is the number of keys with a TTL that were deleted because Loser had deleted them.
 	Revoked      int  `json:"revoked,omitempty"`
 	Acknowledged bool `json:"acknowledged,omitempty"`
 }

@@ -20,6 +20,7 @@ type RespStatus struct {
 	In, Out      uint64 // bytes
 
 	Commands map[string]uint64 // requests by command, in lower case; "unknown" for unknown ones
-	// error replies by their first word; "other" for words that Lateral does not define
+	// Errors counts error replies by their first word. Words that Lateral does not define are
+	// counted as "other".
 	Errors map[string]uint64
 }

@@ -58,7 +58,7 @@ type EndpointStatus struct {
 	Log       LogStatus        `json:"log"`
 	Counters  map[string]int64 `json:"counters"`
 	Stable    StableStatus     `json:"stable"`
-	Leases    []LeaseStatus    `json:"leases,omitempty"` // of all members, if a region is strict
+	Leases    []LeaseStatus    `json:"leases,omitempty"` // per member, if a region is strict
 	// JavaDown maps the address of each unconnected Java node to the cause.
 	JavaDown map[string]string `json:"java_down,omitempty"`
 	// JavaNodes lists the Java nodes seen in the discovery group, whether connected or not.
@@ -102,9 +102,9 @@ type Security struct {
 
 // A Rotation is a replacement of the cluster's secret, as one node sees it.
 type Rotation struct {
-	Fingerprint string `json:"fingerprint,omitempty"` // of the new secret
+	Fingerprint string `json:"fingerprint,omitempty"` // identifies the new secret
 	Pending     bool   `json:"pending,omitempty"`     // the old secret is still valid
-	// the hosts that are not known to have reached this node's stage of the rotation
+	// Awaited lists the hosts that are not known to have reached this node's stage of the rotation.
 	Awaited  []AwaitedHost `json:"awaited,omitempty"`
 	Problem  string        `json:"problem,omitempty"`  // why this node cannot continue the rotation
 	File     string        `json:"file,omitempty"`     // the file in which this node stores the secret
@@ -153,7 +153,7 @@ type LeaseStatus struct {
 	Addr     string        `json:"addr,omitempty"` // set for a configured member that was never reached
 	Held     time.Duration `json:"held_ns"`        // remaining time of the lease that this node holds from the member
 	Granted  time.Duration `json:"granted_ns"`     // remaining time of the lease that this node has granted to the member
-	// why this node holds no lease from the member, which stops it from serving
+	// Why explains why this node holds no lease from the member, which stops it from serving.
 	Why string `json:"why,omitempty"`
 }
 
@@ -165,7 +165,8 @@ type SilentMember struct {
 	ID       string `json:"id"`               // the ID of the member's last known run
 	Listed   bool   `json:"listed,omitempty"` // the member is in the member list of the ordered regions
 	Strict   bool   `json:"strict,omitempty"` // strict regions are not served because of this member
-	// elements of invalidated regions that this node dropped when the member was forgotten
+	// Dropped is the number of elements of invalidated regions that this node dropped when the
+	// member was forgotten.
 	Dropped int `json:"dropped,omitempty"`
 }
 
@@ -254,9 +255,11 @@ type Lag struct {
 // peer's reports. Peers report with each heartbeat, so even on an idle mesh the values can reach
 // two heartbeat intervals.
 type Behind struct {
-	// maximum age of changes, by any member, that the peer is missing; -1 if unknown
+	// Millis is the maximum age of the changes, by any member, that the peer is missing. It is -1
+	// if unknown.
 	Millis int64 `json:"millis"`
-	// maximum age of the peer's changes that this node is missing; -1 if unknown
+	// Heard is the maximum age of the peer's changes that this node is missing. It is -1 if
+	// unknown.
 	Heard int64 `json:"heard"`
 }
 
@@ -319,13 +322,13 @@ type LogStatus struct {
 // RegionStatus is one region of a node.
 type RegionStatus struct {
 	Region      string   `json:"region"`
-	Mode        string   `json:"mode"` // local, invalidate, replicate
+	Mode        string   `json:"mode"` // such as "ordered" or "invalidate"
 	Auxiliaries []string `json:"auxiliaries"`
 	Policy      string   `json:"policy"`
 	MaxObjects  int      `json:"max_objects"`
 	Elements    int      `json:"elements"`
 	Tombstones  int      `json:"tombstones"`
-	Bytes       int64    `json:"bytes"` // of keys and values
+	Bytes       int64    `json:"bytes"` // size of keys and values
 	Digest      string   `json:"digest,omitempty"`
 	Ready       bool     `json:"ready"`             // the region has everything that peers held when they were first linked
 	Unready     string   `json:"unready,omitempty"` // why the region is not ready
@@ -359,7 +362,8 @@ type RegionStatus struct {
 	Exact *ExactStatus `json:"exact,omitempty"` // set for a region with Mode=exact
 
 	Strict bool `json:"strict,omitempty"` // the region is served from memory only while it holds leases
-	// how much longer the region may be served unless leases are renewed; 0 if it may not
+	// Lease is how much longer a strict region may be served unless leases are renewed. It is 0 if
+	// the region may not be served.
 	Lease time.Duration `json:"lease_ns,omitempty"`
 }
 
@@ -389,13 +393,14 @@ type DiskStatus struct {
 	Removed uint64 `json:"removed"` // values deleted by removals, or because memory has a newer version
 	Evicted uint64 `json:"evicted"` // oldest values deleted to stay within the limits
 	Lost    uint64 `json:"lost"`    // values that were not stored: the queue was full, or the disk does not work
-	// times that the tier was emptied because its queue overflowed with removals
+	// Wiped counts how often the tier was emptied because its queue overflowed with removals.
 	Wiped    uint64 `json:"wiped"`
 	Harmed   uint64 `json:"harmed"`   // corrupt files, which were quarantined
 	Packed   uint64 `json:"packed"`   // compactions of files
 	Failures uint64 `json:"failures"` // attempts to use a disk that did not work
 	Restored uint64 `json:"restored"` // elements and tombstones restored from the previous run
-	// files of the previous run that were not used, because peers may have removed keys since
+	// Unproven counts the files of the previous run that were not used, because peers may have
+	// removed keys since.
 	Unproven uint64 `json:"unproven"`
 }
 
@@ -434,7 +439,8 @@ type RemoteStatus struct {
 	Written uint64 `json:"written"` // values written
 	Removed uint64 `json:"removed"` // removals written, including those of elements that were never written
 	Lost    uint64 `json:"lost"`    // values that were not stored: the queue was full, they were too large or waited too long, or the server is full
-	// times that the region was emptied on the server because the queue overflowed with removals
+	// Wiped counts how often the region was emptied on the server because the queue overflowed with
+	// removals.
 	Wiped         uint64 `json:"wiped"`
 	Failures      uint64 `json:"failures"`      // attempts at writing that failed
 	Invalidations uint64 `json:"invalidations"` // invalidated keys reported by the server
@@ -463,8 +469,8 @@ type Stats struct {
 	GapDrops   uint64 `json:"gap_drops"`  // elements dropped because a link may have missed their removal
 	// The next two fields count values loaded by GetOrLoad or from auxiliaries.
 	Fills uint64 `json:"fills"` // loaded values that were cached
-	// loaded values not cached, because the key was invalidated meanwhile or a newer version is
-	// known
+	// RejectedFills counts the loaded values that were not cached, because the key was invalidated
+	// meanwhile or a newer version is known.
 	RejectedFills uint64 `json:"rejected_fills"`
 	Bypassed      uint64 `json:"bypassed"` // gets that did not read memory because a link was down (WhenLinkDown)
 

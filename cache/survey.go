@@ -24,7 +24,7 @@ type Surveyed struct {
 	Asked string `json:"asked,omitempty"`
 	Why   string `json:"why,omitempty"`
 
-	// the interfaces on which the member sends to the group and listens
+	// Interfaces lists the network interfaces on which the member sends to the group and listens.
 	Interfaces []SurveyedInterface `json:"interfaces,omitempty"`
 	Heard      []SurveyedPacket    `json:"heard,omitempty"`   // multicast packets received, including the member's own
 	Reached    []SurveyedDial      `json:"reached,omitempty"` // TCP connection attempts

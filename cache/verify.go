@@ -41,7 +41,7 @@ type RegionVerdict struct {
 	// Differences has the first MaxDifferences that were found.
 	Differences []Difference `json:"differences,omitempty"`
 	Total       int          `json:"total,omitempty"` // number of differences found
-	// there may be more differences, because not all differing parts were compared
+	// More is set if there may be more differences, because not all differing parts were compared.
 	More     bool `json:"more,omitempty"`
 	Repaired bool `json:"repaired,omitempty"`
 

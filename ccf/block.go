@@ -32,7 +32,7 @@ type block struct {
 	pos    Pos
 	gen    gen
 	scopes []scope
-	// suppresses the "not needed" note for each key, because the whole block is reported
+	// quiet suppresses the "not needed" note for each key, because the whole block is reported.
 	quiet bool
 	set   map[*key]setting
 
@@ -40,7 +40,8 @@ type block struct {
 	// built-in auxiliary. These have no equivalent in JCS, so JCS's quirks do not apply to their
 	// keys.
 	native bool
-	// values derived from other keys; they override set, and regions do not inherit them
+	// implied holds values derived from other keys. They override set, and regions do not inherit
+	// them.
 	implied map[*key]setting
 	failed  []*key         // keys whose invalid value has already been reported
 	origins map[Pos]origin // how each line of the files got its key and value

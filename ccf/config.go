@@ -104,13 +104,13 @@ type Region struct {
 	Mode string `json:"mode,omitempty"`
 
 	MaxObjects int   `json:"max_objects"` // elements in memory; 0 keeps none there
-	MaxBytes   int64 `json:"max_bytes"`   // of keys and values in memory; 0 is no limit
+	MaxBytes   int64 `json:"max_bytes"`   // limit on keys and values in memory; 0 is none
 	// Acks is the number of peers that must hold a value before its put returns. -1 means all
 	// linked peers and at least one; -3 means all linked peers, even if there are none.
 	Acks       int           `json:"acks"`
 	AckTimeout time.Duration `json:"ack_timeout_ns"`
 
-	// what an invalidated region does while a link is down: serve, bypass or drop
+	// WhenLinkDown is what an invalidated region does while a link is down: serve, bypass or drop.
 	WhenLinkDown string        `json:"when_link_down"`
 	StaleMax     time.Duration `json:"stale_max_ns"` // with serve and drop, how long the region is still served from memory
 	RespMap      string        `json:"resp_map,omitempty"`
@@ -118,7 +118,8 @@ type Region struct {
 
 	// Persist keeps the region in the state directory, unless it is invalidated.
 	Persist bool `json:"persist,omitempty"`
-	// after all nodes have stopped, how long to wait for others that may have newer files
+	// PersistWait applies after all nodes have stopped. It is how long the first node to start
+	// waits for the others, which may have newer files.
 	PersistWait     time.Duration `json:"persist_wait_ns"`
 	persistExplicit bool          // a file sets Persist explicitly
 
@@ -170,7 +171,8 @@ type Disk struct {
 	MaxBytes               int64         `json:"max_bytes"`    // per region; 0 is no limit
 	MaxPurgatorySize       int           `json:"max_purgatory_size"`
 	ShutdownSpoolTimeLimit time.Duration `json:"shutdown_spool_time_limit_ns"`
-	// removals between compactions; ≤ 0 compacts when half of the file is free
+	// OptimizeAtRemoveCount is the number of removals between compactions. If it is ≤ 0, the file
+	// is compacted when half of it is free.
 	OptimizeAtRemoveCount int    `json:"optimize_at_remove_count"`
 	OptimizeOnShutdown    bool   `json:"optimize_on_shutdown"`
 	ClearDiskOnStartup    bool   `json:"clear_disk_on_startup"`
@@ -207,7 +209,8 @@ type Remote struct {
 // A Lateral holds the settings of an endpoint: a listener and its links to peers (JCS:
 // auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes).
 type Lateral struct {
-	// host:port; omits the peers that the file's JCS generation could not reach
+	// TcpServers lists peers as host:port. It omits the entries that the file's JCS generation
+	// could not reach.
 	TcpServers      []string `json:"tcp_servers"`
 	TcpListenerPort int      `json:"tcp_listener_port"`
 	TcpListenerHost string   `json:"tcp_listener_host"` // "" binds every address
@@ -230,9 +233,11 @@ type Lateral struct {
 
 	// The remaining keys exist only in Lateral.
 	ClusterName string `json:"cluster_name"` // "" is "default"
-	// network interfaces for multicast; "*" is all; if empty, the routes decide
+	// Interface lists the network interfaces for multicast, where "*" means all. If it is empty,
+	// the routes decide.
 	Interface []string `json:"interface"`
-	// the address that peers dial; "" is the source address of the announcements
+	// AdvertiseHost is the address that peers dial. If it is "", they use the source address of the
+	// announcements.
 	AdvertiseHost     string        `json:"advertise_host"`
 	DnsPeers          []string      `json:"dns_peers"`            // name:port, or the name of an SRV record
 	InvitedBy         []string      `json:"invited_by,omitempty"` // host:port of cluster nodes, needed only for the first link
@@ -245,13 +250,13 @@ type Lateral struct {
 	MaxClockSkew      time.Duration `json:"max_clock_skew_ns"`
 	AnnounceInterval  time.Duration `json:"announce_interval_ns"` // period of discovery announcements in the steady state
 	MemberTimeout     time.Duration `json:"member_timeout_ns"`
-	// how long a stopping node waits for a handover that makes no progress
+	// DrainTimeout is how long a stopping node waits for a handover that makes no progress.
 	DrainTimeout time.Duration `json:"drain_timeout_ns"`
 
 	// The role of this node among the hosts of the ordered regions.
 	TakeoverAfter time.Duration `json:"takeover_after_ns"` // with two hosts, how long to wait for an unresponsive primary; negative is never
 	Witness       bool          `json:"witness,omitempty"` // the node votes, but holds no data
-	// the node caches only the keys of ordered regions that its clients read
+	// Light makes the node cache only those keys of ordered regions that its clients read.
 	Light         bool `json:"light,omitempty"`
 	Ephemeral     bool `json:"ephemeral,omitempty"`      // the node leaves the cluster when it stops
 	FoundingHosts int  `json:"founding_hosts,omitempty"` // hosts that must be linked before a new cluster starts
@@ -263,7 +268,8 @@ type Lateral struct {
 	CertFile          string `json:"cert_file"`
 	KeyFile           string `json:"key_file"`
 	CAFile            string `json:"ca_file"`
-	// for use while a secret is being added to a running cluster
+	// AllowUnauthenticatedPeers admits peers without the secret. It is for use while a secret is
+	// being added to a running cluster.
 	AllowUnauthenticatedPeers bool           `json:"allow_unauthenticated_peers,omitempty"`
 	AllowUnauthenticatedJCS   bool           `json:"allow_unauthenticated_jcs"`
 	AllowJCSFrom              []netip.Prefix `json:"allow_jcs_from"` // if empty, any address is allowed

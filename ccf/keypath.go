@@ -13,7 +13,8 @@ const (
 	partRegion              // jcs.region.NAME, jcs.system.NAME
 	partCache               // ….cacheattributes[.X] of a region or of jcs.default
 	partElement             // ….elementattributes[.X]
-	// a key under jcs.region or jcs.default that JCS reads as neither a region nor an attribute
+	// partHidden is a key under jcs.region or jcs.default that JCS reads as neither a region nor an
+	// attribute.
 	partHidden
 	partAuxiliary  // jcs.auxiliary.NAME
 	partAttributes // jcs.auxiliary.NAME.attributes[.X]
@@ -31,7 +32,7 @@ const (
 // "jcs.region.Users.cacheattributes" and the attr "MaxObjects".
 type keyPath struct {
 	part   part
-	name   string // of the region, auxiliary or pool; "" is jcs.default
+	name   string // the name of the region, auxiliary or pool; "" for jcs.default
 	prefix string
 	attr   string // "" for a class line or a declaration
 }

@@ -24,7 +24,8 @@ type mergedFiles struct {
 
 	raw       map[string]string // key → value before ${} is replaced
 	undefined map[string]string // key → the first undefined variable in its value
-	// keys whose value is on the next line, or has an undefined or unclosed ${}
+	// incomplete holds the keys whose value is on the next line, or has an undefined or unclosed
+	// ${}.
 	incomplete map[string]bool
 	origins    map[Pos]origin
 	ignored    []entry // lines and overrides that are not in entries

@@ -54,7 +54,8 @@ func guardOf(key string) *guard {
 	ours := prefix == "" || strings.HasPrefix(prefix, "jcs") || strings.HasPrefix(prefix, processPrefix)
 	for i, g := range guards {
 		want := strings.ToLower(g.name)
-		// matches forms such as cluster.secret.file
+		// Match forms such as cluster.secret.file, in which the name is spread over several
+		// segments.
 		spreadOut := strings.HasPrefix(want, "cluster") && strings.HasSuffix(prefix+name, want)
 		misspelt := len(name) <= len(want)+g.typos && len(name) >= len(want)-g.typos && distance(name, want) <= g.typos
 		if spreadOut || misspelt || (ours && slices.Contains(g.words, name)) {

@@ -158,11 +158,13 @@ type spelling struct {
 type key struct {
 	scope scope
 	spell []spelling // the first spelling gives the key its name
-	// generations that do not know the key, but in whose files Lateral honours its first spelling
+	// own holds the generations that do not know the key, but in whose files Lateral honours its
+	// first spelling.
 	own     gen
 	aliases []spelling // further names that JCS accepts for the same attribute
 	doc     string
-	// why Lateral accepts the key but does not need it; "" if the key has an effect
+	// unneededReason says why Lateral accepts the key but does not need it. It is "" if the key has
+	// an effect.
 	unneededReason string
 	words          []string // the allowed values of a tWord; for a tTime, "never" if that is allowed
 	secret         bool     // the value is masked in findings and in Effective

@@ -46,7 +46,7 @@ type Config struct {
 	// DefaultLife.
 	Life time.Duration
 
-	// the cookie's name; the default is __Host-session, or session with Insecure
+	// Name is the cookie's name. The default is __Host-session, or session if Insecure is set.
 	Name     string
 	SameSite http.SameSite // 0 is Lax
 	// Insecure allows the cookie on connections without TLS: for development.

@@ -37,7 +37,7 @@ var ErrGuesses = errors.New("too many wrong passwords from this address")
 // concurrent use.
 type Door struct {
 	all, reads string // paths of the password files; "" if not configured
-	// the hash of a full-access password that was given directly, without a file
+	// fixed is the hash of a full-access password that was given directly, without a file.
 	fixed     *[sha256.Size]byte
 	now       func() time.Time
 	passwords atomic.Pointer[passwordHashes]

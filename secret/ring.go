@@ -42,7 +42,8 @@ type derivedKeys struct {
 type fileVersion struct {
 	at   time.Time
 	size int64
-	// included so that a file rejected for its permissions is read again after a chmod
+	// mode is included so that a file that was rejected for its permissions is read again after a
+	// chmod.
 	mode os.FileMode
 }
 

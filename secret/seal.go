@@ -165,7 +165,8 @@ type replayCache struct {
 
 type replayKey struct {
 	nonce [nonceSize]byte
-	// the receiving interface; a sender cannot choose the name, and there are few
+	// via is the receiving interface. A sender cannot choose that name, and there are few
+	// interfaces.
 	via string
 }
 

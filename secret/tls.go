@@ -40,7 +40,7 @@ type tlsLink struct {
 	*tls.Conn
 	forget       func()
 	explainError func(error) error
-	// the authority that signed this node's certificate; nil with the operator's PKI
+	// own is the authority that signed this node's certificate. It is nil with the operator's PKI.
 	own    *authority
 	theirs *authority
 }
@@ -83,7 +83,7 @@ func (r *Ring) Client(ctx context.Context, raw net.Conn) (net.Conn, error) {
 func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	k := r.keys.Load()
 	c := &tlsLink{own: k.authorities[0], explainError: explainTLSError}
-	// a problem found in the ClientHello, which explains more than the handshake's error
+	// reason is a problem found in the ClientHello, which explains more than the handshake's error.
 	var reason error
 	cfg := baseTLSConfig(func(cs tls.ConnectionState) (err error) {
 		c.theirs, err = k.check(cs.PeerCertificates, x509.ExtKeyUsageClientAuth)
