@@ -38,7 +38,7 @@ func (s *Sender) OnePending() bool {
 }
 
 // answerBlocked answers a command that the executor has handed back, because it would block.
-func (s *Sender) answerBlocked(target Target, o *outcome) {
+func (s *Sender) answerBlocked(target Target, o *unitOutcome) {
 	cmd := s.runner.Table.LookupValid(o.retry)
 	if cmd == nil {
 		s.Refuse(ErrBadUnit)

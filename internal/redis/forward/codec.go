@@ -47,8 +47,8 @@ type WatchedKey struct {
 	Version cache.Stamp
 }
 
-// An outcome is the result of a unit.
-type outcome struct {
+// An unitOutcome is the result of a unit.
+type unitOutcome struct {
 	reply        string
 	hits, misses uint64
 	publish      [][][]byte // commands that the origin runs after the commit
@@ -56,10 +56,10 @@ type outcome struct {
 	timeout      uint64     // of that, in ns
 }
 
-func (o *outcome) blocks() bool { return len(o.retry) > 0 }
+func (o *unitOutcome) blocks() bool { return len(o.retry) > 0 }
 
 // returned reports whether the unit has not run, because it needs more of its origin.
-func (o *outcome) returned() bool { return o.reply == "" && !o.blocks() }
+func (o *unitOutcome) returned() bool { return o.reply == "" && !o.blocks() }
 
 func appendFlag(b []byte, set bool) []byte {
 	if set {
@@ -178,10 +178,10 @@ func (b *unitReader) reset() {
 	b.units, b.commands, b.words = b.units[:0], b.commands[:0], b.words[:0]
 }
 
-func (o *outcome) append(b []byte) []byte { return o.appendRest(appendValue(b, o.reply)) }
+func (o *unitOutcome) append(b []byte) []byte { return o.appendRest(appendValue(b, o.reply)) }
 
 // appendRest appends what follows the reply.
-func (o *outcome) appendRest(b []byte) []byte {
+func (o *unitOutcome) appendRest(b []byte) []byte {
 	b = binary.AppendUvarint(b, o.hits)
 	b = binary.AppendUvarint(b, o.misses)
 	b = appendCommands(b, o.publish)
@@ -192,7 +192,7 @@ func (o *outcome) appendRest(b []byte) []byte {
 // bareOutcome follows the reply in the outcome of most writes.
 const bareOutcome = "\x00\x00\x00\x00\x00"
 
-func readOutcome(r *valuecodec.Reader) (o outcome) {
+func readOutcome(r *valuecodec.Reader) (o unitOutcome) {
 	o.reply = r.Text()
 	if rest, bare := strings.CutPrefix(r.Rest, bareOutcome); bare {
 		r.Rest = rest
@@ -209,18 +209,18 @@ func readOutcome(r *valuecodec.Reader) (o outcome) {
 }
 
 // firstOutcome reads the reply to a request of one unit.
-func firstOutcome(reply []byte) outcome {
+func firstOutcome(reply []byte) unitOutcome {
 	return readOutcome(&valuecodec.Reader{Rest: borrow.String(reply)})
 }
 
 // ReplyOf returns the reply to a request of one unit that is answered after Executor.Handle has returned.
 func ReplyOf(text []byte) []byte {
-	o := outcome{reply: borrow.String(text)}
+	o := unitOutcome{reply: borrow.String(text)}
 	return o.append(nil)
 }
 
 // AppendReturned adds the outcome of a unit that goes to Client.Returned.
-func AppendReturned(reply []byte) []byte { return new(outcome).append(reply) }
+func AppendReturned(reply []byte) []byte { return new(unitOutcome).append(reply) }
 
 // ReplaceLast returns a reply in which the last unit has another answer.
 func ReplaceLast(reply []byte, replace func(old string) string) (b []byte) {

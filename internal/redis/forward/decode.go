@@ -20,11 +20,11 @@ type Decoded struct {
 	reader   unitReader
 }
 
-var decodeds = sync.Pool{New: func() any { return new(Decoded) }}
+var decodedPool = sync.Pool{New: func() any { return new(Decoded) }}
 
 // Decode reads the first units of a request. It may be called concurrently. Executor.Run takes the result, once.
 func Decode(table *command.Table, request string) *Decoded {
-	d := decodeds.Get().(*Decoded)
+	d := decodedPool.Get().(*Decoded)
 	d.table, d.rest = table, valuecodec.Reader{Rest: request}
 	d.settings = d.rest.Text()
 	d.next()
@@ -70,5 +70,5 @@ func (d *Decoded) next() {
 func (d *Decoded) release() {
 	d.reader.reset()
 	*d = Decoded{reader: d.reader}
-	decodeds.Put(d)
+	decodedPool.Put(d)
 }

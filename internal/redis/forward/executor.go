@@ -63,7 +63,7 @@ type Executor struct {
 	scope       Scope
 	caller      *Caller
 	answerLimit func() int
-	guard       guard
+	guard       aclGuard
 	pipeline    PipelineScope // the scope, or nil
 	answered    func() bool   // x.record, bound once
 
@@ -75,7 +75,7 @@ func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Exec
 	x := &Executor{scope: scope, caller: scope.caller(), answerLimit: c.AnswerLimit}
 	x.pipeline, _ = scope.(PipelineScope)
 	x.answered = x.record
-	x.guard = guard{caller: x.caller, catalog: c.Catalog}
+	x.guard = aclGuard{caller: x.caller, catalog: c.Catalog}
 	x.caller.Runner = command.Runner{
 		Session: session,
 		Table:   c.Table,
@@ -185,20 +185,20 @@ type Caller struct {
 	// Of the current unit.
 	Out       wire.Writer
 	Published int // bytes of its messages; the Scope counts them
-	outcome   outcome
+	outcome   unitOutcome
 }
 
 func (c *Caller) caller() *Caller { return c }
 
 // reset drops the results of a unit.
 func (c *Caller) reset() {
-	c.outcome, c.Published = outcome{}, 0
+	c.outcome, c.Published = unitOutcome{}, 0
 	c.Out.Truncate(0)
 }
 
 // release drops what refers to the request.
 func (c *Caller) release() {
-	c.outcome, c.Answered = outcome{}, 0
+	c.outcome, c.Answered = unitOutcome{}, 0
 	if cap(c.Out.B) > wire.MaxKeptBuffer {
 		c.Out.B = nil
 	}

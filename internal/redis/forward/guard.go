@@ -45,8 +45,8 @@ func (s *Sender) reportDenial(args [][]byte) {
 	}
 }
 
-// A guard is the command.Guard of the current unit.
-type guard struct {
+// A aclGuard is the command.Guard of the current unit.
+type aclGuard struct {
 	caller  *Caller
 	catalog func() *acl.Catalog
 	parsed  map[string]*acl.User // by name
@@ -63,7 +63,7 @@ const (
 )
 
 // strip takes the restrictions off a unit, and puts them in force. Rules that are unknown here allow nothing.
-func (g *guard) strip(u *Unit) {
+func (g *aclGuard) strip(u *Unit) {
 	g.caller.Runner.Guard = nil
 	if len(u.Commands) < 2 || !isGuard(u.Commands[0]) {
 		return
@@ -77,7 +77,7 @@ func (g *guard) strip(u *Unit) {
 	g.caller.Runner.Guard = g
 }
 
-func (g *guard) parse(name, permissions []byte) *acl.User {
+func (g *aclGuard) parse(name, permissions []byte) *acl.User {
 	if u := g.parsed[string(name)]; u != nil && u.Permissions() == string(permissions) {
 		return u
 	}
@@ -92,15 +92,15 @@ func (g *guard) parse(name, permissions []byte) *acl.User {
 	return u
 }
 
-func (g *guard) Resolve(args [][]byte) *command.Command {
+func (g *aclGuard) Resolve(args [][]byte) *command.Command {
 	return g.renames.Resolve(g.caller.Runner.Table, args)
 }
 
-func (g *guard) Allows(cmd *command.Command, args [][]byte) bool {
+func (g *aclGuard) Allows(cmd *command.Command, args [][]byte) bool {
 	return g.user.Check(cmd, args) == nil
 }
 
-func (g *guard) Admit(cmd *command.Command, args [][]byte) error {
+func (g *aclGuard) Admit(cmd *command.Command, args [][]byte) error {
 	d := g.user.Check(cmd, args)
 	if d == nil {
 		return nil

@@ -13,28 +13,28 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A leader is the Target of a forwarded region.
-type leader struct {
+// A leaderTarget is the Target of a forwarded region.
+type leaderTarget struct {
 	Route
 	region  *keyspace.Region
 	mapping []byte      // which keys are the region's, as the end of a request's settings
 	isQueue atomic.Bool // a client of this node has sent it a blocking pop; see Sender.fail
 }
 
-func (l *leader) AppendSettings(b []byte, ks *keyspace.Session) []byte {
+func (l *leaderTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	b = appendFlag(b, ks.Database().Base == l.region)
 	return append(b, l.mapping...)
 }
 
-func (l *leader) WatchedName(key keyspace.Key) string { return key.Name }
-func (l *leader) NoteWrite(ks *keyspace.Session)      { ks.NoteWrite(l.region) }
+func (l *leaderTarget) WatchedName(key keyspace.Key) string { return key.Name }
+func (l *leaderTarget) NoteWrite(ks *keyspace.Session)      { ks.NoteWrite(l.region) }
 
-func (l *leader) IsSlow(table *command.Table, args [][]byte) bool {
+func (l *leaderTarget) IsSlow(table *command.Table, args [][]byte) bool {
 	cmd := table.Lookup(args[0])
 	return cmd == nil || cmd.Has(command.Script) || cmd.IsSlow(args)
 }
 
-func (l *leader) Fail(s *Sender, u Unit, err error) (waited bool) {
+func (l *leaderTarget) Fail(s *Sender, u Unit, err error) (waited bool) {
 	waited = s.waitAfterFailure(l, u, err)
 	if !waited {
 		s.fail(l, u, err)
@@ -117,7 +117,7 @@ func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) 
 // Celery and RQ exit on any other error, also on a connection on which they never block. So a
 // region from which clients of this node take jobs fails in these two ways, and so does one that
 // this node has no copy of yet. Counters and pushes keep INDOUBT, so that no library repeats them.
-func (s *Sender) fail(target *leader, u Unit, err error) {
+func (s *Sender) fail(target *leaderTarget, u Unit, err error) {
 	if s.client.Closing() {
 		return
 	}
@@ -144,9 +144,9 @@ func (s *Sender) accumulates(u Unit) bool {
 	return s.runner.Table.LookupValid(u.Commands[0]).Has(command.Accumulates)
 }
 
-func (*leader) SharesScripts() bool { return false }
+func (*leaderTarget) SharesScripts() bool { return false }
 
 // Repeat needs no withdrawal, since a call waits only briefly for a leader.
-func (l *leader) Repeat(ctx, _ context.Context, request []byte, slow bool) ([]byte, error) {
+func (l *leaderTarget) Repeat(ctx, _ context.Context, request []byte, slow bool) ([]byte, error) {
 	return l.Call(ctx, request, slow)
 }

@@ -16,8 +16,8 @@ import (
 // majorityPoll is how often a blocked read is tried while its region has no majority.
 const majorityPoll = 100 * time.Millisecond
 
-// holdsAny reports whether this member's copy of a region has one of some keys.
-func (s *Sender) holdsAny(target *leader, keys [][]byte) bool {
+// replicaHasAny reports whether this member's copy of a region has one of some keys.
+func (s *Sender) replicaHasAny(target *leaderTarget, keys [][]byte) bool {
 	ks := s.runner.Session
 	return slices.ContainsFunc(keys, func(key []byte) bool {
 		_, found := target.region.Get(ks.Now(), ks.Key(key).Name)
@@ -27,7 +27,7 @@ func (s *Sender) holdsAny(target *leader, keys [][]byte) bool {
 
 // isDue reports whether this member's copy of a region has anything for a read of a consumer group. While
 // it has not, the leader is spared the request, which may write and so would wake all other consumers.
-func (s *Sender) isDue(target *leader, read *keyspace.Read) bool {
+func (s *Sender) isDue(target *leaderTarget, read *keyspace.Read) bool {
 	ks := s.runner.Session
 	return slices.ContainsFunc(read.Keys, func(key []byte) bool {
 		e, found := target.region.Get(ks.Now(), ks.Key(key).Name)
@@ -37,7 +37,7 @@ func (s *Sender) isDue(target *leader, read *keyspace.Read) bool {
 
 // BlocksAtOnce reports true for a pop if this member sees no item for it. Other pops are sent with the
 // rest of the pipeline.
-func (l *leader) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
+func (l *leaderTarget) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
 	if !cmd.Has(command.Write) {
 		return 0, false
 	}
@@ -48,7 +48,7 @@ func (l *leader) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (t
 	if !blocks || read.Ready != nil { // a group is read at least once
 		return 0, false
 	}
-	return read.Timeout, !s.holdsAny(l, read.Keys)
+	return read.Timeout, !s.replicaHasAny(l, read.Keys)
 }
 
 // mayRepeat reports whether a command has failed for lack of a majority, and without an effect.
@@ -61,7 +61,7 @@ func mayRepeat(cmd *command.Command, err error) bool {
 
 // waitAfterFailure waits out the timeout of a blocking read that has failed, if it is known to have
 // taken nothing, and answers it. It does nothing for all other units.
-func (s *Sender) waitAfterFailure(target *leader, u Unit, err error) (waited bool) {
+func (s *Sender) waitAfterFailure(target *leaderTarget, u Unit, err error) (waited bool) {
 	if u.Multi {
 		return false
 	}
@@ -77,13 +77,13 @@ func (s *Sender) waitAfterFailure(target *leader, u Unit, err error) (waited boo
 	return blocks
 }
 
-// attempt sends a blocked read once. Its outcome blocks if the read has to wait, and comes with an
+// attemptBlockedRead sends a blocked read once. Its outcome blocks if the read has to wait, and comes with an
 // error too if that is for a majority.
 //
 // A pop that ends in doubt may have taken an item, so it cannot go on waiting. While this member sees
 // no item, it therefore only asks whether there is one.
-func (s *Sender) attempt(target *leader, cmd *command.Command, args [][]byte, read *keyspace.Read) (outcome, error) {
-	blocked := outcome{retry: args}
+func (s *Sender) attemptBlockedRead(target *leaderTarget, cmd *command.Command, args [][]byte, read *keyspace.Read) (unitOutcome, error) {
+	blocked := unitOutcome{retry: args}
 	if err := target.region.WhyUnloaded(); err != nil { // an import may have stored the item, and not yet the rest
 		return blocked, err
 	}
@@ -91,13 +91,13 @@ func (s *Sender) attempt(target *leader, cmd *command.Command, args [][]byte, re
 		if !s.isDue(target, read) {
 			return blocked, nil
 		}
-	} else if cmd.Has(command.Write) && !s.holdsAny(target, read.Keys) {
+	} else if cmd.Has(command.Write) && !s.replicaHasAny(target, read.Keys) {
 		reply, err := s.callOne(target, append([][]byte{[]byte("EXISTS")}, read.Keys...))
 		switch {
 		case errors.Is(err, cache.ErrNoMajority), errors.Is(err, cache.ErrInDoubt):
 			return blocked, err
 		case err != nil:
-			return outcome{}, err
+			return unitOutcome{}, err
 		case firstOutcome(reply).reply == ":0\r\n":
 			return blocked, nil
 		}
@@ -109,11 +109,11 @@ func (s *Sender) attempt(target *leader, cmd *command.Command, args [][]byte, re
 	case mayRepeat(cmd, err):
 		return blocked, err
 	}
-	return outcome{}, err
+	return unitOutcome{}, err
 }
 
 // Block repeats a blocking command whenever one of its keys changes, and answers it.
-func (l *leader) Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
+func (l *leaderTarget) Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	ks := s.runner.Session
 	ks.MayWait()
 	read, _ := s.WaitOf(cmd, args)
@@ -128,7 +128,7 @@ func (l *leader) Block(s *Sender, cmd *command.Command, args [][]byte, timeout t
 	defer resume()
 	defer s.client.Resumed(cmd, args)
 	for { // the first attempt is made whatever the timeout is
-		o, err := s.attempt(l, cmd, args, &read)
+		o, err := s.attemptBlockedRead(l, cmd, args, &read)
 		switch {
 		case o.blocks():
 		case err != nil:

@@ -28,15 +28,15 @@ type Route interface {
 
 // A Router finds the Target of a request for a forwarded region. It is immutable.
 type Router struct {
-	targets map[*keyspace.Region]*leader
+	targets map[*keyspace.Region]*leaderTarget
 }
 
 // NewRouter returns a Router for the forwarded regions of a Keyspace.
 func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *Router {
-	router := &Router{targets: map[*keyspace.Region]*leader{}}
+	router := &Router{targets: map[*keyspace.Region]*leaderTarget{}}
 	for _, r := range space.Regions() {
 		if r.Forwarded {
-			router.targets[r] = &leader{Route: routeOf(r), region: r, mapping: encodeMapping(space, r)}
+			router.targets[r] = &leaderTarget{Route: routeOf(r), region: r, mapping: encodeMapping(space, r)}
 		}
 	}
 	return router

@@ -119,7 +119,7 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 		}
 	}
 	size := wire.Size(args)
-	s.makeRoom(target, size)
+	s.flushUnlessFits(target, size)
 	byHash := target.SharesScripts() && s.runner.Scripts.Has(cmd.ScriptHash(args))
 	if byHash {
 		s.client.Track(cmd, args)
@@ -145,7 +145,7 @@ func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queu
 		size += wire.Size(q.Args)
 		selects = selects || q.Command.Has(command.Selects)
 	}
-	s.makeRoom(target, size)
+	s.flushUnlessFits(target, size)
 	admitted := s.admit(target)
 	if admitted {
 		s.addUnit(target, u, size)
@@ -192,8 +192,8 @@ func (s *Sender) flushAndSelect(queued []command.Request) {
 	s.out.Truncate(from)
 }
 
-// makeRoom sends the pending commands unless so many bytes for a target can join them.
-func (s *Sender) makeRoom(target Target, size int) {
+// flushUnlessFits sends the pending commands unless so many bytes for a target can join them.
+func (s *Sender) flushUnlessFits(target Target, size int) {
 	if target != s.target || s.bytes+size > maxBatchBytes {
 		s.Flush()
 	}
@@ -360,14 +360,14 @@ func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []U
 }
 
 // deliver writes the reply of a unit that has been committed.
-func (s *Sender) deliver(target Target, u *Unit, o *outcome) {
-	s.conclude(target, o)
+func (s *Sender) deliver(target Target, u *Unit, o *unitOutcome) {
+	s.applySideEffects(target, o)
 	s.WriteReply(u, o.reply)
 	s.executed = strings.HasPrefix(o.reply, "*") && !strings.HasPrefix(o.reply, "*-")
 }
 
-// conclude publishes the messages of such a unit, and counts its reads.
-func (s *Sender) conclude(target Target, o *outcome) {
+// applySideEffects publishes the messages of such a unit, and counts its reads.
+func (s *Sender) applySideEffects(target Target, o *unitOutcome) {
 	from := len(s.out.B)
 	for _, args := range o.publish {
 		s.reportDenial(args)
@@ -407,7 +407,7 @@ func (s *Sender) Exchange(target Target, u Unit, use func(reply string) error) e
 		return err
 	}
 	o := firstOutcome(reply)
-	defer s.conclude(target, &o)
+	defer s.applySideEffects(target, &o)
 	return use(o.reply)
 }
 

@@ -31,7 +31,7 @@ type BoundRequest struct {
 	// Read is called with each key that was read. changed reports whether it has been written since. Read may be nil.
 	Read func(key keyspace.Key, changed func() bool)
 
-	adopts *keyspace.Watchlist // is given the versions that were read; see Watch
+	watchlist *keyspace.Watchlist // is given the versions that were read; see Watch
 }
 
 // maxRounds bounds how often a request is sent with further keys.
@@ -39,13 +39,13 @@ const maxRounds = 100
 
 var errRounds = errors.New("the script keeps finding further keys outside ordered regions; name them in KEYS (nothing was written)")
 
-// annexed is a Target that sends an annex.
-type annexed struct {
+// annexTarget is a Target that sends an annex.
+type annexTarget struct {
 	forward.Target
 	annex annex
 }
 
-func (t *annexed) AppendSettings(b []byte, ks *keyspace.Session) []byte {
+func (t *annexTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	return t.annex.append(t.Target.AppendSettings(b, ks))
 }
 
@@ -63,7 +63,7 @@ func (b *BoundRequest) Run() {
 		return
 	}
 	u, protocols := b.prepare(export)
-	target := &annexed{b.Target, annex{tracks: b.Read != nil || b.adopts != nil, protocols: protocols, watched: string(watched)}}
+	target := &annexTarget{b.Target, annex{tracks: b.Read != nil || b.watchlist != nil, protocols: protocols, watched: string(watched)}}
 	from := len(b.Out.B)
 	if err := b.send(target, u, export); err != nil {
 		b.Out.Truncate(from)
@@ -90,7 +90,7 @@ func (b *BoundRequest) Watch(watched *keyspace.Watchlist, keys [][]byte) {
 	}
 	from := len(b.Out.B)
 	if len(read) > 1 {
-		b.Requests, b.adopts = []command.Request{{Command: b.Runner.Table.Lookup(read[0]), Args: read}}, watched
+		b.Requests, b.watchlist = []command.Request{{Command: b.Runner.Table.Lookup(read[0]), Args: read}}, watched
 		b.Run()
 	}
 	if len(read) == 1 || bytes.HasPrefix(b.Out.B[from:], []byte(":")) {
@@ -137,14 +137,14 @@ func protocolAfter(q command.Request, before byte) byte {
 	return before
 }
 
-func (b *BoundRequest) send(target *annexed, u forward.Unit, export *keyspace.Export) error {
+func (b *BoundRequest) send(target *annexTarget, u forward.Unit, export *keyspace.Export) error {
 	for range maxRounds {
 		encoded, err := export.Encode()
 		if err != nil {
 			return err
 		}
 		target.annex.export = borrow.String(encoded)
-		var r result
+		var r boundResult
 		err = b.Sender.Exchange(target, u, func(reply string) (err error) {
 			r, err = decodeResult(reply, len(u.Commands))
 			switch {
@@ -163,7 +163,7 @@ func (b *BoundRequest) send(target *annexed, u forward.Unit, export *keyspace.Ex
 }
 
 // answer goes through the commands in their order, since one may change how the next is tracked.
-func (b *BoundRequest) answer(u *forward.Unit, r *result) {
+func (b *BoundRequest) answer(u *forward.Unit, r *boundResult) {
 	from := len(b.Out.B)
 	if len(r.parts) == 0 {
 		b.Sender.WriteReply(u, r.reply)
@@ -186,8 +186,8 @@ func (b *BoundRequest) answer(u *forward.Unit, r *result) {
 
 func (b *BoundRequest) reportReads(reads []byte) {
 	space := b.Runner.Session.Keyspace()
-	if b.adopts != nil {
-		b.adopts.Adopt(space, borrow.String(reads))
+	if b.watchlist != nil {
+		b.watchlist.Adopt(space, borrow.String(reads))
 	}
 	for in := (valuecodec.Reader{Rest: borrow.String(reads)}); in.Rest != "" && b.Read != nil; {
 		again := in

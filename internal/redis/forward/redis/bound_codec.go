@@ -30,23 +30,23 @@ func decodeAnnex(s string) (annex, error) {
 	return a, commandcodec.ReadError(&in)
 }
 
-// A result is the primary's answer to a BoundRequest.
-type result struct {
+// A boundResult is the primary's answer to a BoundRequest.
+type boundResult struct {
 	missing string // of Guest.Missing; unless it is empty, nothing has run
 	writes  string // of Guest.Writes
 	reply   string
-	parts   []part // one for each command, or none if they have not run
-	failure string // of a wait after the commit; it takes the place of the reply
+	parts   []resultPart // one for each command, or none if they have not run
+	failure string       // of a wait after the commit; it takes the place of the reply
 }
 
-// A part is one command's share of a result.
-type part struct {
+// A resultPart is one command's share of a result.
+type resultPart struct {
 	from  int    // where its reply begins
 	reads []byte // results of Key.AppendVersion
 }
 
 // encode leaves out the failure, which is appended when it occurs.
-func (r *result) encode() []byte {
+func (r *boundResult) encode() []byte {
 	b := valuecodec.AppendText(valuecodec.AppendText(nil, r.missing), r.writes)
 	b = binary.AppendUvarint(valuecodec.AppendText(b, r.reply), uint64(len(r.parts)))
 	for _, p := range r.parts {
@@ -55,9 +55,9 @@ func (r *result) encode() []byte {
 	return b
 }
 
-func decodeResult(s string, commands int) (result, error) {
+func decodeResult(s string, commands int) (boundResult, error) {
 	in := valuecodec.Reader{Rest: s}
-	r := result{missing: in.Text(), writes: in.Text(), reply: in.Text()}
+	r := boundResult{missing: in.Text(), writes: in.Text(), reply: in.Text()}
 	n := in.Uvarint()
 	if n != 0 && n != uint64(commands) {
 		in.Fail("a wrong number of replies")
@@ -67,14 +67,14 @@ func decodeResult(s string, commands int) (result, error) {
 		if from < previous || from > uint64(len(r.reply)) {
 			in.Fail("a reply out of place")
 		}
-		r.parts, previous = append(r.parts, part{int(from), []byte(in.Text())}), from
+		r.parts, previous = append(r.parts, resultPart{int(from), []byte(in.Text())}), from
 	}
 	r.failure = in.Rest
 	return r, commandcodec.ReadError(&in)
 }
 
 // replyOf returns the reply of one command.
-func (r *result) replyOf(i int) string {
+func (r *boundResult) replyOf(i int) string {
 	if i == len(r.parts)-1 {
 		return r.reply[r.parts[i].from:]
 	}

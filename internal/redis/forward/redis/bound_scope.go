@@ -20,14 +20,14 @@ type boundRun struct {
 	originKeyspace *keyspace.OriginKeyspace
 	err            error // why there is no guest
 
-	parts []part                // of the commands that have begun
+	parts []resultPart          // of the commands that have begun
 	read  map[keyspace.Key]bool // by the last of them
 }
 
 // maxOriginKeyspaces bounds the maps that are kept. The origin of one that was dropped sends it again.
 const maxOriginKeyspaces = 64
 
-func (s *scope) configureBound(encoded string) {
+func (s *primaryScope) configureBound(encoded string) {
 	b := new(boundRun)
 	s.bound = b
 	b.annex, b.err = decodeAnnex(encoded)
@@ -45,7 +45,7 @@ func (s *scope) configureBound(encoded string) {
 }
 
 // runBound writes a result in place of a reply of RESP.
-func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
+func (s *primaryScope) runBound(u *forward.Unit, wellFormed bool) error {
 	b, err := s.bound, s.bound.err
 	if err == nil {
 		selected := s.session.TrySelect(s.database)
@@ -56,7 +56,7 @@ func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
 	if err == nil {
 		err = s.runUnit(u)
 	}
-	var r result
+	var r boundResult
 	switch {
 	case err == errUnloaded, err == keyspace.ErrMissed:
 		return err
@@ -67,7 +67,7 @@ func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
 	case err != nil:
 		r.reply = errorReply(err)
 	default:
-		r = result{reply: borrow.String(s.Out.B), writes: borrow.String(b.originKeyspace.Writes()), parts: b.parts}
+		r = boundResult{reply: borrow.String(s.Out.B), writes: borrow.String(b.originKeyspace.Writes()), parts: b.parts}
 	}
 	if u.Multi && strings.HasPrefix(r.reply, "-") {
 		r.parts = nil
@@ -77,7 +77,7 @@ func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
 }
 
 // runInWriteBuffer runs one command as a transaction, which can be dropped if it lacks a key of its origin.
-func (s *scope) runInWriteBuffer(q command.Request) {
+func (s *primaryScope) runInWriteBuffer(q command.Request) {
 	err := s.session.Transaction().Run(true, func() {
 		s.Out.Truncate(0)
 		s.bound.restart()
@@ -97,13 +97,13 @@ func (b *boundRun) restart() {
 	}
 }
 
-func (s *scope) beginCommand(q command.Request) {
+func (s *primaryScope) beginCommand(q command.Request) {
 	b := s.bound
 	if b == nil {
 		return
 	}
 	s.Out.RESP3 = b.protocols[len(b.parts)] == 3
-	b.parts, b.read = append(b.parts, part{from: len(s.Out.B)}), nil
+	b.parts, b.read = append(b.parts, resultPart{from: len(s.Out.B)}), nil
 	b.noteReads(s.session, q.Command, q.Args)
 }
 

@@ -27,7 +27,7 @@ const maxHeldWords = 4096
 var errInvalidating = errors.New("light hosts hold keys that the request writes")
 
 // invalidateNextUnits begins that wait for the next units. A request that has waited goes on in any case, so readers cannot starve it.
-func (s *scope) invalidateNextUnits(units []forward.Unit) {
+func (s *primaryScope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true
 	if waited || !s.session.WritePermit.HasGrants() || !s.session.TrySelect(s.database) {
@@ -41,7 +41,7 @@ func (s *scope) invalidateNextUnits(units []forward.Unit) {
 	s.invalidating = s.request.AwaitsInvalidations()
 }
 
-func (s *scope) invalidateKeys(cmd *command.Command, args [][]byte) {
+func (s *primaryScope) invalidateKeys(cmd *command.Command, args [][]byte) {
 	if cmd == nil || !cmd.Has(command.Write) {
 		return
 	}
@@ -52,8 +52,8 @@ func (s *scope) invalidateKeys(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// An offer is a key that the origin has read.
-type offer struct {
+// An grantCandidate is a key that the origin has read.
+type grantCandidate struct {
 	key  keyspace.Key
 	most int // bytes
 }
@@ -65,8 +65,8 @@ const (
 	grantedPerByte = 4
 )
 
-// noteOffers follows a unit.
-func (s *scope) noteOffers(requests []command.Request) {
+// noteGrantCandidates follows a unit.
+func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 	most := min(max(alwaysGranted, grantedPerByte*len(s.Out.B)), replication.MaxGranted)
 	if s.Out.Ceiling > 0 { // the origin holds a grant as often as a reply, before it stores the value
 		most = min(most, s.Out.Ceiling)
@@ -81,14 +81,14 @@ func (s *scope) noteOffers(requests []command.Request) {
 			continue
 		}
 		for arg := range q.Command.Keys.In(q.Args) {
-			s.offers = append(s.offers, offer{s.session.Key(arg), most})
+			s.grantCandidates = append(s.grantCandidates, grantCandidate{s.session.Key(arg), most})
 		}
 	}
 }
 
-// grantOffers comes last, so that no later unit of the request has to recall a key.
-func (s *scope) grantOffers() {
-	for _, o := range s.offers {
+// grantKeys comes last, so that no later unit of the request has to recall a key.
+func (s *primaryScope) grantKeys() {
+	for _, o := range s.grantCandidates {
 		s.session.Grant(s.request, o.key, o.most)
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A shortRoom is the wire.Room of a reply that is being measured. It grants no more than a buffer that is kept.
-type shortRoom struct{}
+// A measuringRoom is the wire.Room of a reply that is being measured. It grants no more than a buffer that is kept.
+type measuringRoom struct{}
 
-func (shortRoom) Reserve(size int) bool { return size <= wire.MaxKeptBuffer }
+func (measuringRoom) Reserve(size int) bool { return size <= wire.MaxKeptBuffer }
 
 func fitsMessage(size int) error {
 	if size > maxReply {
@@ -34,7 +34,7 @@ func (c *Config) admitter(ks *keyspace.Session) func(size int) error {
 
 // runMeasured runs a command that is no part of a transaction. The long reply of a read is measured first, and then
 // written into a buffer that fits. Otherwise the buffers on the way would take twice its size.
-func (s *scope) runMeasured(q command.Request) {
+func (s *primaryScope) runMeasured(q command.Request) {
 	out := &s.Out
 	if out.Admit == nil || !q.Command.Has(command.ReadOnly) || q.Command.Has(command.Script) {
 		s.Runner.Run(q.Command, out, q.Args)
@@ -54,10 +54,10 @@ func (s *scope) runMeasured(q command.Request) {
 }
 
 // tryShort runs a read, and returns 0 if that has been answered. Otherwise it returns the size of the reply.
-func (s *scope) tryShort(q command.Request) (lacked int) {
+func (s *primaryScope) tryShort(q command.Request) (lacked int) {
 	out, ks := &s.Out, s.session
 	from, admit, hits, misses := len(out.B), out.Admit, ks.Hits, ks.Misses
-	out.Room, out.Admit, out.Wanted = shortRoom{}, fitsMessage, 0
+	out.Room, out.Admit, out.Wanted = measuringRoom{}, fitsMessage, 0
 	s.Runner.Run(q.Command, out, q.Args)
 	out.Room, out.Admit = nil, admit
 	if len(out.B) > from || out.Wanted == 0 {

@@ -21,7 +21,7 @@ type pipeline struct {
 }
 
 // lookup returns nil for an unknown command, or a wrong number of words.
-func (s *scope) lookup(args [][]byte) *command.Command {
+func (s *primaryScope) lookup(args [][]byte) *command.Command {
 	if c := s.latest; c == nil || !c.Takes(len(args)) || !wire.IsWord(args[0], c.Name) {
 		s.latest = s.Runner.Table.LookupValid(args)
 	}
@@ -29,7 +29,7 @@ func (s *scope) lookup(args [][]byte) *command.Command {
 }
 
 // Prepare recalls the keys that light hosts hold, and prefetches the first key of each command.
-func (s *scope) Prepare(units []forward.Unit) {
+func (s *primaryScope) Prepare(units []forward.Unit) {
 	s.session.BeginBatch()
 	s.clocked = nil
 	s.request.Blocks = s.isBlocking(units)
@@ -40,7 +40,7 @@ func (s *scope) Prepare(units []forward.Unit) {
 		return
 	}
 	s.session.TrySelect(s.database)
-	s.lacking = !s.invalidating && s.readAhead(units)
+	s.needsFetch = !s.invalidating && s.readAhead(units)
 	if len(units) == 1 {
 		return
 	}
@@ -55,7 +55,7 @@ func (s *scope) Prepare(units []forward.Unit) {
 }
 
 // readClock leaves the time as it is for the repetition of a quick command.
-func (s *scope) readClock(requests []command.Request) {
+func (s *primaryScope) readClock(requests []command.Request) {
 	var quick *command.Command
 	if len(requests) == 1 && requests[0].Command.Has(command.Fast|command.Stores) {
 		quick = requests[0].Command
@@ -67,9 +67,9 @@ func (s *scope) readClock(requests []command.Request) {
 }
 
 // RunSeries runs the units that repeat a command on one collection. It leaves every refusal to Run.
-func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
+func (s *primaryScope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
 	cmd, n := s.series(units)
-	if n < 2 || s.bound != nil || s.invalidating || s.lacking {
+	if n < 2 || s.bound != nil || s.invalidating || s.needsFetch {
 		return 0
 	}
 	ks, first := s.session, units[0].Commands[0]
@@ -92,7 +92,7 @@ func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (do
 }
 
 // series counts the first units that may share an editor.
-func (s *scope) series(units []forward.Unit) (cmd *command.Command, n int) {
+func (s *primaryScope) series(units []forward.Unit) (cmd *command.Command, n int) {
 	cmd = units[0].Single
 	if cmd == nil || !cmd.Has(command.Series) {
 		return nil, 0
@@ -105,7 +105,7 @@ func (s *scope) series(units []forward.Unit) (cmd *command.Command, n int) {
 }
 
 // refusal returns why a command cannot run at present.
-func (s *scope) refusal(cmd *command.Command, args [][]byte) error {
+func (s *primaryScope) refusal(cmd *command.Command, args [][]byte) error {
 	err := cmp.Or(s.admit(command.Request{Command: cmd, Args: args}), CheckReplicas(s.session, cmd, args))
 	if err == nil && cmd.Has(command.DenyOOM) {
 		return s.session.CheckMemory()

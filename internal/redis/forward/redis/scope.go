@@ -40,7 +40,7 @@ const maxReply = 3 << 29
 // NewHandler returns the handler of replication.RESP. It runs the commands of other members in a session of
 // this member's Keyspace.
 func NewHandler(e forward.ExecutorConfig, c Config) replication.Handler {
-	s := &scope{config: c, originKeyspaces: map[uint64]*keyspace.Keyspace{}}
+	s := &primaryScope{config: c, originKeyspaces: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
 	s.session.Repeated = true
 	s.Out.Admit = c.admitter(s.session)
@@ -62,8 +62,8 @@ func NewDecoder(table *command.Table) replication.Decoder {
 	return func(payload string) any { return forward.Decode(table, payload) }
 }
 
-// A scope is the forward.Scope of a group. It takes nothing back, so it checks a unit before that runs.
-type scope struct {
+// A primaryScope is the forward.Scope of a group. It takes nothing back, so it checks a unit before that runs.
+type primaryScope struct {
 	forward.Caller
 	config          Config
 	session         *keyspace.Session
@@ -80,25 +80,25 @@ type scope struct {
 	await    func() error // what its last unit waits for after the commit, or nil
 
 	// For light hosts (light.go).
-	prepared     bool // it has had its first units
-	invalidating bool // the next units wait for their keys
-	offers       []offer
+	prepared        bool // it has had its first units
+	invalidating    bool // the next units wait for their keys
+	grantCandidates []grantCandidate
 
 	// For a backing tier (tier.go).
-	lacking bool            // the next units wait for their keys
-	fetched bool            // the request has waited for them
-	listing command.Request // the unit that has to run outside the group
+	needsFetch bool            // the next units wait for their keys
+	fetched    bool            // the request has waited for them
+	listing    command.Request // the unit that has to run outside the group
 }
 
-func (s *scope) release() {
+func (s *primaryScope) release() {
 	if s.bound != nil && s.bound.originKeyspace != nil {
 		s.bound.originKeyspace.EndRequest()
 	}
 	s.request, s.bound, s.await = nil, nil, nil
 	keyspace.EndBatch(s.session)
-	s.lacking, s.listing = false, command.Request{}
-	clear(s.offers)
-	s.prepared, s.invalidating, s.offers = false, false, s.offers[:0]
+	s.needsFetch, s.listing = false, command.Request{}
+	clear(s.grantCandidates)
+	s.prepared, s.invalidating, s.grantCandidates = false, false, s.grantCandidates[:0]
 }
 
 // Why a unit has not been carried out.
@@ -111,10 +111,10 @@ var (
 )
 
 // finish ends a request with the results of the executor.
-func (s *scope) finish(reply []byte, err error) {
+func (s *primaryScope) finish(reply []byte, err error) {
 	s.request.NeedsReplicas = s.session.WritePermit.TakeQuorate()
 	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errInvalidating && err != keyspace.ErrMissed
-	s.grantOffers()
+	s.grantKeys()
 	switch {
 	case err == errParked: // an origin sends a command that may block alone
 	case needsOrigin:
@@ -130,7 +130,7 @@ func (s *scope) finish(reply []byte, err error) {
 	}
 }
 
-func (s *scope) answer(reply []byte) {
+func (s *primaryScope) answer(reply []byte) {
 	answerAfter(s.request, reply, keyspace.TakeDeferred(s.session), s.await, s.bound != nil)
 }
 
@@ -144,12 +144,12 @@ func answerAfter(r *replication.Request, reply []byte, delay func(), await func(
 		if delay != nil {
 			delay()
 		}
-		return acknowledged(reply, await, bound)
+		return awaitAcknowledgement(reply, await, bound)
 	})
 }
 
-// acknowledged calls await. Its error becomes the reply of the last unit.
-func acknowledged(reply []byte, await func() error, bound bool) []byte {
+// awaitAcknowledgement calls await. Its error becomes the reply of the last unit.
+func awaitAcknowledgement(reply []byte, await func() error, bound bool) []byte {
 	err := await()
 	if err == nil {
 		return reply
@@ -169,7 +169,7 @@ func errorReply(err error) string {
 }
 
 // Configure is the inverse of primary.AppendSettings.
-func (s *scope) Configure(settings string) error {
+func (s *primaryScope) Configure(settings string) error {
 	r := valuecodec.Reader{Rest: settings}
 	sum := r.Uint64()
 	s.session.Origin = r.Uint64()
@@ -196,11 +196,11 @@ func (s *scope) Configure(settings string) error {
 	return nil
 }
 
-func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
+func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 	if s.invalidating {
 		return errInvalidating
 	}
-	if s.lacking {
+	if s.needsFetch {
 		return keyspace.ErrMissed
 	}
 	if s.bound != nil {
@@ -223,7 +223,7 @@ func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
 	return err
 }
 
-func (s *scope) EndUnit() (written int) {
+func (s *primaryScope) EndUnit() (written int) {
 	s.session.ServeWaiters()
 	s.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
 	crowded := keyspace.DeferAcks(s.session)
@@ -238,7 +238,7 @@ func (s *scope) EndUnit() (written int) {
 }
 
 // park leaves a blocked read to the session that writes one of its keys.
-func (s *scope) park(w *keyspace.Waiter) {
+func (s *primaryScope) park(w *keyspace.Waiter) {
 	r := s.request
 	r.Park(w.Delegate(s.session.WritePermit.Term(), func(reply []byte, err error) {
 		if w.Missed() {
@@ -254,7 +254,7 @@ func (s *scope) park(w *keyspace.Waiter) {
 }
 
 // runUnit has written nothing if it fails.
-func (s *scope) runUnit(u *forward.Unit) error {
+func (s *primaryScope) runUnit(u *forward.Unit) error {
 	ks := s.session
 	requests := slices.Grow(make([]command.Request, 0, 1), len(u.Commands))
 	for _, args := range u.Commands {
@@ -291,7 +291,7 @@ const maxRelayed = 8 << 20
 var errLongReply = errors.New("the reply is too long to be fetched beside others")
 
 // runRelayed runs a unit that only reads, for an origin without a current copy.
-func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
+func (s *primaryScope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
 	limit, admit, tooLong := s.Out.Limit, s.Out.Admit, false
 	s.Out.Limit, s.Out.Admit = min(limit, maxRelayed), func(int) error {
 		tooLong = true // only a reply beyond the limit asks for more
@@ -306,7 +306,7 @@ func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed 
 }
 
 // runChecked runs a unit that is within reach. changed says that a watched key has.
-func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
+func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
 	s.readClock(requests)
@@ -339,13 +339,13 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 		return keyspace.ErrMissed
 	}
 	if s.request.FromLight() && s.bound == nil {
-		s.noteOffers(requests)
+		s.noteGrantCandidates(requests)
 	}
 	return s.cancellation()
 }
 
 // findScript precedes each unit. That of a transaction has the texts of its scripts.
-func (s *scope) findScript(u *forward.Unit, requests []command.Request) error {
+func (s *primaryScope) findScript(u *forward.Unit, requests []command.Request) error {
 	var sum []byte
 	if !u.Multi && len(requests) == 1 {
 		sum = requests[0].Command.ScriptHash(requests[0].Args)
@@ -364,7 +364,7 @@ func runsOnce(q command.Request) bool {
 
 func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
 
-func (s *scope) runCommand(q command.Request) {
+func (s *primaryScope) runCommand(q command.Request) {
 	several := q.Command.Has(command.Atomic) || q.Command.ReadsSeveral(q.Args)
 	if several && !q.Command.Has(command.Script) {
 		s.session.Lock()
@@ -374,7 +374,7 @@ func (s *scope) runCommand(q command.Request) {
 }
 
 // cancellation returns why a script has to start again.
-func (s *scope) cancellation() error {
+func (s *primaryScope) cancellation() error {
 	why := s.session.Transaction().TakeCancellation()
 	if errors.Is(why, cache.ErrLoading) {
 		return errUnloaded
@@ -383,7 +383,7 @@ func (s *scope) cancellation() error {
 }
 
 // checkReach fails for a request that uses a region which this member cannot use for its origin.
-func (s *scope) checkReach(cmd *command.Command, args [][]byte) (err error) {
+func (s *primaryScope) checkReach(cmd *command.Command, args [][]byte) (err error) {
 	switch {
 	case usesOnlyDatabases(s.session, cmd, args):
 		return nil
@@ -397,7 +397,7 @@ func (s *scope) checkReach(cmd *command.Command, args [][]byte) (err error) {
 }
 
 // admit fails unless all regions of a request are within reach, and loaded.
-func (s *scope) admit(q command.Request) error {
+func (s *primaryScope) admit(q command.Request) error {
 	ks := s.session
 	if err := s.checkReach(q.Command, q.Args); err != nil {
 		return err
@@ -412,7 +412,7 @@ func (s *scope) admit(q command.Request) error {
 	return nil
 }
 
-func (s *scope) watchedChanged(keys []forward.WatchedKey) (changed bool, err error) {
+func (s *primaryScope) watchedChanged(keys []forward.WatchedKey) (changed bool, err error) {
 	if s.bound != nil {
 		return s.bound.watchedChanged(s.session)
 	}
@@ -430,7 +430,7 @@ func (s *scope) watchedChanged(keys []forward.WatchedKey) (changed bool, err err
 	return changed, nil
 }
 
-func (s *scope) runTransaction(requests []command.Request) {
+func (s *primaryScope) runTransaction(requests []command.Request) {
 	err := s.Runner.Exec(&s.Out, requests, func() error {
 		s.bound.restart()
 		return s.Runner.RunQueued(&s.Out, requests, s.beginCommand)
@@ -441,13 +441,13 @@ func (s *scope) runTransaction(requests []command.Request) {
 	}
 }
 
-func (*scope) String() string { return "forwarded" }
+func (*primaryScope) String() string { return "forwarded" }
 
 // Watch is never forwarded: an origin that lacks the versions asks for them by BoundRequest.Watch.
-func (*scope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
+func (*primaryScope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
 
 // AdmitFromScript keeps a script from what only its origin has. It starts again as a BoundRequest.
-func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
+func (s *primaryScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	ks := s.session
 	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
 		return keyspace.ErrNoReplicas
@@ -469,8 +469,8 @@ func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	return err
 }
 
-func (s *scope) Publish(args [][]byte, shard bool) (receivers int, err error) {
+func (s *primaryScope) Publish(args [][]byte, shard bool) (receivers int, err error) {
 	return s.config.Publish(s.session, args, shard, s.notePublished)
 }
 
-func (s *scope) notePublished() { s.NotePublished(s.request.Publishes()) }
+func (s *primaryScope) notePublished() { s.NotePublished(s.request.Publishes()) }

@@ -20,12 +20,12 @@ import (
 )
 
 // NewTarget returns the target of all ordered regions.
-func NewTarget(o *replication.Replicator) forward.Target { return primary{o} }
+func NewTarget(o *replication.Replicator) forward.Target { return primaryTarget{o} }
 
-// primary is the forward.Target that leads to whichever member has that role.
-type primary struct{ replicator *replication.Replicator }
+// primaryTarget is the forward.Target that leads to whichever member has that role.
+type primaryTarget struct{ replicator *replication.Replicator }
 
-func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
+func (p primaryTarget) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
 	type result struct {
 		reply []byte
 		err   error
@@ -41,23 +41,25 @@ func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, erro
 	}
 }
 
-func (p primary) Repeat(ctx, wanted context.Context, request []byte, _ bool) ([]byte, error) {
+func (p primaryTarget) Repeat(ctx, wanted context.Context, request []byte, _ bool) ([]byte, error) {
 	if wanted.Err() != nil {
 		return nil, forward.ErrNotRun
 	}
 	return p.Result(p.replicator.Calls.Block(ctx, wanted, replication.RESP, request))
 }
 
-func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
+func (p primaryTarget) Submit(request []byte, _ bool, done func([]byte, error)) {
 	p.replicator.Calls.Try(replication.RESP, request, true, done)
 }
 
-func (p primary) Flush() { p.replicator.Calls.Flush() }
+func (p primaryTarget) Flush() { p.replicator.Calls.Flush() }
 
 // FlushInLoop implements eventloop.LoopFlusher.
-func (p primary) FlushInLoop(resume func()) (relieved bool) { return p.replicator.FlushInLoop(resume) }
+func (p primaryTarget) FlushInLoop(resume func()) (relieved bool) {
+	return p.replicator.FlushInLoop(resume)
+}
 
-func (primary) Result(reply []byte, err error) ([]byte, error) {
+func (primaryTarget) Result(reply []byte, err error) ([]byte, error) {
 	if errors.Is(err, replication.ErrWithdrawn) {
 		return nil, forward.ErrNotRun
 	}
@@ -68,14 +70,14 @@ func (primary) Result(reply []byte, err error) ([]byte, error) {
 }
 
 // Count does nothing: the primary's regions have counted the reads.
-func (primary) Count(hits, misses uint64) {}
+func (primaryTarget) Count(hits, misses uint64) {}
 
-func (primary) SharesScripts() bool { return true }
+func (primaryTarget) SharesScripts() bool { return true }
 
 // IsSlow reports false, since the order runs no request in an event loop.
-func (primary) IsSlow(*command.Table, [][]byte) bool { return false }
+func (primaryTarget) IsSlow(*command.Table, [][]byte) bool { return false }
 
-func (p primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {
+func (p primaryTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
 	b = binary.BigEndian.AppendUint64(b, ks.Caller())
 	b = binary.AppendUvarint(b, uint64(ks.Database().Index))
@@ -93,11 +95,11 @@ func hostAhead(ks *keyspace.Session) int64 {
 	return 0
 }
 
-func (primary) WatchedName(key keyspace.Key) string {
+func (primaryTarget) WatchedName(key keyspace.Key) string {
 	return string(valuecodec.AppendText(nil, key.Region.Name())) + key.Name
 }
 
-func (primary) NoteWrite(ks *keyspace.Session) {
+func (primaryTarget) NoteWrite(ks *keyspace.Session) {
 	for _, r := range ks.Database().Regions {
 		if r.Ordered {
 			ks.NoteForwarded(r)
@@ -105,13 +107,13 @@ func (primary) NoteWrite(ks *keyspace.Session) {
 	}
 }
 
-func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
+func (primaryTarget) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
 	read, blocks := s.WaitOf(cmd, args)
 	return read.Timeout, blocks && !read.FromEnd
 }
 
 // Block waits at the primary, among the blocked pops of all members.
-func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
+func (p primaryTarget) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
 		reply, err := p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
@@ -123,7 +125,7 @@ func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, t
 
 // Fail closes the connection if the outcome is unknown. Client libraries take that for what it is after a
 // failover of Redis: the command may have run.
-func (p primary) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
+func (p primaryTarget) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
 	if err == replication.ErrBusy {
 		err = keyspace.ErrScriptBusy
 	}

@@ -15,7 +15,7 @@ import (
 // its request: the first unit is postponed, and a later one is sent again by its origin.
 
 // readAhead reports whether the next units lack keys. A request that has waited goes on, and fetches what it still misses.
-func (s *scope) readAhead(units []forward.Unit) (lacking bool) {
+func (s *primaryScope) readAhead(units []forward.Unit) (lacking bool) {
 	if !keyspace.MayReadAhead(s.session) || (s.fetched && s.Answered == 0) {
 		return false
 	}
@@ -32,7 +32,7 @@ func (s *scope) readAhead(units []forward.Unit) (lacking bool) {
 
 // isBlocking reports whether a request is a command such as BRPOP, which an origin always sends by itself. Its timeout must
 // not end the wait for the tier, or it would answer nil although the list has an item.
-func (s *scope) isBlocking(units []forward.Unit) bool {
+func (s *primaryScope) isBlocking(units []forward.Unit) bool {
 	if len(units) != 1 || units[0].Multi || len(units[0].Commands) != 1 {
 		return false
 	}
@@ -41,7 +41,7 @@ func (s *scope) isBlocking(units []forward.Unit) bool {
 }
 
 // answerMissed ends a request whose first unit has missed.
-func (s *scope) answerMissed() {
+func (s *primaryScope) answerMissed() {
 	if s.listing.Command != nil {
 		s.answerListing(s.listing)
 		return
@@ -61,7 +61,7 @@ func (s *scope) answerMissed() {
 }
 
 // noteMiss follows a unit that has missed.
-func (s *scope) noteMiss(u *forward.Unit, requests []command.Request) {
+func (s *primaryScope) noteMiss(u *forward.Unit, requests []command.Request) {
 	s.session.Transaction().TakeCancellation()
 	miss := keyspace.TakeMiss(s.session)
 	if miss == keyspace.MissedList && !u.Multi {
@@ -70,7 +70,7 @@ func (s *scope) noteMiss(u *forward.Unit, requests []command.Request) {
 }
 
 // answerListing has a session of its own run a command such as DBSIZE, as for a client of the primary itself.
-func (s *scope) answerListing(q command.Request) {
+func (s *primaryScope) answerListing(q command.Request) {
 	ctx := s.session.WritePermit.Term().Context()
 	ks := s.session.Keyspace().NewSession(ctx, sessionID, s)
 	ks.Restore(s.session.Selection())
