@@ -13,21 +13,23 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Write is a change of this endpoint's log that waits for acknowledgements. An acknowledgement
-// means that the peer has the change, the earlier ones of its region, or something newer.
+// A Write identifies a change in this endpoint's log for which a caller awaits acknowledgements. An
+// acknowledgement means that the peer has the change and the earlier changes of its region, or
+// newer values.
 type Write struct {
 	Region string
 	Change uint64
 	Want   cache.Acks
-	// Began is when the caller's first change was made at the earliest (ms of Config.Now). Large
-	// values that were logged before are not the caller's, and are not waited for.
+	// Began is a lower bound for the time of the caller's first change, in ms of Config.Now. Large
+	// values logged before that time belong to other callers, and are not waited for.
 	Began int64
-	// Timeout is how long a peer may take; 0 leaves that to the context. With cache.LinkedAcks a
-	// peer that takes longer is excluded.
+	// Timeout is how long a peer may take to acknowledge; with 0, only the context limits the wait.
+	// With cache.LinkedAcks, a peer that takes longer is excluded.
 	Timeout time.Duration
 }
 
-// WaitAcks is WaitWrite for all earlier changes of a region, until ctx ends.
+// WaitAcks waits until enough peers have acknowledged a region's changes up to the given number.
+// Only ctx limits the wait.
 func (s *Supervisor) WaitAcks(ctx context.Context, region string, change uint64, want cache.Acks) error {
 	return s.WaitWrite(ctx, Write{Region: region, Change: change, Want: want})
 }
@@ -47,12 +49,14 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 		timeout = timer.C
 	}
 	for {
-		news := s.ackNotifier.Next() // before counting, so that no acknowledgement is missed in between
+		// Get the channel before counting, so that an acknowledgement in between is not missed.
+		news := s.ackNotifier.Next()
 		t := w.count()
 		switch {
 		case t.have >= t.need:
 			return nil
 		case t.have+len(t.late) < t.need:
+			// Even if every late peer acknowledged, there would be too few.
 			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, t.need, t.have+len(t.late), w.Region)
 		case w.expired:
 			return w.failure(t, context.DeadlineExceeded)
@@ -60,6 +64,8 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 		select {
 		case <-news:
 		case <-timeout:
+			// This may exclude the late peers, extend the wait or give up. The next iteration sees
+			// the result.
 			w.handleTimeout()
 			timer.Reset(w.Timeout)
 		case <-ctx.Done():
@@ -68,22 +74,26 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 	}
 }
 
-// A ackWaiter is the state of one WaitWrite.
+// An ackWaiter holds the state of one WaitWrite call.
 type ackWaiter struct {
 	Write
-	s           *Supervisor
-	largeChange uint64 // a change of the caller that may travel only in the ordered lane; 0 if none
+	s *Supervisor
+	// number of a change by the caller that may be too large for a priority frame; 0 if none
+	largeChange uint64
 	timeouts    int
-	fragments   uint64 // sent to the late peers at the last timeout
-	isolated    bool
-	expired     bool
+	fragments   uint64 // fragments sent to the late peers as of the last timeout
+	// isolated is set when no peer has acknowledged and the late peers are on several hosts, which
+	// suggests that this node is at fault.
+	isolated bool
+	expired  bool
 }
 
 func (s *Supervisor) newAckWaiter(w Write) ackWaiter {
 	return ackWaiter{Write: w, s: s, largeChange: min(s.large.since(w.Region, w.Began), w.Change)}
 }
 
-// A ackTally is the state of a write at the peers that count for it.
+// An ackTally counts the eligible peers that have acknowledged a write, and lists the eligible
+// peers that have not.
 type ackTally struct {
 	have, need int
 	late       []*Member
@@ -108,6 +118,8 @@ func (w *ackWaiter) count() (t ackTally) {
 	return t
 }
 
+// isEligibleLocked reports whether the peer's acknowledgement counts towards the write. The caller
+// holds p.mu.
 func (w *ackWaiter) isEligibleLocked(p *Member) bool {
 	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.Held(w.Region)) {
 		return false
@@ -115,12 +127,15 @@ func (w *ackWaiter) isEligibleLocked(p *Member) bool {
 	switch w.Want {
 	case cache.LinkedAcks:
 		return p.hasCopyLocked(w.Region) && !p.isSkippedLocked()
-	case cache.AllAcks: // a peer that has joined after the write gets it with its copy
+	// A peer that joined after the write receives the write in its initial sync.
+	case cache.AllAcks:
 		return p.hasCopyLocked(w.Region) || w.Change >= p.lost.to
 	}
 	return true
 }
 
+// hasAckedLocked reports whether the peer has acknowledged the write, either in log order or, for a
+// session region, through the priority lane. The caller holds p.mu.
 func (w *ackWaiter) hasAckedLocked(p *Member) bool {
 	if p.hasAppliedLocked(w.Change) {
 		return true
@@ -128,38 +143,44 @@ func (w *ackWaiter) hasAckedLocked(p *Member) bool {
 	return p.active.hasAhead(w.Change) && (w.largeChange == 0 || p.hasAppliedLocked(w.largeChange)) && sessionAcks(w.s.c.held(w.Region)) != cache.NoAcks
 }
 
-// handleTimeout excludes the late peers or gives up, unless the delay is not their fault.
+// handleTimeout runs each time Timeout elapses. It excludes the late peers or fails the write,
+// unless the delay is not the peers' fault.
 func (w *ackWaiter) handleTimeout() {
 	w.timeouts++
 	waited := time.Duration(w.timeouts) * w.Timeout
 	t := w.count()
 	switch {
 	case waited < w.s.c.LinkTimeout && w.s.pausedWithin(w.Timeout):
-		return // their answers may be waiting in the socket
+		// This process was paused, so the acknowledgements may be waiting in the socket.
+		return
 	case waited < SyncTimeout && w.isLargeValueAdvancing(t.late):
 		return
 	case w.Want != cache.LinkedAcks:
 		w.expired = true
 		return
 	}
+	// If peers on several hosts are all late, the fault is probably here. In that case block this
+	// node's clients instead of excluding the peers.
 	wasIsolated := w.isolated
 	w.isolated = t.have == 0 && unpausedHosts(t.late).several()
 	if wasIsolated && !w.isolated {
-		return // the first answer was late too, and the others get the same time after it
+		// The first peer has only just acknowledged, so give the other peers one more timeout.
+		return
 	}
 	if w.isolated {
 		w.s.isolate(w.Change)
-		w.expired = waited > w.s.c.LinkTimeout+SettleTime // silent links have ended by then
+		w.expired = waited > w.s.c.LinkTimeout+SettleTime // by then, silent links have timed out
 		return
 	}
 	for _, p := range t.late {
 		p.exclude(fmt.Sprintf("it has not acknowledged a write within %v", w.Timeout), w.Timeout)
 	}
-	w.expired = true // if a peer is still late, it is too old to be excluded
+	// A peer that is still late after this runs a release that does not support exclusion.
+	w.expired = true
 }
 
-// isLargeValueAdvancing reports whether the caller's large value is still being sent, or has been since
-// the last timeout.
+// isLargeValueAdvancing reports whether the write includes a large value, and fragments have been
+// sent to the late peers since the last timeout.
 func (w *ackWaiter) isLargeValueAdvancing(late []*Member) bool {
 	if w.largeChange == 0 {
 		return false
@@ -175,7 +196,8 @@ func (w *ackWaiter) isLargeValueAdvancing(late []*Member) bool {
 	return sent != before
 }
 
-// unpausedHosts returns the hosts of the peers that do not blame their own process.
+// unpausedHosts returns the hosts of the given peers, skipping peers that report a recent pause of
+// their own process.
 func unpausedHosts(peers []*Member) hostSet {
 	hosts := hostSet{}
 	for _, p := range peers {
@@ -201,7 +223,7 @@ func (w *ackWaiter) failure(t ackTally, cause error) error {
 		cache.ErrNotReplicated, t.have, t.need, strings.Join(names[:min(len(names), handful)], ", "), cause)
 }
 
-// requiredAcks returns how many acknowledgements are wanted when that many peers count.
+// requiredAcks returns how many acknowledgements a write needs, given the number of eligible peers.
 func requiredAcks(want cache.Acks, counted int) int {
 	switch want {
 	case cache.AllAcks:
@@ -232,10 +254,10 @@ func (s *Supervisor) Acked(ctx context.Context, region string, change uint64, wa
 	}
 }
 
-// Barrier returns when every linked peer has applied and acknowledged what was written here
-// before the call, or with an error when ctx ends. For changes that fell off the log before a
-// peer read them, it waits for the sync that brings their values. It does not wait for peers
-// without a link; Status reports whether the mesh is complete.
+// Barrier waits until every linked peer has applied and acknowledged everything written on this
+// node before the call. It returns an error if ctx is done first. For changes that were dropped
+// from the log before a peer read them, it waits for the sync that delivers their values. It does
+// not wait for peers without a link; Status reports whether the mesh is complete.
 func (m *Mesh) Barrier(ctx context.Context) error {
 	last := m.c.logged()
 	for _, p := range m.memberList.Linked() {

@@ -7,18 +7,20 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// adopt makes a link whose hellos are exchanged the only link to its peer, or returns
-// errDuplicate. Both sides decide by the same rule (prefer), so that of two links dialled at
-// once the same one survives on both.
+// adopt makes l, whose hellos have been exchanged, the only link to its peer. It returns
+// errDuplicate if an existing link is preferred. Both sides apply the same rule (isPreferredLink),
+// so if two links are dialled at once, the same link survives on both sides.
 func (m *Mesh) adopt(l *Link) error {
 	p := m.memberList.ensure(cache.NodeID(l.peerHello.ID))
-	// A link that loses does not wait for its turn: the adoption under way may wait for the peer, and the peer for this link.
+	// Reject a duplicate before waiting for p.adopting. Otherwise there could be a deadlock: the
+	// adoption in progress may be waiting for the peer, and the peer for this link.
 	refused := m.isDuplicate(l, p.Link())
 	if refused {
 		return errDuplicate
 	}
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
+	// Check again, since another link may have been adopted during the wait.
 	old := p.Link()
 	refused = m.isDuplicate(l, old)
 	if refused {
@@ -27,11 +29,15 @@ func (m *Mesh) adopt(l *Link) error {
 	if old != nil {
 		m.counters.duplicates.Add(1)
 		old.goaway(goaway{Reason: errDuplicate.Error(), Duplicate: true})
-		<-old.done // its last change is applied before the new link's resume is sent
+		// Wait until the old link's last change is applied, so that the new link's resume frame
+		// reports the right position.
+		<-old.done
 	}
 	if err := m.addToFrontier(l); err != nil {
 		return err
 	}
+	// Let the node create the regions that the peer has. They were not in our hello, so they must
+	// be announced.
 	for _, r := range l.peerHello.Regions {
 		if m.c.Offered != nil && m.c.Offered(r.Name) {
 			l.sharesDue.Store(true)
@@ -49,7 +55,9 @@ func (m *Mesh) adopt(l *Link) error {
 		p.excludeIfBehind()
 	}
 	m.mu.Lock()
-	defer m.mu.Unlock() // so that farewell sees every link adopted before closing was set
+	// Hold m.mu to the end, so that shutDownLinks sees every link that was adopted before closing
+	// was set.
+	defer m.mu.Unlock()
 	if m.closing || m.switchingID || l.ownHello.ID != id(m.ID()) {
 		return cache.ErrClosed
 	}
@@ -64,7 +72,8 @@ func (m *Mesh) adopt(l *Link) error {
 	return nil
 }
 
-// isDuplicate reports whether a new link loses to the present one, which may be nil, and counts that.
+// isDuplicate reports whether the new link l must be rejected in favour of the existing link old,
+// which may be nil. It counts each rejection.
 func (m *Mesh) isDuplicate(l, old *Link) bool {
 	loses := old != nil && !old.ended() && !mayReplace(l, old)
 	if loses {
@@ -93,8 +102,10 @@ func (p *Member) meeting(old *Link) Meeting {
 	return First
 }
 
-// mayReplace is prefer, except that a listener refuses a dial that only finds out which member answers. What is
-// under way on the old link would be lost. The dialler need not decide that too, as it gets no hello then.
+// mayReplace reports whether the new link l may replace old. It applies isPreferredLink, except
+// that a listener always refuses a dial with number 0. That dial only identifies the member, and
+// replacing the link would lose the frames in flight. The dialler needs no matching rule, because
+// it receives no hello when it is refused.
 func mayReplace(l, old *Link) bool {
 	if !l.outbound && l.dialNumber() == 0 {
 		return false
@@ -102,8 +113,8 @@ func mayReplace(l, old *Link) bool {
 	return isPreferredLink(l, old)
 }
 
-// isPreferredLink reports whether a new link replaces the old one. The link dialled by the smaller id
-// is kept; of two dialled by the same side, the later one.
+// isPreferredLink reports whether the new link l wins over old. The link dialled by the smaller ID
+// wins. If the same side dialled both, the later dial wins.
 func isPreferredLink(l, old *Link) bool {
 	if l.dialledBySmallerID() != old.dialledBySmallerID() {
 		return l.dialledBySmallerID()
@@ -111,7 +122,8 @@ func isPreferredLink(l, old *Link) bool {
 	return l.dialNumber() > old.dialNumber()
 }
 
-// setLink makes l (or nil) the peer's link and wakes the goroutines that wait for a change of it.
+// setLink makes l, which may be nil, the member's active link, and wakes the goroutines that wait
+// for the link to change.
 func (p *Member) setLink(l *Link) {
 	p.mu.Lock()
 	p.m.legacyLinks.Add(l.legacyCount() - p.active.legacyCount())

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// versionAgeMillis returns how many ms ago the time t of a version was, or -1 if t is 0.
+// versionAgeMillis returns how many ms ago the version time t was, or -1 if t is 0.
 func (m *Mesh) versionAgeMillis(t uint64) int64 {
 	if t == 0 {
 		return -1
@@ -19,6 +19,8 @@ func (m *Mesh) versionAgeMillis(t uint64) int64 {
 	return max(m.c.Now().UnixMilli()-cache.Stamp{Time: t}.UnixMilli(), 0)
 }
 
+// replicationLag returns the age of a member's frontier, and the age of the time up to which this
+// node has all of the member's writes.
 func (m *Mesh) replicationLag(id cache.NodeID) cache.Behind {
 	heard, told := m.frontier.Progress(id)
 	return cache.Behind{Millis: m.versionAgeMillis(told), Heard: m.versionAgeMillis(heard)}
@@ -38,8 +40,9 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 	return st
 }
 
-// slowestMember returns the member that holds the stable time back. A member without a link is
-// preferred, because the linked ones may be waiting for it as well.
+// slowestMember returns the member that keeps the stable time from advancing, and whether it is
+// linked. A member without a link is preferred, because the linked members may be waiting for it
+// too.
 func (m *Mesh) slowestMember() (id cache.NodeID, linked bool) {
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, p := range m.memberList.Linked() {
@@ -59,8 +62,8 @@ func (m *Mesh) slowestMember() (id cache.NodeID, linked bool) {
 	return id, true
 }
 
-// Silence returns the longest time for which removals by a linked peer may not have reached
-// this node. ok is false if that is unknown for one of them.
+// Silence returns the longest period for which removals by a linked peer may not have reached this
+// node. ok is false if the period is unknown for any linked peer.
 func (m *Mesh) Silence() (d time.Duration, ok bool) {
 	for _, p := range m.memberList.Linked() {
 		if !m.isCounted(p) {

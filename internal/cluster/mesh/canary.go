@@ -11,25 +11,26 @@ import (
 	"lateral/cache"
 )
 
-// The canary measures how long it takes until a peer has applied and acknowledged a change.
+// This file measures replication latency: how long a peer takes to apply and acknowledge a change.
 // One change per samplePause is timed, from when it is appended to the log until each peer's
-// acknowledgement covers it. When nothing has been written for a second, the round trip of a
-// heartbeat is used instead, as it passes through the same queue. No region is written to for
-// this.
+// acknowledgement covers it. When no change has been timed for a second, the round trip of a
+// heartbeat is recorded instead. The measurement never writes to a region.
 
 const (
 	samplePause = 100 * time.Millisecond
 	// maxSamples is how many timed changes may be unacknowledged at once. With the default
 	// settings they cover more than LinkTimeout.
 	maxSamples = 64
-	// minuteSlices is the number of slices of the last minute, which expire one by one.
+	// minuteSlices is the number of time slices that make up the last minute's statistics. The
+	// slices expire one by one.
 	minuteSlices = 6
 	sliceTime    = 10 * time.Second
 )
 
-// latencySampler are the changes being timed.
+// A latencySampler remembers when the most recent sampled changes were appended to the log.
 type latencySampler struct {
-	due  atomic.Bool // the next change is to be timed
+	due atomic.Bool // the next change is to be timed
+	// last is the change number of the newest sample.
 	last atomic.Uint64
 
 	mu   sync.Mutex // guards what follows
@@ -37,15 +38,15 @@ type latencySampler struct {
 	next int
 }
 
-// A latencySample is a timed change: its number, and the time just before it was appended.
+// A latencySample holds the number of a timed change, and the time just before it was appended.
 type latencySample struct {
 	change uint64
 	at     time.Time
 }
 
-// maybeSample starts timing the next change, if one is due. The number is read before the change is
-// appended, so that its acknowledgement cannot arrive before the sample is stored. If another
-// writer gets that number, its change is timed instead.
+// maybeSample starts timing the next change if a sample is due. The change number is read before
+// the change is appended, so that the acknowledgement cannot arrive before the sample is stored. If
+// another writer gets that number, that writer's change is timed instead.
 func (s *latencySampler) maybeSample(next func() uint64) {
 	if !s.due.Load() || !s.due.Swap(false) {
 		return
@@ -59,8 +60,8 @@ func (s *latencySampler) maybeSample(next func() uint64) {
 	s.last.Store(x.change)
 }
 
-// forEachBetween calls each for the samples of the changes after one number, up to and including
-// another.
+// forEachBetween calls each with the start time of every sample whose change number is in (after,
+// upTo].
 func (s *latencySampler) forEachBetween(after, upTo uint64, each func(at time.Time)) {
 	if s.last.Load() <= after {
 		return
@@ -74,11 +75,12 @@ func (s *latencySampler) forEachBetween(after, upTo uint64, each func(at time.Ti
 	}
 }
 
-// histogramBuckets is the number of buckets of a spread: four per doubling, from 1 µs to 68 s.
+// histogramBuckets is the number of buckets in a latencyHistogram: four per doubling, from 1 µs to
+// 68 s.
 const histogramBuckets = 26 * 4
 
-// A latencyHistogram is a histogram of durations with logarithmic buckets. Its quantiles are at most 25
-// % too large.
+// A latencyHistogram counts durations in logarithmic buckets. It overestimates quantiles by at most
+// 25%.
 type latencyHistogram struct {
 	n    uint64
 	max  time.Duration
@@ -98,7 +100,6 @@ func bucketOf(d time.Duration) int {
 	return min(top*4+part, histogramBuckets-1)
 }
 
-// bucketUpperBound returns the upper bound of a bucket.
 func bucketUpperBound(i int) time.Duration {
 	return time.Duration((5+i%4)<<(i/4)) * time.Microsecond / 4
 }
@@ -133,8 +134,8 @@ func (s *latencyHistogram) status() cache.Spread {
 	return cache.Spread{Count: s.n, P50: s.quantile(0.50), P90: s.quantile(0.90), P99: s.quantile(0.99), Max: s.max}
 }
 
-// cumulative returns the cumulative counts at cache.TravelBounds, each of which is the upper bound
-// of a bucket.
+// cumulative returns the cumulative counts at cache.TravelBounds. Each of those bounds is also the
+// upper bound of a bucket.
 func (s *latencyHistogram) cumulative() cache.Histogram {
 	h := cache.Histogram{Under: make([]uint64, 0, len(cache.TravelBounds)), Count: s.n, Sum: s.sum}
 	under, i := uint64(0), 0
@@ -147,16 +148,19 @@ func (s *latencyHistogram) cumulative() cache.Histogram {
 	return h
 }
 
-// latencyStats holds the measurements of one peer.
+// latencyStats holds the latency measurements for one peer.
 type latencyStats struct {
-	mu           sync.Mutex // guards what follows
-	all          latencyHistogram
-	slices       [minuteSlices]latencyHistogram
-	at           [minuteSlices]int64 // the slice of time that each one covers
-	lastChangeAt time.Time           // when a change was last timed
-	last         time.Duration       // the latest measurement
+	mu     sync.Mutex // guards what follows
+	all    latencyHistogram
+	slices [minuteSlices]latencyHistogram
+	// for each element of slices, the period it covers: Unix time divided by sliceTime
+	at           [minuteSlices]int64
+	lastChangeAt time.Time     // when a change was last timed
+	last         time.Duration // the latest measurement
 }
 
+// record adds a measurement. change is true for a timed change and false for a heartbeat round
+// trip. A heartbeat is ignored if a change was timed within the last second.
 func (c *latencyStats) record(d time.Duration, change bool) {
 	now := time.Now()
 	c.mu.Lock()
@@ -189,13 +193,13 @@ func (c *latencyStats) status() cache.Propagation {
 	return cache.Propagation{Minute: minute.status(), All: c.all.status(), Times: c.all.cumulative()}
 }
 
-// recordAckLatency records that a peer has acknowledged the changes after one number, up to and including
-// another.
+// recordAckLatency records the latency of the sampled changes in (after, upTo], which the peer has
+// just acknowledged.
 func (p *Member) recordAckLatency(after, upTo uint64) {
 	p.m.samples.forEachBetween(after, upTo, func(at time.Time) { p.recordLatency(time.Since(at), true) })
 }
 
-// recordLatency records a measurement, unless a pause of this process is part of it.
+// recordLatency records a measurement, unless this process was paused while it was being taken.
 func (p *Member) recordLatency(d time.Duration, change bool) {
 	if !p.m.supervisor.pausedWithin(d) {
 		p.latency.record(d, change)

@@ -11,15 +11,17 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A peer before collectionVersion is sent every element in a form that it can merge:
+// Peers older than collectionVersion cannot merge every kind of element, so elements are downgraded
+// for them:
 //
-//   - a lifetime counts from the stamp;
-//   - a removal has its original version (Attributes.Written): the later one would delete
-//     everything written in between, first there and then on all members;
-//   - a hash is flat and whole, unless a field has a lifetime;
-//   - of any other collection it learns only that what the key held before is gone.
+//   - A TTL is counted from the element's stamp.
+//   - A removal carries its original version (Attributes.Written). The later version would delete
+//     everything written in between, first on that peer and then on all members.
+//   - A hash is sent whole as a flat value, unless one of its fields has a TTL.
+//   - For any other collection, the peer learns only that the key's previous value is gone.
 
-// AppendRecord appends an element for the peer.
+// AppendRecord appends the log record for c to b, in a form that the peer's protocol version
+// understands.
 func (l *Link) AppendRecord(b []byte, c *cache.Change) []byte {
 	sent := *c
 	if l.peerHello.Version < collectionVersion {
@@ -50,8 +52,9 @@ func downgrade(c *cache.Change) {
 	e.Attr = e.PlainAttr()
 }
 
-// removedAt returns the stamp of a removal that a collection implies, and that therefore does no
-// harm when the peer sends it back. It is never zero, which peers refuse.
+// removedAt returns the stamp of a removal that the collection e already implies, so that no data
+// is lost if the peer sends the removal back. The stamp is never zero, because peers refuse a zero
+// stamp.
 func removedAt(e *cache.Element) cache.Stamp {
 	c, ok := e.Value.Held.(*collection.Collection)
 	switch {
@@ -63,8 +66,9 @@ func removedAt(e *cache.Element) cache.Stamp {
 	return cache.Stamp{Time: 1}
 }
 
-// downgradeLog converts records of the log one to one. For the change of a collection, which
-// becomes a record without effect, a frame with the key's present state is appended to frames.
+// downgradeLog converts log records, one for one, for a peer older than collectionVersion. A change
+// to a collection becomes a record without effect, so a frame with the key's current state is
+// appended to frames.
 func (l *Link) downgradeLog(frames, records []byte) (_, converted []byte) {
 	type element struct {
 		region uint64
@@ -81,6 +85,8 @@ func (l *Link) downgradeLog(frames, records []byte) (_, converted []byte) {
 	return frames, converted
 }
 
+// appendState appends an elements frame with the current state of a collection in a replicated
+// region.
 func (l *Link) appendState(frames []byte, region, key string) []byte {
 	r, ok := l.m.c.Region(region)
 	if !ok || !r.Mode().Replicated() {
@@ -92,22 +98,25 @@ func (l *Link) appendState(frames []byte, region, key string) []byte {
 		c.Op = cache.Remove
 	}
 	if !shared || collection.KindOf(&e.Value) == collection.None {
-		return frames // what replaced the collection has a record of its own
+		return frames // the value that replaced the collection has its own log record
 	}
 	return AppendFrame(frames, FrameElements, l.AppendRecord(valuecodec.AppendText(nil, region), &c))
 }
 
-// AgelessVersion is the first version that drops no element for its age, and always sends its coverage.
-// The builds up to c582e3b need old elements rewritten (package region).
+// AgelessVersion is the first protocol version that never drops an element because of its age, and
+// always sends its coverage. Releases up to c582e3b need old elements to be rewritten periodically
+// (package region).
 const AgelessVersion = 9
 
-// DropsByAge reports whether a peer before AgelessVersion is linked.
+// DropsByAge reports whether any linked peer is older than AgelessVersion.
 func (r *MemberList) DropsByAge() bool {
 	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.peerHello.Version < AgelessVersion })
 }
 
-// Owns reports whether this node rewrites a writer's elements for such peers: it is the writer, or no
-// linked peer from AgelessVersion on is the writer or has a smaller id.
+// Owns reports whether this node is responsible for rewriting a writer's elements for peers older
+// than AgelessVersion. The writer itself is responsible if it is this node or a linked peer of at
+// least AgelessVersion. Otherwise the task falls to the smallest node ID among this node and those
+// peers.
 func (r *MemberList) Owns(writer cache.NodeID) bool {
 	if writer == r.c.Node {
 		return true
@@ -123,8 +132,9 @@ func (r *MemberList) Owns(writer cache.NodeID) bool {
 	return true
 }
 
-// compatDefaultLimits reports whether two values of MaxObjects differ only because c582e3b bounds a database by
-// default. An upgrade waits for a mesh without differences.
+// compatDefaultLimits reports whether two values of MaxObjects differ only because release c582e3b
+// limits a database by default. That difference must be ignored, because an upgrade waits until the
+// mesh reports no differences.
 func compatDefaultLimits(a, b cache.Setting, version int) bool {
 	unbounded := a.Value == "-1" || b.Value == "-1"
 	return version < viewVersion && unbounded && a.Where == "default" && b.Where == "default"

@@ -10,19 +10,23 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A build before 173fc03f takes no part in a region that is ordered here, whichever mode it gives that region.
-// The link stays for the other regions, but no change or element of such a region passes it in either direction.
-// A node of 7ef80dee without any ordered region cannot be told from a later one, and merges as a later one does.
+// A peer whose build is older than 173fc03f takes no part in this node's databases, whichever mode
+// it uses for those regions. The link stays up for the other regions, but no change or element of a
+// database crosses it in either direction.
+//
+// A node of release 7ef80dee without any database cannot be distinguished from a later release, and
+// merges in the same way.
 
-// predatesViews reports whether the sender of a hello is of c582e3b or earlier.
+// predatesViews reports whether the sender of the hello runs release c582e3b or earlier.
 func (h *hello) predatesViews() bool { return h.Version < viewVersion }
 
 func (h *hello) isTooOldForDatabases() bool { return h.predatesViews() || h.oldLayer }
 
-// IsTooOldForDatabases reports whether the peer's build keeps it from the ordered regions.
+// IsTooOldForDatabases reports whether the peer's release is too old to take part in databases.
 func (l *Link) IsTooOldForDatabases() bool { return l.peerHello.isTooOldForDatabases() }
 
-// tooOld ends each sentence about the refusal of a hello's sender.
+// tooOld returns the phrase that completes messages such as "the release of a peer is ...", for a
+// sender that is too old for databases.
 func (h *hello) tooOld() string {
 	if h.predatesViews() {
 		return health.TooOldByTwo
@@ -30,8 +34,9 @@ func (h *hello) tooOld() string {
 	return health.TooOld
 }
 
-// isRefusedLocked reports whether the peer is linked, and is refused a region of which it has a replica. A peer of
-// 7ef80dee needs no common region for that, since all ordered regions of a cluster share one list of hosts.
+// isRefusedLocked reports whether the peer is linked, is too old for databases, and replicates a
+// region that is a database here. A peer of release 7ef80dee is refused even without a common
+// region, because all databases of a cluster share one host list.
 func (p *Member) isRefusedLocked() bool {
 	if p.active == nil || !p.lastHello.isTooOldForDatabases() {
 		return false
@@ -47,7 +52,8 @@ func (p *Member) refusalLocked() string {
 	return fmt.Sprintf("the release of %s is %s", textfmt.Host(p.lastHello.name()), p.lastHello.tooOld())
 }
 
-// Refusal names a linked peer that is refused a region, and the ways to upgrade it. Without one it returns "".
+// Refusal returns a message that identifies a linked peer that is too old for this node's
+// databases, and explains how to upgrade it. It returns "" if there is no such peer.
 func (r *MemberList) Refusal() string {
 	for _, p := range r.Linked() {
 		p.mu.Lock()
@@ -60,10 +66,13 @@ func (r *MemberList) Refusal() string {
 	return ""
 }
 
-// reconcileRefusalLocked logs a refusal once for each process, and completes the report for the peer. Beside a view the
-// copy of a refused peer is outdated, so it gets an exclusion that it cannot overrule, and holds its clients back.
-// Before the first view the peer has the data that is in use, and goes on serving. An exclusion would stop only the
-// cache regions of 7ef80dee, so package replication holds the databases of that build back.
+// reconcileRefusalLocked handles a peer that is too old for databases. It logs the refusal once per
+// peer process, and may add an exclusion to r, the health report for that peer.
+//
+// Once this node has a view, the peer's replica is outdated. The peer is then sent an exclusion
+// that it cannot overrule, which makes it block its clients. Before the first view, the peer holds
+// the live data and keeps serving. On release 7ef80dee an exclusion would stop only cache regions,
+// so package replication blocks that release's databases instead.
 func (p *Member) reconcileRefusalLocked(r *healthReport) {
 	if !p.isRefusedLocked() {
 		return

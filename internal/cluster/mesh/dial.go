@@ -17,10 +17,11 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// dialAny tries addresses in turn until one leads to an adopted link with member id, or with
-// any member if id is 0. A link with another member that is found on the way is kept as well.
+// dialAny tries the addresses in order until one yields an adopted link with member id, or with any
+// member if id is 0. If an address leads to a different member, that link is kept too.
 func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *dialPermit) (*Link, error) {
-	var why error // the last error that concerns the member itself
+	// the error to return; any other failure takes precedence over a wrongMemberError
+	var why error
 	for _, a := range addrs {
 		l, err := d.m.dial(ctx, a, id, t)
 		var linked duplicateLinkError
@@ -28,6 +29,7 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 		case err == nil && (id == 0 || l.peer.id == id):
 			return l, nil
 		case err == nil:
+			// The address led to another member. Keep that link, and try the next address.
 			d.m.serveLink(l)
 			err = wrongMemberError{a, l.peer.Name()}
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
@@ -37,6 +39,7 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
 			err = wrongMemberError{a, d.memberList.ensure(linked.id).Name()}
 		case errors.Is(err, errDuplicate):
+			// The peer is already linked, so other addresses need not be tried.
 			return nil, err
 		}
 		d.c.Directory.Unreachable(a, err)
@@ -47,20 +50,20 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 	return nil, why
 }
 
-// wrongMemberError reports that an address led to another member than the wanted one.
+// A wrongMemberError reports that an address led to a different member than the one being dialled.
 type wrongMemberError struct{ addr, member string }
 
 func (e wrongMemberError) Error() string {
 	return e.addr + " leads to " + textfmt.Host(e.member) + ": if the host that is missing is behind the same address, or behind NAT, set AdvertiseHost there to an address of its own"
 }
 
-// dial connects, exchanges hellos and adopts the link. Once adopted, the link belongs to the
-// caller, which must serve it; neither the timeout for opening nor the end of ctx closes it
-// then (ctx may end because of what this dial found out).
+// dial connects to addr, exchanges hellos and adopts the link. The caller must then serve the link.
+// After adoption, neither the open timeout nor the cancellation of ctx closes the link; ctx may be
+// cancelled precisely because of what this dial discovered.
 //
-// id is the wanted member, or 0 if its id is unknown. If it is unknown, or another member
-// answered at this address last time, the dial gets number 0, so that it does not replace an
-// existing link with the member that answers.
+// id is the wanted member, 0 if its ID is unknown, or anyMember. The dial gets number 0 if id is
+// anyMember, or if a different member answered at this address last time. A dial with number 0 does
+// not replace an existing link with the member that answers.
 func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPermit) (*Link, error) {
 	m.counters.dialled.Add(1)
 	dctx, cancel := context.WithTimeout(ctx, m.c.OpenTimeout)
@@ -83,6 +86,8 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 		number = m.dials.Add(1)
 	}
 	l, err := m.exchangeHellos(conn, number)
+	// If the context expired during the exchange, its callback has spoiled the connection's
+	// deadline.
 	if !stop() && err == nil {
 		err = dctx.Err()
 	}
@@ -95,6 +100,8 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 	if m.c.Refused != nil && isRefusal(err) {
 		m.c.Refused(conn.RemoteAddr().String())
 	}
+	// Record where the address led. If the hellos succeeded, adopt the link or tell the peer why
+	// not.
 	switch {
 	case errors.Is(err, errSelf):
 		m.dialer.recordResult(addr, dialResult{id: m.ID(), viaProxy: errors.Is(err, errSelfViaProxy)})
@@ -108,7 +115,8 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 			m.writeRefusal(conn, goaway{Reason: err.Error(), Duplicate: true})
 		case errors.Is(err, errDead):
 			m.writeRefusal(conn, goaway{Reason: err.Error()})
-		case errors.Is(err, cache.ErrClosed): // otherwise the peer would take this for a crash
+		// Say goodbye, or the peer would mistake the closed connection for a crash.
+		case errors.Is(err, cache.ErrClosed):
 			m.writeRefusal(conn, m.goodbye(m.memberList.ensure(cache.NodeID(l.peerHello.ID)), &l.peerHello))
 		}
 		m.dialer.bindAddress(addr, cache.NodeID(l.peerHello.ID))
@@ -123,13 +131,14 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 	return l, nil
 }
 
-// isRefusal reports whether either side has declined the link. A connection that only ends may be a proxy's.
+// isRefusal reports whether either side explicitly declined the link. A connection that merely
+// closes does not count, because a proxy may have closed it.
 func isRefusal(err error) bool {
 	var bye errGoodbye
 	return errors.As(err, new(rejectedHelloError)) || (errors.As(err, &bye) && !bye.Leaving)
 }
 
-// An rejectedHelloError says why this node declines a peer's hello.
+// A rejectedHelloError holds the reason why this node declined a peer's hello.
 type rejectedHelloError struct{ error }
 
 func (e rejectedHelloError) Unwrap() error { return e.error }
@@ -140,10 +149,10 @@ func wantsSecret(err error) bool {
 	return errors.As(err, &bye) && refusesTLS(bye.Reason)
 }
 
-// handleDuplicateRefusal handles a refusal because the peer at this address is already linked. The peer
-// sends no hello then, only its id. Without that id, an address that is configured by name or
-// that was used by an earlier process of the peer would be dialled, and reported as missing,
-// for ever.
+// handleDuplicateRefusal records which member is at addr after that member refused a dial because
+// the two are already linked. The refusal carries the member's ID instead of a hello. Without
+// recording the ID, an address that is configured by name, or was used by an earlier process of the
+// peer, would be dialled and reported as missing forever.
 func (d *Dialer) handleDuplicateRefusal(addr string, err error) {
 	var dup duplicateLinkError
 	if errors.As(err, &dup) && d.memberList.HasLink(dup.id) {
@@ -157,13 +166,14 @@ func (d *Dialer) bindAddress(addr string, to cache.NodeID) {
 	d.c.Directory.Bind(addr, to)
 }
 
-// duplicateLinkError is errDuplicate as received from a peer; id is 0 if the peer's version does
-// not send it.
+// A duplicateLinkError is the errDuplicate that a peer sent in place of its hello. id is the peer's
+// ID, or 0 if its release does not send one.
 type duplicateLinkError struct{ id cache.NodeID }
 
 func (duplicateLinkError) Error() string { return errDuplicate.Error() }
 func (duplicateLinkError) Unwrap() error { return errDuplicate }
 
+// dialError turns a dial failure into a message for operators.
 func dialError(addr string, err error) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
@@ -181,7 +191,8 @@ type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() error { return e.error }
 
-// exchangeHellos exchanges the hellos on the dialling side.
+// exchangeHellos sends this node's hello on a dialled connection, and reads and checks the reply.
+// It returns a link that is not adopted yet.
 func (m *Mesh) exchangeHellos(conn net.Conn, number uint64) (*Link, error) {
 	own, sent := m.hello(conn, number), time.Now()
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))

@@ -10,24 +10,28 @@ import (
 	"lateral/cache"
 )
 
-// A Dialer decides when to dial each peer (pursue.go, pace.go), and remembers how each dial has ended.
+// A Dialer decides when to dial each peer, and remembers the result of each dial. It runs one dial
+// loop per peer (pursue.go), and limits the number of concurrent dials (pace.go).
 type Dialer struct {
-	c            *Config
-	memberList   *MemberList
-	m            *Mesh
-	hints        chan string   // see Hint
-	redialFast   bool          // clients may wait for any peer, so all count as missed; set before Run
-	dialSlots    chan struct{} // see turn
-	restartLoops chan struct{} // pursuits are to start over
+	c          *Config
+	memberList *MemberList
+	m          *Mesh
+	hints      chan string // addresses to dial once; see Hint
+	// redialFast applies the short reconnect backoff to all peers, even those never linked, because
+	// clients may be waiting for any of them. It is set before Run.
+	redialFast   bool
+	dialSlots    chan struct{} // semaphore that limits concurrent dials; see acquirePermit
+	restartLoops chan struct{} // wakes manageDialLoops after a rejoin
 
-	mu        sync.Mutex // guards what follows; taken before Roster.mu
+	mu sync.Mutex // guards the maps below; taken before MemberList.mu
+	// The keys of dialLoops, failures and warned are Peer.Key values.
 	dialLoops map[string]context.CancelFunc
-	failures  map[string]string     // pursuit → reason why the last dial failed
-	warned    map[string][]string   // pursuit → the failures that were logged since its last link
+	failures  map[string]string     // why the last dial failed or the last link closed
+	warned    map[string][]string   // kinds of failure already logged since the last link
 	results   map[string]dialResult // address → result of the last dial
 }
 
-// linkUp drops the reason why a member had no link.
+// linkUp clears the recorded failures of a member that has just been linked.
 func (d *Dialer) linkUp(id cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -35,7 +39,7 @@ func (d *Dialer) linkUp(id cache.NodeID) {
 	delete(d.warned, id.String())
 }
 
-// linkDown records why the link of a pursued member has ended.
+// linkDown records why a member's link closed, if the member has a dial loop.
 func (d *Dialer) linkDown(id cache.NodeID, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -44,7 +48,7 @@ func (d *Dialer) linkDown(id cache.NodeID, why error) {
 	}
 }
 
-// stopDialLoops is called at a rejoin.
+// stopDialLoops cancels all dial loops and forgets their failures. It is called during a rejoin.
 func (d *Dialer) stopDialLoops() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -62,7 +66,7 @@ func (d *Dialer) clearResults() {
 	clear(d.results)
 }
 
-// Failures returns for each peer without a link why there is none.
+// Failures returns the reason why each unlinked peer has no link, keyed by Peer.Key.
 func (d *Dialer) Failures() map[string]string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -75,13 +79,15 @@ func (d *Dialer) Failures() map[string]string {
 	return out
 }
 
-// RefusesDials reports whether a member's process has ended, or does not listen yet.
+// RefusesDials reports whether every address of a member refuses connections or leads to another
+// endpoint. The member's process has then exited, or is not listening yet.
 func (d *Dialer) RefusesDials(p Peer) bool {
 	return len(p.Addrs) > 0 && d.dialledSinceLink(p) && d.isGoneFromAddrs(&memberTrace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
 }
 
-// dialledSinceLink reports whether the answers from a member's addresses are newer than its last
-// link. If the member has dialled that link, they may be from before its start.
+// dialledSinceLink reports whether the dial results for all of a member's addresses are newer than
+// its last link. If the member dialled that link, older results may predate the start of its
+// process.
 func (d *Dialer) dialledSinceLink(member Peer) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,8 +101,9 @@ func (d *Dialer) dialledSinceLink(member Peer) bool {
 	return p.active == nil && !slices.ContainsFunc(member.Addrs, older)
 }
 
-// Unlinked names a live member that discovery knows and that has no link, or returns "". With
-// listed that includes configured addresses that are silent, rather than refuse connections.
+// Unlinked returns the name of a live member that discovery reports but that has no link, or "" if
+// there is none. If listed is true, it also considers configured addresses that do not respond, but
+// not addresses that refuse connections.
 func (d *Dialer) Unlinked(listed bool) string {
 	linked := d.memberList.Linked()
 	for _, p := range d.c.Directory.Peers() {

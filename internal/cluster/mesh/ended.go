@@ -8,14 +8,15 @@ import (
 	"lateral/cache"
 )
 
-// A follower may take over at once if the process of its primary has ended, so that needs a proof which no
-// network fault can give. There are three: the goodbye of a shutdown, a successor on the same seat, and the end
-// of a lifeline (lifeline.go).
+// A replica may take over immediately if the process of its primary has exited. That requires a
+// proof that no network fault can fake. There are three proofs: a goodbye sent at shutdown, a
+// successor with the same listener ID, and the closing of a lifeline (lifeline.go).
 
 // viewVersion is the first version with views, lifelines, goaway.Exits and a SharedClock.
 const viewVersion = 9
 
-// hasViews reports whether the sender of a hello has an order, and a build that knows views.
+// hasViews reports whether the sender of the hello runs a replicator, in a release that supports
+// views.
 func (h *hello) hasViews() bool { return !h.predatesViews() && h.Layer != nil }
 
 // processEnded emits Events.ProcessEnded, once for each member.
@@ -30,8 +31,9 @@ func (p *Member) processEnded(proof string) {
 	}
 }
 
-// endPredecessors reports the processes whose listener the peer of a new link has now. The address must match
-// too, because machines that are restored from one memory image have equal seats.
+// endPredecessors emits ProcessEnded for earlier processes that had the same listener ID as the
+// peer of the new link l. The address must match too, because machines restored from one memory
+// image have equal listener IDs.
 func (m *Mesh) endPredecessors(l *Link) {
 	h, at := &l.peerHello, l.dialable()
 	if h.ListenerID == "" || !isLayer(m.layer) {
@@ -47,7 +49,8 @@ func (m *Mesh) endPredecessors(l *Link) {
 	}
 }
 
-// Ended reports whether its process is known to have ended, or has said goodbye.
+// Ended reports whether the member's process is known to have exited, has said goodbye, or refuses
+// dials while it has no link.
 func (p *Member) Ended() bool {
 	if p.m.frontier.Ended(p.id) {
 		return true
@@ -56,7 +59,8 @@ func (p *Member) Ended() bool {
 	return known && p.Link() == nil && p.m.dialer.RefusesDials(member)
 }
 
-// noteConnected records the progress of a dial. member is 0 if that is not known.
+// noteConnected records when a dial to a member connected; a zero time records that the hellos then
+// failed. member is 0 if the ID is unknown.
 func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
 	if !isLayer(m.layer) || member == 0 {
 		return
@@ -67,7 +71,8 @@ func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
 	p.reached = at
 }
 
-// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
+// Reached returns when a dial to the member last connected, or the zero time if that dial failed to
+// produce a link.
 func (p *Member) Reached() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()

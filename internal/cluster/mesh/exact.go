@@ -13,9 +13,12 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Messages of exact regions (package consensus) are opaque here, and are sent only to peers whose
-// hello names the region. An exact frame has a byte from this list, the region, and the message or
-// a part of it. Whole messages may come between the parts of another.
+// These are the kinds of exact frame. An exact frame holds a kind byte, the region name, and a
+// whole Raft message or a part of one. Whole messages may arrive between the parts of a streamed
+// message.
+//
+// The messages belong to package consensus and are opaque here. They are sent only to peers whose
+// hello lists the region.
 const (
 	exactWhole = iota
 	exactFirst
@@ -24,9 +27,9 @@ const (
 )
 
 const (
-	maxWhole  = 512 << 10 // of a message in one frame
+	maxWhole  = 512 << 10 // largest message sent in a single frame
 	exactPart = 64 << 10
-	maxExact  = 1<<31 - 1 - maxMessage // a snapshot of the largest region
+	maxExact  = 1<<31 - 1 - maxMessage // fits a snapshot of the largest region
 )
 
 // An ExactLink is the link to a peer that holds an exact region.
@@ -49,7 +52,7 @@ func (r *MemberList) ExactLinks(region string) (links []ExactLink) {
 	return links
 }
 
-// frame overwrites b.
+// frame encodes an exact frame, reusing and overwriting the memory of b.
 func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
 	b = slices.Grow(b[:0], HeaderSize+3+len(x.region)+len(data))[:HeaderSize]
 	b = append(valuecodec.AppendText(append(b, kind), x.region), data...)
@@ -57,7 +60,8 @@ func (x ExactLink) frame(b []byte, kind byte, data []byte) []byte {
 	return b
 }
 
-// Send writes or queues a message, unless it is too large or the queue is full.
+// Send writes or queues a message. It returns false if the message is too large or the queue is
+// full.
 func (x ExactLink) Send(message []byte) bool {
 	if len(message) > maxWhole {
 		return false
@@ -70,8 +74,8 @@ func (x ExactLink) Send(message []byte) bool {
 
 var exactFrames = sync.Pool{New: func() any { return new([]byte) }}
 
-// Stream sends a message in parts, between which other frames pass. It reports whether the link
-// has taken them all.
+// Stream sends a large message in parts, so that other frames can be sent in between. It reports
+// whether the link accepted all parts.
 func (x ExactLink) Stream(ctx context.Context, message []byte) bool {
 	select {
 	case x.l.exactStreamLock <- struct{}{}:
@@ -108,7 +112,8 @@ func (l *Link) handleExact(s *Payload) error {
 	var message []byte
 	switch kind {
 	case exactWhole:
-		message = unsafe.Slice(unsafe.StringData(s.Rest), len(s.Rest)) // a copy of the frame, which is only read
+		// s.Rest is already a copy of the frame, and the message is only read
+		message = unsafe.Slice(unsafe.StringData(s.Rest), len(s.Rest))
 	case exactFirst:
 		l.exactParts = []byte(s.Rest)
 		return nil

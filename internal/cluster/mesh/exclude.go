@@ -10,60 +10,75 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// With Acks=linked a write waits for every peer that is loaded and keeps up. A peer that lets a
-// write wait for its whole timeout is excluded: writes go on without it, and it is told so and
-// holds its own clients back. It is admitted again in three steps, so that it misses no write that
-// returns afterwards: it answers samples in time (for probation, if it was excluded shortly
-// before), then writes wait for it again, and then it catches up with the last one that did not.
+// With Acks=linked, a write waits for every peer that is loaded and keeps up. A peer that makes a
+// write wait for its whole timeout is excluded: writes no longer wait for it, and it is notified so
+// that it blocks its own clients.
 //
-// A host with a bad network sees its peers as the late ones, and must not stop them. So a node
-// excludes none while the peers on two or more hosts are all late, and holds its own clients
-// instead. And an exclusion is overruled by a peer that more other peers keep up with. Of two
-// nodes that have no others and exclude each other, exactly one goes on: see evaluateExclusionLocked.
+// An excluded peer is readmitted in three steps, so that it misses no write that returns after the
+// readmission:
+//
+//   - The peer answers probes in time, for a probation period if it was also excluded shortly
+//     before.
+//   - Writes start waiting for the peer again.
+//   - The peer catches up with the last write that did not wait for it.
+//
+// A host with a bad network sees all its peers as late, and must not be able to stop them. So if
+// the peers on two or more hosts are all late, a node excludes none of them and blocks its own
+// clients instead. Also, a peer overrules its exclusion if more of its other peers keep up with it.
+// If two nodes have no other peers and exclude each other, exactly one keeps serving; see
+// evaluateExclusionLocked.
 
 const (
 	// probation is how long a peer must keep up if it is excluded again within repeatWindow.
 	// Otherwise a host that runs for a moment each second would delay a write each second.
 	probation    = 2 * time.Second
 	repeatWindow = 10 * time.Second
-	// defaultAckTimeout is the timeout of samples until a write has stated one.
+	// defaultAckTimeout is the timeout for probes until a write has supplied its own timeout.
 	defaultAckTimeout = 250 * time.Millisecond
 )
 
-// An exclusion is this node's judgement of a peer.
+// An exclusion records whether this node has excluded a peer, and how far the peer's readmission
+// has progressed.
 type exclusion struct {
 	cause     string        // "" while the peer is not excluded
-	timeout   time.Duration // within which it has to answer
+	timeout   time.Duration // time within which the peer must answer a probe
 	probation time.Duration
-	awaited   bool      // the second step: writes wait for it again
-	inTime    time.Time // since when it has answered samples in time; zero if it has not
-	ended     time.Time // of the last exclusion
+	awaited   bool // writes wait for the peer again (the second step of readmission)
+	// since when the peer has answered every probe in time; zero if it has not
+	inTime time.Time
+	ended  time.Time // when the previous exclusion ended
 
-	ping     uint64    // of the current sample
-	change   uint64    // likewise: the end of our log
-	probedAt time.Time // when it was taken
+	// The remaining fields describe the current probe. The peer answers it by returning ping as its
+	// Pong, and by acknowledging the log up to change.
+	ping     uint64
+	change   uint64    // the end of our log when the probe started
+	probedAt time.Time // when the probe started
 	answered bool
 }
 
-// isSkippedLocked reports whether writes and gets go on without the peer.
+// isSkippedLocked reports whether writes and gets proceed without waiting for the peer.
 func (p *Member) isSkippedLocked() bool {
 	x := &p.health.exclusion
 	return x.cause != "" && !x.awaited
 }
 
-// Excluded reports whether writes and gets go on without the member.
+// Excluded reports whether writes and gets proceed without waiting for the member.
 func (p *Member) Excluded() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.isSkippedLocked()
 }
 
-// exclude lets writes go on without a peer, unless it is too old to be told. timeout may be 0.
+// exclude stops writes from waiting for the peer, unless the peer's release is too old to be
+// notified. timeout is how quickly the peer must answer probes; 0 keeps the previous or default
+// value.
 func (p *Member) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
 	fresh := p.excludeLocked(cause, timeout)
 	p.mu.Unlock()
-	if fresh && !p.m.supervisor.isBlockingClients() { // a node that holds back is the sick one, and must not blame others
+	// A node that blocks its clients is itself the unhealthy one, and must not blame others in its
+	// log.
+	if fresh && !p.m.supervisor.isBlockingClients() {
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
 	}
 	p.m.ackNotifier.Wake()
@@ -79,7 +94,9 @@ func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool)
 		if time.Since(x.ended) < repeatWindow {
 			x.probation = probation
 		}
-		p.health.out.Excluded, p.health.unsent = cause, true // for the first frame of a link
+		// Update the outgoing report right away, so that the first health frame of a new link
+		// already carries the exclusion.
+		p.health.out.Excluded, p.health.unsent = cause, true
 	}
 	x.timeout = cmp.Or(timeout, x.timeout, defaultAckTimeout)
 	if fresh || x.awaited {
@@ -92,7 +109,8 @@ func (x *exclusion) resetProbes() {
 	x.awaited, x.inTime, x.probedAt, x.answered = false, time.Time{}, time.Time{}, true
 }
 
-// excludeIfBehind is called when a peer is linked again. Writes have gone on without it meanwhile.
+// excludeIfBehind is called when a peer reconnects. With Acks=linked, it excludes a loaded peer
+// that missed writes while its link was down.
 func (p *Member) excludeIfBehind() {
 	logged := p.m.Logged()
 	p.mu.Lock()
@@ -103,8 +121,8 @@ func (p *Member) excludeIfBehind() {
 	}
 }
 
-// reconcileExclusionLocked takes the next step towards admitting an excluded peer, and reports
-// whether that was the last.
+// reconcileExclusionLocked advances the readmission of an excluded peer by one step. It reports
+// whether the peer has just been readmitted.
 func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitted bool) {
 	x := &p.health.exclusion
 	if x.cause == "" {
@@ -114,12 +132,14 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 		x.resetProbes()
 		return false
 	}
+	// No probe is outstanding. Start the next one when it is due.
 	if x.answered {
 		if now.Sub(x.probedAt) >= reconcileInterval {
 			x.startProbe(now, logged)
 		}
 		return false
 	}
+	// A late answer sends the peer back to the first step.
 	late := now.Sub(x.probedAt) > x.timeout
 	if late {
 		x.awaited, x.inTime = false, time.Time{}
@@ -132,21 +152,25 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 		x.startProbe(now, logged)
 		return false
 	case x.awaited:
+		// The peer has caught up with every write that did not wait for it.
 		x.cause, x.awaited, x.ended = "", false, now
 		return true
 	}
 	x.inTime = cmp.Or(x.inTime, x.probedAt)
-	// An overruled node holds its clients for as long as it excludes the peer.
+	// Cut the probation short if the peer has overruled the exclusion, because this node then
+	// blocks its clients for as long as the exclusion lasts.
 	if now.Sub(x.inTime) >= x.probation || p.health.in.Overruled {
 		x.awaited = true
-		x.startProbe(now, p.m.Logged()) // read after awaited is set, so that no write falls in between
+		// Read the log position again after setting awaited, so that every write is either covered
+		// by this probe or waits for the peer.
+		x.startProbe(now, p.m.Logged())
 	}
 	return false
 }
 
-// unresponsiveLinkLocked returns the link to an excluded peer if the news has not got through it for
-// LinkTimeout. Ending that link bounds how long the peer answers from an old copy: on the next
-// one the news goes first.
+// unresponsiveLinkLocked returns the link to an excluded peer that has not answered a ping for
+// LinkTimeout, or nil. That peer may not know that it is excluded. Closing the link bounds how long
+// it serves stale data, because a new link delivers the exclusion first.
 func (p *Member) unresponsiveLinkLocked(now time.Time) *Link {
 	x, l := &p.health.exclusion, p.active
 	if l == nil || x.cause == "" || x.answered || p.health.in.Pong >= x.ping {
@@ -163,28 +187,30 @@ func (x *exclusion) startProbe(now time.Time, logged uint64) {
 	x.change, x.probedAt, x.answered = logged, now, false
 }
 
-// keepsUpLocked reports whether the peer speaks for this node's health.
+// keepsUpLocked reports whether the peer is linked and loaded, and neither side excludes the other.
+// Such a peer is evidence that this node is healthy.
 func (p *Member) keepsUpLocked() bool {
 	h := &p.health
 	loaded := len(h.loaded) > 0 || p.lastHello.Version < HealthVersion
 	return p.active != nil && loaded && h.exclusion.cause == "" && h.in.Excluded == ""
 }
 
-// A exclusionVerdict is a node's answer to its exclusion by a peer.
+// An exclusionVerdict is a node's response to being excluded by a peer.
 type exclusionVerdict int
 
 const (
-	obey     exclusionVerdict = iota // it holds its clients back
-	overrule                         // the peer has to
-	ignore                           // both go on, as if the link were down
+	obey     exclusionVerdict = iota // this node blocks its clients
+	overrule                         // the peer must block its clients instead
+	ignore                           // both keep serving, as if the link were down
 )
 
-// evaluateExclusionLocked judges this node's exclusion by a peer. own is the report for that peer; both ends
-// reach matching results from the two reports.
+// evaluateExclusionLocked decides how this node responds to being excluded by the peer. own is the
+// health report for that peer. Both ends compute matching verdicts from the same two reports.
 func (p *Member) evaluateExclusionLocked(own *healthReport) exclusionVerdict {
 	theirs := &p.health.in
 	mutual := own.Excluded != ""
 	ownFault, theirFault := own.blame() > theirs.blame(), theirs.blame() > own.blame()
+	// The node with more other peers that keep up wins. On a tie, the node with more blame loses.
 	switch {
 	case theirs.Excluded == "", own.Others < theirs.Others:
 		return obey
@@ -192,7 +218,7 @@ func (p *Member) evaluateExclusionLocked(own *healthReport) exclusionVerdict {
 		return overrule
 	case ownFault:
 		return obey
-	case own.Others > 0 && mutual: // each is well with a third, so neither host is sick
+	case own.Others > 0 && mutual: // Each keeps up with a third node, so neither host is unhealthy.
 		return ignore
 	case own.Others > 0:
 		return obey
@@ -204,8 +230,8 @@ func (p *Member) evaluateExclusionLocked(own *healthReport) exclusionVerdict {
 	return obey
 }
 
-// blame is larger for the end of a link that is likelier to have the old copy: one that stood
-// still, or else one that receives nothing.
+// blame scores how likely the report's sender is to hold the stale replica. A process that was
+// paused scores highest, followed by one that missed heartbeats.
 func (r *healthReport) blame() int {
 	switch {
 	case r.Paused:
@@ -216,14 +242,17 @@ func (r *healthReport) blame() int {
 	return 0
 }
 
-// winsTieLocked breaks a tie, by host first so that all nodes of one host go on.
+// winsTieLocked reports whether this node wins a tie against the peer. It compares host names
+// first, so that all nodes on one host keep serving together.
 func (p *Member) winsTieLocked() bool {
 	return cmp.Or(cmp.Compare(p.m.c.Host, p.lastHello.Host), cmp.Compare(p.m.ID(), p.id)) < 0
 }
 
-// blockReasonLocked returns why the peer makes this node hold its clients back, or "". That outlasts
-// a link by the time that the next takes to come up, so a node with flapping links stays unready.
-// A node that is plainly the sick one allows for a next link that is slow to come up.
+// blockReasonLocked returns why the peer makes this node block its clients, or "" if it does not.
+//
+// The reason stays in effect for SettleTime after the link closes, so that a node with flapping
+// links stays unready. It stays for LinkTimeout if this node is clearly the unhealthy one, because
+// its next link may be slow to come up.
 func (p *Member) blockReasonLocked(now time.Time) string {
 	h := &p.health
 	outlasts := SettleTime
@@ -242,7 +271,8 @@ func (p *Member) blockReasonLocked(now time.Time) string {
 	return ""
 }
 
-// exclusionReason returns why the peer is the sick one of the two, or "".
+// exclusionReason returns why this node has excluded the peer. It returns "" if the peer is not
+// excluded, or if this node is the one that must block its clients.
 func (p *Member) exclusionReason() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -256,8 +286,8 @@ func (p *Member) exclusionReasonLocked() string {
 	return p.health.exclusion.cause
 }
 
-// trouble returns what is wrong with a link of the peer, or "". The link may have ended since the
-// caller found it, and must not look healthy for that.
+// trouble describes what is wrong with the peer's link l, or returns "". It takes l as an argument
+// because the link may have closed since the caller found it, which must not make it look healthy.
 func (p *Member) trouble(l *Link) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -275,8 +305,9 @@ func (p *Member) trouble(l *Link) string {
 	return ""
 }
 
-// ExcludeSilent excludes the peers that have let a get time out, so that the next miss does not
-// wait for them. A peer that is sending a large answer is not silent.
+// ExcludeSilent excludes the peers that let a get time out, so that the next cache miss does not
+// wait for them. asked is the number of peers that were asked. A peer that is still sending a large
+// reply is not excluded.
 func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.Duration) {
 	if !s.AwaitsLinked() || s.pausedWithin(timeout) {
 		return
@@ -288,12 +319,13 @@ func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.D
 		}
 	}
 	if len(silent) == asked && unpausedHosts(silent).several() {
-		return // this node is the sick one
+		// all asked peers, on several hosts, are silent, so the fault is probably here
+		return
 	}
 	for _, p := range silent {
 		p.exclude(fmt.Sprintf("it has not answered a request within %v", timeout), 0)
 	}
 }
 
-// AwaitsLinked reports whether a region that is not ordered has Acks=linked.
+// AwaitsLinked reports whether any region other than a database has Acks=linked.
 func (s *Supervisor) AwaitsLinked() bool { return s.hasLinked.Load() }

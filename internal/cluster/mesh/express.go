@@ -4,16 +4,17 @@ package mesh
 
 import "lateral/internal/base/borrow"
 
-// An expressQueue holds the frames of Outbox.SendExpress. Many clients may forward long values at once. One buffer for
-// such a burst would be copied each time that it grows, and be too large to keep, so a burst fills reused blocks.
+// An expressQueue holds the frames queued by Outbox.SendExpress. It stores them in pooled blocks,
+// because many clients may forward long values at once. A single buffer for such a burst would be
+// copied each time it grew, and would end up too large to keep.
 type expressQueue struct {
-	full [][]byte // the oldest first
-	last []byte   // is empty only if there is no frame at all
+	full [][]byte // completed blocks, oldest first
+	last []byte   // the block being filled; empty only if the queue is empty
 }
 
 func (q *expressQueue) isEmpty() bool { return len(q.last) == 0 }
 
-// push copies a payload of up to fragmentSize bytes.
+// push appends a frame, copying its payload, which has at most fragmentSize bytes.
 func (q *expressQueue) push(t FrameType, payload []byte) {
 	if len(q.last)+HeaderSize+len(payload) > borrow.MaxPooled {
 		q.full, q.last = append(q.full, q.last), borrow.Take(borrow.MaxPooled)
@@ -21,7 +22,7 @@ func (q *expressQueue) push(t FrameType, payload []byte) {
 	q.last = AppendFrame(q.last, t, payload)
 }
 
-// takeFull appends all blocks but the last. takeLast must follow.
+// takeFull moves the completed blocks to the end of blocks. The caller must call takeLast next.
 func (q *expressQueue) takeFull(blocks [][]byte) [][]byte {
 	blocks = append(blocks, q.full...)
 	clear(q.full)
@@ -29,8 +30,8 @@ func (q *expressQueue) takeFull(blocks [][]byte) [][]byte {
 	return blocks
 }
 
-// takeLast appends the frames of the last block to a buffer. It exchanges an empty one for the block, which spares
-// every forwarded write a copy.
+// takeLast moves the frames of the last block to the end of buf. If buf is empty, it swaps the two
+// buffers instead, which saves a copy for every forwarded write.
 func (q *expressQueue) takeLast(buf []byte) []byte {
 	if len(buf) == 0 && len(q.last) > 0 {
 		buf, q.last = q.last, buf

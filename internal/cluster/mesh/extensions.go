@@ -9,20 +9,23 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Commands create no extensions (package collection) while Outdated names a peer. One that joins later is
-// sent collections without them. Its digest then differs from the others', so each round of syncs sends those keys.
+// Extensions are hash field TTLs and consumer groups (package collection). Commands create no
+// extensions while Outdated reports a peer that cannot store them. If such a peer joins later, it
+// is sent collections with the extensions removed. Its digest then differs from the other members'
+// digests, so every sync round sends those keys again.
 
 // extensionVersion is the first version that can hold extensions.
 const extensionVersion = 8
 
-// outdatedLinks lets Outdated return at once in a mesh of current nodes.
+// outdatedLinks lets Outdated return immediately when no peer runs an old release.
 type outdatedLinks struct {
-	begun atomic.Uint64 // counts the links with peers before extensionVersion
-	gone  atomic.Uint64 // the value of begun at which none of these peers was a member
+	begun atomic.Uint64 // number of links ever adopted with peers older than extensionVersion
+	gone  atomic.Uint64 // the value of begun when Outdated last found no such peer
 }
 
-// Outdated names a peer that receives changes and cannot hold extensions, or returns "". It includes those
-// that lost their link without a goodbye and may still be running.
+// Outdated returns the name of a peer that receives changes but cannot store extensions, or "" if
+// there is none. It also considers peers that lost their link without a goodbye and may still be
+// running.
 func (m *Mesh) Outdated() string {
 	begun := m.outdated.begun.Load()
 	if begun == m.outdated.gone.Load() {
@@ -39,7 +42,8 @@ func (m *Mesh) Outdated() string {
 	return ""
 }
 
-// outdated returns the name of the peer if Outdated is to consider it.
+// outdated returns the peer's name if it receives changes, has not left, and is older than
+// extensionVersion. Otherwise name is "".
 func (p *Member) outdated() (name string, linked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,20 +53,20 @@ func (p *Member) outdated() (name string, linked bool) {
 	return p.lastHello.Host + "/" + p.lastHello.Service, p.active != nil
 }
 
-// withholdExtensions takes them out of an encoded value.
+// withholdExtensions removes the extensions from an encoded collection value.
 func (l *Link) withholdExtensions(v *cache.Value) {
 	if v.Form != cache.FormCollection || !collection.HasExtensions(v.Bytes) {
 		return
 	}
 	basic, err := collection.WithoutExtensions(v.Bytes)
 	if err != nil {
-		return // the peer refuses it, too
+		return // the peer will reject the malformed value too
 	}
 	v.Bytes = basic
 	l.warnWithheld()
 }
 
-// warnWithheld logs once for each link.
+// warnWithheld logs, once per link, that extensions are being withheld from the peer.
 func (l *Link) warnWithheld() {
 	first := l.withheld.CompareAndSwap(false, true)
 	if first {
@@ -71,8 +75,10 @@ func (l *Link) warnWithheld() {
 	}
 }
 
-// HidesFromGet reports whether a get of the peer is answered as a miss. In a region that is not replicated
-// it would keep what is left of a value as if that were all.
+// HidesFromGet reports whether the peer's get of value v must be answered as a miss. This is the
+// case for a database that is withheld from the peer. It is also the case for a value with
+// extensions in a non-replicated region, where an old peer would cache the stripped value as if it
+// were complete.
 func (l *Link) HidesFromGet(r Region, v *cache.Value) bool {
 	return l.withholds(r) || (l.peerHello.Version < extensionVersion && !r.Mode().Replicated() && isExtended(v))
 }

@@ -13,7 +13,8 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A resumePoint says how far a node has read its peer's log.
+// A resumePoint is the content of a resume frame: whether a node has read its peer's log before,
+// and the last change that it applied.
 type resumePoint struct {
 	met  bool
 	read uint64
@@ -28,8 +29,9 @@ func (l *Link) resumePayload() []byte {
 	return b[:]
 }
 
-// pollResume turns the peer's resume, once received, into a cursor. A peer that wants no changes
-// gets no cursor, and so no gap either.
+// pollResume returns a log cursor at the position in the peer's resume frame, and appends the frame
+// that announces the position to buf. The cursor is nil if the resume frame has not arrived yet, or
+// if the peer does not want changes.
 func (w *Writer) pollResume(buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	select {
@@ -42,10 +44,12 @@ func (w *Writer) pollResume(buf []byte) (*changelog.Cursor, []byte) {
 	return nil, buf
 }
 
-// replayLimit is the size up to which a log that is still complete is sent whole to a peer
-// that has never read it, which spares that peer a gap.
+// replayLimit is the largest log, in bytes, that is sent in full to a peer that has never read it.
+// A replay saves that peer from handling a gap.
 const replayLimit = 1 << 20
 
+// openCursor decides where the peer starts reading the log. It resumes if the log still has the
+// peer's next change, replays a short log to a new peer, and otherwise sends a gap.
 func (w *Writer) openCursor(r resumePoint, buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	log := l.m.c.Log
@@ -61,17 +65,17 @@ func (w *Writer) openCursor(r resumePoint, buf []byte) (*changelog.Cursor, []byt
 		if cur, err := log.Cursor(from); err == nil {
 			l.m.counters.resumes.Add(1)
 			l.peer.ack(r.read)
-			// A changes frame without a record gives the peer its position. From now on it has
-			// met this node, and a broken link before the first change is not a gap.
+			// An empty changes frame confirms the position. The peer then counts as having read
+			// this log, so a link that breaks before the first change does not cause a gap.
 			return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameChanges, 8), r.read+1)
 		}
 	}
 	return w.sendGap(r.read+1, buf)
 }
 
-// replay sends the whole log to a peer that has never met this node, for the removals in it.
-// The peer must not take values from it: another member may have removed them since, and that
-// tombstone may be purged already. A sync brings the current elements.
+// replay starts sending the whole log to a peer that has never read it, so that the peer can apply
+// the removals. The peer must not take values from the replay: another member may have removed them
+// since, and that tombstone may already be purged. A sync delivers the current elements.
 func (w *Writer) replay(buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	next := l.m.c.Log.Next()
@@ -86,8 +90,8 @@ func (w *Writer) replay(buf []byte) (*changelog.Cursor, []byte) {
 	return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameReplay, 8), next)
 }
 
-// handleReplay handles the start of a replay: the peer's whole log follows, of which only
-// removals count up to the given number.
+// handleReplay handles a replay frame. The peer's whole log follows, and changes before the number
+// in the frame are applied only for their removals.
 func (l *Link) handleReplay(s *Payload) error {
 	next := s.Uint64()
 	if err := s.Err(); err != nil {
@@ -107,13 +111,13 @@ func (l *Link) handleReplay(s *Payload) error {
 	return nil
 }
 
-// sendGap gives up on changes that the peer has not read: it sends a gap, and a sync recovers the
-// values.
+// sendGap skips the changes from number from to the end of the log, and appends a gap frame to buf.
+// It returns a cursor at the end of the log. A sync later recovers the skipped values.
 func (w *Writer) sendGap(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	next := l.m.c.Log.Next()
 	cur, err := l.m.c.Log.Cursor(next)
-	for err != nil { // meanwhile the log has moved on by more than it holds
+	for err != nil { // The log has already dropped that position, so try again.
 		next = l.m.c.Log.Next()
 		cur, err = l.m.c.Log.Cursor(next)
 	}
@@ -122,8 +126,8 @@ func (w *Writer) sendGap(from uint64, buf []byte) (*changelog.Cursor, []byte) {
 	return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameGap, 8), next)
 }
 
-// nextRecords returns the next records. It appends their header and the region names that they need
-// to the head of the batch.
+// nextRecords returns the next log records to send. It appends their frame header, and any region
+// names that the peer does not know yet, to w.head.
 func (w *Writer) nextRecords() ([]byte, error) {
 	l := w.l
 	if w.cur == nil {
@@ -131,10 +135,13 @@ func (w *Writer) nextRecords() ([]byte, error) {
 		if w.cur == nil {
 			return nil, nil
 		}
-		w.priority.start(max(w.cur.Seq(), l.peer.lostTo())) // no value may be taken from a replay
+		// Start the priority lane after any replayed changes, because the peer must not take values
+		// from a replay.
+		w.priority.start(max(w.cur.Seq(), l.peer.lostTo()))
 	}
 	records, first, count, err := w.cur.Read()
 	if errors.Is(err, changelog.ErrGap) {
+		// The link was too slow, and the log has dropped changes that were not sent yet.
 		l.m.counters.fallen.Add(1)
 		w.cur, w.head = w.sendGap(w.cur.Seq(), w.head)
 		first, err = w.cur.Seq(), nil
@@ -143,6 +150,7 @@ func (w *Writer) nextRecords() ([]byte, error) {
 	if err != nil || count == 0 {
 		return nil, err
 	}
+	// Records refer to regions by number, so send new names first.
 	for more := l.m.c.Log.Names(w.names); len(more) > 0; {
 		p := binary.AppendUvarint(nil, uint64(w.names))
 		for len(more) > 0 && len(p) < maxNamesFrame {
@@ -152,6 +160,7 @@ func (w *Writer) nextRecords() ([]byte, error) {
 		}
 		w.head = AppendFrame(w.head, frameNames, p)
 	}
+	// Adapt the records to the peer's role and protocol version.
 	records = l.withholdOrdered(records)
 	if l.peerHello.Version < collectionVersion {
 		w.head, records = l.downgradeLog(w.head, records)
@@ -205,7 +214,8 @@ func (l *Link) region(n uint64) (Region, error) {
 	return b.Region, nil
 }
 
-// bind looks a peer's region up. Its Region is nil if this endpoint does not have it.
+// bind looks up a region by the name that a peer sent. The result's Region is nil if this endpoint
+// does not have the region.
 func (m *Mesh) bind(name string) boundRegion {
 	b := boundRegion{name: name, known: true}
 	if r, ok := m.c.Region(name); ok {
@@ -214,21 +224,24 @@ func (m *Mesh) bind(name string) boundRegion {
 	return b
 }
 
-// A changeBatch is a few changes of one frame that are applied together, so that their keys are
-// fetched into the CPU cache together (region.Region.Warm). Most of the cost of a change is
-// waiting for memory.
+// A changeBatch holds a few changes from one frame that are applied together, so that their keys
+// can be prefetched into the CPU cache in parallel (region.Region.Warm). Most of the cost of
+// applying a change is memory latency.
 type changeBatch struct {
 	n       int
 	changes [changeBatchSize]cache.Change
 	regions [changeBatchSize]Region
 	keys    [changeBatchSize]string
-	ahead   [changeBatchSize]bool // a placeholder: the change came in a priority frame
+	// the record is a placeholder for a change that arrived in a priority frame
+	ahead [changeBatchSize]bool
 }
 
-// changeBatchSize is the size of a batch: more keys than a processor fetches in parallel, and few
-// enough to fit its cache.
+// changeBatchSize is the capacity of a changeBatch: more keys than a processor fetches in parallel,
+// but few enough to fit in its cache.
 const changeBatchSize = 16
 
+// applyChanges handles a changes frame. The frame may repeat changes that were already applied, but
+// must not skip any.
 func (l *Link) applyChanges(s *Payload) error {
 	seq := s.Uint64()
 	p := l.peer
@@ -259,7 +272,8 @@ func (l *Link) applyRecords(seq uint64, records string) error {
 	return nil
 }
 
-// decode decodes the next changes, from number seq on, into the batch.
+// decode fills l.batch with the next changes from rest, the first of which has number seq. It
+// returns the remaining input and the next change number.
 func (l *Link) decode(rest string, seq uint64) (string, uint64, error) {
 	owner := cache.NodeID(l.peerHello.Node)
 	b := &l.batch
@@ -295,14 +309,15 @@ func (l *Link) applyBatch(seq uint64) error {
 		c, r := &b.changes[i], b.regions[i]
 		if seq <= p.received.Load() {
 			seq++
-			continue // received on the previous link
+			continue // already received on the previous link
 		}
-		// A change from the future is not counted as read, so it is sent again later.
+		// A change stamped too far in the future closes the link. It is not counted as read, so the
+		// peer sends it again later.
 		if err := l.VersionAhead(&c.Element, now); err != nil {
 			return err
 		}
-		// replayed is kept per peer, not per link: the rest of a replay may arrive on another
-		// link.
+		// Skip replayed changes in replicated regions. The replay position is stored per member,
+		// not per link, because the rest of a replay may arrive on another link.
 		counts := r == nil || seq >= p.replayed.Load() || !r.Mode().Replicated()
 		if counts && !b.ahead[i] {
 			if err := l.applyLogged(now, r, c); err != nil {
@@ -315,7 +330,8 @@ func (l *Link) applyBatch(seq uint64) error {
 		p.received.Store(seq)
 		seq++
 	}
-	clear(b.changes[:b.n]) // so that an idle link does not keep a frame in memory
+	// Clear the batch, so that an idle link does not keep a frame in memory.
+	clear(b.changes[:b.n])
 	clear(b.keys[:b.n])
 	return nil
 }
@@ -331,9 +347,10 @@ func (b *changeBatch) warm() {
 	}
 }
 
-// applyLogged applies a change in its place in the peer's log.
+// applyLogged applies a change that arrived in log order, as opposed to in a priority frame or a
+// sync.
 func (l *Link) applyLogged(now int64, r Region, c *cache.Change) error {
-	if changelog.IsMark(c) { // c582e3b has those of its ordered regions in this log
+	if changelog.IsMark(c) { // Release c582e3b writes the markers of its databases to this log.
 		return nil
 	}
 	err := l.apply(now, r, c, cache.FromLateral)
@@ -345,13 +362,14 @@ func (l *Link) applyLogged(now int64, r Region, c *cache.Change) error {
 
 func (p *Member) noteWritten(time uint64) { p.written.Store(max(p.written.Load(), time)) }
 
-// ApplySynced applies an element of a sync.
+// ApplySynced applies an element that was received in a sync.
 func (l *Link) ApplySynced(now int64, r Region, c *cache.Change) error {
 	return l.apply(now, r, c, cache.FromSync)
 }
 
-// apply hands a change to a region. A refused change is counted and does not end the link, unless
-// there is no memory for it: the peer must not take it for applied, and sends it again later.
+// apply passes a peer's change to region r, which is nil if this endpoint does not have the region.
+// A refused change is counted, and does not close the link. The exception is lack of memory, which
+// returns an error: the peer must not consider the change applied, and sends it again later.
 func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error {
 	if r == nil || !l.m.c.Receive {
 		l.m.counters.unapplied.Add(1)
@@ -364,12 +382,13 @@ func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error
 		l.lastAttr = r.Attributes()
 	}
 	e := &c.Element
-	if e.Stamp.IsZero() { // the region would take it for a local write
+	if e.Stamp.IsZero() { // The region would mistake a change without a stamp for a local write.
 		l.m.counters.unapplied.Add(1)
 		return nil
 	}
 	rep, err := r.Apply(now, cache.Command{Op: c.Op, Origin: o, Key: e.Key, Value: e.Value, Attr: e.Attr,
 		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed})
+	// The peer sent an element that was already removed here, so tell the peer to remove it too.
 	if !rep.Gone.IsZero() {
 		l.sendRemoval(r.Name(), e.Key, rep.Gone)
 	}
@@ -385,9 +404,9 @@ func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error
 	return nil
 }
 
-// handleGap handles changes that the peer's log no longer has and this node has not read. A sync
-// brings back values. Invalidated regions may be stale and are emptied. A node that does not
-// receive misses nothing.
+// handleGap handles a gap frame, which reports that the peer's log has dropped changes that this
+// node has not read. Invalidated regions may be stale and are emptied, and a sync recovers the
+// values of replicated regions. A node that does not receive changes has missed nothing.
 func (l *Link) handleGap(s *Payload) error {
 	next := s.Uint64()
 	if err := s.Err(); err != nil {
@@ -412,7 +431,8 @@ func (l *Link) handleGap(s *Payload) error {
 	return nil
 }
 
-// DropStale empties the invalidated regions, in which a removal may have been missed.
+// DropStale empties the invalidated regions, because they may have missed a removal. It returns the
+// number of elements dropped.
 func (m *Mesh) DropStale() (n int) {
 	for _, r := range m.c.Regions() {
 		if !r.Mode().Replicated() {

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// A link has two lanes. The ordered lane has the log, syncs and everything that must follow
-// them. When it has more than fragmentSize to send at once, its bytes travel in fragment frames,
-// and the frames of the urgent lane pass between these: heartbeats, acknowledgements, requests,
-// Raft's messages and the changes of session regions (priority.go).
+// A link has two lanes. The ordered lane carries the log, syncs, and everything that must stay in
+// order with them. When it has more than fragmentSize bytes to send at once, its bytes are split
+// into fragment frames. The frames of the urgent lane are sent between the fragments: heartbeats,
+// acknowledgements, requests, Raft messages and the changes of session regions (priority.go).
 
 // laneVersion is the first protocol version with fragment and priority frames.
 const laneVersion = 8
 
-// fragmentSize takes 10 ms at 100 Mbit/s.
+// fragmentSize is the largest payload of a fragment. Sending it takes 10 ms at 100 Mbit/s.
 const fragmentSize = 128 << 10
 
-// needsOrderedLane reports whether a queued frame has to use the ordered lane. Published messages
-// always do, because a small one must not overtake a large one.
+// needsOrderedLane reports whether a queued frame must use the ordered lane. Large frames must. So
+// must all published messages, because a small message must not overtake a large one.
 func needsOrderedLane(frame []byte) bool {
 	return len(frame) > fragmentSize || FrameType(frame[0]) == frameMessage
 }
@@ -47,7 +47,8 @@ func cutFront(to, from net.Buffers, n int) (front, rest net.Buffers) {
 	return to, from
 }
 
-// handleFragment adds bytes to the ordered lane and handles the frames that they complete.
+// handleFragment appends the payload of a fragment to the ordered lane's buffer, and handles every
+// frame that is complete as a result.
 func (l *Link) handleFragment(p []byte) error {
 	l.m.counters.fragmentBytesIn.Add(int64(len(p)))
 	l.fragmentHeard.Store(time.Now().UnixNano())
@@ -74,8 +75,9 @@ func (l *Link) handleFragment(p []byte) error {
 	return nil
 }
 
-// keepIncomplete returns rest, the start of a frame at the end of buf, in a buffer with room for
-// the next fragment. It grows by doubling, so a declared length alone allocates nothing.
+// keepIncomplete takes rest, an incomplete frame at the end of buf, and returns it at the start of
+// a buffer with space for the next fragment. The buffer grows by doubling, so a large declared
+// length alone causes no large allocation.
 func keepIncomplete(buf, rest []byte) []byte {
 	if len(rest) == 0 && cap(buf) > maxKeptBuffer {
 		return nil

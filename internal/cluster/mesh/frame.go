@@ -20,21 +20,24 @@ const Magic = netconn.Magic
 const (
 	maxHello       = 256 << 10               // 4,000 regions with names of 50 bytes
 	maxRow         = 1 << 20                 // 4,096 members of 250 bytes
-	maxControl     = 64 << 10                // acks, heartbeats, reasons
+	maxControl     = 64 << 10                // default limit, enough for acks, heartbeats and goaway reasons
 	MaxKeyFrame    = 72 << 10                // the longest key and region name
 	MaxDataFrame   = changelog.MaxRecord + 8 // one record of the largest value
-	MaxSketchFrame = 4 << 20                 // the largest sketch, or the hash of each element decoded of it
-	MaxListFrame   = 192 << 10               // the size at which a frame of keys is sent, plus the longest key
+	MaxSketchFrame = 4 << 20                 // the largest sketch, or the hashes of all elements decoded from it
+	MaxListFrame   = 192 << 10               // the size at which a frame of keys is flushed, plus the longest key
 	MaxNames       = 4096                    // regions per log
 	MaxReason      = 1 << 10                 // bytes of a peer's text that are logged or displayed
 
-	MaxName       = 255          // bytes of a name that identifies a member: it appears in logs, tables and every row
-	maxSiblings   = 64           // siblings per hello that health.Mesh looks for
-	maxNamesFrame = maxHello / 2 // the size at which a frame of names is sent: half of the limit
-	maxMessage    = 1<<20 + 16   // a message with its channel: a slow link can queue at least a few of them
+	// bytes in a host, service or endpoint name, which appears in logs, tables and every row
+	MaxName       = 255
+	maxSiblings   = 64           // sibling endpoints per hello that health.Mesh checks
+	maxNamesFrame = maxHello / 2 // the size at which a names frame is flushed: half of its limit
+	// a published message with its channel; small enough that a slow link can queue several
+	maxMessage = 1<<20 + 16
 )
 
-// A FrameType is the type of a frame. These are wire numbers: none is ever used for another frame.
+// A FrameType identifies the kind of a frame. The values are part of the wire format, and are never
+// reused.
 type FrameType byte
 
 const (
@@ -49,22 +52,23 @@ const (
 	frameGoaway      FrameType = 20 // the sender closes this link, with the reason
 	frameShares      FrameType = 21 // regions created since the hello (JSON)
 	frameMessage     FrameType = 36 // for clients that subscribe to a channel
-	frameReckon      FrameType = 37 // members that the sender waits for before it purges a tombstone
-	frameFront       FrameType = 38 // the sender's frontier, and what it knows of the others'
-	frameReplay      FrameType = 39 // the whole log follows; values come by a sync
+	frameReckon      FrameType = 37 // the member set that the sender waits for before it purges a tombstone
+	frameFront       FrameType = 38 // the sender's frontier, and how far all members have replicated
+	frameReplay      FrameType = 39 // the whole log follows, for its removals; values arrive by a sync
 	frameExact       FrameType = 42 // a message of an exact region, or a part of one
 	frameFragment    FrameType = 43 // bytes of the ordered lane
 	framePriority    FrameType = 44 // changes of session regions, ahead of their place in the log
-	framePriorityAck FrameType = 45 // how far these are applied
+	framePriorityAck FrameType = 45 // how far the priority frames are applied
 	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
-	frameHealth      FrameType = 47 // whether the sender waits for the receiver, and more (JSON)
+	frameHealth      FrameType = 47 // a healthReport (JSON)
 	frameLifeline    FrameType = 56 // opens a lifeline, in place of a hello (JSON)
 )
 
-// FrameElements is received by package repair. This package sends single elements in it too.
+// FrameElements carries elements outside the log. Package repair registers and receives it; this
+// package also uses it to send single elements.
 const FrameElements FrameType = 17
 
-// BatchFrameSize is the size at which a frame of keys or elements is sent.
+// BatchFrameSize is the size at which a frame of keys or elements is considered full and is sent.
 const BatchFrameSize = 64 << 10
 
 // linkFrames returns the frames that this package receives itself.
@@ -115,8 +119,9 @@ func AppendHeader(b []byte, t FrameType, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, byte(t)), uint32(n))
 }
 
-// read reads one frame into buf. The buffer grows as needed up to the limit of the
-// frame's type, and never beyond twice what has arrived.
+// read reads one frame into buf and returns its type and payload. It enforces the limit of the
+// frame's type. Beyond firstPiece, the buffer never grows to more than twice the bytes that have
+// arrived.
 func (ft *frameTable) read(r io.Reader, buf []byte) (FrameType, []byte, error) {
 	var head [HeaderSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

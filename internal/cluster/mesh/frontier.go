@@ -11,38 +11,43 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// A Clock gives the versions of a node's changes. *cache.Clock is one.
+// A Clock assigns the versions of a node's changes. *cache.Clock implements it.
 type Clock interface {
-	// Settled returns a time up to which every change that has a version is in the logs.
+	// Settled returns a version time up to which every change that was given a version has been
+	// appended to the logs.
 	Settled(nowMs int64) uint64
 	Observe(nowMs int64, s cache.Stamp) bool
 }
 
-// ClockGuard is how far the clocks of members may differ. Stable lags by that much, so that
-// writes a joining node made just before it was counted are not older than it.
+// ClockGuard is how far the clocks of members may differ. Mesh.Stable lags by this much, so that it
+// does not pass writes that a joining node made just before it became a member.
 const ClockGuard = 500 * time.Millisecond
 
-// errDead refuses an id that other members have reported as ended.
+// errDead refuses a member whose process has been reported as exited.
 var errDead = errors.New(deadReason + ", and removals are no longer kept for it: it joins again as a new one, but a host of an earlier version has to be restarted")
 
-// deadReason is the start of that text in every version, by which peers recognise it.
+// deadReason is the prefix of errDead's text. Peers recognize the refusal by it, so it is the same
+// in every release.
 const deadReason = "that incarnation was said to have ended"
 
-// frontierSendState is the frontier as a write loop last sent it to its peer.
+// frontierSendState records what a write loop has sent its peer about the frontier, and what is
+// waiting to be sent.
 type frontierSendState struct {
-	version        uint64 // of the member set
+	version        uint64 // version of the member set last sent
 	f              uint64
 	everywhere     uint64
-	pending        frontierSnapshot // it is sent once the peer has been sent the log before number at
-	at             uint64           // 0 before the first
+	pending        frontierSnapshot // sent once the peer has been sent all changes before number at
+	at             uint64           // 0 before the first snapshot
 	requestedRound uint64           // the last frontier round for which a sync was requested
 }
 
-// A frontierSnapshot is the state of this node at one moment.
+// A frontierSnapshot captures this node's frontier at one moment.
 type frontierSnapshot struct {
-	settled       uint64 // everything that it has written up to this time is in its log
+	settled uint64 // everything this node wrote up to this version time is in its log
+	// This node has the writes of all members up to time f, and all members have them up to time
+	// everywhere.
 	f, everywhere uint64
-	version       uint64 // of the member set over which those two were computed
+	version       uint64 // version of the member set over which f and everywhere were computed
 }
 
 // Stable returns the version time up to which every change is replicated to all members, or 0
@@ -51,12 +56,13 @@ func (m *Mesh) Stable() uint64 {
 	return Guarded(m.frontier.Stable())
 }
 
-// Direct is converge.Frontier.Direct.
+// Direct returns the part of the stable time that all members have reported to this node directly;
+// see converge.Frontier.Direct.
 func (m *Mesh) Direct() uint64 { return m.frontier.Direct() }
 
-// Had reports whether a change with this version has been on this node: if its element is
-// missing, it was removed or evicted. For writers that this node was never linked with, that
-// is known only up to the frontier.
+// Had reports whether the change with stamp s has already reached this node. If so, and its element
+// is missing, the element was removed or evicted. For writers that this node was never linked with,
+// this is known only up to the frontier.
 func (m *Mesh) Had(s cache.Stamp) bool {
 	f, _ := m.frontier.F()
 	if s.Node == m.c.Node || s.Time <= Guarded(f) {
@@ -81,11 +87,11 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 // Single reports whether this node is the only member and no other is expected.
 func (m *Mesh) Single() bool { return m.frontier.Alone() && !m.repairs.ExpectsFiles() }
 
-// Plain reports whether a linked peer supports neither collections nor lifetimes apart from
-// the value.
+// Plain reports whether any linked peer is too old to support collections and TTLs that change
+// separately from the value.
 func (m *Mesh) Plain() bool { return m.legacyLinks.Load() > 0 }
 
-// Guarded returns a version time less ClockGuard.
+// Guarded returns the version time t minus ClockGuard, or 0 if t is smaller than that.
 func Guarded(t uint64) uint64 {
 	if lag := cache.StampAt(ClockGuard.Milliseconds(), 0).Time; t > lag {
 		return t - lag
@@ -93,7 +99,8 @@ func Guarded(t uint64) uint64 {
 	return 0
 }
 
-// addToFrontier makes a link's peer a member before anything is sent to it.
+// addToFrontier adds the link's peer to the frontier's member set. It must be called before
+// anything is sent on the link. It returns errDead if the peer's process is known to have exited.
 func (m *Mesh) addToFrontier(l *Link) error {
 	if l.isCounted() && !m.frontier.Linked(cache.NodeID(l.peerHello.ID), l.peerHello.Receive) {
 		return errDead
@@ -101,9 +108,10 @@ func (m *Mesh) addToFrontier(l *Link) error {
 	return nil
 }
 
-// appendFrontier appends the frontier for the peer. It is queued behind the changes and everything else
-// that was read from memory before, so a peer that receives F has received all data older than
-// F.
+// appendFrontier appends a front frame if one is due, preceded by the member set if that has
+// changed. nextRead is the first change that the peer has not been sent. The frame follows the
+// changes and all other data read from memory earlier, so a peer that receives F has received all
+// data older than F.
 func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	l := w.l
 	if !l.frontDue.Swap(false) {
@@ -114,8 +122,11 @@ func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	due := w.dueFrontier(frontierSnapshot{f: frontier, everywhere: everywhere, version: version}, nextRead)
 	switch {
 	case due.version != version:
+		// No snapshot for the current member set is due yet, so report no frontier.
 		frontier, everywhere = 0, 0
 	case l.Out.hasUnsentData():
+		// Data read from memory is still queued. Repeat the previous values, so that F does not
+		// overtake that data.
 		frontier, everywhere = t.f, t.everywhere
 	default:
 		frontier, everywhere = due.f, due.everywhere
@@ -131,8 +142,9 @@ func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	return binary.BigEndian.AppendUint64(buf, everywhere)
 }
 
-// dueFrontier returns the latest front of which the peer has been sent all earlier changes, or zero if that is no news.
-// F must not overtake them either: one may prolong a value that F shows as removed.
+// dueFrontier returns the latest snapshot for which the peer has been sent all earlier changes, or
+// a zero snapshot if there is nothing new. F must not overtake those changes, because one of them
+// may extend the TTL of a value that F implies was removed.
 func (w *Writer) dueFrontier(present frontierSnapshot, nextRead uint64) (due frontierSnapshot) {
 	l, s := w.l, &w.frontierState
 	if l.m.c.Clock == nil || !l.peerHello.Receive {
@@ -162,7 +174,7 @@ func appendMemberSet(buf []byte, set []converge.Member) []byte {
 	return AppendFrame(buf, frameReckon, p)
 }
 
-// handleFrontier handles the peer's frontier.
+// handleFrontier handles a front frame, which carries the peer's frontier.
 func (l *Link) handleFrontier(s *Payload) error {
 	t, f, everywhere := s.Uint64(), s.Uint64(), s.Uint64()
 	if err := s.Err(); err != nil {
@@ -170,21 +182,25 @@ func (l *Link) handleFrontier(s *Payload) error {
 	}
 	now := l.m.c.Now().UnixMilli()
 	if l.m.beyondSkew(cache.Stamp{Time: max(t, f, everywhere)}.UnixMilli() - now) {
-		return nil // a stable time in the future would purge new tombstones; heartbeat checks the skew
+		// Ignore times in the future, which would purge new tombstones. handleHeartbeat deals with
+		// the skew itself.
+		return nil
 	}
 	l.m.frontier.Told(l.peer.id, f, everywhere)
 	if t != 0 && l.m.c.Clock != nil {
 		l.m.c.Clock.Observe(now, cache.Stamp{Time: t})
 		l.m.frontier.Heard(l.peer.id, t)
 	}
-	if s, ok := l.m.c.Directory.(*OutageTracker); ok && t != 0 { // the first on a link follows everything that the peer's log had for this node
+	// The first nonzero time on a link follows all changes that the peer had logged for this node,
+	// so an outage is over.
+	if s, ok := l.m.c.Directory.(*OutageTracker); ok && t != 0 {
 		s.caughtUp(l.peer.id)
 	}
 	return nil
 }
 
-// hasNeverLinkedMember reports whether other members know a member that this node never had a link
-// with.
+// hasNeverLinkedMember reports whether the member set includes a live member that this node has
+// never been linked with.
 func (m *Mesh) hasNeverLinkedMember() bool {
 	set, _, _, _ := m.frontier.Set()
 	for _, o := range set {
@@ -199,8 +215,8 @@ func (m *Mesh) hasNeverLinkedMember() bool {
 	return false
 }
 
-// firstUnmetPeer returns an expected peer that never had a link, or nil. A peer is expected if it has a
-// configured address or discovery reports it.
+// firstUnmetPeer returns an expected peer that has never been linked, or nil. A peer is expected if
+// its address is configured or discovery reports it.
 func (m *Mesh) firstUnmetPeer() *Peer {
 	for _, p := range m.c.Directory.Peers() {
 		if p.ID == 0 || (!m.frontier.Counts(p.ID) && m.isCounted(m.memberList.Find(p.ID))) {
@@ -210,8 +226,9 @@ func (m *Mesh) firstUnmetPeer() *Peer {
 	return nil
 }
 
-// awaitUnmet makes the frontier wait for expected peers. Every link calls it with each of its
-// heartbeats; it runs at most twice per heartbeat interval.
+// awaitUnmet keeps the stable time from advancing while an expected peer has never been linked, or
+// a member may still return with its files. Every link calls it with each heartbeat, so it limits
+// itself to two runs per heartbeat interval.
 func (m *Mesh) awaitUnmet() {
 	last, now := m.unmetCheckedAt.Load(), int64(m.Age())
 	if last != 0 && now-last < int64(m.c.Heartbeat/2) || !m.unmetCheckedAt.CompareAndSwap(last, max(now, 1)) {
@@ -221,7 +238,8 @@ func (m *Mesh) awaitUnmet() {
 	m.apart.Store(m.hasNeverLinkedMember())
 }
 
-// requestRoundIfNeeded requests a round of syncs if the frontier waits for one.
+// requestRoundIfNeeded requests a sync round with the peer if the frontier cannot advance without
+// one.
 func (w *Writer) requestRoundIfNeeded() {
 	l := w.l
 	l.m.awaitUnmet()
@@ -235,8 +253,8 @@ func (w *Writer) requestRoundIfNeeded() {
 // Apart reports whether there is a member that this node was never linked with.
 func (m *Mesh) Apart() bool { return m.apart.Load() }
 
-// SentMemberSet reports whether the peer has been sent the current set of members that this
-// node counts. If not, it schedules that.
+// SentMemberSet reports whether the peer has been sent this node's current member set. If not, it
+// schedules the set to be sent.
 func (w *Writer) SentMemberSet() bool {
 	l := w.l
 	if _, version := l.m.frontier.F(); w.frontierState.version == version {

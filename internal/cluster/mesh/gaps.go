@@ -2,18 +2,21 @@
 
 package mesh
 
-// A gapRecord is what this node has skipped of a peer's log.
+// A gapRecord tracks the gaps in this node's reading of a peer's log.
 type gapRecord struct {
 	count uint64
 	to    uint64 // the first change after the last gap
-	round uint64 // of ours that repairs it
+	round uint64 // the number of this node's sync round that repairs the last gap
 }
 
+// isIntactLocked reports whether every gap in the peer's log has been repaired by a sync round of
+// either side.
 func (p *Member) isIntactLocked() bool {
 	return p.gap.count == 0 || p.rounds.done >= p.gap.round || p.rounds.through >= p.gap.to
 }
 
-// noteGap is called before the changes up to next count as received.
+// noteGap records that the peer's changes before number next were skipped. It must be called before
+// those changes are counted as received.
 func (l *Link) noteGap(next uint64) {
 	p := l.peer
 	l.m.repairs.Follow(p)

@@ -12,15 +12,16 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A Share is a region to hand over before a node shuts down.
+// A Share is a region that a node hands over to its peers before it shuts down. The caller sets
+// Region and Want, and Handover fills in the other fields.
 type Share struct {
 	Region string
-	Want   cache.Acks // a number above 1 asks for that many successors, as far as there are any
+	Want   cache.Acks // a number above 1 asks for that many successors, or as many as exist
 
-	Last    bool   // no member is left that could take it
-	Held    int    // how many peers hold all of it
-	Lacking string // a member that does not
-	Changes uint64 // changes of this node that fewer peers than wanted have acknowledged, as far as the log still has them
+	Last    bool   // no remaining member could take over the region
+	Held    int    // number of staying peers that hold all of the region
+	Lacking string // name of a member that does not hold all of the region
+	Changes uint64 // changes still in this node's log that too few peers have acknowledged
 }
 
 // handoverTick is how often a handover checks its progress.
@@ -28,18 +29,21 @@ const handoverTick = 5 * time.Millisecond
 
 // A handover is the state of one call of Handover or AwaitSuccessors.
 type handover struct {
-	s      *Supervisor
-	began  time.Time // when the node first said that it stops
-	ask    uint64    // the Ask with which it said so
-	last   uint64    // the last change to hand over
+	s     *Supervisor
+	began time.Time // when the node first announced its shutdown
+	ask   uint64    // the healthReport.Ask number of that announcement
+	last  uint64    // the last change to hand over
+	// rounds holds the number of the sync round that was requested on each link.
 	rounds map[*Link]uint64
 
-	stalled    bool // only members without a link are waited for, so what arrives is no progress
+	// only unlinked members are awaited, so traffic on the links does not count as progress
+	stalled    bool
 	progress   uint64
 	progressAt time.Time
 }
 
-// beginHandover tells the peers that this node stops, so that they do not count on its copy.
+// beginHandover announces to the peers that this node is shutting down, so that they stop relying
+// on its replica.
 func (s *Supervisor) beginHandover() *handover {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,8 +55,9 @@ func (s *Supervisor) beginHandover() *handover {
 	return &handover{s: s, began: s.stopping, ask: s.stopAsk, last: s.c.logged(), rounds: map[*Link]uint64{}, progressAt: time.Now()}
 }
 
-// AwaitSuccessors returns when each region is loaded at a peer that stays, or is being loaded by
-// none. Clients may go on writing meanwhile. It gives up after patience without progress.
+// AwaitSuccessors waits until each region is either loaded on a peer that is staying, or not being
+// loaded by any peer. Clients may keep writing meanwhile. It gives up after maxWait without
+// progress.
 func (s *Supervisor) AwaitSuccessors(ctx context.Context, shares []Share, maxWait time.Duration) {
 	h := s.beginHandover()
 	loading := func(share Share) bool {
@@ -64,9 +69,10 @@ func (s *Supervisor) AwaitSuccessors(ctx context.Context, shares []Share, maxWai
 	}
 }
 
-// Handover returns when a peer that stays holds everything that this node had of the regions
-// when it was called. It returns the regions for which that is not so: at once if no such member
-// is known, otherwise after patience without progress, or when ctx ends.
+// Handover waits until, for each share, a peer that is staying holds everything that this node had
+// when Handover was called. It returns the shares that were not handed over. It gives up
+// immediately if no member could take them, and otherwise after maxWait without progress, or when
+// ctx is done.
 func (s *Supervisor) Handover(ctx context.Context, shares []Share, maxWait time.Duration) (left []Share) {
 	h := s.beginHandover()
 	for {
@@ -86,7 +92,8 @@ func (s *Supervisor) Handover(ctx context.Context, shares []Share, maxWait time.
 	}
 }
 
-// wait pauses for a tick, and reports whether to go on.
+// wait sleeps for one tick. It returns false if there has been no progress for maxWait, or if ctx
+// is done.
 func (h *handover) wait(ctx context.Context, maxWait time.Duration) bool {
 	progress := h.s.SyncProgress()
 	for _, p := range h.s.memberList.All() {
@@ -103,14 +110,19 @@ func (h *handover) wait(ctx context.Context, maxWait time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// check fills in the state of a share. hope reports whether waiting can help.
+// check fills in the result fields of a share. done reports whether the share needs no further
+// handover, and hope whether waiting longer can help.
 func (h *handover) check(s *Share) (done, hope bool) {
 	if h.last == 0 && h.s.c.Receive && !h.s.IsFilled(s.Region) {
-		return true, false // it has only a part of what others have
+		// This node has written nothing and was still loading, so it has only part of what other
+		// members have.
+		return true, false
 	}
+	// The replicator, not the mesh, hands over a database.
 	if h.s.IsLeftToReplicator(s.Region) && h.s.memberList.Replicas(s.Region) > 0 {
 		return true, false
 	}
+	// Count the peers that hold everything and are staying.
 	links := h.successors(s.Region)
 	unlinked := h.unlinkedCandidates(s)
 	for _, l := range links {
@@ -125,6 +137,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 	if s.Held >= need {
 		return true, false
 	}
+	// Too few peers hold the region. Describe what is missing, for the caller's report.
 	s.Changes = h.s.unacked(s.Region, links, need)
 	if len(unlinked) > 0 {
 		s.Lacking = cmp.Or(s.Lacking, unlinked[0])
@@ -134,7 +147,7 @@ func (h *handover) check(s *Share) (done, hope bool) {
 	return false, members > 0
 }
 
-// successors returns the links to the peers that replicate a region and do not stop.
+// successors returns the links to the peers that replicate a region and are not shutting down.
 func (h *handover) successors(region string) []*Link {
 	links, _ := h.s.memberList.ReplicaLinks(region)
 	return slices.DeleteFunc(links, func(l *Link) bool {
@@ -144,8 +157,9 @@ func (h *handover) successors(region string) []*Link {
 	})
 }
 
-// isStaying reports whether a peer has learned that this node stops while it did not stop itself. Of
-// two nodes that stop at the same moment, each would otherwise count on the other.
+// isStaying reports whether the peer has confirmed this node's shutdown announcement while not
+// shutting down itself. Without the confirmation, two nodes that stop at the same moment could each
+// rely on the other.
 func (h *handover) isStaying(l *Link) bool {
 	l.peer.mu.Lock()
 	defer l.peer.mu.Unlock()
@@ -153,23 +167,27 @@ func (h *handover) isStaying(l *Link) bool {
 	return l.peerHello.Version < HealthVersion || in.Confirmed >= h.ask && !in.Stopping
 }
 
-// holdsShare reports whether a peer has all of a share.
+// holdsShare reports whether the peer has all of this node's data for the share's region. The first
+// call for a link may request a sync round.
 func (h *handover) holdsShare(l *Link, s *Share) bool {
 	p := l.peer
 	p.mu.Lock()
 	hasCopy, hasLog := p.hasCopyLocked(s.Region), p.hasAppliedLocked(h.last)
 	p.mu.Unlock()
-	if !h.s.c.Receive { // it holds only its own changes, and syncs with no peer
+	// A send-only node holds only its own changes, and does not sync with peers.
+	if !h.s.c.Receive {
 		return hasLog
 	}
-	// A comparison also covers what only this node has received from a writer that has ended.
+	// Require a sync round, because the log does not cover data that only this node received from a
+	// writer that has since exited.
 	if h.rounds[l] == 0 {
 		h.rounds[l] = l.RequestRound()
 	}
 	return hasCopy && p.SyncedRegion(s.Region) >= h.rounds[l]
 }
 
-// unlinkedCandidates names the members without a link that may still take a share over.
+// unlinkedCandidates returns the names of members without a link that may still take over the
+// share.
 func (h *handover) unlinkedCandidates(s *Share) (names []string) {
 	for _, member := range h.s.c.Directory.Peers() {
 		if member.ID == 0 || member.ID == h.s.memberList.self() || !member.Receive {
@@ -182,7 +200,8 @@ func (h *handover) unlinkedCandidates(s *Share) (names []string) {
 	return names
 }
 
-// isWorthAwaiting reports whether a member that has not ended is worth waiting for.
+// isWorthAwaiting reports whether the handover should wait for member p to link. p is not known to
+// have exited, and stale is its Peer.Stale flag.
 func (h *handover) isWorthAwaiting(p *Member, s *Share, stale bool) bool {
 	heir := h.mayLackThirdPartyChanges(p)
 	p.mu.Lock()
@@ -190,7 +209,7 @@ func (h *handover) isWorthAwaiting(p *Member, s *Share, stale bool) bool {
 	switch {
 	case p.active != nil, p.left, p.health.in.Stopping:
 		return false
-	case p.lastHello.ID == 0: // it may be starting
+	case p.lastHello.ID == 0: // The member was never linked, and may be starting.
 		return !h.s.IsReleased(s.Region) && (!stale || s.Want != cache.NoAcks)
 	case !p.replicatesLocked(s.Region):
 		return false
@@ -198,8 +217,9 @@ func (h *handover) isWorthAwaiting(p *Member, s *Share, stale bool) bool {
 	return s.Want != cache.NoAcks || heir || !p.hasCopyLocked(s.Region) || !p.hasAppliedLocked(h.last)
 }
 
-// mayLackThirdPartyChanges reports whether this node may hold changes of a third one that a peer lacks: the third
-// has still been linked when the peer may have been cut off already.
+// mayLackThirdPartyChanges reports whether this node may hold changes from a third member that p is
+// missing. That is possible if the third member was still linked here when p may already have been
+// disconnected.
 func (h *handover) mayLackThirdPartyChanges(p *Member) bool {
 	p.mu.Lock()
 	cutOff := p.lostAt.Add(-h.s.c.LinkTimeout)
@@ -211,7 +231,9 @@ func (h *handover) mayLackThirdPartyChanges(p *Member) bool {
 	})
 }
 
-// crashedSuccessor names a successor that has ended without a goodbye during the handover, or returns "".
+// crashedSuccessor returns the name of a replica of the region that disconnected during the
+// handover, without announcing a shutdown and before it had loaded the region. It returns "" if
+// there is none.
 func (h *handover) crashedSuccessor(region string) string {
 	for _, p := range h.s.memberList.All() {
 		p.mu.Lock()
@@ -232,9 +254,9 @@ func (p *Member) HasCopy(region string) bool {
 	return p.hasCopyLocked(region)
 }
 
-// SyncProgress returns a number that changes while this node or, as it stops, a peer receives
-// elements. What is merely sent does not count, because it may never arrive; except where the
-// peer is too old to report.
+// SyncProgress returns a number that changes while elements are being received, either by this node
+// or, during this node's shutdown, by a peer. Data that was merely sent does not count, because it
+// may never arrive. The exception is a peer too old to report its progress.
 func (s *Supervisor) SyncProgress() uint64 {
 	progress := s.copied()
 	_, sent := s.repairs.Transferred()

@@ -13,62 +13,63 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// maxHalfOpen bounds the connections that have not sent a hello. Beyond it the oldest is
-// closed: a working peer sends its hello within a round trip, so a client that opens
-// connections and sends nothing loses its own first.
+// maxHalfOpen bounds the accepted connections that have not sent a hello yet. Beyond the limit, the
+// oldest is closed. A working peer sends its hello within a round trip, so a client that opens idle
+// connections loses its own connections first.
 const maxHalfOpen = 256
 
-// maxHalfOpenPerAddr is that bound per address: beyond it the oldest connection of the same address is
-// closed, so that one host cannot displace others. It allows dozens of nodes to start on one
-// host at once.
+// maxHalfOpenPerAddr bounds the connections without a hello from one address. Beyond the limit,
+// that address's oldest connection is closed, so that one host cannot displace others. The limit
+// lets dozens of nodes start on one host at once.
 const maxHalfOpenPerAddr = 64
 
-// errTooManyHalfOpen ends a connection that was closed in favour of a newer one.
+// errTooManyHalfOpen is the error for a connection that was closed to make space for a newer one.
 var errTooManyHalfOpen = errors.New("too many connections are opened without a hello; the oldest make room")
 
 // Limits on TLS handshakes. One costs the listener about half a millisecond of CPU, whether or
 // not the client is a member.
 const (
-	// maxHandshakes is how many one address may start at once, as many as it may have open
-	// (maxHalfOpenPerAddr). Successful ones do not count, so members never reach the limit, however
-	// many start on one host.
+	// maxHandshakes is the burst of handshakes that one address may start, equal to the number of
+	// half-open connections it may have. Successful handshakes do not count, so members never reach
+	// the limit, however many start on one host.
 	maxHandshakes = maxHalfOpenPerAddr
-	// handshakeRate is how many more one address may start per second: one percent of a core.
-	// A node that is refused dials every two seconds.
+	// handshakeRate is the sustained rate per address, in handshakes per second, which costs one
+	// percent of a core. A refused node redials only every two seconds.
 	handshakeRate = 16
-	// maxUnknown and unknownRate are the same limits for all addresses together that have
-	// never authenticated: a flood from a whole network costs at most about six percent of a
-	// core.
+	// maxUnknown and unknownRate are the burst and the rate shared by all addresses that have never
+	// authenticated. They limit a flood from a whole network to about six percent of a core.
 	maxUnknown  = 256
 	unknownRate = 128
-	// maxHandshakeSources bounds the addresses that are remembered, to some 100 KiB.
+	// maxHandshakeSources bounds the addresses that are remembered, which limits their memory to
+	// about 100 KiB.
 	maxHandshakeSources = 1024
 )
 
-// Refusals of further handshakes.
+// These errors refuse a handshake that exceeds the per-address limit or the shared limit.
 var (
 	errHandshakeRate  = errors.New("it opens connections faster than it authenticates: 64 handshakes at once and 16 a second are accepted from one address; a peer needs the cluster's secret")
 	errHandshakeFlood = errors.New("too many addresses that have never authenticated open connections at once, so it has to wait; a peer is dialled from here all the same")
 )
 
-// handshakeLimiter limits the TLS handshakes per address. The zero value is ready.
+// A handshakeLimiter limits the rate of TLS handshakes per address. The zero value is ready to use.
 type handshakeLimiter struct {
 	mu      sync.Mutex // guards what follows
 	sources map[netip.Addr]*handshakeSource
 	unknown *rate.Limiter
-	latest  time.Time // of begin; a limiter that is given an earlier time would refill twice
+	// latest time passed to begin; giving a rate.Limiter an earlier time would add tokens twice
+	latest time.Time
 }
 
-// A handshakeSource is the record of an address.
+// A handshakeSource holds the rate limit state of one remote address.
 type handshakeSource struct {
 	limit  *rate.Limiter
-	at     time.Time // of its last handshake
-	proven bool      // a member has authenticated from there
+	at     time.Time // when the address last started a handshake
+	proven bool      // a member has authenticated from this address
 }
 
-// begin admits a handshake from an address, or returns why not. The caller calls proven after
-// a successful authentication, which takes the handshake off the limits. Clients on the same
-// host are not limited: they can use up its CPU without handshakes.
+// begin admits a handshake from address a, or returns an error if a limit is exceeded. After a
+// successful authentication the caller calls proven, which refunds the handshake to the limits.
+// Loopback clients are not limited, since they can use up this host's CPU without handshakes.
 func (h *handshakeLimiter) begin(a netip.Addr, now time.Time) (proven func(), err error) {
 	if a.IsLoopback() {
 		return func() {}, nil
@@ -87,21 +88,26 @@ func (h *handshakeLimiter) begin(a netip.Addr, now time.Time) (proven func(), er
 	case !known && !h.unknown.AllowN(h.latest, 1):
 		return nil, errHandshakeFlood
 	}
+	// The record may have been evicted by the time the callback runs, so the callback looks it up
+	// again.
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		d := h.sourceLocked(a)
 		d.proven = true
-		d.limit.AllowN(h.latest, -1) // returns the token, which a used Reservation cannot
+		// Refund the token with a negative count, because a rate.Reservation that was used cannot
+		// be cancelled.
+		d.limit.AllowN(h.latest, -1)
 		if !known {
 			h.unknown.AllowN(h.latest, -1)
 		}
 	}, nil
 }
 
-// sourceLocked finds or creates the record of an address. When the table is full it drops an
-// address that has never authenticated, the least recently used first; the limit on unknown
-// addresses bounds what such an address gains by being dropped.
+// sourceLocked returns the record of an address, creating it if needed. If the table is full, it
+// evicts the least recently used record, preferring addresses that have never authenticated. An
+// evicted address gets a fresh limit, but the shared limit on unknown addresses bounds what it
+// gains.
 func (h *handshakeLimiter) sourceLocked(a netip.Addr) *handshakeSource {
 	if d := h.sources[a]; d != nil {
 		return d
@@ -127,8 +133,8 @@ func (h *handshakeLimiter) sourceLocked(a netip.Addr) *handshakeSource {
 // accessDeniedAlert is the TLS alert access_denied (RFC 8446, section 6).
 var accessDeniedAlert = [...]byte{21, 3, 3, 0, 2, 2, 49}
 
-// denyHandshake refuses a handshake before any cryptographic work. The input is read to its end,
-// because closing at once would discard the alert.
+// denyHandshake refuses a TLS handshake without any cryptographic work. It then drains the input,
+// because closing with unread data would discard the alert.
 func denyHandshake(conn net.Conn) {
 	conn.SetDeadline(time.Now().Add(goawayTimeout))
 	conn.Write(accessDeniedAlert[:])

@@ -9,31 +9,35 @@ import (
 	"lateral/cache"
 )
 
-// HealthVersion is the first protocol version with loaded and health frames. An older peer
-// counts as loaded, and is never excluded, because it would not hold its clients back.
+// HealthVersion is the first protocol version with loaded and health frames. An older peer counts
+// as loaded. It is never excluded, because it would not block its clients.
 const HealthVersion = 8
 
-// A healthReport is the payload of a health frame. It replaces the previous one.
+// A healthReport is the payload of a health frame. Each report replaces the previous one.
 type healthReport struct {
 	// Excluded says why the sender's writes do not wait for the receiver; "" if they do.
 	Excluded string `json:"excluded,omitempty"`
-	// Overruled rejects the receiver's exclusion of the sender: the receiver is the sick one.
+	// Overruled rejects the receiver's exclusion of the sender, and means that the receiver is the
+	// unhealthy node.
 	Overruled bool `json:"overruled,omitempty"`
-	// Others counts the sender's other peers that keep up. It is set while one excludes the other.
+	// Others is the number of the sender's other peers that keep up. It is set only while either
+	// side excludes the other.
 	Others int  `json:"others,omitempty"`
-	Paused bool `json:"paused,omitempty"` // the sender's process stood still within repeatWindow
-	// Deaf says that heartbeats of the receiver failed to arrive within repeatWindow. It is set
-	// while one excludes the other.
+	Paused bool `json:"paused,omitempty"` // the sender's process was paused within the last repeatWindow
+	// Deaf reports that the sender missed heartbeats from the receiver within the last
+	// repeatWindow. It is set only while either side excludes the other.
 	Deaf     bool `json:"deaf,omitempty"`
 	Stopping bool `json:"stopping,omitempty"`
-	// A larger Ask requests Confirmed with that number, once the receiver of that has the changes
-	// that were logged before.
+	// The sender increases Ask to request a confirmation. The peer returns the same number in
+	// Confirmed once the sender has acknowledged every change that the peer had logged when the Ask
+	// arrived.
 	Ask       uint64 `json:"ask,omitempty"`
 	Confirmed uint64 `json:"confirmed,omitempty"`
-	// A larger Ping requests Pong with that number at once.
+	// The sender increases Ping to request an immediate reply, with the same number in Pong.
 	Ping uint64 `json:"ping,omitempty"`
 	Pong uint64 `json:"pong,omitempty"`
-	// Copied grows while the sender receives elements. It is sent to a peer that stops.
+	// Copied grows while the sender receives elements. It is sent to a peer that is shutting down,
+	// to show the progress of its handover.
 	Copied uint64 `json:"copied,omitempty"`
 	Memory Memory `json:"memory,omitzero"`
 }
@@ -44,32 +48,36 @@ type loadedRegion struct {
 	Empty bool   `json:"empty,omitempty"`
 }
 
-// peerHealth is what decides whether writes wait for a peer. It outlasts links, and is guarded
-// by peer.mu.
+// peerHealth holds the state that decides whether writes wait for a peer. It survives reconnects,
+// and is guarded by Member.mu.
 type peerHealth struct {
+	// in is the last report received from the peer, and out is the current report for the peer.
 	in, out  healthReport
 	reported time.Time // when in arrived
-	unsent   bool      // out was changed outside of a review
-	// loaded has the regions of which the peer has a full copy, each with the first of our rounds
-	// that began after that.
-	loaded       map[string]uint64
-	exclusion    exclusion
-	verdict      exclusionVerdict // on in.Excluded
-	refused      bool             // its refusal has been logged; see reconcileRefusalLocked
-	pending      uint64           // the end of our log when the peer last had caught up
+	unsent   bool      // out was changed outside a reconcile pass, and has yet to be sent
+	// loaded maps each region of which the peer has a full copy to the first of this node's sync
+	// rounds that compares against that full copy.
+	loaded    map[string]uint64
+	exclusion exclusion
+	verdict   exclusionVerdict // this node's response to in.Excluded
+	// the peer was logged as too old for databases; see reconcileRefusalLocked
+	refused      bool
+	pending      uint64 // the end of our log at pendingAt, when the peer had last caught up
 	pendingAt    time.Time
 	confirmation confirmationWait
 	evidence     linkEvidence
-	asked        uint64    // the last Ask of the peer
-	askedAt      uint64    // the last change of our log when it arrived
-	frames       uint64    // link.framesIn at the last review
-	heard        time.Time // when that last changed
+	asked        uint64    // the highest Ask received from the peer
+	askedAt      uint64    // the end of our log when that Ask arrived
+	frames       uint64    // Link.framesIn at the last reconcile pass
+	heard        time.Time // when frames last changed
 	deaf         time.Time // when a heartbeat was last overdue
-	failed       int       // links in a row that broke before they had proven to work
+	// consecutive links that broke without having proven to work; see Link.isProven
+	failed int
 }
 
-// appendHealth appends the regions that are newly loaded and the report. The regions come first,
-// so that the peer waits for this node before it confirms an Ask.
+// appendHealth appends a loaded frame for newly loaded regions, followed by the health frame. The
+// regions come first, so that the peer's writes already wait for this node when the peer confirms
+// an Ask.
 func (w *Writer) appendHealth(buf []byte) []byte {
 	l := w.l
 	if l.peerHello.Version < HealthVersion {
@@ -81,6 +89,8 @@ func (w *Writer) appendHealth(buf []byte) []byte {
 	return appendJSON(w.appendLoaded(buf), frameHealth, r)
 }
 
+// appendLoaded appends loaded frames for the filled regions that the peer has not been told about.
+// The first call on a link sends a frame even if there are none.
 func (w *Writer) appendLoaded(buf []byte) []byte {
 	l := w.l
 	first := w.loaded == nil
@@ -106,7 +116,8 @@ func (w *Writer) appendLoaded(buf []byte) []byte {
 	return appendJSON(buf, frameLoaded, list)
 }
 
-// handleLoaded records the regions of which the peer has a full copy.
+// handleLoaded records the regions of which the peer has a full copy, and requests a sync round if
+// this node still needs their data.
 func (l *Link) handleLoaded(s *Payload) error {
 	var list []loadedRegion
 	if err := s.JSON(&list); err != nil {
@@ -128,12 +139,13 @@ func (l *Link) handleLoaded(s *Payload) error {
 	return nil
 }
 
-// learnLoaded adds to the peer's loaded regions. repeated says that the link has brought such a list before. They are
-// late if a round that has begun may have met an incomplete copy.
+// learnLoaded adds list to the peer's loaded regions. repeated is true if this link has delivered a
+// loaded frame before. The result is true if a sync round may already have run against the peer's
+// incomplete copy, so that another round is needed.
 func (p *Member) learnLoaded(list []loadedRegion, repeated bool) (late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late = repeated || p.rounds.done > 0 // a link that resumes begins no round by itself
+	late = repeated || p.rounds.done > 0 // a resumed link does not start a round automatically
 	h := &p.health
 	if h.loaded == nil {
 		h.loaded = map[string]uint64{}
@@ -179,12 +191,14 @@ func (l *Link) handleHealth(s *Payload) error {
 		l.m.c.MemoryChanged()
 	}
 	if donorChanged {
-		l.m.memberList.WakeSyncs() // a fill prefers a peer that has not stood still
+		l.m.memberList.WakeSyncs() // a loading region prefers to sync from a peer that was not paused
 	}
 	return nil
 }
 
-// noteSilenceLocked records at each review whether anything has arrived from the peer.
+// noteSilenceLocked runs in each reconcile pass, and records whether a heartbeat from the peer is
+// overdue. watched is false if this process was just paused, in which case the silence is not
+// counted.
 func (p *Member) noteSilenceLocked(now time.Time, watched bool) {
 	h, l := &p.health, p.active
 	if l == nil {
@@ -199,7 +213,8 @@ func (p *Member) noteSilenceLocked(now time.Time, watched bool) {
 	}
 }
 
-// overdueLocked reports at each review whether a change has waited too long for the peer.
+// overdueLocked reports whether the peer has left a change unacknowledged for longer than maxPause.
+// It runs in each reconcile pass.
 func (p *Member) overdueLocked(now time.Time, logged uint64) bool {
 	h := &p.health
 	if p.caughtUpLocked(h.pending) {
@@ -208,8 +223,9 @@ func (p *Member) overdueLocked(now time.Time, logged uint64) bool {
 	return now.Sub(h.pendingAt) > maxPause
 }
 
-// caughtUpLocked reports whether the peer has the changes up to a number that writers can wait
-// for, and whatever a gap has kept from it.
+// caughtUpLocked reports whether the peer is linked and has acknowledged the log up to change,
+// either in order or through the priority lane. Any gap that was sent to the peer must also have
+// been repaired.
 func (p *Member) caughtUpLocked(change uint64) bool {
 	l := p.active
 	if l == nil || p.m.c.Receive && p.healed < p.lost.to {
@@ -218,19 +234,20 @@ func (p *Member) caughtUpLocked(change uint64) bool {
 	return p.acked.Load() >= change || l.hasAhead(change)
 }
 
-// flapsAfter is the number of broken links in a row from which on the next must prove itself.
+// flapsAfter is the number of consecutive broken links after which a peer counts as flapping, until
+// a link has proven to work.
 const flapsAfter = 2
 
-// isProven reports whether a link has carried a whole round of syncs, or has lasted longer than
-// one whose large packets are dropped.
+// isProven reports whether the link has shown that it works. It has either completed a sync round,
+// or lasted longer than a link that drops large packets would.
 func (l *Link) isProven() bool { return l.proven.Load() || time.Since(l.since) > 2*l.m.c.LinkTimeout }
 
-// broke reports whether a link has ended without a goodbye of either side.
+// broke reports whether the link closed without a goaway from either side.
 func (l *Link) broke() bool {
 	return !l.Out.hasGoaway() && !errors.As(l.endReason(), &errGoodbye{})
 }
 
-// noteEndLocked counts a link that has ended.
+// noteEndLocked updates the count of consecutive broken links after l has closed.
 func (p *Member) noteEndLocked(l *Link, broke bool) {
 	if l.isProven() {
 		p.health.failed = 0

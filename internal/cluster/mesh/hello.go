@@ -19,7 +19,8 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// appendShares appends a frame with the regions that the peer has not been sent yet.
+// appendShares appends a shares frame that announces the regions that the peer has not been told
+// about yet.
 func (w *Writer) appendShares(buf []byte) []byte {
 	l := w.l
 	if w.announced == nil {
@@ -31,7 +32,7 @@ func (w *Writer) appendShares(buf []byte) []byte {
 	more := w.newlyInForce()
 	room := maxHello / 2
 	for _, r := range l.m.c.Regions() {
-		// JSON needs at most six bytes for one byte of a name.
+		// Fill at most half of the frame's limit, assuming the worst-case JSON size.
 		if room -= maxInfoSize(r); room > 0 && !w.announced[r.Name()] && len(w.announced) < MaxNames {
 			more = append(more, infoOf(r))
 			w.announced[r.Name()] = true
@@ -43,7 +44,7 @@ func (w *Writer) appendShares(buf []byte) []byte {
 	return appendJSON(buf, frameShares, more)
 }
 
-// handleShares records regions that the peer has created.
+// handleShares records regions that the peer has created since its hello.
 func (l *Link) handleShares(s *Payload) error {
 	var more []regionInfo
 	if err := s.JSON(&more); err != nil {
@@ -80,18 +81,19 @@ func (p *Member) sharedRegions() map[string]coherence.Mode {
 	return maps.Clone(p.shares)
 }
 
-// Version of the protocol. A node can talk to all versions from OldestVersion on; unknown fields of a
-// hello are ignored.
+// Version is the protocol version of this release. A node can talk to every version from
+// OldestVersion on, and ignores unknown fields in a hello.
 const Version = 9
 
-// OldestVersion is that of the first release.
+// OldestVersion is the protocol version of the first release.
 const OldestVersion = 5
 
-// collectionVersion is the first version that is sent collections, lifetimes apart from values
-// (cache.Attributes.LifeFrom) and Attributes.Written; see compat.go.
+// collectionVersion is the first protocol version that supports collections, TTLs that change
+// separately from the value (cache.Attributes.LifeFrom), and Attributes.Written; see compat.go.
 const collectionVersion = 7
 
-// id is a NodeID in JSON: a JSON number cannot hold 64 bits.
+// id is a NodeID that is encoded in JSON as a hexadecimal string, because a JSON number cannot hold
+// 64 bits.
 type id cache.NodeID
 
 func (i id) MarshalText() ([]byte, error) { return []byte(cache.NodeID(i).String()), nil }
@@ -102,10 +104,10 @@ func (i *id) UnmarshalText(b []byte) error {
 	return err
 }
 
-// A Word is any 64 bits in the JSON of a frame. It is written as an id is.
+// A Word is a 64-bit value that is encoded as a hexadecimal string in the JSON of a frame.
 type Word = id
 
-// identity is what a member tells all others about itself.
+// identity holds the names and addresses by which other members know an endpoint.
 type identity struct {
 	ID         id     `json:"id"`
 	Node       id     `json:"node"`
@@ -113,9 +115,9 @@ type identity struct {
 	Service    string `json:"service"`
 	Endpoint   string `json:"endpoint"`
 	PID        int    `json:"pid"`
-	Port       int    `json:"port,omitempty"`      // of its listener; 0 if it has none
+	Port       int    `json:"port,omitempty"`      // port of the listener; 0 if there is no listener
 	Advertise  string `json:"advertise,omitempty"` // host to dial instead of the observed one
-	ListenerID string `json:"seat,omitempty"`      // of its listener, see Seated
+	ListenerID string `json:"seat,omitempty"`      // see IdentifiedListener
 	// Local is the member's own address of the connection on which this hello is sent. Behind
 	// a load balancer or a floating address it differs from the dialled one.
 	Local     string `json:"local,omitempty"`
@@ -128,42 +130,49 @@ type hello struct {
 	Cluster string `json:"cluster"`
 	Group   string `json:"group,omitempty"` // discovery group; "" with a static list
 	identity
-	Receive  bool         `json:"receive"`            // wants changes
-	Messages bool         `json:"messages,omitempty"` // supports message frames
-	Persists bool         `json:"persists,omitempty"` // keeps regions in files
-	Rotates  bool         `json:"rotates,omitempty"`  // takes part in rotations of the secret
-	Dial     uint64       `json:"dial"`               // number of this dial among all of the dialler's
-	Now      int64        `json:"now"`                // its wall clock, ms
-	Synced   bool         `json:"synced,omitempty"`   // see SharedClock
-	Age      int64        `json:"age,omitempty"`      // ms since its process began; 0 if unknown
-	Regions  []regionInfo `json:"regions"`
-	Exact    []string     `json:"exact,omitempty"`    // its exact regions, which are among Regions only while their mode is changed
-	InForce  []string     `json:"in_force,omitempty"` // those of them whose groups are in force (modes.go)
-	// The other endpoints of its process that are found by discovery.
+	Receive  bool `json:"receive"`            // the sender wants to receive changes
+	Messages bool `json:"messages,omitempty"` // supports message frames
+	Persists bool `json:"persists,omitempty"` // keeps regions in files
+	Rotates  bool `json:"rotates,omitempty"`  // takes part in rotations of the cluster secret
+	// sequence number of this dial at the dialler; 0 from a listener, or if the dial only
+	// identifies the member
+	Dial    uint64       `json:"dial"`
+	Now     int64        `json:"now"`              // the sender's wall clock, in Unix ms
+	Synced  bool         `json:"synced,omitempty"` // the clock shows a primary's time; see SharedClock
+	Age     int64        `json:"age,omitempty"`    // ms since the sender's process started; 0 if unknown
+	Regions []regionInfo `json:"regions"`
+	// exact regions; also listed in Regions only while their mode is being changed
+	Exact   []string `json:"exact,omitempty"`
+	InForce []string `json:"in_force,omitempty"` // exact regions whose Raft groups are in force (modes.go)
+	// Siblings lists the other endpoints of the sender's process that use discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
-	Layer    json.RawMessage `json:"order,omitempty"`    // nil if it has no ordered regions
-	Silent   map[id]int64    `json:"silent,omitempty"`   // since when (ms) members have had no link with it
+	Layer    json.RawMessage `json:"order,omitempty"`    // the Layer's part of the hello; nil if the sender has no databases
+	// for each unlinked member, the Unix ms since which the sender has had no link with it
+	Silent map[id]int64 `json:"silent,omitempty"`
 
-	trip     time.Duration // for how long the dialler has waited for it
-	oldLayer bool          // Layer.CheckHello has found its sender too old
+	trip     time.Duration // how long the dialler waited for this hello
+	oldLayer bool          // Layer.CheckHello found the sender too old for databases
 }
 
+// regionInfo describes a region in a hello or a shares frame.
 type regionInfo struct {
 	Name string         `json:"name"`
 	Mode coherence.Mode `json:"mode"`
-	// Ordered stands beside the mode "replicate", which is all that earlier versions understand.
+	// Ordered marks a database. Mode is then "replicate", because older releases do not know the
+	// ordered mode.
 	Ordered bool `json:"ordered,omitempty"`
-	// Forgot is the version time of the newest removal, or overwritten value, of which it may
-	// have no trace left; 0 if none. A node with elements from an earlier process compares
-	// them with this.
+	// Forgot is the version time of the newest removal or overwritten value that the sender may no
+	// longer have any record of, or 0. A node that has restored elements from an earlier process
+	// compares their versions with Forgot.
 	Forgot uint64 `json:"forgot,omitempty"`
-	// Unseen is the same for the newest one that it dropped for lack of space before every
-	// member had it. A node that has more on disk than in memory compares that with it.
+	// Unseen is the version time of the newest removal or overwritten value that the sender
+	// dropped, for lack of space, before every member had received it. A node that has more on disk
+	// than in memory compares the disk's elements with Unseen.
 	Unseen uint64 `json:"unseen,omitempty"`
 }
 
-// forgetful is a Region that knows what it has purged.
+// forgetful is implemented by a Region that tracks which removals it has purged.
 type forgetful interface {
 	Forgot() uint64
 	Unseen() uint64
@@ -180,13 +189,14 @@ func infoOf(r Region) regionInfo {
 	return info
 }
 
-// maxInfoSize returns the largest size of a regionInfo in JSON.
+// maxInfoSize returns an upper bound for the JSON size of a region's regionInfo. JSON needs at most
+// six bytes for each byte of the name.
 func maxInfoSize(r Region) int { return 6*len(r.Name()) + 128 }
 
-// Forgotten says which changes a peer has no trace of any more, as version times.
+// Forgotten holds the version times up to which a peer may have no record of past changes.
 type Forgotten struct {
-	Removed uint64 // removals and overwritten values up to here
-	Unseen  uint64 // those dropped before every member had them, up to here
+	Removed uint64 // newest purged removal or overwritten value
+	Unseen  uint64 // newest such change that was purged before every member had received it
 }
 
 // forgot returns what the peer has purged, by region.
@@ -199,7 +209,7 @@ func (h *hello) forgot() map[string]Forgotten {
 	return out
 }
 
-// Refusals that callers distinguish.
+// These errors refuse a link for reasons that callers handle specially.
 var (
 	errSelf         = errors.New("this is myself")
 	errSelfViaProxy = fmt.Errorf("%w, by an address that is none of this host's", errSelf)
@@ -207,7 +217,9 @@ var (
 )
 
 func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
-	synced := m.c.Shared != nil && m.c.Shared.Synced() // before the clock is read
+	// Check this before reading the clock, so that an unsynchronized time is not labelled as
+	// synchronized.
+	synced := m.c.Shared != nil && m.c.Shared.Synced()
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists, h.Synced = m.inForce(), m.c.Persists, synced
@@ -216,8 +228,8 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2
 	for _, r := range m.c.Regions() {
-		// JSON needs at most six bytes for one byte of a name. A region that does not fit is
-		// only missing in the displayed list of shared regions.
+		// Fill at most half of the hello's limit, assuming the worst-case JSON size. A region that
+		// does not fit is left out of the list of shared regions.
 		if room -= maxInfoSize(r); room > 0 && len(h.Regions) < MaxNames {
 			h.Regions = append(h.Regions, infoOf(r))
 		}
@@ -235,8 +247,8 @@ func (m *Mesh) identityOn(conn net.Conn) identity {
 	return i
 }
 
-// isForeignAddr reports whether the address at which a member was dialled is not one of its
-// own.
+// isForeignAddr reports whether the member was dialled at an address that is not its own, such as
+// the address of a load balancer.
 func (i *identity) isForeignAddr(dialled netip.Addr) bool {
 	own, err := netip.ParseAddr(cmp.Or(i.Local, i.Advertise))
 	return err == nil && dialled.IsValid() && own.Unmap().WithZone("") != dialled && !dialled.IsLoopback()
@@ -254,8 +266,8 @@ func (i *identity) dialable(at string) (addrs []string) {
 	return addrs
 }
 
-// check refuses overlong and unprintable names, as names appear in logs, tables and every
-// member's row.
+// check returns an error if a name is too long or unprintable. Names are restricted because they
+// appear in logs, tables and every member's row.
 func (i *identity) check() error {
 	for _, f := range [...]struct{ what, name string }{{"host", i.Host}, {"service", i.Service}, {"endpoint", i.Endpoint}, {"advertised host", i.Advertise}, {"listener", i.ListenerID}, {"address", i.Local}} {
 		if len(f.name) > MaxName || Clean(f.name, MaxName) != f.name {
@@ -277,7 +289,7 @@ func Clean(s string, most int) string {
 	return s[:min(len(s), most)]
 }
 
-// checkHello returns whether this node may be linked with the sender of a hello.
+// checkHello returns an error if this node must not link with the sender of the hello.
 func (m *Mesh) checkHello(h *hello) error {
 	switch {
 	case h.ID == id(m.ID()):
@@ -311,17 +323,18 @@ func decodeJSON(frame string, p []byte, v any) error {
 	return nil
 }
 
-// rowFrame is the difference in a node's row since the last frame on the same link.
+// A rowFrame carries the changes to a node's row since the previous row frame on the same link.
 type rowFrame struct {
-	Whole bool              `json:"whole,omitempty"` // the first on a link: replaces everything received before
-	Up    []memberInfo      `json:"up,omitempty"`    // links that are up, or whose peer is now dialled elsewhere
-	IDs   []byte            `json:"ids,omitempty"`   // likewise, 8 bytes each; the receiver asks about unknown ones
-	Who   []byte            `json:"who,omitempty"`   // ids unknown to the sender: requests their entries in up
-	Gone  []id              `json:"gone,omitempty"`  // links that have ended
-	Down  map[string]string `json:"down,omitempty"`  // id or address → reason why there is no link; "": no longer so
+	Whole bool         `json:"whole,omitempty"` // replaces everything received before; set in the first frame on a link
+	Up    []memberInfo `json:"up,omitempty"`    // details of linked members, including where to dial them
+	// IDs of linked members, 8 bytes each; the receiver asks about unknown IDs
+	IDs  []byte            `json:"ids,omitempty"`
+	Who  []byte            `json:"who,omitempty"`  // IDs that the sender does not know; requests their details in Up
+	Gone []id              `json:"gone,omitempty"` // links that have ended
+	Down map[string]string `json:"down,omitempty"` // ID or address → reason why there is no link; "" clears the entry
 }
 
-// memberInfo describes a linked peer and where others may dial it.
+// memberInfo describes a linked peer, and where other members may dial it.
 type memberInfo struct {
 	identity
 	Addr string `json:"addr,omitempty"`

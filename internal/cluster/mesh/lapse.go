@@ -15,9 +15,10 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A member without a link lapses after MaxAbsence: tombstones and the log are no longer kept for it. If its
-// process does come back, as after a partition or a suspension, neither side can tell which has the better
-// data. So they merge as restored regions do, by their coverages, which need no tombstones (package repair).
+// A member that has had no link for MaxAbsence lapses: tombstones and the log are no longer kept
+// for it. If its process does come back, for example after a partition or a suspension, neither
+// side can tell which has the better data. So the two merge the way restored regions do, by
+// comparing coverages, which needs no tombstones (package repair).
 
 // MaxAbsence is how long removals are remembered for a member without a link.
 const MaxAbsence = 90 * 24 * time.Hour
@@ -25,10 +26,11 @@ const MaxAbsence = 90 * 24 * time.Hour
 // maxSilent bounds hello.Silent, and the number of lapsed members that may come back under their ids.
 const maxSilent = 512
 
-// silences has the members without a link. Its lock is taken before Mesh.mu.
+// silences tracks how long each member has been without a link. Its lock is taken before Mesh.mu.
 type silences struct {
-	mu     sync.Mutex   // guards what follows
-	since  map[id]int64 // ms by Config.Now, the clock by which tombstones age
+	mu sync.Mutex // guards what follows
+	// when the link was lost, in ms of Config.Now, the clock by which tombstones age
+	since  map[id]int64
 	lapsed map[id]bool
 }
 
@@ -40,16 +42,20 @@ func (m *Mesh) watchSilences(ctx context.Context) error {
 	return nil
 }
 
-// reconcileSilences lets members lapse, and returns hello.Silent.
+// reconcileSilences updates the record of unlinked members, and lapses those that have been absent
+// for longer than MaxAbsence. It returns the value for hello.Silent.
 func (m *Mesh) reconcileSilences() map[id]int64 {
 	s, now := &m.silences, m.c.Now().UnixMilli()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Keep the entries of lapsed members, which may come back, unless their process is known to
+	// have exited.
 	maps.DeleteFunc(s.lapsed, func(member id, _ bool) bool { return m.frontier.Ended(cache.NodeID(member)) })
 	since := map[id]int64{}
 	for member := range s.lapsed {
 		since[member] = s.since[member]
 	}
+	// Rebuild the other entries from the member set, which drops members that are linked again.
 	set, _, _, _ := m.frontier.Set()
 	for _, member := range set {
 		if member.ID == m.ID() || m.memberList.HasLink(member.ID) {
@@ -68,8 +74,9 @@ func (m *Mesh) reconcileSilences() map[id]int64 {
 	return m.boundSilencesLocked()
 }
 
-// silentSince takes the time of a member that this process has never met from its peers. Else nodes that
-// restart in turn would wait for it for ever.
+// silentSince returns when a member's absence began. For a member that this process has never met,
+// it uses the earliest time reported by a peer. Otherwise, nodes that restart in turn would keep
+// resetting the time, and would wait for the member forever.
 func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 	since := now
 	if m.memberList.metName(member) != "" {
@@ -83,11 +90,13 @@ func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 	return since
 }
 
-// lapseLocked is called with silences.mu.
+// lapseLocked stops keeping tombstones for a long-absent member, unless a region is strict. The
+// caller holds silences.mu.
 func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.repairs.ExpectOldData()
 	if m.leases.Strict() {
-		return // it may still be removing elements of strict regions; see Forget
+		// the member may still be removing elements of strict regions; see Forget
+		return
 	}
 	m.frontier.Lapse(member)
 	m.silences.lapsed[id(member)] = true
@@ -95,7 +104,8 @@ func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.c.Logger.Warn("removals are no longer kept for a peer that has been unreachable for 90 days", "member", m.memberList.NameOf(member))
 }
 
-// boundSilencesLocked returns the latest maxSilent silences. The lapsed members before them count as ended.
+// boundSilencesLocked returns the maxSilent most recent absences. Lapsed members with older
+// absences are declared to have exited.
 func (m *Mesh) boundSilencesLocked() map[id]int64 {
 	s := &m.silences
 	latest := maps.Clone(s.since)
@@ -109,8 +119,9 @@ func (m *Mesh) boundSilencesLocked() map[id]int64 {
 	return latest
 }
 
-// endSilence is called before a link is used. If either side has missed the other for longer than MaxAbsence,
-// their earlier comparisons become void. It returns what the peer has forgotten.
+// endSilence ends a member's absence before its new link is used. If either side has missed the
+// other for longer than MaxAbsence, it discards the results of their earlier sync rounds. It
+// returns, by region, what the peer has purged.
 func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 	s, now, forgot := &m.silences, m.c.Now().UnixMilli(), h.forgot()
 	s.mu.Lock()
@@ -126,7 +137,9 @@ func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 	m.frontier.Gap(p.id)
 	m.repairs.StartOver(p)
 	for region, f := range forgot {
-		if f.Removed > cache.StampAt(since, 0).Time { // no comparison covers what is only on a disk tier
+		// The peer purged removals during the absence, and a sync does not cover elements that are
+		// only on a disk tier.
+		if f.Removed > cache.StampAt(since, 0).Time {
 			forgot[region] = Forgotten{Removed: f.Removed, Unseen: math.MaxUint64}
 		}
 	}

@@ -9,37 +9,40 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// A Layer is the protocol of the ordered regions, as far as that needs more than frames and link events. No method but
-// BeforeRead waits for anything but locks.
+// A Layer gives the replication protocol of databases the hooks that it needs beyond frames and
+// link events. Except for BeforeRead, its methods may block only on locks.
 type Layer interface {
-	// Hello returns its part of a hello, and CheckHello may refuse that of a peer; see Link.LayerHello.
+	// Hello returns the layer's part of this node's hello. Peers read it with Link.LayerHello.
 	Hello() json.RawMessage
-	// A peer that is too old keeps its link, but takes no part in ordered regions.
+	// CheckHello validates the layer's part of a peer's hello. An error refuses the link. A peer
+	// that is too old keeps its link, but takes no part in databases.
 	CheckHello(json.RawMessage) (tooOld bool, err error)
-	// AppendFrames appends what a link's write loop sends before the next changes. Outbox.Flush calls it too, but
-	// never at the same time.
+	// AppendFrames appends the frames to send before the next changes. The link's write loop and
+	// Outbox.Flush both call it, but never concurrently.
 	AppendFrames(l *Link, buf []byte) []byte
-	// BeforeRead is called by a link's read loop when it has handled all whole frames that it has read. more says that
-	// another has begun. The layer may work for any length of time, provided that it calls resume soon, in a new
-	// goroutine, and then reports relieved. That goroutine is the read loop from then on.
+	// BeforeRead is called by a link's read loop after it has handled all complete frames in its
+	// buffer. more is true if part of another frame has arrived.
+	//
+	// The layer may work for any length of time, provided that it soon calls resume in a new
+	// goroutine and later returns true. That new goroutine takes over the read loop.
 	BeforeRead(l *Link, more bool, resume func()) (relieved bool)
-	// Reconciled says whether the ordered regions are loaded. It is called under the supervisor's lock after each of
-	// its reviews.
+	// Reconciled tells the layer whether the databases are loaded. It is called under the
+	// supervisor's lock in each reconcile pass.
 	Reconciled(loaded bool)
 }
 
-// SetLayer is called before Run.
+// SetLayer installs the layer. It must be called before Run.
 func (m *Mesh) SetLayer(layer Layer) {
 	m.layer, m.dialer.redialFast, m.supervisor.layer = layer, isLayer(layer), layer
 }
 
-// Reconcile has the supervisor decide again whether regions may answer clients.
+// Reconcile wakes the supervisor, so that it decides again whether regions may serve clients.
 func (s *Supervisor) Reconcile() { s.wake() }
 
 // LayerHello returns what the peer's Layer has sent, or nil if it has none.
 func (l *Link) LayerHello() json.RawMessage { return l.peerHello.Layer }
 
-// noLayer is that of an endpoint without ordered regions.
+// noLayer is the Layer of an endpoint without databases.
 type noLayer struct{}
 
 func (noLayer) Hello() json.RawMessage                   { return nil }
@@ -52,7 +55,7 @@ func isLayer(l Layer) bool { return l != noLayer{} }
 
 func isOrderedRegion(r Region) bool { return r != nil && r.Mode() == coherence.Ordered }
 
-// OrderedRegions returns the names of those that have been created.
+// OrderedRegions returns the names of the databases that have been created on this endpoint.
 func (s *Supervisor) OrderedRegions() []string {
 	if names := s.orderedNames.Load(); names != nil {
 		return *names
@@ -60,13 +63,14 @@ func (s *Supervisor) OrderedRegions() []string {
 	return nil
 }
 
-// IsOrdered reports whether a region is among them.
+// IsOrdered reports whether the named region is a database on this endpoint.
 func (s *Supervisor) IsOrdered(region string) bool {
 	return slices.Contains(s.OrderedRegions(), region)
 }
 
-// reconcileOrdered reports whether the ordered regions have been loaded. One that is created later does not count, as
-// commands wait for its load. It is called with supervisor.mu.
+// reconcileOrdered reports whether the databases have been loaded. A database created later does
+// not reset the result, because commands wait for that database's own load. The caller holds
+// Supervisor.mu.
 func (s *Supervisor) reconcileOrdered() (isLoaded bool) {
 	names := s.OrderedRegions()
 	loading := func(name string) bool { return s.loadOf(name).stage != loaded }

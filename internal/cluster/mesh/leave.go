@@ -10,8 +10,8 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// shutDownLinks waits until the peers have everything that was written here, then sends them the
-// goodbye.
+// shutDownLinks stops accepting links, waits up to flushTime for the peers to acknowledge this
+// node's changes, and then says goodbye on every link.
 func (m *Mesh) shutDownLinks(ctx context.Context) {
 	m.mu.Lock()
 	m.closing = true
@@ -24,16 +24,19 @@ func (m *Mesh) shutDownLinks(ctx context.Context) {
 	m.On.Closing.emit(ctx)
 	m.flush(ctx)
 	m.On.Leaving.emit()
-	m.dropReplaced(m.silentPeers()) // a pursuit would only find out at its next dial
+	// Check for replaced members now, so that the goodbye can list them. A dial loop would notice
+	// them only at its next dial.
+	m.dropReplaced(m.silentPeers())
 	m.closeAll()
 }
 
 // endedVersion is the first version in which a goodbye lists the members that have ended.
 const endedVersion = 8
 
-// endedIDs returns that list. Peers get it with each heartbeat as well, but the last one may have
-// been sent before the proof. A peer that never met such a member has no proof of its own, and
-// would wait for it for the whole retention.
+// endedIDs returns the encoded IDs of the members known to have exited, for the goodbye. Peers also
+// learn of them with heartbeats, but the last heartbeat may predate the proof. A peer that never
+// met such a member has no proof of its own, and would wait for it for the whole tombstone
+// retention period.
 func (m *Mesh) endedIDs() []byte {
 	var ids []cache.NodeID
 	set, _, _, _ := m.frontier.Set()
@@ -45,7 +48,7 @@ func (m *Mesh) endedIDs() []byte {
 	return encodeIDs(ids)
 }
 
-// shutdownReason is the reason in a goodbye at shutdown.
+// shutdownReason is the reason given in a goodbye.
 const shutdownReason = "this host is shutting down"
 
 // flushTime bounds how long a shutdown waits for peers to acknowledge.

@@ -14,18 +14,21 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A lifeline is an idle connection beside a link. A live process writes a byte before it closes one, so a bare FIN
-// comes from the kernel of a process that has ended. The link cannot show that: a socket with unread bytes is
+// A lifeline is an idle connection alongside a link, used to detect that the peer's process has
+// exited. A live process writes a byte before it closes a lifeline, so a bare FIN must come from
+// the kernel of an exited process. The link itself cannot show this: a socket with unread bytes is
 // closed with a reset, which is also what a firewall sends.
 //
-// A middlebox may send a FIN too. So the link must end as well, and a dial must find the peer gone. A proxy that is
-// killed would pass all three tests, so there is no lifeline where the two ends see different source ports.
+// A middlebox may send a FIN too. So the link must also close, and a new dial must find the peer
+// gone. A killed proxy would pass all three tests, so there is no lifeline if the two ends see
+// different source ports.
 
-// A lifelineOpening is the only frame of each side. The listener repeats the dialler's, with the port that it sees.
+// A lifelineOpening is the only frame that each side sends on a lifeline. The listener sends back
+// the dialler's frame, with Port replaced by the source port that it sees.
 type lifelineOpening struct {
 	From id     `json:"from"`
 	To   id     `json:"to"`
-	Dial uint64 `json:"dial"` // the number of the link's dial
+	Dial uint64 `json:"dial"` // the dial number of the link that the lifeline belongs to
 	Port uint16 `json:"port"` // the source port of this connection
 }
 
@@ -44,7 +47,8 @@ func portOfAddr(a net.Addr) uint16 {
 
 func (l *Link) hasLifeline() bool { return l.ownHello.hasViews() && l.peerHello.hasViews() }
 
-// startLifeline makes the dialler of a link keep a lifeline open.
+// startLifeline starts a goroutine that keeps a lifeline open, if this node dialled the link and
+// both ends support lifelines.
 func (l *Link) startLifeline() {
 	if !l.outbound || !l.hasLifeline() {
 		return
@@ -61,7 +65,7 @@ func (l *Link) startLifeline() {
 	})
 }
 
-// dialLifeline opens a lifeline, and returns when that has ended.
+// dialLifeline opens a lifeline and watches it until it closes.
 func (l *Link) dialLifeline(ctx context.Context) error {
 	opening, cancel := context.WithTimeout(ctx, 2*l.m.c.OpenTimeout)
 	defer cancel()
@@ -102,13 +106,14 @@ func (m *Mesh) readLifelineOpening(in io.Reader) (o lifelineOpening, err error) 
 
 func (l *Link) handleLifeline(*Payload) error { return ProtocolErrorf("a lifeline frame on a link") }
 
-// opensLifeline reports whether the first frame of an accepted connection is that of a lifeline.
+// opensLifeline reports whether the first frame of an accepted connection is a lifeline frame.
 func (in *connReader) opensLifeline() bool {
 	first, err := in.Peek(1)
 	return err == nil && FrameType(first[0]) == frameLifeline
 }
 
-// acceptLifeline serves a lifeline until it ends. raw is conn without TLS.
+// acceptLifeline serves an accepted lifeline until it closes. raw is the connection underneath
+// conn's TLS layer.
 func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *connReader) error {
 	sent, err := m.readLifelineOpening(in)
 	if err != nil {
@@ -120,9 +125,11 @@ func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *connR
 	m.halfOpen.Remove(raw)
 	line := &lifeline{m.linkOfLifeline(sent), conn, in}
 	defer line.close()
-	if line.link == nil { // it has ended meanwhile
+	if line.link == nil { // The link has closed in the meantime.
 		return nil
 	}
+	// Send back the source port seen here. If it differs, a proxy is in between, and both ends
+	// abandon the lifeline.
 	seen := sent
 	seen.Port = portOfAddr(conn.RemoteAddr())
 	_, err = conn.Write(appendJSON(nil, frameLifeline, seen))
@@ -130,6 +137,7 @@ func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *connR
 		return err
 	}
 	conn.SetDeadline(time.Time{})
+	// Keep at most one lifeline per link.
 	previous := line.link.lifeline.Swap(line)
 	if previous != nil {
 		previous.interrupt()
@@ -138,7 +146,7 @@ func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *connR
 	return nil
 }
 
-// linkOfLifeline returns the accepted link that an opening names, or nil.
+// linkOfLifeline returns the accepted link that the lifeline belongs to, or nil.
 func (m *Mesh) linkOfLifeline(o lifelineOpening) *Link {
 	p := m.memberList.Find(cache.NodeID(o.From))
 	if p == nil {
@@ -151,13 +159,15 @@ func (m *Mesh) linkOfLifeline(o lifelineOpening) *Link {
 	return l
 }
 
-// watch waits for the end of the lifeline, at most until LinkTimeout after that of its link.
+// watch waits for the lifeline to close, and reports the peer's process as exited if that can be
+// confirmed. It gives up LinkTimeout after the link has closed.
 func (f *lifeline) watch(ctx context.Context) {
 	l := f.link
 	if tcp, ok := rawConn(f.conn).(interface {
 		SetKeepAliveConfig(net.KeepAliveConfig) error
 	}); ok {
-		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true}) // so that firewalls keep its state
+		// Keepalives stop firewalls from dropping the idle connection.
+		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true})
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -169,6 +179,7 @@ func (f *lifeline) watch(ctx context.Context) {
 		}
 		f.interrupt()
 	})
+	// Only an EOF without a preceding byte suggests that the process has exited.
 	_, err := io.ReadFull(f.in, make([]byte, 1))
 	if !errors.Is(err, io.EOF) {
 		return
@@ -181,8 +192,9 @@ func (f *lifeline) watch(ctx context.Context) {
 
 func (f *lifeline) interrupt() { f.conn.SetReadDeadline(time.Unix(1, 0)) }
 
-// close ends the lifeline as a live process does: after a byte, or else with a reset. The write cannot block, as
-// the connection is idle.
+// close closes the lifeline in a way that the peer cannot mistake for a process exit: after writing
+// a byte, or with a reset if the write fails. The write cannot block, because the connection is
+// idle.
 func (f *lifeline) close() {
 	f.conn.SetWriteDeadline(time.Time{})
 	_, err := f.conn.Write([]byte{0})
@@ -192,8 +204,9 @@ func (f *lifeline) close() {
 	rawConn(f.conn).Close()
 }
 
-// confirmEnd reports whether the link ends, and a dial finds the peer gone, within OpenTimeout. The kernel closes
-// the sockets of a process one by one, so the first dial may still connect.
+// confirmEnd reports whether, within OpenTimeout, the link closes and a dial finds the peer gone.
+// It dials repeatedly, because the kernel closes the sockets of a process one by one, so the first
+// dial may still connect.
 func (l *Link) confirmEnd(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, l.m.c.OpenTimeout)
 	defer cancel()

@@ -31,8 +31,9 @@ func party(i identity, addr string) cache.Party {
 	return cache.Party{Host: i.Host, Service: i.Service, Endpoint: i.Endpoint, Addr: addr, PID: i.PID}
 }
 
-// dialable returns the address at which others may dial the peer of a link: the host that it
-// advertises, otherwise the observed one, with the port it listens on.
+// dialable returns the address at which other members may dial the link's peer, or "" if the peer
+// has no listener. It combines the advertised host, or else the observed one, with the listener's
+// port.
 func (l *Link) dialable() string {
 	h := &l.peerHello
 	if h.Port <= 0 || h.Port > 65535 {
@@ -40,7 +41,7 @@ func (l *Link) dialable() string {
 	}
 	host := h.Advertise
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Unmap().IsLoopback() && !isLoopback(l.conn.RemoteAddr().String()) {
-		host = "" // a loopback address of another host
+		host = "" // another host's loopback address is useless here
 	}
 	if host == "" {
 		host, _, _ = net.SplitHostPort(l.conn.RemoteAddr().String())
@@ -53,15 +54,15 @@ func isLoopback(addr string) bool {
 	return err == nil && ap.Addr().Unmap().IsLoopback()
 }
 
-// sendRemoval makes the peer remove an element that it still holds and that was removed here
-// (region.resurrects). If the queue is full, the next sync repeats it.
+// sendRemoval tells the peer to remove an element that it still holds but that was removed on this
+// node. If the queue is full, the frame is dropped, and the next sync repeats the removal.
 func (l *Link) sendRemoval(region, key string, s cache.Stamp) {
 	c := cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
 	l.Out.Queue(AppendFrame(nil, FrameElements, changelog.Append(valuecodec.AppendText(nil, region), &c, 0, 0)))
 }
 
-// stripAddrs strips the addresses from a network error: the local port differs each time, and would
-// make every repeated failure look like a new one.
+// stripAddrs removes the addresses from a network error. The local port differs each time, and
+// would make every repeated failure look like a new one.
 func stripAddrs(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Err != nil {
@@ -77,9 +78,9 @@ func (l *Link) direction() string {
 	return "in"
 }
 
-// A Link is one connection to a peer, after the exchange of hellos. Two loops serve it: read
-// applies what arrives, and write sends what is due from the log, the row and the queues.
-// Neither waits for the other. The read loop may move to another goroutine between two frames; see Layer.
+// A Link is one connection to a peer, after the exchange of hellos. Two independent loops serve it:
+// read applies incoming frames, and write sends log changes, row updates and queued frames. The
+// read loop may move to another goroutine between two frames; see Layer.
 type Link struct {
 	Out Outbox
 
@@ -89,70 +90,80 @@ type Link struct {
 	ownHello  hello
 	peerHello hello
 	peer      *Member // set by adopt
-	replaces  bool    // set by adopt: it takes the place of a link that was up
+	replaces  bool    // set by adopt if this link replaced a link that was still up
 	since     time.Time
 	in        *connReader
-	done      chan struct{}   // closed when both loops have ended
-	life      context.Context // of the loops; it precedes them, because an adopted link may be ended before they run
-	stop      context.CancelFunc
-	lifeline  atomic.Pointer[lifeline] // the last that was accepted for it
+	done      chan struct{} // closed when both loops have ended
+	// context of the loops; created with the link, because an adopted link may be closed before
+	// they start
+	life     context.Context
+	stop     context.CancelFunc
+	lifeline atomic.Pointer[lifeline] // the lifeline most recently accepted for this link
 
 	states []any                   // see PerLink
 	loops  []func(context.Context) // see AddLoop
 
 	// Used by the read loop.
-	payload  Payload           // of the frame being handled
-	regions  []boundRegion     // by their numbers in the peer's log
-	batch    changeBatch       // the changes being applied
-	lastAttr *cache.Attributes // of the region changed last: most records repeat them
-	resumed  bool              // the peer's resume has arrived
-	replayed uint64            // changes before this one count only for their removals
+	payload Payload       // of the frame being handled
+	regions []boundRegion // indexed by the region numbers in the peer's log
+	batch   changeBatch   // the changes being applied
+	// attributes of the most recently changed region, which most records repeat
+	lastAttr *cache.Attributes
+	resumed  bool   // the peer's resume has arrived
+	replayed uint64 // end of the replay announced on this link; 0 if there was none
 
 	heardLoaded bool   // owned by the read loop: a loaded frame has arrived
 	fragments   []byte // owned by the read loop: the incomplete frame of the ordered lane
 
-	framesIn        atomic.Uint64 // shows that the peer is not silent
-	fragmentHeard   atomic.Int64  // ns since 1970 when the last fragment arrived
-	fragmentsOut    atomic.Uint64 // shows that the ordered lane advances
-	priorityFrom    atomic.Uint64 // first change of our log from which on priority frames skip nothing
-	priorityAcked   atomic.Uint64 // last change of our log that the peer has acknowledged in that lane
-	priorityApplied atomic.Uint64 // the same for the peer's log
+	framesIn      atomic.Uint64 // frames received; shows that the peer is not silent
+	fragmentHeard atomic.Int64  // ns since 1970 when the last fragment arrived
+	fragmentsOut  atomic.Uint64 // fragments sent; shows that the ordered lane is making progress
+	priorityFrom  atomic.Uint64 // priority frames cover our log without omissions from this change on
+	// last change of our log that the peer has acknowledged in the priority lane
+	priorityAcked atomic.Uint64
+	// last change of the peer's log that was applied here in the priority lane
+	priorityApplied atomic.Uint64
 	priorityAckDue  atomic.Bool
 	healthDue       atomic.Bool
-	trip            atomic.Int64 // ns, by the last heartbeat
-	confirmsClock   atomic.Bool  // see Roster.ConfirmsClock
-	proven          atomic.Bool  // a round of syncs was completed on this link, see flapping
+	trip            atomic.Int64 // round-trip time measured by the last heartbeat, in ns
+	confirmsClock   atomic.Bool  // see MemberList.ConfirmsClock
+	proven          atomic.Bool  // a sync round has completed on this link; see isProven
 
-	// Set by any goroutine for the write loop, which Out.Wake wakes.
+	// Any goroutine may set a Due flag and call Out.Wake to make the write loop send that frame.
 	ackDue    atomic.Bool
 	rowDue    atomic.Bool
 	frontDue  atomic.Bool
-	withheld  atomic.Bool // extensions, which has been logged
+	withheld  atomic.Bool // a warning about withheld extensions has been logged
 	beatDue   atomic.Bool
 	sharesDue atomic.Bool // regions were created since the hello
 
-	resumeAt chan resumePoint // the peer's resume; received once
+	// passes the peer's resume frame from the read loop to the write loop, once
+	resumeAt chan resumePoint
 	syncPoke chan struct{}
 
 	exactParts      []byte        // owned by the read loop: the message that is arriving in parts
-	exactStreamLock chan struct{} // held while one is sent
+	exactStreamLock chan struct{} // held while a message is being sent in parts
 
 	mu         sync.Mutex     // guards what follows
 	idsToQuery []cache.NodeID // members to ask the peer about
 	idsQueried []cache.NodeID // members that the peer has asked about
-	reason     error          // why the link ended: the first reason given
-	pong       pong           // of the peer's last heartbeat
+	reason     error          // why the link closed; the first reason given is kept
+	pong       pong           // timing of the peer's last heartbeat
 }
 
+// pong holds the timing of the peer's last heartbeat. Our next heartbeat returns it, so that the
+// peer can compute the round-trip time.
 type pong struct {
-	theirs   int64     // the peer's clock when it sent
-	received time.Time // our clock when it arrived
+	theirs   int64     // the peer's clock when it sent the heartbeat, in ns
+	received time.Time // our clock when the heartbeat arrived
 }
 
+// A boundRegion caches the lookup of a region name that a peer sent. Region is nil if this endpoint
+// does not have the region.
 type boundRegion struct {
 	Region
 	name  string
-	known bool // looked up
+	known bool // the lookup has been done
 }
 
 func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *connReader) *Link {
@@ -166,7 +177,7 @@ func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *connReader
 	return l
 }
 
-// dialledBySmallerID reports whether the side with the smaller id dialled.
+// dialledBySmallerID reports whether the end with the smaller ID dialled the link.
 func (l *Link) dialledBySmallerID() bool { return l.outbound == (l.ownHello.ID < l.peerHello.ID) }
 
 func (l *Link) dialNumber() uint64 {
@@ -182,7 +193,7 @@ func (l *Link) End(err error) {
 	l.stop()
 }
 
-// Abandon ends the link too, and drops what the socket has not sent yet.
+// Abandon closes the link with a TCP reset, discarding data that the socket has not sent yet.
 func (l *Link) Abandon(err error) {
 	l.noteReason(err)
 	reset(l.conn)
@@ -197,7 +208,8 @@ func reset(conn net.Conn) {
 	conn.Close()
 }
 
-// Done is closed when the link has ended, and has delivered its last frame.
+// Done returns a channel that is closed once the link has closed and its last frame has been
+// handled.
 func (l *Link) Done() <-chan struct{} { return l.done }
 
 // ended reports whether both loops have ended.
@@ -210,8 +222,8 @@ func (l *Link) ended() bool {
 	}
 }
 
-// handleWriteError ends a link after a write error, but first gives the read loop time to read the
-// peer's last frames: they may contain a goodbye with the reason.
+// handleWriteError closes the link after a write error. It first gives the read loop time to read
+// the peer's last frames, which may include a goaway with the real reason.
 func (l *Link) handleWriteError(ctx context.Context, err error) {
 	l.in.timeout.Store(0)
 	l.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
@@ -234,32 +246,36 @@ func (l *Link) endReason() error {
 	return l.reason
 }
 
-// goaway ends the link after the queued frames and a goodbye have been sent.
+// goaway sends a goaway frame after the queued urgent frames, and then closes the link.
 func (l *Link) goaway(g goaway) {
 	b, _ := json.Marshal(g)
 	l.noteReason(errors.New(g.Reason))
-	// a peer that does not read must not delay the goodbye for long
+	// A peer that is not reading must not delay the close for long.
 	l.conn.SetWriteDeadline(time.Now().Add(goawayTimeout))
 	l.Out.sendGoaway(b)
 }
 
+// goawayTimeout bounds each wait while a connection is being closed, such as for writing a goaway
+// or for the peer to read it.
 const goawayTimeout = 500 * time.Millisecond
 
+// goaway is the payload of a goaway frame, which explains why the sender closes or refuses a link.
 type goaway struct {
-	Reason    string `json:"reason"`
-	Leaving   bool   `json:"leaving,omitempty"`   // the node shuts down
-	Unread    bool   `json:"unread,omitempty"`    // … with changes that the peer has not acknowledged
-	Exits     bool   `json:"exits,omitempty"`     // it will never serve again; Leaving is also set at a rejoin
+	Reason  string `json:"reason"`
+	Leaving bool   `json:"leaving,omitempty"` // the node shuts down
+	Unread  bool   `json:"unread,omitempty"`  // the sender has changes that the receiver has not acknowledged
+	// the process will never serve again, whereas Leaving is also set for a rejoin
+	Exits     bool   `json:"exits,omitempty"`
 	Duplicate bool   `json:"duplicate,omitempty"` // another link to the same peer is kept
-	ID        id     `json:"id,omitempty"`        // of the sender, if this is sent instead of a hello
-	Ended     []byte `json:"ended,omitempty"`     // ids, 8 bytes each, of other members that are known to have ended
+	ID        id     `json:"id,omitempty"`        // the sender's ID, if this frame is sent instead of a hello
+	Ended     []byte `json:"ended,omitempty"`     // IDs, 8 bytes each, of other members that are known to have exited
 }
 
 // Party describes the peer.
 func (l *Link) Party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
 
-// Send queues a frame of a registered type. It returns false if the queue is full, or if the frame is
-// not for the peer's version or role.
+// Send queues a frame of a registered type. It returns false if the queue is full, or if the peer's
+// version or role does not allow the frame.
 func (l *Link) Send(t FrameType, payload []byte) bool {
 	if l.Version() < l.m.frames[t].Since {
 		return false
@@ -276,11 +292,11 @@ func (l *Link) Version() int { return l.peerHello.Version }
 // Receives reports whether the peer wants changes.
 func (l *Link) Receives() bool { return l.peerHello.Receive }
 
-// Rotates reports whether the peer has Config.Rotates.
+// Rotates reports whether the peer takes part in rotations of the cluster secret (Config.Rotates).
 func (l *Link) Rotates() bool { return l.peerHello.Rotates }
 
-// Successor waits for the link that follows an ended one. It returns nil if the peer has said goodbye, or if
-// ctx ends first.
+// Successor waits for the next link to the same peer after l has closed. It returns nil if the peer
+// closed l with a goaway for any reason but a duplicate link, or if ctx is done first.
 func (l *Link) Successor(ctx context.Context) *Link {
 	if bye := (errGoodbye{}); errors.As(l.endReason(), &bye) && !bye.Duplicate {
 		return nil
@@ -311,8 +327,9 @@ func (l *Link) RemoteAddr() net.Addr { return l.conn.RemoteAddr() }
 // HasSmallerID reports whether this end has the smaller id, which breaks ties.
 func (l *Link) HasSmallerID() bool { return l.ownHello.ID < l.peerHello.ID }
 
-// AddLoop is called at Events.LinkUp. The function runs until its context ends with the link.
+// AddLoop registers a function to run in its own goroutine while the link is up. The function's
+// context is cancelled when the link closes. AddLoop must be called from an Events.LinkUp handler.
 func (l *Link) AddLoop(loop func(context.Context)) { l.loops = append(l.loops, loop) }
 
-// NewAlarm returns one for the late answers of the peer. The caller closes it.
+// NewAlarm returns an alarm for detecting late replies from the peer. The caller must close it.
 func (l *Link) NewAlarm(ring func()) rawsock.Alarm { return rawsock.NewAlarm(rawConn(l.conn), ring) }

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// learnMembers stores what a peer sent about the members that it is linked with, and passes it to the
+// learnMembers stores the details that a peer sent about its linked members, and passes them to the
 // directory.
 func (m *Mesh) learnMembers(up []memberInfo) {
 	for _, s := range up {
@@ -24,7 +24,8 @@ func (m *Mesh) learnMembers(up []memberInfo) {
 			m.memberInfos.byID = map[cache.NodeID]memberInfo{}
 		}
 		if old, ok := m.memberInfos.byID[cache.NodeID(s.ID)]; ok && s.Addr == "" {
-			s.Addr = old.Addr // a peer on another host is sent no loopback address: keep the known one
+			// peers on other hosts send no loopback addresses, so keep the known address
+			s.Addr = old.Addr
 			m.memberInfos.byID[cache.NodeID(s.ID)] = s
 			s.Addr = ""
 		} else if ok || len(m.memberInfos.byID) < maxMembers {
@@ -44,8 +45,8 @@ func (m *Mesh) addToDirectory(s *memberInfo) {
 		Endpoint: s.Endpoint, PID: s.PID, Addrs: addrs, Receive: s.Port != 0, Heard: time.Now(), Source: "peer"})
 }
 
-// unknownMembers returns the members that this node cannot dial yet with what it knows from links,
-// discovery and peers.
+// unknownMembers returns the IDs for which this node needs an address, but has none from links,
+// discovery or peers.
 func (m *Mesh) unknownMembers(ids []cache.NodeID) (out []cache.NodeID) {
 	for _, n := range ids {
 		if n == m.ID() || m.memberList.HasLink(n) {
@@ -61,15 +62,15 @@ func (m *Mesh) unknownMembers(ids []cache.NodeID) (out []cache.NodeID) {
 	return out
 }
 
-// refreshDirectory repeats to the directory which members a peer is linked with and this node is not,
-// and asks one of these peers for their current addresses. It drops the names of members that
-// no peer is linked with. Members that appear in no row at all any more came from a row older
-// than their goodbye, and are retracted.
+// refreshDirectory reminds the directory of members that are linked with a peer but not with this
+// node, and asks one of those peers for each member's current address. It also retracts members
+// that no row mentions any more; those were learned from a row that predates their goodbye.
 func (m *Mesh) refreshDirectory() {
 	linked, rows := map[cache.NodeID]bool{m.ID(): true}, m.memberList.Linked()
 	for _, p := range rows {
 		linked[p.id] = true
 	}
+	// For each member without a link here, pick one peer that has a link with it.
 	missed := map[cache.NodeID]*Member{}
 	for _, p := range rows {
 		p.mu.Lock()
@@ -80,6 +81,7 @@ func (m *Mesh) refreshDirectory() {
 		}
 		p.mu.Unlock()
 	}
+	// Cached details are needed only for those members.
 	m.memberInfos.mu.Lock()
 	for n := range m.memberInfos.byID {
 		if missed[n] == nil {
@@ -100,15 +102,16 @@ func (m *Mesh) refreshDirectory() {
 	}
 }
 
-// retract withdraws from the directory members without a link here that were learned from rows
-// and are no longer in any row, neither as linked nor as missing.
+// retract removes from the directory the unlinked members that were learned from rows, and that no
+// row mentions any more, either as linked or as down.
 func (m *Mesh) retract() {
 	for _, n := range m.unmentioned(m.memberList.All()) {
 		m.c.Directory.Retract(n)
 	}
 }
 
-// unmentioned returns the members of the directory that have no link here, and are in none of the rows of some peers.
+// unmentioned returns the directory's members that have no link with this node and appear in none
+// of the given peers' rows.
 func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
 	for _, known := range m.c.Directory.Peers() {
 		if known.ID == 0 || m.memberList.HasLink(known.ID) {
@@ -121,7 +124,8 @@ func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
 	return ids
 }
 
-// rowMentions reports whether the row of a peer that has not said goodbye contains a member.
+// rowMentions reports whether the peer's row lists member n as linked or down. It is false once the
+// peer has said goodbye.
 func (p *Member) rowMentions(n cache.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -130,27 +134,28 @@ func (p *Member) rowMentions(n cache.NodeID) bool {
 	return !p.left && (up || down)
 }
 
-// A row lists one node's links: those that are up, and the reasons why others are not. Every
-// node sends its own row to all linked peers, so each node has the whole matrix.
+// A row lists one node's links that are up, and the reasons why its other links are down. Every
+// node sends its own row to all linked peers, so each node has the whole link matrix.
 //
-// Only differences are sent, and they are collected first: when a cluster of N starts, each
-// node's row changes N times, and N×N×N whole rows would cost more than everything else at the
-// start. Rows name members by id; a node asks one peer for the details of a member that
-// discovery has not reported.
+// Only batched differences are sent. When a cluster of N nodes starts, each node's row changes N
+// times, and sending N×N×N whole rows would dominate the cost of startup. Rows list members by ID;
+// a node asks one peer for the details of a member that discovery has not reported.
 type row struct {
 	up   map[cache.NodeID]struct{}
-	down map[string]string // id, or address while no id is known → reason
+	down map[string]string // member ID, or address if the ID is unknown → why there is no link
 }
 
-// Changes of a row are collected for this long before they are sent; longer with more links.
+// Changes to a row are batched for rowPause, plus rowPausePerLink for each link, before they are
+// sent.
 const (
 	rowPause        = 10 * time.Millisecond
 	rowPausePerLink = 2 * time.Millisecond
 )
 
-// directoryRefreshInterval is how often the directory is reminded of members without a link here that are
-// in a peer's row. It drops members without news after a while; but a member that is linked
-// with a peer is alive, and without multicast the rows are the only source.
+// directoryRefreshInterval is how often the directory is reminded of members that appear in a
+// peer's row but have no link here. The directory expires members that it has not heard of for a
+// while. But a member that is linked with a peer is alive, and without multicast the rows are the
+// only evidence of that.
 const directoryRefreshInterval = 5 * time.Second
 
 // publishRows makes every link send the changes of this node's row, at a limited rate.
@@ -176,7 +181,8 @@ func (m *Mesh) publishRows(ctx context.Context) error {
 	}
 }
 
-// apply applies a peer's row frame and returns the members that it named by id.
+// apply updates the row from a peer's row frame. It returns the members that the frame listed by ID
+// only.
 func (r *row) apply(f *rowFrame) (named []cache.NodeID) {
 	if f.Whole || r.up == nil {
 		*r = row{up: map[cache.NodeID]struct{}{}, down: map[string]string{}}
@@ -206,7 +212,8 @@ func (r *row) apply(f *rowFrame) (named []cache.NodeID) {
 	return named
 }
 
-// handleRow stores the peer's row and learns of members from it.
+// handleRow stores the peer's row, learns of new members from it, and queues queries about unknown
+// members.
 func (l *Link) handleRow(s *Payload) error {
 	var f rowFrame
 	if err := s.JSON(&f); err != nil {
@@ -221,7 +228,7 @@ func (l *Link) handleRow(s *Payload) error {
 		l.m.dropUnlisted()
 	}
 	l.m.learnMembers(f.Up[:min(len(f.Up), maxMembers)])
-	l.m.On.MembersReported.emit() // before a lease that follows the row
+	l.m.On.MembersReported.emit() // must happen before a lease frame that follows this row is handled
 	if l.queueQueries(l.m.unknownMembers(named), decodeIDs(f.Who)) {
 		l.rowDue.Store(true)
 		l.Out.Wake()
@@ -229,8 +236,8 @@ func (l *Link) handleRow(s *Payload) error {
 	return nil
 }
 
-// queueQueries queues members to ask the peer about, and those that the peer asked about. It
-// reports whether there are any.
+// queueQueries queues two lists for the next row frame: of, the members to ask the peer about, and
+// asked, the members that the peer has asked about. It reports whether either list is non-empty.
 func (l *Link) queueQueries(of, asked []cache.NodeID) bool {
 	if len(of)+len(asked) == 0 {
 		return false
@@ -246,7 +253,8 @@ func (l *Link) queueQueries(of, asked []cache.NodeID) bool {
 	return true
 }
 
-// decodeIDs and encodeIDs convert ids to bytes and back: as text they would take twice the space.
+// decodeIDs decodes up to maxMembers IDs of 8 bytes each. IDs are sent as bytes because text would
+// take twice the space.
 func decodeIDs(b []byte) (out []cache.NodeID) {
 	for ; len(b) >= 8 && len(out) < maxMembers; b = b[8:] {
 		out = append(out, cache.NodeID(binary.BigEndian.Uint64(b)))
@@ -254,7 +262,7 @@ func decodeIDs(b []byte) (out []cache.NodeID) {
 	return out
 }
 
-// Misses returns those of the peers with which p has reported that it has no link.
+// Misses returns the members in byID that p's row reports as down.
 func (p *Member) Misses(byID map[string]*Member) (missed []*Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

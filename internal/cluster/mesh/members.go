@@ -15,11 +15,13 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// Leases is what membership depends on of package lease.
+// Leases is the part of package lease that membership decisions depend on.
 type Leases interface {
-	Strict() bool                     // a region is strict, so no member may lapse
+	// reports whether any region is strict, in which case no member may lapse
+	Strict() bool
 	Counted() map[cache.NodeID]string // the members that strict regions wait for, with their names
-	Holding() bool                    // a key is locked, so a goodbye must not say that the node leaves
+	// reports whether a key is locked, in which case a goodbye must not set Leaving
+	Holding() bool
 }
 
 type noLeases struct{}
@@ -28,12 +30,12 @@ func (noLeases) Strict() bool                     { return false }
 func (noLeases) Counted() map[cache.NodeID]string { return nil }
 func (noLeases) Holding() bool                    { return false }
 
-// SetLeases is called before Run.
+// SetLeases installs the lease protocol. It must be called before Run.
 func (m *Mesh) SetLeases(l Leases) { m.leases = l }
 
-// Silent returns the members that count although they have no link: tombstones are kept for
-// them, and strict regions are not served. Name is "" for a member that only other nodes have
-// met.
+// Silent returns the members that are still in the member set but have no link. Tombstones are kept
+// for these members, and strict regions are not served. Name is "" for a member that only other
+// nodes have met.
 func (m *Mesh) Silent() []cache.SilentMember {
 	silent := m.silent()
 	out := slices.Collect(maps.Values(silent))
@@ -62,11 +64,13 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 	return silent
 }
 
-// Forget makes all members stop counting unreachable ones. name is an id,
-// host/service.endpoint or host/service; the caller confirms that these processes have ended
-// for good. Because their last removals are unknown, invalidated regions are emptied: here at
-// once, and with strict regions on every member that is notified. A member that is alive after
-// all joins again with a new id (rejoin).
+// Forget removes the unreachable members that match name from the member set of every node, and
+// returns them. name is an ID, host/service.endpoint or host/service. The caller vouches that these
+// processes have exited for good.
+//
+// Their last removals are unknown, so invalidated regions are emptied: immediately on this node
+// and, if there are strict regions, on every member that is notified. A member that turns out to be
+// alive rejoins with a new ID.
 func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 	for id, s := range m.silent() {
 		if !matchesName(s, name) {
@@ -93,8 +97,9 @@ func matchesName(s cache.SilentMember, name string) bool {
 	return name != "" && (name == s.ID || name == s.Name || name == service)
 }
 
-// Reported returns the members that discovery reports, and those that linked peers count or are linked
-// with. One that is merely counted has no name. nameless are configured addresses without a known member.
+// Reported returns the members that discovery reports, that are in the member set, or that are
+// linked with a peer. A member known only from the member set has no name. nameless lists the
+// configured addresses whose member is unknown.
 func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 	by = map[cache.NodeID]Peer{}
 	set, _, _, _ := m.frontier.Set()
@@ -103,6 +108,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 			by[o.ID] = Peer{Receive: o.Receives}
 		}
 	}
+	// Discovery knows the members' names, so its entries replace those from the member set.
 	for _, p := range m.c.Directory.Peers() {
 		switch {
 		case p.ID != 0:
@@ -111,6 +117,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 			nameless = append(nameless, p.Addrs[0])
 		}
 	}
+	// Add the members in the peers' rows. Without details, assume that a member receives changes.
 	for _, p := range m.memberList.Linked() {
 		p.mu.Lock()
 		for id := range p.row.up {
@@ -145,8 +152,8 @@ func (m *Mesh) reconcileMembers(known []Peer) {
 	m.On.MembersReported.emit()
 }
 
-// pruneDroppedPeers handles peers that the directory has dropped. One that had a link and never said
-// goodbye may have removed elements without notice to this node.
+// pruneDroppedPeers handles unlinked members that are no longer in known, the directory's list, and
+// deletes their records once they are not needed.
 func (m *Mesh) pruneDroppedPeers(known []Peer) {
 	believed := make(map[cache.NodeID]bool, len(known))
 	for _, p := range known {
@@ -162,7 +169,8 @@ func (m *Mesh) pruneDroppedPeers(known []Peer) {
 			lost = append(lost, p)
 		}
 		if !m.frontier.Ended(p.id) && m.isCounted(p) {
-			continue // other members may wait for it, and its name is needed
+			// keep the record: other members may still wait for this one, and its name is needed
+			continue
 		}
 		dropped := m.memberList.dropUnused(p)
 		if dropped {
@@ -170,6 +178,8 @@ func (m *Mesh) pruneDroppedPeers(known []Peer) {
 		}
 	}
 	m.mu.Unlock()
+	// A peer that disappeared without a goodbye may have removed elements without this node being
+	// told.
 	for _, p := range lost {
 		dropped := m.DropStale()
 		if dropped > 0 {
@@ -178,6 +188,6 @@ func (m *Mesh) pruneDroppedPeers(known []Peer) {
 	}
 }
 
-// keepForgotten is how long the record of a peer is kept that has no link and is not in the
-// directory any more: it may be about to send a hello.
+// keepForgotten is how long the record of an unlinked peer that is not in the directory is kept
+// after its last use. The peer may be about to send a hello.
 const keepForgotten = time.Minute

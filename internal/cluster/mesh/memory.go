@@ -7,11 +7,13 @@ import (
 	"time"
 )
 
-// Memory is what a node reports of its memory limit. Limit and Pressure are zero far below the limit.
+// Memory is a node's report of its memory limit and pressure. Limit and Pressure are zero while
+// usage is far below the limit.
 type Memory struct {
 	Limit    int64 `json:"limit"`
 	Pressure uint8 `json:"pressure"` // a region.Pressure
-	// Overflowed names the regions that evict elements without a lifetime, each followed by a line break.
+	// Overflowed lists the regions that are evicting elements without a TTL. Each name is followed
+	// by a newline.
 	Overflowed string `json:"overflowed,omitempty"`
 }
 
@@ -21,11 +23,11 @@ type PeerMemory struct {
 	Name string // host/service
 }
 
-// memoryReportLife is how long the report of a peer without a link counts. One that ends its links
-// for lack of memory is linked again within that time.
+// memoryReportLife is how long a peer's memory report stays valid without a link. A peer that
+// closes its links for lack of memory reconnects within this time.
 const memoryReportLife = 15 * time.Second
 
-// SetMemory has the peers sent this node's report.
+// SetMemory sets the memory report that this node sends to its peers.
 func (s *Supervisor) SetMemory(own Memory) {
 	s.mu.Lock()
 	changed := s.memory != own
@@ -36,7 +38,8 @@ func (s *Supervisor) SetMemory(own Memory) {
 	}
 }
 
-// PeerMemories returns the reports, other than zero, of the peers that hold copies of this node's data.
+// PeerMemories returns the nonzero memory reports of the peers that hold replicas of this node's
+// data.
 func (r *MemberList) PeerMemories() (reports []PeerMemory) {
 	for _, p := range r.All() {
 		p.mu.Lock()
@@ -58,10 +61,11 @@ func (p *Member) holdsCopiesLocked() bool {
 	return len(p.lastHello.Exact) > 0
 }
 
-// TakesNotices reports whether every known peer distinguishes the notice of an eviction from a removal.
+// TakesNotices reports whether every known peer can distinguish an eviction notice from a removal.
 func (s *Supervisor) TakesNotices() bool { return s.takesNotices.Load() }
 
-// noteVersions is called at each review, so that TakesNotices needs no lock.
+// noteVersions caches the result of TakesNotices in each reconcile pass, so that TakesNotices needs
+// no lock.
 func (s *Supervisor) noteVersions(peers []*Member) {
 	s.takesNotices.Store(!slices.ContainsFunc(peers, func(p *Member) bool {
 		p.mu.Lock()

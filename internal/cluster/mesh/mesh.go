@@ -43,8 +43,8 @@ func (n *memberInfoCache) get(id cache.NodeID) (memberInfo, bool) {
 	return s, ok
 }
 
-// memberInfoCache are the details of members as sent by peers, stored once: each of the N rows holds ids
-// only.
+// memberInfoCache stores the member details that peers have sent. Details are stored here once, so
+// that each of the N rows needs to hold only IDs.
 type memberInfoCache struct {
 	mu   sync.Mutex // guards what follows
 	byID map[cache.NodeID]memberInfo
@@ -58,7 +58,7 @@ func (m *Mesh) Note(c cache.Change) {
 	m.Append(&c)
 }
 
-// Append is Note without a copy of the change, of which it keeps nothing.
+// Append appends a change to the log, from which every link sends it. It does not retain c.
 func (m *Mesh) Append(c *cache.Change) {
 	m.samples.maybeSample(m.c.Log.Next)
 	number := m.c.Log.Append(c)
@@ -70,10 +70,10 @@ func (m *Mesh) Append(c *cache.Change) {
 // Reserve prepares the log for a large change; see changelog.Log.Reserve.
 func (m *Mesh) Reserve(bytes int) { m.c.Log.Reserve(bytes) }
 
-// Tell sends changes that were noted with more to follow (cache.Change.More).
+// Tell wakes the links to send changes that were appended with cache.Change.More set.
 func (m *Mesh) Tell() { m.c.Log.Tell() }
 
-// A Region is what the mesh uses of a region of this endpoint.
+// A Region is the interface through which the mesh accesses a region of this endpoint.
 type Region interface {
 	converge.Replica
 	Name() string
@@ -82,12 +82,14 @@ type Region interface {
 	Get(now int64, key string) (cache.Element, bool)
 	Warm(keys []string) // prefetches keys that are about to be applied
 	Attributes() *cache.Attributes
-	// Digest is nil unless the region is replicated. An ordered region makes it on demand, by a pass over its keys.
+	// Digest returns nil unless the region is replicated. A database computes its digest on demand,
+	// by scanning its keys.
 	Digest() *converge.Digest
-	// Empty reports whether a replicated region has nothing that a digest would count. It takes no lock of a shard.
+	// Empty reports whether a replicated region holds nothing that its digest would include. It
+	// takes no shard lock.
 	Empty() bool
-	// Gap is called when removals by peers may have been missed, so that the elements held may
-	// be stale. It returns how many it dropped.
+	// Gap is called when removals by peers may have been missed, so that the region's elements may
+	// be stale. It returns the number of elements that it dropped.
 	Gap() int
 }
 
@@ -97,26 +99,29 @@ type Peer struct {
 	Host, Service, Endpoint string
 	PID                     int
 	Addrs                   []string // "host:port" to dial, most promising first
-	Receive                 bool     // false: it has no listener, or is a spoke
+	Receive                 bool     // false if the peer has no listener, or is a light peer
 	Heard                   time.Time
 	Source                  string
 	Stale                   bool
 	Listed                  bool // its address is from the configuration or DNS
-	Self                    bool // one of its reported addresses leads to this node, and is not among Addrs
+	// one of its reported addresses leads to this node, and was left out of Addrs
+	Self bool
 }
 
-// A Directory knows which peers should be linked. Package discovery has one.
+// A Directory tracks which peers this endpoint should be linked with. Package discovery provides
+// the implementation.
 type Directory interface {
 	Peers() []Peer
 	Peer(id cache.NodeID) (Peer, bool)
 	Changed() <-chan struct{}
-	Learn(p Peer)                          // reports a peer from a hello or another peer's row
-	Bind(addr string, id cache.NodeID)     // dialling addr led to id
-	Linked(id cache.NodeID, up bool)       // a link came up or went down
-	Left(id cache.NodeID)                  // it said goodbye
-	Ended(id cache.NodeID)                 // its process has ended without a goodbye
-	Again() (addr string)                  // the next configured address to look at once more; "": none
-	Retract(id cache.NodeID)               // no peer's row has it any more: it is dropped if only rows reported it
+	Learn(p Peer)                      // reports a peer from a hello or another peer's row
+	Bind(addr string, id cache.NodeID) // dialling addr led to id
+	Linked(id cache.NodeID, up bool)   // a link came up or went down
+	Left(id cache.NodeID)              // the member said goodbye
+	Ended(id cache.NodeID)             // the member's process has exited without a goodbye
+	Again() (addr string)              // returns the next configured address to dial again, or ""
+	// no row lists the member any more; drops it if rows were its only source
+	Retract(id cache.NodeID)
 	Unreachable(addr string, reason error) // a dial failed
 }
 
@@ -128,21 +133,24 @@ type Config struct {
 	PID                     int
 	Advertise               string
 	Receive                 bool
-	LightPeer               bool            // see spoke.go; Receive is false then, but there is a Listener
+	LightPeer               bool            // see spoke.go; a light peer has Receive=false, but still has a Listener
 	Siblings                []cache.Sibling // the process's other endpoints
-	Settings                *Settings       // compared with those of peers; nil: only modes are
+	// compared with the peers' settings; if nil, only region modes are compared
+	Settings *Settings
 
-	Listener net.Listener // nil with Receive=false
+	Listener net.Listener // nil if Receive is false, except on a light peer
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Log      *changelog.Log
-	Clock    Clock // nil: the stable time is unknown, and tombstones are kept for the full retention
+	// if nil, the stable time is unknown, and tombstones are kept for the full retention period
+	Clock Clock
 
 	Directory Directory
-	Regions   func() []Region                  // the regions of this endpoint
-	Region    func(name string) (Region, bool) // creates one from jcs.default if that assigns it to this endpoint
+	Regions   func() []Region // the regions of this endpoint
+	// looks up a region, creating it if jcs.default assigns it to this endpoint
+	Region func(name string) (Region, bool)
 
-	// Offered is called with each region of a peer's hello before the link is used, and reports
-	// whether it has created the region. It may be nil.
+	// Offered is called for each region in a peer's hello before the link is used. It reports
+	// whether it created the region on this endpoint. It may be nil.
 	Offered func(region string) bool
 
 	Started time.Time // the time from which leases are counted, the same for all endpoints of a process; zero: now
@@ -151,47 +159,51 @@ type Config struct {
 	LinkTimeout time.Duration // 5 s: silence after which a link is dead
 	OpenTimeout time.Duration // 2 s: connect and hello (JCS: OpenTimeOut)
 	DialGrace   time.Duration // 300 ms: how long the larger id waits for the smaller to dial; < 0: not at all
-	MaxSkew     time.Duration // 0: not checked. A peer whose clock is further ahead is refused
+	// a peer whose clock is further ahead than this is refused; 0 disables the check
+	MaxSkew time.Duration
 
-	Now func() time.Time // the wall clock, for versions, lifetimes and heartbeats; nil is time.Now
+	Now func() time.Time // the wall clock, for versions, TTLs and heartbeats; nil means time.Now
 	// HeardClock is called with the time on a peer's clock (ms since 1970), even if the peer
 	// is refused; may be nil.
 	HeardClock func(ms int64)
-	Shared     SharedClock // nil without an order
+	Shared     SharedClock // nil if the node runs no replicator
 	// Message is called with messages that peers publish to the clients of this node; it must
 	// not block. nil: messages are dropped.
 	Message func(from cache.NodeID, channel, message string)
-	// Exact names the exact regions. ExactMessage is handed their messages; it must not block.
-	Exact        []string
-	InForce      func() []string // those of Exact whose groups are in force (modes.go); may be nil
+	// Exact lists the exact regions. ExactMessage receives their Raft messages, and must not block.
+	Exact []string
+	// returns the exact regions whose Raft groups are in force (modes.go); may be nil
+	InForce      func() []string
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
 	// Persists says that the node keeps regions in files.
 	Persists bool
-	Rotates  bool // package rotation is registered, and Guard admits no plain link
+	Rotates  bool // package rotation is registered, and unencrypted links are not allowed
 
 	Logger *slog.Logger
 
-	// Linking is called after the handshake and before the link is used, with what the peer
-	// has no trace of any more in each region, and with the kind of meeting; it may write to a
-	// disk. It may be nil.
+	// Linking is called after the handshake and before the link is used. It receives what the peer
+	// has purged in each region, and how the link relates to earlier links with the peer. It may
+	// write to disk, and may be nil.
 	Linking func(forgot map[string]Forgotten, m Meeting)
-	// NewID draws another ID for this endpoint when other members have taken it for dead.
-	// Rejoined is called when all its links have ended and it is about to use the new ID. nil:
-	// it stays refused.
+	// NewID generates a new ID for this endpoint after other members have declared it dead. If
+	// NewID is nil, the endpoint does not rejoin and stays refused. Rejoined is called when all
+	// links have closed, just before the new ID is used.
 	NewID    func() cache.NodeID
 	Rejoined func(id cache.NodeID, was Absence)
 
-	// Guard authenticates accepted connections; Dial does so for dialled ones. nil:
-	// connections are not encrypted, and every client is accepted.
+	// Guard authenticates accepted connections, whereas Dial authenticates dialled connections. If
+	// Guard is nil, connections are not encrypted, and every client is accepted.
 	Guard Guard
 	// AllowPlain accepts connections without TLS although there is a Guard.
 	AllowPlain bool
-	// Rejected is called when a member refuses this node because it has no secret; may be nil.
+	// Rejected is called when a member refuses this node because this node has no cluster secret.
+	// It may be nil.
 	Rejected func(addr netip.Addr, why error)
 	// Refused is called when the hellos of a dial have shown that the two sides cannot link; may be nil.
 	Refused func(addr string)
-	// MemoryChanged is called when a peer reports another Memory. It must not block, and may be nil.
+	// MemoryChanged is called when a peer's Memory report changes. It must not block, and may be
+	// nil.
 	MemoryChanged func()
 	// Refuse is called with the address and the reason when a connection fails to
 	// authenticate.
@@ -201,34 +213,35 @@ type Config struct {
 	// the answer is Magic. It is longer than Magic.
 	Question string
 
-	// Keys answers netconn.KeysQuestion; nil refuses it.
+	// Keys returns the number of keys, as the reply to netconn.KeysQuestion. If Keys is nil, the
+	// question is refused.
 	Keys func() int64
 
-	// Other handles connections that open with something else than Magic, or that send nothing
-	// for OpenTimeout; head is what was read already. It returns when it has finished with the
-	// connection. nil refuses them.
+	// Other serves connections that do not start with Magic, or that send nothing for OpenTimeout.
+	// head holds the bytes already read. Other returns when it has finished with the connection. If
+	// Other is nil, these connections are refused.
 	Other func(ctx context.Context, conn net.Conn, head []byte)
 
-	// Followed reports whether there are other readers of the log than peers; it is not
-	// trimmed then. nil: there are none.
+	// Followed reports whether the log has readers other than mesh peers, in which case the log is
+	// not trimmed. If Followed is nil, there are no such readers.
 	Followed func() bool
 }
 
-// IdentifiedListener is a Listener with a unique identity, its seat: of listeners with equal seats, only
-// one is open at a time, on whatever host. "" is unknown.
+// IdentifiedListener is implemented by a net.Listener that has a listener ID. At most one listener
+// with a given ID is open at a time, across all hosts. An empty ID means unknown.
 type IdentifiedListener interface{ ListenerID() string }
 
-// A Guard secures a connection before anything is sent on it, within the connection's
-// deadline. Its errors are meant for people.
+// A Guard secures an accepted connection before anything else is sent on it, within the
+// connection's deadline. Its errors are shown to operators.
 type Guard interface {
 	Server(ctx context.Context, raw net.Conn) (net.Conn, error)
 }
 
-// A Mesh is one endpoint's links to all others of its group, and the lateral
-// auxiliary of the regions bound to it. Run must be running.
+// A Mesh manages one endpoint's links to all other endpoints of its group. It acts as the lateral
+// auxiliary of the regions bound to the endpoint. It works only while Run is running.
 type Mesh struct {
 	c          Config
-	self       identity // without ID
+	self       identity // ID is left unset, because a rejoin changes it
 	memberList MemberList
 
 	// On has the events that protocols subscribe to before Run.
@@ -238,16 +251,20 @@ type Mesh struct {
 	memberStates []func(*Member) any // see PerMember
 	tasks        []func(context.Context) error
 
-	mu                 sync.Mutex // guards what follows; not held while waiting for a link
-	closing            bool
-	switchingID        bool      // see become
-	rejoinAckedLimit   uint64    // see Rejoin
-	ackedByDropped     uint64    // last change of ours acknowledged by a peer that has been dropped from peers
-	trimmedUnackedTime uint64    // version time of the first change that no peer had when it left the log; see trim
-	joined             time.Time // when this id replaced an earlier one; zero: it is the first
+	mu               sync.Mutex // guards what follows; not held while waiting for a link
+	closing          bool
+	switchingID      bool   // set while a rejoin replaces the ID; no link is adopted meanwhile
+	rejoinAckedLimit uint64 // upper bound for Absence.Acked, set by Rejoin; 0 if none
+	// highest change of our log acknowledged by a member whose record has been dropped
+	ackedByDropped uint64
+	// version time up to which some peer had our changes, saved before unacknowledged changes were
+	// trimmed
+	trimmedUnackedTime uint64
+	joined             time.Time // when the current ID replaced an earlier one; zero for the first ID
 
-	clockAgreedAt atomic.Int64 // see ClockAgreed
-	allAhead      atomic.Bool  // see WithdrawStable
+	// wall clock minus Age, in ms, when a peer's clock last agreed with ours; see ClockAgreed
+	clockAgreedAt atomic.Int64
+	allAhead      atomic.Bool // the clocks of all members were ahead; see WithdrawStable
 	rejoining     atomic.Bool
 
 	silences silences
@@ -255,13 +272,13 @@ type Mesh struct {
 	layer Layer
 
 	dials          atomic.Uint64
-	rowPoke        chan struct{} // our row has changed
+	rowPoke        chan struct{} // signals that this node's row has changed
 	row            ownRow
 	memberInfos    memberInfoCache
 	frontier       *converge.Frontier
 	unmetCheckedAt atomic.Int64 // Age at the last check for expected peers
 	outdated       outdatedLinks
-	legacyLinks    atomic.Int64 // linked peers without support for lifetimes apart from the value
+	legacyLinks    atomic.Int64 // number of links to peers older than collectionVersion
 	apart          atomic.Bool  // there is a member that this node was never linked with
 	ackNotifier    Notifier
 	supervisor     Supervisor
@@ -270,14 +287,16 @@ type Mesh struct {
 	leases         Leases
 	repairs        Repairs
 	counters       counters
-	halfOpen       netconn.Set[net.Conn] // connections that are not links yet; kept after their hello
-	handshakes     handshakeLimiter      // limits TLS handshakes per address
-	logLimiter     *rate.Limiter         // of log lines that unauthenticated peers can cause
-	group          *errgroup.Group
-	work           context.Context // of group; set by Run
+	// accepted connections that are not links yet; after a valid hello they can no longer be
+	// evicted
+	halfOpen   netconn.Set[net.Conn]
+	handshakes handshakeLimiter // limits TLS handshakes per address
+	logLimiter *rate.Limiter    // limits the log lines that peers, even unauthenticated ones, can cause
+	group      *errgroup.Group
+	work       context.Context // the context of group; set by Run
 }
 
-// counters of what links did; exported by Status.
+// counters holds the endpoint's link statistics, which Status reports.
 type counters struct {
 	dialled, accepted, refused, bad, duplicates, gaps, resumes, fallen atomic.Int64
 	framesIn, bytesIn, bytesOut                                        atomic.Int64
@@ -298,7 +317,7 @@ func (m *Mesh) Config() *Config { return &m.c }
 // Age is the time since Config.Started by the monotonic clock.
 func (m *Mesh) Age() time.Duration { return time.Since(m.c.Started) }
 
-// Held returns an existing region, or nil.
+// Held returns the named region if it exists on this endpoint, or nil. It never creates a region.
 func (m *Mesh) Held(name string) Region { return m.c.held(name) }
 
 func (c *Config) held(name string) Region {
@@ -310,14 +329,16 @@ func (c *Config) held(name string) Region {
 	return nil
 }
 
-// Frontier returns the set of members, and how far each has come.
+// Frontier returns the frontier, which tracks the member set and each member's replication
+// progress.
 func (m *Mesh) Frontier() *converge.Frontier { return m.frontier }
 
-// Acknowledgements returns the notifier for acknowledgements, and for links that come or go.
+// Acknowledgements returns the notifier that fires when a peer acknowledges changes, or a link
+// comes up or goes down.
 func (m *Mesh) Acknowledgements() *Notifier { return &m.ackNotifier }
 
-// Dialer returns that of this endpoint.
+// Dialer returns the endpoint's dialer.
 func (m *Mesh) Dialer() *Dialer { return &m.dialer }
 
-// Supervisor returns that of this endpoint.
+// Supervisor returns the endpoint's supervisor.
 func (m *Mesh) Supervisor() *Supervisor { return &m.supervisor }

@@ -7,9 +7,9 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Publish sends a message to the clients of every linked node that is not in told yet, and
-// records in told the link that it used. So a node with several links gets the message once.
-// A message that does not fit a slow link's queue is dropped.
+// Publish sends a pub/sub message to every linked node that is not in told yet, and adds those
+// nodes to told. By sharing told between meshes, the caller ensures that a node with several links
+// gets the message once. The message is dropped for a link whose queue is full.
 func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
 	if len(p) > maxMessage {
@@ -46,7 +46,7 @@ func (l *Link) handleMessage(s *Payload) error {
 	return nil
 }
 
-// CountMessages adds those of another protocol to the endpoint's counters.
+// CountMessages adds pub/sub messages carried by another protocol to the endpoint's counters.
 func (l *Link) CountMessages(received, sent, dropped int) {
 	l.m.counters.messagesIn.Add(int64(received))
 	l.m.counters.messagesOut.Add(int64(sent))

@@ -9,27 +9,30 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// While a region is changed to or from Mode=exact, some members have it in each mode, and only one
-// of the two may be served (package node). A member of the exact group therefore says when it has
-// put its group in force: in its hello, or later in a shares frame, with the mode "exact".
+// While a region is being switched to or from Mode=exact, members have it in different modes, and
+// only one of the two modes may be served (package node). So a member announces when its Raft group
+// for the region is in force, meaning that it serves the region as exact. It does so in its hello,
+// or later in a shares frame with the mode "exact".
 
-// modesVersion is the first version that says so. Earlier ones serve their exact regions at once.
+// modesVersion is the first protocol version that announces which exact regions are in force. Older
+// releases serve their exact regions immediately.
 const modesVersion = 8
 
-// Holders are the other members that have a region. They include those that lost their link
-// without a goodbye and may still be running.
+// Holders summarizes the modes in which other members have a region. It includes members that lost
+// their link without a goodbye and may still be running.
 type Holders struct {
-	Inexact []string // the names of those that have it in another mode than exact
-	InForce []string // the names of those that serve it as an exact region
+	Inexact []string // members that have the region in a mode other than exact
+	InForce []string // members that serve the region as an exact region
 
-	// Of linked members only:
-	Exact    bool // one has it as an exact region
-	Copy     bool // one has it as an exact region, and is no witness
-	Replica  bool // one has it as a replicated region, and receives
-	Carrying bool // one has it as an exact region, but still holds its contents from another mode
+	// Each flag is true if at least one linked member matches.
+	Exact   bool // has the region as an exact region
+	Copy    bool // has it as an exact region, and is not a witness
+	Replica bool // has it as a replicated region, and receives changes
+	// has it as an exact region, but still holds its contents from another mode
+	Carrying bool
 }
 
-// Holders returns what the other members do with a region.
+// Holders returns the modes in which the other members have a region.
 func (m *Mesh) Holders(region string) (h Holders) {
 	peers := m.memberList.All()
 	for _, p := range peers {
@@ -46,7 +49,8 @@ func (m *Mesh) Holders(region string) (h Holders) {
 	return h
 }
 
-// holdersOf returns Holders of one peer, and whether it is linked.
+// holdersOf returns this one peer's contribution to Holders for a region, and whether the peer is
+// linked.
 func (p *Member) holdersOf(region string) (h Holders, linked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,8 +89,8 @@ func (m *Mesh) inForce() []string {
 	return m.c.InForce()
 }
 
-// newlyInForce returns the entries of a shares frame for the exact regions that were put in force
-// since the peer was last told. They also withdraw the replica of the same name.
+// newlyInForce returns the shares frame entries for exact regions that were put in force since the
+// peer was last told. Each entry also makes the peer forget the non-exact region of the same name.
 func (w *Writer) newlyInForce() (list []regionInfo) {
 	l := w.l
 	if l.peerHello.Version < modesVersion {

@@ -18,25 +18,27 @@ type Vitals struct {
 	Heartbeat time.Duration
 	Stable    cache.StableStatus
 	Links     []LinkVitals
-	Holding   string // why this node holds its clients back; "" if it does not
+	Holding   string // why this node is blocking its clients; "" if it is not
 
 	Refused, ProtocolErrors, BytesOut int64
 }
 
-// LinkVitals describes a link, or a member to which there should be one.
+// LinkVitals describes a link, or a member whose link is missing.
 type LinkVitals struct {
 	Peer     string // host/service, or an address
 	Node     cache.NodeID
 	Down     string        // why there is no link; if set, the fields below are not
-	Silence  time.Duration // since the peer's last heartbeat
+	Silence  time.Duration // time since the peer's last heartbeat
 	Delay    time.Duration // the last round trip, or the age of the oldest unacknowledged change
 	Times    cache.Histogram
-	Excluded string // why writes go on without the peer; "" if they do not
+	Excluded string // why writes do not wait for the peer; "" if they do
 	Link     *Link
 }
 
 // Vitals returns the state of this endpoint's own links.
 func (m *Mesh) Vitals() Vitals {
+	// From the first call on, the supervisor watches for pauses of this process, which would
+	// distort the measurements.
 	if !m.supervisor.monitored.Swap(true) {
 		m.supervisor.wake()
 	}
@@ -48,10 +50,11 @@ func (m *Mesh) Vitals() Vitals {
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, l := range m.memberList.Links() {
 		up[l.peer.id] = true
-		if l.Role() != role.Removed { // its problems are not the cluster's
+		if l.Role() != role.Removed { // A removed host's problems do not affect the cluster's health.
 			v.Links = append(v.Links, l.vitals())
 		}
 	}
+	// Add an entry for each known peer whose link is missing.
 	reasons := m.dialer.Failures()
 	for _, p := range m.c.Directory.Peers() {
 		if up[p.ID] {
@@ -64,7 +67,7 @@ func (m *Mesh) Vitals() Vitals {
 		if p.Service == "" {
 			name = strings.Join(p.Addrs, ", ")
 		}
-		if why != "" { // otherwise the first attempt is still under way
+		if why != "" { // Without a reason, the first dial is still in progress.
 			v.Links = append(v.Links, LinkVitals{Peer: name, Node: p.Node, Down: why})
 		}
 	}
@@ -85,19 +88,21 @@ func (l *Link) vitals() LinkVitals {
 	v.Delay, v.Times = c.last, c.all.cumulative()
 	c.mu.Unlock()
 	if h.Receive {
+		// An unacknowledged change that is older than the last measurement reveals a larger delay.
 		acked, pending := l.peer.acked.Load(), 0
 		l.m.samples.forEachBetween(acked, math.MaxUint64, func(at time.Time) {
 			pending++
 			v.Delay = max(v.Delay, time.Since(at))
 		})
-		if pending == maxSamples { // the oldest samples are overwritten, so the log must be read
+		if pending == maxSamples { // Older samples have been overwritten, so get the lag from the log.
 			v.Delay = max(v.Delay, time.Duration(l.m.c.Log.Lag(acked, l.m.c.Now().UnixMilli()).Millis)*time.Millisecond)
 		}
 	}
-	if v.Delay > time.Since(l.since) { // catching up after an outage is not slowness
+	if v.Delay > time.Since(l.since) { // A peer that is catching up after an outage is not slow.
 		v.Delay = 0
 	}
-	running := l.m.supervisor.timeSincePause() // nor is a pause of this process the peer's
+	// Do not blame the peer for a pause of this process.
+	running := l.m.supervisor.timeSincePause()
 	v.Delay, v.Silence = min(v.Delay, running), min(v.Silence, running)
 	v.Excluded = l.peer.exclusionReason()
 	return v

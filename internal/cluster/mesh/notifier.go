@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// A Notifier wakes the goroutines that wait for acknowledgements. While there are none, a wake-up
-// costs one atomic load.
+// A Notifier wakes the goroutines that wait for acknowledgements. Without subscribers, Wake costs
+// only one atomic load.
 type Notifier struct {
 	waiting atomic.Int64
 	mu      sync.Mutex    // guards news
@@ -38,7 +38,8 @@ func (a *Notifier) Next() <-chan struct{} {
 	return a.news
 }
 
-// Subscribe is called before the first Next.
+// Subscribe registers a waiter. It must be called before Next, because Wake does nothing without
+// subscribers.
 func (a *Notifier) Subscribe() { a.waiting.Add(1) }
 
 // Unsubscribe undoes Subscribe.

@@ -14,27 +14,31 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// An Outbox has the frames that wait for the write loop of a link. Any goroutine may add some. Queue and
-// Offer drop a frame if too many wait. The Send methods drop none, so their protocol bounds how many there are.
-// All drop a frame that is not for the peer's role.
+// An Outbox holds the frames that are waiting for a link's write loop. Any goroutine may add
+// frames.
+//
+// Queue and Offer drop a frame if the queue is full. The Send methods never drop a frame for that
+// reason, so the calling protocol must bound how many it queues. All of these methods drop a frame
+// that the peer's role does not permit.
 type Outbox struct {
-	link          *Link         // nil permits every frame
-	bytesOut      *atomic.Int64 // for what the bypass writes
+	link          *Link         // used to check the peer's role; nil permits every frame
+	bytesOut      *atomic.Int64 // counter to which bypass writes add their bytes
 	poke          chan struct{}
-	bulk          chan []byte  // frames of a sync, one at a time
-	frontierHolds atomic.Int64 // answers being read from memory
+	bulk          chan []byte  // large frames, such as those of a sync, one at a time
+	frontierHolds atomic.Int64 // number of HoldFrontier calls not yet released
 	bypass        bypass
 	layer         layerFrames
 
 	mu      sync.Mutex   // guards what follows; taken last
-	queue   frameQueue   // of the urgent lane
-	ordered frameQueue   // of the ordered lane, see needsOrderedLane
+	queue   frameQueue   // frames for the urgent lane
+	ordered frameQueue   // frames for the ordered lane; see needsOrderedLane
 	express expressQueue // frames of SendExpress, for the urgent lane
-	goaway  string       // the goodbye to send, if any
+	goaway  string       // payload of the goaway to send, goawaySentMark once it is sent, or ""
 }
 
-// The small frames queued for a slow connection are limited by number and, except for the
-// first, by size. Replies beyond that are dropped, and the requests time out at the peer.
+// These limits bound each queue of a slow link, by number of frames and by size. An empty queue
+// accepts a frame of any size. Replies beyond the limits are dropped, and the peer's requests time
+// out.
 const (
 	maxQueue      = 1024
 	maxQueueBytes = 4 << 20
@@ -45,7 +49,8 @@ func (o *Outbox) Wake() { sleep.Wake(o.poke) }
 
 func (o *Outbox) forbids(t FrameType) bool { return o.link != nil && !o.link.Permits(t) }
 
-// Queue queues a frame in its lane, and reports whether there was room.
+// Queue adds a frame to the appropriate lane. It returns false if the queue is full or the peer's
+// role forbids the frame.
 func (o *Outbox) Queue(f []byte) bool {
 	if o.forbids(FrameType(f[0])) {
 		return false
@@ -61,7 +66,8 @@ func (o *Outbox) Queue(f []byte) bool {
 	return room
 }
 
-// Offer queues a frame that may be lost, unless many are queued already.
+// Offer queues an expendable frame in the urgent lane, unless that lane already holds at least many
+// frames. It reports whether the frame was queued.
 func (o *Outbox) Offer(f []byte, many int) bool {
 	if o.forbids(FrameType(f[0])) {
 		return false
@@ -75,10 +81,10 @@ func (o *Outbox) Offer(f []byte, many int) bool {
 	return few
 }
 
-// SendOrdered queues whole frames in the ordered lane, and keeps them.
+// SendOrdered queues complete frames in the ordered lane. It retains the frames.
 func (o *Outbox) SendOrdered(frames [][]byte) { o.send(&o.ordered, frames) }
 
-// SendUrgent is SendOrdered for the urgent lane.
+// SendUrgent queues complete frames in the urgent lane. It retains the frames.
 func (o *Outbox) SendUrgent(frames [][]byte) { o.send(&o.queue, frames) }
 
 func (o *Outbox) send(q *frameQueue, frames [][]byte) {
@@ -92,7 +98,7 @@ func (o *Outbox) send(q *frameQueue, frames [][]byte) {
 	o.Wake()
 }
 
-// Answer queues the answer of a Frame.Refuse, whatever the peer's role is.
+// Answer queues a frame regardless of the peer's role. Frame.Refuse handlers use it to reply.
 func (o *Outbox) Answer(f []byte) {
 	o.mu.Lock()
 	o.queue.push(f)
@@ -102,8 +108,8 @@ func (o *Outbox) Answer(f []byte) {
 
 var errForbidden = errors.New("the frame is not for the role of the peer")
 
-// SendBulk passes a frame to the ordered lane, and waits until that has taken the previous one. The frame before
-// that has then been written.
+// SendBulk passes a large frame to the ordered lane. It blocks until the write loop has taken the
+// previous bulk frame. By then the frame before the previous one has been written.
 func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 	if len(frame) > 0 && o.forbids(FrameType(frame[0])) {
 		return errForbidden
@@ -117,8 +123,9 @@ func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 	}
 }
 
-// SendExpress queues a frame, and does not keep the payload. Small ones stay in order, and are sent
-// before any later acknowledgement. With now the caller may write to the socket.
+// SendExpress queues a frame, copying the payload. Small express frames stay in order, and are sent
+// before any later acknowledgement. If now is true and the write loop is idle, the calling
+// goroutine writes to the socket itself.
 func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
 	o.HoldExpress(t, payload)
 	written := now && o.tryExpress(nil)
@@ -127,7 +134,8 @@ func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
 	}
 }
 
-// HoldExpress is SendExpress for a frame that may wait for the next Flush.
+// HoldExpress queues an express frame, copying the payload, but does not wake the write loop for a
+// small frame. The frame may stay queued until the next Flush.
 func (o *Outbox) HoldExpress(t FrameType, payload []byte) {
 	if o.forbids(t) {
 		return
@@ -142,12 +150,13 @@ func (o *Outbox) HoldExpress(t FrameType, payload []byte) {
 	}
 }
 
-// maxFlushed bounds the frames of the Layer that a caller of Flush encrypts and writes. More are worth the hand-over to
-// the write loop, which works beside the caller.
+// maxFlushed bounds the bytes of Layer frames that a caller of Flush encrypts and writes itself.
+// For more, it pays to hand over to the write loop, which runs in parallel with the caller.
 const maxFlushed = 16 << 10
 
-// Flush sends the express frames and the frames of the Layer. If they are few and the write loop is idle, the caller
-// writes them, as one packet. It must hold no lock of the Layer.
+// Flush sends the express frames and the Layer's frames. If they are small and the write loop is
+// idle, the calling goroutine writes them in a single call. The caller must not hold any lock of
+// the Layer.
 func (o *Outbox) Flush() {
 	written := o.tryFlush()
 	if !written {
@@ -164,6 +173,8 @@ func (o *Outbox) tryFlush() (written bool) {
 	if !o.bypass.isOpen() {
 		return false
 	}
+	// Collect frames until the Layer has no more. If they exceed maxFlushed, they stay in
+	// o.layer.frames for the write loop.
 	for len(o.layer.frames) <= maxFlushed {
 		before := len(o.layer.frames)
 		o.layer.frames = o.link.m.layer.AppendFrames(o.link, o.layer.frames)
@@ -179,7 +190,7 @@ func (o *Outbox) tryFlush() (written bool) {
 	return false
 }
 
-// layerFrames has what Flush has taken from the Layer, and has left to the write loop.
+// layerFrames holds frames that Flush took from the Layer but left for the write loop to send.
 type layerFrames struct {
 	mu     sync.Mutex // also held during Layer.AppendFrames; taken before the locks of the Layer
 	frames []byte
@@ -201,8 +212,9 @@ func (o *Outbox) takeLayer(buf []byte) []byte {
 	return append(buf, left...)
 }
 
-// tryExpress sends the express frames, and then some frames of the ordered lane, if the write loop is idle and has
-// nothing that precedes them. It does not keep those.
+// tryExpress writes the express frames, followed by the given ordered-lane frames, directly to the
+// socket. It returns false without writing if the write loop is busy, or if queued frames must be
+// sent first. It does not retain ordered.
 func (o *Outbox) tryExpress(ordered []byte) (taken bool) {
 	b := &o.bypass
 	b.mu.Lock()
@@ -224,14 +236,15 @@ func (o *Outbox) tryExpress(ordered []byte) (taken bool) {
 	return true
 }
 
-// ExpressIdle reports whether the small express frames have left their queue.
+// ExpressIdle reports whether the express queue is empty.
 func (o *Outbox) ExpressIdle() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.express.isEmpty()
 }
 
-// tryFrame sends a frame if the write loop is idle. It does not keep f.
+// tryFrame writes a small frame directly to the socket if the write loop is idle and no urgent
+// frame is queued. It reports whether it took the frame, and does not retain f.
 func (o *Outbox) tryFrame(f []byte) bool {
 	b := &o.bypass
 	b.mu.Lock()
@@ -285,14 +298,16 @@ func (o *Outbox) goawaySent() bool {
 	return o.goaway == goawaySentMark
 }
 
-// HoldFrontier is called before elements are read from memory for the peer. The peer is sent no newer
-// frontier until ReleaseFrontier, by which time they must be queued.
+// HoldFrontier must be called before elements are read from memory for the peer. It stops the
+// frontier sent to the peer from advancing until ReleaseFrontier, by which time the elements must
+// be queued.
 func (o *Outbox) HoldFrontier() { o.frontierHolds.Add(1) }
 
 // ReleaseFrontier undoes HoldFrontier.
 func (o *Outbox) ReleaseFrontier() { o.frontierHolds.Add(-1) }
 
-// hasUnsentData reports whether data read from a region has not been written to the connection yet.
+// hasUnsentData reports whether data read from a region may not have been written to the connection
+// yet.
 func (o *Outbox) hasUnsentData() bool {
 	if o.frontierHolds.Load() != 0 || len(o.bulk) > 0 {
 		return true
@@ -302,11 +317,11 @@ func (o *Outbox) hasUnsentData() bool {
 	return len(o.queue.frames)+len(o.ordered.frames) > 0
 }
 
-// goawaySentMark marks a goodbye that has been put into the buffer.
+// goawaySentMark replaces Outbox.goaway once the frame has been handed to the write loop.
 const goawaySentMark = "sent"
 
-// A bypass lets other goroutines write to the socket while the write loop is idle, which
-// spares waking it.
+// A bypass lets other goroutines write to the socket while the write loop is idle, which avoids the
+// cost of waking the loop.
 type bypass struct {
 	mu  sync.Mutex        // guards out
 	out rawsock.TryWriter // nil while the write loop has work
@@ -333,7 +348,9 @@ type frameQueue struct {
 }
 
 func (q *frameQueue) push(f []byte) (room bool) {
-	few := len(q.frames) < maxQueue || FrameType(f[0]) == frameMessage // those of a transaction come at once
+	// Published messages are exempt from the frame count, because a transaction publishes all its
+	// messages at once.
+	few := len(q.frames) < maxQueue || FrameType(f[0]) == frameMessage
 	room = len(q.frames) == 0 || (few && q.bytes+len(f) <= maxQueueBytes)
 	if room {
 		q.force(f)
@@ -341,7 +358,8 @@ func (q *frameQueue) push(f []byte) (room bool) {
 	return room
 }
 
-// force is push for a frame that must not be dropped, and of which the callers bound the number.
+// force appends a frame regardless of the queue's limits. The callers must bound the number of
+// frames.
 func (q *frameQueue) force(f []byte) {
 	q.frames = append(q.frames, f)
 	q.bytes += len(f)
@@ -357,7 +375,8 @@ func (q *frameQueue) drain(buf []byte) []byte {
 	return buf
 }
 
-// sendGoaway has a goodbye follow the urgent frames. Only the first counts.
+// sendGoaway schedules a goaway frame after the queued urgent frames. Only the first call has an
+// effect.
 func (o *Outbox) sendGoaway(payload []byte) {
 	o.mu.Lock()
 	o.goaway = cmp.Or(o.goaway, string(payload))
@@ -371,8 +390,9 @@ func (o *Outbox) hasGoaway() bool {
 	return o.goaway != ""
 }
 
-// takeUrgent returns the frames of the urgent lane: those of a burst in blocks, and then the rest in an empty buffer.
-// The caller gives each block to borrow.Return when it has been written.
+// takeUrgent removes the frames of the urgent lane, for the write loop. It appends the full blocks
+// of a burst to blocks, and the remaining frames to buf, which must be empty. The caller writes the
+// blocks first, and then passes each to borrow.Return.
 func (o *Outbox) takeUrgent(blocks [][]byte, buf []byte) ([][]byte, []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -19,32 +19,36 @@ func encodeIDs(ids []cache.NodeID) (out []byte) {
 	return out
 }
 
-// An ownRow is this node's row, with its entries in the order of their last change. What a
-// link has still to send is the end of that list, so the link stores only a number. The row is
-// updated once for all links.
+// An ownRow is this node's row of the link matrix, shared by all links. Each change to an entry
+// gets a sequence number, and the entries are sorted by that number. So a link only has to remember
+// the last number that it sent.
 type ownRow struct {
-	mu    sync.Mutex // guards what follows
-	last  uint64     // number of the last change
-	floor uint64     // number of the last entry dropped from the list
+	mu   sync.Mutex // guards what follows
+	last uint64     // sequence number of the last change
+	// sequence number of the newest pruned entry; a link that is further behind resends the whole
+	// row
+	floor uint64
 	up    map[cache.NodeID]*rowEntry
 	down  map[string]*rowEntry
-	order []*rowEntry // by number
+	order []*rowEntry // all entries, sorted by seq
 }
 
-// A rowEntry is a link that is up, or the reason why one is not.
+// A rowEntry describes either a link that is up, or the reason why a link is down.
 type rowEntry struct {
-	seq    uint64     // of its last change
-	member memberInfo // for a link
-	key    string     // for a reason: id, or address while no id is known
+	seq    uint64     // sequence number of the entry's last change
+	member memberInfo // set if the entry describes a link
+	// set if the entry describes a reason: the member's ID, or its address if the ID is unknown
+	key    string
 	reason string
-	gone   bool
+	// gone marks a deleted entry, which is kept so that links can send the deletion.
+	gone bool
 }
 
-// maxGone bounds the entries kept of links and reasons that no longer exist. A link that has
-// not sent them by then sends the whole row again.
+// maxGone bounds the deleted entries that are kept. A link that has not sent a deletion by the time
+// it is pruned sends the whole row again.
 const maxGone = 1024
 
-// updateOwnRow updates this node's row.
+// updateOwnRow brings this node's row up to date with its links and dial failures.
 func (m *Mesh) updateOwnRow() {
 	up := map[cache.NodeID]memberInfo{}
 	for _, p := range m.memberList.Linked() {
@@ -61,13 +65,13 @@ func (m *Mesh) updateOwnRow() {
 	m.row.update(up, down)
 }
 
-// memberInfo returns the row entry for the peer of a link.
+// memberInfo returns the row entry that describes the link's peer.
 func (l *Link) memberInfo() memberInfo {
 	return memberInfo{identity: l.peerHello.identity, Addr: l.dialable()}
 }
 
-// linked adds a new link at once, because the first row on it is sent immediately and must
-// contain it.
+// linked adds a new link to the row without the usual batching delay, because the first row on that
+// link is sent immediately and must include it.
 func (r *ownRow) linked(s memberInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,7 +79,8 @@ func (r *ownRow) linked(s memberInfo) {
 	r.sort()
 }
 
-// unlinked removes a link at once, so that the first row on the next link does not contain it.
+// unlinked removes a link from the row without the usual batching delay, so that the first row on
+// the next link does not include it.
 func (r *ownRow) unlinked(n cache.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,7 +109,7 @@ func (r *ownRow) put(s memberInfo) {
 	}
 }
 
-// sort restores the order of the entries, which are nearly sorted.
+// sort restores the order of the entries, which are nearly sorted, and prunes old deleted entries.
 func (r *ownRow) sort() {
 	byNumber := func(a, b *rowEntry) int { return cmp.Compare(a.seq, b.seq) }
 	if !slices.IsSortedFunc(r.order, byNumber) {
@@ -113,6 +118,8 @@ func (r *ownRow) sort() {
 	r.pruneGone()
 }
 
+// update makes the row equal to up and down. Only entries that actually change get a new sequence
+// number.
 func (r *ownRow) update(up map[cache.NodeID]memberInfo, down map[string]string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +161,7 @@ func (r *ownRow) changed(e *rowEntry, gone bool) {
 	e.seq, e.gone = r.last, gone
 }
 
-// pruneGone drops the oldest entries of ended links beyond maxGone.
+// pruneGone drops the oldest deleted entries until at most maxGone remain.
 func (r *ownRow) pruneGone() {
 	if len(r.order) <= maxGone {
 		return
@@ -180,9 +187,9 @@ func (r *ownRow) pruneGone() {
 	})
 }
 
-// nextFrame returns a frame with everything that a link has not sent yet, or nil if there is
-// nothing, and the number of the last change in it. more is true if not everything fitted; the
-// rest follows in the next frame.
+// nextFrame returns a row frame for link to with the changes after sequence number told, or nil if
+// there is nothing to send. now is the value to pass as told next time. more is true if the changes
+// did not all fit, and another frame must follow.
 func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,14 +198,16 @@ func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more
 		told = 0
 	}
 	t := rowFrameBuilder{f: f, remote: !isLoopback(to.conn.RemoteAddr().String()), freeBytes: maxRow - 1024}
+	// Start with our queries to the peer, and the replies to its queries.
 	who, asked := to.takeQueries()
 	f.Who = encodeIDs(who)
 	t.freeBytes -= 2 * len(f.Who)
 	for _, n := range asked {
 		if e := r.up[n]; e != nil && !e.gone && !t.addDetails(e) {
-			break // the peer asks again
+			break // the frame is full; the peer will ask again
 		}
 	}
+	// Then add the entries that changed since the last frame.
 	first, _ := slices.BinarySearchFunc(r.order, told+1, func(e *rowEntry, n uint64) int { return cmp.Compare(e.seq, n) })
 	for _, e := range r.order[first:] {
 		if !to.hides(&e.member) && !t.addEntry(e) {
@@ -217,7 +226,8 @@ func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more
 	return f, max(told, 1), more // 0 would start over with a whole row
 }
 
-// takeQueries takes the queued questions to the peer, and those that the peer has asked.
+// takeQueries removes and returns the IDs to ask the peer about, and the IDs that the peer has
+// asked about.
 func (l *Link) takeQueries() (who, asked []cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -227,7 +237,8 @@ func (l *Link) takeQueries() (who, asked []cache.NodeID) {
 	return who, slices.Compact(asked)
 }
 
-// A rowFrameBuilder fills a frame; its methods return false if the frame is full.
+// A rowFrameBuilder fills a row frame up to its size limit. Its methods return false when the frame
+// is full.
 type rowFrameBuilder struct {
 	f         *rowFrame
 	named     []cache.NodeID
@@ -235,7 +246,7 @@ type rowFrameBuilder struct {
 	freeBytes int
 }
 
-// The size of an id in a frame, as text and as bytes in base64.
+// These are the sizes of one ID in a row frame: as text in Gone, and as base64 in IDs.
 const (
 	goneCost = 20
 	idCost   = 11
@@ -249,6 +260,7 @@ func (t *rowFrameBuilder) fits(cost int) bool {
 	return true
 }
 
+// addEntry adds one changed entry to the frame. A whole row omits deleted entries.
 func (t *rowFrameBuilder) addEntry(e *rowEntry) bool {
 	switch {
 	case e.key != "":
@@ -280,7 +292,7 @@ func (t *rowFrameBuilder) addEntry(e *rowEntry) bool {
 	return true
 }
 
-// addDetails adds the details of a linked peer.
+// addDetails adds the name and address of a linked peer to the frame.
 func (t *rowFrameBuilder) addDetails(e *rowEntry) bool {
 	s := e.member
 	if t.remote && isLoopback(s.Addr) {

@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// The pace of dials. When 300 nodes start at once, each has 150 dials to make and as many to
-// answer, at 1 to 2 ms of CPU each. If all began at once on machines that are busy starting,
-// none would be answered in time, and all would be repeated.
+// These constants pace the dials. When 300 nodes start at once, each has 150 dials to make and 150
+// to answer, at 1 to 2 ms of CPU each. If all dials began at once on machines that are busy
+// starting, none would be answered in time, and all would be repeated.
 const (
-	// dialSpread is the time, for each peer beyond a handful, over which the first dials of a
-	// node are spread.
+	// dialSpread is how much each peer beyond handful lengthens the window over which a node
+	// spreads its first dials.
 	dialSpread    = 2 * time.Millisecond
 	maxDialSpread = time.Second
 	handful       = 8
-	// maxDialling is how many dials of a node may be under way. A dial that has not connected
-	// after dialPermitTimeout does not count any more, as hosts that are down must not delay the
-	// others. A dial that has connected is waiting for a busy host and counts for up to half
-	// of OpenTimeout: more dials would make that host busier.
+	// maxDialling is the number of dials that a node may have in progress. A dial that has not
+	// connected after dialPermitTimeout stops counting, so that hosts that are down do not delay
+	// the others. A dial that has connected is waiting for a busy host, and counts for up to half
+	// of OpenTimeout, because more dials would make that host busier.
 	maxDialling       = handful
 	dialPermitTimeout = 100 * time.Millisecond
-	// backoffPerMissingPeer is added to the longest back-off for each missing peer: 150 peers beyond a
-	// partition are dialled 200 times a second in total.
+	// backoffPerMissingPeer scales the reconnect backoff limit with the number of missing peers.
+	// For example, 150 peers behind a partition are dialled 200 times a second in total.
 	backoffPerMissingPeer = 5 * time.Millisecond
 )
 
-// initialDialWindow returns the time over which a node makes its first dials.
+// initialDialWindow returns the period over which a node spreads its first dials.
 func (d *Dialer) initialDialWindow() time.Duration {
 	d.mu.Lock()
 	n := len(d.dialLoops)
@@ -36,7 +36,7 @@ func (d *Dialer) initialDialWindow() time.Duration {
 	return min(dialSpread*time.Duration(max(n-handful, 0)), maxDialSpread)
 }
 
-// reconnectBackoffLimit returns the longest back-off for a peer that had a link before.
+// reconnectBackoffLimit returns the longest backoff for a peer that was linked before.
 func (d *Dialer) reconnectBackoffLimit() time.Duration {
 	d.mu.Lock()
 	n := len(d.failures)
@@ -44,13 +44,14 @@ func (d *Dialer) reconnectBackoffLimit() time.Duration {
 	return min(max(maxReconnectBackoff, time.Duration(n)*backoffPerMissingPeer), maxBackoff)
 }
 
-// A dialPermit is the permission to dial.
+// A dialPermit holds one of the maxDialling slots. It frees the slot when it is released or its
+// timer expires.
 type dialPermit struct {
 	expiry   *time.Timer
 	freeSlot func()
 }
 
-// acquirePermit waits until a dial may begin; it returns nil if ctx ends first.
+// acquirePermit waits until a dial may begin. It returns nil if ctx is done first.
 func (d *Dialer) acquirePermit(ctx context.Context) *dialPermit {
 	select {
 	case d.dialSlots <- struct{}{}:
@@ -61,14 +62,15 @@ func (d *Dialer) acquirePermit(ctx context.Context) *dialPermit {
 	return &dialPermit{time.AfterFunc(dialPermitTimeout, end), end}
 }
 
-// connected keeps the permission until the peer has had time to answer.
+// connected extends the permit by atMost, to give the peer time to answer. It does nothing if the
+// permit has already expired.
 func (t *dialPermit) connected(atMost time.Duration) {
 	if t.expiry.Stop() {
 		t.expiry.Reset(atMost)
 	}
 }
 
-// release returns the permission.
+// release frees the permit's slot.
 func (t *dialPermit) release() {
 	t.expiry.Stop()
 	t.freeSlot()

@@ -9,22 +9,24 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A process that stands still (SIGSTOP, swapping, a suspended machine) may be excluded meanwhile,
-// and may find requests of clients before it finds that news. So with Acks=linked regions answer
-// only until maxPause after the last review. After a longer pause the node asks its peers to
-// confirm that it has caught up. A node that has just loaded a region asks the same.
+// A process that is paused (SIGSTOP, swapping, a suspended machine) may be excluded by its peers
+// meanwhile. When it resumes, it may see client requests before it sees the exclusion. So with
+// Acks=linked, regions serve clients only until maxPause after the supervisor's last reconcile
+// pass. After a longer pause, the node asks its peers to confirm that it has caught up. A node that
+// has just loaded a region asks for the same confirmation.
 
-// maxPause is the longest time between two reviews that does not count as a pause.
+// maxPause is the longest interval between two reconcile passes that does not count as a pause.
 const maxPause = 250 * time.Millisecond
 
-// pauseDetector is what the supervisor knows of pauses of this process, in ns of Config.Now: unlike the
-// monotonic clock, that goes on while the machine is suspended.
+// A pauseDetector detects pauses of this process from the intervals between reconcile passes. Its
+// times are in ns of Config.Now, because the monotonic clock stops while the machine is suspended.
 type pauseDetector struct {
-	reconciled atomic.Int64 // the last review; 0 while reviews are not periodic
-	ended      atomic.Int64 // the last pause
+	reconciled atomic.Int64 // time of the last reconcile pass; 0 while passes are not periodic
+	ended      atomic.Int64 // when the last pause ended
 }
 
-// note records a review and reports whether a pause came before it.
+// note records a reconcile pass, and reports whether the process was paused since the previous
+// pass.
 func (s *pauseDetector) note(now time.Time, periodic bool) (paused bool) {
 	last := s.reconciled.Load()
 	paused = last != 0 && now.UnixNano()-last > int64(maxPause)
@@ -39,11 +41,11 @@ func (s *pauseDetector) note(now time.Time, periodic bool) (paused bool) {
 	return paused
 }
 
-// timeSincePause returns for how long this process has run without a known pause.
+// timeSincePause returns how long this process has been running without a known pause.
 func (s *Supervisor) timeSincePause() time.Duration {
 	pauses, now := &s.pauses, s.c.Now().UnixNano()
 	if last := pauses.reconciled.Load(); last != 0 && now-last > int64(maxPause) {
-		return 0 // the supervisor has not run yet since
+		return 0 // a pause has just ended, and the supervisor has not recorded it yet
 	}
 	if ended := pauses.ended.Load(); ended <= now {
 		return time.Duration(now - ended)
@@ -51,18 +53,18 @@ func (s *Supervisor) timeSincePause() time.Duration {
 	return time.Duration(now) // the clock was set back
 }
 
-// pausedWithin reports whether this process has stood still in the last d.
+// pausedWithin reports whether this process was paused at any time in the last d.
 func (s *Supervisor) pausedWithin(d time.Duration) bool { return s.timeSincePause() <= d }
 
-// A confirmationWait is the wait for a peer to confirm this node's last Ask.
+// A confirmationWait tracks the wait for one peer to confirm this node's last healthReport.Ask.
 type confirmationWait struct {
-	began  time.Time // zero if none is under way
-	heard  time.Time // when the peer last showed that it is not silent
-	frames uint64    // link.framesIn then
+	began  time.Time // zero if no confirmation is awaited
+	heard  time.Time // when a frame from the peer was last noticed
+	frames uint64    // Link.framesIn at that time
 }
 
-// requestConfirmations requests confirmations from the linked peers, and from those whose link has ended after a
-// time. It is called with supervisor.mu.
+// requestConfirmations asks peers to confirm that this node has caught up with their logs. It asks
+// the linked peers, and those whose link closed after lostAfter. The caller holds Supervisor.mu.
 func (s *Supervisor) requestConfirmations(now, lostAfter time.Time) {
 	s.asked++
 	for _, p := range s.memberList.All() {
@@ -76,8 +78,8 @@ func (s *Supervisor) requestConfirmations(now, lostAfter time.Time) {
 	s.wake()
 }
 
-// unconfirmed names a peer whose confirmation is still awaited, or returns "". It is called with
-// supervisor.mu.
+// unconfirmed returns the name of a peer whose confirmation is still awaited, or "". The caller
+// holds Supervisor.mu.
 func (s *Supervisor) unconfirmed(now time.Time) (name string) {
 	for _, p := range s.memberList.All() {
 		p.mu.Lock()
@@ -91,8 +93,9 @@ func (s *Supervisor) unconfirmed(now time.Time) (name string) {
 	return name
 }
 
-// awaitsConfirmationLocked reports whether the peer's confirmation may still come. A peer that is silent
-// stands still itself or is cut off, and must not hold this node's clients back.
+// awaitsConfirmationLocked reports whether this node should keep waiting for the peer to confirm
+// Ask number asked. A silent peer is itself paused or partitioned, and must not keep this node's
+// clients blocked.
 func (p *Member) awaitsConfirmationLocked(now time.Time, asked uint64) bool {
 	q, l := &p.health.confirmation, p.active
 	switch {

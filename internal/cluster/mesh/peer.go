@@ -21,14 +21,15 @@ func (p *Member) Name() string {
 	return fmt.Sprintf("%.64s/%.64s.%.64s", p.lastHello.Host, p.lastHello.Service, p.lastHello.Endpoint)
 }
 
-// wasLinked reports whether there ever was a link with a peer.
+// wasLinked reports whether this node has ever had a link with the member.
 func (p *Member) wasLinked() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.lastHello.ID != 0
 }
 
-// leftSilently reports, once per peer, that it had a link and did not say goodbye.
+// leftSilently reports whether the member was linked and never said goodbye. It marks the member as
+// having left, so it returns true only once.
 func (p *Member) leftSilently() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -39,8 +40,9 @@ func (p *Member) leftSilently() bool {
 	return true
 }
 
-// WaitHolds waits until a peer has all changes up to last, from the log, or, for changes that
-// fell off it, from a later round of syncs.
+// WaitHolds waits until the peer has all of this node's changes up to number last. Changes that
+// were dropped from the log must have been delivered by a sync round. It returns an error if the
+// peer is not linked, or if ctx is done first.
 func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
 	var l *Link
 	inTime := p.await(ctx, func() bool {
@@ -57,7 +59,7 @@ func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
 	return nil
 }
 
-// highestAckedLocked returns the last change of this node that some peer has acknowledged.
+// highestAckedLocked returns the highest change of this node's log that any peer has acknowledged.
 func (m *Mesh) highestAckedLocked() uint64 {
 	most := m.ackedByDropped
 	for _, p := range m.memberList.All() {
@@ -71,7 +73,7 @@ func (m *Mesh) Name() string { return m.c.name() }
 
 func (c *Config) name() string { return c.Host + "/" + c.Service + "." + c.Endpoint }
 
-// knownName returns name, or "" if the peer has never been linked.
+// knownName returns the member's name, or "" if it has never been linked.
 func (p *Member) knownName() string {
 	p.mu.Lock()
 	known := p.lastHello.ID != 0
@@ -82,10 +84,12 @@ func (p *Member) knownName() string {
 	return p.Name()
 }
 
-// closeAll says goodbye on every link and waits until all have ended, at most twice
-// goawayTimeout. While a key is locked, the goodbye does not say that the node leaves: the
-// key's source may still change, and peers that take this node for dead do not serve strict
-// regions until its successor is there.
+// closeAll says goodbye on every link, and waits until all links have closed, which takes at most
+// twice goawayTimeout.
+//
+// While a key is locked, the goodbye does not set Leaving, because the key's source may still
+// change. Peers then treat this node as crashed, and do not serve strict regions until its
+// successor arrives.
 func (m *Mesh) closeAll() {
 	var links []*Link
 	ended := m.endedIDs()
@@ -102,19 +106,19 @@ func (m *Mesh) closeAll() {
 	}
 }
 
-// goodbye returns the goodbye for a peer; it also says whether there are changes that the peer
-// has not acknowledged.
+// goodbye returns the goaway that tells a peer that this node is leaving, and whether there are
+// changes that the peer has not acknowledged.
 func (m *Mesh) goodbye(p *Member, h *hello) goaway {
 	return goaway{Reason: shutdownReason, Leaving: !m.leases.Holding(), Exits: h.hasViews() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
 
-// A Member is the record of another endpoint, independent of any one link.
+// A Member holds this node's state for another endpoint. It survives reconnects.
 type Member struct {
 	m       *Mesh
 	id      cache.NodeID
-	touched time.Time    // last looked up; guarded by Roster.mu
-	lapsed  atomic.Bool  // see lapse.go
-	role    atomic.Int32 // see roles.go
+	touched time.Time    // when the record was last used; guarded by MemberList.mu
+	lapsed  atomic.Bool  // absent for longer than MaxAbsence; see lapse.go
+	role    atomic.Int32 // a role.Role; see roles.go
 
 	// adopting is held while one link replaces another. It is a channel because its holder
 	// waits for the old link to end, and synctest does not count a goroutine that waits for a
@@ -123,36 +127,40 @@ type Member struct {
 
 	mu        sync.Mutex // guards what follows
 	active    *Link
-	lastHello hello                     // its last hello
+	lastHello hello                     // the hello of the most recent link; zero if never linked
 	row       row                       // its latest row
 	heard     time.Time                 // when the row arrived
-	changed   chan struct{}             // closed and replaced when active or acked changes
+	changed   chan struct{}             // closed and replaced when active, acked or the completed rounds change
 	left      bool                      // its last link ended with a goodbye
-	exited    bool                      // see processEnded
+	exited    bool                      // the process is known to have exited; see processEnded
 	lostAt    time.Time                 // when its last link ended
-	dialAddr  string                    // address at which it could be dialled by its last link
-	shares    map[string]coherence.Mode // regions that it has → mode
-	lost      changeRange               // changes of our log that were replaced by a gap
-	healed    uint64                    // the end of lost up to which a complete round of syncs has recovered the changes
-	rounds    syncRounds                // of syncs
-	health    peerHealth
-	gap       gapRecord
-	reached   time.Time // when a dial last connected; zero if its hellos have failed
+	dialAddr  string                    // where the member can be dialled, according to its last link
+	shares    map[string]coherence.Mode // the member's regions and their modes
+	// changes of our log that the member was sent a gap for, from the first gap to the last
+	lost    changeRange
+	healed  uint64     // sync rounds have recovered the lost changes before this number
+	rounds  syncRounds // sync rounds with the member
+	health  peerHealth
+	gap     gapRecord
+	reached time.Time // when a dial last connected; zero if the exchange of hellos then failed
 
-	states   []any        // see PerMember
-	applying sync.Mutex   // held while its log is applied, since two links may overlap; it comes before all other locks
-	latency  latencyStats // how long changes take to reach it
+	states []any // see PerMember
+	// held while the member's log is applied, since two links may overlap; taken before all other
+	// locks
+	applying sync.Mutex
+	latency  latencyStats // how long changes take to reach the member
 
-	watched      atomic.Bool   // the supervisor waits for its acknowledgements
-	ended        atomic.Bool   // discovery is notified that its process has ended
-	replaced     atomic.Bool   // its successor has been logged
-	met          atomic.Bool   // this node has followed its log
+	watched      atomic.Bool   // the member's acknowledgements wake the supervisor
+	ended        atomic.Bool   // the directory has been told that the process has exited
+	replaced     atomic.Bool   // the member's replacement by a successor has been logged
+	met          atomic.Bool   // this node has read the member's log before
 	received     atomic.Uint64 // last change of its log that was applied here
-	written      atomic.Uint64 // time of the newest change of its log that was applied in its place
-	writtenAhead atomic.Uint64 // the same of priority frames
-	replayed     atomic.Uint64 // up to where its log was replayed for removals only
-	acked        atomic.Uint64 // last change of our log that it acknowledged
-	skew         atomic.Int64  // its clock minus ours, ns, to within half a round trip
+	written      atomic.Uint64 // version time of the newest change applied in log order
+	writtenAhead atomic.Uint64 // version time of the last change applied from a priority frame
+	// changes of its log before this number were replayed for their removals only
+	replayed atomic.Uint64
+	acked    atomic.Uint64 // last change of our log that it acknowledged
+	skew     atomic.Int64  // its clock minus ours, ns, to within half a round trip
 }
 
 // ID returns the id of the member's endpoint.
@@ -165,7 +173,8 @@ func (p *Member) Link() *Link {
 	return p.active
 }
 
-// legacyCount returns 1 for a link whose peer is older than collectionVersion, otherwise 0.
+// legacyCount returns 1 if the link's peer is older than collectionVersion, and 0 otherwise or if l
+// is nil.
 func (l *Link) legacyCount() int64 {
 	if l != nil && l.peerHello.Version < collectionVersion {
 		return 1
@@ -173,11 +182,11 @@ func (l *Link) legacyCount() int64 {
 	return 0
 }
 
-// A changeRange is the changes numbered from one up to but not including another.
+// A changeRange is the half-open range [from, to) of change numbers.
 type changeRange struct{ from, to uint64 }
 
-// recordSentGap records a gap in what the peer is sent. Its cumulative acknowledgements also cover
-// these changes, which it never received.
+// recordSentGap records that the changes in [from, to) were skipped for the peer. The peer's
+// cumulative acknowledgements will cover these changes, although it never received them.
 func (p *Member) recordSentGap(from, to uint64) {
 	p.mu.Lock()
 	if p.lost.to == 0 {
@@ -194,8 +203,8 @@ func (p *Member) lostTo() uint64 {
 	return p.lost.to
 }
 
-// hasAppliedLocked reports whether the peer has applied a change. For changes between two gaps it
-// returns false until a sync has followed, which is safe.
+// hasAppliedLocked reports whether the peer has applied a change of this node's log. For a change
+// between two gaps, it conservatively returns false until a sync has followed.
 func (p *Member) hasAppliedLocked(change uint64) bool {
 	skipped := p.lost.from <= change && change < p.lost.to
 	synced := p.m.c.Receive && change < p.healed
@@ -225,7 +234,7 @@ func (p *Member) ack(seq uint64) {
 	p.wakeAckWaiters()
 }
 
-// wakeAckWaiters wakes the goroutines that wait for the peer to have more.
+// wakeAckWaiters wakes the goroutines that wait for the peer's acknowledgements.
 func (p *Member) wakeAckWaiters() {
 	p.m.ackNotifier.Wake()
 	if p.watched.Load() {
@@ -233,8 +242,9 @@ func (p *Member) wakeAckWaiters() {
 	}
 }
 
-// await waits until a condition holds, and returns false if ctx ends first. The condition is tested under
-// the member's lock: at once, and after each change of its link, its acknowledgements or its rounds.
+// await waits until condition returns true, and returns false if ctx is done first. condition is
+// called with p.mu held: once immediately, and again whenever the member's link, acknowledgements
+// or completed sync rounds change.
 func (p *Member) await(ctx context.Context, condition func() bool) bool {
 	for {
 		p.mu.Lock()
@@ -282,7 +292,7 @@ func (p *Member) IsWithout(region string) bool {
 	return p.shares != nil && !p.replicatesLocked(region)
 }
 
-// Reaches reports whether the member's last row has a link with another.
+// Reaches reports whether the member's latest row shows a link with the member other.
 func (p *Member) Reaches(other cache.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -290,7 +300,7 @@ func (p *Member) Reaches(other cache.NodeID) bool {
 	return up
 }
 
-// Node returns the writer of its versions.
+// Node returns the member's node ID, which identifies it as the writer in stamps.
 func (p *Member) Node() cache.NodeID {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,11 +14,12 @@ import (
 )
 
 // Writers to a session region wait for acknowledgements, so its changes must not queue behind a
-// large value or a burst in another region. While the ordered lane is busy with fragments, a
-// second cursor reads ahead in the log and sends these changes in priority frames. Where the
-// ordered lane later reaches one of them, it sends a placeholder. So numbers, resumption and the
-// frontier are as without priority frames. Applying a change early is harmless, as versions and
-// not arrival decide in a replicated region.
+// large value or a burst in another region. While the ordered lane is busy with fragments, a second
+// cursor reads ahead in the log and sends these changes in priority frames.
+//
+// When the ordered lane later reaches such a change, it sends a placeholder instead. Change
+// numbers, resumption and the frontier are therefore unaffected. Applying a change early is
+// harmless, because a replicated region resolves conflicts by version, not by arrival order.
 
 // A SessionRegion is a replicated Region whose writes may wait for acknowledgements.
 type SessionRegion interface {
@@ -35,34 +36,39 @@ func sessionAcks(r Region) cache.Acks {
 	return cache.NoAcks
 }
 
-// placeholder is a record of length 0.
+// placeholder is the encoding of an empty record. It stands in for a change that was already sent
+// in a priority frame.
 const placeholder = 0
 
-// priorityLane is the state of the second cursor. It belongs to the write loop.
+// A priorityLane reads ahead in the log for changes of session regions. Only the write loop uses
+// it.
 type priorityLane struct {
 	l *Link
-	// The small session changes from number from up to, not including, next were sent in priority
-	// frames. next is 0 until the ordered lane has a position.
+	// The small session changes in [from, next) were sent in priority frames. next is 0 until the
+	// ordered lane has a position in the log.
 	from, next uint64
-	cur        *changelog.Cursor // at next; nil while the lane is not in use
-	sessions   []bool            // by region number
-	names      []string          // likewise
+	cur        *changelog.Cursor // positioned at next; nil while the lane is not in use
+	sessions   []bool            // by region number: whether the lane carries the region's changes
+	names      []string          // region names, by region number
 }
 
-// start puts the lane at a position in the log. It says nothing about earlier changes.
+// start positions the lane at change number at. The lane's acknowledgements then cover no earlier
+// change.
 func (q *priorityLane) start(at uint64) {
 	q.from, q.next, q.cur = at, at, nil
 	q.l.priorityFrom.Store(at)
 }
 
-// passed records that the ordered lane has written the changes from first up to end.
+// passed records that the ordered lane has written the changes in [first, end), and moves the
+// priority lane forward if it was overtaken.
 func (q *priorityLane) passed(first, end uint64) {
 	if first <= q.next && q.next <= end {
 		q.from, q.next, q.cur = end, end, nil
 	}
 }
 
-// carries reports whether a record travels in a priority frame when the lane reaches it.
+// carries reports whether a record is eligible for a priority frame, meaning that it is small and
+// belongs to a session region. It also returns the region's name.
 func (q *priorityLane) carries(record []byte) (region string, ok bool) {
 	number := changelog.RegionOf(record)
 	if number >= uint64(len(q.names)) {
@@ -75,11 +81,13 @@ func (q *priorityLane) carries(record []byte) (region string, ok bool) {
 	return q.names[number], q.sessions[number] && len(record) <= fragmentSize
 }
 
-// appendFrames reads ahead to the end of the log, or until it has appended about a fragment.
+// appendFrames appends priority frames until it reaches the end of the log, or has appended about
+// fragmentSize bytes.
 func (q *priorityLane) appendFrames(buf []byte) []byte {
 	for limit := len(buf) + fragmentSize; len(buf) < limit; {
 		records, first, err := q.read()
-		if err != nil { // it has fallen off the log as well
+		// The log has dropped the lane's position, so restart at the end of the log.
+		if err != nil {
 			q.start(q.l.m.c.Log.Next())
 			return buf
 		}
@@ -102,8 +110,9 @@ func (q *priorityLane) read() (records []byte, first uint64, err error) {
 	return records, first, err
 }
 
-// appendRecords appends frames with those of the records that the lane takes. The last frame is
-// sent even if it has none: a writer waits for the end of the log, not for its own change.
+// appendRecords appends priority frames with the eligible records. The last frame is sent even if
+// it is empty, because a writer waits for the end of the log to be acknowledged, not just its own
+// change.
 func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
 	var payload []byte
 	q.next = first
@@ -125,7 +134,8 @@ func appendPriority(buf []byte, through uint64, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(buf, through), payload...)
 }
 
-// withPlaceholders returns records of the ordered lane without those that were sent ahead.
+// withPlaceholders returns records with a placeholder in place of each record that was already sent
+// in a priority frame. first is the change number of the first record.
 func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
 	if first >= q.next || q.from == q.next {
 		return records
@@ -152,7 +162,8 @@ func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
 	return out
 }
 
-// handlePriority applies changes ahead of their place in the peer's log.
+// handlePriority applies the changes in a priority frame, ahead of their position in the peer's
+// log.
 func (l *Link) handlePriority(s *Payload) error {
 	through := s.Uint64()
 	now := l.m.c.Now().UnixMilli()
@@ -191,13 +202,14 @@ func (l *Link) handlePriorityAck(s *Payload) error {
 	return nil
 }
 
-// hasAhead reports whether the peer has applied a change of a session region and the earlier
-// ones, as far as they are small.
+// hasAhead reports whether the peer has acknowledged the priority lane up to change. If so, it has
+// applied the small session changes up to that number.
 func (l *Link) hasAhead(change uint64) bool {
 	return l.priorityAcked.Load() >= change && change >= l.priorityFrom.Load()
 }
 
-// largeChanges has, for each region, its last change that may be too large for a priority frame.
+// largeChanges records, for each region, the last change that may be too large for a priority
+// frame.
 type largeChanges struct {
 	mu   sync.Mutex // guards last
 	last map[string]largeChange
@@ -208,7 +220,8 @@ type largeChange struct {
 	at     int64 // ms since 1970
 }
 
-// mayBeLarge leaves half a fragment for tags and framing.
+// mayBeLarge reports whether a change may be too large for a priority frame. It allows half a
+// fragment for tags and framing.
 func mayBeLarge(c *cache.Change) bool {
 	return len(c.Element.Key)+len(c.Element.Value.Bytes) > fragmentSize/2
 }
@@ -223,8 +236,8 @@ func (b *largeChanges) note(region string, c largeChange) {
 	b.last[region] = largeChange{max(old.number, c.number), max(old.at, c.at)}
 }
 
-// since returns the number of the region's last large change, or 0 if none was logged at or
-// after a time.
+// since returns the number of the region's last large change, or 0 if no large change was logged at
+// or after the Unix time ms.
 func (b *largeChanges) since(region string, ms int64) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()

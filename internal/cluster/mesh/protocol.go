@@ -16,26 +16,28 @@ import (
 type Frame struct {
 	Type  FrameType
 	Name  string
-	Limit int // of the payload; 0 is 64 KiB
-	Since int // the first protocol version that has it; see Link.Send
+	Limit int // largest payload in bytes; 0 means 64 KiB
+	Since int // the first protocol version that has this frame; see Link.Send
 
-	// Needs is the least role of a peer with which the frame is exchanged, in either direction (roles.go).
+	// Needs is the lowest role that a peer must have to send or receive the frame (roles.go).
 	Needs role.Role
-	// Refuse takes the place of Receive for a peer with a lower role, which may wait for an answer. With nil the
-	// frame is dropped.
+	// Refuse is called instead of Receive for a peer with a lower role, which may be waiting for a
+	// reply. If Refuse is nil, the frame is dropped.
 	Refuse func(*Link, *Payload) error
 
-	// Receive runs in the link's read loop, and must neither block nor keep the Payload. It may keep
-	// the strings that it reads. An error ends the link, and so does a payload that was too short.
+	// Receive handles the frame in the link's read loop. It must neither block nor retain the
+	// Payload, but may retain the strings that it reads. The link is closed if Receive returns an
+	// error or reads past the end of the payload.
 	Receive func(*Link, *Payload) error
-	// Borrowed spares a copy of the frame. Receive must then keep none of the strings.
+	// Borrowed avoids copying the frame. Receive must then not retain any string that it reads.
 	Borrowed bool
 }
 
-// A frameTable has the registered frames by type.
+// A frameTable holds the registered frames, indexed by type.
 type frameTable [256]*Frame
 
-// Handle registers frames. It is called before Run, and panics if a type is taken or a row names no role.
+// Handle registers frame types. It must be called before Run. It panics if a type is already
+// registered, or if Needs is not set.
 func (m *Mesh) Handle(frames ...Frame) {
 	for _, f := range frames {
 		if old := m.frames[f.Type]; old != nil {
@@ -52,7 +54,8 @@ func (m *Mesh) Handle(frames ...Frame) {
 // Frame returns the declaration of a type, or nil.
 func (m *Mesh) Frame(t FrameType) *Frame { return m.frames[t] }
 
-// AddTask has Run run a function in a goroutine, until all links have ended. It is called before Run.
+// AddTask registers a function that Run starts in a goroutine. The function's context is cancelled
+// after all links have closed at shutdown. AddTask must be called before Run.
 func (m *Mesh) AddTask(task func(context.Context) error) { m.tasks = append(m.tasks, task) }
 
 // Go starts a goroutine that Run waits for. Run must be running.
@@ -99,10 +102,11 @@ func (s Signal) emit() {
 	}
 }
 
-// Appenders are called by the write loop at each pass, and append the frames that are due.
+// Appenders is a list of functions that the write loop calls in each pass, to append the frames
+// that are due.
 type Appenders []func(w *Writer, buf []byte) []byte
 
-// Add adds an appender. Outbox.Wake causes a pass.
+// Add registers an appender. Call Outbox.Wake to trigger a pass of the write loop.
 func (a *Appenders) Add(f func(w *Writer, buf []byte) []byte) { *a = append(*a, f) }
 
 func (a Appenders) appendTo(w *Writer, buf []byte) []byte {
@@ -112,34 +116,38 @@ func (a Appenders) appendTo(w *Writer, buf []byte) []byte {
 	return buf
 }
 
-// Events are what protocols learn of links and members. No mutex is held, except where stated.
-// Those of one link come in the order in which they are listed.
+// Events lists the notifications about links and members that protocols can subscribe to. Handlers
+// run with no mutex held, except where stated. The events for one link fire in the order listed.
 type Events struct {
-	// FirstMeeting comes before a member's first link is adopted. That has no Member and no PerLink state yet.
+	// FirstMeeting fires before a member's first link is adopted. The link has no Member and no
+	// PerLink state yet.
 	FirstMeeting Event[*Link]
-	// Adopted comes under Mesh.mu, just before the link becomes that of its member.
+	// Adopted fires under Mesh.mu, just before the link becomes its member's active link.
 	Adopted Event[*Link]
-	// LinkUp comes before the first frame of a link is read or written. Its resume is queued.
+	// LinkUp fires before the link's loops read or write their first frame. The resume frame is
+	// already queued.
 	LinkUp Event[*Link]
-	// LinkEnding comes after the last, and before the member's next link is adopted.
+	// LinkEnding fires after the link's last frame, and before the member's next link is adopted.
 	LinkEnding Event[*Link]
-	// LinkDown follows at once. The member's next link may be up already.
+	// LinkDown fires right after LinkEnding. The member's next link may already be up.
 	LinkDown Event[*Link]
-	// Unlinked comes if no other link has replaced it, and before the member's next is adopted.
+	// Unlinked fires if no other link has replaced the closed link, before the member's next link
+	// is adopted.
 	Unlinked Event[Unlinking]
-	// LinkReleased comes when the link is no longer that of its member.
+	// LinkReleased fires when the link is no longer its member's active link.
 	LinkReleased Event[*Link]
 
-	// ProcessEnded has the Node of a peer whose process has provably ended (ended.go), if both have a Layer. It may
-	// come before or after the LinkDown of the last link, and precedes the LinkUp of a successor.
+	// ProcessEnded fires with the node ID of a peer whose process has provably exited (ended.go),
+	// if both nodes have a Layer. It may fire before or after the LinkDown of the last link, and
+	// precedes the LinkUp of a successor.
 	ProcessEnded Event[cache.NodeID]
 
 	Urgent       Appenders // for the urgent lane
-	AfterChanges Appenders // for the ordered lane, behind the changes before Writer.NextChange
+	AfterChanges Appenders // for the ordered lane, after the changes before Writer.NextChange
 
 	LinkMissed      Signal // a peer's row says that one of its links is down
 	MembersReported Signal // the result of Mesh.Reported may have changed
-	MembersEnded    Signal // the process of a member without a link may have been found to have ended
+	MembersEnded    Signal // an unlinked member's process may have been found to have exited
 	SharesChanged   Signal // the result of Merger may have changed; a handler must not call the Supervisor
 
 	Closing   Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
@@ -150,28 +158,30 @@ type Events struct {
 	Status Event[*cache.EndpointStatus] // a subscriber adds its part
 }
 
-// An Unlinking is the loss of a member's link.
+// An Unlinking describes the loss of a member's link.
 type Unlinking struct {
 	Member *Member
-	Left   bool // it has said goodbye, and all its changes have arrived
+	Left   bool // the member said goodbye, and all its changes have arrived
 }
 
-// PerLink gives each link a state of a protocol, and returns the function that finds it. It is
-// called before Run. create runs under Mesh.mu.
+// PerLink attaches protocol state of type T to each link, and returns a function that looks up a
+// link's state. It must be called before Run. create runs under Mesh.mu.
 func PerLink[T any](m *Mesh, create func(*Link) *T) (of func(*Link) *T) {
 	i := len(m.linkStates)
 	m.linkStates = append(m.linkStates, func(l *Link) any { return create(l) })
 	return func(l *Link) *T { return l.states[i].(*T) }
 }
 
-// PerMember is PerLink for a state that outlasts links. create runs under Roster.mu.
+// PerMember attaches protocol state of type T to each member, and returns a function that looks up
+// a member's state. The state survives reconnects. PerMember must be called before Run. create runs
+// under MemberList.mu.
 func PerMember[T any](m *Mesh, create func(*Member) *T) (of func(*Member) *T) {
 	i := len(m.memberStates)
 	m.memberStates = append(m.memberStates, func(p *Member) any { return create(p) })
 	return func(p *Member) *T { return p.states[i].(*T) }
 }
 
-// With makes a method of a PerLink state a Frame.Receive.
+// With adapts a method of a PerLink state for use as a Frame.Receive handler.
 func With[T any](of func(*Link) *T, receive func(*T, *Payload) error) func(*Link, *Payload) error {
 	return func(l *Link, p *Payload) error { return receive(of(l), p) }
 }

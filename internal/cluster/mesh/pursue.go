@@ -17,18 +17,20 @@ import (
 const (
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 2 * time.Second
-	// maxReconnectBackoff replaces maxBackoff for a peer that had a link before. When a network heals,
-	// that peer is back without notice, and this pause alone determines how long the two stay
-	// apart. A hundred nodes that miss a killed one cause some 300 refused connections a
-	// second on its host.
+	// maxReconnectBackoff replaces maxBackoff for a peer that was linked before. Nothing announces
+	// that a network has recovered, so this delay alone determines how long the two stay
+	// disconnected. The cost is that a hundred nodes redialling a killed node cause about 300
+	// refused connections a second on its host.
 	maxReconnectBackoff = 300 * time.Millisecond
 )
 
-// manageDialLoops keeps one pursuit running for every peer that the directory names.
+// manageDialLoops keeps one dial loop running for every dialable peer in the directory, until ctx
+// is done.
 func (d *Dialer) manageDialLoops(ctx context.Context) error {
 	for {
 		known := d.c.Directory.Peers()
-		d.m.reconcileMembers(known) // before any dial
+		// Drop members that have exited before dialling anything.
+		d.m.reconcileMembers(known)
 		wanted := map[string]Peer{}
 		for _, p := range known {
 			if p.ID != d.memberList.self() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
@@ -46,6 +48,8 @@ func (d *Dialer) manageDialLoops(ctx context.Context) error {
 			}
 		}
 		d.mu.Unlock()
+		// Wait for the directory to change, but not less than a minimum delay, so that bursts of
+		// changes are batched.
 		rest := time.Now().Add(time.Duration(len(wanted)) * debouncePerPeer)
 		select {
 		case <-ctx.Done():
@@ -59,8 +63,8 @@ func (d *Dialer) manageDialLoops(ctx context.Context) error {
 	}
 }
 
-// stopUnwantedLoops ends the pursuits of peers that are not wanted any more, and drops their failure
-// reasons.
+// stopUnwantedLoops cancels the dial loops of peers that are not in wanted, and clears their
+// failure reasons.
 func (d *Dialer) stopUnwantedLoops(wanted map[string]Peer) {
 	explained := false
 	d.mu.Lock()
@@ -79,11 +83,13 @@ func (d *Dialer) stopUnwantedLoops(wanted map[string]Peer) {
 	}
 }
 
-// debouncePerPeer collects changes of the directory that follow each other closely: while a
-// cluster of N starts there are N of them, and each makes this node go through all peers.
+// debouncePerPeer is the minimum delay, per peer, between two passes over all peers. While a
+// cluster of N nodes starts, the directory changes N times, and each change would otherwise cause a
+// pass.
 const debouncePerPeer = 20 * time.Microsecond
 
-// Key identifies the peer: by its id, or by its address while that is unknown.
+// Key returns a string that identifies the peer: its ID, or its first address while the ID is
+// unknown.
 func (p Peer) Key() string {
 	if p.ID != 0 {
 		return p.ID.String()
@@ -91,7 +97,7 @@ func (p Peer) Key() string {
 	return p.Addrs[0]
 }
 
-// addrs returns the current addresses of a pursued peer.
+// addrs returns the current addresses of the peer with key k.
 func (d *Dialer) addrs(k string, id cache.NodeID) []string {
 	if id != 0 {
 		p, _ := d.c.Directory.Peer(id)
@@ -105,7 +111,8 @@ func (d *Dialer) addrs(k string, id cache.NodeID) []string {
 	return nil
 }
 
-// Called returns the name of a pursued peer as shown to people, as far as it is known.
+// Called returns the display name of the peer whose Peer.Key is k, or k itself if the name is
+// unknown.
 func (d *Dialer) Called(k string) string {
 	for _, p := range d.c.Directory.Peers() {
 		if len(p.Addrs) > 0 && p.Key() == k && p.Host != "" {
@@ -115,11 +122,12 @@ func (d *Dialer) Called(k string) string {
 	return k
 }
 
-// runDialLoop keeps a link to one peer. It dials when there is none, with a jittered back-off, so
-// that the nodes of a restarted cluster do not dial in step.
+// runDialLoop keeps one peer linked. Whenever there is no link, it dials with a jittered backoff,
+// so that the nodes of a restarted cluster do not dial in lockstep.
 //
-// A dial that has begun goes on when the pursuit ends (ctx), until all pursuits end (all): the
-// peer's id may have become known in the meantime, and the peer is then pursued under that id.
+// ctx stops this loop, and all stops every loop. A dial in progress is cancelled only by all. A
+// loop may be stopped just because the peer's ID has become known and a new loop was started under
+// that ID, and the dial is then still useful.
 func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID) {
 	backoff := minBackoff
 	d.delayFirstDial(ctx, id)
@@ -135,7 +143,8 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 		}
 		began := time.Now()
 		addrs := d.addrs(k, id)
-		if len(addrs) == 0 { // the directory has dropped it, and manageDialLoops is about to end this pursuit
+		// The directory has dropped the peer, and manageDialLoops is about to stop this loop.
+		if len(addrs) == 0 {
 			sleep.For(ctx, maxBackoff)
 			continue
 		}
@@ -143,6 +152,7 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 		if t == nil {
 			return
 		}
+		// The peer may have dialled this node while the loop waited for a permit.
 		if id != 0 && d.memberList.ensure(id).Link() != nil {
 			t.release()
 			continue
@@ -165,10 +175,12 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 			d.setFailure(k, "")
 		default:
 			d.noteFailure(k, err)
+			// The failed dial may complete the proof that a successor has replaced the member.
 			if p, ok := d.c.Directory.Peer(id); ok {
 				d.m.dropReplaced([]Peer{p})
 			}
 		}
+		// Reset the backoff after a long-lived link or a slow attempt.
 		if time.Since(began) > d.c.LinkTimeout {
 			backoff = minBackoff
 		}
@@ -179,14 +191,15 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 		backoff = min(backoff, most)
 		pause := backoff/2 + rand.N(backoff)
 		if d.redialFast && err != nil {
-			pause -= time.Since(began) // a dial that has timed out was pause enough
+			pause -= time.Since(began) // the time spent on the failed dial counts towards the backoff
 		}
 		sleep.For(ctx, pause)
 		backoff = min(2*backoff, most)
 	}
 }
 
-// waitLinked gives a peer some time to dial this node.
+// waitLinked waits up to wait for the member to become linked, which gives it time to dial this
+// node.
 func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -194,11 +207,12 @@ func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Dura
 	p.await(ctx, func() bool { return p.active != nil })
 }
 
-// maxWarnings bounds those of one outage.
+// maxWarnings bounds the warnings logged for one peer during one outage.
 const maxWarnings = 4
 
-// noteFailure is note for a dial, and logs each reason once in an outage. All failures to reach a
-// peer count as one, because those of a dead host alternate as its ARP entry expires.
+// noteFailure records a failed dial, and logs each distinct reason once per outage. All
+// unreachableErrors count as one reason, because the errors for a dead host alternate as its ARP
+// entry expires.
 func (d *Dialer) noteFailure(k string, err error) {
 	d.setFailure(k, err.Error())
 	kind := err.Error()
@@ -216,7 +230,8 @@ func (d *Dialer) noteFailure(k string, err error) {
 	}
 }
 
-// setFailure stores why a pursuit has no link, for the status.
+// setFailure records why the peer with key k has no link, for the status and this node's row. An
+// empty reason clears the failure.
 func (d *Dialer) setFailure(k, reason string) {
 	d.mu.Lock()
 	old := d.failures[k]
@@ -234,20 +249,20 @@ func (d *Dialer) setFailure(k, reason string) {
 	}
 }
 
-// A configured address may lead to several members in turn, for example a floating address, a
-// load balancer or a DNS name. If it were not dialled any more once it has led to a member,
-// two parts of a cluster that know of each other only by such an address would stay apart. So
-// it is dialled again from time to time. As soon as any node of one part reaches the other
-// part, all nodes of both parts learn of each other.
+// Configured addresses are redialled periodically, even after they have led to a member. A floating
+// address, a load balancer or a DNS name may lead to different members over time. Without
+// redialling, two parts of a cluster that know each other only by such an address would never meet.
+// As soon as any node of one part reaches the other part, all nodes learn of each other.
 const (
 	redialInterval      = 10 * time.Second // plus or minus a fifth
-	redialIntervalAlone = time.Second      // as long as there is no link at all
+	redialIntervalAlone = time.Second      // used while this node has no link at all
 )
 
-// anyMember is the id for a dial that only finds out which member answers: it replaces no link.
+// anyMember is the member ID for a dial that only finds out which member answers. Such a dial never
+// replaces a link.
 const anyMember = ^cache.NodeID(0)
 
-// redialConfigured dials the configured addresses, one at a time.
+// redialConfigured periodically dials the configured addresses, one at a time.
 func (d *Dialer) redialConfigured(ctx context.Context) error {
 	last := time.Now()
 	for ctx.Err() == nil {
@@ -265,7 +280,8 @@ func (d *Dialer) redialConfigured(ctx context.Context) error {
 	return nil
 }
 
-// Hint has an address dialled once, unless too many are waiting. The address may be anyone's.
+// Hint asks the dialer to try an address once. The hint is dropped if too many are waiting. The
+// address need not belong to a member.
 func (d *Dialer) Hint(addr string) {
 	select {
 	case d.hints <- addr:
@@ -285,7 +301,8 @@ func (d *Dialer) dialHints(ctx context.Context) error {
 	}
 }
 
-// identify dials an address to find out which member answers. A link that comes of it is kept.
+// identify dials an address to find out which member answers. If the dial produces a link, the link
+// is kept.
 func (d *Dialer) identify(ctx context.Context, addr string) dialResult {
 	t := d.acquirePermit(ctx)
 	if t == nil {
@@ -305,13 +322,13 @@ func (d *Dialer) identify(ctx context.Context, addr string) dialResult {
 	return dialResult{}
 }
 
-// delayFirstDial waits until this node may dial a peer that it has just learned of. The larger id
-// leaves the first dial to the smaller, so that most pairs need only one dial.
+// delayFirstDial waits until this node may dial a newly discovered peer. The larger ID leaves the
+// first dial to the smaller ID, so that most pairs need only one dial.
 func (d *Dialer) delayFirstDial(ctx context.Context, id cache.NodeID) {
 	if id == 0 {
 		return
 	}
-	if d.memberList.self() < id || d.c.LightPeer { // no one dials a spoke
+	if d.memberList.self() < id || d.c.LightPeer { // A light peer always dials first, because other members do not dial it.
 		if most := d.initialDialWindow(); most > 0 {
 			d.waitLinked(ctx, id, rand.N(most))
 		}
@@ -319,7 +336,7 @@ func (d *Dialer) delayFirstDial(ctx context.Context, id cache.NodeID) {
 	}
 	began := time.Now()
 	for d.c.DialGrace > 0 && ctx.Err() == nil && d.memberList.ensure(id).Link() == nil {
-		wait := d.c.DialGrace + 2*d.initialDialWindow() - time.Since(began) // there may be more peers in the meantime
+		wait := d.c.DialGrace + 2*d.initialDialWindow() - time.Since(began) // recomputed, since more peers may have been discovered
 		if wait <= 0 {
 			return
 		}

@@ -10,9 +10,9 @@ import (
 	"lateral/cache"
 )
 
-// RegionsChanged makes every link announce the regions created since its hello (a region may
-// be created from jcs.default when it is first used), and compare the replicated ones, whose
-// elements peers may have already.
+// RegionsChanged must be called after a region is created, for example from jcs.default on first
+// use. It makes every link announce the new regions. It also requests sync rounds for new
+// replicated regions, because peers may already hold elements of them.
 func (m *Mesh) RegionsChanged() {
 	m.supervisor.noteRegions()
 	m.On.SharesChanged.emit()
@@ -39,21 +39,23 @@ func (m *Mesh) uncompared(p *Member) bool {
 // SettleTime is how long discovery has to find a peer, and a lost link has to come up again.
 const SettleTime = time.Second
 
-// The stages of a load.
+// These are the stages of a regionLoad.
 const (
 	filling = iota
-	filled  // it has been compared with the peers; they have yet to confirm that they wait for it
+	// compared with the peers, which have yet to confirm that their writes wait for this node
+	filled
 	loaded
 )
 
-// A regionLoad is the way of a replicated region to its first answer. It is guarded by supervisor.mu.
+// A regionLoad tracks a replicated region from its creation until it may serve clients. It is
+// guarded by Supervisor.mu.
 type regionLoad struct {
 	servingFlag ServingFlag
 	stage       int
 	since       time.Time
 }
 
-// loadOf is called with supervisor.mu.
+// loadOf returns a region's load state, creating it if needed. The caller holds Supervisor.mu.
 func (s *Supervisor) loadOf(region string) *regionLoad {
 	if s.loads[region] == nil {
 		s.loads[region] = &regionLoad{since: time.Now()}
@@ -61,7 +63,8 @@ func (s *Supervisor) loadOf(region string) *regionLoad {
 	return s.loads[region]
 }
 
-// ServingFlag returns the gate of a replicated region.
+// ServingFlag returns the flag that says whether a replicated region may serve clients. On a node
+// that receives no changes, the flag is always set.
 func (s *Supervisor) ServingFlag(region string) *ServingFlag {
 	if !s.c.Receive {
 		g := new(ServingFlag)
@@ -73,10 +76,12 @@ func (s *Supervisor) ServingFlag(region string) *ServingFlag {
 	return &s.loadOf(region).servingFlag
 }
 
-// Unready returns why a region may lack elements that peers hold, or "". A region is loaded when
-// it has been bootstrapped and compared once with every linked peer that has it; see package repair for
-// the peers that it does not wait for. After that it is unready only while this node does not
-// keep up. Invalidated regions are always ready.
+// Unready returns why a region may be missing elements that peers hold, or "" if the region is
+// ready.
+//
+// A region is loaded once it has been bootstrapped and compared with every linked peer that has it;
+// package repair describes which peers it does not wait for. After that, it is unready only while
+// this node does not keep up. Invalidated regions are always ready.
 func (s *Supervisor) Unready(r Region) string {
 	if !r.Mode().Replicated() || !s.c.Receive {
 		return ""
@@ -88,7 +93,8 @@ func (s *Supervisor) Unready(r Region) string {
 		return s.advanceLoad(r, now)
 	}
 	why := cmp.Or(s.advanceLoad(r, now), s.blockReason)
-	// The confirmation after a pause takes one round trip, which is no news for a load balancer.
+	// The confirmation after a pause normally takes one round trip, which is too short to report to
+	// a load balancer.
 	if why == "" && !s.resuming.IsZero() && now.Sub(s.resuming) > maxPause {
 		return "this process stood still, and is catching up"
 	}
@@ -102,7 +108,8 @@ func (s *Supervisor) IsFilled(region string) bool {
 	return s.loadOf(region).stage != filling
 }
 
-// noteRegions starts the load of newly created regions.
+// noteRegions recomputes the supervisor's cached facts about the regions, and starts loading any
+// new regions.
 func (s *Supervisor) noteRegions() {
 	s.noting.Lock()
 	defer s.noting.Unlock()
@@ -129,7 +136,8 @@ func (s *Supervisor) noteRegions() {
 	s.wake()
 }
 
-// restartLoads closes all gates until the regions have been compared again.
+// restartLoads resets every region to the filling stage. Regions stop serving clients until they
+// have been compared with the peers again, except for released databases.
 func (s *Supervisor) restartLoads() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +155,8 @@ func (s *Supervisor) restartLoads() {
 	s.wake()
 }
 
-// advanceLoads reports whether a region is not loaded yet. It is called with supervisor.mu.
+// advanceLoads advances the load of every replicated region, and reports whether any is still
+// loading. The caller holds Supervisor.mu.
 func (s *Supervisor) advanceLoads(now time.Time) (loading bool) {
 	if !s.c.Receive || !s.unloaded.Swap(false) {
 		return false
@@ -163,7 +172,8 @@ func (s *Supervisor) advanceLoads(now time.Time) (loading bool) {
 	return loading
 }
 
-// advanceLoad returns why a region is not loaded, or "". It is called with supervisor.mu.
+// advanceLoad moves a region through as many load stages as possible. It returns why the region is
+// not loaded yet, or "". The caller holds Supervisor.mu.
 func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 	d := s.loadOf(r.Name())
 	if d.stage == filling {
@@ -171,6 +181,8 @@ func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 		if why != "" {
 			return why
 		}
+		// Announce the region as loaded, and ask the peers to confirm that their writes wait for
+		// this node.
 		d.stage = filled
 		s.filled.Store(new(append(slices.Clip(s.filledRegions()), r)))
 		s.requestConfirmations(now, now)
@@ -183,7 +195,7 @@ func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 		}
 		d.stage = loaded
 		d.servingFlag.until.Store(s.openUntil(r.Name()))
-		s.wake() // the review wakes the callers that wait for the gate
+		s.wake() // the next reconcile pass wakes the callers of ServingStarted
 	}
 	return ""
 }

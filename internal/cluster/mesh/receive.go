@@ -21,19 +21,21 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// connReader reads a connection on which something must arrive at least every timeout. Its buffer
-// is large only during heavy traffic: a node may have hundreds of links, most of which carry
+// A connReader is a buffered reader that fails if nothing arrives within its timeout. Its buffer is
+// large only during heavy traffic, because a node may have hundreds of links, most of which carry
 // only heartbeats.
 type connReader struct {
 	*bufio.Reader
 	conn    net.Conn
 	raw     io.Reader
-	timeout atomic.Int64 // ns; 0: another goroutine has set a deadline
+	timeout atomic.Int64 // read timeout in ns; 0 while the deadline is managed by other code
 	opened  time.Time
-	expires time.Time    // the deadline that readConn has set last
-	waiting atomic.Int64 // ns after opened since when a read waits; 0 while none does. It stays after a failure
-	filled  bool         // the last reads would have filled the small buffer
-	calm    int          // frames in a row since then
+	expires time.Time // the deadline that readConn has set last
+	// when the pending read began, in ns after opened; 0 if no read is pending; not reset after an
+	// error
+	waiting atomic.Int64
+	filled  bool // a read since the last frame would have filled the small buffer
+	calm    int  // number of consecutive frames without such a read
 }
 
 const (
@@ -51,8 +53,8 @@ func newConnReader(conn net.Conn) *connReader {
 	return in
 }
 
-// resizeBuffer adapts the buffer size to the traffic, between two frames, and reports whether the link
-// is calm.
+// resizeBuffer adapts the buffer size to the traffic, and reports whether the link is calm. It is
+// called between two frames.
 func (in *connReader) resizeBuffer() (calm bool) {
 	if in.calm++; in.filled {
 		in.filled, in.calm = false, 0
@@ -89,6 +91,8 @@ func (in *connReader) readConn(p []byte) (int, error) {
 		in.moveDeadline(now)
 	}
 	n, err := in.raw.Read(p)
+	// The deadline may be left over from an earlier read. Extend it to this read's full timeout,
+	// and try once more.
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) {
 		moved := in.moveDeadline(now)
 		if moved {
@@ -98,12 +102,13 @@ func (in *connReader) readConn(p []byte) (int, error) {
 	if err == nil {
 		in.waiting.Store(0)
 	}
-	in.filled = in.filled || n >= min(max(len(p), smallInput/2), smallInput) // TLS never fills the large one
+	in.filled = in.filled || n >= min(max(len(p), smallInput/2), smallInput) // a TLS read never fills the large buffer
 	return n, err
 }
 
-// moveDeadline sets the deadline of a read that began at some time. The reads that follow keep that deadline until it
-// passes, so that a frame costs no timer.
+// moveDeadline sets the read deadline to began plus the timeout. It returns false if the timeout is
+// disabled. Later reads reuse the deadline until it passes, which avoids resetting a timer for
+// every frame.
 func (in *connReader) moveDeadline(began time.Time) (moved bool) {
 	timeout := time.Duration(in.timeout.Load())
 	if timeout == 0 {
@@ -111,13 +116,14 @@ func (in *connReader) moveDeadline(began time.Time) (moved bool) {
 	}
 	in.expires = began.Add(timeout)
 	in.conn.SetReadDeadline(in.expires)
-	if in.timeout.Load() == 0 { // meanwhile the final deadline was set
+	// The link began closing concurrently, so restore the short final deadline.
+	if in.timeout.Load() == 0 {
 		in.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
 	}
 	return true
 }
 
-// read is the loop that applies what arrives. It returns the reason why the link ended.
+// read runs the link's read loop. It returns the reason why the link closed.
 func (l *Link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
 	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
@@ -132,7 +138,8 @@ func (l *Link) read() error {
 	return why
 }
 
-// readFrames returns nil if another goroutine has taken the loop over.
+// readFrames reads and handles frames until an error occurs. It returns nil if another goroutine
+// has taken over the loop.
 func (l *Link) readFrames(resume func()) error {
 	var buf []byte
 	for {
@@ -147,15 +154,18 @@ func (l *Link) readFrames(resume func()) error {
 		l.m.counters.framesIn.Add(1)
 		l.framesIn.Add(1)
 		l.m.counters.bytesIn.Add(int64(HeaderSize + len(p)))
+		// The peer cannot detect a clock or memory refusal on its own, so send the reason before
+		// closing.
 		if err := l.handle(t, p); errors.As(err, &clockAheadError{}) || errors.Is(err, cache.ErrMemory) {
 			l.goaway(goaway{Reason: "refused: " + err.Error()})
 			l.in.timeout.Store(0)
 			l.conn.SetReadDeadline(time.Now().Add(goawayTimeout))
-			io.Copy(io.Discard, l.in) // until the peer has read the goodbye
+			io.Copy(io.Discard, l.in) // drain the input until the peer has read the goaway and closed
 			return err
 		} else if err != nil {
 			return err
 		}
+		// Reuse the buffer for the next frame, unless it is oversized.
 		buf = p
 		calm := l.in.resizeBuffer()
 		if calm && cap(buf) > smallInput || cap(buf) > maxKeptBuffer {
@@ -167,7 +177,7 @@ func (l *Link) readFrames(resume func()) error {
 	}
 }
 
-// maxKeptBuffer is the largest read buffer that a link keeps between frames.
+// maxKeptBuffer is the largest buffer that a link keeps for reuse between frames.
 const maxKeptBuffer = 1 << 20
 
 func (l *Link) readError(err error) error {
@@ -180,10 +190,10 @@ func (l *Link) readError(err error) error {
 	return stripAddrs(err)
 }
 
-// peerSaidPrefix starts the reasons that were received from a peer.
+// peerSaidPrefix starts the text of an error whose reason was received from a peer.
 const peerSaidPrefix = "the peer said: "
 
-// errGoodbye ends a link whose peer said goodbye.
+// errGoodbye is the error for a link that the peer closed or refused with a goaway frame.
 type errGoodbye struct{ goaway }
 
 func (e errGoodbye) Error() string { return peerSaidPrefix + Clean(e.Reason, MaxReason) }
@@ -208,7 +218,7 @@ func (l *Link) handle(t FrameType, p []byte) error {
 
 func (l *Link) handleSecondHello(*Payload) error { return ProtocolErrorf("a second hello") }
 
-// handleGoaway returns the error that ends the link.
+// handleGoaway processes a goaway frame, and returns the error that closes the link.
 func (l *Link) handleGoaway(s *Payload) error {
 	var g goaway
 	if err := s.JSON(&g); err != nil {
@@ -218,7 +228,9 @@ func (l *Link) handleGoaway(s *Payload) error {
 		l.m.frontier.Died(id)
 	}
 	if g.Leaving {
-		l.peer.ended.Store(true) // release reports the goodbye, and dropReplaced must not be faster
+		// Set ended first, so that dropReplaced does not report a crash before releaseLink reports
+		// the goodbye.
+		l.peer.ended.Store(true)
 		l.m.frontier.Died(l.peer.id)
 		l.peer.mu.Lock()
 		l.peer.left = true
@@ -242,6 +254,8 @@ func (l *Link) handleAck(s *Payload) error {
 	return nil
 }
 
+// handleHeartbeat updates the round-trip time and the clock skew from a beat frame. It returns an
+// error if the peer's clock is too far ahead.
 func (l *Link) handleHeartbeat(s *Payload) error {
 	theirs, echoed, held := int64(s.Uint64()), int64(s.Uint64()), int64(s.Uint64())
 	if err := s.Err(); err != nil {
@@ -251,6 +265,8 @@ func (l *Link) handleHeartbeat(s *Payload) error {
 	l.mu.Lock()
 	l.pong = pong{theirs: theirs, received: now}
 	l.mu.Unlock()
+	// Peers that share a clock also send its offset from their machine's clock, so that the skew
+	// between the machines can be reported.
 	shared, offsets := l.m.sharesClock(&l.peerHello), time.Duration(0)
 	if shared && s.Rest != "" {
 		offset := time.Duration(s.Uint64())
@@ -260,6 +276,8 @@ func (l *Link) handleHeartbeat(s *Payload) error {
 	if echoed == 0 {
 		return nil
 	}
+	// echoed is the time of our last heartbeat, and held is how long the peer waited before
+	// returning it.
 	if trip := now.UnixNano() - echoed - held; trip >= 0 {
 		l.trip.Store(trip)
 		l.peer.recordLatency(time.Duration(trip), false)
@@ -268,12 +286,14 @@ func (l *Link) handleHeartbeat(s *Payload) error {
 	if shared {
 		return nil
 	}
-	// Without half of the trip: theirs was already past when it arrived, so the peer's clock
-	// is ahead by at least this much. The trip may include the delay of a busy host.
+	// Do not add half the round trip here, because it may include delays on a busy host. The
+	// heartbeat was sent before it arrived, so the plain difference is a safe lower bound for how
+	// far the peer is ahead.
 	return l.m.checkSkew("its clock", time.Unix(0, theirs).UnixMilli(), now.UnixMilli())
 }
 
-// Silence returns for how long a read of the connection has been waiting.
+// Silence returns how long the current read of the connection has been waiting for data, or 0 if no
+// read is waiting.
 func (l *Link) Silence() time.Duration {
 	since := l.in.waiting.Load()
 	if since == 0 {

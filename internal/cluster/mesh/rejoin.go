@@ -13,7 +13,7 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// handleMemberSet handles the set of members that the peer counts.
+// handleMemberSet handles a reckon frame, which lists the peer's member set.
 func (l *Link) handleMemberSet(s *Payload) error {
 	if len(s.Rest)%10 != 0 || len(s.Rest)/10 > converge.MaxMembers {
 		s.Fail("a list of the wrong length")
@@ -33,31 +33,32 @@ func (l *Link) handleMemberSet(s *Payload) error {
 		l.m.rejoin(textfmt.Host(l.peer.Name()))
 	}
 	l.m.frontier.Reckons(l.peer.id, set)
-	l.m.On.MembersReported.emit() // before a lease that follows this frame
+	l.m.On.MembersReported.emit() // must happen before a lease frame that follows this frame is handled
 	l.m.On.MembersEnded.emit()
 	return nil
 }
 
-// A live node that others have stopped counting is refused by them from then on: they have
-// purged tombstones that it never received. So it closes its links and joins again with a new
-// id. Its elements may have been removed in the meantime; Config.Rejoined gets the times up to
-// which its data is reliable.
+// Once other members have declared a node dead, they refuse it for good, because they have purged
+// tombstones that it never received. If the node is in fact alive, it closes its links and rejoins
+// with a new ID. Its elements may have been removed in the meantime, so Config.Rejoined receives
+// the times up to which its data is reliable.
 
-// rejoinPause is the least time between two rejoins. One rejoin is enough, unless members that
-// take each other for dead keep being told so. A firewall that rejects now and then has that
-// effect too, and the clients of a database wait meanwhile.
+// rejoinPause is the minimum time between two rejoins. One rejoin is normally enough, but members
+// may keep declaring each other dead, for example behind a firewall that intermittently rejects
+// connections. The clients of a database wait during this pause.
 const rejoinPause = 2 * time.Second
 
-// An Absence describes what a node had when others stopped counting it.
+// An Absence describes how current a node's data was when other members declared the node dead.
 type Absence struct {
 	Heard uint64 // everything that any member wrote up to this version time is here
 	Acked uint64 // every change of this node up to this version time has reached some peer
-	// All says that every member rejoins. None may drop its elements to fetch them from the others.
+	// All is true if every member is rejoining. In that case no member may drop its elements in
+	// order to fetch them from the others.
 	All bool
 }
 
-// WithdrawStable makes a stable time that is later than now unknown until Rejoin has taken
-// effect. It is later only if the clocks of all members were ahead.
+// WithdrawStable resets the stable time to unknown if it is later than now, until Rejoin has taken
+// effect. The stable time can be later than now only if the clocks of all members were ahead.
 func (m *Mesh) WithdrawStable(now uint64) {
 	if m.frontier.Stable() > now {
 		m.allAhead.Store(true)
@@ -65,9 +66,10 @@ func (m *Mesh) WithdrawStable(now uint64) {
 	}
 }
 
-// Rejoin makes this node leave its mesh and join again with a new id, because the version
-// times that it announced are no longer valid. Everything it wrote after the given version
-// time now has that time; peers get these elements by a sync, not from the log.
+// Rejoin makes this node leave the mesh and rejoin with a new ID, because its clock was set back
+// and the version times that it announced are invalid. The caller has already rewritten the
+// elements stamped later than after with new versions. Peers receive these elements by a sync, not
+// from the log.
 func (m *Mesh) Rejoin(after uint64) {
 	m.mu.Lock()
 	m.rejoinAckedLimit = min(after, m.ackedTimeLocked())
@@ -76,18 +78,21 @@ func (m *Mesh) Rejoin(after uint64) {
 	m.rejoinAs("its clock was ahead", "clock was set back; rejoining with a new id")
 }
 
-// rejoin does the same when a member takes this node for dead.
+// rejoin makes this node rejoin with a new ID because the member named by has declared it dead.
 func (m *Mesh) rejoin(by string) {
 	m.rejoinAs(by, "taken for dead by a peer; rejoining with a new id")
 }
 
+// rejoinAs starts a rejoin in the background, unless one is already in progress, the mesh is
+// closing, or Config.NewID is nil.
 func (m *Mesh) rejoinAs(reason, msg string) {
 	if m.c.NewID == nil || m.isClosing() || !m.rejoining.CompareAndSwap(false, true) {
 		return
 	}
 	m.group.Go(func() error {
 		defer func() {
-			if m.rejoining.Store(false); m.allAhead.Load() && m.work.Err() == nil { // withdrawn meanwhile
+			// WithdrawStable was called during this rejoin, so another rejoin is needed.
+			if m.rejoining.Store(false); m.allAhead.Load() && m.work.Err() == nil {
 				m.rejoinAs(reason, msg)
 			}
 		}()
@@ -103,7 +108,8 @@ func (m *Mesh) rejoinAs(reason, msg string) {
 	})
 }
 
-// switchID ends all links with a goodbye and takes a new id.
+// switchID closes all links with a goodbye, resets the membership state, and continues under a new
+// ID.
 func (m *Mesh) switchID() {
 	m.mu.Lock()
 	m.switchingID = true // no link is adopted from now on
@@ -116,29 +122,33 @@ func (m *Mesh) switchID() {
 		p.waitGone(m.work)
 	}
 
-	m.supervisor.restartLoads() // before Rejoined drops elements
+	// Stop serving clients before Config.Rejoined drops elements.
+	m.supervisor.restartLoads()
 	m.On.Rejoining.emit()
 	was := m.absence()
-	dropped := m.DropStale() // removals by the members that refuse this node were missed
+	dropped := m.DropStale() // this node has missed removals by the members that refused it
 	next := m.c.NewID()
 	m.frontier.Restart(next)
 	m.c.Rejoined(next, was)
 	m.memberList.id.Store(uint64(next))
 	m.mu.Lock()
 	m.ackedByDropped = m.highestAckedLocked()
-	m.dialer.clearResults() // first: without its member, an old refusal would count as the end of a process
-	m.memberList.clear()    // their logs are read from the beginning again
+	// Clear the dial results before the members. Without its member record, an old refusal would be
+	// taken as proof that a process has exited.
+	m.dialer.clearResults()
+	m.memberList.clear() // the peers' logs will be read from the beginning again
 	m.switchingID, m.joined = false, time.Now()
 	m.mu.Unlock()
-	m.supervisor.restartLoads() // again, now that the old peers and their comparisons are gone
+	// Restart the loads again, so that sync rounds with the old member records do not count.
+	m.supervisor.restartLoads()
 	m.On.Rejoined.emit()
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)
 	m.rowChanged()
 	sleep.Wake(m.dialer.restartLoops)
 }
 
-// flush waits until linked peers have acknowledged what was written here, for at most
-// flushTime, and returns them.
+// flush waits up to flushTime for the linked peers to acknowledge this node's log, and returns
+// those peers.
 func (m *Mesh) flush(ctx context.Context) []*Member {
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
@@ -161,8 +171,8 @@ func (m *Mesh) absence() (a Absence) {
 	return a
 }
 
-// ackedTimeLocked returns the version time up to which every change of this node has reached some
-// peer.
+// ackedTimeLocked returns the version time up to which every change of this node has reached at
+// least one peer.
 func (m *Mesh) ackedTimeLocked() uint64 {
 	most, now := m.highestAckedLocked(), m.c.Now().UnixMilli()
 	if first := m.c.Log.Status().First; most+1 < first && m.trimmedUnackedTime != 0 {
@@ -174,7 +184,7 @@ func (m *Mesh) ackedTimeLocked() uint64 {
 	return cache.StampAt(now, 0).Time
 }
 
-// listsSelfAsEnded reports whether the set lists this node's id as ended.
+// listsSelfAsEnded reports whether a peer's member set lists this node's ID as exited.
 func (m *Mesh) listsSelfAsEnded(set []converge.Member) bool {
 	return slices.ContainsFunc(set, func(s converge.Member) bool { return s.ID == m.ID() && s.Standing != converge.Counting })
 }

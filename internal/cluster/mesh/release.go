@@ -9,28 +9,34 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Ordered regions follow the log of package replication. The mesh merges such a region only with peers that have it in
-// another mode, as while the mode is changed host by host. Until the node has a view the mesh also looks for such
-// peers before the region counts as loaded. With the view it releases the region, which then waits for none.
+// Databases are replicated by the log of package replication. The mesh merges a database only with
+// peers that have the region in another mode, which happens while the mode is being changed host by
+// host.
+//
+// Until the node has a view, the mesh also looks for such peers before it considers a database
+// loaded. Once there is a view, the mesh releases the databases, which from then on serve clients
+// without waiting for the mesh.
 
-// ReleaseOrdered releases the ordered regions, present and future, for good. It takes no lock.
+// ReleaseOrdered permanently releases all present and future databases, so that the mesh no longer
+// decides when they serve clients. It takes no lock.
 func (m *Mesh) ReleaseOrdered() {
 	m.supervisor.released.Store(true)
 	m.supervisor.unloaded.Store(true)
 	m.supervisor.wake()
 }
 
-// Released reports whether a region is ordered, and ReleaseOrdered has been called.
+// Released reports whether r is a database and ReleaseOrdered has been called.
 func (m *Mesh) Released(r Region) bool { return m.supervisor.released.Load() && isOrderedRegion(r) }
 
-// IsReleased is Mesh.Released by name.
+// IsReleased reports whether the named region is a database and Mesh.ReleaseOrdered has been
+// called.
 func (s *Supervisor) IsReleased(region string) bool {
 	return s.released.Load() && s.IsOrdered(region)
 }
 
-// Merger names a member that has an ordered region in another mode, and so reads its changes in the mesh's log. It
-// returns "" if there is none. A member without a link counts, as it will resume the log.
-// On.SharesChanged follows a change of the result.
+// Merger returns the name of a member that has the given database in another mode, and therefore
+// reads its changes from the mesh's log. It returns "" if there is none. A member without a link
+// counts too, because it will resume the log. Events.SharesChanged fires after the result changes.
 func (m *Mesh) Merger(region string) (name string) {
 	for _, p := range m.memberList.All() {
 		if p.needsRegionAdapter(region) {
@@ -46,7 +52,7 @@ func (p *Member) needsRegionAdapter(region string) bool {
 	return !p.left && p.lastHello.Receive && p.mergesOrderedLocked(region)
 }
 
-// Merges reports whether the member's changes and elements of a region are applied here.
+// Merges reports whether this node applies the member's changes and elements to region r.
 func (p *Member) Merges(r Region) bool {
 	if !isOrderedRegion(r) {
 		return true
@@ -63,8 +69,9 @@ func (p *Member) mergesOrderedLocked(region string) bool {
 	if mode := p.shares[region]; mode != "" {
 		return mode != coherence.Ordered
 	}
-	// A member without an order creates a region when a change names it, but a Redis database only if it serves those.
-	// A member that has just created the region by itself requests a sync.
+	// The member does not have the region yet. A member without a replicator creates a region when
+	// a change refers to it, but creates a Redis database only if it serves Redis clients. A member
+	// that has just created the region on its own requests a sync.
 	lacksDatabases := p.lastHello.Settings != nil && len(p.lastHello.Settings.Databases) == 0
 	return p.lastHello.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
 }
@@ -84,7 +91,8 @@ func (p *Member) replicatesLocked(region string) bool {
 	return mode.Replicated()
 }
 
-// IsLeftToReplicator reports whether a region is released, and no linked peer replicates it.
+// IsLeftToReplicator reports whether a region is a released database that no linked peer replicates
+// through the mesh.
 func (s *Supervisor) IsLeftToReplicator(region string) bool {
 	return s.IsReleased(region) && !slices.ContainsFunc(s.memberList.Linked(), func(p *Member) bool { return p.Replicates(region) })
 }

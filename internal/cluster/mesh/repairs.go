@@ -8,29 +8,34 @@ import (
 	"lateral/cache"
 )
 
-// Repairs is what the mesh depends on of package repair.
+// Repairs is the part of package repair that the mesh depends on.
 type Repairs interface {
-	// Lacks returns what a region that is not filled is waiting for. After "" it is filled, until
-	// RestartLoads. Both are called under the supervisor's lock. since is when the region began to load.
+	// Lacks returns what a loading region is still waiting for. Once it returns "", the region
+	// counts as filled until RestartLoads. since is when the region began to load. Lacks and
+	// RestartLoads are called under the supervisor's lock.
 	Lacks(region string, since, now time.Time) string
 	RestartLoads(now time.Time)
-	// NoteDonor is given a member with a full copy of a region, and reports whether that is still needed.
+	// NoteDonor records that member p has a full copy of a region, and reports whether this node
+	// still needs that copy.
 	NoteDonor(region string, p *Member) (needed bool)
-	// Follow is called before what has been applied of a member's log stops being contiguous.
+	// Follow is called before this node's reading of a member's log is interrupted, by a gap or by
+	// the end of a link.
 	Follow(p *Member)
-	// ExpectOldData is called when a member lapses, and StartOver when one is back after that.
+	// ExpectOldData is called when a member lapses or returns from a long absence. StartOver is
+	// called when it returns.
 	ExpectOldData()
 	StartOver(p *Member)
 	// ExpectsFiles reports whether tombstones are kept for a member that may come back with its files.
 	ExpectsFiles() bool
-	// Transferred counts the bytes of the elements that have arrived, and of all that syncs have sent.
+	// Transferred returns the bytes of elements received, and the total bytes that syncs have sent.
 	Transferred() (in, out uint64)
 }
 
-// SetRepairs is called before Run.
+// SetRepairs installs the repair protocol. It must be called before Run.
 func (m *Mesh) SetRepairs(r Repairs) { m.repairs, m.supervisor.repairs = r, r }
 
-// With noRepairs a region is filled from its start, and no gap is ever made up for.
+// noRepairs is the default Repairs. Regions count as filled immediately, and gaps are never
+// repaired.
 type noRepairs struct{}
 
 func (noRepairs) Lacks(string, time.Time, time.Time) string { return "" }
@@ -48,7 +53,7 @@ type Process struct {
 	Host, Service     string
 	Version           int
 	Receive, Persists bool
-	Began             int64 // ms by its own clock
+	Began             int64 // when the process started, in Unix ms by its own clock
 }
 
 func (h *hello) process() Process {
@@ -59,35 +64,39 @@ func (h *hello) process() Process {
 // Process describes the peer.
 func (l *Link) Process() Process { return l.peerHello.process() }
 
-// PeerIsOlder compares the ages in the two hellos. It is true at one end of the link at least.
+// PeerIsOlder reports whether the peer's process is at least as old as this process, according to
+// the two hellos. It is true on at least one end of a link.
 func (l *Link) PeerIsOlder() bool { return l.peerHello.Age >= l.ownHello.Age }
 
 // Forgot returns what the peer had purged when the link came up, by region.
 func (l *Link) Forgot() map[string]Forgotten { return l.peerHello.forgot() }
 
-// A MemberState is the record of a member at one moment.
+// A MemberState is a snapshot of a Member.
 type MemberState struct {
 	Process           // as of its last link
 	Left    bool      // its last link ended with a goodbye
 	LostAt  time.Time // when its last link ended
-	Paused  bool      // it reports that it has stood still lately
+	Paused  bool      // the member reports that its process was recently paused
 
-	// Of its log:
-	Written  uint64 // the time of the newest change that was applied in its place
-	Replayed uint64 // up to where it was replayed for removals only
+	// These fields describe this node's reading of the member's log.
+	Written  uint64 // version time of the newest change applied in log order
+	Replayed uint64 // changes before this number were replayed for their removals only
 	Gaps     uint64 // how often changes were skipped
-	Intact   bool   // rounds have made up for all of these
+	Intact   bool   // sync rounds have repaired all of these gaps
 
-	// Of this node's log:
+	// These fields describe the member's reading of this node's log.
 	Lost   uint64 // the first change after the last gap; 0 without one
-	Healed bool   // rounds have made up for all gaps
+	Healed bool   // sync rounds have repaired all gaps
 
-	Begun, Done uint64            // the last round started here, and the last complete one
-	Compared    map[string]uint64 // the regions of that one, with its number; never changed, and nil before
-	Through     uint64            // the position in its log that its own last complete round covers; 0 before
+	// numbers of the last sync round that this node started, and of the last that it completed
+	Begun, Done uint64
+	// maps the regions of round Done to its number; read-only, and nil before the first round
+	Compared map[string]uint64
+	// position in the member's log covered by the last round that the member completed; 0 if none
+	Through uint64
 }
 
-// State returns the present one.
+// State returns a snapshot of the member's current state.
 func (p *Member) State() MemberState {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -6,35 +6,37 @@ import (
 	"sync"
 )
 
-// Requests are the pending requests of a protocol whose answers have type T.
+// Requests tracks the pending requests of a protocol whose replies have type T.
 type Requests[T any] struct {
 	mu      sync.Mutex // guards what follows
 	next    uint64
 	waiting map[uint64]chan<- Response[T]
-	asked   map[*Link]map[uint64]bool // so that the end of a link ends its pending requests
+	// request numbers awaiting a reply on each link, so that they fail when the link closes
+	asked map[*Link]map[uint64]bool
 }
 
 // A Response is one peer's answer.
 type Response[T any] struct {
 	Value T
-	Lost  *Link // set instead of Value: the link of the request has ended
+	Lost  *Link // set instead of Value if the link closed before the reply arrived
 }
 
-// NewRequests is called before Run.
+// NewRequests returns an empty request table for a mesh. It must be called before Run.
 func NewRequests[T any](m *Mesh) *Requests[T] {
 	g := &Requests[T]{waiting: map[uint64]chan<- Response[T]{}}
 	m.On.LinkDown.Add(g.lost)
 	return g
 }
 
-// Len counts the requests that are open, and the links on which they were sent.
+// Len returns the number of open requests plus the number of links with pending requests.
 func (g *Requests[T]) Len() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.waiting) + len(g.asked)
 }
 
-// Open returns the number of a new request. answers has room for one of each peer.
+// Open registers a new request and returns its number. answers must have capacity for one reply
+// from each peer that will be asked.
 func (g *Requests[T]) Open(answers chan<- Response[T]) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -43,7 +45,8 @@ func (g *Requests[T]) Open(answers chan<- Response[T]) uint64 {
 	return g.next
 }
 
-// Expect is called before a request is sent on a link. It returns false if that has ended.
+// Expect must be called before a request is sent on link l. It returns false if the link has
+// already closed.
 func (g *Requests[T]) Expect(l *Link, number uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -62,7 +65,7 @@ func (g *Requests[T]) Expect(l *Link, number uint64) bool {
 	return true
 }
 
-// Close ends a request.
+// Close unregisters a request. Later replies to it are ignored.
 func (g *Requests[T]) Close(number uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -75,7 +78,8 @@ func (g *Requests[T]) Close(number uint64) {
 	}
 }
 
-// Deliver passes an answer on; the channel has capacity for one answer of each peer.
+// Deliver passes a peer's reply to the waiting request. It does not block, because the channel has
+// capacity for one reply from each peer.
 func (g *Requests[T]) Deliver(l *Link, number uint64, a T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -100,7 +104,7 @@ func (g *Requests[T]) Unanswered(number uint64) (links []*Link) {
 	return links
 }
 
-// lost answers the pending requests of a link that has ended.
+// lost fails the pending requests of a link that has closed.
 func (g *Requests[T]) lost(l *Link) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -11,13 +11,16 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// What a peer may ask follows from its role, which the Layer sets before the first frame of a link, and again when
-// the list of hosts changes. Each row of the table of frames names the role that it needs. The read loop and the
-// Outbox compare the two, so no protocol has to.
+// A peer's role determines which frames it may exchange. The Layer sets the role before the first
+// frame of a link, and again when the host list changes. Each frame type declares the role that it
+// requires (Frame.Needs). The read loop and the Outbox enforce this, so that the protocols do not
+// have to.
 //
-// The frames of cache regions are for any peer. They can name an ordered region too, which is then withheld.
+// Any peer may exchange the frames of cache regions. Those frames can also refer to a database,
+// whose data is then withheld from peers without the full role.
 
-// SetRole is for the Layer. A role outlasts the link, since it is that of the peer's process.
+// SetRole sets the peer's role; it is called by the Layer. The role belongs to the peer's process,
+// so it survives reconnects.
 func (l *Link) SetRole(r role.Role) {
 	was := role.Role(l.peer.role.Swap(int32(r)))
 	if r == role.Removed && was != r {
@@ -25,10 +28,10 @@ func (l *Link) SetRole(r role.Role) {
 	}
 }
 
-// Role returns that of the peer.
+// Role returns the peer's role.
 func (l *Link) Role() role.Role { return l.peer.Role() }
 
-// Role is role.Full unless a Layer has set another.
+// Role returns the member's role, which is role.Full unless a Layer has set another. p may be nil.
 func (p *Member) Role() role.Role {
 	if p == nil { // the link has not been adopted yet
 		return role.Full
@@ -42,7 +45,8 @@ func (l *Link) Permits(t FrameType) bool {
 	return f == nil || l.Role() >= f.Needs
 }
 
-// receiver returns the function that takes a frame of this peer.
+// receiver returns the handler for a frame from this peer: Receive if the peer's role permits the
+// frame, and otherwise Refuse or a handler that drops it.
 func (l *Link) receiver(f *Frame) func(*Link, *Payload) error {
 	switch {
 	case l.Role() >= f.Needs:
@@ -53,10 +57,12 @@ func (l *Link) receiver(f *Frame) func(*Link, *Payload) error {
 	return func(*Link, *Payload) error { return nil }
 }
 
-// Forbids reports whether the peer's role keeps it from the keys of a region, which may be nil.
+// Forbids reports whether the peer's role denies it access to the keys of region r, which may be
+// nil.
 func (l *Link) Forbids(r Region) bool { return l.Role() < role.Full && isOrderedRegion(r) }
 
-// withholds reports whether the peer is refused a region, for its role or its build.
+// withholds reports whether r is a database that the peer may not access, because of its role or
+// its old release.
 func (l *Link) withholds(r Region) bool { return l.withholdsOrdered() && isOrderedRegion(r) }
 
 func (l *Link) withholdsOrdered() bool {
@@ -67,8 +73,9 @@ func (p *Member) withholdsOrderedLocked() bool {
 	return p.Role() < role.Full || p.lastHello.isTooOldForDatabases()
 }
 
-// withholdOrdered replaces the records of ordered regions, which the log has for Java nodes and for peers with
-// another mode. Records are numbered by their place, so each becomes a removal that is older than any element.
+// withholdOrdered blanks the records of databases if the peer may not access them. The log contains
+// those records for Java nodes and for peers with another mode. Records are numbered by position
+// and cannot be omitted, so each is replaced by a removal older than any element.
 func (l *Link) withholdOrdered(records []byte) []byte {
 	log, ordered := l.m.c.Log, l.m.supervisor.OrderedRegions()
 	if !l.withholdsOrdered() || len(ordered) == 0 {
@@ -90,7 +97,8 @@ func (l *Link) withholdOrdered(records []byte) []byte {
 // IsLight reports whether the peer is a light host.
 func (l *Link) IsLight() bool { return l.peerHello.Settings != nil && l.peerHello.Settings.Light }
 
-// Copies reports whether the peer may have a copy of a region, which may be nil. A light host has none of an ordered one.
+// Copies reports whether the peer may hold a replica of region r, which may be nil. Light hosts,
+// witnesses and removed hosts hold no replica of a database.
 func (l *Link) Copies(r Region) bool {
 	return (l.Role() == role.Full && !l.IsLight()) || !isOrderedRegion(r)
 }

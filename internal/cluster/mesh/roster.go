@@ -13,10 +13,10 @@ import (
 	"lateral/cache"
 )
 
-// A MemberList has the records of the other members, with or without a link.
+// A MemberList holds the records of the other members, whether or not they are linked.
 type MemberList struct {
 	c  *Config
-	id atomic.Uint64 // of this endpoint
+	id atomic.Uint64 // this endpoint's current ID
 	m  *Mesh
 
 	mu    sync.Mutex // guards peers; taken after Mesh.mu and before Member.mu
@@ -32,7 +32,7 @@ func (r *MemberList) Find(id cache.NodeID) *Member {
 	return r.peers[id]
 }
 
-// ensure returns the record of an id, which it creates if needed.
+// ensure returns the record for an ID, creating it if needed.
 func (r *MemberList) ensure(id cache.NodeID) *Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -55,7 +55,8 @@ func (r *MemberList) keep(p *Member) {
 	r.peers[p.id], p.touched = p, time.Now()
 }
 
-// dropUnused drops a record that has not been asked for within keepForgotten, and reports whether it has.
+// dropUnused deletes a record that has not been used within keepForgotten, and reports whether it
+// did.
 func (r *MemberList) dropUnused(p *Member) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -125,7 +126,7 @@ func (r *MemberList) NameOf(id cache.NodeID) string {
 	return cmp.Or(r.metName(id), "peer "+id.String())
 }
 
-// WriterName returns the name of the node whose versions have this node id, or "" if unknown.
+// WriterName returns host/service for the node ID in a stamp, or "" if the node is unknown.
 func (r *MemberList) WriterName(node cache.NodeID) string {
 	if node == r.c.Node {
 		return r.c.Host + "/" + r.c.Service
@@ -143,9 +144,9 @@ func (r *MemberList) WriterName(node cache.NodeID) string {
 	return ""
 }
 
-// ReplicaLinks returns the links to the peers that replicate a region, smallest id first, and the
-// number of members that do: this node, these peers, and those reported by discovery that are
-// not known to do otherwise.
+// ReplicaLinks returns the links to the peers that replicate a region, smallest ID first. It also
+// returns the total number of replicas, which counts this node, those peers, and the unlinked
+// members from discovery that are not known to be without the region.
 func (r *MemberList) ReplicaLinks(region string) (links []*Link, of int) {
 	known := map[cache.NodeID]bool{r.self(): true}
 	r.mu.Lock()
@@ -181,12 +182,12 @@ func (r *MemberList) Replicas(region string) (n int) {
 	return n
 }
 
-// Lonely reports whether there is no link.
+// Lonely reports whether this node has no links.
 func (r *MemberList) Lonely() bool { return len(r.Linked()) == 0 }
 
-// Alone reports whether none of the peers that this node was linked with is left: each has
-// said goodbye, or was silent for so long that the directory dropped it. After Run has
-// returned, it tells whether this node was the last to leave.
+// Alone reports whether every peer that this node was ever linked with has left, either by saying
+// goodbye or by staying silent until the directory dropped it. After Run has returned, it reports
+// whether this node was the last to leave.
 func (r *MemberList) Alone() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,52 +10,51 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Package repair runs the rounds. They are counted here, because acknowledgements, health and the
-// handover depend on what they have made up for.
+// Package repair runs the sync rounds. They are counted here because acknowledgements, health and
+// the handover depend on which gaps the rounds have repaired.
 
 // SyncTimeout is how long a peer may take for a step of a sync, or of another large transfer.
 const SyncTimeout = 30 * time.Second
 
-// A round compares all replicated regions with a peer, one after the other. It is complete
-// when every region of this node that was replicated at its start has been compared, the
-// differences are merged here, and the peer has confirmed that it has merged what it lacked.
-// Then
+// syncRounds counts the sync rounds with one peer, across all its links.
 //
-//   - this node holds everything of these regions that the peer held when the round began here,
-//     or something newer; and
-//   - the peer holds everything that this node held then, or something newer.
+// A round compares all replicated regions with the peer, one after the other. It is complete when
+// every region of this node that was replicated at its start has been compared, the differences
+// have been merged here, and the peer has confirmed that it has merged what it was missing. At that
+// point:
 //
-// A round that is interrupted, because the link ends or the peer does not answer for
-// SyncTimeout, is repeated as soon as there is a link again. A side starts no round while one
-// of the other side is making progress, since that one already merges most of the differences.
-// If two rounds cross, the one of the smaller id continues, and the other is repeated after
-// it.
+//   - this node holds everything that the peer held in these regions when the round began, or newer
+//     values; and
+//   - the peer holds everything that this node held at that time, or newer values.
 //
-// A region that is created during a round or later is not covered by it; RegionsChanged
-// requests another round. If one of the two sides does not receive, nothing is shared, and a
-// round is complete at once without a frame.
+// A round is interrupted if the link closes or the peer does not answer for SyncTimeout. It is
+// repeated as soon as there is a link again. A node starts no round while the peer's round is
+// making progress, since that round already merges most differences. If both start a round at once,
+// the round of the smaller ID continues, and the other is repeated afterwards.
 //
-// rounds counts the rounds with a peer over all its links.
+// A round does not cover regions created after it began; RegionsChanged requests another round for
+// them. If either side does not receive changes, nothing is shared, and a round completes
+// immediately without any frame.
 type syncRounds struct {
 	begun, done uint64            // numbers of the last round started here, and of the last complete one
 	asked       uint64            // a round of at least this number is wanted
-	regions     map[string]uint64 // regions of the last complete round → its number
+	regions     map[string]uint64 // maps the regions of the last complete round to that round's number
 
-	// through is the position in the peer's log covered by the peer's own last complete round:
-	// this node holds everything that the peer held when that was the next number of its log.
+	// through is the end of the peer's log when the peer began its last complete round. This node
+	// holds everything that the peer held at that point.
 	through uint64
 }
 
-// request schedules a round that begins after this call and returns the lowest number that it may
-// have.
+// request schedules a round that begins after this call, and returns the lowest number that the
+// round may have.
 func (r *syncRounds) request() uint64 {
 	r.asked = r.begun + 1
 	return r.asked
 }
 
-// requestAtLinkStart schedules a round at the start of a link, if a requested one is not complete or there
-// has never been one. In the latter case it leaves the request to the peer's replay or gap if
-// one is announced.
+// requestAtLinkStart schedules a round for a new link if a requested round is still incomplete, or
+// if no round has ever completed. announced means that the peer will send a replay or a gap, in
+// which case that frame requests the first round.
 func (r *syncRounds) requestAtLinkStart(announced bool) {
 	if r.asked > r.done || (r.done == 0 && !announced) {
 		r.request()
@@ -72,7 +71,8 @@ func (l *Link) RequestRound() uint64 {
 	return n
 }
 
-// SyncWakeups signals that a round was requested, or that one that waits may be able to go on.
+// SyncWakeups returns a channel that signals when a round has been requested, or when a waiting
+// round may be able to continue.
 func (l *Link) SyncWakeups() <-chan struct{} { return l.syncPoke }
 
 // WakeSyncs makes every link check whether its sync can continue.
@@ -82,10 +82,10 @@ func (r *MemberList) WakeSyncs() {
 	}
 }
 
-// syncSurvivors starts a sync with every remaining peer after one has gone that could not hand
-// over everything: some of them may have its last changes and others not. Each node does so
-// when it notices, after it has read all that arrived on the link; so of any two nodes, the
-// later one compares what both have.
+// syncSurvivors requests a sync round with every remaining peer after the peer of lost has gone
+// without handing over everything. Some survivors may have its last changes while others do not.
+// Each node does this after it has read everything from the lost link. So for any two nodes, the
+// round of the node that notices later covers what both have received.
 func (m *Mesh) syncSurvivors(lost *Link) {
 	if !m.c.Receive || m.isClosing() {
 		return
@@ -97,20 +97,22 @@ func (m *Mesh) syncSurvivors(lost *Link) {
 	}
 }
 
-// ResumeRounds repeats what the previous link left incomplete. With a peer that was never met, a round
-// must begin after its replay or gap, so these request it.
+// ResumeRounds requests a sync round on a new link if the previous link left one incomplete, or if
+// none has run yet. For a peer that was never met, the round must begin after the peer's replay or
+// gap frame, so the handlers of those frames request it.
 func (l *Link) ResumeRounds() {
 	p := l.peer
 	p.mu.Lock()
 	p.rounds.requestAtLinkStart(!p.met.Load() && l.m.c.Receive && l.Receives())
 	if p.flappingLocked() {
-		p.rounds.request() // to prove the link
+		p.rounds.request() // a completed round proves that the link works
 	}
 	p.mu.Unlock()
 	sleep.Wake(l.syncPoke)
 }
 
-// BeginRound counts a round as begun if one is due. lost is MemberState.Lost at that moment.
+// BeginRound starts the next sync round if one has been requested, which due reports. n is the
+// round's number, and lost is the current MemberState.Lost; pass both to CompleteRound.
 func (p *Member) BeginRound() (n, lost uint64, due bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,7 +136,8 @@ func (p *Member) CompleteRound(n, lost uint64, regions []Region) {
 	p.notifyLocked()
 }
 
-// CompletePeerRound records a complete round of the member, at whose beginning next was the end of its log.
+// CompletePeerRound records that the member has completed a round that it started. next was the end
+// of the member's log when that round began.
 func (p *Member) CompletePeerRound(next, lost uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -143,7 +146,7 @@ func (p *Member) CompletePeerRound(next, lost uint64) {
 	p.notifyLocked()
 }
 
-// VoidRounds forgets the complete rounds of both sides, and requests another.
+// VoidRounds discards the results of both sides' completed rounds, and requests a new round.
 func (p *Member) VoidRounds() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -151,7 +154,8 @@ func (p *Member) VoidRounds() {
 	p.rounds.request()
 }
 
-// AwaitRound requests a round, and waits until that has compared a region.
+// AwaitRound requests a sync round, and waits until a completed round has compared the region. It
+// fails if the link closes or ctx is done first.
 func (l *Link) AwaitRound(ctx context.Context, region string) error {
 	p, n := l.peer, l.RequestRound()
 	compared := false
@@ -168,7 +172,8 @@ func (l *Link) AwaitRound(ctx context.Context, region string) error {
 	return nil
 }
 
-// Compared is called when a round of either side is complete.
+// Compared must be called when a sync round started by either side completes. It marks the link as
+// working, and wakes the waiters.
 func (l *Link) Compared() {
 	l.proven.Store(true)
 	l.m.ackNotifier.Wake()
@@ -183,14 +188,15 @@ func (p *Member) SyncedRegion(name string) uint64 {
 	return p.rounds.regions[name]
 }
 
-// Donated reports whether a region has been compared with a full copy at the peer.
+// Donated reports whether a completed sync round has compared the region while the peer had a full
+// copy of it.
 func (p *Member) Donated(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.hasCopyLocked(region) && p.rounds.regions[region] >= max(1, p.health.loaded[region])
 }
 
-// Compare asks for a round with the member, which begins now or with its next link.
+// Compare requests a sync round with the member, which begins now or on its next link.
 func (p *Member) Compare() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -32,6 +32,7 @@ func New(c Config) *Mesh {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), rowPoke: make(chan struct{}, 1)}
+	// The components point back to m, so they are set up after it has been allocated.
 	m.memberList.m, m.memberList.c, m.memberList.peers = m, &m.c, map[cache.NodeID]*Member{}
 	m.memberList.id.Store(uint64(c.ID))
 	m.Handle(linkFrames()...)
@@ -52,6 +53,7 @@ func New(c Config) *Mesh {
 		dialLoops: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, results: map[string]dialResult{}}
 	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, memberList: &m.memberList, dialer: &m.dialer, ackNotifier: &m.ackNotifier, counters: &m.counters,
 		poke: make(chan struct{}, 1), loads: map[string]*regionLoad{}}
+	// Start with no-op protocols, which the real ones replace before Run.
 	m.SetLeases(noLeases{})
 	m.SetLayer(noLayer{})
 	m.SetRepairs(noRepairs{})
@@ -62,6 +64,7 @@ func New(c Config) *Mesh {
 // the peers to acknowledge the last changes, says goodbye and returns when all links have
 // ended.
 func (m *Mesh) Run(ctx context.Context) error {
+	// The workers must outlive ctx, because the links are still needed for a clean shutdown.
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, work := errgroup.WithContext(work)
@@ -82,6 +85,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 		g.Go(func() error { return m.accept(work) })
 	}
 	g.Go(func() error { return m.watchSilences(work) })
+	// When ctx is done, say goodbye to the peers, and only then stop the workers.
 	g.Go(func() error {
 		select {
 		case <-ctx.Done():

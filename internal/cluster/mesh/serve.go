@@ -22,24 +22,26 @@ import (
 	"lateral/internal/cluster/rawsock"
 )
 
-// authError is the error for a connection that failed to authenticate.
+// An authError is the error for a connection that failed to authenticate.
 type authError struct{ error }
 
 func (u authError) Unwrap() error { return u.error }
 
-// Refusals of peers where only one side uses TLS.
+// These errors refuse a connection if only one side uses TLS.
 var (
 	errNoTLS = errors.New("it does not authenticate as a member: this cluster has a secret; give the node the same ClusterSecretFile")
 	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this host has none: set ClusterSecretFile")
 )
 
-// authenticate authenticates an accepted connection through the guard, if there is one. It returns
-// nil, nil for a connection that is not secured; head is what was read from it.
+// authenticate performs the TLS handshake on an accepted connection, and reads the Magic inside
+// TLS. head holds the bytes already read from conn. It returns nil, nil if the connection may
+// continue without TLS.
 func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)]byte) (net.Conn, error) {
 	isTLS := head[0] == 0x16 && head[1] == 3
 	switch {
 	case m.c.Guard == nil && isTLS:
-		m.writeRefusal(conn, goaway{Reason: "refused: " + errTLS.Error()}) // the dialler expects TLS and recognises that this is none
+		// the dialler expects TLS, and recognizes that this reply is not TLS
+		m.writeRefusal(conn, goaway{Reason: "refused: " + errTLS.Error()})
 		return nil, authError{errTLS}
 	case m.c.Guard == nil, m.c.AllowPlain && !isTLS:
 		return nil, nil
@@ -47,8 +49,10 @@ func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)
 		m.writeRefusal(conn, goaway{Reason: "refused: " + errNoTLS.Error()})
 		return nil, authError{errNoTLS}
 	case !isTLS:
+		// This may be another protocol that shares the port, so leave it to the caller.
 		return nil, nil
 	}
+	// Apply the rate limits before doing any cryptographic work.
 	proven, err := m.handshakes.begin(netconn.RemoteIP(conn), time.Now())
 	if err != nil {
 		denyHandshake(conn)
@@ -62,8 +66,9 @@ func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)
 		return nil, authError{err}
 	}
 	proven()
+	// The first bytes inside TLS select the protocol.
 	_, err = io.ReadFull(safe, head[:])
-	if errors.Is(err, io.EOF) { // lateral join has tried the secret
+	if errors.Is(err, io.EOF) { // lateral join connects and closes in order to test the secret.
 		err = errPortCheck
 	}
 	if err == nil && string(head[:]) == netconn.KeysQuestion && m.c.Keys != nil {
@@ -80,13 +85,13 @@ func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)
 	return safe, nil
 }
 
-// Overloaded reports whether a connection was refused without a handshake, because there were
-// too many.
+// Overloaded reports whether an error means that a connection was refused because of the handshake
+// rate limits.
 func Overloaded(why error) bool {
 	return errors.Is(why, errHandshakeRate) || errors.Is(why, errHandshakeFlood)
 }
 
-// PlainLinks names the linked peers that have not authenticated.
+// PlainLinks returns the names of the linked peers that are connected without TLS.
 func (r *MemberList) PlainLinks() (names []string) {
 	for _, l := range r.Links() {
 		if _, secured := l.conn.(interface{ ConnectionState() tls.ConnectionState }); !secured {
@@ -97,7 +102,8 @@ func (r *MemberList) PlainLinks() (names []string) {
 	return names
 }
 
-// prefixedConn is a connection from which something has been read already.
+// A prefixedConn replays bytes that were already read from a connection, and then continues with
+// the connection itself.
 type prefixedConn struct {
 	net.Conn
 	head []byte
@@ -156,12 +162,15 @@ func (m *Mesh) accept(ctx context.Context) error {
 			wait = 5 * time.Millisecond
 		case errors.Is(err, net.ErrClosed):
 			return nil
-		default: // for example out of file descriptors: that is temporary
+		// Errors such as running out of file descriptors are temporary, so retry with a backoff.
+		default:
 			m.c.Logger.Error("can't accept connections", "error", err, "retry", wait)
 			sleep.For(ctx, wait)
 			wait = min(2*wait, time.Second)
 			continue
 		}
+		// Bound the connections that have not sent a hello. The set returns the connection to
+		// close, which may be the new one.
 		drop := m.halfOpen.Add(conn, netconn.RemoteIP(conn), netconn.Limits{Total: maxHalfOpen, PerIP: maxHalfOpenPerAddr})
 		if drop != nil {
 			drop.Close()
@@ -191,7 +200,8 @@ func (m *Mesh) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// recordRefusal counts a refused connection and logs it at a limited rate.
+// recordRefusal counts a refused connection, and logs it at a limited rate. Duplicate links and
+// dials from this node itself are ignored.
 func (m *Mesh) recordRefusal(conn net.Conn, err error) {
 	switch {
 	case errors.Is(err, errDuplicate), errors.Is(err, errSelf):
@@ -217,11 +227,12 @@ func (m *Mesh) recordRefusal(conn net.Conn, err error) {
 	}
 }
 
-// errPortCheck is a connection that was closed before anything was sent: a check whether the port
-// is open.
+// errPortCheck is the error for a connection that was closed before it sent anything, typically to
+// check whether the port is open.
 var errPortCheck = errors.New("it was closed before anything was sent")
 
-// errHTTPCheck is a load balancer's HTTP health check, which is repeated every second.
+// errHTTPCheck is the error for an HTTP request, typically a load balancer's health check that
+// repeats every second.
 var errHTTPCheck = errors.New("it speaks HTTP, which the mesh port does not serve: check the port by TCP, or /readyz where that is served")
 
 // isHTTP reports whether a connection opens with an HTTP/1 request.
@@ -233,10 +244,12 @@ func isHTTP(head [4]byte) bool {
 	return false
 }
 
-// acceptLink reads the dialler's hello, answers it and adopts the link. It returns nil, nil when
-// another protocol has handled the connection.
+// acceptLink reads the dialler's hello from an accepted connection, queues the reply and adopts the
+// link. It returns nil, nil if the connection was not a link and has been served: a probe, a
+// lifeline or another protocol.
 func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error) {
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
+	// Several protocols share the port, and the first bytes select one.
 	var head [len(Magic)]byte
 	n, err := io.ReadFull(conn, head[:])
 	if n == 0 && errors.Is(err, io.EOF) {
@@ -255,6 +268,8 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 		conn.Close()
 		return nil, err
 	}
+	// Authenticate if needed. A connection that is neither TLS nor the mesh protocol goes to
+	// Config.Other.
 	raw := conn
 	switch safe, err := m.authenticate(ctx, conn, head); {
 	case err != nil:
@@ -282,18 +297,21 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 	own := m.hello(conn, 0)
 	if err := m.checkHello(h); err != nil {
 		if errors.Is(err, errSelf) {
-			conn.Write(appendJSON(nil, frameHello, own)) // from which the dialler sees that it has reached itself
+			conn.Write(appendJSON(nil, frameHello, own)) // the hello lets the dialler see that it has reached itself
 		} else {
 			m.writeRefusal(conn, goaway{Reason: "refused: " + err.Error()})
 		}
 		return nil, err
 	}
+	// The hello is valid, so protect the connection from eviction by newer ones.
 	if !m.halfOpen.Keep(raw) {
 		return nil, errTooManyHalfOpen
 	}
 	conn.SetDeadline(time.Time{})
 	l := m.newLink(conn, false, own, h, in)
-	l.Out.Queue(appendJSON(nil, frameHello, own)) // the first frame on the link
+	// The hello is only queued here. The write loop sends it as the first frame, so the dialler
+	// sees it only if the adoption succeeds.
+	l.Out.Queue(appendJSON(nil, frameHello, own))
 	if err := m.adopt(l); err != nil {
 		m.writeRefusal(conn, goaway{Reason: err.Error(), Duplicate: errors.Is(err, errDuplicate), ID: id(m.ID())})
 		return nil, err
@@ -301,8 +319,8 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 	return l, nil
 }
 
-// answerProbe answers a dialler that only wants to know whether a member listens here. opening is
-// everything read from the connection, starting with head.
+// answerProbe replies with Magic if the connection starts with Config.Question, and reports in is
+// whether it did. Otherwise, opening holds all bytes read from the connection, starting with head.
 func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte, is bool, err error) {
 	q := m.c.Question
 	if !strings.HasPrefix(q, string(head[:])) {
@@ -319,8 +337,8 @@ func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte
 	return nil, true, err
 }
 
-// handOffConn hands a connection to another protocol until it ends. That protocol limits the number
-// of its connections itself.
+// handOffConn passes a connection to Config.Other, and returns when that has finished with it. The
+// other protocol limits its own connections.
 func (m *Mesh) handOffConn(ctx context.Context, conn net.Conn, head []byte) error {
 	conn.SetDeadline(time.Time{})
 	m.halfOpen.Remove(conn)
@@ -328,13 +346,14 @@ func (m *Mesh) handOffConn(ctx context.Context, conn net.Conn, head []byte) erro
 	return nil
 }
 
-// writeRefusal sends the reason why there will be no link.
+// writeRefusal sends a goaway frame on a connection that will not become a link.
 func (m *Mesh) writeRefusal(conn net.Conn, g goaway) {
 	conn.SetWriteDeadline(time.Now().Add(goawayTimeout))
 	conn.Write(appendJSON(nil, frameGoaway, g))
 }
 
-// guessProtocol names the protocol that an unknown connection seems to use.
+// guessProtocol describes which protocol an unrecognized connection seems to use, for the error
+// message.
 func guessProtocol(head [4]byte) string {
 	switch {
 	case head == [4]byte{0xac, 0xed, 0, 5}:

@@ -12,14 +12,15 @@ import (
 	"lateral/cache"
 )
 
-// handleLinkUp announces a new link to the directory, the log and all members.
+// handleLinkUp announces a new link to the directory, the subscribed protocols and, through this
+// node's row, the other members.
 func (m *Mesh) handleLinkUp(l *Link) {
 	p := m.directoryEntry(l)
 	m.c.Directory.Learn(p)
 	m.c.Directory.Linked(p.ID, true)
 	m.dialer.linkUp(p.ID)
 	level := slog.LevelInfo
-	if l.replaces { // both ends have dialled, which changes no state
+	if l.replaces { // Replacing a link after both ends have dialled is routine.
 		level = slog.LevelDebug
 	}
 	m.c.Logger.Log(m.work, level, "link up", "peer", l.Name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
@@ -37,7 +38,7 @@ func (m *Mesh) handleLinkUp(l *Link) {
 	m.supervisor.wake()
 }
 
-// handleLinkDown announces the end of a link.
+// handleLinkDown detaches a closed link from its member, and notifies the subscribed protocols.
 func (m *Mesh) handleLinkDown(l *Link) {
 	m.On.LinkDown.emit(l)
 	if bye := (errGoodbye{}); errors.As(l.endReason(), &bye) && bye.Exits {
@@ -54,14 +55,15 @@ func (m *Mesh) handleLinkDown(l *Link) {
 	why := l.endReason()
 	m.c.Logger.Info("link down", "peer", l.Name(), "error", why, "lasted", time.Since(l.since).Round(time.Millisecond))
 	m.rowChanged()
+	// Without a clean goodbye, the peer's last changes may have reached only some members.
 	if bye := (errGoodbye{}); l.isCounted() && (!errors.As(why, &bye) || bye.Unread) {
 		m.syncSurvivors(l)
 	}
 }
 
-// awaitSwap is called when the peer has ended l as a duplicate and has adopted another link
-// already. It waits up to OpenTimeout for that link to be adopted here as well, so that the
-// swap does not count as an outage.
+// awaitSwap does nothing unless the peer closed l as a duplicate, in which case the peer has
+// already adopted another link. It then waits up to OpenTimeout for that link to be adopted here
+// too, so that the swap does not count as an outage.
 func (m *Mesh) awaitSwap(l *Link) {
 	var g errGoodbye
 	if !errors.As(l.endReason(), &g) || !g.Duplicate {
@@ -72,14 +74,15 @@ func (m *Mesh) awaitSwap(l *Link) {
 	l.peer.await(ctx, func() bool { return l.peer.active != l })
 }
 
-// releaseLink removes a link from its peer, unless another has replaced it. No link is adopted
-// meanwhile, because the directory must be notified, and the reason stored, before the next
-// link is up.
+// releaseLink removes l from its member, and returns true, unless another link has already replaced
+// l. It blocks adoptions meanwhile, because the directory must be notified and the reason stored
+// before the next link comes up.
 func (m *Mesh) releaseLink(l *Link) bool {
 	p, broke := l.peer, l.broke()
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
 	p.mu.Lock()
+	// Any loss of a light peer's link counts as a goodbye.
 	current, left := p.active == l, p.left || l.IsLightPeer()
 	if current {
 		p.left = left
@@ -136,6 +139,8 @@ func (l *Link) run(work context.Context) {
 	for _, loop := range l.loops {
 		loops.Go(func() { loop(ctx) })
 	}
+	// Closing the connection unblocks both loops. The read loop runs here, and its error stops the
+	// other loops.
 	closed := make(chan struct{})
 	context.AfterFunc(ctx, func() { l.closeConn(); close(closed) })
 	l.End(l.read())
@@ -144,6 +149,8 @@ func (l *Link) run(work context.Context) {
 	if errors.Is(l.endReason(), ErrProtocol) {
 		l.m.counters.bad.Add(1)
 	}
+	// LinkEnding must fire before done is closed, because the member's next link can be adopted
+	// after that.
 	l.m.repairs.Follow(l.peer)
 	l.m.On.LinkEnding.emit(l)
 	close(l.done)
@@ -153,7 +160,8 @@ func (l *Link) run(work context.Context) {
 // serveLink runs an adopted link for as long as the mesh runs.
 func (m *Mesh) serveLink(l *Link) { m.group.Go(func() error { l.run(m.work); return nil }) }
 
-// closeConn does not let TLS wait for seconds to send its last record to a peer that does not read.
+// closeConn closes the connection. It closes the underlying socket after 100 ms, because TLS would
+// wait for seconds to send its last record to a peer that is not reading.
 func (l *Link) closeConn() {
 	l.Out.bypass.close()
 	defer time.AfterFunc(100*time.Millisecond, func() { rawConn(l.conn).Close() }).Stop()

@@ -14,18 +14,18 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Settings are those settings of a node that its peers compare with their own. They are part of
-// the hello, as they do not change while a process runs.
+// Settings holds the part of a node's configuration that peers compare with their own. It is sent
+// in the hello, because it does not change while a process runs.
 type Settings struct {
-	// Regions has the declared regions, those of Redis databases that are created on first use,
-	// and under "" the settings of all others.
+	// Regions holds the settings of the declared regions, and of Redis databases that are created
+	// on first use. The key "" holds the settings for all other regions.
 	Regions map[string]RegionSettings `json:"regions,omitempty"`
 	// Databases maps each Redis database or key prefix to its region. It is empty if the node
 	// serves no Redis clients.
 	Databases map[string]cache.Setting `json:"databases,omitempty"`
 	// Kind is equal on nodes that declare the same regions.
 	Kind string `json:"kind,omitempty"`
-	// Light says that the node keeps of the ordered regions only the keys that it reads.
+	// Light is true for a light host, which caches only the database keys that it reads.
 	Light bool `json:"light,omitempty"`
 }
 
@@ -45,12 +45,13 @@ type RegionSettings struct {
 func (r RegionSettings) mode() coherence.Mode { return coherence.Mode(r.Mode.Value) }
 
 const (
-	maxSettings    = maxHello / 4 // bytes of JSON
-	maxDifferences = 256          // that are listed for one peer
+	maxSettings    = maxHello / 4 // bytes of JSON; a quarter of the limit of the hello that carries them
+	maxDifferences = 256          // differences listed for one peer
 )
 
-// Bounded returns the settings if they fit into a hello. Otherwise the settings of regions are
-// left out, of which peers then compare the modes only, as they do with earlier versions.
+// Bounded returns s if it fits into a hello. Otherwise it leaves out the region settings, and peers
+// then compare only the region modes, as they do for older releases. It returns nil if the rest is
+// still too large.
 func (s *Settings) Bounded() *Settings {
 	for _, part := range []*Settings{s, {Databases: s.Databases, Kind: s.Kind, Light: s.Light}} {
 		text, _ := json.Marshal(part) // strings and maps of them cannot fail
@@ -61,14 +62,14 @@ func (s *Settings) Bounded() *Settings {
 	return nil
 }
 
-// A endpointSettings is what is known of the settings at one end of a link.
+// endpointSettings holds what is known about the settings at one end of a link.
 type endpointSettings struct {
 	Settings
 	service  string
 	receives bool
 	version  int
-	tooOld   bool                      // for ordered regions
-	modes    map[string]coherence.Mode // of the regions that exist there
+	tooOld   bool                      // too old to take part in databases
+	modes    map[string]coherence.Mode // modes of the regions that exist on the endpoint
 }
 
 func newEndpointSettings(h *hello, modes map[string]coherence.Mode) *endpointSettings {
@@ -83,8 +84,8 @@ func newEndpointSettings(h *hello, modes map[string]coherence.Mode) *endpointSet
 	return s
 }
 
-// region returns the settings of a region that a side declares or has created. If only its mode
-// is known, whole is false.
+// region returns the settings of a region that the endpoint has declared or created. whole is false
+// if only the mode is known.
 func (s *endpointSettings) region(name string) (r RegionSettings, whole bool) {
 	r, whole = s.Regions[name]
 	mode, exists := s.modes[name]
@@ -105,7 +106,8 @@ func (m *Mesh) differences(l *Link) []cache.SettingDifference {
 	return compareSettings(newEndpointSettings(&l.ownHello, modes), newEndpointSettings(&l.peerHello, l.peer.sharedRegions()))
 }
 
-// compareSettings is symmetric, so that both ends of a link come to the same verdict.
+// compareSettings lists the differences between two endpoints' settings. It is symmetric, so that
+// both ends of a link reach the same verdict.
 func compareSettings(here, there *endpointSettings) []cache.SettingDifference {
 	list := compareDatabases(here, there)
 	for _, name := range sortedKeys(here.Regions, here.modes) {
@@ -113,7 +115,8 @@ func compareSettings(here, there *endpointSettings) []cache.SettingDifference {
 			list = append(list, compareRegion(name, here, there)...)
 		}
 	}
-	// Remarks must not displace a difference that changes answers.
+	// Put differences that have an effect first, so that truncating the list drops the harmless
+	// ones.
 	slices.SortStableFunc(list, func(a, b cache.SettingDifference) int { return min(len(b.Effect), 1) - min(len(a.Effect), 1) })
 	list = list[:min(len(list), maxDifferences)]
 	for i := range list {
@@ -129,9 +132,10 @@ func sortedKeys[A, B any](a map[string]A, b map[string]B) []string {
 	return slices.Compact(keys)
 }
 
-// compareDatabases compares the maps of two nodes that serve Redis clients. Services with
-// different names may serve different applications, each with a map of its own. Only if they
-// declare the same regions, an entry that one of them lacks counts as forgotten.
+// compareDatabases compares the database-to-region maps of two nodes that serve Redis clients.
+// Services with different names may serve different applications, each with its own map. For them,
+// a difference is harmful only if they declare the same regions and one of them has no entry, which
+// was then probably forgotten.
 func compareDatabases(here, there *endpointSettings) (list []cache.SettingDifference) {
 	if len(here.Databases) == 0 || len(there.Databases) == 0 {
 		return nil
@@ -167,8 +171,8 @@ func mappedTo(s cache.Setting) cache.Setting {
 	return cache.Setting{Value: "region " + s.Value, Where: where}
 }
 
-// compareRegion compares a region that both sides have. The other settings of different modes
-// are not comparable.
+// compareRegion compares the settings of a region that both sides have. If the modes differ, only
+// that difference is reported, because the other settings are not comparable.
 func compareRegion(name string, here, there *endpointSettings) (list []cache.SettingDifference) {
 	a, wholeHere := here.region(name)
 	b, wholeThere := there.region(name)
@@ -177,14 +181,16 @@ func compareRegion(name string, here, there *endpointSettings) (list []cache.Set
 	case mode == "" || b.mode() == "":
 		return nil
 	case mode == coherence.Ordered && b.mode().Replicated() && there.tooOld:
-		return nil // no setting would help; the trouble of the link says what does
+		// no setting would help; LinkStatus.Trouble tells the operator to upgrade
+		return nil
 	case mode != b.mode():
 		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
 	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
 		return nil
-	case here.Light || there.Light: // its limits, tiers and files are meant to differ
+	case here.Light || there.Light: // A light host's limits, tiers and files are meant to differ.
 		return nil
 	}
+	// A difference has an effect only if both sides hold replicas.
 	holders := here.receives && there.receives
 	add := func(key, unset string, x, y cache.Setting, effect string) {
 		none := cache.Setting{Value: unset, Where: "default"}
@@ -203,11 +209,13 @@ func compareRegion(name string, here, there *endpointSettings) (list []cache.Set
 	add("MaxBytes", "0", a.MaxBytes, b.MaxBytes, limit)
 	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the host")
 	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")
-	add("lifetime", "unlimited", a.TTL, b.TTL, "") // an element takes its lifetime with it
+	add("lifetime", "unlimited", a.TTL, b.TTL, "") // harmless, because each element carries its own TTL
 	add(health.PersistKey, "false", a.Persist, b.Persist, "")
 	return list
 }
 
+// modeEffect describes the consequence of two nodes using different modes for a region, or returns
+// "" if it is harmless.
 func modeEffect(a, b coherence.Mode, here, there *endpointSettings) string {
 	local := a == coherence.Local || b == coherence.Local
 	switch {
@@ -223,7 +231,8 @@ func modeEffect(a, b coherence.Mode, here, there *endpointSettings) string {
 	return "what is written on one host is missing or stale on another"
 }
 
-// limitEffect is "" where an element that memory has no room for is loaded again.
+// limitEffect describes the consequence of different memory limits for a region. It returns "" if
+// an evicted element can be loaded again.
 func limitEffect(mode coherence.Mode, tiered bool) string {
 	switch {
 	case mode.Consensus():

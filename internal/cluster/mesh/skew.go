@@ -10,29 +10,33 @@ import (
 	"lateral/cache"
 )
 
-// The write with the newest version wins, so a single clock that is ahead would win every
-// conflict and advance the logical clocks of all members. Therefore a peer that is ahead by
-// more than MaxSkew is refused, because of its hello, a heartbeat or the version of a change.
-// A node whose clock is behind is not refused here, but sees its peers as ahead.
+// The write with the newest version wins, so a single clock that is ahead would win every conflict
+// and advance the logical clocks of all members. A peer is therefore refused if its hello, a
+// heartbeat or the version of a change is more than MaxSkew ahead. A node whose clock is behind is
+// not refused, but sees its peers as ahead.
 //
-// Nodes that have an order share one clock, whatever their machines say (package node). So the links between them
-// are exempt, and the difference of their machines' clocks is only reported.
+// Nodes that run a replicator share one logical clock, regardless of their machines' clocks
+// (package node). Links between them are exempt, and the difference between their machines' clocks
+// is only reported.
 
-// A SharedClock is the source of Config.Now on a node with an order.
+// A SharedClock is the source of Config.Now on a node that runs a replicator.
 type SharedClock interface {
-	// Offset returns by how much it is ahead of the machine's clock.
+	// Offset returns how far the shared clock is ahead of the machine's clock.
 	Offset() time.Duration
-	// Synced reports whether it shows the time of a primary.
+	// Synced reports whether the clock shows the time of a primary.
 	Synced() bool
-	// Meet is given the same clock of a peer, before their link is used. It may have been read up to an age ago.
+	// Meet receives a peer's shared clock before the link is used. The reading, ms, may be up to
+	// age old.
 	Meet(ms int64, age time.Duration, synced bool)
-	// Yield is given the clock of a node on another host that does not share it, even if that is refused.
+	// Yield receives the clock of a node on another host that does not use a shared clock, even if
+	// that node is then refused.
 	Yield(ms int64)
 }
 
 func (m *Mesh) sharesClock(h *hello) bool { return m.c.Shared != nil && h.hasViews() }
 
-// checkClock takes in the clock of a hello, and may refuse it.
+// checkClock passes the time in a peer's hello to the local clocks, and returns an error if it is
+// too far ahead.
 func (m *Mesh) checkClock(h *hello) error {
 	shared := m.sharesClock(h)
 	if shared {
@@ -53,14 +57,15 @@ func (m *Mesh) checkClock(h *hello) error {
 	return m.checkSkew("its clock", h.Now, now)
 }
 
-// ConfirmsClock reports whether the machine of a linked peer shows the time of the SharedClock.
+// ConfirmsClock reports whether the machine clock of some linked peer agrees with the SharedClock.
 func (r *MemberList) ConfirmsClock() bool {
 	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.confirmsClock.Load() })
 }
 
 func (m *Mesh) beyondSkew(ms int64) bool { return m.c.MaxSkew > 0 && ms > m.c.MaxSkew.Milliseconds() }
 
-// checkSkew returns an error if a peer's time (ms) is too far ahead of now, the local one.
+// checkSkew returns a clockAheadError if a peer's time, ms, is more than MaxSkew ahead of the local
+// time, now. what describes the time in the error message.
 func (m *Mesh) checkSkew(what string, ms, now int64) error {
 	by := ms - now
 	if !m.beyondSkew(by) {
@@ -71,7 +76,8 @@ func (m *Mesh) checkSkew(what string, ms, now int64) error {
 		what, (time.Duration(by) * time.Millisecond).Round(time.Millisecond), m.c.MaxSkew)}
 }
 
-// VersionAhead returns an error that ends a link if an element's version is beyond MaxSkew.
+// VersionAhead returns an error if an element's version is more than MaxSkew in the future. The
+// caller returns the error to close the link.
 func (l *Link) VersionAhead(e *cache.Element, now int64) error {
 	if l.m.sharesClock(&l.peerHello) {
 		return nil
@@ -79,15 +85,15 @@ func (l *Link) VersionAhead(e *cache.Element, now int64) error {
 	return l.m.checkSkew("the stamp of a change", max(e.Stamp.UnixMilli(), e.LifeBegan()), now)
 }
 
-// clockAheadError refuses a peer because of its clock. The peer is sent the reason, as it cannot
-// detect that itself.
+// A clockAheadError refuses a peer whose clock is too far ahead. The peer is sent the reason,
+// because it cannot detect the problem itself.
 type clockAheadError struct{ error }
 
-// aheadOf is the part of that text by which every version recognises it.
+// aheadOf is the phrase by which every release recognizes a clockAheadError in a goaway.
 const aheadOf = "ahead of this node's clock"
 
-// Refused returns why this node is refused, if more members refuse it because of its clock
-// than are linked with it, otherwise "".
+// Refused returns the reason why peers refuse this node's clock, if more members refuse it than are
+// linked with it. Otherwise it returns "".
 func (d *Dialer) Refused() (why string) {
 	n := 0
 	d.mu.Lock()
@@ -103,8 +109,8 @@ func (d *Dialer) Refused() (why string) {
 	return why
 }
 
-// ClockAgreed reports whether some member's clock was within MaxSkew of the current setting of
-// this node's clock.
+// ClockAgreed reports whether some peer's hello was within MaxSkew of this node's clock, and this
+// node's clock has not been stepped by more than MaxSkew since.
 func (m *Mesh) ClockAgreed() bool {
 	was := m.clockAgreedAt.Load()
 	off := m.c.Now().UnixMilli() - m.Age().Milliseconds() - was

@@ -8,23 +8,27 @@ import (
 	"lateral/cache"
 )
 
-// A spoke is a light host whose regions are all ordered. There may be hundreds, and they have nothing to exchange, so
-// they do not link with each other: a spoke dials all other members, and their rows omit the other spokes.
+// A light peer is a light host whose regions are all databases. There may be hundreds of light
+// peers, and they have nothing to exchange, so they do not link with each other. A light peer dials
+// all other members, and the rows sent to it omit the other light peers.
 //
-// It neither makes nor takes changes of the mesh's log, so no member has to account for it. It is in no frontier, and
-// has none of its own. No one dials it, and the end of its link counts as its goodbye. It listens only so that the end
-// of its process can be proven (lifeline.go).
+// A light peer neither writes nor reads changes in the mesh's log, so no member has to track its
+// progress. It is in no frontier, and has none of its own. Other members do not dial it, and losing
+// its link counts as a goodbye. It listens only so that the exit of its process can be proven
+// (lifeline.go).
 
-// IsLightPeer reports whether the peer is a spoke.
+// IsLightPeer reports whether the peer is a light peer.
 func (l *Link) IsLightPeer() bool { return l.peerHello.LightPeer }
 
-// isDialled reports whether other members look for this one.
+// isDialled reports whether other members dial this member.
 func (i *identity) isDialled() bool { return i.Port != 0 && !i.LightPeer }
 
 // isCounted reports whether the two ends of a link are members of each other's frontier.
 func (l *Link) isCounted() bool { return !l.ownHello.LightPeer && !l.peerHello.LightPeer }
 
-// isCounted is that of its links. It is true of a member that has had none, except on a spoke. p may be nil.
+// isCounted reports whether this node and member p belong in each other's frontier, which requires
+// that neither is a light peer. p may be nil or never linked, and is then assumed not to be a light
+// peer.
 func (m *Mesh) isCounted(p *Member) bool {
 	if m.c.LightPeer || p == nil {
 		return !m.c.LightPeer
@@ -34,13 +38,15 @@ func (m *Mesh) isCounted(p *Member) bool {
 	return !p.lastHello.LightPeer
 }
 
-// hides reports whether the entry of a row is kept from the peer.
+// hides reports whether a row entry must be omitted for the link's peer. Light peers are not told
+// about each other.
 func (l *Link) hides(s *memberInfo) bool {
 	return s.LightPeer && l.IsLightPeer() && s.ID != l.peerHello.ID
 }
 
-// dropUnlisted makes a spoke forget the members that its peers have forgotten, which others learn from the frontier.
-// One without any link keeps all, as it has no other way back.
+// dropUnlisted makes a light peer forget the members that none of its peers' rows mention. Other
+// nodes learn of such departures from the frontier. A light peer without any link keeps all
+// members, because it has no other way to reconnect.
 func (m *Mesh) dropUnlisted() {
 	if !m.c.LightPeer {
 		return
@@ -54,8 +60,10 @@ func (m *Mesh) dropUnlisted() {
 	}
 }
 
-// withoutOtherLightPeers filters the members in the status of a spoke. Two spokes are linked if an invitation or a host
-// of 7ef80dee has named one to the other. The rows omit that spoke, so the status would report its other links as missing.
+// withoutOtherLightPeers removes other light peers from the member list in a light peer's status.
+// Two light peers can be linked if an invitation, or a host of release 7ef80dee, gave one the
+// address of the other. Rows omit the other light peer, so the status would wrongly report its
+// links as missing.
 func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
 	if !m.c.LightPeer {
 		return members
@@ -66,7 +74,8 @@ func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
 	return members
 }
 
-// isKnownLightPeer reports whether a link or a peer has shown a member to be a spoke.
+// isKnownLightPeer reports whether a member is known to be a light peer, from its own hello or from
+// a peer's row.
 func (m *Mesh) isKnownLightPeer(id cache.NodeID) bool {
 	s, _ := m.memberInfos.get(id)
 	return s.LightPeer || (!m.c.LightPeer && !m.isCounted(m.memberList.Find(id)))

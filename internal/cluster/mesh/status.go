@@ -18,6 +18,7 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	if m.c.Listener != nil {
 		st.Listen = m.c.Listener.Addr().String()
 	}
+	// The members are this node, the peers from discovery, and the members known only from rows.
 	st.Members = append(st.Members, cache.Member{ID: st.ID, Node: m.c.Node.String(), Host: m.c.Host, Service: m.c.Service,
 		Endpoint: m.c.Endpoint, Addr: st.Listen, PID: m.c.PID, Source: "self", Heard: time.Now(), Receive: m.c.Receive})
 	for _, p := range m.c.Directory.Peers() {
@@ -28,6 +29,7 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
 	st.Members = m.withoutOtherLightPeers(st.Members)
+	// The matrix has one row per linked peer, plus this node's own row.
 	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.dialer.Failures()}
 	for _, l := range m.memberList.Links() {
 		st.Links = append(st.Links, m.linkStatus(l))
@@ -44,8 +46,8 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	return st
 }
 
-// knownToPeers returns the members that linked peers have links with and that are not in the
-// list yet because discovery has no address of them.
+// knownToPeers returns the members that appear in the rows of linked peers, but are missing from
+// listed because discovery has no address for them.
 func (m *Mesh) knownToPeers(listed []cache.Member) (out []cache.Member) {
 	known := make(map[string]bool, len(listed))
 	for i := range listed {
@@ -103,6 +105,7 @@ func (m *Mesh) linkStatus(l *Link) cache.LinkStatus {
 	if n := l.peerHello.Siblings; len(n) <= maxSiblings {
 		st.Siblings = n
 	}
+	// List the regions that both ends have, and note where their modes differ.
 	theirs := l.peer.sharedRegions()
 	for _, r := range m.c.Regions() {
 		if theirs[r.Name()] != "" {

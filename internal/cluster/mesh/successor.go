@@ -8,18 +8,19 @@ import (
 	"lateral/cache"
 )
 
-// An address says where to dial a member, not which member it is. So another process at the
-// address of an unreachable member proves nothing: the address may float between hosts, may
-// have been reassigned, or may belong to a load balancer or to a NAT gateway for containers.
-// replaced has the only two proofs that a process without a goodbye has ended.
+// An address says where to dial a member, but does not identify the member. So another process at
+// the address of an unreachable member proves nothing: the address may float between hosts, may
+// have been reassigned, or may belong to a load balancer or a NAT gateway. findSuccessor describes
+// the two ways in which a successor proves that a process has exited.
 
-// An dialResult is the result of the last dial to an address.
+// A dialResult is the outcome of the last dial to an address.
 type dialResult struct {
-	id         cache.NodeID // the endpoint that answered; 0: none
+	id         cache.NodeID // the endpoint that answered; 0 if none
 	refused    bool         // nothing listens there
 	unresolved bool         // the host name could not be resolved
-	viaProxy   bool         // leads to this node, through an address that is not its own
-	at         time.Time
+	// the dial reached this node itself, through an address that is not its own
+	viaProxy bool
+	at       time.Time
 }
 
 // A Lead says where the last dial to an address led, see Dialer.Led.
@@ -50,10 +51,10 @@ func (d *Dialer) Led(addr string) Lead {
 	return NotYet
 }
 
-// maxDialResults bounds the addresses whose last result is kept.
+// maxDialResults bounds the number of addresses whose last dial result is kept.
 const maxDialResults = 4 * maxMembers
 
-// recordResult stores the result of a dial.
+// recordResult stores the result of a dial. If the table is full, it is cleared first.
 func (d *Dialer) recordResult(addr string, a dialResult) {
 	a.at = time.Now()
 	d.mu.Lock()
@@ -64,7 +65,7 @@ func (d *Dialer) recordResult(addr string, a dialResult) {
 	d.results[addr] = a
 }
 
-// ledElsewhere reports whether the last dial to an address reached another endpoint than id.
+// ledElsewhere reports whether the last dial to an address reached an endpoint other than id.
 func (d *Dialer) ledElsewhere(addr string, id cache.NodeID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -72,7 +73,7 @@ func (d *Dialer) ledElsewhere(addr string, id cache.NodeID) bool {
 	return id != 0 && a.id != 0 && a.id != id
 }
 
-// A memberTrace is what is known of a member without a link.
+// A memberTrace holds the last known identity and addresses of a member without a link.
 type memberTrace struct {
 	identity
 	addrs []string
@@ -80,7 +81,7 @@ type memberTrace struct {
 	heard time.Time // last sign of life
 }
 
-// traceOf collects it from discovery, the last link and peers' rows.
+// traceOf collects what is known about a member from discovery, the peers' rows and its last link.
 func (m *Mesh) traceOf(p Peer) memberTrace {
 	t := memberTrace{identity: identity{ID: id(p.ID), Host: p.Host, Service: p.Service, Endpoint: p.Endpoint}, addrs: p.Addrs, self: p.Self, heard: p.Heard}
 	if s, ok := m.memberInfos.get(p.ID); ok {
@@ -107,11 +108,11 @@ func (m *Mesh) traceOf(p Peer) memberTrace {
 type successor struct {
 	identity
 	at    string    // address at which it is dialled
-	began time.Time // zero: unknown
+	began time.Time // when its process started; zero if unknown
 }
 
-// successors returns the linked members and this node, by the seat of their listener and by
-// name.
+// successors returns the possible successors, which are the linked members and this node, indexed
+// by listener ID and by name.
 func (m *Mesh) successors() (byListenerID map[string]successor, byName map[string][]successor) {
 	byListenerID, byName = map[string]successor{}, map[string][]successor{}
 	note := func(s successor) {
@@ -133,8 +134,8 @@ func (m *Mesh) successors() (byListenerID map[string]successor, byName map[strin
 	return byListenerID, byName
 }
 
-// silentPeers returns the peers that had a link and still count, whether or not discovery has
-// dropped them.
+// silentPeers returns the members that were linked, have lost their link, and are not known to have
+// exited. It includes members that discovery has dropped.
 func (m *Mesh) silentPeers() (out []Peer) {
 	for _, p := range m.memberList.All() {
 		id := p.id
@@ -145,8 +146,8 @@ func (m *Mesh) silentPeers() (out []Peer) {
 	return out
 }
 
-// dropReplaced removes members whose process has ended without a goodbye, as proven by a
-// successor.
+// dropReplaced removes the members in known whose process has exited without a goodbye, as proven
+// by a successor.
 func (m *Mesh) dropReplaced(known []Peer) {
 	var byListenerID map[string]successor
 	var byName map[string][]successor
@@ -159,10 +160,13 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			byListenerID, byName = m.successors()
 		}
 		t := m.traceOf(p)
+		// A different member with the same listener ID proves the exit.
 		by, seated := byListenerID[t.ListenerID]
 		seated = seated && t.ListenerID != "" && by.ID != t.ID
-		if m.frontier.Ended(p.ID) { // already known, here or from a peer's member set
-			if m.memberList.ensure(p.ID).ended.CompareAndSwap(false, true) || seated { // a member that keeps announcing itself is shown as missing
+		if m.frontier.Ended(p.ID) { // The exit is already known, here or from a peer's member set.
+			// Notify the directory only once, unless the listener ID proves the exit, so that a
+			// member that keeps announcing itself is shown as missing.
+			if m.memberList.ensure(p.ID).ended.CompareAndSwap(false, true) || seated {
 				m.c.Directory.Ended(p.ID)
 			}
 			continue
@@ -172,7 +176,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			by, ok = m.findSuccessor(&t, byName[t.name()])
 		}
 		if ok {
-			logged := m.memberList.ensure(p.ID).replaced.Swap(true) // its pursuit and manageDialLoops may both get here
+			logged := m.memberList.ensure(p.ID).replaced.Swap(true) // the member's dial loop and manageDialLoops may both get here
 			if !logged {
 				m.c.Logger.Info("peer replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
 			}
@@ -187,13 +191,16 @@ func (m *Mesh) dropReplaced(known []Peer) {
 	}
 }
 
-// findSuccessor finds the successor that proves that a member's process has ended.
+// findSuccessor looks in named for a successor that proves that the process of member t has exited.
 //
-// One proof is the seat: two processes cannot listen on the same port of one network namespace
-// (dropReplaced checks that). The other is for members without a seat, or with a new one after
-// a reboot. All of this must hold: a linked member has the same service and host name; it
-// started after this one had gone silent, so the two are not machines cloned from one image;
-// and at every address of this one, another endpoint answers now, or none.
+// There are two proofs. The first is an equal listener ID, since two processes cannot listen on the
+// same port in one network namespace; dropReplaced checks that. The second, checked here, is for
+// members without a listener ID, or with a new one after a reboot. All of the following must hold:
+//
+//   - The successor has the same host, service and endpoint name.
+//   - It started after t went silent, so the two are not machines cloned from one image.
+//   - Every address of t refuses connections or leads to another endpoint.
+//   - No linked peer still has a link with t.
 func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, ok bool) {
 	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.memberList.upElsewhere(cache.NodeID(t.ID)) {
 		return by, false
@@ -206,8 +213,9 @@ func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, o
 	return by, false
 }
 
-// isGoneFromAddrs reports whether a member no longer answers at any of its addresses, one of which
-// (taken) its successor may have.
+// isGoneFromAddrs reports whether the last dial to each of a member's addresses was refused or
+// reached another endpoint. The address taken, which belongs to the member's successor, is not
+// checked.
 func (d *Dialer) isGoneFromAddrs(t *memberTrace, taken string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -219,13 +227,13 @@ func (d *Dialer) isGoneFromAddrs(t *memberTrace, taken string) bool {
 	return true
 }
 
-// detectionDelay is how long a member may still seem alive after its end: until its last link has
-// timed out and peers have reported that.
+// detectionDelay returns how long a member may still appear alive after it has exited: until its
+// last link has timed out and peers have reported that.
 func (m *Mesh) detectionDelay() time.Duration {
 	return m.c.LinkTimeout + directoryRefreshInterval + time.Second
 }
 
-// upElsewhere reports whether a linked peer has a link with a member.
+// upElsewhere reports whether any linked peer has a link with the given member.
 func (r *MemberList) upElsewhere(id cache.NodeID) bool {
 	for _, p := range r.Linked() {
 		p.mu.Lock()

@@ -16,14 +16,16 @@ import (
 )
 
 const (
-	// reconcileInterval is the period of reviews while pauses or excluded peers are watched.
+	// reconcileInterval is the period of reconcile passes while the supervisor watches for pauses,
+	// has excluded a peer, or is shutting down.
 	reconcileInterval = 100 * time.Millisecond
-	// reconcileSoon is the period while clients may be waiting.
+	// reconcileSoon is the period of reconcile passes while clients may be blocked.
 	reconcileSoon = 20 * time.Millisecond
 )
 
-// A Supervisor decides when regions may answer clients, and which peers a write or a stop waits for.
-// It keeps the reports to the peers current. Its lock is taken before all others of the mesh.
+// A Supervisor decides when regions may serve clients, and which peers a write or a shutdown waits
+// for. It also keeps the health reports for the peers current. Its lock is taken before the other
+// locks of the mesh.
 type Supervisor struct {
 	c             *Config
 	sharesChanged func()
@@ -34,37 +36,43 @@ type Supervisor struct {
 	layer         Layer
 	repairs       Repairs
 
-	hasSessions  atomic.Bool              // one of the regions has Acks
-	hasLinked    atomic.Bool              // one of them has Acks=linked, and is not ordered
-	ackTimeout   atomic.Int64             // ns: the longest of the regions with Acks=linked, and at least defaultAckTimeout
+	hasSessions atomic.Bool // some region has an Acks setting
+	hasLinked   atomic.Bool // some region other than a database has Acks=linked
+	// longest AckTimeout of the databases and Acks=linked regions, in ns; at least
+	// defaultAckTimeout
+	ackTimeout   atomic.Int64
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
 	large        largeChanges
 
 	released atomic.Bool // see Mesh.ReleaseOrdered
 
-	poke      chan struct{}
-	pauses    pauseDetector
-	monitored atomic.Bool              // Vitals are read, so pauses matter even without Acks=linked
+	poke   chan struct{}
+	pauses pauseDetector
+	// Vitals has been called, so pauses are detected even without Acks=linked
+	monitored atomic.Bool
 	unloaded  atomic.Bool              // a region may not be loaded yet
-	filled    atomic.Pointer[[]Region] // of which this node has a full copy
+	filled    atomic.Pointer[[]Region] // the regions of which this node has a full copy
 
 	takesNotices atomic.Bool // see Supervisor.TakesNotices
 	noting       sync.Mutex  // held by noteRegions, so that an older list does not replace a newer one
 
-	mu          sync.Mutex             // guards what follows
-	loads       map[string]*regionLoad // by region
-	reconciled  time.Time
-	asked       uint64    // the last Ask
-	resuming    time.Time // when a pause ended that peers have yet to confirm; zero if none
-	isolated    uint64    // a change that none of the peers on two or more hosts has acknowledged; 0 if none
-	blockReason string    // why clients are held back although the regions are loaded
-	until       int64     // for the gates of loaded regions
+	mu         sync.Mutex             // guards what follows
+	loads      map[string]*regionLoad // by region
+	reconciled time.Time
+	asked      uint64 // the number of the last healthReport.Ask
+	// when a pause ended, while the peers' confirmations are awaited; otherwise zero
+	resuming time.Time
+	// a change that no peer has acknowledged, although the peers are on several hosts; 0 if none
+	isolated uint64
+	// why clients are blocked although the regions are loaded; "" if they are not
+	blockReason string
+	until       int64     // the current ServingFlag value for loaded regions
 	stopping    time.Time // when the handover began; zero before
-	stopAsk     uint64    // the Ask of that moment
-	memory      Memory    // of this node
+	stopAsk     uint64    // the Ask number that announced the shutdown
+	memory      Memory    // this node's memory report
 	changed     chan struct{}
 
-	databasesLoaded bool // the ordered regions have been loaded; see reconcileOrdered
+	databasesLoaded bool // the databases have been loaded; see reconcileOrdered
 }
 
 func (s *Supervisor) wake() { sleep.Wake(s.poke) }
@@ -79,13 +87,14 @@ func (s *Supervisor) filledRegions() []Region {
 // A ServingFlag says whether a region may answer clients.
 type ServingFlag struct{ until atomic.Int64 }
 
-// Always is the result of Gate.Until that needs no look at the clock.
+// Always is the value of ServingFlag.Until for a region that may serve indefinitely, so the caller
+// need not read the clock.
 const Always = math.MaxInt64
 
 // Until returns the time (ms of Config.Now) before which the region may answer; 0 while it may not.
 func (g *ServingFlag) Until() int64 { return g.until.Load() }
 
-// ServingStarted returns a channel that is closed when a gate may have opened.
+// ServingStarted returns a channel that is closed when a region may have started serving clients.
 func (s *Supervisor) ServingStarted() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +104,8 @@ func (s *Supervisor) ServingStarted() <-chan struct{} {
 	return s.changed
 }
 
-// setServingFlags opens or closes the gates of the loaded regions.
+// setServingFlags lets the loaded regions serve clients until the given time; 0 blocks their
+// clients. The caller holds Supervisor.mu.
 func (s *Supervisor) setServingFlags(until int64) {
 	s.until = until
 	for region, d := range s.loads {
@@ -109,7 +119,8 @@ func (s *Supervisor) setServingFlags(until int64) {
 	}
 }
 
-// openUntil is Gate.Until of a loaded region. It is called with supervisor.mu.
+// openUntil returns the ServingFlag value for a loaded region. The mesh never blocks a released
+// database. The caller holds Supervisor.mu.
 func (s *Supervisor) openUntil(region string) int64 {
 	if s.IsReleased(region) {
 		return Always
@@ -117,8 +128,8 @@ func (s *Supervisor) openUntil(region string) int64 {
 	return s.until
 }
 
-// supervise reviews the node's state whenever something has changed, and periodically where time
-// alone can change it.
+// supervise runs a reconcile pass whenever it is woken, and periodically while the passage of time
+// alone can change the outcome.
 func (s *Supervisor) supervise(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -133,13 +144,17 @@ func (s *Supervisor) supervise(ctx context.Context) error {
 		if next := s.reconcile(peers); next > 0 {
 			timer.Reset(next)
 		}
-		if len(peers) > handful { // each of N peers causes reviews, and each review visits N peers
+		// Throttle the passes in a large cluster, where each of N peers triggers passes and each
+		// pass visits N peers.
+		if len(peers) > handful {
 			sleep.For(ctx, time.Duration(len(peers))*debouncePerPeer)
 		}
 	}
 }
 
-// reconcile returns the time until the next review is due, or 0 if only an event makes it so.
+// reconcile runs one reconcile pass, which updates region loads, exclusions, health reports and
+// serving flags. It returns the delay until the next pass, or 0 if no pass is needed until the next
+// event.
 func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,6 +162,8 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	linked := slices.ContainsFunc(peers, func(p *Member) bool { return p.Link() != nil })
 	leased := linked && s.AwaitsLinked()
 	periodic := leased || linked && s.monitored.Load()
+	// After a pause, peers may have excluded this node. Block clients until the peers confirm that
+	// it has caught up.
 	paused := s.pauses.note(wall, periodic)
 	if paused && s.AwaitsLinked() {
 		s.resuming = now
@@ -162,6 +179,8 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	holding, excluding := s.reconcilePeers(peers, now)
 	s.setBlockReason(cmp.Or(holding, s.reconcileIsolation(peers)))
 	s.layer.Reconciled(s.reconcileOrdered())
+	// With Acks=linked, regions may serve only for maxPause from now, so that they stop on their
+	// own if this process is paused.
 	switch {
 	case s.blockReason != "" || !s.resuming.IsZero():
 		s.setServingFlags(0)
@@ -180,7 +199,7 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	return 0
 }
 
-// setBlockReason records why clients are held back, and logs the beginning and the end.
+// setBlockReason records why clients are blocked, and logs when blocking begins and ends.
 func (s *Supervisor) setBlockReason(why string) {
 	switch {
 	case why != "" && s.blockReason == "":
@@ -197,12 +216,13 @@ func (s *Supervisor) isBlockingClients() bool {
 	return s.blockReason != ""
 }
 
-// reconcilePeers updates exclusions and reports. It returns why a peer makes this node hold its
-// clients back, and whether a linked peer is excluded.
+// reconcilePeers updates the exclusions and the health reports. It returns why a peer makes this
+// node block its clients, and whether any linked peer is excluded.
 func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding string, excluding bool) {
 	logged, keepingUp := s.c.logged(), 0
 	paused := s.pausedWithin(reconcileInterval)
 	disputed := slices.ContainsFunc(peers, (*Member).disputed)
+	// First advance each peer's state, and count the peers that keep up.
 	for _, p := range peers {
 		p.mu.Lock()
 		p.noteSilenceLocked(now, !paused)
@@ -221,6 +241,7 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 			s.c.Logger.Info("a peer keeps up again", "peer", p.Name())
 		}
 	}
+	// Then build the reports, which need that count.
 	common := healthReport{Ask: s.asked, Stopping: !s.stopping.IsZero(),
 		Paused: s.AwaitsLinked() && s.pausedWithin(repeatWindow), Memory: s.memory}
 	for _, p := range peers {
@@ -230,31 +251,36 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.blockReasonLocked(now))
 		if holding != "" {
-			s.setServingFlags(0) // before the report leaves, which confirms the exclusion
+			// Stop serving before the report is sent, because the report confirms the exclusion to
+			// the peer.
+			s.setServingFlags(0)
 		}
 		p.mu.Unlock()
 	}
 	return holding, excluding
 }
 
-// reportLocked completes the report for the peer, and has it sent if it has changed.
+// reportLocked fills in the peer-specific fields of r, and schedules the report for sending if it
+// has changed.
 func (p *Member) reportLocked(r healthReport, keepingUp int) {
 	h := &p.health
 	r.Excluded, r.Ping, r.Pong = h.exclusion.cause, h.exclusion.ping, h.in.Ping
 	if r.Excluded != "" || h.in.Excluded != "" {
-		r.Others = keepingUp // which does not include this peer
+		r.Others = keepingUp // keepingUp does not include this peer
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
 	p.reconcileRefusalLocked(&r)
 	h.verdict = p.evaluateExclusionLocked(&r)
 	r.Overruled = h.verdict == overrule
 	r.Confirmed = h.out.Confirmed
-	p.watched.Store(r.Confirmed < h.asked || r.Excluded != "") // before the check, so that no acknowledgement is missed
+	// Set watched before the check below, so that an acknowledgement in between wakes the
+	// supervisor.
+	p.watched.Store(r.Confirmed < h.asked || r.Excluded != "")
 	if p.caughtUpLocked(h.askedAt) {
 		r.Confirmed = h.asked
 	}
 	if h.in.Stopping {
-		const step = 64 << 10 // not a frame for each byte
+		const step = 64 << 10 // coarse steps, so that not every received byte causes a new report
 		r.Copied = p.m.supervisor.copied() / step
 	}
 	if r == h.out && !h.unsent {
@@ -267,13 +293,13 @@ func (p *Member) reportLocked(r healthReport, keepingUp int) {
 	}
 }
 
-// copied counts the bytes of elements and of large batches that have arrived.
+// copied returns the total bytes of elements and fragments that this node has received.
 func (s *Supervisor) copied() uint64 {
 	elements, _ := s.repairs.Transferred()
 	return elements + uint64(s.counters.fragmentBytesIn.Load())
 }
 
-// isolate makes this node hold its clients back until a peer has a change.
+// isolate makes this node block its clients until some peer has acknowledged the given change.
 func (s *Supervisor) isolate(change uint64) {
 	s.mu.Lock()
 	s.isolated = cmp.Or(s.isolated, change)
@@ -281,7 +307,9 @@ func (s *Supervisor) isolate(change uint64) {
 	s.wake()
 }
 
-// reconcileIsolation returns why this node takes itself for the sick one, or "".
+// reconcileIsolation returns why this node considers itself unhealthy after a call of isolate, or
+// "". The isolation ends when a healthy peer has acknowledged the change, or when the late peers
+// are on fewer than two hosts.
 func (s *Supervisor) reconcileIsolation(peers []*Member) string {
 	if s.isolated == 0 {
 		return ""
@@ -306,8 +334,9 @@ func (s *Supervisor) reconcileIsolation(peers []*Member) string {
 	return "no peer acknowledges the changes of this host in time"
 }
 
-// A hostSet has the hosts of late peers.
+// A hostSet holds the host names of late peers.
 type hostSet map[string]bool
 
-// several reports whether it is likelier that this node is sick than all of them.
+// several reports whether the late peers are on at least two hosts. In that case the fault is more
+// likely with this node than with all of them.
 func (h hostSet) several() bool { return len(h) >= 2 }

@@ -10,28 +10,30 @@ import (
 	"lateral/cache"
 )
 
-// An OutageTracker is a Directory that records since when its endpoint may have missed changes of
-// its peers. An outage begins when a peer loses its link without a goodbye, and ends when a
-// new link has delivered everything that the peer had changed (caughtUp). For a peer that
-// discovery has dropped it ends after Settle, because the mesh then empties invalidated
-// regions.
+// An OutageTracker wraps a Directory, and records since when its endpoint may have missed changes
+// from its peers.
 //
-// The fields are set before it is passed to New. Since takes a lock only once each time an
-// outage ends by Settle.
+// An outage begins when a peer loses its link without a goodbye. It ends when a new link has
+// delivered all of the peer's changes (caughtUp). If discovery drops the peer, the outage ends
+// after Settle, because the mesh has emptied the invalidated regions by then.
+//
+// The exported fields must be set before the tracker is passed to New. Since is lock-free, except
+// for once each time an outage ends because of Settle.
 type OutageTracker struct {
 	Directory
 	// Settle is how long the mesh may take to notice that discovery has dropped a peer.
 	Settle time.Duration
 
-	state  atomic.Pointer[outage] // of all current outages; nil: there is none. Its until is the earliest end by Settle
+	// the earliest since and the earliest until of all current outages; nil if there are none
+	state  atomic.Pointer[outage]
 	losses atomic.Uint64
 
 	mu     sync.Mutex // guards what follows, and the writing of state
 	missed map[cache.NodeID]outage
 }
 
-// A outage is the time during which changes may have been missed. A zero until means that the
-// outage goes on.
+// An outage is a period during which a peer's changes may have been missed. A zero until means that
+// its end is not known yet.
 type outage struct{ since, until time.Time }
 
 func (s *outage) over(now time.Time) bool { return !s.until.IsZero() && !now.Before(s.until) }
@@ -67,7 +69,8 @@ func (s *OutageTracker) Linked(id cache.NodeID, up bool) {
 		d.until = time.Time{}
 		s.losses.Add(1)
 		s.setOutageLocked(id, d)
-	case missed && !d.until.IsZero(): // discovery reports it again
+	// The peer that discovery had dropped is back, so wait for caughtUp instead of Settle.
+	case missed && !d.until.IsZero():
 		d.until = time.Time{}
 		s.setOutageLocked(id, d)
 	}
@@ -89,14 +92,15 @@ func (s *OutageTracker) caughtUp(id cache.NodeID) {
 	}
 }
 
-// Left handles a goodbye, right after the end of the peer's link. Discovery may have dropped
-// the peer in between because of its datagram.
+// Left handles a peer's goodbye, and is called right after its link has closed. Discovery may
+// already have dropped the peer in between, because of the peer's goodbye datagram.
 func (s *OutageTracker) Left(id cache.NodeID) {
 	s.cancelOutage(id)
 	s.Directory.Left(id)
 }
 
-// cancelOutage ends the outage of a peer from which no change is missing, and does not count it as a loss.
+// cancelOutage ends the outage of a peer from which no change is missing, and takes it out of the
+// Losses count.
 func (s *OutageTracker) cancelOutage(id cache.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,8 +111,8 @@ func (s *OutageTracker) cancelOutage(id cache.NodeID) {
 	}
 }
 
-// Peers returns the peers that discovery reports. The outage of a peer that is not among them
-// ends after Settle, by which time the mesh has noticed, too.
+// Peers returns the peers that discovery reports. As a side effect, the outage of any peer that is
+// no longer reported is set to end after Settle, by which time the mesh has noticed the loss too.
 func (s *OutageTracker) Peers() []Peer {
 	peers := s.Directory.Peers()
 	if s.state.Load() == nil {
@@ -129,7 +133,7 @@ func (s *OutageTracker) Peers() []Peer {
 	return peers
 }
 
-// setOutageLocked and sum are called with mu held.
+// setOutageLocked stores a peer's outage and updates the summary. The caller holds s.mu.
 func (s *OutageTracker) setOutageLocked(id cache.NodeID, d outage) {
 	if s.missed == nil {
 		s.missed = map[cache.NodeID]outage{}
@@ -138,7 +142,8 @@ func (s *OutageTracker) setOutageLocked(id cache.NodeID, d outage) {
 	s.publishSummaryLocked()
 }
 
-// publishSummaryLocked drops the outages that are over and publishes a summary of the others.
+// publishSummaryLocked drops the outages that are over, and stores a summary of the others in
+// s.state. The caller holds s.mu.
 func (s *OutageTracker) publishSummaryLocked() {
 	now := time.Now()
 	var all *outage

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minRoundTrip returns the kernel's measurement (tcp_info.tcpi_min_rtt), which is not available
-// before the first segment has been acknowledged.
+// minRoundTrip returns the smallest round-trip time that the kernel has measured
+// (tcp_info.tcpi_min_rtt). It returns 0 until the first segment has been acknowledged.
 func minRoundTrip(conn net.Conn) (d time.Duration) {
 	control(conn, func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Min_rtt != math.MaxUint32 {
@@ -22,8 +22,9 @@ func minRoundTrip(conn net.Conn) (d time.Duration) {
 	return d
 }
 
-// packetCounts reads the kernel's counters. A retransmission is no loss if the receiver has reported it as a duplicate,
-// which happens when only its acknowledgement was late.
+// packetCounts returns the kernel's counts of data segments sent and lost. A retransmission does
+// not count as a loss if the receiver reported it as a duplicate, which happens when only the
+// acknowledgement was late.
 func packetCounts(conn net.Conn) (sent, lost uint32) {
 	control(conn, func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {

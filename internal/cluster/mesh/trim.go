@@ -28,8 +28,8 @@ func (m *Mesh) trim(ctx context.Context) error {
 	}
 }
 
-// trimOnce drops the changes that every known peer has acknowledged, linked or not, so that a
-// peer that returns continues where it was. It reports whether the log is still long.
+// trimOnce drops the changes that every known peer has acknowledged. Unlinked peers count too, so
+// that a returning peer can resume where it left off. It reports whether the log is still long.
 func (m *Mesh) trimOnce() (long bool) {
 	if m.c.Followed != nil && m.c.Followed() {
 		return true
@@ -43,13 +43,16 @@ func (m *Mesh) trimOnce() (long bool) {
 			read = min(read, p.acked.Load())
 		}
 	}
-	if most := m.highestAckedLocked(); most < read && most+1 >= st.First { // changes that no peer has are about to be dropped; ackedTimeLocked needs their time
+	// Changes that no peer has received are about to be dropped. Save their time for
+	// ackedTimeLocked, which can no longer read it from the log afterwards.
+	if most := m.highestAckedLocked(); most < read && most+1 >= st.First {
 		m.trimmedUnackedTime = m.ackedTimeLocked()
 	}
 	return m.c.Log.Trim(read)
 }
 
-// followsLog reports whether the peer has had a link and follows the log.
+// followsLog reports whether the log must be kept for the peer: it has been linked, receives
+// changes and has not lapsed.
 func (p *Member) followsLog() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"lateral/cache"
 )
 
-// RoundTrip returns the smallest packet round trip on the link with a writer, or 0 if unknown.
-// Heartbeat round trips are not precise enough: on a busy host each may take many times as
-// long.
+// RoundTrip returns the smallest TCP round-trip time on the link with the given node, or 0 if it is
+// unknown. Heartbeat round trips are not precise enough, because on a busy host they may take many
+// times as long.
 func (r *MemberList) RoundTrip(writer cache.NodeID) time.Duration {
 	for _, l := range r.Links() {
 		if cache.NodeID(l.peerHello.Node) == writer {
@@ -42,7 +42,8 @@ func rawConn(conn net.Conn) net.Conn {
 	}
 }
 
-// LastTrip returns the last round trip that was measured with a node, queues included, or 0.
+// LastTrip returns the last heartbeat round-trip time with a node, including queueing delays, or 0
+// if it is unknown.
 func (r *MemberList) LastTrip(node cache.NodeID) time.Duration {
 	for _, l := range r.Links() {
 		if cache.NodeID(l.peerHello.Node) == node {

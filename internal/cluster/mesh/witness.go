@@ -4,17 +4,19 @@ package mesh
 
 import "time"
 
-// Of a node and the peer that it excludes, the one with more other peers that keep up is the
-// healthy one (evaluateExclusionLocked). But an idle peer keeps up however bad the link is. So while there is an
-// exclusion, both ends put their other peers to the test that the excluded one has to pass.
+// When a node excludes a peer, the two dispute which of them is unhealthy. The side with more other
+// peers that keep up is considered healthy (evaluateExclusionLocked). But an idle peer keeps up
+// however bad its link is. So during an exclusion, both sides ping their other peers, which must
+// answer in time just like the excluded peer.
 
-// A linkEvidence is what a node knows of its link with a peer that it does not exclude.
+// linkEvidence records how well the link with a peer has been working, for use in disputes with
+// other peers.
 type linkEvidence struct {
 	pinged  time.Time
-	waiting bool      // for the answer to that ping
+	waiting bool      // the ping sent at pinged is still unanswered
 	failed  time.Time // when an answer was last late
 	broken  time.Time // when a link last ended without a goodbye
-	sent    uint64    // the end of our log when the peer last had all of it
+	sent    uint64    // the end of our log at sentAt, when the peer had last caught up
 	sentAt  time.Time
 }
 
@@ -25,7 +27,8 @@ func (p *Member) disputed() bool {
 	return p.active != nil && (p.health.exclusion.cause != "" || p.health.in.Excluded != "")
 }
 
-// pingIfDisputedLocked pings a peer during a dispute, and notes late answers.
+// pingIfDisputedLocked pings a peer that is not excluded while this node is in a dispute, and
+// records late answers.
 func (p *Member) pingIfDisputedLocked(now time.Time, disputed bool) {
 	w, x := &p.health.evidence, &p.health.exclusion
 	if !disputed || p.active == nil || x.cause != "" || p.lastHello.Version < HealthVersion {
@@ -42,18 +45,22 @@ func (p *Member) pingIfDisputedLocked(now time.Time, disputed bool) {
 	}
 }
 
-// isSoundLinkLocked reports whether the link with a peer shows that this node's host is healthy.
+// isSoundLinkLocked reports whether the peer keeps up, and its link has had no recent late answer
+// or break. Such a link is evidence that this node's host is healthy.
 func (p *Member) isSoundLinkLocked(now time.Time) bool {
 	w := &p.health.evidence
 	sound := now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
 	return p.keepsUpLocked() && sound
 }
 
-// excludeInReturnLocked excludes a peer in return if both ends are equally well with others, and the peer
-// lags too. A node that holds its clients back has no write that could find that out.
+// excludeInReturnLocked excludes a peer that has excluded this node, if both have equally many
+// healthy peers and the peer lags too. Normally a write would detect the lag, but a node that
+// blocks its clients makes no writes. vouching is this node's number of healthy peers.
 func (p *Member) excludeInReturnLocked(now time.Time, vouching int, logged uint64) {
 	h, w := &p.health, &p.health.evidence
-	if p.acked.Load() >= w.sent { // not caughtUpLocked: priority frames pass what clogs the link
+	// Do not use caughtUpLocked here, because priority frames overtake the data that congests the
+	// link.
+	if p.acked.Load() >= w.sent {
 		w.sent, w.sentAt = logged, now
 	}
 	tied := p.active != nil && h.in.Excluded != "" && vouching > 0 && vouching == h.in.Others

@@ -21,28 +21,29 @@ type Writer struct {
 	beat *time.Timer
 
 	cur      *changelog.Cursor // nil until the peer's resume has arrived
-	names    int               // of regions that the peer has been sent
+	names    int               // number of region names that the peer has been sent
 	priority priorityLane
 
-	// What the peer has been sent:
-	lastBeat         time.Time // the last heartbeat
-	row              uint64    // the number of the last change of this node's row
+	// These fields record what the peer has been sent.
+	lastBeat         time.Time // when the last heartbeat was sent
+	row              uint64    // sequence number of the last row change sent
 	frontierState    frontierSendState
 	loaded           map[string]bool // regions announced as loaded; nil before the first frame
-	announced        map[string]bool // regions
-	announcedInForce []string        // exact regions that are in force
+	announced        map[string]bool // regions announced in the hello or a shares frame
+	announcedInForce []string        // exact regions announced as in force
 
 	urgent, head, tail []byte      // reused buffers
-	batch              net.Buffers // what the ordered lane has still to write of its current batch
-	first, end         uint64      // the changes in that batch
+	batch              net.Buffers // the unwritten rest of the ordered lane's current batch
+	first, end         uint64      // the batch holds the changes in [first, end)
 	batchSpace         [4][]byte
-	blocks             [][]byte    // of the urgent lane, which precede urgent; see Outbox.takeUrgent
-	pieces             net.Buffers // the last result of next
+	// full blocks of the urgent lane, written before urgent; see Outbox.takeUrgent
+	blocks [][]byte
+	pieces net.Buffers // the last result of next
 }
 
-// write is the loop that sends. Each pass writes the urgent frames and then a batch of the
-// ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
-// that neither delays the other.
+// write runs the link's write loop. Each pass writes the urgent frames, followed by a batch of the
+// ordered lane or one fragment of a batch. A batch holds both the next changes and one sync frame,
+// so that neither starves the other.
 func (l *Link) write(ctx context.Context) error {
 	w := &Writer{l: l, priority: priorityLane{l: l}}
 	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Out.Wake() })
@@ -50,7 +51,8 @@ func (l *Link) write(ctx context.Context) error {
 	w.lastBeat = time.Now()
 	limitUnsent(rawConn(l.conn))
 	_, out := rawsock.Raw(l.conn)
-	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
+	// Send the first frames in small packets. They include the health report, which a peer behind
+	// an MTU black hole must still receive to learn that it is behind.
 	first := w.appendUrgent(nil)
 	first = append(slices.Concat(w.blocks...), first...)
 	l.m.counters.bytesOut.Add(int64(len(first)))
@@ -66,6 +68,7 @@ func (l *Link) write(ctx context.Context) error {
 			return l.hangUp()
 		}
 		if len(pieces) == 0 {
+			// While the loop sleeps, other goroutines may write to the socket directly.
 			l.Out.bypass.open(out)
 			l.Out.idle(ctx, w.cur)
 			l.Out.bypass.close()
@@ -73,7 +76,8 @@ func (l *Link) write(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		n, err := out.WriteBuffers(pieces) // without pieces: the rest of a frame of the bypass
+		// Even with no pieces, this writes the rest of a frame that a bypass write left incomplete.
+		n, err := out.WriteBuffers(pieces)
 		l.m.counters.bytesOut.Add(n)
 		if err != nil {
 			return stripAddrs(err)
@@ -81,11 +85,12 @@ func (l *Link) write(ctx context.Context) error {
 	}
 }
 
-// next returns what to write in one call; nothing if the link is idle.
+// next returns the buffers for the next write call, or nil if there is nothing to send.
 func (w *Writer) next() (net.Buffers, error) {
 	l := w.l
 	w.releaseWritten()
 	w.urgent = w.appendUrgent(reuse(w.urgent))
+	// Finish a partly written batch before collecting the next one.
 	fragmented := len(w.batch) > 0
 	if !fragmented {
 		if err := w.nextBatch(); err != nil {
@@ -101,6 +106,8 @@ func (w *Writer) next() (net.Buffers, error) {
 		w.batch = nil
 		return nil, nil
 	}
+	// Send at most one fragment of a large batch, so that urgent frames get their turn in the next
+	// pass.
 	if fragmented {
 		size = min(size, fragmentSize)
 		w.urgent = AppendHeader(w.urgent, frameFragment, size)
@@ -111,7 +118,7 @@ func (w *Writer) next() (net.Buffers, error) {
 	return w.pieces, nil
 }
 
-// releaseWritten gives up the buffers of the last pass.
+// releaseWritten releases the buffers that the previous pass wrote.
 func (w *Writer) releaseWritten() {
 	for _, block := range w.blocks {
 		borrow.Return(block)
@@ -121,8 +128,8 @@ func (w *Writer) releaseWritten() {
 	w.blocks, w.pieces = w.blocks[:0], w.pieces[:0]
 }
 
-// readsAhead reports whether the priority lane is in use: beside fragments, and for what a gap
-// has taken from the ordered lane.
+// readsAhead reports whether the priority lane should run in this pass. It runs while the ordered
+// lane sends fragments, and to cover changes that the ordered lane skipped with a gap.
 func (w *Writer) readsAhead(fragmented bool) bool {
 	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.supervisor.hasSessions.Load() {
 		return false
@@ -143,7 +150,7 @@ func (w *Writer) nextBatch() error {
 	w.tail = l.m.On.AfterChanges.appendTo(w, w.tail[:0])
 	busy := len(w.urgent)+len(w.head)+len(frame)+len(w.tail) > 0
 	if busy && time.Since(w.lastBeat) >= l.m.c.Heartbeat/2 {
-		w.urgent = w.appendBeat(w.urgent) // sent together with other frames
+		w.urgent = w.appendBeat(w.urgent) // piggyback an early heartbeat on the other frames
 	}
 	w.tail = w.appendFrontier(w.tail, cursorSeq(w.cur))
 	w.batch = append(w.batchSpace[:0], w.head, records, frame, w.tail)
@@ -158,8 +165,9 @@ func reuse(buf []byte) []byte {
 	return buf[:0]
 }
 
-// acknowledge is called by the read loop. While more has arrived, the write loop sends one
-// acknowledgement for several frames.
+// acknowledge acknowledges the applied changes; it is called by the read loop. If no more input is
+// buffered, it tries to write the ack directly. Otherwise it leaves the ack to the write loop,
+// which can cover several frames with one ack.
 func (l *Link) acknowledge() {
 	if l.in.Buffered() > 0 || !l.Out.tryFrame(appendAck(make([]byte, 0, HeaderSize+8), l.peer.received.Load())) {
 		l.ackDue.Store(true)
@@ -171,13 +179,16 @@ func appendAck(buf []byte, received uint64) []byte {
 	return binary.BigEndian.AppendUint64(AppendHeader(buf, frameAck, 8), received)
 }
 
-// appendUrgent collects the frames of the urgent lane from the queue and the flags. It may add blocks, which precede them.
+// appendUrgent appends the urgent lane's queued frames, and the frames whose Due flags are set. It
+// may also add to w.blocks, which must be written before the result.
 func (w *Writer) appendUrgent(buf []byte) []byte {
 	l := w.l
 	acknowledges := l.ackDue.Swap(false)
 	var received uint64
 	if acknowledges {
-		received = l.peer.received.Load() // first, so that it passes no express frame
+		// Read the position before taking the express frames, so that the ack cannot overtake an
+		// express frame that was queued earlier.
+		received = l.peer.received.Load()
 	}
 	w.blocks, buf = l.Out.takeUrgent(w.blocks, buf)
 	if l.sharesDue.Swap(false) {
@@ -202,7 +213,8 @@ func (w *Writer) appendUrgent(buf []byte) []byte {
 	return buf
 }
 
-// appendRow appends the changes of this node's row that the peer has not been sent yet.
+// appendRow appends a frame with the changes to this node's row that the peer has not been sent
+// yet.
 func (w *Writer) appendRow(buf []byte) []byte {
 	l := w.l
 	f, told, more := l.m.row.nextFrame(w.row, l)
@@ -217,7 +229,7 @@ func (w *Writer) appendRow(buf []byte) []byte {
 	return appendJSON(buf, frameRow, f)
 }
 
-// cursorSeq returns the number of the change that a cursor reads next, or 0 without a cursor.
+// cursorSeq returns the number of the next change that cur will read, or 0 if cur is nil.
 func cursorSeq(cur *changelog.Cursor) uint64 {
 	if cur == nil {
 		return 0
@@ -238,8 +250,8 @@ func (l *Link) hangUp() error {
 	return nil
 }
 
-// appendBeat appends a heartbeat: the local clock, and the time since the peer's last one arrived.
-// The next is due after Heartbeat.
+// appendBeat appends a heartbeat, and schedules the next one. A heartbeat carries the local clock,
+// the clock from the peer's last heartbeat, and the time since that heartbeat arrived.
 func (w *Writer) appendBeat(buf []byte) []byte {
 	l := w.l
 	w.lastBeat = time.Now()
@@ -268,5 +280,5 @@ func (w *Writer) appendBeat(buf []byte) []byte {
 // NextChange returns the first change that the peer has not been sent, or 0 if it does not follow the log.
 func (w *Writer) NextChange() uint64 { return cursorSeq(w.cur) }
 
-// Link returns the link that it writes to.
+// Link returns the link that w writes to.
 func (w *Writer) Link() *Link { return w.l }

@@ -8,16 +8,19 @@ import (
 	"time"
 )
 
-// An Alarm calls a function when an answer on a connection is late, and costs no wake-up if it is cleared in time. A
-// timer of Go wakes a thread when it is set, and others when it would have fired. One goroutine at a time uses it.
+// An Alarm calls a function when a reply on a connection is late. It wakes no thread if it is
+// cleared in time, whereas a Go timer wakes a thread when it is set, and more threads when it would
+// have fired. Only one goroutine may use an Alarm at a time.
 type Alarm interface {
-	// Set replaces the time of the next call, which must be in the future. A call may still follow Clear or Close.
+	// Set schedules the call after a positive delay, replacing any earlier schedule. A call may
+	// still happen after Clear or Close.
 	Set(after time.Duration)
 	Clear()
 	Close()
 }
 
-// NewAlarm returns one that is not set. A connection that is no socket may run in virtual time, and gets a timer of Go.
+// NewAlarm returns an unset Alarm that calls ring. If conn is not a real socket, it may be running
+// in virtual time, so the Alarm uses a Go timer.
 func NewAlarm(conn net.Conn, ring func()) Alarm {
 	if a := newKernelAlarm(conn, ring); a != nil {
 		return a

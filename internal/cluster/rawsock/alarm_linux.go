@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A kernelAlarm is a timerfd, for which a goroutine waits in Go's poller.
+// A kernelAlarm is an Alarm based on a timerfd. A goroutine waits for the timerfd in Go's poller.
 type kernelAlarm struct {
 	fd   int
 	file *os.File // owns fd
 }
 
-// newKernelAlarm returns nil if the connection is no socket, or the process is out of descriptors.
+// newKernelAlarm returns an unset kernelAlarm, or nil if conn is not a socket or the process is out
+// of descriptors.
 func newKernelAlarm(conn net.Conn, ring func()) Alarm {
 	if descriptorOf(conn) == nil {
 		return nil
@@ -39,7 +40,7 @@ func newKernelAlarm(conn net.Conn, ring func()) Alarm {
 	return a
 }
 
-// Set makes a raw system call, which cannot fail for a valid time.
+// Set arms the timerfd. The error is ignored, because the system call cannot fail for a valid time.
 func (a *kernelAlarm) Set(after time.Duration) {
 	unix.TimerfdSettime(a.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(after))}, nil)
 }

@@ -9,20 +9,22 @@ import (
 	"time"
 )
 
-// Busy polling keeps a thread awake for a moment while an answer is about to arrive.
+// Busy polling keeps a thread awake for a moment while a reply is about to arrive.
 //
-// Waking an idle processor takes some 30 µs in a virtual machine, and a command of an exact region
-// has four hops, so with few clients half of its time goes there. After ExpectAnswer, a goroutine that
-// is about to wait for a socket first polls the sockets that were waited for lately. It reads
-// nothing: when one is readable it waits as usual, and Go's scheduler finds the socket's reader
-// before the thread sleeps.
+// Waking an idle processor takes about 30 µs in a virtual machine. A command on an exact region
+// takes four network hops, so with few clients, wake-ups account for half of its latency. After
+// ExpectAnswer, a goroutine that is about to wait for a socket first polls all sockets that were
+// recently waited for. It reads nothing: when a socket is readable, the goroutine waits as usual,
+// and Go's scheduler finds that socket's reader before the thread sleeps.
 //
-// The state is that of the process, like the scheduler's. Nothing polls before EnableBusyPoll.
+// The state is global to the process, like the scheduler's state. Polling is off until
+// EnableBusyPoll is called.
 
 var (
-	started      = time.Now()
-	pollLimit    atomic.Int64 // of one poll, in ns
-	pollDeadline atomic.Int64 // since started, until which polls may begin; 0: none
+	started   = time.Now()
+	pollLimit atomic.Int64 // longest duration of one poll, in ns; 0 disables polling
+	// polls may begin until this time, in ns since started; 0 if no reply is expected
+	pollDeadline atomic.Int64
 
 	pollMu        sync.Mutex // held while polling
 	processPoller = poller{now: func() time.Duration { return time.Since(started) }, readable: anyReadable}
@@ -32,7 +34,8 @@ var (
 // process, and counts as failed: a sleeping thread would have been woken sooner.
 const MaxBusyPoll = time.Millisecond
 
-// EnableBusyPoll sets how long one poll may last; 0 turns polling off. So does a single processor.
+// EnableBusyPoll sets how long one poll may last; 0 turns polling off. Polling also stays off with
+// a single processor, and on unsupported systems.
 func EnableBusyPoll(d time.Duration) {
 	if !supported || runtime.GOMAXPROCS(0) < 2 {
 		d = 0
@@ -40,14 +43,16 @@ func EnableBusyPoll(d time.Duration) {
 	pollLimit.Store(int64(d))
 }
 
-// ExpectAnswer announces that an answer, or the next request, is due.
+// ExpectAnswer announces that a reply or the next request is about to arrive, which allows BusyPoll
+// to poll for a moment.
 func ExpectAnswer() {
 	if d := pollLimit.Load(); d > 0 {
 		pollDeadline.Store(int64(time.Since(started)) + d)
 	}
 }
 
-// BusyPoll is called before waiting until a descriptor is readable.
+// BusyPoll briefly polls fd and other recently used descriptors, if a reply is expected. Call it
+// just before waiting for fd to become readable.
 func BusyPoll(fd int) {
 	until := pollDeadline.Load()
 	if until == 0 {
@@ -65,21 +70,26 @@ func BusyPoll(fd int) {
 	}
 }
 
-// Polling is paid from a budget, so that it stops by itself where peers are too far away, clients
-// pause, or other processes need the processor.
+// Polling draws on a time budget, so that it stops automatically when peers are too far away,
+// clients pause, or other processes need the processor.
 const (
-	budgetRefillDivisor = 200                   // the budget grows by the elapsed time divided by this
-	wakeUpCost          = 30 * time.Microsecond // and by this, the cost of a wake-up, for each successful poll
-	maxBudget           = 20 * time.Millisecond // outlasts a few pauses of the machine or the collector
-	maxCharge           = 5 * time.Millisecond  // of one poll: the process may have been stopped
+	budgetRefillDivisor = 200 // the budget grows by the elapsed time divided by this
+	// each successful poll adds this much, the cost of the wake-up that it saved
+	wakeUpCost = 30 * time.Microsecond
+	maxBudget  = 20 * time.Millisecond // enough to outlast a few pauses of the machine or the garbage collector
+	// the most that one failed poll costs, since the process may have been stopped during it
+	maxCharge = 5 * time.Millisecond
 
-	maxSockets  = 8
-	fdRetention = 10 * time.Millisecond // a descriptor may be closed by then, which only ends a poll
+	maxSockets = 8
+	// how long a descriptor stays in the poll set; if it is closed meanwhile, a poll merely ends
+	// early
+	fdRetention = 10 * time.Millisecond
 )
 
 type poller struct {
-	now      func() time.Duration
-	readable func(fds []int) bool // yields the processor if none is
+	now func() time.Duration
+	// reports whether any descriptor is readable, and yields the processor if none is
+	readable func(fds []int) bool
 
 	fds      []int
 	lastWait [maxSockets]time.Duration // by index in fds
@@ -87,6 +97,8 @@ type poller struct {
 	refilled time.Duration
 }
 
+// poll spins until a recently used descriptor is readable or limit has elapsed. It does nothing
+// while the budget is used up.
 func (p *poller) poll(fd int, began, limit time.Duration) {
 	p.remember(fd, began)
 	p.budget = min(p.budget+(began-p.refilled)/budgetRefillDivisor, maxBudget)
@@ -107,6 +119,8 @@ func (p *poller) poll(fd int, began, limit time.Duration) {
 	}
 }
 
+// remember adds fd to the poll set. It drops descriptors older than fdRetention, and the oldest if
+// the set is full.
 func (p *poller) remember(fd int, now time.Duration) {
 	n := 0
 	for i, other := range p.fds {

@@ -11,9 +11,11 @@ import (
 // ErrWouldBlock reports that a socket is not ready.
 var ErrWouldBlock = errors.New("the socket is not ready")
 
-// A Wrapper is a connection that passes on the bytes of another one, except perhaps the first.
+// A Wrapper is a connection that passes bytes through to an underlying connection, except that it
+// may inspect or intercept the first bytes read.
 type Wrapper interface {
-	// Unwrap returns the other connection, or nil until those bytes have been read.
+	// Unwrap returns the underlying connection, or nil while the wrapper still needs to see the
+	// first bytes.
 	Unwrap() net.Conn
 }
 
@@ -24,16 +26,17 @@ type BuffersWriter interface {
 
 // A TryWriter is a BuffersWriter that can also write without blocking.
 type TryWriter interface {
-	// TryWrite writes what the socket accepts at once. Unless that is all, the next call must be
-	// WriteBuffers, which writes the rest first or reports the error.
+	// TryWrite writes as much as the socket accepts without blocking. If it returns false, the next
+	// call must be WriteBuffers, which writes the rest first or reports the error.
 	TryWrite(b []byte) (complete bool)
 }
 
 // smallPacket fits the smallest MTU of IPv6, with the headers of a tunnel.
 const smallPacket = 1000
 
-// WriteSmall writes b in packets that also pass where large ones vanish (an MTU black hole). Under
-// TLS that holds until the connection's BuffersWriter is used.
+// WriteSmall writes b in small packets, which get through even where large packets are silently
+// dropped (an MTU black hole). Under TLS, packets stay small only until the connection's
+// BuffersWriter is first used.
 func WriteSmall(conn net.Conn, b []byte) error {
 	_, out := Raw(conn)
 	if w, ok := out.(interface{ writeSmall([]byte) error }); ok {
@@ -51,10 +54,11 @@ type plainWriter struct{ conn net.Conn }
 
 func (o plainWriter) WriteBuffers(b net.Buffers) (int64, error) { return b.WriteTo(o.conn) }
 
-// A capacityReporter is a connection that knows how many bytes it takes without blocking, as one in memory does.
+// A capacityReporter is a connection, such as an in-memory one, that knows how many bytes it can
+// accept without blocking.
 type capacityReporter interface{ WriteRoom() int }
 
-// writerOf returns the writer of a connection without raw system calls.
+// writerOf returns a BuffersWriter for a connection on which raw system calls cannot be used.
 func writerOf(conn net.Conn) BuffersWriter {
 	for inner := conn; ; {
 		switch c := inner.(type) {
@@ -68,7 +72,8 @@ func writerOf(conn net.Conn) BuffersWriter {
 	}
 }
 
-// A capacityWriter is a TryWriter, so that simulated links take the same paths as sockets.
+// A capacityWriter implements TryWriter on top of a capacityReporter, so that simulated links take
+// the same code paths as sockets.
 type capacityWriter struct {
 	conn   net.Conn
 	room   capacityReporter
@@ -76,8 +81,8 @@ type capacityWriter struct {
 }
 
 func (w *capacityWriter) TryWrite(b []byte) (complete bool) {
-	if w.room.WriteRoom() >= 2*len(b)+smallPacket { // TLS adds less
-		n, _ := w.conn.Write(b) // WriteBuffers meets an error again
+	if w.room.WriteRoom() >= 2*len(b)+smallPacket { // The margin is more than TLS adds.
+		n, _ := w.conn.Write(b) // after an error, the following WriteBuffers fails too and reports it
 		b = b[n:]
 	}
 	w.unsent = slices.Clone(b)

@@ -1,16 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rawsock has all system calls that Lateral makes on sockets past package net, for the links
-// of the mesh and for RESP clients.
+// Package rawsock contains the socket system calls that Lateral makes directly, bypassing package
+// net, for mesh links and RESP clients.
 //
-// A socket in non-blocking mode never blocks in the kernel, so these calls do not notify Go's scheduler.
-// That would wake the monitor thread, and hand the processor to another thread if a call takes
-// 20 µs, as a write to a peer on the same host does.
+// A non-blocking socket never blocks in the kernel, so these calls do not notify Go's scheduler.
+// Notifying it would wake the runtime's monitor thread, which hands the processor to another thread
+// if a call takes 20 µs, as a write to a peer on the same host does.
 //
-//   - Raw reads and writes a connection that Go's poller watches, also under TLS.
-//   - A Socket is a connection that it does not watch, for an event loop. Listener accepts them.
-//   - An Alarm reports a late answer, and wakes no thread for a prompt one.
-//   - BusyPoll keeps a thread awake while an answer is about to arrive.
+// The parts, in reading order:
 //
-// All this is for Linux. Elsewhere the functions fall back to package net.
+//   - [Raw] reads and writes a connection that is registered with Go's poller (conn.go,
+//     raw_linux.go), also under TLS (tls_linux.go).
+//   - A [Socket] is a connection that is not registered with the poller, for use in an event loop
+//     (socket_linux.go). [Listener] accepts Sockets.
+//   - An [Alarm] reports a late reply, without waking a thread when the reply is on time
+//     (alarm.go).
+//   - [BusyPoll] keeps a thread awake while a reply is about to arrive (busypoll.go).
+//
+// These optimizations exist only on Linux. On other systems the functions fall back to package net.
 package rawsock

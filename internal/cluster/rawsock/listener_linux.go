@@ -16,19 +16,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A listener accepts a Socket by one system call, where package net and Take make eleven.
+// A listener accepts a Socket with one system call, whereas package net followed by Take needs
+// eleven.
 type listener struct {
 	net.Listener
-	file   *os.File // a second descriptor, because package net lets no caller wait for its own
+	// a duplicate descriptor, because package net does not let callers wait on the listener's own
+	file   *os.File
 	raw    syscall.RawConn
 	closed atomic.Bool
 
-	inheritable bool // connections get the listener's TCP options
-	drained     bool // no connection from before those options is left in the backlog
+	inheritable bool // accepted connections inherit the listener's TCP options
+	// the backlog has been empty once, so no waiting connection predates those options
+	drained bool
 }
 
-// Listener returns one whose connections are Sockets, or ln if that is not a plain socket. One goroutine
-// at a time accepts. Closing the result also closes ln.
+// Listener wraps ln so that it accepts Sockets. It returns ln itself if ln is not a plain socket.
+// Only one goroutine may call Accept at a time. Closing the result also closes ln.
 func Listener(ln net.Listener) net.Listener {
 	plain, ok := ln.(interface{ File() (*os.File, error) })
 	if !ok {
@@ -42,14 +45,14 @@ func Listener(ln net.Listener) net.Listener {
 	l.raw, _ = file.SyscallConn() // it fails only for a nil file
 	l.raw.Control(func(fd uintptr) {
 		protocol, _ := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PROTOCOL)
-		if protocol == unix.IPPROTO_TCP { // multipath TCP does not pass all options on
+		if protocol == unix.IPPROTO_TCP { // Multipath TCP does not pass all options on to accepted connections.
 			l.inheritable = setTCPOptions(int(fd)) == nil
 		}
 	})
 	return l
 }
 
-// setTCPOptions sets those that package net gives a connection.
+// setTCPOptions sets the TCP options that package net would set on a connection.
 func setTCPOptions(fd int) error {
 	const keepAliveSeconds, keepAliveProbes = 15, 9
 	return errors.Join(
@@ -88,6 +91,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if !l.inheritable || !l.drained {
 		setTCPOptions(fd) // the connection also works without them
 	}
+	// For a wildcard listener, only the kernel knows which local address the client connected to.
 	if local.IP.IsUnspecified() {
 		var own unix.RawSockaddrAny
 		withAddress(unix.SYS_GETSOCKNAME, uintptr(fd), &own, 0) // a failure leaves the address empty
@@ -105,7 +109,7 @@ func tcpAddress(raw *unix.RawSockaddrAny) *net.TCPAddr {
 			ip = ip.WithZone(strconv.FormatUint(uint64(v6.Scope_id), 10))
 		}
 	}
-	var port [2]byte // both families have it at the same place
+	var port [2]byte // the port is at the same offset in both address families
 	binary.NativeEndian.PutUint16(port[:], v4.Port)
 	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(ip, binary.BigEndian.Uint16(port[:])))
 }

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// descriptorOf returns nil unless a connection is a plain socket.
+// descriptorOf returns the raw descriptor of a plain TCP or Unix socket, or nil for any other
+// connection.
 func descriptorOf(conn net.Conn) syscall.RawConn {
 	switch c := conn.(type) {
 	case Wrapper:
@@ -26,7 +27,8 @@ func descriptorOf(conn net.Conn) syscall.RawConn {
 	return nil
 }
 
-// Raw returns a connection's reader and writer, each for one goroutine at a time.
+// Raw returns a reader and a writer for conn that use raw system calls where possible. Each may be
+// used by only one goroutine at a time.
 func Raw(conn net.Conn) (io.Reader, BuffersWriter) {
 	if w, ok := conn.(Wrapper); ok && w.Unwrap() != nil {
 		return Raw(w.Unwrap())
@@ -55,7 +57,7 @@ func WriteNow(conn net.Conn) func(b []byte) (int, error) {
 		sent    int
 		failure error
 	)
-	attempt := func(fd uintptr) (done bool) { // one closure for all calls
+	attempt := func(fd uintptr) (done bool) { // allocated once, and shared by all calls
 		sent, failure = sendWhatFits(fd, pending)
 		return true
 	}
@@ -68,20 +70,21 @@ func WriteNow(conn net.Conn) func(b []byte) (int, error) {
 	}
 }
 
-// maxRaw bounds the bytes of one buffer in a call, for which the garbage collector has to wait.
+// maxRaw bounds the bytes per buffer in one system call, because the garbage collector has to wait
+// for a raw call to return.
 const maxRaw = 256 << 10
 
 // maxVectors is the kernel's IOV_MAX. A call with more buffers fails.
 const maxVectors = 1024
 
-// vectoredIO is one direction of a socket.
+// A vectoredIO reads or writes one direction of a socket with readv or writev.
 type vectoredIO struct {
 	fd      syscall.RawConn
 	call    *transferCall
-	attempt func(fd uintptr) (done bool) // v.try, bound once
-	unsent  []byte                       // of TryWrite
+	attempt func(fd uintptr) (done bool) // v.try, stored to avoid allocating a method value per call
+	unsent  []byte                       // bytes that TryWrite could not write
 
-	// Of the current call.
+	// These fields hold the arguments and results of the current call.
 	vectors []unix.Iovec
 	noWait  bool
 	n       int
@@ -106,7 +109,8 @@ func (v *vectoredIO) try(fd uintptr) (done bool) {
 	return v.noWait
 }
 
-// transfer makes one successful call for the bytes of the buffers from an offset on.
+// transfer reads or writes the buffers with one successful system call, skipping their first offset
+// bytes. await is the RawConn's Read or Write method, which retries while the socket is not ready.
 func (v *vectoredIO) transfer(await func(func(uintptr) bool) error, offset int, buffers ...[]byte) (int, error) {
 	v.vectors = v.vectors[:0]
 	v.n, v.err = 0, nil
@@ -152,7 +156,7 @@ func (v *vectoredIO) WriteBuffers(buffers net.Buffers) (written int64, err error
 
 func (v *vectoredIO) TryWrite(b []byte) (complete bool) {
 	v.noWait = true
-	n, _ := v.transfer(v.fd.Write, 0, b) // WriteBuffers meets an error again
+	n, _ := v.transfer(v.fd.Write, 0, b) // after an error, the following WriteBuffers fails too and reports it
 	v.noWait = false
 	if n < len(b) {
 		v.unsent = slices.Clone(b[n:])

@@ -26,7 +26,7 @@ func UnderTLS(conn net.Conn) net.Conn { return conn }
 // WriteNow returns nil: writes always block.
 func WriteNow(net.Conn) func([]byte) (int, error) { return nil }
 
-// A Socket cannot be made on this system.
+// A Socket is a placeholder type. Sockets cannot be created on this system.
 type Socket struct{ net.Conn }
 
 // Listener returns ln.
@@ -41,7 +41,7 @@ func (s *Socket) Release()               {}
 func (s *Socket) Unregister()            {}
 func (s *Socket) Closed() bool           { return true }
 
-// Export fails.
+// Export returns errors.ErrUnsupported.
 func Export(net.Conn) (*os.File, error) { return nil, errors.ErrUnsupported }
 
 // HungUp reports false.

@@ -13,24 +13,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Socket is a connection that is not registered with Go's poller, so that no
-// goroutine is woken for data that an event loop reads. Read and Write block like those of any
-// connection: the first time that one has to wait, it registers a second descriptor with the
-// poller. Close ends the connection; the descriptor remains open until Release, as a loop may
-// be about to use it.
+// A Socket is a connection that is not registered with Go's poller, so that no goroutine is woken
+// for data that an event loop reads.
+//
+// Read and Write still block like those of any net.Conn. When they need to wait, they register a
+// duplicate descriptor with the poller. Close shuts the connection down, but the descriptor stays
+// open until Release, because an event loop may be about to use it.
 type Socket struct {
 	fd            int
 	local, remote net.Addr
-	reader        io.Reader // of polled; one goroutine reads at a time
+	reader        io.Reader // reads from polled; only one goroutine reads at a time
 
 	mu       sync.Mutex // guards the fields below
-	polled   net.Conn   // the second descriptor, or nil
+	polled   net.Conn   // the duplicate descriptor that is registered with the poller, or nil
 	closed   bool
 	released bool
 }
 
-// Take makes a Socket of a connection, which it closes. It returns nil, and leaves the connection
-// alone, if that is not a plain socket.
+// Take converts conn into a Socket with a duplicate descriptor, and closes conn. If conn is not a
+// plain socket or cannot be duplicated, Take returns nil and leaves conn open.
 func Take(conn net.Conn) *Socket {
 	raw := descriptorOf(conn)
 	if raw == nil {
@@ -89,7 +90,8 @@ func (s *Socket) Read(b []byte) (int, error) {
 	return s.reader.Read(b)
 }
 
-// register returns the connection by a descriptor that is registered with Go's poller.
+// register returns a net.Conn for the socket that is registered with Go's poller, creating it on
+// first use.
 func (s *Socket) register() (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +111,8 @@ func (s *Socket) register() (net.Conn, error) {
 	return s.polled, err
 }
 
-// Unregister closes the second descriptor. No Read or Write may be under way.
+// Unregister closes the duplicate descriptor that is registered with Go's poller. No Read or Write
+// may be in progress.
 func (s *Socket) Unregister() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +122,8 @@ func (s *Socket) Unregister() {
 	s.polled, s.reader = nil, nil
 }
 
-// Close ends the connection, and wakes whatever waits for it.
+// Close shuts the connection down, and wakes anything that is waiting on it. The descriptor stays
+// open until Release.
 func (s *Socket) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,8 +141,8 @@ func (s *Socket) Closed() bool {
 	return s.closed
 }
 
-// Export returns the socket of a connection as a file. It closes the connection's own descriptors, and does not
-// end it. Nothing may read or write any more.
+// Export returns the socket of conn as a file, and closes any other descriptor that conn has. It
+// does not shut the connection down. conn must not be read or written afterwards.
 func Export(conn net.Conn) (*os.File, error) {
 	s, ok := conn.(*Socket)
 	if !ok {
@@ -154,7 +158,8 @@ func Export(conn net.Conn) (*os.File, error) {
 	return os.NewFile(uintptr(s.fd), "client"), nil
 }
 
-// HungUp reports whether the other end of a plain socket has closed it, or its sending side.
+// HungUp reports whether the remote end of a plain socket has closed the connection or its sending
+// side.
 func HungUp(conn net.Conn) (closed bool) {
 	check := func(fd uintptr) {
 		polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
@@ -169,7 +174,7 @@ func HungUp(conn net.Conn) (closed bool) {
 	return closed
 }
 
-// CloseWrite ends the sending side.
+// CloseWrite shuts down the sending side of the connection.
 func (s *Socket) CloseWrite() error { return unix.Shutdown(s.fd, unix.SHUT_WR) }
 
 // Release closes the descriptors. It is called when nothing reads or writes any more.

@@ -22,7 +22,7 @@ var (
 	readVectors  = transferCall{unix.SYS_READV, 0, "read"}
 	writeVectors = transferCall{unix.SYS_WRITEV, 0, "write"}
 
-	// These spare the kernel's file layer.
+	// recvfrom and sendto bypass the kernel's file layer, so they are cheaper than read and write.
 	receive = transferCall{unix.SYS_RECVFROM, 0, "read"}
 	send    = transferCall{unix.SYS_SENDTO, unix.MSG_NOSIGNAL, "write"}
 	// After MSG_EOR the kernel adds no later bytes to a segment, not even for a retransmission.
@@ -68,7 +68,7 @@ func sendWhatFits(fd uintptr, b []byte) (sent int, err error) {
 	return sent, nil
 }
 
-// EpollReady is epoll_wait without a wait.
+// EpollReady calls epoll_wait with a zero timeout, and returns the number of events.
 func EpollReady(epoll int, events []unix.EpollEvent) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {
@@ -77,7 +77,8 @@ func EpollReady(epoll int, events []unix.EpollEvent) (int, error) {
 	return int(n), nil
 }
 
-// anyReadable yields the processor if none of some descriptors is readable.
+// anyReadable reports whether any of the descriptors is readable. If none is, it yields the
+// processor before returning.
 func anyReadable(fds []int) bool {
 	var all [maxSockets]unix.PollFd
 	for i, fd := range fds {
@@ -85,10 +86,12 @@ func anyReadable(fds []int) bool {
 	}
 	var noWait unix.Timespec
 	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&all)), uintptr(len(fds)), uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
-	if n != 0 || errno != 0 { // a signal counts too: it may be the runtime's request to preempt this goroutine
+	// An interrupting signal ends the poll too, because it may be the runtime's request to preempt
+	// this goroutine.
+	if n != 0 || errno != 0 {
 		return true
 	}
-	unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // the answer may need this processor
+	unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // the process that will send the reply may need this processor
 	return false
 }
 
@@ -97,7 +100,8 @@ func duplicate(fd uintptr) (int, error) {
 	return copied, os.NewSyscallError("fcntl", err)
 }
 
-// acceptNow fails with ErrWouldBlock if no connection waits.
+// acceptNow accepts a connection without blocking. It returns ErrWouldBlock if no connection is
+// waiting.
 func acceptNow(listening uintptr, peer *unix.RawSockaddrAny) (int, error) {
 	for {
 		fd, errno := withAddress(unix.SYS_ACCEPT4, listening, peer, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
@@ -113,7 +117,7 @@ func acceptNow(listening uintptr, peer *unix.RawSockaddrAny) (int, error) {
 	}
 }
 
-// withAddress makes a call that fills in an address.
+// withAddress makes a system call, such as accept4 or getsockname, that fills in a socket address.
 func withAddress(call, fd uintptr, addr *unix.RawSockaddrAny, flags uintptr) (int, unix.Errno) {
 	size := uint32(unix.SizeofSockaddrAny)
 	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(addr)), uintptr(unsafe.Pointer(&size)), flags, 0, 0)

@@ -8,7 +8,8 @@ import (
 	"sync"
 )
 
-// UnderTLS prepares a connection for a TLS layer, so that Raw applies to that as well.
+// UnderTLS wraps a connection before a TLS layer is put on top, so that Raw can use raw system
+// calls for the TLS connection too.
 func UnderTLS(conn net.Conn) net.Conn {
 	in, out := Raw(conn)
 	if v, ok := out.(*vectoredIO); ok {
@@ -17,19 +18,24 @@ func UnderTLS(conn net.Conn) net.Conn {
 	return conn
 }
 
-// A corkableConn is a socket that can collect TLS records for one system call.
+// A corkableConn is a socket that can buffer several TLS records, in order to write them with one
+// system call.
 type corkableConn struct {
 	net.Conn
 	in io.Reader
 
-	mu      sync.Mutex // guards the fields below: a reader of TLS writes too, such as alerts
-	out     *vectoredIO
-	opened  bool // the handshake and the first frames, which go in small packets, are over
+	// guards the fields below, because reading from TLS can also write, for example alerts
+	mu  sync.Mutex
+	out *vectoredIO
+	// the handshake and the first frames, which are sent in small packets, are done
+	opened bool
+	// While corked is set, Write appends to records instead of writing to the socket.
 	corked  bool
 	records []byte
 }
 
-// maxCorked bounds the bytes that are copied to spare system calls. It has room for a fragment of the mesh.
+// maxCorked bounds the bytes that are buffered to save system calls. It is large enough for one
+// fragment of the mesh.
 const maxCorked = 160 << 10
 
 func (c *corkableConn) NetConn() net.Conn          { return c.Conn }
@@ -52,7 +58,8 @@ func (c *corkableConn) Write(b []byte) (int, error) {
 	return int(n), err
 }
 
-// corkableUnder returns nil unless a connection is a layer over the result of UnderTLS.
+// corkableUnder returns the corkableConn underneath conn's TLS or other layers, or nil if there is
+// none.
 func corkableUnder(conn net.Conn) *corkableConn {
 	switch c := conn.(type) {
 	case *corkableConn:
@@ -66,11 +73,12 @@ func corkableUnder(conn net.Conn) *corkableConn {
 type tlsWriter struct {
 	tls  net.Conn
 	c    *corkableConn
-	err  error       // of TLS, which cannot go on after one
+	err  error       // first write error; a TLS connection is unusable after an error
 	step net.Buffers // reused by writeStep
 }
 
-// encrypt passes the records of some buffers to send.
+// encrypt writes the buffers through TLS, and passes the resulting TLS records to send instead of
+// to the socket.
 func (w *tlsWriter) encrypt(buffers net.Buffers, send func(records []byte)) {
 	c := w.c
 	c.mu.Lock()
@@ -111,7 +119,8 @@ func (w *tlsWriter) WriteBuffers(buffers net.Buffers) (n int64, err error) {
 	return n, nil
 }
 
-// writeStep writes up to maxCorked bytes of the buffers from an offset on, and reports whether any are left.
+// writeStep writes up to maxCorked bytes of the buffers, starting at offset. It returns the number
+// of bytes taken, and whether any remain.
 func (w *tlsWriter) writeStep(buffers net.Buffers, offset int) (size int, more bool) {
 	for _, b := range buffers {
 		skip := min(offset, len(b))

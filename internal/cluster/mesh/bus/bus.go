@@ -12,8 +12,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A Server is the Redis server of this node. Its methods run in the read loop of a link, and must not block. They
-// copy what they keep of their strings.
+// A Server is the Redis server of this node. Its methods run in the read loop of a link, and must
+// not block. They must copy any string argument that they retain.
 type Server interface {
 	Deliver(t Topic, text string)
 	// Missed is called when messages of a peer may not have arrived.
@@ -22,50 +22,55 @@ type Server interface {
 	Skipped(t Topic, peer string)
 	// Handle carries out a request. reply may be called later, by any goroutine.
 	Handle(verb, text string, reply func(text string))
-	// Greet may send requests to a peer's Server that has started, or is linked again.
+	// Greet is called when a peer's Server has started or has reconnected. It may use send to send
+	// requests to that peer.
 	Greet(send func(verb, text string))
 }
 
-// Config configures a Bus. One without a mesh needs no field.
+// Config configures a Bus. A Bus that is not attached to any mesh needs none of the fields.
 type Config struct {
-	// Deliver gets each message that arrives, beside the Server.
+	// Deliver is called for each incoming message, in addition to Server.Deliver.
 	Deliver func(t Topic, text string)
-	// Hub returns the process of the primary, or 0. Only a spoke calls it (spokes.go).
+	// Hub returns the node ID of the primary, or 0. It is called only on a light peer (spokes.go).
 	Hub func() cache.NodeID
-	// CanReceive reports whether this node has the memory for so many more bytes. It may wait for the collector.
+	// CanReceive reports whether this node has enough memory for the given number of additional
+	// bytes. It may wait for the garbage collector.
 	CanReceive func(bytes int64) bool
 }
 
-// A Bus is one node's end. Its methods may be called concurrently.
+// A Bus is one node's end of the bus. Its methods may be called concurrently.
 type Bus struct {
 	config Config
 	meshes []*mesh.Mesh
 
-	debts        atomic.Uint64 // how often a peer has come to be owed messages; changed under mu
-	settledDebts atomic.Uint64 // owings at the last Settle
+	debts        atomic.Uint64 // number of times that markOwed has marked a peer; changed under mu
+	settledDebts atomic.Uint64 // the value of debts at the last successful Settle
 
-	mu           sync.Mutex // guards what follows, and the peers; no other lock is taken under it
-	server       Server
-	own          subscriberCounts
-	holding      bool
-	recorded     bool // the peers record what this node misses, so the end of a link is no loss; see RecordMissed
+	mu      sync.Mutex // guards what follows, and the peers; no other lock is taken under it
+	server  Server
+	own     subscriberCounts
+	holding bool
+	// the peers record what this node misses, so a closed link is not a loss; see RecordMissed
+	recorded     bool
 	startup      startupLog
 	peers        []*peer
-	legacyLinks  []*mesh.Link // see compat.go
-	lastSerial   uint64       // numbers records, questions and streams
-	peersCreated int          // peers so far
+	legacyLinks  []*mesh.Link // links to peers whose release has no bus; see compat.go
+	lastSerial   uint64       // last number assigned to a record, request or stream
+	peersCreated int          // used to assign each new peer its bit
 	requests     map[uint64]*pendingRequest
-	watching     bool          // see watchSilence
-	changed      chan struct{} // closed when a wait may be over; nil if there is none
+	watching     bool // a silence check is scheduled; see watchSilence
+	// closed when a waiter should recheck its condition; nil if there is no waiter
+	changed chan struct{}
 }
 
-// A Receipt stands for what was queued for some peers up to a call. It is zero if that call has queued nothing.
+// A Receipt identifies the records that a call queued, and the peers that they were queued for.
+// Pass it to Await to wait for their acknowledgement. It is zero if the call queued nothing.
 type Receipt struct {
 	serial uint64
-	peers  uint64 // the bits of these
+	peers  uint64 // bitwise OR of peer.bit for those peers
 }
 
-// Add makes it stand for another too.
+// Add extends r to cover other as well.
 func (r *Receipt) Add(other Receipt) {
 	r.serial = max(r.serial, other.serial)
 	r.peers |= other.peers
@@ -74,7 +79,7 @@ func (r *Receipt) Add(other Receipt) {
 // New returns a Bus without peers.
 func New(c Config) *Bus { return &Bus{config: c, requests: map[uint64]*pendingRequest{}} }
 
-// Attached reports whether there can be peers.
+// Attached reports whether the bus is attached to a mesh, and so can have peers.
 func (b *Bus) Attached() bool { return len(b.meshes) > 0 }
 
 // Serve sets the Server.
@@ -85,8 +90,9 @@ func (b *Bus) Serve(s Server) {
 	b.broadcast(record{kind: servingRecord})
 }
 
-// Holding says that this node holds messages back until their writes are committed. From then on its crash may
-// lose a message whose writes count.
+// Holding announces to the peers that this node delays messages until the writes that published
+// them are committed. From then on, a crash of this node may lose a message whose writes were
+// committed.
 func (b *Bus) Holding() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +102,7 @@ func (b *Bus) Holding() {
 	}
 }
 
-// Linked reports whether there is a peer to ask.
+// Linked reports whether any peer is linked.
 func (b *Bus) Linked() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -132,22 +138,25 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 		audience
 	}
 	wanted := make([]candidate, 0, 8)
+	// Under the lock, take a snapshot of each peer's subscribers for the topic.
 	b.mu.Lock()
 	b.recordStartupMessage(t, text)
 	for _, p := range b.peers {
 		p.recordTopic(t)
 		a := p.subscribers.audience(t)
+		// A peer whose subscribers are not fully known gets every message.
 		if !p.complete || a.direct > 0 || len(p.subscribers.names[Everything]) > 0 {
 			a = audience{direct: 1}
 		}
 		wanted = append(wanted, candidate{p, a})
 	}
 	b.mu.Unlock()
+	// Pattern matching may be slow, so it runs without the lock.
 	wanted = slices.DeleteFunc(wanted, func(c candidate) bool { return c.size(t.Name, matches) == 0 })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
-		p.recordTopic(t) // its record may have begun during the matching
+		p.recordTopic(t) // the peer may have asked for recording while the lock was released
 	}
 	for _, c := range wanted {
 		receipt.Add(b.sendMessage(c.peer, t, text))
@@ -155,10 +164,12 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	return receipt
 }
 
-// lossTopic is that of the message by which a peer calls Server.Missed. As a message it outlasts a break of the link.
+// lossTopic is the topic of a loss notice, a special message that makes the receiver call
+// Server.Missed. Being a numbered message, the notice survives a reconnect.
 var lossTopic = Topic{Kind: Everything}
 
-// ReportLoss has the peers call Server.Missed. The caller tells its own subscribers next.
+// ReportLoss makes all peers call Server.Missed. The caller must then notify this node's own
+// subscribers.
 func (b *Bus) ReportLoss() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -168,6 +179,9 @@ func (b *Bus) ReportLoss() {
 	b.fenceAll()
 }
 
+// sendMessage numbers a message and queues it for the peer. Without a link, the message goes to the
+// peer's backlog; if it is dropped there, the peer later sees a gap in the numbers. The caller
+// holds b.mu.
 func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 	if p.isExcluded() {
 		b.notifyExcluded(p)
@@ -191,7 +205,8 @@ func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 	return receipt
 }
 
-// Unacknowledged returns a receipt for all messages that are on their way.
+// Unacknowledged returns a receipt that covers every message that a linked peer has not
+// acknowledged yet.
 func (b *Bus) Unacknowledged() (receipt Receipt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -203,7 +218,8 @@ func (b *Bus) Unacknowledged() (receipt Receipt) {
 	return receipt
 }
 
-// Crowded reports whether so much is queued for a peer that no caller may give up its wait.
+// Crowded reports whether more than maxBacklog bytes are queued for some peer. Callers must then
+// wait for their receipts without a timeout, so that the queue stays bounded.
 func (b *Bus) Crowded() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -219,7 +235,8 @@ func (b *Bus) Crowded() bool {
 	return false
 }
 
-// Await returns when each peer has handled what a receipt stands for, or has lost its link.
+// Await waits until each peer has handled the records covered by the receipt, or has lost its link.
+// It returns an error if ctx is done first.
 func (b *Bus) Await(ctx context.Context, r Receipt) error {
 	behind := func(p *peer) bool { return p.hasUnacked(r) }
 	b.mu.Lock()
@@ -227,6 +244,8 @@ func (b *Bus) Await(ctx context.Context, r Receipt) error {
 	return b.awaitLocked(ctx, func() bool { return !slices.ContainsFunc(b.peers, behind) })
 }
 
+// awaitLocked waits until done returns true or ctx is done. The caller holds b.mu, which is
+// released while waiting.
 func (b *Bus) awaitLocked(ctx context.Context, done func() bool) error {
 	for !done() {
 		if ctx.Err() != nil {

@@ -11,18 +11,20 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// c582e3b and earlier builds have no bus. They get every message in a frame of its own, which a full queue drops.
+// Release c582e3b and earlier have no bus. They receive each message in a separate mesh message
+// frame, which is dropped if the link's queue is full.
 
 const (
 	// Reserved is the prefix of the channels on which nodes send each other queries.
 	Reserved  = "\x00lateral:"
 	shardMark = Reserved + "shard:"
 
-	// MaxCompatMessage bounds a channel and its message in such a frame.
+	// MaxCompatMessage bounds the combined size of the channel name and the message in a mesh
+	// message frame.
 	MaxCompatMessage = 1 << 20
 )
 
-// CompatChannel returns the channel of a topic in such a frame.
+// CompatChannel returns the channel name that represents the topic in a mesh message frame.
 func (t Topic) CompatChannel() string {
 	if t.Kind == ShardChannel {
 		return shardMark + t.Name
@@ -30,7 +32,8 @@ func (t Topic) CompatChannel() string {
 	return t.Name
 }
 
-// CompatTopic is its inverse.
+// CompatTopic returns the topic for the channel name in a mesh message frame. It is the inverse of
+// Topic.CompatChannel.
 func CompatTopic(channel string) Topic {
 	if name, ok := strings.CutPrefix(channel, shardMark); ok {
 		return Topic{ShardChannel, name}
@@ -38,7 +41,7 @@ func CompatTopic(channel string) Topic {
 	return Topic{Channel, channel}
 }
 
-// Older names a linked host of such a build, or returns "".
+// Older returns the name of a linked host whose release has no bus, or "" if there is none.
 func (b *Bus) Older() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -48,7 +51,7 @@ func (b *Bus) Older() string {
 	return textfmt.Host(b.legacyLinks[0].Name())
 }
 
-// CheckSize fails for a message that such a host could not get.
+// CheckSize returns an error if a message is too large for a linked host whose release has no bus.
 func (b *Bus) CheckSize(t Topic, size int) error {
 	if len(t.CompatChannel())+size <= MaxCompatMessage {
 		return nil
@@ -59,6 +62,7 @@ func (b *Bus) CheckSize(t Topic, size int) error {
 	return nil
 }
 
+// compatPublish sends a message to the linked hosts that have no bus.
 func (b *Bus) compatPublish(t Topic, text string) {
 	b.mu.Lock()
 	if len(b.legacyLinks) == 0 {
@@ -75,7 +79,8 @@ func (b *Bus) compatPublish(t Topic, text string) {
 	}
 }
 
-// CompatDeliver passes the message of such a frame to the Server. Go programs send these frames too.
+// CompatDeliver passes a message that arrived in a mesh message frame to the Server. Both old
+// releases and Go programs send these frames.
 func (b *Bus) CompatDeliver(channel, text string) {
 	b.mu.Lock()
 	server := b.server

@@ -1,32 +1,48 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bus connects the Redis servers of all nodes: it carries their messages, the numbers of their subscribers,
-// and their requests to each other.
+// Package bus connects the Redis servers of all nodes. It carries pub/sub messages, subscriber
+// counts, and requests from one server to the others.
 //
-// Each node sends each other one a stream of records, which that acknowledges when it has handled them. No queue
-// drops a record of a linked peer. The callers bound the queues, because they wait for the acknowledgements before they
-// answer a client. So a subscription counts on all nodes once it is confirmed, and a message goes only where it is wanted.
-// A peer that stays silent meanwhile loses its link (silence.go).
+// Each node sends every peer a stream of records, which the peer acknowledges once it has handled
+// them. Records for a linked peer are never dropped. The queues stay bounded because callers wait
+// for the acknowledgements before they reply to a client. So a confirmed subscription is in effect
+// on all nodes, and a message is sent only to nodes that want it. A peer that stays silent during
+// such a wait is disconnected (silence.go).
 //
-// Messages are numbered, and a link that returns at once continues where the last one ended. After a longer break, or
-// a gap in the numbers, the Server is told that its subscribers may have missed some. So it is before a message
-// that may have overtaken an earlier one of its publisher, which has left from another node (overtaking.go), and when
-// a peer returns or ends that has not learned of a subscription (topics.go).
-// A node skips a large message that it has no memory for, and tells the Server its topic (record.go).
-// While a node restarts, its peers record the topics that its subscribers miss (restart.go). A process that has served
-// clients before its first link with a peer makes up for that then (meeting.go). Light hosts without a link with each other
-// send through the primary (spokes.go).
+// Messages are numbered, so a peer that reconnects quickly resumes where it left off. Where
+// delivery cannot be guaranteed, the bus reports a loss, which means that it tells the [Server]
+// that subscribers may have missed messages. This happens:
+//
+//   - after a longer disconnection, or a gap in the message numbers;
+//   - before a message that may have overtaken an earlier message from the same publisher, sent by
+//     another node (overtaking.go);
+//   - when a peer that never learned of a subscription reconnects or exits (topics.go).
+//
+// A node skips a large message that it has no memory for, and tells the Server its topic
+// (record.go). While a node restarts, its peers record the topics that its subscribers miss
+// (restart.go). A process that served clients before its first link with a peer catches the peer up
+// when they link (meeting.go). Light hosts that have no link with each other send through the
+// primary (spokes.go).
+//
+// # Reading order
+//
+//   - bus.go defines Bus, and shows how a message is published and awaited.
+//   - topics.go tracks the subscribers of each node.
+//   - link.go attaches the bus to a mesh, and handles incoming records.
+//   - peer.go shows what happens to a peer's stream when its links open and close.
+//   - questions.go sends requests and collects their replies.
 //
 // # Format
 //
 //	74 bus       records; the name and the body of the last may continue in the next frames
-//	75 bus-ack   uvarint count of the further records that were handled
+//	75 bus-ack   uvarint number of records handled since the previous bus-ack
 //
-// A record is a byte for its kind, three uvarints (a number, and the lengths of name and body), the name and the body.
+// A record consists of a kind byte, three uvarints (a number, and the lengths of the name and the
+// body), the name and the body.
 //
 //	kind         byte  number              name                 body
-//	open         1     messages before it  of their numbering
-//	subscribers  2     their count         topic
+//	open         1     preceding messages  stream ID
+//	subscribers  2     subscriber count    topic
 //	complete     3                                                    all subscribers have been reported
 //	serving      4                                                    the node has a Server
 //	message      5                         topic                text

@@ -2,10 +2,11 @@
 
 package bus
 
-// Each host with a copy makes the keyspace notifications for its own subscribers. A light host sees no changes, so the
-// primary sends it these as messages. No client waits for them, so they need a bound of their own.
+// Each host with a replica generates keyspace notifications for its own subscribers. A light host
+// sees no changes, so the primary sends it the notifications as messages. No client waits for these
+// messages, so their queue needs an explicit bound.
 
-// maxNotifications is how many may wait for one link.
+// maxNotifications is the queue length at which a light host stops being sent notifications.
 const maxNotifications = 32 << 10
 
 // HasLights reports whether a peer is a light host.
@@ -20,7 +21,8 @@ func (b *Bus) HasLights() bool {
 	return false
 }
 
-// Notify is Publish for the light peers alone. One that falls behind is sent a loss, and then nothing until it catches up.
+// Notify publishes a keyspace notification to the light hosts that may have a subscriber for it. A
+// host that falls behind is sent one loss notice, and then no notifications until it catches up.
 func (b *Bus) Notify(t Topic, text string, matches Matcher) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -39,7 +41,7 @@ func (b *Bus) Notify(t Topic, text string, matches Matcher) {
 	}
 }
 
-// NotifyLoss is ReportLoss for the light peers alone.
+// NotifyLoss makes the light hosts call Server.Missed.
 func (b *Bus) NotifyLoss() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// The frames. These are wire numbers.
+// These are the bus's frame types, which are part of the wire format, and the first protocol
+// version that has them.
 const (
 	frameBus mesh.FrameType = 74
 	frameAck mesh.FrameType = 75
@@ -23,11 +24,11 @@ const (
 type link struct {
 	Link *mesh.Link
 	bus  *Bus
-	peer *peer // nil for an older build; set before the loops run
+	peer *peer // nil if the peer's release has no bus; set before the link's loops run
 
 	// These belong to the read loop.
 	decoder decoder
-	message uint64 // the number of the last
+	message uint64 // number of the last message received on this link
 }
 
 // Attach lets the bus use the links of a mesh. No mesh of the node may be running yet.
@@ -51,6 +52,7 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 	m.On.AfterChanges.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendFrame(buf) })
 }
 
+// isSendLink reports whether this node sends the peer's stream on this link.
 func (l *link) isSendLink() bool { return l.peer != nil && l.peer.links[0] == l }
 
 func (l *link) appendFrame(buf []byte) []byte {
@@ -76,7 +78,7 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 	clear(p.queue[:n])
 	p.queue = p.queue[n:]
 	if len(p.queue) == 0 {
-		p.queue = nil // a burst leaves no large array
+		p.queue = nil // release the array, which a burst may have made large
 	}
 	p.encoder.sent -= int(n)
 	p.silenceChecks = 0
@@ -87,7 +89,8 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 
 func (l *link) receive(in *mesh.Payload) error { return l.read(in, l.handle) }
 
-// read acknowledges the records of a frame once they have been taken.
+// read decodes the records in a frame, passes each complete record to take, and then acknowledges
+// them.
 func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 	if l.peer == nil {
 		return mesh.ProtocolErrorf("a bus frame in protocol %d", l.Link.Version())
@@ -110,7 +113,8 @@ func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 }
 
 func (l *link) handle(r *record) error {
-	if r.skipped && r.name == "" { // any subscriber may have missed it
+	// Even the topic was too large to keep, so any subscriber may have missed the message.
+	if r.skipped && r.name == "" {
 		r.name = lossTopic.encode()
 	}
 	topic, isTopic := decodeTopic(r.name)
@@ -118,9 +122,10 @@ func (l *link) handle(r *record) error {
 	if r.kind < openRecord || r.kind > holdingRecord || (needsTopic && !isTopic) {
 		return mesh.ProtocolErrorf("an unknown record of the bus")
 	}
+	// Update the peer's state under the lock. The Server is called below, without the lock.
 	server, news, fenced := l.updatePeer(r, topic)
 	if r.kind == messageRecord && topic.Kind == Everything {
-		r.kind = openRecord // both mean a gap
+		r.kind = openRecord // a loss notice is handled like an open record that revealed a gap
 	}
 	if news && r.kind == messageRecord && !r.skipped {
 		l.Link.CountMessages(1, 0, 0)
@@ -159,7 +164,8 @@ func (l *link) send(r record) {
 	l.bus.send(l.peer, r)
 }
 
-// handleBusRequest carries out a request that concerns the bus itself. It reports whether the request is for the Server instead.
+// handleBusRequest handles a request addressed to the bus itself. It returns true if the request is
+// for the Server instead.
 func (b *Bus) handleBusRequest(p *peer, r *record) (forServer bool) {
 	switch r.name {
 	case verbOvertakes:
@@ -176,8 +182,9 @@ func (b *Bus) handleBusRequest(p *peer, r *record) (forServer bool) {
 	return false
 }
 
-// updatePeer updates the state of the peer, and reports whether the record is news to the Server, and
-// whether a message may have been overtaken.
+// updatePeer applies a record to the peer's state. news reports whether the Server must be told
+// about the record. fenced reports whether the peer's messages may have been overtaken, and must be
+// reported as missed instead of being delivered.
 func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) {
 	b, p := l.bus, l.peer
 	b.mu.Lock()
@@ -188,12 +195,15 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 	news = true
 	switch r.kind {
 	case openRecord:
+		// The peer sends its stream on this link from now on, starting with all its subscribers.
 		p.from, p.subscribers, p.complete = l, subscriberCounts{}, false
-		restarted := p.theirStream != "" && p.theirStream != r.name // the peer had forgotten this node
+		restarted := p.theirStream != "" && p.theirStream != r.name // the peer had forgotten this node, and numbers its messages anew
 		if restarted {
 			p.received = 0
 		}
 		p.theirStream = strings.Clone(r.name)
+		// Messages were lost if the numbering restarted, or if the stream resumes beyond the last
+		// message received.
 		news = restarted || r.number > p.received
 		l.message, p.received = r.number, max(p.received, r.number)
 		if news {
@@ -213,6 +223,8 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 		b.askToFlush(p)
 		b.wake()
 	case messageRecord:
+		// After a reconnect, the peer resends unacknowledged messages. Skip those that were already
+		// delivered.
 		l.message++
 		news = l.message > p.received
 		p.received = max(p.received, l.message)
@@ -223,6 +235,7 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 	case requestRecord:
 		news = b.handleBusRequest(p, r)
 	case replyRecord:
+		// The reply to a flush request lifts the fence.
 		if r.number == p.fence {
 			p.fence = 0
 		}

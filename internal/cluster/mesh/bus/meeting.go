@@ -7,21 +7,27 @@ import (
 	"time"
 )
 
-// A process serves its clients before it has met all peers, and those that ran before it know nothing of it meanwhile.
-// So the younger of two processes makes up for the time before their first link. It sends the messages that it has
-// published so far, or a gap if it has not kept them. And it tells its Server of a loss if a client has subscribed already.
+// A process serves clients before it has linked with all peers, and until then the older processes
+// do not know that it exists. So when two processes first link, the younger one makes up for that
+// period. It sends the messages that it has published so far, or a gap if it no longer has them. It
+// also reports a loss to its own Server if a client has already subscribed.
 
-// A startupLog has what this process did that an older peer may not have seen.
+// A startupLog records what this process has done that an older peer may have missed before their
+// first link.
 type startupLog struct {
 	published uint64
-	kept      []record // all that were published, or else none
-	size      int
+	// every message published so far, or nil once gracePeriod or maxBacklog is exceeded
+	kept []record
+	size int
 
-	subscribed bool // a client has; not counting those of the last process, for which the peers keep records
-	restoring  bool // those are being restored
+	// a client has subscribed; inherited subscribers do not count, because peers record what they
+	// miss
+	subscribed bool
+	restoring  bool // the subscribers of the previous process are being restored
 }
 
-// recordStartupMessage is called for each message that this node publishes.
+// recordStartupMessage counts a message that this node publishes, and keeps it for peers that link
+// later, as long as all earlier messages are still kept.
 func (b *Bus) recordStartupMessage(t Topic, text string) {
 	d := &b.startup
 	d.published++
@@ -42,7 +48,7 @@ func (b *Bus) recordStartupMessage(t Topic, text string) {
 	}
 }
 
-// prepareFirstLink prepares a peer for its first link.
+// prepareFirstLink queues the startup messages for a new peer whose process is older than this one.
 func (b *Bus) prepareFirstLink(p *peer, l *link) {
 	if l.Link.PeerIsOlder() && l.Link.Permits(frameBus) {
 		p.published, p.queue = b.startup.published, slices.Clone(b.startup.kept)
@@ -50,7 +56,8 @@ func (b *Bus) prepareFirstLink(p *peer, l *link) {
 	}
 }
 
-// Inherit runs restore, which reports the subscribers that the last process has handed over.
+// Inherit runs restore, which registers the subscribers handed over by the previous process. These
+// subscribers are not treated as new subscriptions.
 func (b *Bus) Inherit(restore func()) {
 	b.setInherits(true)
 	defer b.setInherits(false)

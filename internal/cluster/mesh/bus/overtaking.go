@@ -9,22 +9,27 @@ import (
 	"lateral/cache"
 )
 
-// The messages of one publisher leave from two nodes: its own, and the primary for a script or transaction. It
-// changes between them only when all peers have acknowledged, but no publisher waits for a peer without a link.
-// Its next message could then overtake one that is kept for that peer, lies in an old socket, or waits for a commit.
+// One publisher's messages can be sent by two nodes: its own node, and the primary for a script or
+// transaction. The publisher switches nodes only after all peers have acknowledged its messages,
+// but it never waits for a peer without a link. Its next message could therefore overtake an
+// earlier one that is in that peer's backlog, is stuck in an old socket, or is waiting for a
+// commit.
 //
-// So the node that gives up the wait has all nodes put a loss into their streams to that peer, ahead of the next
-// message. After a loss the peer takes no message from any node until that has flushed what it had before, which
-// protects the subscribers that connect meanwhile.
+// So the node that stops waiting tells all nodes to send that peer a loss notice, ahead of the next
+// message. After a loss, the peer fences every node: it delivers no message from a node until that
+// node has flushed its earlier messages. This protects the subscribers that connect in the
+// meantime.
 
-// The requests that concern the bus itself. These are wire names, and 7ef80dee answers both with an empty text.
+// These request verbs protect the order of messages. They are part of the wire format, and release
+// 7ef80dee replies to both with an empty text.
 const (
-	verbOvertakes = "overtakes" // the node that is to be sent a loss
-	// VerbFlush is for the Server, which replies when it has published the messages that it holds back.
+	verbOvertakes = "overtakes" // the text is the ID of the node that must be sent a loss notice
+	// VerbFlush is handled by the Server, which replies once it has published the messages that it
+	// was delaying.
 	VerbFlush = "flush"
 )
 
-// Node returns this one, or 0 without a mesh.
+// Node returns this node's ID, or 0 if the bus is not attached to a mesh.
 func (b *Bus) Node() cache.NodeID {
 	if !b.Attached() {
 		return 0
@@ -32,10 +37,12 @@ func (b *Bus) Node() cache.NodeID {
 	return b.meshes[0].Config().Node
 }
 
-// Unsettled reports whether a publisher may have been answered for a message that is still on its way.
+// Unsettled reports whether a publisher may have received its reply while its message is still
+// undelivered to a disconnected peer.
 func (b *Bus) Unsettled() bool { return b.debts.Load() != b.settledDebts.Load() }
 
-// Settle returns when no message of another node can overtake those that this one has published so far.
+// Settle waits until no message from another node can overtake the messages that this node has
+// published so far, or until ctx is done.
 func (b *Bus) Settle(ctx context.Context) {
 	for {
 		owings := b.dropOwedMessages()
@@ -50,7 +57,7 @@ func (b *Bus) Settle(ctx context.Context) {
 	}
 }
 
-// markOwed notes that a peer without a link has not acknowledged a message.
+// markOwed records that a peer without a link has not acknowledged a message.
 func (b *Bus) markOwed(p *peer) {
 	if !p.owed && !p.owedDropped {
 		p.owed = true
@@ -58,7 +65,9 @@ func (b *Bus) markOwed(p *peer) {
 	}
 }
 
-// dropOwedMessages turns what is owed to peers without a link into a gap.
+// dropOwedMessages discards the backlog of each disconnected peer that is owed messages, so that
+// the peer will see a gap. It tells the other nodes to send that peer a loss notice. It returns the
+// current value of b.debts.
 func (b *Bus) dropOwedMessages() (owings uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,6 +86,7 @@ func (b *Bus) dropOwedMessages() (owings uint64) {
 	return b.debts.Load()
 }
 
+// announceOvertaking asks all other linked peers to send a loss notice to node.
 func (b *Bus) announceOvertaking(node cache.NodeID) {
 	notice := record{kind: requestRecord, name: verbOvertakes, body: strconv.FormatUint(uint64(node), 10)}
 	for _, p := range b.peers {
@@ -86,16 +96,19 @@ func (b *Bus) announceOvertaking(node cache.NodeID) {
 	}
 }
 
-// noteOvertaking is given the text of such a notice.
+// noteOvertaking handles a verbOvertakes request by sending a loss notice to the node whose ID is
+// in text.
 func (b *Bus) noteOvertaking(text string) {
-	node, _ := strconv.ParseUint(text, 10, 64) // no peer has the 0 of a malformed one
+	node, _ := strconv.ParseUint(text, 10, 64) // malformed text yields 0, which matches no peer
 	if p := b.peerOf(cache.NodeID(node)); p != nil {
 		b.sendMessage(p, lossTopic, "")
 	}
 }
 
-// Drain is Ask for a peer that replies when the messages of a publisher have reached all nodes. If it cannot, they
-// may still come at any time, so all nodes are told of a loss, and the caller has to tell its own subscribers.
+// Drain sends a request to a node that replies once a publisher's messages have reached all nodes.
+// If no reply comes and the node has not said goodbye, those messages may still arrive at any time.
+// Drain then reports a loss to all peers and returns true, and the caller must notify its own
+// subscribers. It returns false if ctx is done.
 func (b *Bus) Drain(ctx context.Context, node cache.NodeID, verb string) (lost bool) {
 	replies, _ := b.Ask(ctx, node, verb, "")
 	if len(replies) > 0 || b.hasLeft(ctx, node) || ctx.Err() != nil {
@@ -108,7 +121,8 @@ func (b *Bus) Drain(ctx context.Context, node cache.NodeID, verb string) (lost b
 	return true
 }
 
-// hasLeft reports whether a peer has said goodbye, which follows all its messages.
+// hasLeft reports whether a peer has said goodbye, in which case all its messages have arrived. It
+// first waits for the mesh to report how the link closed.
 func (b *Bus) hasLeft(ctx context.Context, node cache.NodeID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,7 +134,9 @@ func (b *Bus) hasLeft(ctx context.Context, node cache.NodeID) bool {
 	return p.left
 }
 
-// fenceAll follows a loss. What the peers have published so far may have been overtaken.
+// fenceAll is called after a loss, because messages that peers have already published may have been
+// overtaken. It asks each publishing peer to flush, and treats the peer's messages as missed until
+// the reply arrives.
 func (b *Bus) fenceAll() {
 	for _, p := range b.peers {
 		if p.mayPublish() {
@@ -131,7 +147,8 @@ func (b *Bus) fenceAll() {
 	}
 }
 
-// askToFlush is repeated for each new stream of either side, since the request or its reply may have been dropped.
+// askToFlush sends a flush request if the peer is fenced. It is called again whenever either side
+// opens a new stream, because the request or its reply may have been dropped.
 func (b *Bus) askToFlush(p *peer) {
 	if p.fence != 0 {
 		b.send(p, record{kind: requestRecord, number: p.fence, name: VerbFlush})

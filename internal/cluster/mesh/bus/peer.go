@@ -12,64 +12,78 @@ import (
 )
 
 const (
-	// A peer may be without a link for so long, and miss so many bytes, and still get all messages.
+	// A peer still receives all messages if it reconnects within gracePeriod, and has missed at
+	// most maxBacklog bytes. Each record counts as its size plus recordWeight.
 	gracePeriod  = 2 * time.Second
 	maxBacklog   = 1 << 20
 	recordWeight = 64
 
-	// maxAbsent bounds the peers without a link whose numbers are remembered.
+	// maxAbsent bounds the disconnected peers whose message numbers are remembered.
 	maxAbsent = 64
 )
 
-// A peer is another process. Two nodes with several endpoints have several links.
+// A peer holds the bus's state for another process. Two nodes with several endpoints have several
+// links.
 type peer struct {
 	node      cache.NodeID
 	host      string
 	light     bool
 	lightPeer bool
-	bit       uint64  // in a Receipt; sharing it only makes a wait longer
-	links     []*link // this node sends on the first
+	// the peer's bit in a Receipt; if two peers share a bit, Await merely waits longer
+	bit   uint64
+	links []*link // this node sends on the first
 
-	stream        string   // names the numbering of its messages
-	queue         []record // not acknowledged
-	silenceChecks int      // since its last acknowledgement; see silence.go
+	// The fields in this group describe the stream to the peer. stream identifies the numbering of
+	// its messages.
+	stream        string
+	queue         []record // records that the peer has not acknowledged
+	silenceChecks int      // silence checks since the peer's last acknowledgement; see silence.go
 	encoder       encoder
-	lastMessage   uint64   // its serial
-	subscription  uint64   // the serial of the report of a new subscriber, until that is acknowledged; or 0
-	published     uint64   // messages for it, also those that were dropped
-	onward        []uint64 // the serials of the requests that it is still passing on to other spokes
+	lastMessage   uint64 // serial of the last message or overtaking notice queued
+	// serial of the unacknowledged record that reports a new subscriber, or 0
+	subscription uint64
+	published    uint64 // number of messages for the peer, including dropped messages
+	// serials of the requests that the peer is still forwarding to other light peers
+	onward []uint64
 
-	from               *link // on which it sends
-	theirStream        string
-	received           uint64 // messages
-	subscribers        subscriberCounts
-	complete           bool // subscribers has them all
-	serves             bool
-	holding            bool
-	ended              bool
-	missedSubscription bool   // it was not told of a new subscriber, so its next link or its end counts as a loss
-	excluded           bool   // see isExcluded
-	left               bool   // its last link has ended with a goodbye
-	fence              uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
+	from        *link // the link on which the peer sends its stream
+	theirStream string
+	received    uint64 // number of the last message received from the peer
+	subscribers subscriberCounts
+	complete    bool // the peer has reported all its subscribers
+	serves      bool
+	holding     bool
+	ended       bool
+	// the peer was not told of a new subscriber, so its next link or its exit counts as a loss
+	missedSubscription bool
+	excluded           bool // see isExcluded
+	left               bool // its last link has ended with a goodbye
+	// ID of a pending flush request, or 0; until the reply, the peer's messages count as missed
+	fence uint64
 
-	// These are false while it is linked.
-	owed        bool // it has not acknowledged a message for which the publisher has been answered
-	owedDropped bool // it was owed some, and is sent a gap in their place
+	// These flags are false while the peer is linked.
+	owed        bool // the peer has not acknowledged a message whose publisher no longer waits
+	owedDropped bool // the owed messages were discarded, so the peer will see a gap
 
-	absence *absence     // nil while it is linked, and after the grace period
-	record  *topicRecord // nil unless it restarts, and all that its subscribers have missed is known
+	absence *absence // nil while the peer is linked, and after the grace period
+	// topics missed by the restarting peer's subscribers; nil if not recording, or if the list
+	// would be incomplete
+	record *topicRecord
 }
 
 // An absence is the grace period after the end of a peer's last link.
 type absence struct {
-	link     *link
-	backlog  int
-	silent   bool // the link was so before its end, and the peer may have given it up
-	reported bool // by the mesh, so peer.left is valid
+	link    *link
+	backlog int
+	// the link was silent before it closed, so the peer may have abandoned it earlier
+	silent   bool
+	reported bool // the mesh has reported how the link closed, so peer.left is valid
 }
 
 func (p *peer) linked() bool { return len(p.links) > 0 }
 
+// hasUnacked reports whether the peer is linked, and has yet to handle a record that the receipt
+// covers.
 func (p *peer) hasUnacked(r Receipt) bool {
 	queued := len(p.queue) > 0 && p.queue[0].serial <= r.serial
 	passing := len(p.onward) > 0 && p.onward[0] <= r.serial
@@ -78,7 +92,8 @@ func (p *peer) hasUnacked(r Receipt) bool {
 
 func isControl(r record) bool { return r.kind != messageRecord }
 
-// addToBacklog queues a message for the next link, if there is room.
+// addToBacklog queues a message for the peer's next link during the grace period. If the backlog
+// grows too large, all of it is dropped.
 func (p *peer) addToBacklog(r record) {
 	a := p.absence
 	if a == nil || p.owedDropped {
@@ -129,6 +144,7 @@ func (b *Bus) linkUp(l *link) {
 	}
 }
 
+// forgetAbsent drops the oldest disconnected peer if there are already maxAbsent of them.
 func (b *Bus) forgetAbsent() {
 	absent := slices.DeleteFunc(slices.Clone(b.peers), (*peer).linked)
 	if len(absent) >= maxAbsent {
@@ -136,7 +152,8 @@ func (b *Bus) forgetAbsent() {
 	}
 }
 
-// openStream begins the stream on a peer's first link. Its queue has only messages.
+// openStream starts the stream to the peer on p.links[0]. It sends this node's subscribers and
+// state, followed by the messages still queued. The queue must contain only messages.
 func (b *Bus) openStream(p *peer) {
 	own, serves := b.own, b.server != nil
 	if p.isExcluded() {
@@ -169,6 +186,7 @@ func (b *Bus) linkEnding(l *link) {
 		b.legacyLinks = slices.DeleteFunc(b.legacyLinks, func(other *mesh.Link) bool { return other == l.Link })
 		return
 	}
+	// Replies are not resent after a reconnect, so fail the requests that wait for this peer.
 	for _, q := range b.requests {
 		if q.awaited[p.node] {
 			q.err = fmt.Errorf("the link with %s has ended", p.host)
@@ -178,17 +196,19 @@ func (b *Bus) linkEnding(l *link) {
 	if p.from == l {
 		p.from, p.subscribers, p.complete = nil, subscriberCounts{}, false
 	}
-	p.excluded = p.isExcluded() // while the link still shows it
+	p.excluded = p.isExcluded() // remember the role while the link is still in p.links
 	wasFirst := p.links[0] == l
 	p.links = slices.DeleteFunc(p.links, func(other *link) bool { return other == l })
 	if !wasFirst {
 		return
 	}
+	// The stream was on this link. Keep only its messages, because a new stream resends the state.
 	p.queue = slices.DeleteFunc(p.queue, isControl)
 	if p.linked() {
 		b.openStream(p)
 		return
 	}
+	// That was the last link, so the grace period begins.
 	if len(p.queue) > 0 {
 		b.markOwed(p)
 	}
@@ -198,19 +218,24 @@ func (b *Bus) linkEnding(l *link) {
 	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
 }
 
-// unlinked notes a goodbye, which follows all messages.
+// unlinked records whether a peer's last link closed with a goodbye, in which case all its messages
+// have arrived.
 func (b *Bus) unlinked(u mesh.Unlinking) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if p.absence != nil && p.absence.link.Link.Member() == u.Member {
-			p.left, p.absence.reported = u.Left && !p.lightPeer, true // the mesh takes any end of a spoke's link for one
+			// For a light peer, the mesh reports every closed link as a goodbye, so it proves
+			// nothing.
+			p.left, p.absence.reported = u.Left && !p.lightPeer, true
 			b.wake()
 		}
 	}
 }
 
-// processEnded reports a loss if a client has subscribed after the grace period, since no gap will ever show it.
+// processEnded handles the exit of a peer's process. It reports a loss if the peer never learned of
+// a subscription and its grace period is over, because no gap in its stream will ever reveal the
+// loss.
 func (b *Bus) processEnded(node cache.NodeID) {
 	b.mu.Lock()
 	p, server := b.peerOf(node), b.server
@@ -224,6 +249,8 @@ func (b *Bus) processEnded(node cache.NodeID) {
 	}
 }
 
+// endGrace runs when the grace period a expires. Unless the peer has reconnected, it drops the
+// backlog, and reports a loss if messages from the peer may have been missed.
 func (b *Bus) endGrace(p *peer, a *absence) {
 	b.mu.Lock()
 	if p.absence != a {
@@ -232,8 +259,9 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	}
 	p.dropQueue()
 	p.absence = nil
-	// A peer that has published nothing counts too: a gap would show its first message only if it returned.
-	awaitedAll := p.ended && !p.holding && !a.silent // no publisher was answered for a lost message
+	// Report a loss even if the peer has published nothing so far. A gap would reveal its first
+	// message only if it reconnected.
+	awaitedAll := p.ended && !p.holding && !a.silent // no publisher on the peer received a reply for a message that was lost
 	harmless := !p.mayPublish() || p.left || awaitedAll
 	harmless = harmless || b.recorded || p.excluded
 	if !harmless {

@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 )
 
-// Request has the Servers of the other nodes carry out a request, and wants no replies.
+// Request sends a request to the Servers of all other nodes, without collecting replies.
 func (b *Bus) Request(verb, text string) (receipt Receipt) {
 	hub := b.Hub()
 	b.mu.Lock()
@@ -25,12 +25,13 @@ func (b *Bus) Request(verb, text string) (receipt Receipt) {
 	return receipt
 }
 
-// A Reply is that of one peer.
+// A Reply is one peer's reply to a request.
 type Reply struct {
 	Node       cache.NodeID
 	Host, Text string
 }
 
+// A pendingRequest collects the replies to a request.
 type pendingRequest struct {
 	id         uint64
 	awaited    map[cache.NodeID]bool
@@ -47,7 +48,8 @@ func (q *pendingRequest) addReply(from *peer, r *record) {
 	q.replies = append(q.replies, Reply{from.node, from.host, strings.Clone(r.body)})
 }
 
-// Ask is Request, and returns the replies. It asks one node, or all if that is 0, and fails if one loses its link meanwhile.
+// Ask sends a request to the Server of the given node, or of all nodes if node is 0, and returns
+// the replies. It returns an error if one of those nodes loses its link before replying.
 func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]Reply, error) {
 	hub := b.Hub()
 	b.mu.Lock()
@@ -66,7 +68,8 @@ func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]
 	return append(replies, more...), cmp.Or(err, unanswered, failure)
 }
 
-// ask sends a request to those of the linked peers with a Server that pass a test.
+// ask sends a request to each linked peer that has a Server and for which addressed returns true.
+// The caller holds b.mu.
 func (b *Bus) ask(verb, text string, addressed func(*peer) bool) *pendingRequest {
 	b.lastSerial++
 	q := &pendingRequest{id: b.lastSerial, awaited: map[cache.NodeID]bool{}}
@@ -86,13 +89,15 @@ func (b *Bus) awaitReplies(ctx context.Context, q *pendingRequest) ([]Reply, err
 	return q.replies, cmp.Or(err, q.err)
 }
 
-// whenAnswered takes the place of awaitReplies where no goroutine waits. then is called under Bus.mu.
+// whenAnswered arranges for then to be called, under Bus.mu, once no more replies to q are awaited.
+// It is the non-blocking alternative to awaitReplies.
 func (b *Bus) whenAnswered(q *pendingRequest, then func()) {
 	q.onAnswered = then
 	b.stopAwaiting(q, 0)
 }
 
-// stopAwaiting follows the reply of a node, or the end of its link.
+// stopAwaiting stops waiting for node, because it has replied or its link has closed. It completes
+// the request if no other node is awaited.
 func (b *Bus) stopAwaiting(q *pendingRequest, node cache.NodeID) {
 	delete(q.awaited, node)
 	if len(q.awaited) == 0 && q.onAnswered != nil {

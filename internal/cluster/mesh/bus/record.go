@@ -10,7 +10,7 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// The kinds of records. These are wire numbers.
+// These are the kinds of record. The values are part of the wire format.
 const (
 	openRecord = iota + 1
 	subscribersRecord
@@ -23,13 +23,15 @@ const (
 )
 
 const (
-	// frameSize is exceeded by the header of one record at most.
+	// frameSize is the target payload size of a bus frame. A frame may exceed it by one record
+	// header.
 	frameSize = 60 << 10
-	// maxText has room for the longest argument of a Redis command.
+	// maxText bounds the name and the body of a record. It fits the longest argument of a Redis
+	// command.
 	maxText = 513 << 20
 )
 
-// A record shares its strings with those for other peers.
+// A record is one entry in a stream. Records queued for different peers share their strings.
 type record struct {
 	kind       byte
 	number     uint64
@@ -40,10 +42,10 @@ type record struct {
 
 func (r *record) size() int { return len(r.name) + len(r.body) }
 
-// An encoder is a position in a queue of records.
+// An encoder splits a queue of records into frames, and remembers how far it has got.
 type encoder struct {
-	sent   int // whole records
-	offset int // bytes of the next
+	sent   int // number of records sent completely
+	offset int // bytes already sent of the next record's name and body
 }
 
 // append appends the payload of the next frame.
@@ -66,18 +68,21 @@ func (e *encoder) append(b []byte, queue []record) []byte {
 	return b
 }
 
-// A decoder has the record that continues in the next frame.
+// A decoder reassembles records, which may span several frames.
 type decoder struct {
 	canReceive func(bytes int64) bool // may be nil
 
-	header      record
+	header record
+	// split is the length of the current record's name, and size is the length of its name and body
+	// together.
 	split, size int
-	arrived     int    // bytes of the name and the body; 0 between records
-	partial     []byte // the arrived bytes that are kept
-	kept        int    // how many bytes are kept in all: size, unless the record is skipped
+	arrived     int    // bytes of the name and body received so far; 0 between records
+	partial     []byte // the received bytes that are kept
+	kept        int    // total bytes to keep: size, unless the record is skipped
 }
 
-// next reads a record, or as much of it as the frame has.
+// next reads one record, or as much of it as the frame holds. whole reports whether the record is
+// complete.
 func (d *decoder) next(in *valuecodec.Reader) (r record, whole bool, err error) {
 	if d.arrived == 0 {
 		d.header = record{kind: in.Byte(), number: in.Uvarint64()}
@@ -90,6 +95,8 @@ func (d *decoder) next(in *valuecodec.Reader) (r record, whole bool, err error) 
 	}
 	text := in.Rest[:min(len(in.Rest), d.size-d.arrived)]
 	in.Rest = in.Rest[len(text):]
+	// A record that lies within one frame is used without copying. Any other record is collected in
+	// d.partial.
 	if len(text) < d.size || d.header.skipped {
 		d.collect(text)
 		if d.arrived < d.size {
@@ -102,10 +109,11 @@ func (d *decoder) next(in *valuecodec.Reader) (r record, whole bool, err error) 
 	return r, true, nil
 }
 
-// checkMemory decides to skip a large message or reply that does not fit. The other records are bounded by the limits
-// of scripts and subscriptions, and the state of a peer would be wrong without them.
+// checkMemory marks a large message or reply as skipped if this node has no memory for it. Other
+// records are never skipped: the limits on scripts and subscriptions bound them, and the peer's
+// state would be wrong without them.
 func (d *decoder) checkMemory() {
-	const leastChecked, copies = 1 << 20, 2 // the record, and the buffer of a subscriber
+	const leastChecked, copies = 1 << 20, 2 // one copy for the record, and one for a subscriber's buffer
 	mayBeSkipped := d.header.kind == messageRecord || d.header.kind == replyRecord
 	if d.size < leastChecked || !mayBeSkipped || d.canReceive == nil {
 		return
@@ -120,7 +128,8 @@ func (d *decoder) checkMemory() {
 	d.header.skipped, d.kept = true, d.split
 }
 
-// collect allocates the declared size only when an eighth of it has arrived.
+// collect appends the next part of a record. It allocates the full declared size only after an
+// eighth has arrived, so a header alone cannot cause a large allocation.
 func (d *decoder) collect(text string) {
 	d.arrived += len(text)
 	text = text[:min(len(text), d.kept-len(d.partial))]

@@ -13,38 +13,46 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// The subscribers of a node may outlast its process. They may stay connected only if they have missed no message,
-// and only the peers know what was published meanwhile.
+// A node's subscribers may stay connected across a restart of its process, but only if they have
+// missed no message. Only the peers know what was published in the meantime.
 //
-// So the process that stops asks each peer to record the topics of its further messages. The next process reports
-// its subscribers, and then collects the records. Both requests follow the earlier records of their streams, so each
-// message is delivered or recorded, and some are both. A peer without a record may have published anything.
+// So the stopping process asks each peer to record the topics of its subsequent messages. The next
+// process reports its subscribers, and then collects the recorded topics. Both requests are ordered
+// after the earlier records in their streams, so each message is delivered or recorded, and some
+// are both. A peer that has no recording may have published anything.
 
-// The requests of a restart. These are wire names, and 7ef80dee answers both with an empty text.
+// These request verbs are used during a restart. They are part of the wire format, and release
+// 7ef80dee replies to both with an empty text.
 const (
-	verbRecord  = "record"  // the reply is recordMark
-	verbCollect = "collect" // the node that has asked to record; the reply is recordMark and the topics, or empty
+	verbRecord = "record" // starts recording; the reply is recordMark
+	// the text is the ID of the node that asked to record; the reply is recordMark and the topics,
+	// or empty
+	verbCollect = "collect"
 	recordMark  = "+"
 )
 
 const (
-	// A record is given up when its topics exceed so many bytes, or when no process has collected it in this time.
+	// A topicRecord is discarded when its topics exceed maxRecordSize bytes, or when no process has
+	// collected it within recordTime.
 	maxRecordSize = 64 << 10
 	recordTime    = 10 * time.Minute
-	// repeatTime is how long a record stays after it was collected, since the reply may be lost with its link.
+	// repeatTime is how long a topicRecord is kept after it was collected, because the reply may be
+	// lost with its link.
 	repeatTime = 10 * time.Second
 )
 
-// A topicRecord has the topics of the messages that the subscribers of a restarting peer may have missed.
+// A topicRecord holds the topics of the messages that the subscribers of a restarting peer may have
+// missed.
 type topicRecord struct {
 	subscribers subscriberCounts
-	peers       []*peer // of this node, when the record began
+	peers       []*peer // this node's peers when the recording began
 	topics      map[Topic]bool
 	size        int
 }
 
-// recordTopic is called for each message that this node publishes. Patterns are left to the collector, since
-// matching may take long.
+// recordTopic adds the topic of a published message to the peer's topicRecord, if the peer is
+// restarting and may have had a subscriber for it. Pattern matching may be slow, so it is left to
+// the process that collects the topics.
 func (p *peer) recordTopic(t Topic) {
 	r := p.record
 	if r == nil || r.topics[t] {
@@ -74,8 +82,10 @@ func (b *Bus) dropRecordAfter(p *peer, d time.Duration) {
 	})
 }
 
+// reportRecord handles a verbCollect request. It returns the recorded topics, or "" if it cannot
+// vouch that they are complete.
 func (b *Bus) reportRecord(collector *peer, text string) (reply string) {
-	node, _ := strconv.ParseUint(text, 10, 64) // no peer has the 0 of a malformed one
+	node, _ := strconv.ParseUint(text, 10, 64) // malformed text yields 0, which matches no peer
 	p := b.peerOf(cache.NodeID(node))
 	if p == nil || p.record == nil {
 		return ""
@@ -84,7 +94,8 @@ func (b *Bus) reportRecord(collector *peer, text string) (reply string) {
 	hasNoRecord := func(other *peer) bool {
 		return other.mayPublish() && other != collector && !slices.Contains(p.record.peers, other)
 	}
-	if slices.ContainsFunc(b.peers, hasNoRecord) { // the collector may not have met it yet
+	// A publisher has joined since the recording began, and the collector may not know of it yet.
+	if slices.ContainsFunc(b.peers, hasNoRecord) {
 		return ""
 	}
 	encoded := []byte(recordMark)
@@ -105,8 +116,9 @@ func decodeRecord(reply string) (topics []Topic, ok bool) {
 	return topics, ok
 }
 
-// RecordMissed asks the peers to record what this node's subscribers miss from now on, and returns those that do.
-// ok is false if another one may publish.
+// RecordMissed asks the peers to record what this node's subscribers miss from now on, and returns
+// the peers that agreed. ok is false if the request failed, or if some other node may publish
+// without recording.
 func (b *Bus) RecordMissed(ctx context.Context) (peers []cache.NodeID, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,8 +132,9 @@ func (b *Bus) RecordMissed(ctx context.Context) (peers []cache.NodeID, ok bool) 
 	return peers, b.recorded
 }
 
-// CollectMissed returns the topics that some peers have recorded for an earlier process. The subscribers that it has
-// handed over must have been reported. ok is false if they may have missed other messages too.
+// CollectMissed returns the topics that the given peers recorded for the earlier process. The
+// subscribers inherited from that process must have been reported first. ok is false if those
+// subscribers may have missed other messages too.
 func (b *Bus) CollectMissed(ctx context.Context, earlier cache.NodeID, peers []cache.NodeID) (missed []Topic, ok bool) {
 	for _, node := range peers {
 		topics, complete := decodeRecord(b.askForRecord(ctx, node, earlier))
@@ -135,7 +148,9 @@ func (b *Bus) CollectMissed(ctx context.Context, earlier cache.NodeID, peers []c
 	return missed, b.servedOnlyBy(peers)
 }
 
-// askForRecord returns "" if ctx ends first. It repeats the request, since two nodes that dial each other drop one link.
+// askForRecord returns a node's reply to a verbCollect request, or "" if ctx is done first. It
+// retries, because the request may be lost when two nodes dial each other and drop one of the
+// links.
 func (b *Bus) askForRecord(ctx context.Context, node, earlier cache.NodeID) (reply string) {
 	for ctx.Err() == nil {
 		b.awaitServer(ctx, node)
@@ -156,7 +171,7 @@ func (b *Bus) awaitServer(ctx context.Context, node cache.NodeID) {
 	})
 }
 
-// servedOnlyBy reports whether no other node is known that may publish.
+// servedOnlyBy reports whether nodes includes every known peer that may publish.
 func (b *Bus) servedOnlyBy(nodes []cache.NodeID) bool {
 	isOther := func(p *peer) bool {
 		return p.mayPublish() && !p.isExcluded() && !p.left && !p.ended && !slices.Contains(nodes, p.node)

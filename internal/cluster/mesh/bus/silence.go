@@ -7,13 +7,16 @@ import (
 	"time"
 )
 
-// A client waits for the acknowledgements of all peers that have a subscriber. The link of a silent one would last for
-// LinkTimeout, so it is ended after the AnswerTimeout for which a write would wait.
+// A publishing client waits for acknowledgements from all peers that have a subscriber. The mesh
+// would keep the link to a silent peer for LinkTimeout. To shorten the wait, the bus closes the
+// link after AnswerTimeout, which is as long as a write would wait.
 
-// checksPerTimeout is the number of reviews in that time. They are counted, so that a pause of this process is one.
+// checksPerTimeout is the number of silence checks per AnswerTimeout. The bus counts checks instead
+// of measuring time, so that a pause of this process counts as only one check.
 const checksPerTimeout = 8
 
-// watchSilence begins the reviews, which go on while a peer lacks a record.
+// watchSilence schedules a silence check. Checks repeat for as long as a linked peer has
+// unacknowledged records.
 func (b *Bus) watchSilence() {
 	if !b.watching && b.Attached() {
 		b.watching = true

@@ -12,17 +12,23 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Spokes have no links with each other (package mesh). A spoke therefore publishes nothing itself: its Server passes
-// messages to the primary. Its requests and its reports of a loss reach the other spokes through a peer.
+// Light peers have no links with each other (package mesh). So a light peer publishes nothing
+// itself; its Server forwards messages to the primary. Its requests and loss notices reach the
+// other light peers through a full host.
 
-// verbOnward is a wire name. Its text is a verb, as a text, and the text of that request up to the end. The reply is a
-// text with what has failed, and for each spoke that has replied its uint64 node, and texts with its host and its reply.
+// verbOnward asks the hub to forward a request to the other light peers. It is part of the wire
+// format.
+//
+// The request's text holds the inner verb, length-prefixed, followed by the inner text. The reply
+// starts with a length-prefixed error message, which may be empty. Then, for each light peer that
+// replied, it holds the uint64 node ID, and the length-prefixed host name and reply.
 const verbOnward = "onward"
 
-// IsLightPeer reports whether this node is one.
+// IsLightPeer reports whether this node is a light peer.
 func (b *Bus) IsLightPeer() bool { return b.Attached() && b.meshes[0].Config().LightPeer }
 
-// Hub returns the peer through which a spoke reaches the others, or 0.
+// Hub returns the node through which this light peer reaches the other light peers. It returns 0 if
+// this node is not a light peer, or knows no primary.
 func (b *Bus) Hub() cache.NodeID {
 	if !b.IsLightPeer() {
 		return 0
@@ -30,14 +36,15 @@ func (b *Bus) Hub() cache.NodeID {
 	return b.config.Hub()
 }
 
-// isBeyondHub reports whether a peer gets the requests of this node through the hub. Two spokes have a link only if
-// one was given the address of the other.
+// isBeyondHub reports whether this node's requests reach the peer through the hub, even if there is
+// a direct link. Two light peers are linked only if one was given the other's address.
 func (b *Bus) isBeyondHub(p *peer) bool { return p.lightPeer && b.IsLightPeer() }
 
 // mayPublish reports whether messages may come from the peer.
 func (p *peer) mayPublish() bool { return p.serves && !p.lightPeer }
 
-// askOnward sends a request to the other spokes. It returns nil if there is no link with the hub.
+// askOnward asks the hub to forward a request to the other light peers. It returns nil if the hub
+// is not linked.
 func (b *Bus) askOnward(hub *peer, verb, text string) *pendingRequest {
 	if hub == nil || !hub.linked() {
 		return nil
@@ -46,7 +53,8 @@ func (b *Bus) askOnward(hub *peer, verb, text string) *pendingRequest {
 	return b.ask(verbOnward, request, func(p *peer) bool { return p == hub })
 }
 
-// requestOnward is askOnward without replies. The receipt lasts until the other spokes have handled the request.
+// requestOnward sends a request to the other light peers through the hub, and discards the replies.
+// The receipt is pending until those peers have handled the request.
 func (b *Bus) requestOnward(hub *peer, verb, text string) Receipt {
 	q := b.askOnward(hub, verb, text)
 	if q == nil {
@@ -60,7 +68,8 @@ func (b *Bus) requestOnward(hub *peer, verb, text string) Receipt {
 	return Receipt{serial, hub.bit}
 }
 
-// passOnward carries out such a request on the hub.
+// passOnward handles a verbOnward request on the hub. It forwards the inner request to the other
+// light peers, and sends their combined replies back.
 func (b *Bus) passOnward(from *peer, r *record) {
 	in := valuecodec.Reader{Rest: strings.Clone(r.body)}
 	verb, id := in.Text(), r.number
@@ -68,7 +77,8 @@ func (b *Bus) passOnward(from *peer, r *record) {
 	b.whenAnswered(q, func() { b.send(from, record{kind: replyRecord, number: id, body: encodeReplies(q)}) })
 }
 
-// passLossOn follows a loss of which a spoke could tell only the peers that it is linked with.
+// passLossOn forwards a loss in a light peer's stream to the other light peers, which the sender
+// cannot notify itself.
 func (b *Bus) passLossOn(from *peer) {
 	if !from.lightPeer || b.IsLightPeer() {
 		return
@@ -93,7 +103,7 @@ func encodeReplies(q *pendingRequest) string {
 	return string(out)
 }
 
-// onwardReplies returns those of the spokes, from the answered question of askOnward.
+// onwardReplies decodes the light peers' replies from the hub's reply to askOnward.
 func onwardReplies(q *pendingRequest) (replies []Reply, err error) {
 	if len(q.replies) == 0 {
 		return nil, q.err

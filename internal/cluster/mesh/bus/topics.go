@@ -7,15 +7,17 @@ import (
 	"slices"
 )
 
-// A Kind says what a subscription names. These are wire numbers.
+// A Kind is the type of a subscription. The values are part of the wire format.
 type Kind byte
 
-// The kinds.
+// These are the kinds of subscription.
 const (
 	Channel Kind = iota
 	Pattern
 	ShardChannel // patterns do not match it
-	Everything   // of a Go program, which counts as no subscriber; a message of this kind stands for lost ones
+	// a Go program's subscription to all messages, not counted as a subscriber; a message of this
+	// kind is a loss notice
+	Everything
 	kinds
 )
 
@@ -34,13 +36,14 @@ func decodeTopic(text string) (t Topic, ok bool) {
 	return Topic{Kind(text[0]), text[1:]}, true
 }
 
-// subscriberCounts has the subscribers of one node.
+// subscriberCounts holds the number of subscribers per topic on one node.
 type subscriberCounts struct {
 	names    [kinds]map[string]int
-	patterns []pattern // immutable; nil after a change
+	patterns []pattern // immutable cache of names[Pattern]; reset to nil after a change
 }
 
-// set keeps the name, so that a subscription takes no more memory than its client is charged.
+// set stores the number of subscribers of a topic. It retains t.Name without copying, so that a
+// subscription uses no more memory than its client is charged for.
 func (c *subscriberCounts) set(t Topic, n int) {
 	if t.Kind == Pattern {
 		c.patterns = nil
@@ -53,7 +56,7 @@ func (c *subscriberCounts) set(t Topic, n int) {
 		return
 	}
 	delete(c.names[t.Kind], t.Name)
-	if len(c.names[t.Kind]) == 0 { // a large map does not shrink otherwise
+	if len(c.names[t.Kind]) == 0 { // Drop the empty map, because a Go map never shrinks.
 		c.names[t.Kind] = nil
 	}
 }
@@ -61,7 +64,8 @@ func (c *subscriberCounts) set(t Topic, n int) {
 // A Matcher reports whether a pattern matches a channel.
 type Matcher func(pattern, channel string) bool
 
-// An audience is a copy of what decides whether a node gets a message. Matching may take long, and so needs no lock.
+// An audience is a snapshot of one node's subscribers that may match a topic. Pattern matching may
+// be slow, and the snapshot lets it run without the lock.
 type audience struct {
 	direct   int
 	patterns []pattern
@@ -96,8 +100,9 @@ func (a audience) size(channel string, matches Matcher) int {
 	return n
 }
 
-// SetSubscribers reports how many subscribers a topic has on this node. It keeps the name. A new subscriber has to
-// await the receipt, since a peer neither sends nor numbers a message that it believes no one wants.
+// SetSubscribers sets the number of subscribers that a topic has on this node, and sends it to the
+// peers. It retains t.Name. Before confirming a new subscription, the caller must await the
+// receipt, because a peer neither sends nor numbers a message for which it knows no subscriber.
 func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,8 +119,10 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	return receipt
 }
 
-// reconcileSubscription follows a new subscriber, an acknowledgement, and the end of a link. A peer that has lost its
-// link before it knew of a subscriber may not have noticed that yet, so no gap in its numbers would show a loss.
+// reconcileSubscription checks whether the peer has learned of the latest new subscriber. It is
+// called after a subscription, an acknowledgement, or the end of a link. A peer that lost its link
+// first may keep publishing without numbering those messages, so no gap would reveal the loss. Such
+// a peer is marked with missedSubscription.
 func (p *peer) reconcileSubscription() {
 	if p.subscription == 0 || p.hasUnacked(Receipt{p.subscription, p.bit}) {
 		return
@@ -136,13 +143,15 @@ func (b *Bus) Receivers(t Topic, matches Matcher) (n int) {
 	return n
 }
 
-// Subscribers counts those that have subscribed to the topic itself.
+// Subscribers returns the number of clients on all linked nodes, including this one, that subscribe
+// to exactly this topic. Patterns are not matched.
 func (b *Bus) Subscribers(t Topic) (n int) {
 	b.eachNode(func(c *subscriberCounts) { n += c.names[t.Kind][t.Name] })
 	return n
 }
 
-// Names returns the sorted names of the topics of a kind that have any.
+// Names returns the sorted names of all topics of a kind that have a subscriber on this node or a
+// linked node.
 func (b *Bus) Names(kind Kind) (names []string) {
 	b.eachNode(func(c *subscriberCounts) { names = slices.AppendSeq(names, maps.Keys(c.names[kind])) })
 	slices.Sort(names)

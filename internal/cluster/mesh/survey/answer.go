@@ -33,7 +33,8 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 		s, err := in.answerSurvey(ctx, cache.NodeID(q.Of))
 		return &response{Survey: s}, err
 	}
-	r := in.mesh.Held(q.Region) // a request creates no region
+	// The remaining kinds refer to a region. Held is used because a request must not create one.
+	r := in.mesh.Held(q.Region)
 	k, knows := r.(Knower)
 	switch {
 	case r == nil:
@@ -47,6 +48,7 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	case q.From < 0 || q.From > q.To || q.To > converge.Buckets || q.Level < 0 || q.Level > maxRequestLevel:
 		return nil, fmt.Errorf("a request for buckets %d to %d of %d by a sketch of level %d", q.From, q.To, converge.Buckets, q.Level)
 	}
+	// Only sum and find are left, and both work on a range of digest buckets.
 	g := converge.Range{From: q.From, To: q.To}
 	switch q.Kind {
 	case kindSum:
@@ -88,8 +90,8 @@ func (in *Inspector) answerFind(r mesh.Region, g converge.Range, q *request) (*r
 	return a, nil
 }
 
-// awaitDelivered returns when everything written here before the call has been applied by all
-// linked peers, or replaced by something newer there, or when ctx ends.
+// awaitDelivered waits until all linked peers have applied everything written on this node before
+// the call, or hold newer values. It returns an error if a link closes or ctx is done first.
 func (in *Inspector) awaitDelivered(ctx context.Context) error {
 	if err := in.awaitLogged(ctx); err != nil {
 		return err
@@ -106,8 +108,8 @@ func (in *Inspector) awaitDelivered(ctx context.Context) error {
 	return in.own.Committed(ctx)
 }
 
-// awaitLogged returns when every change that has a version by now is in the log. A range removal is
-// visible in the region before it is in the log.
+// awaitLogged waits until every change that has already been given a version is in the log. The
+// wait is needed because a range removal is visible in the region before it is logged.
 func (in *Inspector) awaitLogged(ctx context.Context) error {
 	if in.c.Clock == nil {
 		return nil
@@ -136,6 +138,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 		refuse(l, number)
 		return nil
 	}
+	// Each request may scan a whole region, so limit how many run at once per link.
 	pending := in.pending(l)
 	count := pending.Add(1)
 	if count > maxPending {
@@ -143,6 +146,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 		l.Out.Queue(numberedJSONFrame(frameSaw, number, response{Error: "it is busy with other requests"}))
 		return nil
 	}
+	// Answer in a separate goroutine, because the read loop must not block.
 	in.mesh.Go(func(ctx context.Context) {
 		defer pending.Add(-1)
 		a, err := in.answer(ctx, l.Role(), &q)
@@ -163,7 +167,8 @@ func refuse(l *mesh.Link, number uint64) {
 	l.Out.Answer(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
 }
 
-// answerSurvey answers a survey, from this endpoint or from a linked member.
+// answerSurvey returns the survey result of member of. If of is 0 or this endpoint, it runs the
+// probe here; otherwise it forwards the request to that linked member.
 func (in *Inspector) answerSurvey(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
 	if of != 0 && of != in.mesh.ID() {
 		p := in.memberList.Find(of)
@@ -194,7 +199,7 @@ func (in *Inspector) answerSurvey(ctx context.Context, of cache.NodeID) (*cache.
 	return &s, nil
 }
 
-// sanitizeSurvey bounds a peer's survey and makes its texts safe to display.
+// sanitizeSurvey truncates the lists in a peer's survey, and makes its texts safe to display.
 func sanitizeSurvey(s *cache.Surveyed) *cache.Surveyed {
 	s.Interfaces = s.Interfaces[:min(len(s.Interfaces), maxSurveyed)]
 	for i := range s.Interfaces {
@@ -221,7 +226,8 @@ func sanitizeSurvey(s *cache.Surveyed) *cache.Surveyed {
 	return s
 }
 
-// requestSurvey requests the survey of a peer, or of a member linked with it.
+// requestSurvey asks the peer of l for its survey result or, if of is not 0, for the result of that
+// member.
 func (in *Inspector) requestSurvey(ctx context.Context, l *mesh.Link, of cache.NodeID) (*cache.Surveyed, error) {
 	a, err := in.inspect(ctx, l, request{Kind: kindSurvey, Of: word(of)})
 	switch {
@@ -233,7 +239,7 @@ func (in *Inspector) requestSurvey(ctx context.Context, l *mesh.Link, of cache.N
 	return sanitizeSurvey(a.Survey), nil
 }
 
-// Bounds of the faults that a peer reports.
+// These limits bound the number and size of the faults that a peer reports.
 const (
 	maxFaults    = 256
 	maxFaultText = 4 << 10
@@ -248,8 +254,8 @@ func cleanFaults(list []cache.Fault) []cache.Fault {
 	return list
 }
 
-// isLiveOrRemoved selects the elements that are live or removed, and leaves out evicted and expired
-// ones.
+// isLiveOrRemoved returns a filter that accepts live elements and tombstones, and rejects elements
+// that are evicted or have expired by the given time.
 func isLiveOrRemoved(at time.Time) func(e *cache.Element) bool {
 	now := at.UnixMilli()
 	return func(e *cache.Element) bool {

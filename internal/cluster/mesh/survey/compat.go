@@ -4,6 +4,6 @@ package survey
 
 import "strings"
 
-// lacksHistory recognises the answer of 282077b to a request for its history. That release looks up the
-// region of a request before its kind, and refuses the empty name.
+// lacksHistory reports whether err is the response of release 282077b to a history request. That
+// release looks up a request's region before its kind, and rejects the empty region name.
 func lacksHistory(err error) bool { return strings.HasPrefix(err.Error(), "it has no region") }

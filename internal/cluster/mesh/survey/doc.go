@@ -1,16 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package survey inspects the members of a mesh: whether their replicas are equal (Verify), what they
-// hold of a key (Explain), which of them reach each other (Survey), and their history. It changes no data.
+// Package survey inspects the members of a mesh for diagnostic commands. It checks whether their
+// replicas are equal (Verify), what each holds for a key (Explain), and which members can reach
+// each other (Survey), and it fetches their history. It changes no data.
 //
-// # Inspection
+// # Requests
 //
-// The frames are for diagnosis by people: a look asks what a peer holds. A sum is
-// answered with a sketch if it differs. find takes words decoded from a sketch and returns
-// their keys. keys returns what is known of each key. settle is answered once everything
-// written before at the peer is acknowledged by all its linked peers, or with an error after
-// settleTimeout. survey makes the peer send to its group, listen and dial for a moment, or
-// forward the request to the member that it names. At most maxPending requests per link are
-// processed at once; others are refused. history carries a request and a response of package
-// history; a peer that does not know this kind answers with an error, and the link stays up.
+// A request travels in a look frame, and its response in a saw frame. These are the kinds of
+// request:
+//
+//   - sum compares the digest of a range of buckets. If it differs, the response includes a sketch,
+//     from which the differing digest entries (words) can be decoded.
+//   - find returns the keys for words that were decoded from a sketch.
+//   - keys returns what the peer knows about each given key.
+//   - settle is answered once all of the peer's linked peers have acknowledged its earlier writes,
+//     or with an error after settleTimeout.
+//   - survey makes the peer send to its discovery group, listen and dial for a moment. If the
+//     request specifies another member, the peer forwards it.
+//   - history carries a request and a response of package history. A peer that does not know this
+//     kind responds with an error, and the link stays up.
+//
+// At most maxPending requests per link are processed at once; further requests are refused.
 package survey

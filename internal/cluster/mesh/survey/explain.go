@@ -52,6 +52,7 @@ func (in *Inspector) Explain(ctx context.Context, region, key string) []cache.Ho
 			out = append(out, cache.Holding{Member: p.Name(), Known: cache.Known{State: cache.KnownAbsent}})
 		}
 	}
+	// Ask the peers in parallel. Each goroutine fills in its own element of out.
 	var all sync.WaitGroup
 	for i, l := range links {
 		all.Go(func() {

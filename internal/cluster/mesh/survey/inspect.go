@@ -26,16 +26,19 @@ const (
 	frameSaw  mesh.FrameType = 41 // inspection response (JSON)
 )
 
-// Config has what a node answers inspections with. A nil function refuses its requests.
+// Config holds the callbacks that a node uses to answer inspection requests. If Probe or History is
+// nil, the corresponding requests are refused.
 type Config struct {
 	// Probe sends, listens and dials for a while, and returns which members this endpoint
 	// receives from and reaches; see Inspector.Survey.
 	Probe func(ctx context.Context) cache.Surveyed
-	// History answers Inspector.History of a peer that has a role; request and answer are JSON.
+	// History answers a peer's Inspector.History call. asker is the peer's role. The request and
+	// the response are JSON.
 	History func(ctx context.Context, asker role.Role, request []byte) ([]byte, error)
 	// Hosts returns the agreed list of hosts of a region, or nil if it has none. It may be nil.
 	Hosts func(region string) []Host
-	// Committed waits until the changes that do not travel by the mesh's log are on all copies. It may be nil.
+	// Committed waits until the changes that bypass the mesh's log have reached all replicas. It
+	// may be nil.
 	Committed func(ctx context.Context) error
 }
 
@@ -46,7 +49,7 @@ type Host struct {
 	Witness bool
 }
 
-// An Inspector asks the members of a mesh what they hold and reach, and answers them.
+// An Inspector sends inspection requests to the members of a mesh, and answers their requests.
 type Inspector struct {
 	mesh       *mesh.Mesh
 	c          *mesh.Config
@@ -56,7 +59,8 @@ type Inspector struct {
 
 	own      Config
 	requests *mesh.Requests[*response]
-	pending  func(*mesh.Link) *atomic.Int64 // requests of the peer being processed
+	// returns the number of requests from a link's peer that are being processed
+	pending func(*mesh.Link) *atomic.Int64
 }
 
 // New registers inspection with a mesh that is not running yet.
@@ -71,7 +75,7 @@ func New(m *mesh.Mesh, c Config) *Inspector {
 	return in
 }
 
-// A word is 64 bits in JSON, which a number cannot hold.
+// A word is a 64-bit value encoded as a JSON string, because a JSON number cannot hold 64 bits.
 type word = mesh.Word
 
 const (
@@ -83,7 +87,7 @@ const (
 	maxRequestKeys = 512
 	// maxRequestBytes bounds the keys of one frame in either direction; base64 adds a third.
 	maxRequestBytes = 2 << 20
-	// settleTimeout bounds how long a settle waits.
+	// settleTimeout bounds how long a settle request waits for replication.
 	settleTimeout = 5 * time.Second
 	// maxRequestLevel is the level of the largest sketch that a request may ask for: 384 KiB.
 	maxRequestLevel = 14
@@ -91,11 +95,12 @@ const (
 
 // Kinds of inspection requests.
 const (
-	kindSum     = "sum"     // sum of a digest, and a sketch if it differs
-	kindFind    = "find"    // the keys of digest words
-	kindKeys    = "keys"    // what is known of keys
-	kindSettle  = "settle"  // answered once everything written on the peer is replicated
-	kindSurvey  = "survey"  // which members it receives from and reaches; Of forwards the request to another member
+	kindSum    = "sum"    // sum of a digest, and a sketch if it differs
+	kindFind   = "find"   // the keys for words decoded from a sketch
+	kindKeys   = "keys"   // what is known of keys
+	kindSettle = "settle" // answered once everything written on the peer is replicated
+	// which members the peer hears and can dial; Of forwards the request to another member
+	kindSurvey  = "survey"
 	kindHistory = "history" // answered by Config.History
 )
 
@@ -103,9 +108,9 @@ const (
 type request struct {
 	Kind   string   `json:"kind"`
 	Region string   `json:"region,omitempty"`
-	From   int      `json:"from,omitempty"` // buckets
+	From   int      `json:"from,omitempty"` // From and To select a range of digest buckets
 	To     int      `json:"to,omitempty"`
-	Sum    [2]word  `json:"sum,omitzero"` // of the asker's digest there
+	Sum    [2]word  `json:"sum,omitzero"` // the sum of the requester's digest over that range
 	Level  int      `json:"level,omitempty"`
 	Salt   word     `json:"salt,omitzero"`
 	Words  []byte   `json:"words,omitempty"`
@@ -128,10 +133,10 @@ type response struct {
 	History json.RawMessage `json:"history,omitempty"`
 }
 
-// A Knower is a Region that can tell what it knows of a key.
+// A Knower is a Region that can report what it knows about a key.
 type Knower interface {
 	Known(now int64, key string) cache.Known
-	Size() int // elements of any state
+	Size() int // number of elements in any state, including tombstones
 }
 
 var (
@@ -141,7 +146,8 @@ var (
 
 // inspect sends a request to one peer and waits for the response.
 func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*response, error) {
-	if !l.Permits(frameLook) || l.Forbids(in.mesh.Held(q.Region)) { // a request may name keys
+	// The request itself may reveal keys, so the peer's role must permit it.
+	if !l.Permits(frameLook) || l.Forbids(in.mesh.Held(q.Region)) {
 		return nil, fmt.Errorf("it is %v", l.Role())
 	}
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout+time.Second)
@@ -168,7 +174,7 @@ func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*res
 	}
 }
 
-// numberedJSONFrame returns a frame with a number and JSON.
+// numberedJSONFrame returns a frame whose payload is a request number followed by v as JSON.
 func numberedJSONFrame(t mesh.FrameType, number uint64, v any) []byte {
 	p, err := json.Marshal(v)
 	if err != nil { // our own types always marshal

@@ -18,13 +18,14 @@ const maxSurveyed = 4096
 
 var errNoSurvey = errors.New("it takes part in no survey")
 
-// Survey makes every member send, listen and dial at the same time, and returns their results.
-// Members without a link to this node are asked through a peer that has one. It takes as long
-// as Config.Probe plus some round trips; members that have not answered by then are reported
+// Survey makes every member run its network probe (Config.Probe) at the same time, and returns the
+// results. Members without a link to this node are asked through a peer that has one. Survey takes
+// as long as the probe plus a few round trips; members that have not answered by then are reported
 // as unreached.
 func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 	out := cache.Survey{Cluster: in.c.Cluster, Group: in.c.Group, At: in.c.Now().UTC()}
 	out.Members = append(out.Members, cache.Surveyed{Party: cache.Party{Host: in.c.Host, Service: in.c.Service, Endpoint: in.c.Endpoint, PID: in.c.PID}, ID: in.mesh.ID().String(), Receive: in.c.Receive, Asked: "self"})
+	// ask[i] fetches the result for out.Members[i].
 	var ask []func() (*cache.Surveyed, error)
 	ask = append(ask, func() (*cache.Surveyed, error) { return in.answerSurvey(ctx, 0) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true, 0: true}
@@ -34,6 +35,7 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
 		ask = append(ask, func() (*cache.Surveyed, error) { return in.requestSurvey(ctx, l, 0) })
 	}
+	// Members known only from discovery are asked through a relay, if there is one.
 	for _, p := range in.c.Directory.Peers() {
 		if known[p.ID] && p.ID != 0 {
 			continue
@@ -58,6 +60,7 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 			return in.requestSurvey(ctx, relay, p.ID)
 		})
 	}
+	// Run all probes concurrently, so that the members can hear each other.
 	var all sync.WaitGroup
 	for i, f := range ask {
 		all.Go(func() { out.Members[i].Take(f()) })
@@ -70,7 +73,7 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 	return out
 }
 
-// relayTo returns a link to a peer whose row contains a member.
+// relayTo returns a link to a peer that is linked with the given member, or nil.
 func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
 	if of == 0 {
 		return nil
@@ -83,7 +86,7 @@ func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
 	return nil
 }
 
-// unreachableReason returns the reason why a member can't be asked.
+// unreachableReason returns an error that explains why a member cannot be asked.
 func (in *Inspector) unreachableReason(p mesh.Peer) error {
 	reasons := in.dialer.Failures()
 	why := reasons[p.ID.String()]

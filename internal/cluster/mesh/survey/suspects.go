@@ -23,13 +23,15 @@ func (v *verification) addReason(format string, args ...any) {
 	v.Why = append(v.Why, fmt.Sprintf(format, args...))
 }
 
-// memberKnowledge is what one member knows of the suspects, or why it could not be asked.
+// memberKnowledge holds what one member knows about the suspect keys, or why the member could not
+// be asked.
 type memberKnowledge struct {
 	byKey map[string]cache.Known
 	err   error
 }
 
-// checkSuspects asks all members about the suspects, waits, and asks again.
+// checkSuspects finds out which suspect keys really differ. It queries all members, waits for the
+// writes in flight to be replicated, and queries again.
 func (v *verification) checkSuspects(ctx context.Context) {
 	keys := slices.Sorted(maps.Keys(v.suspects))
 	first := v.queryMembers(ctx, keys)
@@ -52,7 +54,7 @@ func (v *verification) checkSuspects(ctx context.Context) {
 	}
 }
 
-// recordFailures records the members that could not be asked, and reports whether there are any.
+// recordFailures records the members that could not be asked, and reports whether there were any.
 func (v *verification) recordFailures(t []memberKnowledge) (some bool) {
 	for i, k := range t {
 		if k.err != nil && v.Members[i].Why == "" {
@@ -63,7 +65,8 @@ func (v *verification) recordFailures(t []memberKnowledge) (some bool) {
 	return some
 }
 
-// queryMembers asks all members what they know of keys: this node first, then the links.
+// queryMembers asks all members what they know about keys. The result holds this node first,
+// followed by the peers in the order of v.links.
 func (v *verification) queryMembers(ctx context.Context, keys []string) []memberKnowledge {
 	out := make([]memberKnowledge, 1+len(v.links))
 	var all sync.WaitGroup
@@ -81,8 +84,8 @@ func (v *verification) queryMembers(ctx context.Context, keys []string) []member
 	return out
 }
 
-// awaitReplication waits until everything that any member wrote before is replicated, and returns the
-// reasons why that could not be confirmed.
+// awaitReplication waits until every member's earlier writes have been replicated. It returns a
+// reason for each member that could not confirm this.
 func (v *verification) awaitReplication(ctx context.Context) (why []string) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout+time.Second)
 	defer cancel()
@@ -101,14 +104,16 @@ func (v *verification) awaitReplication(ctx context.Context) (why []string) {
 	return why
 }
 
-// membersLacking returns the members without the newest element of a key that another member holds.
-// With the answers from before, it returns only members whose state has not changed since.
+// membersLacking returns the indexes of the members that are missing the newest element of a key,
+// which another member holds. now holds the members' current answers. If before holds their earlier
+// answers, only members whose state has not changed in between are returned.
 func membersLacking(key string, now, before []memberKnowledge) (without []int) {
 	top := cache.Stamp{}
 	past := before
 	if past == nil {
 		past = now
 	}
+	// Find the newest version that any member held at the first query.
 	for _, t := range past {
 		if k := t.byKey[key]; k.State != cache.KnownExpired && k.State != cache.KnownForgotten && k.Newest().Compare(top) > 0 {
 			top = k.Newest()
@@ -116,10 +121,12 @@ func membersLacking(key string, now, before []memberKnowledge) (without []int) {
 	}
 	for i, t := range now {
 		k, old := t.byKey[key], past[i].byKey[key]
+		// A collection can differ even though the stamps are equal.
 		if k.Stamp == old.Stamp && k.Checksum == old.Checksum && slices.ContainsFunc(now, func(o memberKnowledge) bool { return contentsDiffer(k, o.byKey[key]) }) {
 			without = append(without, i)
 			continue
 		}
+		// Skip a member that is up to date, or whose state changed between the two queries.
 		if !k.Newest().Before(top) || k.Newest() != old.Newest() || k.State != old.State {
 			continue
 		}
@@ -130,14 +137,14 @@ func membersLacking(key string, now, before []memberKnowledge) (without []int) {
 	return without
 }
 
-// contentsDiffer reports whether two copies of a collection have one stamp and different members.
-// Either may lack a change.
+// contentsDiffer reports whether two replicas of a collection have the same stamp but different
+// contents. Either replica may be missing a change.
 func contentsDiffer(a, b cache.Known) bool {
 	return a.Stamp == b.Stamp && a.Checksum != b.Checksum && a.Checksum != 0 && b.Checksum != 0
 }
 
-// supersedes reports whether a member holds something of a key, at least as new as top, that the
-// other lacks and should have.
+// supersedes reports whether h is a value or removal, at least as new as top, that the member with
+// state lacks should have too.
 func supersedes(h, lacks *cache.Known, top cache.Stamp) bool {
 	switch {
 	case h.Newest().Before(top), h.State == cache.KnownForgotten, h.State == cache.KnownExpired:
@@ -151,8 +158,9 @@ func supersedes(h, lacks *cache.Known, top cache.Stamp) bool {
 	return h.State == cache.KnownLive
 }
 
-// hasEnded reports whether a member holds an element that has expired or was removed. Each member
-// drops an expired element when it next meets it, so its tombstone may come later or have another stamp.
+// hasEnded reports whether an element has expired or was removed. Each member drops an expired
+// element only when it next encounters it, so the tombstones may appear at different times and have
+// different stamps.
 func hasEnded(k *cache.Known) bool {
 	return k.State == cache.KnownExpired || k.State == cache.KnownTombstone
 }

@@ -17,19 +17,20 @@ import (
 )
 
 // Writes continue while replicas are compared, so two digests are hardly ever read at the same
-// instant. Therefore, with T the time of the first step:
+// instant. To tell real differences from changes in flight, Verify takes four steps:
 //
-//  1. Each peer's digest is compared with the local one. Where they differ, sketches yield the
-//     keys, as in a sync. Most of these suspects are only changes on their way.
-//  2. Every member is asked what it holds of the suspects.
-//  3. Every member waits until everything that it wrote before is replicated.
-//  4. Step 2 is repeated. A member lacks an element if its state has not changed since the first
-//     time, is older than the newest that any member held then, and another member still holds
-//     something as new.
+// First, it compares each peer's digest with the local digest. Where they differ, sketches yield
+// the keys, as in a sync. Most of these suspect keys are only changes in flight. Second, it asks
+// every member what it holds for the suspects. Third, every member waits until its earlier writes
+// have been replicated.
 //
-// Everything written before T has arrived by then, so what is still missing is really missing.
-// Tombstones that every member has had may be purged on some members and not yet on others:
-// that is not a difference.
+// Fourth, it asks every member again. A member is missing an element if its state has not changed
+// since the first query, is older than the newest state that any member held then, and another
+// member still holds something that new.
+//
+// By then, everything written before the first step has arrived, so what is still missing is really
+// missing. A tombstone that every member has received may already be purged on some members but not
+// on others, which is not a difference.
 
 const (
 	// maxSuspects bounds the keys that all members are asked about; beyond it the result says
@@ -56,7 +57,7 @@ func (in *Inspector) Verify(ctx context.Context, region string) cache.RegionVerd
 	}
 }
 
-// verification is one comparison.
+// A verification holds the state of one attempt to verify a region.
 type verification struct {
 	cache.RegionVerdict
 	in       *Inspector
@@ -64,7 +65,9 @@ type verification struct {
 	hosts    []Host
 	links    []*mesh.Link
 	suspects map[string]bool
-	again    bool
+	// again is set if there were too many suspects to reach a verdict, so that another attempt is
+	// worthwhile.
+	again bool
 }
 
 func (v *verification) run(ctx context.Context) {
@@ -86,12 +89,14 @@ func (v *verification) run(ctx context.Context) {
 	}
 	v.Members = []cache.VerifyMember{{Name: v.in.mesh.Name(), ID: v.in.mesh.ID().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
 	v.collectMembers()
+	// Compare the digests with all peers in parallel.
 	var all sync.WaitGroup
 	found := make([]digestComparison, len(v.links))
 	for i, l := range v.links {
 		all.Go(func() { found[i] = v.compare(ctx, l) })
 	}
 	all.Wait()
+	// Merge the differing keys into one bounded set of suspects.
 	for i, f := range found {
 		v.Members[1+i].Digest, v.Members[1+i].Elements = f.digest, f.elements
 		if f.err != nil {
@@ -112,7 +117,7 @@ func (v *verification) run(ctx context.Context) {
 	v.setVerdict()
 }
 
-// collectMembers collects the members that hold the region, linked or not.
+// collectMembers lists the members that hold the region, whether or not they are linked.
 func (v *verification) collectMembers() {
 	in := v.in
 	var missing []cache.VerifyMember
@@ -123,6 +128,8 @@ func (v *verification) collectMembers() {
 		known[l.Member().ID()] = true
 		v.Members = append(v.Members, cache.VerifyMember{Name: l.Member().Name(), ID: l.Member().ID().String()})
 	}
+	// An agreed host list is authoritative. Without one, use discovery and the frontier to find
+	// unlinked members.
 	if v.hosts != nil {
 		v.addUnlinkedHosts()
 		return
@@ -145,8 +152,8 @@ func (v *verification) collectMembers() {
 	v.Members = append(v.Members, missing...)
 }
 
-// silentMembers returns the members that discovery has dropped and that are not known to have ended:
-// they may return with their elements.
+// silentMembers returns the members that discovery has dropped but that are not known to have
+// exited. They may return with their elements.
 func (v *verification) silentMembers(known map[cache.NodeID]bool) (out []cache.VerifyMember) {
 	set, _, _, _ := v.in.frontier.Set()
 	for _, s := range set {
@@ -174,7 +181,8 @@ func (v *verification) isWitness(process cache.NodeID) bool {
 	return slices.ContainsFunc(v.hosts, func(h Host) bool { return h.Witness && h.Process == process })
 }
 
-// addUnlinkedHosts adds the listed copies that have no link. No other process can return with elements.
+// addUnlinkedHosts adds the replicas in the agreed host list that have no link. No process outside
+// that list can return with elements.
 func (v *verification) addUnlinkedHosts() {
 	for _, h := range v.hosts {
 		linked := slices.ContainsFunc(v.in.memberList.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
@@ -185,7 +193,7 @@ func (v *verification) addUnlinkedHosts() {
 	}
 }
 
-// digestComparison is the result of the first comparison with a peer.
+// A digestComparison is the result of comparing a region's digest with one peer.
 type digestComparison struct {
 	digest   string
 	elements int
@@ -194,19 +202,21 @@ type digestComparison struct {
 	err      error
 }
 
-// compare finds the keys for which a peer holds something else.
+// compare finds the keys whose elements differ between this node and the peer.
 func (v *verification) compare(ctx context.Context, l *mesh.Link) (c digestComparison) {
 	c.more, c.err = v.compareRange(ctx, l, converge.All, &c)
 	return c
 }
 
-// compareRange compares a range of buckets; more reports that there are too many differences to list.
+// compareRange compares a range of digest buckets with the peer, and adds the differing keys to c.
+// more reports that there were too many differences to list.
 func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converge.Range, c *digestComparison) (more bool, err error) {
 	d := v.r.Digest()
+	// Try larger and larger sketches, until one is large enough to decode the differences.
 	for level := converge.FirstLevel; level != 0 && level <= maxRequestLevel; level = converge.NextLevel(level) {
 		salt := uint64(0)
 		if level > converge.KeptLevel || g != converge.All {
-			salt = uint64(level) // so that words that collide do so only once
+			salt = uint64(level) // a different salt per level keeps the same words from colliding again
 		}
 		ours := d.Sum(g)
 		a, err := v.in.inspect(ctx, l, request{Kind: kindSum, Region: v.Region, From: g.From, To: g.To, Sum: [2]word{word(ours[0]), word(ours[1])}, Level: level, Salt: word(salt)})
@@ -223,6 +233,7 @@ func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converg
 		if len(cells) != converge.CellsOf(level) {
 			return false, fmt.Errorf("%w: a sketch of %d bytes", mesh.ErrProtocol, len(a.Sketch))
 		}
+		// Subtracting the local sketch leaves the words that only one side has.
 		cells.Minus(converge.SketchFor(d, v.r, g, level, salt))
 		theirs, mine, ok := cells.Decode()
 		if !ok {
@@ -231,6 +242,7 @@ func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converg
 		if len(theirs)+len(mine) == 0 && salt == 0 {
 			continue // a change was being applied, or two words collide
 		}
+		// Resolve the local words to keys here, and ask the peer to resolve its words.
 		for _, e := range converge.Find(d, v.r, g, salt, mine, isLiveOrRemoved(v.in.c.Now())) {
 			c.keys = append(c.keys, e.Key)
 		}
@@ -246,6 +258,8 @@ func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converg
 		}
 		return a.More, nil
 	}
+	// Even the largest sketch was too small. Split the whole region into ranges, but do not split a
+	// range again.
 	if g != converge.All {
 		return true, nil
 	}
@@ -262,7 +276,7 @@ func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converg
 	return more, nil
 }
 
-// setVerdict sets the result.
+// setVerdict derives the verdict from the differences and the problems found.
 func (v *verification) setVerdict() {
 	slices.SortFunc(v.Differences, func(a, b cache.Difference) int { return cmp.Compare(a.Raw, b.Raw) })
 	v.Total = len(v.Differences)
