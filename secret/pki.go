@@ -63,8 +63,8 @@ func (p *PKI) Reload() error {
 	if !n.roots.AppendCertsFromPEM(ca) {
 		return fmt.Errorf("%s: there is no certificate in it (PEM) to check peers with", p.ca)
 	}
-	// Verify this node's certificate as a peer would, so that a mistake shows up now rather than on
-	// every link.
+	// Verify this node's certificate against the CA for both roles, so that a mistake shows up here
+	// rather than on every link.
 	for _, role := range [...]x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth} {
 		if err := n.check([]*x509.Certificate{n.cert.Leaf}, role, p.now()); err != nil {
 			return fmt.Errorf("%s: no peer would accept it (hosts dial and are dialled, so it needs clientAuth and serverAuth): %w", p.cert, err)
