@@ -11,7 +11,7 @@ import (
 )
 
 // A Dialer decides when to dial each peer, and remembers the result of each dial. It runs one dial
-// loop per peer (pursue.go), and limits the number of concurrent dials (pace.go).
+// loop per peer (dial_loop.go), and limits the number of concurrent dials (dial_pacing.go).
 type Dialer struct {
 	c          *Config
 	memberList *MemberList

@@ -5,7 +5,7 @@
 // heartbeats and the state of its other links.
 //
 // Other protocols run on the same links: the packages repair, lease, survey, fetch and
-// replication/transport. Each registers its frame types, subscribes to events (protocol.go), keeps
+// replication/transport. Each registers its frame types, subscribes to events (protocol_registry.go), keeps
 // its own state and documents its own frames.
 //
 // Within this package, the [MemberList] holds the members, the [Dialer] decides when to dial them,
@@ -15,10 +15,10 @@
 // # Reading order
 //
 //   - mesh.go defines Mesh and Config, and run.go starts the goroutines.
-//   - dial.go and serve.go open a connection, from the dialling and the accepting side.
-//   - serve_link.go shows the life of a link; receive.go and write.go are its two loops.
-//   - follow.go sends the change log and applies the logs of peers.
-//   - supervise.go decides when regions serve clients and which peers writes wait for.
+//   - dial.go and accept.go open a connection, from the dialling and the accepting side.
+//   - link_lifecycle.go shows the life of a link; link_read.go and link_write.go are its two loops.
+//   - log_stream.go sends the change log and applies the logs of peers.
+//   - supervisor.go decides when regions serve clients and which peers writes wait for.
 //
 // # Terms
 //
@@ -68,10 +68,10 @@
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, advertise, regions, and
 //	             seat (the listener ID, unique among open listeners), local (the sender's address on this connection),
-//	             spoke (the sender is a light peer, see spoke.go), receive (it wants changes), messages (it supports message frames),
+//	             spoke (the sender is a light peer, see member_light_peer.go), receive (it wants changes), messages (it supports message frames),
 //	             persists (it stores regions in files), rotates (see package rotation), dial (sequence number of the dial, 0 from a listener),
 //	             now (its clock, ms), synced (that clock shows a primary's time), age (ms since the process started),
-//	             settings (database map, modes, limits and Acks with their source lines, for comparison; see settings.go), in_force (see modes.go),
+//	             settings (database map, modes, limits and Acks with their source lines, for comparison; see hello_settings.go), in_force (see exact_mode_switch.go),
 //	             silent (from version 9: member ID → time in ms since which the sender has had no link with that member),
 //	             order (the replication state, if the sender may have databases; a database is listed with the mode replicate and the flag ordered)
 //	 2 resume    byte (1: the sender has read the receiver's log before), uint64 number of the last change applied from that log
@@ -86,13 +86,13 @@
 //	 8 gap       uint64 number of the next change; changes before it that the receiver has not read are lost
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (it leaves with changes that the receiver has not acknowledged, which counts as a gap),
 //	             duplicate (another link is kept), ended (from version 8: IDs of members that have exited, 8 bytes each), exits (from version 9: a shutdown, not a rejoin)
-//	21 shares    JSON: regions created since the hello, each with name and mode; the mode exact means that the region's Raft group is in force (modes.go)
+//	21 shares    JSON: regions created since the hello, each with name and mode; the mode exact means that the region's Raft group is in force (exact_mode_switch.go)
 //	36 message   text channel; text message: for subscribed clients of the receiver; only to peers with messages in their hello
 //	37 reckon    (uint64 ID, byte converge.Standing, byte 1 if it receives changes) for each member in the sender's member set, including the sender
 //	38 front     uint64 time up to which all writes of the sender have been sent to the receiver, 0: unchanged; uint64 the sender's F;
 //	             uint64 time up to which everything is replicated to all members that the sender counts
 //	39 replay    uint64 next: the whole log follows; before change next, the receiver applies only removals, and only in invalidated regions
-//	42 exact     part of a message of an exact region, only to peers whose hello names it (exact.go)
+//	42 exact     part of a message of an exact region, only to peers whose hello names it (exact_messages.go)
 //	43 fragment  the next bytes of the ordered lane, which are frames again
 //	44 priority  uint64 log position up to which the sender has read ahead; (text region, record) …: the small changes of session regions up to there
 //	45 priority-ack  uint64 number of the last priority frame applied
@@ -102,7 +102,7 @@
 //	49 stable    uint64 number of the last change that every member serving reads has; all bits set: keep nothing for a relay
 //	50 relay     uint64 id of a lost primary; uvarint n; n texts: the regions of its log, if not sent before; uint64 number of the first; its records
 //	52 log       a frame of package replication/replica
-//	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (lifeline.go)
+//	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (exit_lifeline.go)
 //	70 settings  byte 1 if the receiver may have missed them; entries of package shared; only to peers with order in their hello
 //	71 confirm   uvarint number of a request to store the settings
 //	72 stored    the number of that request; the rest of the payload says what has failed
@@ -160,19 +160,19 @@
 // Since version 8, a link has an ordered lane and an urgent lane. Changes, syncs, leases, the
 // frontier, published messages and all large frames use the ordered lane and keep their relative
 // order. When that lane has more than 128 KiB to send at once, the data is split into fragments,
-// and urgent frames are sent between the fragments (fragment.go). Changes of session regions also
+// and urgent frames are sent between the fragments (lane_fragments.go). Changes of session regions also
 // overtake, in priority frames; a record of length 0 later takes their place in the log stream
-// (priority.go).
+// (lane_priority.go).
 //
 // # Loading, health, handover
 //
 // These frames exist since version 8. A replicated region serves clients once it has been compared
 // with its peers, has been announced as loaded, and the peers have confirmed that their writes wait
-// for it (ready.go). Writes stop waiting for a peer that does not keep up. The peer is notified of
-// this exclusion and blocks its clients (exclude.go), as does a node whose process was paused
-// (pause.go). A node that shuts down announces this, and waits for a loaded peer that is staying
-// (handover.go). One goroutine, the supervisor, makes these decisions and keeps the health report
-// for each peer current (supervise.go).
+// for it (supervisor_loading.go). Writes stop waiting for a peer that does not keep up. The peer is notified of
+// this exclusion and blocks its clients (health_exclusion.go), as does a node whose process was paused
+// (health_pause.go). A node that shuts down announces this, and waits for a loaded peer that is staying
+// (shutdown_handover.go). One goroutine, the supervisor, makes these decisions and keeps the health report
+// for each peer current (supervisor.go).
 //
 // Two hosts that lag only with each other, and keep up with a third host, may both keep serving as
 // if their link were down. It takes about a second to establish this, during which one of the two
@@ -193,7 +193,7 @@
 // a listener (Receive=false) has no recognizable successor.
 //
 // A light host whose regions are all databases is a light peer. It links with all members except
-// other light peers, and is a member only while it has a link (spoke.go).
+// other light peers, and is a member only while it has a link (member_light_peer.go).
 //
 // A live member that was removed by mistake rejoins automatically. It keeps its unreplicated writes
 // and clears its invalidated regions. Invalidations that it made in between are lost.
@@ -203,13 +203,13 @@
 // Package replication/transport is the [Layer] of the mesh, and registers the frames for databases,
 // which exist since version 8. A removal without a version is a log marker, not a change. Changes
 // of databases never travel in priority frames. Once a node has its first view, its databases use a
-// replication log of their own, and the mesh releases them (release.go).
+// replication log of their own, and the mesh releases them (database_release.go).
 //
 // # Detecting that a process has exited
 //
 // In a cluster of two hosts, the replica takes over immediately only if the primary's process has
 // provably exited. A reset or refused connection is no proof, because a firewall can cause both.
-// There are three proofs (ended.go):
+// There are three proofs (exit_proof.go):
 //
 //   - The process said goodbye when it shut down.
 //   - Another process links from the same address and listening socket.
@@ -270,11 +270,11 @@
 // unencrypted goaway that reveals no member.
 //
 // Handshakes are rate-limited per address, and in total for addresses that have never authenticated
-// (handshakes.go). Beyond the limits, the reply is the TLS alert access_denied, sent without any
+// (accept_limits.go). Beyond the limits, the reply is the TLS alert access_denied, sent without any
 // cryptographic work. Without a guard, every client that reaches the port and knows the cluster's
 // name is a member; only the memory and the log lines that one connection can cause are bounded.
 //
-// A peer with the secret may still be a witness or a removed host. roles.go restricts the frames
+// A peer with the secret may still be a witness or a removed host. member_roles.go restricts the frames
 // that are exchanged with those peers.
 //
 // # Compatibility

@@ -121,7 +121,7 @@ type identity struct {
 	// Local is the member's own address of the connection on which this hello is sent. Behind
 	// a load balancer or a floating address it differs from the dialled one.
 	Local     string `json:"local,omitempty"`
-	LightPeer bool   `json:"spoke,omitempty"` // see spoke.go
+	LightPeer bool   `json:"spoke,omitempty"` // see member_light_peer.go
 }
 
 // hello is the first frame of both sides.
@@ -143,7 +143,7 @@ type hello struct {
 	Regions []regionInfo `json:"regions"`
 	// exact regions; also listed in Regions only while their mode is being changed
 	Exact   []string `json:"exact,omitempty"`
-	InForce []string `json:"in_force,omitempty"` // exact regions whose Raft groups are in force (modes.go)
+	InForce []string `json:"in_force,omitempty"` // exact regions whose Raft groups are in force (exact_mode_switch.go)
 	// Siblings lists the other endpoints of the sender's process that use discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8

@@ -133,7 +133,7 @@ type Config struct {
 	PID                     int
 	Advertise               string
 	Receive                 bool
-	LightPeer               bool            // see spoke.go; a light peer has Receive=false, but still has a Listener
+	LightPeer               bool            // see member_light_peer.go; a light peer has Receive=false, but still has a Listener
 	Siblings                []cache.Sibling // the process's other endpoints
 	// compared with the peers' settings; if nil, only region modes are compared
 	Settings *Settings
@@ -172,7 +172,7 @@ type Config struct {
 	Message func(from cache.NodeID, channel, message string)
 	// Exact lists the exact regions. ExactMessage receives their Raft messages, and must not block.
 	Exact []string
-	// returns the exact regions whose Raft groups are in force (modes.go); may be nil
+	// returns the exact regions whose Raft groups are in force (exact_mode_switch.go); may be nil
 	InForce      func() []string
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 

@@ -31,7 +31,7 @@ type Server interface {
 type Config struct {
 	// Deliver is called for each incoming message, in addition to Server.Deliver.
 	Deliver func(t Topic, text string)
-	// Hub returns the node ID of the primary, or 0. It is called only on a light peer (spokes.go).
+	// Hub returns the node ID of the primary, or 0. It is called only on a light peer (light_peers.go).
 	Hub func() cache.NodeID
 	// CanReceive reports whether this node has enough memory for the given number of additional
 	// bytes. It may wait for the garbage collector.

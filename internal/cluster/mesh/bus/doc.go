@@ -7,7 +7,7 @@
 // them. Records for a linked peer are never dropped. The queues stay bounded because callers wait
 // for the acknowledgements before they reply to a client. So a confirmed subscription is in effect
 // on all nodes, and a message is sent only to nodes that want it. A peer that stays silent during
-// such a wait is disconnected (silence.go).
+// such a wait is disconnected (peer_timeout.go).
 //
 // Messages are numbered, so a peer that reconnects quickly resumes where it left off. Where
 // delivery cannot be guaranteed, the bus reports a loss, which means that it tells the [Server]
@@ -15,14 +15,14 @@
 //
 //   - after a longer disconnection, or a gap in the message numbers;
 //   - before a message that may have overtaken an earlier message from the same publisher, sent by
-//     another node (overtaking.go);
+//     another node (message_order.go);
 //   - when a peer that never learned of a subscription reconnects or exits (topics.go).
 //
 // A node skips a large message that it has no memory for, and tells the Server its topic
 // (record.go). While a node restarts, its peers record the topics that its subscribers miss
 // (restart.go). A process that served clients before its first link with a peer catches the peer up
-// when they link (meeting.go). Light hosts that have no link with each other send through the
-// primary (spokes.go).
+// when they link (startup.go). Light hosts that have no link with each other send through the
+// primary (light_peers.go).
 //
 // # Reading order
 //
@@ -30,7 +30,7 @@
 //   - topics.go tracks the subscribers of each node.
 //   - link.go attaches the bus to a mesh, and handles incoming records.
 //   - peer.go shows what happens to a peer's stream when its links open and close.
-//   - questions.go sends requests and collects their replies.
+//   - requests.go sends requests and collects their replies.
 //
 // # Format
 //

@@ -37,7 +37,7 @@ type peer struct {
 	// its messages.
 	stream        string
 	queue         []record // records that the peer has not acknowledged
-	silenceChecks int      // silence checks since the peer's last acknowledgement; see silence.go
+	silenceChecks int      // silence checks since the peer's last acknowledgement; see peer_timeout.go
 	encoder       encoder
 	lastMessage   uint64 // serial of the last message or overtaking notice queued
 	// serial of the unacknowledged record that reports a new subscriber, or 0

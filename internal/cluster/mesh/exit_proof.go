@@ -10,7 +10,7 @@ import (
 
 // A replica may take over immediately if the process of its primary has exited. That requires a
 // proof that no network fault can fake. There are three proofs: a goodbye sent at shutdown, a
-// successor with the same listener ID, and the closing of a lifeline (lifeline.go).
+// successor with the same listener ID, and the closing of a lifeline (exit_lifeline.go).
 
 // viewVersion is the first version with views, lifelines, goaway.Exits and a SharedClock.
 const viewVersion = 9

@@ -19,7 +19,7 @@ type Frame struct {
 	Limit int // largest payload in bytes; 0 means 64 KiB
 	Since int // the first protocol version that has this frame; see Link.Send
 
-	// Needs is the lowest role that a peer must have to send or receive the frame (roles.go).
+	// Needs is the lowest role that a peer must have to send or receive the frame (member_roles.go).
 	Needs role.Role
 	// Refuse is called instead of Receive for a peer with a lower role, which may be waiting for a
 	// reply. If Refuse is nil, the frame is dropped.
@@ -137,7 +137,7 @@ type Events struct {
 	// LinkReleased fires when the link is no longer its member's active link.
 	LinkReleased Event[*Link]
 
-	// ProcessEnded fires with the node ID of a peer whose process has provably exited (ended.go),
+	// ProcessEnded fires with the node ID of a peer whose process has provably exited (exit_proof.go),
 	// if both nodes have a Layer. It may fire before or after the LinkDown of the last link, and
 	// precedes the LinkUp of a successor.
 	ProcessEnded Event[cache.NodeID]

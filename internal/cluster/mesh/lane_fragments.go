@@ -11,7 +11,7 @@ import (
 // A link has two lanes. The ordered lane carries the log, syncs, and everything that must stay in
 // order with them. When it has more than fragmentSize bytes to send at once, its bytes are split
 // into fragment frames. The frames of the urgent lane are sent between the fragments: heartbeats,
-// acknowledgements, requests, Raft messages and the changes of session regions (priority.go).
+// acknowledgements, requests, Raft messages and the changes of session regions (lane_priority.go).
 
 // laneVersion is the first protocol version with fragment and priority frames.
 const laneVersion = 8

@@ -15,7 +15,7 @@ import (
 // A light peer neither writes nor reads changes in the mesh's log, so no member has to track its
 // progress. It is in no frontier, and has none of its own. Other members do not dial it, and losing
 // its link counts as a goodbye. It listens only so that the exit of its process can be proven
-// (lifeline.go).
+// (exit_lifeline.go).
 
 // IsLightPeer reports whether the peer is a light peer.
 func (l *Link) IsLightPeer() bool { return l.peerHello.LightPeer }
