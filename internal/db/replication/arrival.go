@@ -9,10 +9,12 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// All writes wait for the one that holds the gate. So what a request needs of neither data nor state is done when
-// it arrives, in the read loop of its link.
+// Every write waits while another write holds the command lock. So the work that needs neither the
+// data nor the replication state, such as decoding, is done when the request arrives, in the read
+// loop of its link.
 
-// A Decoder returns Request.Decoded for a payload of up to borrow.MaxPooled bytes. It may be called concurrently.
+// A Decoder parses the payload of a request, and returns the value for Request.Decoded. It is used
+// only for payloads of up to borrow.MaxPooled bytes, and may be called concurrently.
 type Decoder func(payload string) any
 
 // Decode sets the decoder of a service.
@@ -20,7 +22,9 @@ func (e *Executor) Decode(s Service, d Decoder) { e.core.queue.decoders[s].Store
 
 func isRequest(message string) bool { return message != "" && message[0] == requestMessage }
 
-// receiveRequest queues the request in a message. It keeps the message, unless that is lent.
+// receiveRequest parses a request message and queues the request. If lent is true, the message is
+// valid only during the call, so the payload is copied. Otherwise the request refers to the
+// message.
 func (e *Executor) receiveRequest(from cache.NodeID, message string, lent bool) error {
 	in := valuecodec.Reader{Rest: message[1:]}
 	r := &Request{executor: e}
@@ -43,7 +47,8 @@ func (e *Executor) receiveRequest(from cache.NodeID, message string, lent bool) 
 	return e.enqueue(from, r)
 }
 
-// decoderOf returns nil for a long payload, which would keep the link from its heartbeats.
+// decoderOf returns the decoder of a service, or nil. It also returns nil for a long payload,
+// because decoding that would keep the read loop from handling heartbeats.
 func (e *Executor) decoderOf(s Service, payload string) *Decoder {
 	if s >= services || len(payload) > borrow.MaxPooled {
 		return nil
@@ -51,6 +56,8 @@ func (e *Executor) decoderOf(s Service, payload string) *Decoder {
 	return e.core.queue.decoders[s].Load()
 }
 
+// enqueue records the origin of a request, and adds the request to the job queue. It does not wake
+// the executor; see Replicator.WorkInLoop.
 func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	e.core.mu.Lock()
 	defer e.core.mu.Unlock()
@@ -60,13 +67,17 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	}
 	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
 	r.originRoom = m.workRoom
-	r.pooled = r.pooled && !r.light // its grants name their keys until they are sent
+	// The grants for a light host refer to keys in the payload until they are sent, so the buffer
+	// must not be reused.
+	r.pooled = r.pooled && !r.light
 	if e.core.state.Busy {
-		e.core.wake() // it is sent back
+		// A long script is running. The reconcile pass returns the request to its origin.
+		e.core.wake()
 	}
 	origin := e.core.roleOf(m)
 	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed {
-		r.epochNumber = 0 // it is sent back
+		// No term has epoch number 0, so the request will be returned to its origin as not run.
+		r.epochNumber = 0
 	}
 	r.forbidden = !r.service.permits(origin)
 	e.core.queue.add(executorJob{request: r})

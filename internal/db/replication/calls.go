@@ -16,41 +16,45 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A Call is a request as its origin sees it. It is in calls.waiting, or else in calls.sent.
+// A Call is a request as its origin sees it. Until it finishes, it is either in Calls.waiting or in
+// Calls.sent.
 type Call struct {
 	service Service
 	payload []byte
-	pooled  bool // payload is of borrow.Take
+	pooled  bool // payload comes from borrow.Take
 	done    func(reply []byte, err error)
 
-	since     time.Time // from when it counts as waiting for a primary
+	since     time.Time // when the wait for a primary began
 	withdrawn bool
-	declines  int       // how often a primary has had no memory for it
-	expires   time.Time // from when on it is not sent, and ends with ErrWithdrawn; may be zero
+	declines  int // how many times a primary had no memory for the request
+	// after this time the call fails with ErrWithdrawn instead of being sent; zero means no limit
+	expires time.Time
 
 	callAttempt
 }
 
-// An callAttempt is one sending of a call.
+// A callAttempt is the state of one transmission of a call. Each retry gets a new id.
 type callAttempt struct {
 	id          uint64
-	to          *member // nil: this member
-	link        Link    // nil if that has ended, or to is nil
+	to          *member // the primary; nil if that is this host
+	link        Link    // nil if the link has closed, or if to is nil
 	epochNumber uint64
-	gaps        uint64 // followed.gaps when it was sent
+	gaps        uint64 // followState.gaps when the request was sent
 	at          time.Time
-	// notBefore is an index in the log of that claim. The attempt has run after it, if at all.
+	// notBefore is an index in the log of the epoch epochNumber. If the request has run at all, it
+	// ran after this index.
 	notBefore uint64
 
-	parked   bool // by this member itself
-	ran      bool // its mark has been applied here
-	answered bool // its reply message has arrived
+	parked   bool // this host is the primary and has parked the request
+	ran      bool // this host has applied the end mark that lists the request
+	answered bool // the request is committed, and waits in Calls.answered
 	hasReply bool
 	reply    string
-	position uint64 // from the reply message: to's log has to be applied up to here
+	position uint64 // the log index that this host must apply before it delivers the reply
 }
 
-// Calls is the origin's side of requests. It sends each until it has run once, and delivers its reply.
+// Calls is the origin's side of requests. It sends each request to the primary, retries until the
+// request has run exactly once, and delivers the reply. core.mu guards its fields.
 type Calls struct {
 	core       *core
 	stalls     *Stalls
@@ -59,46 +63,55 @@ type Calls struct {
 	syncs      *Syncs
 	lead       *Lead
 
-	lastID   uint64
-	waiting  []*Call
-	sent     map[uint64]*Call
-	answered []*Call      // some of sent, which wait for their position
-	logged   []loggedCall // by their index
-	orphans  []*Call      // some of sent: their link has ended, and no barrier is under way for them
-	buffer   []byte
+	lastID uint64
+	// waiting holds the calls that still have to be sent, and sent holds the calls in flight, by
+	// attempt id.
+	waiting []*Call
+	sent    map[uint64]*Call
+	// calls in sent that have a reply, and wait for the log to reach their position
+	answered []*Call
+	logged   []loggedCall // calls whose reply arrived in an end mark, in log order
+	// calls in sent that have lost their link, and that no barrier asks about yet
+	orphans []*Call
+	buffer  []byte
 
-	ended       uint64 // counts attempts
+	ended       uint64 // the number of attempts that have ended
 	confirmedAt time.Time
 
-	readOnly [services]func(payload string) bool // see SetReadOnly; nil: any request may write
+	readOnly [services]func(payload string) bool // see SetReadOnly; nil means that any request of the service may write
 }
 
 var (
-	// ErrWithdrawn ends a call that was withdrawn before it had an effect.
+	// ErrWithdrawn is the result of a call that was withdrawn before it had any effect.
 	ErrWithdrawn = errors.New("the request was withdrawn")
-	// ErrUnsuited ends a call that the primary has declined, as it does with a service that it lacks.
+	// ErrUnsuited is the result of a call that the primary has declined, for example because it has
+	// no handler for the service.
 	ErrUnsuited = errors.New("the primary cannot run this request; give its database the same mode on all hosts")
 
 	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
-	// errLogSkipped comes with the reply of a barrier whose place in the log this member does not wait for.
+	// errLogSkipped accompanies the reply to a barrier if this host did not wait until it had
+	// applied the log up to the barrier; see abandonBarriers.
 	errLogSkipped = errors.New("the copy is being refilled")
 )
 
-// Submit has the primary run a request once, and keeps the payload. The request leaves with the next
-// Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
-// the reply. After an error other than cache.ErrInDoubt the request has had no effect.
+// Submit queues a request for the primary, which will run it at most once. The request is sent by
+// the next Flush, or as soon as there is a primary. Submit retains the payload.
+//
+// done may be called on any goroutine, and must neither block nor modify the reply. After any error
+// other than cache.ErrInDoubt, the request has had no effect.
 func (cs *Calls) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
 	return cs.submit(&Call{service: s, payload: payload, done: done, since: time.Now()})
 }
 
-// Try submits a request for a caller that does not watch its client. The request fails with ErrWithdrawn rather than be sent
-// after maxTryWait, and the caller then waits with Block. A pooled payload is of borrow.Take, and is given up.
+// Try submits a request for a caller that cannot notice when its client disconnects. If the request
+// cannot be sent within maxTryWait, it fails with ErrWithdrawn, and the caller retries with Block.
+// If pooled is true, the payload comes from borrow.Take, and Try takes ownership of it.
 func (cs *Calls) Try(s Service, payload []byte, pooled bool, done func(reply []byte, err error)) {
 	now := time.Now()
 	cs.submit(&Call{service: s, payload: payload, pooled: pooled, done: done, since: now, expires: now.Add(maxTryWait)})
 }
 
-// maxTryWait outlasts a planned handover, and is less than the time after which a client gives up.
+// maxTryWait is longer than a planned handover, and shorter than the timeout of a client.
 const maxTryWait = 100 * time.Millisecond
 
 func (c *Call) isExpired(now time.Time) bool { return !c.expires.IsZero() && now.After(c.expires) }
@@ -116,7 +129,8 @@ func (cs *Calls) submit(c *Call) *Call {
 	return c
 }
 
-// Flush sends the requests that have been submitted, and the changes that commits wait for.
+// Flush sends the submitted requests and, on the primary, the log records that pending commits are
+// waiting for.
 func (cs *Calls) Flush() {
 	cs.lead.flushLog()
 	cs.sendSubmitted()
@@ -131,8 +145,8 @@ func (cs *Calls) sendSubmitted() {
 	}
 }
 
-// Do submits a request and waits for its reply. When ctx ends, it fails with cache.ErrInDoubt unless the
-// request is known not to run.
+// Do submits a request and waits for the reply. If ctx is done first, Do fails with
+// cache.ErrInDoubt, unless the request is known not to run.
 func (cs *Calls) Do(ctx context.Context, s Service, payload []byte) ([]byte, error) {
 	return cs.Block(ctx, ctx, s, payload)
 }
@@ -140,14 +154,18 @@ func (cs *Calls) Do(ctx context.Context, s Service, payload []byte) ([]byte, err
 // Reach waits until a primary has answered an empty request.
 func (cs *Calls) Reach(ctx context.Context) error {
 	err := cs.Barrier(ctx)
-	if errors.Is(err, cache.ErrInDoubt) { // it has answered, or has a successor
+	// An error of this kind also shows that a primary has answered, or has been succeeded by
+	// another.
+	if errors.Is(err, cache.ErrInDoubt) {
 		return ctx.Err()
 	}
 	return err
 }
 
-// Block is Do for a request that may be parked. When wait ends, the request is withdrawn, and the result
-// is ErrWithdrawn unless it has been answered meanwhile.
+// Block submits a request that the primary may park, such as BLPOP, and waits for the reply. When
+// wait is done, Block withdraws the request and returns ErrWithdrawn, unless the request has been
+// answered meanwhile. If ctx is done before the outcome is known, Block fails with
+// cache.ErrInDoubt.
 func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
 	type result struct {
 		reply []byte
@@ -165,6 +183,7 @@ func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]
 	if unsent {
 		return nil, fmt.Errorf("%w: %w", ErrWithdrawn, context.Cause(wait))
 	}
+	// The request is in flight, and only the primary knows whether the withdrawal came in time.
 	select {
 	case r := <-results:
 		return r.reply, r.err
@@ -173,7 +192,8 @@ func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]
 	}
 }
 
-// withdraw keeps a call from being sent again. If it is not under way, done is never called.
+// withdraw prevents a call from being sent again, and asks the primary to drop it if it is in
+// flight. It returns true if the call was still waiting to be sent; done is then never called.
 func (cs *Calls) withdraw(c *Call) (unsent bool) {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
@@ -198,7 +218,8 @@ func (cs *Calls) sendWithdrawal(c *Call) {
 	}
 }
 
-// noteParkedLocally notes that a call waits for an item, which does not count as waiting for a primary.
+// noteParkedLocally records that this host, as the primary, has parked its own call. The time that
+// a call is parked does not count as waiting for a primary.
 func (cs *Calls) noteParkedLocally(id uint64) {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
@@ -207,9 +228,11 @@ func (cs *Calls) noteParkedLocally(id uint64) {
 	}
 }
 
-// retryAfter is the pause before a primary is sent a request again that it has not run.
+// retryAfter is the pause before a request is sent again to the same primary that did not run it.
 const retryAfter = 10 * time.Millisecond
 
+// sendWaiting sends the waiting calls to the active primary, which may be this host. Calls that
+// cannot be sent yet stay in cs.waiting, and so do expired calls, which reconcile fails.
 func (cs *Calls) sendWaiting(now time.Time) {
 	var to *member
 	epochNumber := cs.core.state.EpochNumber
@@ -231,24 +254,32 @@ func (cs *Calls) sendWaiting(now time.Time) {
 	cs.waiting = kept
 }
 
-// maxInlinePayload is the size up to which a request or reply is copied into its message.
+// maxInlinePayload is the largest request or reply that is copied into its message. Larger ones are
+// sent with Link.SendLong.
 const maxInlinePayload = 4 << 20
 
+// send starts a new attempt of a call. single is true if no other call is waiting, so that the
+// message can be written to the socket immediately.
 func (cs *Calls) send(c *Call, a callAttempt, single bool) {
 	cs.lastID++
 	a.id = cs.lastID
-	if a.epochNumber != c.epochNumber { // a blocked pop may outlast many primaries
+	// Restart the timeout for each new primary, because a blocking pop may outlast many of them.
+	if a.epochNumber != c.epochNumber {
 		c.since = a.at
 	}
 	c.callAttempt = a
 	cs.sent[c.id] = c
+	// If this host is the primary, the request goes straight into the job queue.
 	if a.to == nil {
 		r := &Request{Payload: c.payload, executor: cs.core.queue.executor, requestKey: requestKey{id: c.id}, node: cs.core.config.Node, epochNumber: a.epochNumber, service: c.service}
 		cs.core.queue.push(executorJob{request: r})
 		return
 	}
 	c.link, c.gaps = a.to.link, cs.core.followed.gaps
-	defer cs.probes.expect(a.to) // the request need not wait for that system call
+	// Deferred, so that the request does not wait for the system call that sets the alarm.
+	defer cs.probes.expect(a.to)
+	// The request can only run after the position that the primary last announced. An inquiry after
+	// a failover needs that bound; see outcomeLedger.answer.
 	if p := &a.to.received.Position; p.Epoch.First == a.epochNumber && !p.Inexact {
 		c.notBefore = p.Index
 	}
@@ -265,6 +296,8 @@ func (cs *Calls) send(c *Call, a callAttempt, single bool) {
 	}
 }
 
+// handleReply handles a reply message from the primary. It ignores replies to attempts that have
+// ended or lost their link.
 func (cs *Calls) handleReply(from *member, in *valuecodec.Reader, then *callbacks) {
 	c := cs.sent[in.Uvarint64()]
 	s := replyStatus(in.Byte())
@@ -286,6 +319,7 @@ func (cs *Calls) handleReply(from *member, in *valuecodec.Reader, then *callback
 	cs.deliverAnswered(then)
 }
 
+// handleLocalReply handles the reply to a call that ran on this host.
 func (cs *Calls) handleLocalReply(id uint64, s replyStatus, reply []byte) {
 	var then callbacks
 	cs.core.mu.Lock()
@@ -299,13 +333,15 @@ func (cs *Calls) handleLocalReply(id uint64, s replyStatus, reply []byte) {
 	}
 }
 
+// handleRefusal handles a reply whose status is not statusDone.
 func (cs *Calls) handleRefusal(c *Call, s replyStatus, then *callbacks) {
 	switch {
 	case s == statusNotRun:
 		cs.resend(c, then)
 	case s == statusUnsuited:
 		cs.finish(c, nil, ErrUnsuited, then)
-	case c.to != nil && c.service.waitsWithoutTimeout(): // a primary that stops does not know, but the next one does
+	case c.to != nil && c.service.waitsWithoutTimeout():
+		// A primary that is stopping does not know the outcome, but the next primary will.
 		cs.orphan(c)
 		cs.core.wake()
 	default:
@@ -313,14 +349,17 @@ func (cs *Calls) handleRefusal(c *Call, s replyStatus, then *callbacks) {
 	}
 }
 
-// resend follows an attempt that has had no effect.
+// resend queues a call again after an attempt that had no effect. A withdrawn call fails with
+// ErrWithdrawn instead.
 func (cs *Calls) resend(c *Call, then *callbacks) {
 	if c.withdrawn {
 		cs.finish(c, nil, ErrWithdrawn, then)
 		return
 	}
 	cs.endAttempt(c)
-	if now := time.Now(); c.parked || now.Sub(c.at) > cs.core.config.LinkTimeout { // it has waited for an item
+	// The request was parked, for example until a list had an item. That time does not count as
+	// waiting for a primary.
+	if now := time.Now(); c.parked || now.Sub(c.at) > cs.core.config.LinkTimeout {
 		c.since = now
 	}
 	cs.waiting = append(cs.waiting, c)
@@ -337,9 +376,11 @@ func (cs *Calls) endAttempt(c *Call) {
 	cs.ended++
 }
 
-// deliverAnswered delivers each reply once its changes have been applied here.
+// deliverAnswered delivers each reply whose changes have been applied on this host, so that a
+// client can read its own writes.
 func (cs *Calls) deliverAnswered(then *callbacks) {
-	if cs.core.isRemoved() { // no log follows, and the primary waits for this member no longer
+	// A removed host receives no more log, and the primary no longer waits for it.
+	if cs.core.isRemoved() {
 		cs.abandonBarriers(then)
 		cs.deliverAll(then)
 		return
@@ -348,7 +389,8 @@ func (cs *Calls) deliverAnswered(then *callbacks) {
 		if (c.position > 0 || c.service == barrier) && (!cs.core.followed.complete || cs.syncs.deliverableIndex() < c.position) {
 			return false
 		}
-		if c.pooled && c.position > 0 { // the echoes of its values have been applied
+		// The value references to the payload have been resolved, so its buffer can be reused.
+		if c.pooled && c.position > 0 {
 			borrow.Return(c.payload)
 			c.payload = nil
 		}
@@ -357,7 +399,8 @@ func (cs *Calls) deliverAnswered(then *callbacks) {
 	})
 }
 
-// deliverAll delivers the replies whose changes will not come by the log.
+// deliverAll delivers all received replies without waiting for the log. It is used when their
+// changes will not arrive through the log.
 func (cs *Calls) deliverAll(then *callbacks) {
 	for _, c := range cs.answered {
 		cs.finish(c, bytesOf(c.reply), nil, then)
@@ -365,7 +408,8 @@ func (cs *Calls) deliverAll(then *callbacks) {
 	cs.answered = nil
 }
 
-// orphanAll gives up the replies of a member whose link has ended, or that is the primary no longer.
+// orphanAll stops waiting for replies from a member whose link has closed, or that is no longer the
+// primary. A barrier later determines the outcomes of the affected calls.
 func (cs *Calls) orphanAll(m *member) {
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool { return c.to == m })
 	var orphans []*Call
@@ -374,30 +418,37 @@ func (cs *Calls) orphanAll(m *member) {
 			orphans = append(orphans, c)
 		}
 	}
-	slices.SortFunc(orphans, func(a, b *Call) int { return cmp.Compare(a.id, b.id) }) // blocked clients keep their order
+	// Sort by id, so that blocked clients keep their order when they are sent again.
+	slices.SortFunc(orphans, func(a, b *Call) int { return cmp.Compare(a.id, b.id) })
 	for _, c := range orphans {
 		cs.orphan(c)
 	}
 }
 
-// orphan gives up the wait for the reply message of a call.
+// orphan stops waiting for the reply message of a call, and queues the call for an inquiry. A
+// barrier has no effect, so it is simply sent again.
 func (cs *Calls) orphan(c *Call) {
 	c.link = nil
 	if c.service == barrier {
 		cs.resend(c, nil)
 		return
 	}
+	// If this host has seen every end mark since the request was sent, and none listed it, the
+	// request did not run up to the applied index.
 	if !c.ran && c.gaps == cs.core.followed.gaps && c.epochNumber == cs.core.followed.appliedEpoch {
 		c.notBefore = max(c.notBefore, cs.core.followed.applied)
 	}
 	cs.orphans = append(cs.orphans, c)
 }
 
-// removedPause delays the refusal of a call on a removed host, so that no caller repeats it in a tight loop.
+// removedPause delays the failure of a call on a removed host, so that callers do not retry in a
+// tight loop.
 const removedPause = 100 * time.Millisecond
 
 var errRemoved = fmt.Errorf("%w: this host has been removed from its cluster", cache.ErrLoading)
 
+// reconcile asks the primary about orphaned calls, sends and delivers what it can, and fails the
+// calls that have waited too long for a primary.
 func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 	if orphans := cs.orphans; len(orphans) > 0 {
 		cs.orphans = nil
@@ -420,7 +471,8 @@ func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 		return overdue || c.isExpired(now)
 	})
 	for _, c := range cs.sent {
-		if c.withdrawn && len(c.payload) > maxInOrderSize { // the first may have overtaken the request
+		// A withdrawal can overtake a large request and then has no effect, so repeat it.
+		if c.withdrawn && len(c.payload) > maxInOrderSize {
 			cs.sendWithdrawal(c)
 		}
 	}
@@ -430,10 +482,14 @@ func (cs *Calls) addBarrier(inquiry []byte, now time.Time, done func(answer []by
 	cs.waiting = append(cs.waiting, &Call{service: barrier, payload: inquiry, since: now, done: done})
 }
 
-// maxInOrderSize is the size up to which a message is sure to count as small.
+// maxInOrderSize is the payload size up to which a message is certain to stay in order with other
+// small messages; see Link.Send.
 const maxInOrderSize = 64 << 10
 
-// abandonBarriers spares orphans the wait for the files, or for a refill, which brings no marks.
+// abandonBarriers completes the answered barriers with errLogSkipped if this host is not going to
+// receive the end marks that precede them. That is the case while it loads its files, needs or has
+// refused a full sync, is a light host, or has been removed. The orphaned calls then rely on the
+// primary's answer alone, instead of waiting.
 func (cs *Calls) abandonBarriers(then *callbacks) {
 	follows := cs.core.followed.complete || (!cs.core.followed.fullSyncPending && cs.core.state.Refused == "" && cs.core.runsRules())
 	if follows && !cs.core.isRemoved() {
@@ -447,24 +503,28 @@ func (cs *Calls) abandonBarriers(then *callbacks) {
 	})
 }
 
-// resolve decides on calls that have lost their link, when a later barrier has ended. answer is that of
-// the primary's ledger, and may be empty.
+// resolve decides the outcomes of orphaned calls, once the barrier that asked about them has
+// finished. answer comes from the primary's outcome ledger, and may be empty.
 func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	var then callbacks
 	cs.core.mu.Lock()
 	defer cs.core.unlock(&then)
 	in := valuecodec.Reader{Rest: string(answer)}
 	for _, c := range orphans {
+		// Prefer the primary's answer, and fall back on the end marks that this host has applied.
 		known := requestOutcome{fate: requestFate(in.Byte()), reply: in.Text()}
 		if in.Bad != "" || known.fate == fateUnknown {
 			known = cs.outcomeInLog(c, barrierErr)
 		}
 		switch {
-		case cs.sent[c.id] != c: // the Order is closed
+		case cs.sent[c.id] != c: // the Replicator has been closed
 		case !wasAnswered(barrierErr) && c.service.waitsWithoutTimeout() && !cs.core.isRemoved():
+			// No primary has answered. Keep the call for another inquiry.
 			cs.orphans = append(cs.orphans, c)
 			cs.core.wake()
-		case known.fate == fateNotRun: // also if it was answered, but no survivor has its changes
+		case known.fate == fateNotRun:
+			// This includes a call that the old primary answered, but whose changes did not survive
+			// the failover.
 			cs.resend(c, &then)
 		case known.fate == fateAnswered:
 			cs.finish(c, bytesOf(known.reply), nil, &then)
@@ -476,8 +536,9 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	}
 }
 
-// outcomeInLog returns what the marks that this member has applied say of a call. That needs no ledger, which
-// a primary lacks if it has restarted meanwhile.
+// outcomeInLog derives the outcome of a call from the end marks that this host has applied. It
+// works even if the primary has restarted and lost its ledger. The outcome is unknown if the
+// barrier failed, or if marks may have been skipped.
 func (cs *Calls) outcomeInLog(c *Call, barrierErr error) requestOutcome {
 	switch {
 	case barrierErr != nil, c.gaps != cs.core.followed.gaps:
@@ -488,7 +549,8 @@ func (cs *Calls) outcomeInLog(c *Call, barrierErr error) requestOutcome {
 	return requestOutcome{fate: fateNotRun}
 }
 
-// failWaiting ends the calls of clients that have not been sent. Barriers stay, as other calls depend on them.
+// failWaiting fails the unsent calls of clients. It keeps barriers, because other calls depend on
+// them.
 func (cs *Calls) failWaiting(why error, then *callbacks) {
 	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
 		if c.service != barrier {
@@ -508,25 +570,30 @@ func (cs *Calls) failAll(then *callbacks) {
 	cs.waiting, cs.sent, cs.answered, cs.logged, cs.orphans, cs.buffer = nil, nil, nil, nil, nil, nil
 }
 
-// Barrier returns when a write that changes nothing has reached all current copies.
+// Barrier returns when a write that changes nothing has reached all in-sync replicas.
 func (cs *Calls) Barrier(ctx context.Context) error {
 	_, err := cs.Do(ctx, emptyWrites, nil)
 	return err
 }
 
-// choosePrimary finds the member to which calls go. What an earlier one answers no longer counts.
+// choosePrimary sets MemberList.primary, the member to which calls are sent, from the current view.
+// Calls in flight to a previous primary become orphans, and its replies are ignored.
 func (cs *Calls) choosePrimary() {
 	v := cs.core.View()
 	next := cs.memberList.linkedProcess(v.Epoch().Process)
 	if was := cs.memberList.primary; was != next && was != nil && was.link != nil {
 		cs.orphanAll(was)
 	}
-	if v.HasRemoved(cs.core.self) { // the primary still answers, or sends back, what it has been sent
+	// A removed host sends no new calls. The primary still answers or returns the calls that are
+	// already in flight.
+	if v.HasRemoved(cs.core.self) {
 		next = nil
 	}
 	cs.memberList.primary = next
 	if next != nil && next.clock != 0 {
-		cs.core.host.PrimaryClock(next.clock+time.Since(next.clockAt).Milliseconds(), 2*cs.stalls.late) // a stall lasts twice the mean delay
+		// The heartbeat may have waited unread during a stall of this process, and a stall lasts
+		// twice the mean timer delay.
+		cs.core.host.PrimaryClock(next.clock+time.Since(next.clockAt).Milliseconds(), 2*cs.stalls.late)
 		next.clock = 0
 	}
 	if cs.memberList.primaryName() != "" {

@@ -13,38 +13,45 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A Term is a time in which this member acts as the primary.
+// A Term is a period in which this host is the active primary, and accepts writes.
 type Term struct {
 	lead         *Lead
 	epochNumber  uint64
 	epoch        view.EpochID
-	dataDiscards uint64 // core.dataDiscards at its beginning
+	dataDiscards uint64 // core.dataDiscards when the term began
 	ctx          context.Context
 	cancel       context.CancelFunc
 }
 
-// Lasts reports whether the term has not ended. A writer that has entered it may finish in either case.
+// Lasts reports whether the term is still in progress. A writer that has entered the term may
+// finish its write in either case.
 func (t *Term) Lasts() bool { return t.lead.core.term.Load() == t }
 
-// Context ends with the term.
+// Context returns a context that is canceled when the term ends.
 func (t *Term) Context() context.Context { return t.ctx }
 
-// Enter returns the current term, or nil if this member does not act. Until Leave, no linked member
-// runs writes. The caller must not wait for other members or for clients meanwhile.
+// Enter registers a writer, and returns the current term. It returns nil if this host is not the
+// active primary.
+//
+// Until the writer calls Leave, no linked host can take over and run writes. The writer must
+// therefore not wait for other hosts or for clients in between.
 func (e *Executor) Enter() *Term {
 	if e.core.term.Load() == nil {
 		return nil
 	}
 	e.core.writers.Add(1)
-	t := e.core.term.Load() // a resignation that has not seen this writer has ended the term before
+	// Load the term again after registering. A resignation ends the term before it counts the
+	// writers, so either it sees this writer, or this writer sees nil.
+	t := e.core.term.Load()
 	if t == nil {
 		e.Leave()
 	}
 	return t
 }
 
-// Join is Enter for a change that the primary makes by itself. It also succeeds while the last writers of a term
-// finish, since they may need room.
+// Join registers a write that the primary starts itself, such as an eviction. It succeeds even
+// while the term is ending, because the remaining writers may need memory to finish. After a
+// success the caller must call Leave.
 func (e *Executor) Join() (entered bool) {
 	for writers := e.core.writers.Load(); writers > 0; writers = e.core.writers.Load() {
 		joined := e.core.writers.CompareAndSwap(writers, writers+1)
@@ -55,10 +62,11 @@ func (e *Executor) Join() (entered bool) {
 	return e.Enter() != nil
 }
 
-// Writing reports whether this member acts, or still has writers.
+// Writing reports whether this host is the active primary, or still has writers from a term that
+// has ended.
 func (e *Executor) Writing() bool { return e.core.Acts() || e.core.writers.Load() > 0 }
 
-// Leave follows an Enter that has returned a term.
+// Leave unregisters a writer after a successful Enter or Join.
 func (e *Executor) Leave() {
 	last := e.core.writers.Add(-1) == 0
 	if last && e.core.term.Load() == nil {
@@ -66,7 +74,8 @@ func (e *Executor) Leave() {
 	}
 }
 
-// maxNoPrimaryWait bounds the wait of a command for a primary. It outlasts the default of TakeoverAfter.
+// maxNoPrimaryWait limits how long a command waits for a primary. It is longer than the default of
+// Host.TakeoverAfter, so that commands survive a takeover.
 const maxNoPrimaryWait = 40 * time.Second
 
 var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxNoPrimaryWait)
@@ -90,8 +99,8 @@ func (l *Lead) endTerm() {
 
 type enteredKey struct{}
 
-// WithEntered returns the context of a caller that holds the gate and has entered a term whenever it
-// writes to an ordered region, and that commits its writes itself.
+// WithEntered marks a context as belonging to a caller that holds the command lock, has entered a
+// term whenever it writes to a database, and commits its writes itself.
 func WithEntered(ctx context.Context) context.Context {
 	return context.WithValue(ctx, enteredKey{}, true)
 }
@@ -101,27 +110,34 @@ func Entered(ctx context.Context) bool { return ctx.Value(enteredKey{}) != nil }
 
 type relayKey struct{}
 
-// WithRelay returns the context of a caller that waits for this member's copy only until Order.Relays.
+// WithRelay marks a context as belonging to a caller that can relay its command to the primary.
+// Such a caller stops waiting for the local data as soon as Reads.Relays is true.
 func WithRelay(ctx context.Context) context.Context { return context.WithValue(ctx, relayKey{}, true) }
 
 // MayRelay reports whether a context comes from WithRelay.
 func MayRelay(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }
 
-// A pendingCommit is a reply that waits until every member that answers reads has the log up to a position.
-// A command that has changed nothing waits too, since what it has read may not be committed yet.
+// A pendingCommit is a reply that waits until every host that answers reads has the log up to a
+// position. A command that changed nothing waits too, because the data that it read may not be
+// committed yet.
 type pendingCommit struct {
-	number       uint64
-	position     uint64
-	origin       *member // which is not waited for, as it applies the log before it replies; may be nil
-	link         Link    // on which done holds a reply back; may be nil
-	term         *Term
-	since        time.Time
-	noTimeout    bool // it waits for longer than maxNoPrimaryWait
-	afterDiscard bool // the copy had been given up before, so position is not one of the term's log
+	number   uint64
+	position uint64
+	// the replica that sent the request, or nil; the commit does not wait for it, because it
+	// applies the log before it replies
+	origin *member
+	// the link on which done queues the reply, and which must then be flushed; may be nil
+	link      Link
+	term      *Term
+	since     time.Time
+	noTimeout bool // the commit may wait longer than maxNoPrimaryWait
+	// the local data was discarded before the commit was added, so position is not an index in the
+	// term's log
+	afterDiscard bool
 	done         func(error)
 }
 
-// abort ends a commit of an Order that is closed.
+// abort fails a commit because the Replicator is closed.
 func (c pendingCommit) abort() {
 	c.done(errClosedInDoubt)
 	if c.link != nil {
@@ -129,7 +145,8 @@ func (c pendingCommit) abort() {
 	}
 }
 
-// ErrDeposed ends a commit whose writes the next primary may lack. Span.Fate then tells which.
+// ErrDeposed fails a pending commit after another host has become primary. The new primary may or
+// may not have the writes; Span.Fate reports whether they survived.
 var ErrDeposed = fmt.Errorf("%w: another host has become the primary meanwhile", cache.ErrInDoubt)
 
 var (
@@ -137,12 +154,14 @@ var (
 	errClosedInDoubt = fmt.Errorf("%w: %w", cache.ErrInDoubt, cache.ErrClosed)
 )
 
-// Alone reports whether the writes of a term may be answered at once, as they go to no other member and no file.
+// Alone reports whether the writes of the term may be acknowledged immediately, because there are
+// no replicas, light hosts or files to wait for.
 func (t *Term) Alone() bool {
 	return t.lead.reads.alone.Load() && !t.dataDiscarded()
 }
 
-// Err returns an error if another member is known to have acted as the primary since the term began.
+// Err returns ErrDeposed if another host is known to have been the active primary since the term
+// began.
 func (t *Term) Err() error {
 	if t.dataDiscarded() {
 		return ErrDeposed
@@ -150,14 +169,22 @@ func (t *Term) Err() error {
 	return nil
 }
 
+// dataDiscarded reports whether this host has begun to discard its data for a full sync since the
+// term began. The local log then no longer shows whether the term's writes survived; see
+// deposed.go.
 func (t *Term) dataDiscarded() bool { return t.dataDiscards != t.lead.core.dataDiscards.Load() }
 
-// Commit calls done when all that has been written so far may be answered, or with cache.ErrInDoubt.
-// Any goroutine may call done, which must not block. The changes leave with the next Flush.
+// Commit calls done when everything that has been written so far may be acknowledged, or with an
+// error that wraps cache.ErrInDoubt. done may be called on any goroutine, and must not block. The
+// changes are sent by the next Calls.Flush.
 func (t *Term) Commit(done func(error)) { t.commit(false, done) }
 
-// CommitWithoutTimeout is Commit without a limit of time. A Redis client that is disconnected has lost what it has
-// popped, whereas one that waits learns the outcome when the network is whole again.
+// CommitWithoutTimeout calls done when everything that has been written so far may be acknowledged,
+// or when the outcome is known to be in doubt. Unlike Commit, it does not give up after
+// maxNoPrimaryWait.
+//
+// This suits Redis clients. A client that is disconnected loses the item that it has popped,
+// whereas a client that waits learns the outcome when the network recovers.
 func (t *Term) CommitWithoutTimeout(done func(error)) { t.commit(true, done) }
 
 func (t *Term) commit(noTimeout bool, done func(error)) {
@@ -168,10 +195,12 @@ func (t *Term) commit(noTimeout bool, done func(error)) {
 	t.lead.advanceLocked(&then)
 }
 
-// Await is Commit for a caller that can wait.
+// Await sends the log, and blocks until everything that has been written so far may be
+// acknowledged. It fails if the commit fails or times out, or if ctx is done.
 func (t *Term) Await(ctx context.Context) error { return t.await(ctx, false) }
 
-// AwaitWithoutTimeout is CommitWithoutTimeout for such a caller.
+// AwaitWithoutTimeout sends the log, and blocks until the commit has a result or ctx is done. See
+// CommitWithoutTimeout for why it has no timeout of its own.
 func (t *Term) AwaitWithoutTimeout(ctx context.Context) error { return t.await(ctx, true) }
 
 func (t *Term) await(ctx context.Context, noTimeout bool) error {
@@ -199,7 +228,12 @@ func (l *Lead) addCommit(c pendingCommit, then *callbacks) {
 	l.commits = append(l.commits, c)
 }
 
-// A ackProgress is how far the members that are waited for have acknowledged.
+// An ackProgress summarizes the acknowledgements of the replicas that writes wait for. least is the
+// lowest acknowledged index, slowest is the replica that sent it, and second is the lowest index
+// among the other replicas.
+//
+// For example, if replica A has acknowledged index 7 and B has acknowledged 9, a write from A can
+// be committed up to index 9, and any other write up to 7.
 type ackProgress struct {
 	slowest       *member
 	least, second uint64
@@ -212,6 +246,7 @@ func (l *Lead) ackProgress() ackProgress {
 			q.add(f.member, f.acked)
 		}
 	}
+	// The keys that light hosts cache hold commits back like one more replica.
 	q.add(nil, l.grants.directory.Barrier())
 	return q
 }
@@ -224,7 +259,8 @@ func (q *ackProgress) add(m *member, acked uint64) {
 	}
 }
 
-// without returns how far all but one member have acknowledged. That may be nil.
+// without returns the index that all awaited replicas except m have acknowledged. If m is nil, no
+// replica is excepted.
 func (q *ackProgress) without(m *member) uint64 {
 	if m != nil && m == q.slowest {
 		return q.second
@@ -232,11 +268,11 @@ func (q *ackProgress) without(m *member) uint64 {
 	return q.least
 }
 
-// maxUnbatched is the number of waiting commits beyond which the write loops send. More is then about to follow, which
-// they join into fewer packets.
+// maxUnbatched is the number of pending commits above which sending is left to the write loops of
+// the links. More messages are then about to follow, and the loops combine them into fewer packets.
 const maxUnbatched = 4
 
-// linkSet is a small set.
+// A linkSet is a small set of links.
 type linkSet []Link
 
 func (ls linkSet) with(l Link) linkSet {
@@ -246,9 +282,12 @@ func (ls linkSet) with(l Link) linkSet {
 	return append(ls, l)
 }
 
-// advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
-// next one has their changes.
+// advanceLocked advances the commit index, and completes the commits and reads that are ready. The
+// commits of a deposed primary succeed if the new primary has their changes. The caller holds
+// core.mu.
 func (l *Lead) advanceLocked(then *callbacks) {
+	// On the primary, a record is committed when every awaited replica has acknowledged it and the
+	// local files have it. Unacknowledged records must stay in the log.
 	q, leads, durable := l.ackProgress(), l.core.leading.Load(), l.durable()
 	shown := min(l.syncs.flushed, durable.index)
 	l.core.log.Pin(q.least)
@@ -259,9 +298,14 @@ func (l *Lead) advanceLocked(then *callbacks) {
 	l.commits = slices.DeleteFunc(l.commits, func(c pendingCommit) bool {
 		var err error
 		switch inLog := !c.term.dataDiscarded(); {
+		// The normal case: this host is the primary, and the replicas and the files have the
+		// changes.
 		case inLog && leads && c.number <= durable.commit && c.position <= min(q.without(c.origin), durable.index):
+		// This host is no longer the primary, but has kept its log and knows that the changes are
+		// committed.
 		case inLog && !leads && c.position <= l.core.log.Committed():
 		case c.term.settled():
+			// The local log was discarded, so the view decides whether the writes survived.
 			err = c.settledResult()
 		case l.core.reconciled.Sub(c.since) > maxNoPrimaryWait && (!c.noTimeout || l.core.isRemoved()):
 			err = errNoCopies
@@ -274,6 +318,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 		return true
 	})
 	l.reads.advance(then)
+	// Send to every replica that is missing either new records or the new commit index.
 	for _, f := range l.replicas {
 		if f.feed != nil && (f.announced < l.syncs.flushed || f.notified < min(q.without(f.member), shown)) {
 			f.announced = l.syncs.flushed
@@ -287,13 +332,17 @@ func (l *Lead) advanceLocked(then *callbacks) {
 			then.add(link.Flush)
 		}
 	}
+	// After a term has ended, a handover waits until the replicas have all its writes. Start a
+	// reconcile pass as soon as they do.
 	if leads && !l.core.Acts() && len(l.commits) == 0 && q.least >= l.core.log.Index() && !l.drained {
 		l.drained = true
 		l.core.wake()
 	}
 }
 
-// durable returns how far the primary may commit as far as disks are concerned.
+// durable returns how far the disks allow the primary to commit. Normally the changes only have to
+// be written to the files. With Syncs.SyncAlways, or without an in-sync replica, they also have to
+// be synced.
 func (l *Lead) durable() filePlace {
 	if l.syncs.syncsAsSoleCopy() {
 		return l.syncs.done
@@ -305,6 +354,7 @@ func (l *Lead) durable() filePlace {
 	if !l.syncs.lagging {
 		return place
 	}
+	// The local disk is stalled, so accept what a replica has synced instead.
 	for _, f := range l.replicas {
 		if f.awaited() && f.member != nil && f.member.state.Syncs && f.acked >= place.index {
 			place = filePlace{f.acked, l.syncs.writtenCommit}

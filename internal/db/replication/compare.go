@@ -17,33 +17,39 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// Copies are compared by content, one region at a time. The primary puts a mark into the log, at which every current
-// copy takes an image of the region. Each sums its image while the writes go on, and the followers send their sums.
+// The hosts' data is compared one region at a time. The primary appends a mark to the log, and
+// every in-sync host takes a snapshot of the region when it reaches the mark. Each host computes a
+// checksum of its snapshot while writes continue, and the replicas send their checksums to the
+// primary.
 //
-// A follower that differs from the primary is refilled. If most copies agree with each other against the primary,
-// the primary hands over, and is then refilled itself. Of two copies the primary's counts.
+// A replica that differs from the primary gets a full sync. If a majority of the hosts agree with
+// each other but not with the primary, the primary hands over and then gets a full sync itself.
+// With only two hosts, the primary's data wins.
 
 const (
-	// The pause between two comparisons in the background grows with the data, so that they take a constant share of the CPU.
+	// The pause between two background comparisons grows with the number of keys, so that they take
+	// a constant share of the CPU.
 	minComparePause = 10 * time.Minute
 	pausePerKey     = time.Millisecond
-	// maxSumWait bounds the wait for a follower's sum after the primary has its own.
+	// maxSumWait limits how long the primary waits for the replicas' checksums after it has
+	// computed its own.
 	maxSumWait = 5 * time.Minute
 )
 
-// A Sum stands for the content of a region.
+// A Sum is the checksum of a region's content.
 type Sum struct {
 	Keys, Hash uint64
-	Known      bool // false if the copy may rightly differ, as with a tier
+	Known      bool // false if the host's data may legitimately differ, as with a tier
 }
 
-// A Comparison is the result for one region, by the names of hosts.
+// A Comparison is the result of comparing one region. It lists hosts by name.
 type Comparison struct {
-	Equal     []string `json:"equal,omitempty"`     // they have the content that counts
-	Differing []string `json:"differing,omitempty"` // they are being refilled
+	Equal     []string `json:"equal,omitempty"`     // hosts that have the correct content
+	Differing []string `json:"differing,omitempty"` // hosts that get a full sync
 }
 
-// Comparisons has the comparison that is under way, and begins those in the background. core.mu does not guard turn.
+// Comparisons runs the comparisons on the primary, and schedules them in the background. core.mu
+// guards all fields except permit.
 type Comparisons struct {
 	core     *core
 	ticks    *Ticks
@@ -52,19 +58,20 @@ type Comparisons struct {
 	lead     *Lead
 	executor *Executor
 
-	permit chan struct{} // has room for one, which the primary takes for each
+	// a semaphore of size 1, so that the primary runs one comparison at a time
+	permit chan struct{}
 
 	lastID uint64
-	sums   map[cache.NodeID]Sum // of the one with lastID, by process
+	sums   map[cache.NodeID]Sum // the checksums received for comparison lastID, by process
 
-	running bool      // in the background
-	lastAt  time.Time // of the last there
+	running bool      // a background comparison is in progress
+	lastAt  time.Time // when the pause before the next background comparison began
 
-	outvoted string // the region in which most copies differ from this one; "" if none
+	outvoted string // the region in which this host differs from the majority, or ""
 }
 
-// Compare has the primary compare the current copies of a region. The result is empty if there is nothing to compare,
-// and if the primary declines, as it does for a witness.
+// Compare asks the primary to compare a region on all in-sync hosts. The result is empty if there
+// is nothing to compare, or if the primary declines, as it does for a request from a witness.
 func (c *Comparisons) Compare(ctx context.Context, region string) (result Comparison, err error) {
 	reply, err := c.calls.Do(ctx, comparison, []byte(region))
 	if errors.Is(err, ErrUnsuited) {
@@ -84,13 +91,15 @@ func (c *Comparisons) answer(r *Request) {
 	})
 }
 
-// reconcile begins a comparison in the background when that is due.
+// reconcile starts a background comparison when one is due.
 func (c *Comparisons) reconcile(now time.Time) {
 	if c.running || !c.reads.Current() {
 		return
 	}
 	switch {
-	case c.outvoted != "" && c.core.followed.complete: // the next primary is to find it too
+	case c.outvoted != "" && c.core.followed.complete:
+		// This host has handed over because its data differs. Make the new primary detect the
+		// difference too.
 		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
 	case !c.core.Acts() || len(c.lead.replicas) == 0:
@@ -105,7 +114,9 @@ func (c *Comparisons) compareInBackground(regions ...string) {
 	c.running = true
 	c.core.tasks.Go(func() {
 		for _, region := range regions {
-			c.Compare(c.core.runCtx, region) // it reports what it finds, and one that fails is made up for by the next
+			// Compare logs the differences that it finds. If it fails, the next round makes up for
+			// it.
+			c.Compare(c.core.runCtx, region)
 		}
 		c.core.mu.Lock()
 		defer c.core.mu.Unlock()
@@ -113,7 +124,7 @@ func (c *Comparisons) compareInBackground(regions ...string) {
 	})
 }
 
-// compare runs on the primary.
+// compare runs one comparison on the primary, and returns the result.
 func (c *Comparisons) compare(region string) Comparison {
 	c.permit <- struct{}{}
 	defer func() { <-c.permit }()
@@ -121,6 +132,8 @@ func (c *Comparisons) compare(region string) Comparison {
 	if len(asked) == 0 {
 		return Comparison{}
 	}
+	// Log the mark, and send it before computing the local checksum, so that the replicas compute
+	// theirs in parallel.
 	term, sum := c.takeSnapshot(id, region)
 	if term == nil {
 		return Comparison{}
@@ -130,6 +143,7 @@ func (c *Comparisons) compare(region string) Comparison {
 	if !own.Known {
 		return Comparison{}
 	}
+	// Wait until every replica has either answered or stopped following.
 	c.core.awaitView(term.Context(), maxSumWait, func() bool {
 		return !slices.ContainsFunc(asked, func(a comparedReplica) bool {
 			_, answered := c.sums[a.process]
@@ -144,13 +158,15 @@ func (c *Comparisons) compare(region string) Comparison {
 	return c.compareSums(region, own, asked)
 }
 
-// An comparedReplica is a follower as it was when the mark was logged.
+// A comparedReplica identifies a replica and the subscription that it had when the comparison
+// began.
 type comparedReplica struct {
 	process      cache.NodeID
 	subscription uint64
 }
 
-// stillFollows returns nil if the copy has been left out since, or has subscribed anew.
+// stillFollows returns the state of a compared replica, or nil if the replica is no longer in sync
+// or has subscribed again since the comparison began.
 func (c *Comparisons) stillFollows(a comparedReplica) *replicaState {
 	f := c.lead.replicas[a.process]
 	if f == nil || !f.listed || f.feed == nil || f.subscription != a.subscription {
@@ -171,7 +187,9 @@ func (c *Comparisons) begin() (id uint64, asked []comparedReplica) {
 	return c.lastID, asked
 }
 
-// takeSnapshot takes the primary's image. The term is nil if this host does not act, or cannot be compared.
+// takeSnapshot takes the primary's snapshot, and appends the compare mark to the log at the same
+// moment. It returns a function that computes the checksum. The term is nil if this host is not the
+// active primary, or if its data cannot be compared.
 func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum) {
 	c.core.commandLock.Lock()
 	defer c.core.commandLock.Unlock()
@@ -180,7 +198,9 @@ func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum)
 		return nil, nil
 	}
 	defer c.executor.Leave()
-	now := max(c.core.config.Now().UnixMilli(), c.ticks.reached.Load()) // no copy has removed what expires later
+	// The checksums leave out the keys that have expired by this time. No host has removed a key
+	// that expires later.
+	now := max(c.core.config.Now().UnixMilli(), c.ticks.reached.Load())
 	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.core.config.Node))
 	mark = binary.AppendUvarint(binary.AppendUvarint(mark, id), uint64(now))
 	sum := c.core.host.Copy.Snapshot(region, now, func() { c.core.appendMark(string(mark) + region) })
@@ -190,6 +210,8 @@ func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum)
 	return term, sum
 }
 
+// compareSums determines the correct checksum, and starts the repair of every host that differs
+// from it.
 func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplica) (result Comparison) {
 	sums := map[*replicaState]Sum{}
 	votes := map[Sum]int{own: 1}
@@ -200,7 +222,9 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplic
 			votes[sum]++
 		}
 	}
-	right, database := own, strings.TrimPrefix(region, "RespDB") // a Redis user knows the number
+	// The primary's checksum is correct unless a majority agrees on another. Messages use the
+	// database number, which is what a Redis user knows.
+	right, database := own, strings.TrimPrefix(region, "RespDB")
 	for sum, n := range votes {
 		if 2*n > len(sums)+1 {
 			right = sum
@@ -209,6 +233,7 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplic
 	if right == own {
 		result.Equal = []string{c.core.host.Name}
 	} else {
+		// Setting outvoted clears view.Input.Preferred, which leads to the handover.
 		c.core.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "region", database)
 		result.Differing, c.outvoted = []string{c.core.host.Name}, region
 		c.core.wake()
@@ -228,7 +253,9 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplic
 	return result
 }
 
-// Compare takes a follower's image. A mark that an earlier primary has logged has no reader any more.
+// Compare takes a replica's snapshot at a compare mark, and sends the checksum to the primary from
+// a new goroutine. It ignores a mark that an earlier primary logged, since no host waits for that
+// checksum.
 func (t subscriptionTarget) Compare(mark string) {
 	in := valuecodec.Reader{Rest: mark[1:]}
 	primary, id, now := cache.NodeID(in.Uint64()), in.Uvarint64(), int64(in.Uvarint64())

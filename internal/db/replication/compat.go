@@ -11,10 +11,11 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// compatState has the fields of a State by which released builds learn what a peer can do. 173fc03f withholds a
-// feature from a peer that omits its field. This build sends those that it supports, and tells builds apart by State.IsTooOld.
+// compatState holds the fields of a State from which released builds learn what a peer supports.
+// Release 173fc03f does not use a feature with a peer that omits its field. This build sends the
+// fields for the features that it supports, but distinguishes builds only by State.IsTooOld.
 type compatState struct {
-	Views      bool `json:"views,omitempty"` // false only from c582e3b
+	Views      bool `json:"views,omitempty"` // false only from release c582e3b
 	Outcomes   bool `json:"outcomes,omitempty"`
 	Paces      bool `json:"paces,omitempty"`
 	Grants     bool `json:"grants,omitempty"`
@@ -24,51 +25,59 @@ type compatState struct {
 
 var ownCompatState = compatState{Views: true, Outcomes: true, Paces: true, Grants: true, Compares: true, ParksReads: true}
 
-// headroom is Room.Headroom. A host of 173fc03f announces none, and lets a command take a seventh of its room.
+// headroom returns the member's Room.Headroom. Release 173fc03f does not announce it, and lets a
+// command use a seventh of the memory limit.
 func (s *State) headroom() int64 { return cmp.Or(s.Headroom, s.Limit/7) }
 
-// compatTier is part of a Tier. Without Known, a primary of 173fc03f that has a tier refuses the subscription.
+// compatTier holds the compatibility fields of a Tier. A primary of release 173fc03f that has a
+// tier refuses the subscription unless Known is set.
 type compatTier struct {
-	Known     bool `json:"known,omitempty"`
-	Positions bool `json:"positions,omitempty"` // it calls LogPosition as the primary, which 173fc03f does not
+	Known bool `json:"known,omitempty"`
+	// as the primary, the host calls Executor.LogPosition; release 173fc03f does not
+	Positions bool `json:"positions,omitempty"`
 }
 
 var ownCompatTier = compatTier{Known: true, Positions: true}
 
-// PrimaryLogsNoPosition reports whether this member follows a primary of 173fc03f.
+// PrimaryLogsNoPosition reports whether this host follows a primary of release 173fc03f, which does
+// not log the position of the backing tier.
 func (r *MemberList) PrimaryLogsNoPosition() bool {
 	r.core.mu.Lock()
 	defer r.core.mu.Unlock()
 	return r.primary != nil && !r.core.leading.Load() && !r.primary.state.Tier.Positions
 }
 
-// compatSubscribe is part of a subscription. Without Echoes, a primary of 173fc03f sends a follower's values back to it.
+// compatSubscribe holds the compatibility field of a subscribeRequest. Unless it is set, a primary
+// of release 173fc03f sends a replica's own values back in full.
 type compatSubscribe struct {
 	ValueRefs bool `json:"echoes,omitempty"`
 }
 
 var ownCompatSubscribe = compatSubscribe{ValueRefs: true}
 
-// IsTooOld reports whether a hello is from a build before 173fc03f, which takes no part in the order. The protocol
-// number cannot tell, as 7ef80dee has the same. But those builds do not name their host in a hello.
+// IsTooOld reports whether a hello comes from a build before release 173fc03f, which cannot take
+// part in replication. The protocol number does not show this, because release 7ef80dee has the
+// same number. However, the older builds send no host ID in their hello.
 func (s *State) IsTooOld() bool { return s.Host == 0 }
 
-// A host of 7ef80dee gets no vote, lease, log or answer. It may be on the list of hosts, though, and each side would
-// take mere silence for a failure and go on alone. So the two still compare their views, and one side waits:
+// A host that runs release 7ef80dee gets no votes, leases, log records or replies. But it may be in
+// the host list, and if each side heard nothing from the other, both would assume a failure and
+// serve alone. So the two sides still compare their views, and one side waits:
 //
-//   - If this host has the later view, or is a current copy, it keeps sending its view. The old host then knows
-//     whether it is outdated, and takes over from no host that it hears.
-//   - Otherwise this host stays silent, so that the old hosts can go on, and does not take over by itself.
+//   - If this host has the later view, or is in sync, it keeps sending its view. The old host can
+//     then see whether it is outdated, and does not take over from a host that it hears.
+//   - Otherwise this host withholds its view, so that the old hosts can keep serving, and does not
+//     take over automatically.
 
-// An oldHost is what a member of 7ef80dee has last said on its link.
+// An oldHost holds the last heartbeat data from a member that runs release 7ef80dee.
 type oldHost struct {
 	view  *view.View
-	sent  view.Time // 0 before its first heartbeat, and for the members of all other builds
+	sent  view.Time // 0 before the first heartbeat, and for members that run any other build
 	leads bool
 }
 
-// ReceiveFromOld takes a message of a member that is too old, and drops all but the heartbeats of 7ef80dee. It does not
-// keep the message.
+// ReceiveFromOld handles a message from a member that is too old to take part. It drops everything
+// except the heartbeats of release 7ef80dee, and does not retain the message.
 func (o *Replicator) ReceiveFromOld(from cache.NodeID, message string) {
 	if message == "" || message[0] != stateMessage {
 		return
@@ -85,12 +94,14 @@ func (o *Replicator) ReceiveFromOld(from cache.NodeID, message string) {
 		return
 	}
 	m.old = oldHost{view: cmp.Or(h.Rules.View, m.old.view), sent: h.Rules.Sent, leads: h.EpochNumber != 0}
-	m.host, m.witness = h.Rules.ID, h.Rules.Witness // its role still limits what the other protocols tell it
+	// The member's role still limits what the other protocols send to it.
+	m.host, m.witness = h.Rules.ID, h.Rules.Witness
 	o.passRole(m)
 	o.wake()
 }
 
-// reconcileOldHosts precedes each step of the rules.
+// reconcileOldHosts sends heartbeats to the members that run release 7ef80dee, and blocks a
+// takeover while one of them may be serving. It runs before each step of the view state machine.
 func (v *Views) reconcileOldHosts(now time.Time) {
 	for _, m := range v.memberList.members {
 		if m.link == nil || m.old.sent == 0 {
@@ -107,7 +118,8 @@ func (v *Views) reconcileOldHosts(now time.Time) {
 	}
 }
 
-// refusal is the reason for a wait beside a member that is too old, or "". The status of that member shows it too.
+// refusal returns a message if there is no primary and a linked member is too old to take part, and
+// otherwise "". The status of that member shows the same message.
 func (r *MemberList) refusal() string {
 	if r.core.config.Refusal == nil || r.primaryName() != "" {
 		return ""
@@ -115,7 +127,7 @@ func (r *MemberList) refusal() string {
 	return r.core.config.Refusal()
 }
 
-// prevailsOver reports whether the old host is the one that has to wait.
+// prevailsOver reports whether this host may serve, so that the old host has to wait.
 func (v *Views) prevailsOver(old oldHost) bool {
 	own := v.core.View()
 	switch {
@@ -127,15 +139,17 @@ func (v *Views) prevailsOver(old oldHost) bool {
 	return own.IsCurrent(v.core.config.Node) && !old.leads && own.IsRelated(old.view) && old.view.Number <= own.Number
 }
 
-// heartbeatForOld never names this host as the primary, since the receiver would send requests that get no answer.
-// Without the view it only keeps the receiver from ending a silent link.
+// heartbeatForOld returns a heartbeat for a member that runs release 7ef80dee. It never announces
+// this host as the active primary, because the receiver would then send requests that get no reply.
+// Without the view, the heartbeat only keeps the receiver from closing the link as silent.
 func (v *Views) heartbeatForOld(old oldHost, withView bool) []byte {
 	h := heartbeat{State: State{compatState: ownCompatState, InView: v.core.HasViews()}}
 	if withView {
 		position, _ := v.core.log.Position()
-		status := view.Status{Identity: v.identity(v.core.self), View: v.core.View(), Stopping: true} // no one counts on a host that stops
+		// Claim to be stopping, because the receiver does not rely on a stopping host.
+		status := view.Status{Identity: v.identity(v.core.self), View: v.core.View(), Stopping: true}
 		h.Rules = &view.Heartbeat{Status: status, Position: position, Sent: v.now(), Ack: old.sent, Echo: old.sent}
 	}
-	text, _ := json.Marshal(&h) // none of its types can fail
+	text, _ := json.Marshal(&h) // marshaling these types cannot fail
 	return append([]byte{stateMessage}, text...)
 }

@@ -15,143 +15,178 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// Config is the mesh as an Order uses it. All fields but Atomic are required. The functions must not block, and
-// may be called under the locks of the Order.
+// Config holds what a Replicator needs from the mesh. All fields are required unless they say
+// otherwise. The functions must not block, and may be called under the Replicator's locks.
 type Config struct {
 	Node cache.NodeID
 	Name string
 
-	Silence     time.Duration // after which a link with the primary is ended
+	// a link to the primary is closed after this long without a frame; also the length of a lease
+	Silence     time.Duration
 	LinkTimeout time.Duration
 
-	Now func() time.Time // the clock of lifetimes
-	// Atomic is called at the beginning and the end of each group, of this member or another. It may be nil.
+	Now func() time.Time // the clock by which keys expire
+	// Atomic is called at the beginning and the end of each group, whether this host writes it or
+	// applies it from the log. It may be nil.
 	Atomic func(open bool)
 
-	// ViewsBegin is called when this member has its first view.
+	// ViewsBegin is called when this host gets its first view.
 	ViewsBegin func()
-	// Refusal names a linked member that is too old to take part, and the ways to upgrade it, or returns "". It may be nil.
+	// Refusal returns a message about a linked member that is too old to take part, with the ways
+	// to upgrade it, or "". It may be nil.
 	Refusal func() string
 
 	Logger *slog.Logger
 }
 
-// A Peer is the mesh's record of another member, which outlasts links. No method blocks.
+// A Peer is the mesh's record of another member. It outlives individual links. No method blocks.
 type Peer interface {
 	ID() cache.NodeID
 	Node() cache.NodeID
 	Name() string
-	// Ended reports whether its process is known to have ended, or has said goodbye.
+	// Ended reports whether the peer's process is known to have exited, or has announced its
+	// shutdown.
 	Ended() bool
-	// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
+	// Reached returns when a dial to the peer last connected, or the zero time if that connection
+	// did not lead to a link.
 	Reached() time.Time
 }
 
-// A Link is one connection with a peer. No method blocks.
+// A Link is one connection to a peer. No method blocks.
 type Link interface {
-	// Send queues a message, which it does not keep. Small ones stay in order, and are sent before
-	// any later acknowledgement. With now the caller may write it to the socket.
+	// Send queues a message, and does not retain the slice. Small messages stay in order, and are
+	// sent before any later acknowledgement. If now is true, Send may write to the socket on the
+	// caller's goroutine.
 	Send(message []byte, now bool)
-	// Hold is Send for a message that may wait for the next Flush or Wake.
+	// Hold queues a message that may be held back until the next Flush or Wake. It does not retain
+	// the slice.
 	Hold(message []byte)
-	// SendLong queues a message that others may overtake, and keeps both its parts.
+	// SendLong queues a large message, which later messages may overtake. It retains head and body.
 	SendLong(head, body []byte)
 	// Idle reports whether all messages have been written.
 	Idle() bool
-	// Silence returns for how long a read of the connection has been waiting.
+	// Silence returns how long the current read from the connection has been waiting for data.
 	Silence() time.Duration
 	// PacketCounts returns how many packets this end has sent, and how many of them were lost. Both are 0 if unknown.
 	PacketCounts() (sent, lost uint32)
 	NewAlarm(ring func()) Alarm
+	// Abandon closes the link for the given reason.
 	Abandon(why error)
-	// SetRole limits what the peer may ask, and what it is sent.
+	// SetRole limits what the peer may request, and what it is sent.
 	SetRole(role.Role)
 
-	// Addrs returns where the peer may be dialled, and LocalIP the address of this end.
+	// Addrs returns the addresses at which the peer can be dialed.
 	Addrs() []string
+	// LocalIP returns the IP address of this end of the connection.
 	LocalIP() string
-	// Wake has Order.SendLog called.
+	// Wake makes the link's write loop call Lead.SendLog and send the queued messages.
 	Wake()
-	// Flush is Wake for a caller that does not hold core.mu, and may call SendLog and write to the socket itself.
+	// Flush sends the due log records and the queued messages. It may call Lead.SendLog and write
+	// to the socket on the caller's goroutine, so the caller must not hold core.mu.
 	Flush()
-	// Bulk returns a writer of frames of the log. flush may wait for the link, and without all it may keep a few.
+	// Bulk returns the functions that send the frames of a full sync. emit buffers a frame. flush
+	// sends the buffer, and may wait for the link; unless all is true, it may leave a small amount
+	// buffered.
 	Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error)
 }
 
-// An Alarm is a rawsock.Alarm: a timer that wakes no thread unless it fires.
+// An Alarm is a timer that wakes no thread unless it fires. rawsock.Alarm implements it.
 type Alarm interface {
 	Set(after time.Duration)
 	Clear()
 	Close()
 }
 
-// A Host is the node as an Order uses it.
+// A Host holds what a Replicator needs from the node that it runs in: settings, data, files and
+// callbacks.
 type Host struct {
 	Name               string
 	Witness, Ephemeral bool
-	TakeoverAfter      time.Duration // negative: never
+	TakeoverAfter      time.Duration // negative means never
 	TakeoverAtStart    bool          // see view.Config
-	MaxRestartWait     time.Duration // likewise
-	Discovery          time.Duration // likewise
-	AckTimeout         time.Duration // a copy may take that long for every write, and half a lease for some
+	MaxRestartWait     time.Duration // see view.Config
+	Discovery          time.Duration // see view.Config
+	// how long a replica may take to acknowledge writes; occasional writes may take half a lease
+	AckTimeout time.Duration
 
-	Copy    Copy
-	Light   partial.Store  // nil unless the host is light; Copy then stays unused
-	Records *changelog.Log // empty, and for the order alone
-	Files   Files          // nil unless the copy is kept in files
-	Merged  bool           // without a view: the files are from a time with another mode, in which the peers got their changes
+	Copy Copy
+	// the key cache of a light host, which does not use Copy; nil on other hosts
+	Light   partial.Store
+	Records *changelog.Log // storage for the log; must be empty, and used by nothing else
+	Files   Files          // nil unless the data is persisted
+	// before the first view: the files were written in another mode, in which the peers received
+	// their changes
+	Merged bool
 
-	Record []byte                    // what Save has stored last; nil at the first start
+	Record []byte                    // the bytes that Save last stored; nil at the first start
 	Save   func(record []byte) error // nil without a state directory
 
-	// These must not block.
-	HasIP       func(ip string) bool
-	Resolved    func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
-	FilesLag    func() bool     // may be nil
-	MayFound    func() bool
-	MayGrant    func() bool   // every change of the copy passes the log; may be nil
-	Awaits      func() string // why no view may be founded yet, or ""; may be nil
-	Spare       func() int64  // bytes that the log may take beyond its limit; may be nil
-	Room        func() Room
-	PeerRoom    func(least Room) // is given the least values of the other current copies, again and again; may be nil
-	WorkRoom    func() int64     // the memory that one command may take on this host, or 0 without a limit; may be nil
-	LacksRoom   func() bool      // see Order.LacksRoom; may be nil
-	CommonAhead func() int64     // see Order.CommonAhead; may be nil
-	// PrimaryClock is given the time of the primary that this host follows. unread is how long that heartbeat may have
-	// waited here for a processor, which must not pass for a clock that is ahead.
+	// The following functions must not block. HasIP reports whether this machine has an IP address.
+	HasIP func(ip string) bool
+	// returns the IP addresses that the platform lists for all hosts, including this one; may be
+	// nil
+	Resolved func() []string
+	FilesLag func() bool // reports whether the files have failed or fallen behind; may be nil
+	// MayFound reports whether this host may create the first view of a new cluster.
+	MayFound func() bool
+	// reports whether every change to the data goes through the log, so that light hosts may cache
+	// keys; may be nil
+	MayGrant func() bool
+	Awaits   func() string // returns why the first view may not be created yet, or ""; may be nil
+	Spare    func() int64  // returns how many bytes the log may use beyond its limit; may be nil
+	Room     func() Room
+	// is called repeatedly with the smallest limits among the other in-sync hosts; may be nil
+	PeerRoom func(least Room)
+	// returns the memory that one command may use on this host, or 0 for no limit; may be nil
+	WorkRoom    func() int64
+	LacksRoom   func() bool  // see Replicator.LacksRoom; may be nil
+	CommonAhead func() int64 // see Replicator.CommonAhead; may be nil
+	// PrimaryClock receives the time on the primary's clock, in ms since 1970. unread is how long
+	// the heartbeat with that time may have waited here for a CPU. That delay must not be mistaken
+	// for a local clock that is ahead.
 	PrimaryClock func(ms int64, unread time.Duration)
-	Stall        func() time.Duration // only in simulations: for how long the process would not run from now on
-	Leads        func(company bool)   // is called again and again on the primary; may be nil
+	// only in simulations: returns how long the process is going to be stalled
+	Stall func() time.Duration
+	// is called repeatedly on the primary, with true if the view has other hosts; may be nil
+	Leads func(company bool)
 }
 
-// Room is the memory that a host has for its copy.
+// Room describes the memory that a host has for its data.
 type Room struct {
-	Bytes    int64 // as Copy.Size counts; 0 is no limit
-	Headroom int64 // what commands may take beyond Bytes while they run
-	TooSmall bool  // the host has lost a part of it, and is not to count as a copy any more
+	Bytes    int64 // the limit, counted like Copy.Size; 0 means no limit
+	Headroom int64 // what running commands may use beyond Bytes
+	// the limit has dropped below the size of the data, so the host must no longer count as a
+	// replica
+	TooSmall bool
 }
 
-// A SplitBrain describes a history that has given way to another.
+// A SplitBrain describes a history of writes that was discarded in favor of another.
 type SplitBrain = view.SplitBrain
 
-// A Copy is the ordered regions of this host.
+// A Copy is this host's copy of the data: all its databases.
 type Copy interface {
-	// Apply and Restore are those of replica.Target. Apply and Clear are called under the gate.
+	// Apply and Restore store changes from the log and from a full sync; see replica.Target. Apply
+	// and Clear are called under the command lock.
 	Apply(changes []replica.Change) error
 	Restore(kind byte, c *cache.Change) error
 	Clear()
 
-	// Keys and Size must not block. Size is what a follower passes to Fits.
+	// Keys returns the number of keys, and Size the size of the data, which a replica passes to
+	// Fits before a full sync. Neither may block.
 	Keys() int
 	Size() int64
-	// Limit gives the primary the smallest Room of the other current copies, or 0. It must not block.
+	// Limit passes the primary the smallest memory limit among the in-sync replicas, or 0, and the
+	// name of that replica. It must not block.
 	Limit(bytes int64, host string)
+	// Export sends all keys for a full sync.
 	Export(to *replica.FullSync) error
 
-	// Regions returns their names, and must not block.
+	// Regions returns the names of all regions. It must not block.
 	Regions() []string
-	// Snapshot is called under the gate. It fixes the content of a region, and calls also at that moment. sum must then be
-	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
+	// Snapshot captures the content of a region, and calls also at the same moment. It is called
+	// under the command lock. The caller must then call sum exactly once; the checksum leaves out
+	// the keys that have expired by now. sum is nil if this host's data may legitimately differ
+	// from other hosts.
 	Snapshot(region string, now int64, also func()) (sum func() Sum)
 
 	// Prepare, Admit and EffectCost guard this host's memory before a write is applied; see replica.Target.
@@ -161,14 +196,16 @@ type Copy interface {
 	// CheckGrowth fails if the data has grown too far beyond this host's limit. It may wait for the collector.
 	CheckGrowth() error
 
-	// A refill has the steps Fits, SetAside after a fork, Clear, BeginFullSync, Restore and Apply, and Filled.
+	// A replica calls these methods for a full sync, in this order: Fits, SetAside (only after a
+	// split brain, to save the writes that will be discarded), Clear, BeginFullSync, Restore and
+	// Apply, and finally Filled.
 	Fits(size int64) error
 	SetAside(SplitBrain) error
 	BeginFullSync()
 	Filled(context.Context)
 }
 
-// Files is a persist.Store.
+// Files is the on-disk storage of the data. persist.Store implements it.
 type Files interface {
 	Mark(mark []byte)
 	WriteOut()

@@ -20,7 +20,8 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Lead is the primary's side of the log. It feeds the followers, decides for which of them writes wait, and commits.
+// Lead is the primary's side of replication. It streams the log to the replicas, decides which
+// replicas writes wait for, and commits writes.
 type Lead struct {
 	core       *core
 	memberList *MemberList
@@ -30,46 +31,54 @@ type Lead struct {
 	grants     *Grants
 	syncs      *Syncs
 
-	replicas        map[cache.NodeID]*replicaState // by process; nil unless this member leads
-	activeFullSyncs atomic.Int32                   // that are being sent
-	allInSyncAt     time.Time                      // when no host was absent last
+	replicas        map[cache.NodeID]*replicaState // by process; nil unless this host is the primary
+	activeFullSyncs atomic.Int32                   // the number of full syncs that are being sent
+	allInSyncAt     time.Time                      // the last time at which all data hosts of the view were in sync
 	lastCopyDelay   time.Duration                  // see SetLastCopyDelay
 
-	commits    []pendingCommit            // by position; they may outlast the lead
-	lastCommit atomic.Uint64              // the number of the last commit
-	drained    bool                       // the end of the last term's writes has caused a review
-	settling   bool                       // a barrier for a settlement is under way
-	settlement atomic.Pointer[settlement] // the latest, or nil
+	commits    []pendingCommit // in log order; they can remain after this host stops being the primary
+	lastCommit atomic.Uint64   // the number of the most recent commit
+	// the last term's writes are all committed, and a reconcile pass has been requested for that
+	drained    bool
+	settling   bool                       // a barrier for a settlement is in flight; see deposed.go
+	settlement atomic.Pointer[settlement] // the latest settlement, or nil
 }
 
-// A replicaState is another copy as the primary sees it. core.mu guards it.
+// A replicaState is the primary's record of one replica. core.mu guards it.
 type replicaState struct {
-	member           *member // nil while it has no subscription
-	subscription     uint64
-	feed             *replica.Feed // nil during a refill, and while it needs one
-	finishedSyncFeed *replica.Feed // that of a refill, until the follower has all of it
-	fullSyncFeed     *replica.Feed // that of a refill under way
+	member       *member // nil while the replica has no subscription
+	subscription uint64
+	feed         *replica.Feed // streams the log; nil while the replica needs or receives a full sync
+	// the feed of a full sync that has been sent completely; it becomes feed at the next
+	// acknowledgement
+	finishedSyncFeed *replica.Feed
+	fullSyncFeed     *replica.Feed // the feed of the full sync that is being sent
 	endFullSync      context.CancelFunc
-	needsFullSync    bool // it needs one, and has not been offered one yet
+	needsFullSync    bool // a full sync is needed, and has not been offered yet
 
+	// acked is the highest log index that the replica has acknowledged.
 	acked     uint64
-	complete  bool   // it has a whole copy, up to acked
-	notified  uint64 // how far it knows the others to be
-	announced uint64 // the end of the log when its link was last flushed
-	expected  uint64 // the end of the log when probes last began to wait for it
+	complete  bool   // the replica has all data up to acked
+	notified  uint64 // the commit index that the replica was last sent
+	announced uint64 // the end of the log when the replica's link was last flushed
+	expected  uint64 // the end of the log when probes were last armed for the replica
 
-	listed bool   // the view, or a proposal, has it as current
-	joined bool   // writes wait for it, so that it can be listed
-	joinAt uint64 // the end of the log when they began to
+	listed bool // the view or a proposed view lists the replica as in sync
+	joined bool // the replica is not listed yet, but writes already wait for it
+	// the end of the log when joined was set; the replica can be listed once it has acknowledged
+	// this index
+	joinAt uint64
 
-	sample    uint64        // an index that it is to acknowledge in time
-	sampledAt time.Time     // zero if none is under way
-	transfer  time.Duration // the extra time that it gets for the bytes up to sample
-	late      bool          // it has missed a sample, and has acknowledged none in time since
+	sample    uint64        // the index whose acknowledgement is being timed
+	sampledAt time.Time     // when that timing began; zero if none is in progress
+	transfer  time.Duration // extra time that is allowed for the bytes up to sample
+	late      bool          // the replica missed the deadline of a sample, and has not met one since
 }
 
+// awaited reports whether writes wait for the replica's acknowledgement.
 func (f *replicaState) awaited() bool { return f.listed || f.joined }
 
+// begin makes this host the primary of the current view. Writes are accepted only after beginTerm.
 func (l *Lead) begin() {
 	v := l.core.View()
 	if own, _ := l.core.log.Position(); v.Epoch().First == 1 && own != v.Epochs[0].Start {
@@ -85,6 +94,8 @@ func (l *Lead) begin() {
 	l.core.leading.Store(true)
 }
 
+// end drops the primary's state when this host stops being the primary. Pending commits remain
+// until their outcome is known.
 func (l *Lead) end() {
 	l.endTerm()
 	for _, f := range l.replicas {
@@ -109,7 +120,9 @@ func (l *Lead) replicaOf(process cache.NodeID) *replicaState {
 
 var errTooSmall = errors.New("its maxmemory was set below the size of the data")
 
-// setAwaitedReplicas is given the processes that every write must reach.
+// setAwaitedReplicas records which processes every write must reach, as decided by the view state
+// machine. It also offers the full syncs that are due, and passes the smallest memory limit of the
+// listed replicas to the data store.
 func (l *Lead) setAwaitedReplicas(listed []cache.NodeID) {
 	for _, process := range listed {
 		l.replicaOf(process).joined = false
@@ -125,7 +138,9 @@ func (l *Lead) setAwaitedReplicas(listed []cache.NodeID) {
 		case f.member.state.TooSmall && f.feed != nil:
 			l.requireFullSync(f, errTooSmall)
 		case f.needsFullSync && !f.listed && f.member.received.View.Epoch() == l.core.View().Epoch():
-			// No host drops a copy that counts, or one whose position the rules have not seen.
+			// The offer makes the replica discard its data. So it is made only after the replica
+			// has been dropped from the in-sync list, and after the state machine has seen its
+			// position in this epoch.
 			f.needsFullSync = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
 			offer = binary.AppendUvarint(offer, uint64(l.core.host.Copy.Size()))
@@ -138,10 +153,13 @@ func (l *Lead) setAwaitedReplicas(listed []cache.NodeID) {
 	l.reads.alone.Store(len(l.replicas) == 0 && l.core.host.Files == nil && len(l.core.View().Lights) == 0)
 }
 
-// maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
+// maxDelay returns how long a replica may take for one acknowledgement. It is long enough to keep a
+// replica in sync through short pauses, because the cluster tolerates fewer failures without it.
 func (l *Lead) maxDelay() time.Duration { return max(l.core.host.AckTimeout, l.core.config.Silence/2) }
 
-// transferTime keeps a current copy in the view through a long write, unless the writes behind it would fail.
+// transferTime returns the extra time that an in-sync replica gets for the bytes that it has not
+// acknowledged, so that a large write does not get it dropped. The time is capped, because the
+// writes that queue up meanwhile must not time out.
 func (l *Lead) transferTime(f *replicaState) time.Duration {
 	const bytesPerSecond = 16 << 20
 	if !f.listed || f.feed == nil {
@@ -150,10 +168,13 @@ func (l *Lead) transferTime(f *replicaState) time.Duration {
 	return min(time.Duration(l.core.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxNoPrimaryWait/2)
 }
 
-// reconcileReplicas returns view.Input.InSync and Late.
+// reconcileReplicas times the replicas' acknowledgements, and returns the values for
+// view.Input.InSync and view.Input.Late.
 func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 	l.reconcilePaces()
 	for process, f := range l.replicas {
+		// Start a new sample if none is in progress, or if a pause of this process has distorted
+		// it.
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
 		}
@@ -168,14 +189,18 @@ func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 	return inSync, late
 }
 
-// evaluateSample ends a sample. A follower that has taken one in time is waited for from then on.
+// evaluateSample checks whether a replica has acknowledged the sampled index, and whether it is
+// overdue. Once a replica has acknowledged a sample in time, writes start to wait for it, which is
+// the first step to becoming in sync.
 func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	if f.sampledAt.IsZero() {
 		return
 	}
 	waited := now.Sub(f.sampledAt) - f.transfer
 	overdue := waited > l.maxDelay()
-	if m := f.member; m != nil && !m.lateSince.IsZero() { // not even the last copy may delay every write by that much
+	// A replica whose heartbeats stay late gets only Host.AckTimeout. Not even the last replica may
+	// delay every write by maxDelay.
+	if m := f.member; m != nil && !m.lateSince.IsZero() {
 		overdue = overdue || f.late || (waited > l.core.host.AckTimeout && now.Sub(m.lateSince) > l.maxDelay())
 	}
 	f.late = f.late || overdue
@@ -184,6 +209,7 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	if !f.complete || f.acked < f.sample {
 		return
 	}
+	// The sample is complete.
 	f.sampledAt, f.late = time.Time{}, overdue
 	l.noteWait(f, now, waited)
 	if !barred && !f.awaited() && f.member != nil && !f.member.received.Stopping {
@@ -191,20 +217,25 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	}
 }
 
-// A subscribeRequest message asks for the log, as JSON. With ID 0 it ends the subscription.
+// A subscribeRequest asks the primary for the log after a position. It is sent as JSON. ID 0 ends
+// the subscription.
 type subscribeRequest struct {
 	ID       uint64        `json:"id"`
 	Epoch    view.EpochID  `json:"epoch"`
 	Position view.Position `json:"position"`
-	Cleared  bool          `json:"cleared,omitempty"` // it is ready for a refill
+	Cleared  bool          `json:"cleared,omitempty"` // the replica has discarded its data, and is ready for a full sync
 	compatSubscribe
 }
 
+// receiveSubscribe starts a subscription. It resumes the log at the replica's position if possible.
+// Otherwise the replica needs a full sync, which takes two rounds: the primary sends an offer, and
+// the replica discards its data and subscribes again with Cleared set.
 func (l *Lead) receiveSubscribe(m *member, text string) error {
 	var s subscribeRequest
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return errMessage
 	}
+	// Any subscribe message ends the previous subscription.
 	l.endFeed(m)
 	v := l.core.View()
 	if s.ID == 0 || !l.core.leading.Load() || s.Epoch != v.Epoch() || l.core.roleOf(m) < role.Full || m.state.Light {
@@ -213,9 +244,11 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 	f := l.replicaOf(m.process)
 	f.member, f.subscription, f.complete, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
-	fits := f.listed || m.state.Limit == 0 || l.core.host.Copy.Size() <= m.state.Limit // else it refuses the offer
+	// Do not resume a replica that is too small for the data. It gets an offer instead, which it
+	// refuses.
+	fits := f.listed || m.state.Limit == 0 || l.core.host.Copy.Size() <= m.state.Limit
 	if fits && !m.state.TooSmall && v.Contains(s.Position) {
-		f.feed, _ = l.core.log.Resume(s.ID, s.Position) // nil if the log is too short
+		f.feed, _ = l.core.log.Resume(s.ID, s.Position) // nil if the log no longer reaches back that far
 	}
 	switch {
 	case f.feed != nil:
@@ -243,6 +276,7 @@ func (f *replicaState) unsubscribe() {
 	f.fullSyncFeed, f.needsFullSync, f.joined = nil, false, false
 }
 
+// beginFullSync starts a goroutine that sends all keys to a replica.
 func (l *Lead) beginFullSync(f *replicaState) {
 	ctx, cancel := context.WithCancel(l.core.runCtx)
 	f.endFullSync, f.acked = cancel, 0
@@ -263,11 +297,11 @@ func (l *Lead) beginFullSync(f *replicaState) {
 			err = fullSync.Finish()
 		}
 		l.endFullSync(f, id, fullSync, err)
-		flush(true) // it fails only with the subscription
+		flush(true) // fails only if the subscription has ended
 	})
 }
 
-// IsSendingFullSync reports whether a follower is being sent this member's copy.
+// IsSendingFullSync reports whether this host is sending a full sync to a replica.
 func (l *Lead) IsSendingFullSync() bool { return l.activeFullSyncs.Load() > 0 }
 
 func (l *Lead) setFullSyncFeed(f *replicaState, id uint64, feed *replica.Feed) {
@@ -291,6 +325,8 @@ func (l *Lead) endFullSync(f *replicaState, id uint64, fullSync *replica.FullSyn
 	}
 }
 
+// requireFullSync stops streaming the log to a replica, and marks the replica as needing a full
+// sync.
 func (l *Lead) requireFullSync(f *replicaState, why error) {
 	l.core.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
 	f.feed, f.fullSyncFeed = nil, nil
@@ -298,12 +334,16 @@ func (l *Lead) requireFullSync(f *replicaState, why error) {
 	l.core.wake()
 }
 
+// receiveAck handles a replica's acknowledgement, and completes the commits that were waiting for
+// it.
 func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, index, whole := in.Uvarint64(), in.Uvarint64(), in.Byte() == 1
 	f := l.replicas[m.process]
 	if in.Bad != "" || f == nil || f.member != m || f.subscription != id {
 		return
 	}
+	// The first acknowledgement after a full sync shows that the replica has received all of it, so
+	// normal streaming can begin.
 	if f.finishedSyncFeed != nil {
 		f.feed, f.finishedSyncFeed = f.finishedSyncFeed, nil
 		m.link.Wake()
@@ -321,7 +361,8 @@ func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	l.advanceLocked(then)
 }
 
-// SendLog emits what is due for a member. The writer of its link calls it until it emits nothing.
+// SendLog emits the log records and the commit index that are due for a replica. The write loop of
+// the replica's link calls it until it emits nothing.
 func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 	if !l.core.leading.Load() {
 		return
@@ -332,6 +373,8 @@ func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 		l.core.mu.Unlock()
 		return
 	}
+	// Send only records that are in the local files. The commit index for a replica leaves out its
+	// own acknowledgement, because the replica knows what it has applied.
 	q := l.ackProgress()
 	feed, upTo := f.feed, l.syncs.flushed
 	committed := min(q.without(f.member), upTo, l.durable().index)
@@ -350,18 +393,21 @@ func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 	}
 }
 
-// keptForAbsent is how long the whole log is kept for a host that is absent, which spares it a refill.
+// keptForAbsent is how long the log is left untrimmed for an absent host, so that the host can
+// resume without a full sync.
 const keptForAbsent = 24 * time.Hour
 
-// trimLongLog does not wait for the next review, until which a burst of writes would fill the log's share of memory.
+// trimLongLog trims the log as soon as it has grown long. If trimming waited for the next reconcile
+// pass, a burst of writes would fill the log's share of memory.
 func (l *Lead) trimLongLog() {
 	l.core.mu.Lock()
 	defer l.core.mu.Unlock()
 	l.trimLog()
 }
 
-// retainLog lends the log spare memory for the followers that writes do not wait for. The log of a refill
-// stands still while a large key is sent.
+// retainLog lets the log use spare memory for records that have not been sent to every replica yet.
+// This matters for the replicas that writes do not wait for. For example, a full sync sends no log
+// records while it transfers a large key.
 func (l *Lead) retainLog() {
 	if l.core.host.Spare == nil {
 		return
@@ -375,11 +421,14 @@ func (l *Lead) retainLog() {
 	l.core.log.Retain(sent, int(min(l.core.host.Spare(), math.MaxInt/2)))
 }
 
-// HasAbsent reports whether a host of the view may lack a part of the log.
+// HasAbsent reports whether the view has a data host that is not in sync, and so may be missing
+// part of the log.
 func (l *Lead) HasAbsent() bool {
 	return l.core.HasViews() && slices.ContainsFunc(l.core.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
 }
 
+// trimLog releases the records that are committed and that all subscribed replicas have
+// acknowledged, unless an absent host may still need them.
 func (l *Lead) trimLog() {
 	l.retainLog()
 	needed := l.core.log.Committed()

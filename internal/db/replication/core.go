@@ -18,12 +18,13 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// core is what all parts of an Order share: the host, its copy of the log, its role, and the lock. It calls no part.
+// core holds the state that all components of a Replicator share: the host, the log, the current
+// role, and the lock. It never calls a component.
 type core struct {
 	config    Config
 	host      Host
-	wakeup    chan struct{}   // a review is due
-	runCtx    context.Context // of tasks; it ends with Run
+	wakeup    chan struct{}   // requests a reconcile pass
+	runCtx    context.Context // the context of background tasks; canceled when Run returns
 	cancelRun context.CancelFunc
 	tasks     sync.WaitGroup
 
@@ -33,28 +34,36 @@ type core struct {
 	ledger      outcomeLedger
 	watchdog    watchdog.Watchdog
 	queue       jobQueue // the jobs of the executor
-	clock       monotonicClock
+	// clock is the time source of the view state machine and of leases.
+	clock monotonicClock
 
-	view         atomic.Pointer[view.View] // the one in force; never nil again once it is set
-	loading      atomic.Bool               // see Loading
-	removed      atomic.Bool               // the view has removed this host
-	leading      atomic.Bool               // this member is the primary of the view
-	term         atomic.Pointer[Term]      // nil unless this member leads and runs writes
-	dataDiscards atomic.Uint64             // how often the copy has been given up, with the writes under way
-	writers      atomic.Int64              // between Enter and Leave; the role does not move before it is 0
-	transferred  atomic.Uint64
-	minReplicas  atomic.Int64
+	view    atomic.Pointer[view.View] // the current view; never nil again once it is set
+	loading atomic.Bool               // see Loading
+	removed atomic.Bool               // the current view lists this host as removed
+	leading atomic.Bool               // this host is the primary of the view
+	term    atomic.Pointer[Term]      // nil unless this host is the primary and accepts writes
+	// how many times this host has begun to discard its data, including uncommitted writes
+	dataDiscards atomic.Uint64
+	// writers between Executor.Enter and Leave; no other host takes over as primary until this is 0
+	writers     atomic.Int64
+	transferred atomic.Uint64
+	minReplicas atomic.Int64
 
-	mu         sync.Mutex // guards the fields below, and those of the parts, members and calls unless they say otherwise
-	closed     bool
-	followed   followState
-	state      State // what this member announces; each part sets the fields that concern it
-	self       view.HostID
-	changed    chan struct{} // closed at the next review; may be nil
-	reconciled time.Time     // zero while reviews are not periodic
-	resumed    time.Time     // the end of the last pause of this process
+	// guards the fields below, and the fields of the components, members and calls unless they say
+	// otherwise
+	mu       sync.Mutex
+	closed   bool
+	followed followState
+	state    State // what this host announces; each component sets its own fields
+	self     view.HostID
+	changed  chan struct{} // closed by the next reconcile pass; may be nil
+	// the time of the last reconcile pass; zero while passes are infrequent because the host is
+	// alone
+	reconciled time.Time
+	resumed    time.Time // when this process last resumed after a pause
 }
 
+// wake requests a reconcile pass.
 func (c *core) wake() { sleep.Wake(c.wakeup) }
 
 // callbacks are collected under core.mu, and called after it is released.
@@ -70,7 +79,7 @@ func (c *core) unlock(then *callbacks) {
 	}
 }
 
-// update makes a change under core.mu, and has a review follow.
+// update calls change under core.mu, and requests a reconcile pass.
 func (c *core) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +87,8 @@ func (c *core) update(change func()) {
 	c.wake()
 }
 
-// Changed returns a channel that is closed when Current, Relays or View may have changed.
+// Changed returns a channel that is closed by the next reconcile pass, when the results of
+// Reads.Current, Reads.Relays or View may have changed.
 func (c *core) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +98,8 @@ func (c *core) Changed() <-chan struct{} {
 	return c.changed
 }
 
-// awaitView returns when a condition holds, which is tested under core.mu after each review.
+// awaitView waits until holds returns true, for at most limit. It calls holds under core.mu,
+// immediately and after each reconcile pass.
 func (c *core) awaitView(ctx context.Context, limit time.Duration, holds func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -110,10 +121,10 @@ func (c *core) awaitView(ctx context.Context, limit time.Duration, holds func() 
 	}
 }
 
-// View returns the view in force, or nil.
+// View returns the current view, or nil before the first.
 func (c *core) View() *view.View { return c.view.Load() }
 
-// HasViews reports whether this member has a view. It keeps one from then on.
+// HasViews reports whether this host has a view. Once true, it stays true.
 func (c *core) HasViews() bool { return c.View() != nil }
 
 // Self returns the id of this host.
@@ -123,59 +134,67 @@ func (c *core) Self() view.HostID {
 	return c.self
 }
 
-// isRemoved reports whether this member will never have a primary again.
+// isRemoved reports whether this host has been removed from the cluster, and so will never have a
+// primary again.
 func (c *core) isRemoved() bool { return c.removed.Load() }
 
-// IsWitness reports whether this member only votes.
+// IsWitness reports whether this host only votes, and holds no data.
 func (c *core) IsWitness() bool { return c.host.Witness }
 
-// Acts reports whether this member is the primary.
+// Acts reports whether this host is the active primary: it is the primary and accepts writes.
 func (c *core) Acts() bool { return c.term.Load() != nil }
 
-// Follows reports whether only the primary's log may change this member's copy. Before its first view a member
-// loads the regions from peers that have them in another mode.
+// Follows reports whether only the primary's log may change the local data. That is not yet the
+// case before the first view, when a host loads the regions from peers that run them in another
+// mode.
 func (c *core) Follows() bool { return !c.Acts() && c.HasViews() }
 
-// reconnectGrace is how long a member without a link may take to come back.
+// reconnectGrace returns how long a member may take to reconnect after it has lost its link.
 func (c *core) reconnectGrace() time.Duration { return c.config.Silence / 4 }
 
-// maxGoodRoundTrip is the longest round trip of a heartbeat over a good link. It includes the wait for the next.
+// maxGoodRoundTrip returns the longest round trip of a heartbeat on a healthy link. It includes the
+// wait for the peer's next heartbeat, which carries the answer.
 func (c *core) maxGoodRoundTrip() time.Duration {
 	return c.host.AckTimeout + c.config.Silence/beatsPerSilence
 }
 
-// CommandLock returns the lock under which ordered regions are read and written: shared for one change, and
-// exclusively, between Begin and End, for several that belong together.
+// CommandLock returns the lock under which databases are read and written. It is held shared for a
+// single change. It is held exclusively, around Executor.Begin and Executor.End, for changes that
+// must be applied atomically.
 func (c *core) CommandLock() *cmdlock.Lock { return &c.commandLock }
 
 // Index returns the index of the last record of the log.
 func (c *core) Index() uint64 { return c.log.Index() }
 
-// logEnd returns the position that the writes so far wait for.
+// logEnd returns the index of the last record outside an open group. A commit of the writes so far
+// waits for this index.
 func (c *core) logEnd() uint64 {
 	p, _ := c.log.Position()
 	return p.Index
 }
 
-// appendMark appends a mark: a removal without a version, which changes no region.
+// appendMark appends a mark to the log. A mark is encoded as a removal without a version, and
+// changes no region.
 func (c *core) appendMark(mark string) {
 	change := cache.Change{Op: cache.Remove}
 	change.Element.Value.Bytes = mark
 	c.log.Append(&change, "")
 }
 
-// WriteBacklog follows Run. It writes the end of the log, by which a host that is absent can resume after the
-// restart of this one.
+// WriteBacklog writes the most recent log records, and is called after Run has returned. With these
+// records, an absent host can resume without a full sync after this host has restarted.
 func (c *core) WriteBacklog(to io.Writer) error { return c.log.WriteBacklog(to) }
 
-// Transferred returns a number that changes while a refill gets on.
+// Transferred returns a counter that increases while a full sync makes progress.
 func (c *core) Transferred() uint64 { return c.transferred.Load() }
 
-// LacksRoom reports whether this follower's memory is too small for its copy. The primary does not evict for
-// that, so the follower's own clients may add nothing.
+// LacksRoom reports whether this replica has too little memory for its data. The primary does not
+// evict keys for that reason, so the replica must refuse writes from its own clients that would add
+// data.
 func (c *core) LacksRoom() bool { return c.host.LacksRoom != nil && c.host.LacksRoom() }
 
-// CommonAhead returns by how many ms the shared clock is ahead of the time of day that all hosts use alike.
+// CommonAhead returns by how many milliseconds the cluster's shared clock is ahead of the time of
+// day that all hosts use for times that clients compare, such as stream IDs.
 func (c *core) CommonAhead() int64 {
 	if c.host.CommonAhead == nil {
 		return 0
@@ -183,7 +202,7 @@ func (c *core) CommonAhead() int64 {
 	return c.host.CommonAhead()
 }
 
-// Replicas returns the number of current copies beside the primary.
+// Replicas returns the number of in-sync replicas, not counting the primary.
 func (c *core) Replicas() (n int) {
 	v := c.View()
 	if v == nil {
@@ -195,27 +214,30 @@ func (c *core) Replicas() (n int) {
 	return n - 1
 }
 
-// With a minimum of replicas a write is checked twice: before it runs, and after its commit, which may have gone
-// on without a copy.
+// With min-replicas-to-write, a write is checked twice: before it runs, and again after its commit,
+// because a replica may have been dropped while the commit was waiting.
 
-// ErrNoReplicas refuses a write, which has had no effect.
+// ErrNoReplicas rejects a write because there are too few in-sync replicas. The write has had no
+// effect.
 var ErrNoReplicas = fmt.Errorf("%w: fewer hosts are current than min-replicas-to-write demands", cache.ErrNoMajority)
 
 var errReplicasLost = fmt.Errorf("%w: fewer hosts have it than min-replicas-to-write demands", cache.ErrInDoubt)
 
-// SetMinReplicas sets the least number of Replicas for the writes that begin or run on this member.
+// SetMinReplicas sets how many in-sync replicas are required for the writes that originate or run
+// on this host.
 func (c *core) SetMinReplicas(n int) { c.minReplicas.Store(int64(n)) }
 
-// MinReplicas returns the least number of Replicas that a write needs.
+// MinReplicas returns how many in-sync replicas a write requires.
 func (c *core) MinReplicas() int { return int(c.minReplicas.Load()) }
 
-// LacksReplicas reports whether a write is to be refused.
+// LacksReplicas reports whether writes must be rejected because there are too few in-sync replicas.
 func (c *core) LacksReplicas() bool {
 	least := c.MinReplicas()
 	return least > 0 && c.Replicas() < least
 }
 
-// ConfirmReplicas follows the commit of a write. After an error it must not be answered.
+// ConfirmReplicas checks the number of in-sync replicas again after a write has been committed. If
+// it returns an error, the write must not be acknowledged.
 func (c *core) ConfirmReplicas() error {
 	if c.LacksReplicas() {
 		return errReplicasLost

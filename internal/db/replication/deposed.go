@@ -11,27 +11,35 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A deposed primary whose log has gone further than its successor's is refilled, so the log does not commit its
-// writes under way. The view says up to where the successor has continued that log. That is final once the
-// successor has answered a barrier, as all current copies then have its log and no other.
+// A deposed primary may have log records that the new primary never received. It then discards its
+// data for a full sync, so its pending commits cannot complete through the log. Instead, the view
+// shows up to which index the new primary continued the old log.
+//
+// For example, if the old log ends at index 12 and the new epoch starts at 10, the writes up to 10
+// survived, and 11 and 12 did not. That result is final once the new primary has answered a
+// barrier, because all in-sync hosts then have the new primary's log.
 
-// A settlement is the view in force when such a barrier was answered.
+// A settlement holds the view at the time when a new primary answered a barrier. It decides the
+// commits of all terms whose data had been discarded before the barrier was sent.
 type settlement struct {
 	view         *view.View
 	dataDiscards uint64 // core.dataDiscards when the barrier was sent
 }
 
-// errUndone ends a commit whose last record the history lacks. Earlier writes of the same commit may count.
+// errUndone fails a commit whose last record did not survive the failover. Earlier writes of the
+// same commit may have survived.
 var errUndone = fmt.Errorf("%w, without the end of this host's log", ErrDeposed)
 
-// A Span is the part of a term's log that has the changes of a command, if it has made any.
+// A Span is the range of a term's log that contains the changes of one command, if the command made
+// any.
 type Span struct {
 	Term     *Term
-	From, To uint64 // Order.Index before and after the command
+	From, To uint64 // Replicator.Index before and after the command
 }
 
-// Fate follows a commit that has failed with ErrDeposed. It reports whether the history has all of the span, or
-// none of it. If both are false, that is not known.
+// Fate reports what became of the span's changes after their commit failed with ErrDeposed. kept
+// means that all of them survived, and undone that none did. If both are false, the outcome is
+// unknown.
 func (s Span) Fate() (kept, undone bool) {
 	if s.Term == nil || !s.Term.settled() {
 		return false, false
@@ -41,6 +49,7 @@ func (s Span) Fate() (kept, undone bool) {
 	return kept, exact && !kept && s.From >= end
 }
 
+// settled reports whether the latest settlement decides the commits of this term.
 func (t *Term) settled() bool {
 	s := t.lead.settlement.Load()
 	return s != nil && s.dataDiscards > t.dataDiscards
@@ -72,12 +81,12 @@ func (l *Lead) settle(doubts uint64, barrierErr error) {
 	}
 }
 
-// wasAnswered reports whether a barrier with that result has been committed by a primary.
+// wasAnswered reports whether a barrier that finished with barrierErr was committed by a primary.
 func wasAnswered(barrierErr error) bool {
 	return barrierErr == nil || errors.Is(barrierErr, errLogSkipped)
 }
 
-// reconcileSettlement sends a barrier if a commit waits for one.
+// reconcileSettlement sends a barrier if a pending commit needs a settlement.
 func (o *Replicator) reconcileSettlement(now time.Time) {
 	needed := slices.ContainsFunc(o.Lead.commits, func(c pendingCommit) bool { return c.term.dataDiscarded() })
 	if !needed || o.Lead.settling {

@@ -1,152 +1,225 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package replication gives the writes of ordered regions one history. One member, the primary, runs them
-// all; the others forward theirs to it, and read their own copies. This package decides where a write
-// runs, and when a write or a read may be answered. It knows the mesh as Config, Peer and Link, the
-// node as Host, and no command.
+// Package replication keeps the databases of all hosts identical, by primary-backup replication.
+// One host, the primary, runs all writes and appends their results to a log. The other hosts, the
+// replicas, forward writes to the primary, apply its log, and answer reads from their own memory.
 //
-//	origin                  primary                              other copies
-//	Submit ──request──▶     Handler, under the gate
-//	                        files, then the log ────────────▶    applied under the gate; files
+// This package decides where a write runs, and when a write or a read may be answered. It knows
+// nothing about individual commands. It sees the mesh through [Config], [Peer] and [Link], and the
+// rest of the node through [Host].
+//
+// # Terms
+//
+//   - The origin of a request is the host whose client sent the command. A member is any other node
+//     that the mesh knows.
+//   - A view is the cluster configuration that the hosts have agreed on: the hosts, the primary,
+//     and the in-sync replicas. "In-sync hosts" are the primary and the in-sync replicas.
+//   - An epoch is the period in which one process is the primary. Its number is the number of its
+//     first view. A term is the part of an epoch in which the primary accepts writes; the primary
+//     is then called active.
+//   - A write is committed when all in-sync hosts have it. Only then is it acknowledged to the
+//     client.
+//   - A lease allows an in-sync host to answer reads locally for a short time. A host without a
+//     lease relays its clients' commands to the primary.
+//   - A group is a sequence of changes that every host applies atomically. A mark is a log record
+//     that changes no key, such as the begin and the end of a group.
+//   - A region holds the keys of one database. The command lock protects all regions: shared for a
+//     single change, exclusive for a group.
+//
+// # The path of a write
+//
+//	origin                  primary                              other replicas
+//	Submit ──request──▶     Handler, under the command lock
+//	                        write files, send the log ──────▶    apply the log, write files
 //	                        ◀────────────────────────────────    acknowledgement
-//	done ◀──reply─────      when all but the origin have it ─▶   reads may show it
+//	done ◀──reply─────      when all but the origin have it ─▶   reads may return the write
 //
-// The origin delivers a reply when it has applied the log up to the reply's position. So with two
-// members a write takes one round trip on either. With more, the other copies acknowledge to the origin too, which
-// then takes the reply from the log: three hops in place of four (peer_acks.go). The log returns a long value to
-// its origin as a reference to the request (replica/echo.go).
+// The reply carries a log position, and the origin delivers the reply once it has applied the log
+// up to that position. The primary therefore need not wait for the origin's acknowledgement, and
+// with two hosts a write takes one round trip from either host.
 //
-// The fields of [Replicator] are its parts, in the order in which they build on each other. These packages are below it:
+// With more hosts, the other replicas also acknowledge directly to the origin, which then takes the
+// reply from the log. That takes three hops instead of four (peer_acks.go). A long value is not
+// sent back to its origin: the log record refers to the request instead (replica/value_refs.go).
 //
-//	view       the primary, the current copies, and their leases
-//	ballot     the agreement on one view
-//	replica    the log, and its way to another copy
-//	partial    the keys that light hosts hold, and their leases
-//	fork       what is kept of a history that has given way
-//	transport  the mesh: frames, members and links
-//	redis      the commands of Redis clients
-//	commands   the writes of Go programs and of the HTTP API
+// # Reading order
+//
+//   - order.go: [Replicator], its components in dependency order, and the dispatch of messages.
+//   - calls.go: how an origin sends a request, and retries it after a failover.
+//   - requests.go: how the primary queues and runs requests.
+//   - commit.go: when a write may be acknowledged.
+//   - follow.go: how a replica applies the log and acknowledges it.
+//   - review.go: the periodic reconcile pass, which applies changes of the view.
+//
+// Related packages:
+//
+//	view        elects the primary, and decides on in-sync replicas and leases
+//	ballot      runs the vote on one view
+//	replica     stores the log, and streams it to a replica
+//	partial     tracks the keys that light hosts cache, and their leases
+//	splitbrain  saves the writes that are discarded after a split brain
+//	transport   connects this package to the mesh
+//	commands    forwards the writes of Go programs and of the HTTP API
 //
 // # Goroutines of a write
 //
-// A lone request stays in the goroutine that has read it (inline.go). The origin's event loop sends it. The primary's read
-// loop runs it, writes the files, and sends log and reply in one packet. The origin's read loop applies that, writes the
-// files, answers the client and acknowledges. The executor's goroutine runs the same steps for a burst, for requests
-// that meet a locked gate, and for the jobs that no link has brought.
+// A single request is handled by the goroutine that read it (inline.go). The origin's event loop
+// sends the request. The primary's read loop runs it, writes the files, and sends the log and the
+// reply in one packet. The origin's read loop applies the log, writes the files, answers the client
+// and acknowledges.
 //
-// A watchdog looks twice in each period of the heartbeats, and gives every loop that is at such work to a new goroutine. A
-// script that becomes a cmdlock.Hold does that at once.
+// The executor goroutine takes over the primary's steps for bursts, for requests that find the
+// command lock taken, and for jobs that did not arrive on a link.
+//
+// A watchdog checks twice per heartbeat interval for loops that are blocked in this work, and
+// continues each of them in a new goroutine. A script that runs long enough to become a
+// cmdlock.Hold triggers the same replacement immediately.
 //
 // # Views
 //
-// One goroutine reviews the state: it steps the rules, stores their record, puts the result in force,
-// and only then sends heartbeats, and votes once the record is on disk (review.go). A link with the primary
-// ends after Config.Silence without a frame, which is also the length of a lease.
+// One goroutine runs the reconcile pass (review.go). The pass steps the state machine of package
+// view, stores the resulting record, and applies the result. Only then does it send heartbeats.
+// Votes are sent once the record is on disk. A link to the primary is closed after Config.Silence
+// without a frame, which is also the length of a lease.
 //
-// Writes wait for a follower from when it keeps up, and it is proposed as current once it has all earlier
-// ones (copies.go). One that is not current, or still reads its files (loading.go), has its commands run by the primary.
+// A replica becomes in sync in two steps (copies.go). As soon as it keeps up with the log, new
+// writes wait for it. Once it also has all earlier writes, the primary proposes a view that lists
+// it as in sync. A replica that is not in sync, or is still loading its files (loading.go), relays
+// its commands to the primary.
 //
 // # Light hosts
 //
-// A light host is in no list and follows no log (light.go). It relays every command, and the primary grants it the keys that
-// it has read (grants.go). For a commit the directory of those keys counts as one more copy, which has the log up to the
-// first change of a key that is still held.
+// A light host is not in the view's host list and does not follow the log (light.go). It relays
+// commands to the primary, which grants it permission to cache the keys that it reads (grants.go).
+// For commits, the directory of granted keys acts like one more replica. Its position is just
+// before the first change to a key that a light host still caches.
 //
 // # Slow hosts and lost packets
 //
-// Each host measures how late its own timers fire, and counts a failing disk and failing links as such a delay (stalls.go).
-// A link fails if its heartbeats are late or if it loses many packets (packet_loss.go).
-// The primary measures how long it waits for each follower and light host. A host is slow when either has averaged over
-// 20 ms for two seconds, and stays so for a probation that grows with each relapse (pace.go). It then gives way to a host
-// that is not slow and four times as fast: a primary hands over (failover.go), a copy is left out (slow_copies.go), and a
-// light host gets no lease (grants.go). Each of them relays. A wrong measurement costs time, and never a write.
+// Each host measures how late its own timers fire. A failing disk or failing links count as a delay
+// too (stalls.go). A link is failing if its heartbeats are late or if it loses many packets
+// (packet_loss.go). In addition, the primary measures how long it waits for each replica and light
+// host.
 //
-// The last copy is reported as slow only if it says so itself: its waits do not show which end is at fault.
+// A host is slow when either delay has averaged over 20 ms for two seconds. It stays slow for a
+// probation period that grows with each relapse (pace.go). A slow host loses its role if another
+// host is not slow and is four times as fast:
 //
-// An answer that is 3 ms late is followed by probes, which make the kernel repeat a lost packet at once instead of
-// after 200 ms (probes.go). At 1 % loss, about one lost packet in fifty still takes that long.
+//   - A slow primary hands over (failover.go).
+//   - A slow replica is dropped from the in-sync replicas (slow_copies.go).
+//   - A slow light host gets no lease (grants.go).
+//
+// In each case the slow host then relays its commands. A wrong measurement can cost time, but
+// cannot lose a write. The last replica is reported as slow only if it reports that itself, because
+// the primary's waits do not show which of the two hosts is at fault.
+//
+// When an answer is 3 ms late, the waiting host sends probes. They make the kernel retransmit a
+// lost packet immediately instead of after 200 ms (probes.go). At 1 % loss, about one lost packet
+// in fifty still takes the 200 ms.
 //
 // # Requests that lose their primary
 //
-// The end mark of a group has the replies of its requests. An origin that has lost its link sends a
-// barrier to the next primary. When that is answered, the origin has all of the old log that counts:
-// a request has either left its mark, or had no effect and is sent again (calls.go). A refill brings no
-// marks, so every copy keeps the outcomes until their origin confirms them, and the reply to the barrier has
-// them too (outcomes.go). A deposed primary learns from the view which of its own writes count (deposed.go).
+// When the link to the primary breaks, the origin must find out which of its requests have run. For
+// that purpose the end mark of each group contains the replies to the group's requests.
 //
-// A request that has had no effect belongs to its caller, which withdraws it when its client has gone (Try and Block).
-// One of a Redis client that may have run waits as long as it takes. It stays in doubt only in these cases:
+// The origin sends a barrier, which is a request that changes nothing, to the next primary. Once
+// the barrier is answered, the origin has applied every surviving record of the old log. Each
+// request then either appears in an end mark, or has had no effect and is sent again (calls.go).
 //
-//   - Its origin is refilled, and the primary has restarted or been refilled too.
-//   - No mark has its reply: that exceeds 8 MiB, or depends on a remote cache, on other regions or on a minimum of replicas.
-//   - It ran on its own host, which was deposed, and a takeover has followed, or it has used more than
-//     ordered regions, or the successor's log ends among the writes that ran beside it.
+// A full sync skips end marks. So every host also keeps the outcomes until their origin confirms
+// them, and the reply to the barrier includes them (outcomes.go). A deposed primary learns from the
+// view which of its own writes have survived (deposed.go).
+//
+// The caller can withdraw a request that has had no effect, and does so when its client disconnects
+// (Calls.Try and Calls.Block). A Redis client's request that may have run waits for its outcome
+// without a timeout. The outcome remains unknown ("in doubt") only in these cases:
+//
+//   - The origin needs a full sync, and the primary has restarted or had a full sync too.
+//   - No end mark contains the reply, because the reply exceeds 8 MiB, or depends on a remote
+//     cache, on other regions or on a minimum number of replicas.
+//   - The request ran on its own host, which was then deposed, and one of the following holds: a
+//     takeover followed, the request used regions other than databases, or the new primary's log
+//     ends among the writes that ran concurrently with it.
 //
 // # Disks
 //
-// An answered write is in the files of all current copies, and is synced within a second. SyncAlways has it synced
-// before it is answered, and AwaitSynced when a client asks (syncs.go). A primary of several hosts also syncs before it
-// acknowledges while it has no in-sync replica (sole_copy.go).
+// An acknowledged write is in the files of all in-sync hosts, and is synced to disk within a
+// second. Syncs.SyncAlways syncs each write before it is acknowledged, and Replicator.AwaitSynced
+// syncs when a client asks for it (syncs.go). In a cluster of several hosts, a primary without an
+// in-sync replica also syncs before it acknowledges (sole_copy.go).
 //
 // # Time
 //
-// Only the primary's clock ends a lifetime. Its heartbeats place that clock in its log (logtime.go), and a
-// follower removes what had expired by the last such place that it has applied.
+// Only the primary's clock decides when a key expires. The primary's heartbeats pair a time with a
+// log index (logtime.go). Once a replica has applied the log up to that index, it removes the keys
+// that had expired by that time.
 //
 // # Limits
 //
-//   - SCRIPT KILL reaches the other nodes (scripts.go), unless a
-//     script in a database of another mode keeps a follower from reading its link.
-//   - When the primary changes, the blocked clients of each other node keep their order, but the nodes
-//     come in any order.
-//   - A primary without a Redis listener hands over only to a host that has one and a vote.
-//   - The same holds for the handover after a comparison has found the primary to differ from most copies.
-//   - If the disk or the network of a primary delays all writes by less than Host.AckTimeout without losing packets, it keeps
-//     the role until a Failover.
-//   - All ordered regions of a node share one endpoint, which must send and receive.
-//   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
-//     first, lateral mesh reports that there is no single order.
+//   - SCRIPT KILL reaches the other nodes (scripts.go), unless a script in a database of another
+//     mode keeps a replica from reading its link.
+//   - When the primary changes, the blocked clients of each other node keep their order, but the
+//     order between nodes is arbitrary.
+//   - A primary without a Redis listener hands over only to a host that has a listener and a vote.
+//   - The same restriction applies to the handover after a comparison has found that the primary's
+//     data differs from that on most hosts.
+//   - If the disk or the network of a primary delays all writes by less than Host.AckTimeout
+//     without losing packets, the host stays primary until an operator requests a failover.
+//   - All databases of a node share one endpoint, which must both send and receive.
+//   - A node with Mode=replicate replicates the region but accepts writes independently, and so
+//     does a Java node. For Mode=replicate, lateral mesh reports that the writes have no single
+//     order.
 //
 // # Messages
 //
-// A message begins with its kind. Numbers are uvarints, and a text is its length and its bytes.
+// The first byte of a message is its kind. Numbers are uvarints, and a text is a length followed by
+// that many bytes.
 //
 //	1 state     JSON, see type heartbeat
-//	2 request   id, claim of the primary, byte Service, payload up to the end
+//	2 request   id, epoch number of the primary, byte Service, payload up to the end
 //	3 reply     id, byte status (0 done, 1 not run, 2 unsuited, 3 in doubt), position in the log, reply up to the end;
-//	            with status 2, the reply "memory" says that the primary had no memory for the request
-//	4 withdraw  id of a request that is parked
-//	5 vote      JSON: the view, and a message of its ballot
-//	6 subscribe JSON, see type subscribe
-//	7 offer     subscription, size of the data, committed index (optional): the log does not continue the receiver's copy
-//	8 ack       subscription, index, byte 1 if the copy is whole
-//	9 peer ack  first view and process of the epoch, index: from one follower to another
-//	10 confirm  the last id of a request, and the distances between the ids that still need their outcomes
-//	11 synced   first view of the epoch, index: the answer to State.AsksSync
-//	12 sum      id of a comparison, keys, uint64 hash, byte 1 if they are known
-//	13 probe    a time of the sender's
-//	14 echo     that of a probe
+//	            with status 2, the reply "memory" means that the primary had no memory for the request
+//	4 withdraw  id of a parked request
+//	5 vote      JSON: the ID of a view, and a message of its ballot
+//	6 subscribe JSON, see type subscribeRequest
+//	7 offer     subscription, size of the data, committed index (optional): the receiver needs a full sync
+//	8 ack       subscription, index, byte 1 if the sender's data is complete
+//	9 peer ack  number and primary process of the epoch, index: from one replica to another
+//	10 confirm  the last request id, then the delta-encoded ids whose outcomes the sender still needs
+//	11 synced   epoch number, index: the answer to State.AsksSync
+//	12 sum      id of a comparison, number of keys, uint64 hash, byte 1 if these are known
+//	13 probe    a time on the sender's clock
+//	14 pong     the time from the probe
 //	15 partial  a message of package partial; only between members whose State has Light and Grants
 //
-// A barrier's payload has id, claim and an index for each request whose outcome it asks for: that has not run
-// up to the index. Its reply has for each a byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text.
+// The payload of a barrier lists the requests whose outcomes it asks for. Each entry is an id, an
+// epoch number, and a log index up to which the request is known not to have run. The reply has a
+// byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text for each entry.
 //
-// A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
-// 1 if the reply is included or 2 if it is also delayed, text reply; or 3 (note), text key, and the note up to the end (notes.go); or
-// 4 (compare), uint64 process of the primary, id, its time, and the region up to the end (compare.go); or 5 (position)
-// and a note of package backing, which 173fc03f ignores.
+// The first byte of a mark in the log is its kind:
+//
+//	1 begin     of a group
+//	2 end       of a group; for each request: uint64 node of the origin, id, byte 1 if the reply is
+//	            included or 2 if it is also delayed, text reply
+//	3 note      text key, and the note up to the end (notes.go)
+//	4 compare   uint64 process of the primary, id, the primary's time, region up to the end (compare.go)
+//	5 position  a note of package backing; release 173fc03f ignores this mark
 //
 // # Locks
 //
-// The gate comes first, then group.mu, core.mu, marker.mu, and those of the log and the mesh. Callbacks run
-// under neither group.mu nor core.mu, but may run under the gate.
+// The lock order is: the command lock, writeGroup.mu, core.mu, fileMarker.mu, and then the locks of
+// the log and the mesh. Callbacks never run under writeGroup.mu or core.mu, but may run under the
+// command lock.
 //
-// # Large writes and full hosts
+// # Large writes and hosts that are short of memory
 //
-//   - A copy gets a second for each 16 MiB of a write, up to 20 s, before writes go on without it. It reads no
-//     heartbeat while it applies one write to its memory, so that part has to take less than Config.Silence.
-//   - While a new host is sent one large key, the writes of that time must fit the log and a quarter of the free
-//     room, or its copy begins again.
-//   - A host checks its own memory before it allocates a large message (large_messages.go) or write (follow_memory.go).
-//   - A host that joins or returns must have room for the data, less an eighth of the keys with a TTL.
+//   - A replica gets one extra second for each 16 MiB of a write, up to 20 s, before writes
+//     continue without it. It reads no heartbeats while it applies one write to its memory, so that
+//     step must take less than Config.Silence.
+//   - While a full sync sends one large key, the concurrent writes must fit into the log plus a
+//     quarter of the free memory. Otherwise the full sync starts over.
+//   - A host checks its own memory before it allocates a large message (large_messages.go) or a
+//     large write (follow_memory.go).
+//   - A host that joins or returns needs enough memory for the data, less an eighth of the keys
+//     that have a TTL.
 package replication

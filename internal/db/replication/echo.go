@@ -9,22 +9,29 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// minValueRefBytes is the length from which a value is not sent back to the host that it came from; see replica.ValueRef.
+// minValueRefBytes is the length from which a value is not sent back to the host that it came from.
+// That host gets a reference into its own request instead; see replica.ValueRef.
 const minValueRefBytes = 256
 
-// An valueRefSource finds the values of changes in the request that runs. It compares bytes, so it knows no command, and is
-// right for a change from any source.
+// A valueRefSource locates the values of changes in the payload of the running request. It only
+// compares bytes, so it needs no knowledge of commands, and is correct even for a change that the
+// request did not cause.
 type valueRefSource struct {
-	mu      sync.Mutex    // guards what follows; a writer that merges holds no gate
-	feed    *replica.Feed // of the origin; nil while no such request runs
+	// guards the fields below, because a writer that merges changes does not hold the command lock
+	mu sync.Mutex
+	// the origin's feed; nil unless a request with value references is running
+	feed    *replica.Feed
 	request uint64
 	payload string
-	from    int // the end of the last value
+	from    int // the offset in payload just after the last value found
 }
 
-// beginValueRefs precedes a request, and reports whether endValueRefs has to follow.
+// beginValueRefs prepares value references before a request runs. If it returns true, the caller
+// must call endValueRefs afterwards.
 func (e *Executor) beginValueRefs(r *Request) (begun bool) {
-	if len(r.Payload) < minValueRefBytes || r.Local() || r.Relayed() { // a relaying origin does not wait for the log
+	// An origin that relays does not wait for the log, so it may drop the payload before the
+	// reference arrives.
+	if len(r.Payload) < minValueRefBytes || r.Local() || r.Relayed() {
 		return false
 	}
 	feed := e.lead.feedForValueRefs(r)
@@ -54,7 +61,9 @@ func (l *Lead) feedForValueRefs(r *Request) *replica.Feed {
 	return f.feed
 }
 
-// note follows a put with an index in the log. A value is looked for just behind the last, so the cost stays linear.
+// note is called for a put that was logged at index. If it finds the value in the request, it
+// registers a value reference with the origin's feed. It searches only a small window after the
+// previous value, so the total cost stays linear.
 func (s *valueRefSource) note(index uint64, value string) {
 	const window, probe = 1 << 10, 64
 	s.mu.Lock()
@@ -71,7 +80,7 @@ func (s *valueRefSource) note(index uint64, value string) {
 	s.from += at + len(value)
 }
 
-// Request is that of replica.Target.
+// Request implements replica.Target.
 func (t subscriptionTarget) Request(id uint64) string {
 	t.core.mu.Lock()
 	defer t.core.mu.Unlock()

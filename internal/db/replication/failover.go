@@ -14,19 +14,20 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Failovers moves the role of the primary to another current copy: on request, and when the primary is slow.
+// Failovers hands the primary role over to an in-sync replica, either at an operator's request or
+// because the primary is slow.
 type Failovers struct {
 	core       *core
 	memberList *MemberList
 	stalls     *Stalls
 	views      *Views
 
-	request view.Failover // of the operator, while Failover waits for it
+	request view.Failover // the operator's request, while Failover waits for it
 }
 
-// Failover has the primary hand over to a host, or with 0 to the fastest that can take over. It returns the new primary
-// when that runs writes. Naming the present primary changes nothing, and neither does a request that fails with
-// cache.ErrHostsUnchanged.
+// Failover asks the primary to hand over to the host to, or to the fastest eligible host if to is 0.
+// It returns the new primary once that host accepts writes. Nothing changes if to is already the
+// primary, or if the error is cache.ErrHostsUnchanged.
 func (fo *Failovers) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
 	request, err := fo.begin(to)
 	if err != nil {
@@ -46,7 +47,8 @@ func (fo *Failovers) Failover(ctx context.Context, to view.HostID) (view.HostID,
 	return request.To, nil
 }
 
-// begin checks a request and announces it. It returns the zero request if the host is the primary already.
+// begin validates a failover request, and stores it so that heartbeats announce it. It returns the
+// zero request if the host is already the primary.
 func (fo *Failovers) begin(to view.HostID) (request view.Failover, err error) {
 	fo.core.mu.Lock()
 	defer fo.core.mu.Unlock()
@@ -73,7 +75,8 @@ func (fo *Failovers) begin(to view.HostID) (request view.Failover, err error) {
 	return fo.request, nil
 }
 
-// checkSuccessor says why a host cannot be handed the role now, or would pass it on at once.
+// checkSuccessor returns an error if a host cannot become the primary now, or would hand the role
+// on immediately.
 func (fo *Failovers) checkSuccessor(h view.Host) error {
 	v := fo.core.View()
 	primary := v.Host(v.Primary)
@@ -101,7 +104,8 @@ func (fo *Failovers) checkSuccessor(h view.Host) error {
 	return fmt.Errorf("%s %s", textfmt.Host(h.Name), why)
 }
 
-// statusOf returns what the listed process of a host announces, which may be this one.
+// statusOf returns the status announced by the process that the view lists for a host, which may be
+// this process.
 func (fo *Failovers) statusOf(h view.Host) (status view.Status, linked bool) {
 	if h.Process == fo.core.config.Node {
 		return fo.views.machine.OwnStatus(), true
@@ -113,8 +117,8 @@ func (fo *Failovers) statusOf(h view.Host) (status view.Status, linked bool) {
 	return m.received.Status, true
 }
 
-// paceOf returns the pace of this host, or of a host that has a link. A host that has died sends no bad samples, so the
-// time by which its next heartbeat is overdue counts as a delay too.
+// paceOf returns the pace of this host or of a linked host. A host that has died reports no delays,
+// so the time by which its heartbeat is overdue also counts as a delay.
 func (fo *Failovers) paceOf(h view.Host) pace {
 	if h.Process == fo.core.config.Node {
 		return fo.stalls.own.pace
@@ -125,7 +129,8 @@ func (fo *Failovers) paceOf(h view.Host) pace {
 	return p
 }
 
-// fastestSuccessor fails with the reasons of all hosts if none can take over.
+// fastestSuccessor returns the fastest host that can take over. If there is none, the error lists
+// the reason for each host.
 func (fo *Failovers) fastestSuccessor() (view.HostID, error) {
 	v := fo.core.View()
 	var able []view.Host
@@ -150,8 +155,12 @@ func (fo *Failovers) fastestSuccessor() (view.HostID, error) {
 	return slices.MinFunc(able, faster).ID, nil
 }
 
-// due returns view.Input.Failover: the operator's request, or else the request of this primary if it is slow. If the role itself
-// makes a host slow, as under equal CPU quotas, the growing probation of its predecessor has it move ever more rarely.
+// due returns the value for view.Input.Failover: the operator's request, or else this primary's own
+// request if it is slow and a much faster host is available.
+//
+// The primary role itself can make a host slow, for example when all hosts have the same CPU quota.
+// The previous primary's probation then grows with each round, so the role moves less and less
+// often.
 func (fo *Failovers) due() view.Failover {
 	resigns := fo.core.leading.Load() && fo.core.state.Slow
 	if fo.request != (view.Failover{}) || !resigns {

@@ -16,7 +16,8 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Following is this member's subscription to the primary's log. It applies the log, and acknowledges it.
+// Following is the replica's side of replication. It subscribes to the primary's log, applies the
+// records, writes them to the files, and acknowledges them.
 type Following struct {
 	core       *core
 	memberList *MemberList
@@ -30,46 +31,55 @@ type Following struct {
 	lead       *Lead
 	executor   *Executor
 
-	subscription  *replica.Subscription // nil without one
-	id            uint64
-	busy          int            // goroutines that are changing the copy
-	unwritten     *applyProgress // what is in memory, and may not be in the files; nil if they have all
-	frames, noted uint64         // the numbers of the last progress, and of the last that the files have
-	awaitsFiles   bool           // the goroutine of awaitFiles runs
-	due           *applyProgress // for the next write of that goroutine
+	subscription *replica.Subscription // nil while there is no subscription
+	id           uint64
+	busy         int // the number of goroutines that are changing the data
+	// applied in memory but possibly not in the files; nil if the files are up to date
+	unwritten *applyProgress
+	// the number of the latest applyProgress, and of the latest that is in the files
+	frames, noted uint64
+	awaitsFiles   bool           // the goroutine started by awaitFiles is running
+	due           *applyProgress // what that goroutine writes next
 
-	acked uint64 // the last that the primary was sent
+	acked uint64 // the last index acknowledged to the primary
 
-	epoch view.EpochID // of the subscription
+	epoch view.EpochID // the epoch of the subscription
 
-	cleared      bool               // the copy is empty, for a refill
-	cancelFilled context.CancelFunc // nil unless it is under way
-	retryAt      time.Time          // after a refusal
+	cleared      bool               // the data has been discarded for a full sync
+	cancelFilled context.CancelFunc // cancels the running Copy.Filled; nil if none is running
+	retryAt      time.Time          // the earliest time to subscribe again after a refusal
 
 	// See refuseWrite.
-	refusedAt     view.Position // the end of the log when a write was last refused
-	wantsFullSync bool          // the next subscription does not ask to resume
+	refusedAt     view.Position // the log position at which a write was last refused
+	wantsFullSync bool          // the next subscription asks for a full sync instead of resuming
 }
 
-// followState is how far this member has followed the log of a primary. Calls, syncs and ticks wait for it to advance.
+// followState records how far this host has followed the primary's log. Replies, disk syncs and
+// expiry wait for it to advance.
 type followState struct {
-	link            Link // of the subscription
-	complete        bool // the copy is the primary's log up to applied
-	applied         uint64
-	appliedEpoch    uint64         // the claim of the epoch whose log that is
-	awaited         []cache.NodeID // see replica.Subscription.Awaited
-	origins         []cache.NodeID // of the requests that have been applied since the last acknowledgement
-	fullSyncPending bool           // Copy.Filled is due or under way, so the copy does not count yet
-	gaps            uint64         // changes whenever marks may have been skipped
+	link     Link // the link of the subscription
+	complete bool // the local data equals the primary's log up to applied
+	// applied is the last index that has been applied and written to the files.
+	applied      uint64
+	appliedEpoch uint64         // the number of the epoch that applied refers to
+	awaited      []cache.NodeID // see replica.Subscription.Awaited
+	// origins of the requests applied since the last acknowledgement; see peer_acks.go
+	origins []cache.NodeID
+	// the data was discarded and Copy.Filled has not finished since, so this host cannot be in sync
+	// yet
+	fullSyncPending bool
+	gaps            uint64 // incremented whenever end marks may have been skipped
 }
 
-// applyProgress is how far a subscription has come.
+// An applyProgress is a log index that a subscription has applied in memory, with the replicas that
+// were awaited at that point.
 type applyProgress struct {
-	number  uint64 // 0 if it needs no write
+	number  uint64 // a sequence number; 0 if no write to the files is needed
 	index   uint64
 	awaited []cache.NodeID
 }
 
+// reconcile subscribes to the primary's log or unsubscribes, as the view state machine demands.
 func (f *Following) reconcile() {
 	v := f.core.View()
 	wanted := f.views.out.Follows && f.memberList.primary != nil && f.memberList.primary.state.EpochNumber == v.Epoch().First && !f.core.host.Witness
@@ -103,7 +113,9 @@ func (f *Following) unsubscribe() {
 		f.sendSubscribe(subscribeRequest{})
 		f.syncs.reset()
 	}
-	f.awaitFiles() // the next subscription acknowledges what this one has applied
+	// Write out what this subscription has applied, because the next subscription will acknowledge
+	// it.
+	f.awaitFiles()
 	f.noted = f.frames
 	f.subscription, f.core.followed.link, f.core.followed.complete, f.unwritten = nil, nil, false, nil
 	f.calls.logged = nil
@@ -112,8 +124,9 @@ func (f *Following) unsubscribe() {
 	}
 }
 
-// ReceiveLog applies a frame of package replica, and does not keep it. It waits for the gate. Order.WorkInLoop
-// must follow.
+// ReceiveLog applies a log frame in the format of package replica, and does not retain it. It may
+// wait for the command lock. The caller must call Replicator.WorkInLoop afterwards, which writes
+// the files and acknowledges.
 func (f *Following) ReceiveLog(l Link, frame string) error {
 	f.core.mu.Lock()
 	s := f.subscription
@@ -121,6 +134,8 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 		f.core.mu.Unlock()
 		return nil
 	}
+	// Apply the frame without holding core.mu. Meanwhile busy keeps this host from counting as idle
+	// in an election.
 	f.busy++
 	f.core.mu.Unlock()
 	began, index := time.Now(), f.core.log.Index()
@@ -130,24 +145,30 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	f.core.mu.Lock()
 	defer f.core.unlock(&then)
 	f.busy--
-	if time.Since(began) >= f.core.config.Silence { // no heartbeat was read meanwhile
+	// No heartbeat was read for a whole lease, so treat the time as a pause of this process.
+	if time.Since(began) >= f.core.config.Silence {
 		f.views.machine.Suspended(f.views.now())
 	}
-	// An earlier subscription may have ended between applying a frame and writing it, so the first progress needs a write too.
+	// The first frame of a subscription needs a write even if it has no records, because the
+	// previous subscription may have ended between applying a frame and writing it.
 	inFiles := f.core.host.Files == nil || (f.core.followed.complete && f.core.log.Index() == index)
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
 	case err == replica.ErrValueRef:
+		// The data is intact. A new subscription will bring the value itself.
 		f.unsubscribe()
 		f.core.wake()
 	case err != nil && f.keepsDataAfter(err):
 		f.refuseWrite(err)
 	case err != nil:
+		// The data is unusable. Stop answering reads, and discard it.
 		f.reads.lease.Store(0)
 		f.core.log.Reset(view.Position{}, true)
 		pause := failedFullSyncPause
-		if s.Whole() { // the copy has come to differ, which a refill mends
+		// The error occurred in normal streaming, so the data has diverged. A full sync repairs
+		// that, and can start at once.
+		if s.Whole() {
 			pause = 0
 		}
 		f.refuse(err, pause)
@@ -157,23 +178,26 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	case s.Whole() && f.unwritten == nil && inFiles:
 		f.noteApplied(applyProgress{index: f.core.log.Index(), awaited: s.Awaited()}, &then)
 	case s.Whole():
+		// Acknowledge only after the files have the records; see noteWritten.
 		f.frames++
 		f.unwritten = &applyProgress{f.frames, f.core.log.Index(), s.Awaited()}
 	default:
+		// A full sync is in progress.
 		f.core.transferred.Add(1)
 	}
 	return nil
 }
 
-// lastUnwritten returns what has been applied and waits for a write to the files, or nil.
+// lastUnwritten returns the progress that has been applied but not yet written to the files, or
+// nil.
 func (f *Following) lastUnwritten() *applyProgress {
 	f.core.mu.Lock()
 	defer f.core.mu.Unlock()
 	return f.unwritten
 }
 
-// awaitFiles leaves the wait for a long write or a stalled disk to a goroutine, because the link has to read heartbeats
-// meanwhile.
+// awaitFiles writes the applied records to the files in a separate goroutine. The link's read loop
+// cannot wait for a long write or a stalled disk, because it has to keep reading heartbeats.
 func (f *Following) awaitFiles() {
 	if f.unwritten == nil || f.core.closed {
 		return
@@ -191,7 +215,8 @@ func (f *Following) awaitFiles() {
 	})
 }
 
-// nextDue returns nil when the goroutine of awaitFiles is to end.
+// nextDue returns the next progress for the goroutine of awaitFiles to write, or nil if the
+// goroutine should exit.
 func (f *Following) nextDue() *applyProgress {
 	f.core.mu.Lock()
 	defer f.core.mu.Unlock()
@@ -203,7 +228,8 @@ func (f *Following) nextDue() *applyProgress {
 	return p
 }
 
-// noteWritten ignores a progress that another goroutine has passed, or that belongs to an ended subscription.
+// noteWritten records that the files have everything up to p, and acknowledges it. It ignores p if
+// another goroutine has already written further, or if p belongs to a subscription that has ended.
 func (f *Following) noteWritten(p *applyProgress) {
 	var then callbacks
 	f.core.mu.Lock()
@@ -218,6 +244,8 @@ func (f *Following) noteWritten(p *applyProgress) {
 	f.noteApplied(*p, &then)
 }
 
+// noteApplied advances the applied index once the records are in memory and in the files. It
+// completes the reads and calls that waited for them, and sends acknowledgements.
 func (f *Following) noteApplied(p applyProgress, then *callbacks) {
 	first := !f.core.followed.complete
 	f.core.followed.complete, f.core.followed.applied, f.core.followed.appliedEpoch = true, p.index, f.epoch.First
@@ -231,12 +259,15 @@ func (f *Following) noteApplied(p applyProgress, then *callbacks) {
 	f.acknowledge(first, then)
 }
 
-// acknowledge tells the origins and the primary how far this whole copy has come, if that is news.
+// acknowledge reports this replica's progress to the origins of the applied requests. It also
+// acknowledges to the primary if the index has advanced, or if first is true. The local data must
+// be complete.
 func (f *Following) acknowledge(first bool, then *callbacks) {
 	f.ackToOrigins(then)
 	if first || f.syncs.ackableIndex() > f.acked {
 		link, ack := f.core.followed.link, f.ack()
-		then.add(func() { link.Send(ack, true) }) // after the replies, for which clients wait
+		// Send the acknowledgement after the replies, because clients are waiting for those.
+		then.add(func() { link.Send(ack, true) })
 	}
 }
 
@@ -246,7 +277,8 @@ func (f *Following) ack() []byte {
 	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.core.followed.fullSyncPending)))
 }
 
-// onDataComplete follows the first frame of a subscription, or the last of a refill.
+// onDataComplete is called when the local data starts to match the primary's log: after the first
+// frame of a resumed subscription, or after the last frame of a full sync.
 func (f *Following) onDataComplete() {
 	f.core.marker.mark(f.core.log, true)
 	f.core.ledger.begin(logPlace{f.core.followed.appliedEpoch, f.core.followed.applied})
@@ -258,6 +290,8 @@ func (f *Following) onDataComplete() {
 	if !f.core.followed.fullSyncPending || f.cancelFilled != nil || f.core.closed {
 		return
 	}
+	// Finish the full sync in the background. Until Copy.Filled returns, acknowledgements report
+	// the data as incomplete, so this host is not listed as in sync.
 	ctx, cancel := context.WithCancel(f.core.runCtx)
 	f.cancelFilled = cancel
 	f.core.followed.gaps++
@@ -267,6 +301,7 @@ func (f *Following) onDataComplete() {
 		f.core.mu.Lock()
 		defer f.core.mu.Unlock()
 		if ctx.Err() != nil {
+			// The data was discarded again, or the Replicator was closed.
 			return
 		}
 		f.core.followed.fullSyncPending, f.cancelFilled, f.views.machine.SplitBrain = false, nil, nil
@@ -276,12 +311,14 @@ func (f *Following) onDataComplete() {
 	})
 }
 
-// The pauses before a host that had no room asks for a copy again. An attempt that failed has cost the primary work.
+// These are the pauses before a host that lacked memory subscribes again. The pause is longer after
+// a failed full sync, because each attempt costs the primary work.
 const (
 	refusedPause        = 2 * time.Second
 	failedFullSyncPause = 30 * time.Second
 )
 
+// refuse announces why this host cannot hold the data, and delays the next subscription.
 func (f *Following) refuse(why error, pause time.Duration) {
 	if f.core.state.Refused == "" {
 		f.core.config.Logger.Error("this host cannot take a copy of the data", "because", why)
@@ -289,7 +326,8 @@ func (f *Following) refuse(why error, pause time.Duration) {
 	f.core.state.Refused, f.retryAt = why.Error(), time.Now().Add(pause)
 }
 
-// receiveOffer prepares a refill. The primary waits for this member no longer, so its replies are final.
+// receiveOffer handles the primary's offer of a full sync. If the primary's data fits into memory,
+// this host discards its own data, and then subscribes again.
 func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, size := in.Uvarint64(), int64(in.Uvarint64())
 	var committed uint64
@@ -299,13 +337,18 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	if in.Bad != "" || f.core.followed.link != m.link || f.id != id {
 		return
 	}
+	// The primary no longer waits for this host, so the replies that have arrived are final.
 	f.calls.deliverAll(then)
 	f.reads.lease.Store(0)
 	position, partial := f.core.log.Position()
-	if position.Epoch == f.epoch && f.core.View().Contains(position) { // reads that still wait would be refused with the copy gone
+	// Complete the reads that wait for a commit, if possible. They would fail once the data is
+	// discarded.
+	if position.Epoch == f.epoch && f.core.View().Contains(position) {
 		f.core.log.Commit(min(committed, position.Index))
 		f.reads.advance(then)
 	}
+	// If the local data has acknowledged writes that the primary lacks, save them before they are
+	// discarded.
 	splitBrain := cmp.Or(f.views.machine.SplitBrain, f.core.View().Loss(position))
 	diverged := splitBrain != nil && !partial && !f.core.followed.fullSyncPending && !f.core.View().Contains(position)
 	f.discardData(func() error {
@@ -320,7 +363,8 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	})
 }
 
-// discardData ends the subscription, and has a goroutine clear the copy before the next.
+// discardData ends the subscription, and runs clear in a new goroutine. No new subscription starts
+// until clear has returned. If clear fails, this host refuses the full sync.
 func (f *Following) discardData(clear func() error) {
 	f.unsubscribe()
 	if f.cancelFilled != nil {
@@ -330,7 +374,7 @@ func (f *Following) discardData(clear func() error) {
 	f.busy++
 	f.core.followed.gaps++
 	f.core.dataDiscards.Add(1)
-	f.core.wake() // commits now wait for a settlement
+	f.core.wake() // pending commits need a settlement from here on
 	f.core.tasks.Go(func() {
 		err := clear()
 		f.core.mu.Lock()
@@ -354,7 +398,7 @@ func (f *Following) clearData() {
 	f.core.host.Copy.Clear()
 }
 
-// subscriptionTarget is the replica.Target of the subscription.
+// subscriptionTarget implements replica.Target for this host's subscription.
 type subscriptionTarget struct{ *Following }
 
 func (t subscriptionTarget) Prepare(size int) { t.core.host.Copy.Prepare(size) }
@@ -386,12 +430,14 @@ func (t subscriptionTarget) Apply(changes []replica.Change, more func() []replic
 	if endMark != "" {
 		return t.executor.Apply(endMark, apply)
 	}
-	t.core.commandLock.RLock() // a transaction that only reads runs here, and must see no change
+	// Read-only transactions run on replicas too. The lock keeps them from seeing a change halfway
+	// through.
+	t.core.commandLock.RLock()
 	defer t.core.commandLock.RUnlock()
 	return apply()
 }
 
-// isIdle reports whether nothing is changing the copy.
+// isIdle reports whether nothing is changing the local data or writing it to the files.
 func (f *Following) isIdle() bool {
 	return !f.core.Acts() && f.core.writers.Load() == 0 && f.busy == 0 && !f.awaitsFiles
 }

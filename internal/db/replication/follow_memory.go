@@ -8,8 +8,9 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// receiveWithinMemory passes a frame of the log to a subscription, unless the data has outgrown this host. The primary
-// evicts and refuses writes for its in-sync replicas only, so any other host has to watch the growth itself.
+// receiveWithinMemory passes a log frame to a subscription, unless the data has outgrown this
+// host's memory. The primary evicts keys and refuses writes only for the sake of in-sync replicas,
+// so any other replica has to watch the growth itself.
 func (f *Following) receiveWithinMemory(s *replica.Subscription, frame string) error {
 	if !f.core.View().IsCurrent(f.core.config.Node) {
 		if err := f.core.host.Copy.CheckGrowth(); err != nil {
@@ -19,8 +20,8 @@ func (f *Following) receiveWithinMemory(s *replica.Subscription, frame string) e
 	return s.Receive(frame)
 }
 
-// keepsDataAfter reports whether an error of the subscription is a refusal that leaves a whole copy. Half of a full
-// sync is of no use, and is dropped.
+// keepsDataAfter reports whether a subscription error is a refusal for lack of memory that leaves
+// the local data complete. The data of an unfinished full sync is useless, and is discarded.
 func (f *Following) keepsDataAfter(err error) bool {
 	_, refused := errors.AsType[replica.Refusal](err)
 	_, partial := f.core.log.Position()
@@ -29,12 +30,14 @@ func (f *Following) keepsDataAfter(err error) bool {
 
 // refuseWrite ends the subscription because this host has no memory for the next write.
 //
-// The host keeps its copy, and acknowledges nothing further. If it is an in-sync replica, the primary therefore removes
-// it from the view before the write is acknowledged, as it does with any replica that stalls.
+// The host keeps its data, and acknowledges nothing further. If it is an in-sync replica, the
+// primary therefore drops it from the in-sync list before the write is acknowledged, as with any
+// replica that stalls.
 //
-// The memory may be in use only for a moment, so after a pause the host resumes at the same position. If it has to
-// refuse there again, it asks for a full sync, which skips the write. The primary first announces the size of the data,
-// and sends nothing while that is too much for this host (receiveOffer).
+// The memory may be in use only for a moment, so after a pause the host resumes at the same
+// position. If it has to refuse there again, it asks for a full sync, which skips the write. The
+// primary first announces the size of the data, and sends nothing while that is too much for this
+// host (receiveOffer).
 func (f *Following) refuseWrite(why error) {
 	position, _ := f.core.log.Position()
 	f.wantsFullSync, f.refusedAt = position == f.refusedAt, position

@@ -12,7 +12,8 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Grants is the primary's side of the light hosts: their leases, and the directory of the keys that they hold.
+// Grants is the primary's side of light hosts. It manages their leases, and the directory of the
+// keys that they cache. A grant is a light host's permission to answer reads of one key.
 type Grants struct {
 	core       *core
 	memberList *MemberList
@@ -21,9 +22,12 @@ type Grants struct {
 
 	directory partial.Directory
 	terms     partial.Terms
-	linked    []cache.NodeID // the light hosts that the last step was told of
+	// the linked light hosts, as passed to the last step of the view state machine
+	linked []cache.NodeID
 }
 
+// begin starts an empty directory when this host becomes the primary. Commits wait for the light
+// hosts that may still have a lease from the previous primary.
 func (g *Grants) begin() {
 	g.terms, g.linked = partial.Terms{}, nil
 	inherited := g.core.View().Lights
@@ -35,7 +39,8 @@ func (g *Grants) begin() {
 
 func (g *Grants) now() view.Time { return time.Since(g.core.clock.began) }
 
-// addLightHostInput completes the input of a step. A primary that has just been elected has no directory yet.
+// addLightHostInput adds the state of the light hosts to the input of a step. It adds nothing until
+// this host has started as the primary, because there is no directory before that.
 func (g *Grants) addLightHostInput(in *view.Input) {
 	if !g.core.leading.Load() {
 		return
@@ -51,7 +56,8 @@ func (g *Grants) addLightHostInput(in *view.Input) {
 	g.linked = in.LinkedLights
 }
 
-// reconcilePace judges a light host as a copy is judged. Its recalls take the place of acknowledgements.
+// reconcilePace decides whether a light host is too slow to get a lease. The rule is the one for
+// replicas, but it measures how long the host takes to answer invalidations.
 func (g *Grants) reconcilePace(m *member) {
 	waited, measured := g.directory.TakeWait(m.process)
 	if now := time.Now(); measured || now.Sub(m.waits.began) >= paceWindow {
@@ -60,7 +66,8 @@ func (g *Grants) reconcilePace(m *member) {
 	m.outpaced = m.pace().slow && (m.outpaced || pace{delay: g.stalls.late}.outpaces(m.pace()))
 }
 
-// applyStep follows a step on the primary.
+// applyStep updates the terms on which light hosts get leases, after a step of the view state
+// machine on the primary.
 func (g *Grants) applyStep(out view.Output) {
 	g.terms = partial.Terms{Lease: g.core.config.Silence, Entries: directoryEntries(g.core.host.Room().Bytes)}
 	g.core.state.Announces = g.core.host.MayGrant == nil || g.core.host.MayGrant()
@@ -77,7 +84,8 @@ func (g *Grants) reconcileDirectory(linked []cache.NodeID) (leased []cache.NodeI
 	return g.directory.Reconcile(g.now(), g.terms, isLinked, g.views.machine.HasEnded)
 }
 
-// directoryEntries bounds the directory to about a thirty-second of the room for data.
+// directoryEntries returns the maximum number of directory entries, so that the directory takes
+// about 1/32 of the memory limit for data.
 func directoryEntries(room int64) int {
 	const bytesPerEntry, share, withoutLimit = 32, 32, 16 << 20
 	if room == 0 {
@@ -86,14 +94,16 @@ func directoryEntries(room int64) int {
 	return int(room / share / bytesPerEntry)
 }
 
-// receive reports whether commits may have become possible.
+// receive handles a message from a light host, and reports whether commits may be able to advance
+// as a result.
 func (g *Grants) receive(from *member, message string) (advanced bool, err error) {
 	before := g.directory.Barrier()
 	err = g.directory.Receive(g.now(), g.core.config.Now().UnixMilli(), from.process, partialLink{from.link}, message)
 	return g.directory.Barrier() != before, err
 }
 
-// changing precedes the record of a change.
+// changing invalidates the cached keys that a change affects. It must be called before the change
+// is appended to the log.
 func (g *Grants) changing(c *cache.Change) {
 	switch key := c.Element.Key; {
 	case !g.directory.Active():
@@ -104,16 +114,20 @@ func (g *Grants) changing(c *cache.Change) {
 	}
 }
 
-// Announce follows each change of a key, also one that the log does not show. note may be "".
+// Announce notifies the light hosts that track changes that a key has changed. It must be called
+// after every change of a key, including changes that are not logged. note identifies the writer,
+// and may be "".
 func (g *Grants) Announce(region, key, note string) { g.directory.Announce(region, key, note) }
 
-// RevokeGrants follows a change of the keys that the log does not show. The caller holds the exclusive gate.
+// RevokeGrants invalidates all keys that light hosts cache. It must be called after a change to the
+// keys that is not logged. The caller holds the command lock exclusively.
 func (g *Grants) RevokeGrants() { g.directory.ChangingMany(g.core.log.Index()) }
 
-// HasGrants reports whether this member is the primary, and a light host may hold or track a key.
+// HasGrants reports whether this host is the primary, and a light host may be caching or tracking
+// keys.
 func (g *Grants) HasGrants() bool { return g.directory.Active() }
 
-// IsGranted reports whether a light host may hold a key.
+// IsGranted reports whether a light host may be caching a key.
 func (g *Grants) IsGranted(region, key string) bool { return g.directory.IsHeld(region, key) }
 
 // WantsKey reports whether the origin is a light host that would be granted a key.
@@ -124,10 +138,11 @@ func (r *Request) WantsKey(region, key string) bool {
 // FromLight reports whether the origin is a light host.
 func (r *Request) FromLight() bool { return r.light }
 
-// MaxGranted is the size up to which a light host is granted a value.
+// MaxGranted is the size of the largest value that a light host may cache.
 const MaxGranted = partial.MaxValue
 
-// Grant gives the origin a key, unless a change of that is not committed. The caller has locked the key. expires is in ms, or 0.
+// Grant lets the origin cache a key, unless the key has an uncommitted change or is about to
+// expire. The caller has locked the key. expires is the expiry time in ms, or 0 for none.
 func (r *Request) Grant(region, key string, expires int64, value []byte) {
 	e := r.executor
 	endsSoon := expires != 0 && expires < e.core.config.Now().UnixMilli()+2*partial.ExpiryMargin
@@ -136,7 +151,7 @@ func (r *Request) Grant(region, key string, expires int64, value []byte) {
 	}
 }
 
-// Invalidate takes a key that the request will write back from the light hosts.
+// Invalidate asks the light hosts to drop a key that the request is going to write.
 func (r *Request) Invalidate(region, key string) {
 	if r.invalidations.Done == nil {
 		r.invalidations.Done = func() { r.executor.core.queue.push(executorJob{resume: r}) }
@@ -144,10 +159,12 @@ func (r *Request) Invalidate(region, key string) {
 	r.executor.grants.directory.Invalidate(region, key, &r.invalidations)
 }
 
-// AwaitsInvalidations reports whether a key of Recall is still held.
+// AwaitsInvalidations reports whether a light host still caches a key that was passed to
+// Invalidate.
 func (r *Request) AwaitsInvalidations() bool { return r.invalidations.Pending() }
 
-// Postpone has the handler called again when the recalls have ended. The request has had no effect.
+// Postpone sets the request aside, and calls the handler again when its invalidations have
+// completed. The request must have had no effect so far.
 func (r *Request) Postpone() {
 	r.postponed, r.withdraw = true, func() {}
 	r.executor.core.queue.parked[r.requestKey] = r
@@ -156,6 +173,8 @@ func (r *Request) Postpone() {
 // Resumed reports whether the request has been postponed before.
 func (r *Request) Resumed() bool { return r.resumed }
 
+// resume runs a postponed request again, unless it still waits for invalidations or is no longer
+// parked.
 func (e *Executor) resume(r *Request) {
 	if !r.postponed || r.AwaitsInvalidations() || e.core.queue.parked[r.requestKey] != r {
 		return
@@ -168,7 +187,7 @@ func (e *Executor) resume(r *Request) {
 	}
 }
 
-// VanishedLights returns the light members that have had no link for some time.
+// VanishedLights returns the light hosts that have had no link for at least the given time.
 func (g *Grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
 	g.core.mu.Lock()
 	defer g.core.mu.Unlock()
@@ -181,7 +200,7 @@ func (g *Grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
 	return list
 }
 
-// LinkedLights returns the light members that have a link.
+// LinkedLights returns the light hosts that have a link to this host.
 func (g *Grants) LinkedLights() (list []view.Host) {
 	g.core.mu.Lock()
 	defer g.core.mu.Unlock()
@@ -193,7 +212,7 @@ func (g *Grants) LinkedLights() (list []view.Host) {
 	return list
 }
 
-// lightHosts returns the linked ones, and this one if it is light.
+// lightHosts returns the status of the linked light hosts, and of this host if it is light.
 func (g *Grants) lightHosts() (list []cache.HostStatus) {
 	hosts := g.LinkedLights()
 	if g.core.IsLight() {

@@ -14,25 +14,30 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// A writeGroup is what is written under one exclusive hold of the gate. Marks enclose it in the log, and
-// other members apply it as a whole or not at all.
+// A writeGroup collects the changes that are made while the command lock is held exclusively. In
+// the log, a begin mark and an end mark enclose them, and replicas apply the group completely or
+// not at all.
 type writeGroup struct {
 	open    atomic.Bool
-	partial atomic.Bool // the regions have a part of a group; see AwaitWhole
+	partial atomic.Bool // the regions contain only part of a group; see Executor.AwaitWhole
 
-	mu     sync.Mutex // guards marked, and the changes of open; an eviction may write beside the gate's holder
+	// guards marked and the changes of open, because an eviction may write concurrently with the
+	// holder of the command lock
+	mu sync.Mutex
+	// marked is true once the begin mark has been logged.
 	marked bool
 
-	// These belong to the holder of the gate.
-	term    *Term // nil if this member did not act when the group began
+	// The command lock guards the following fields.
+	term    *Term // nil if this host was not the active primary when the group began
 	answers []groupAnswer
-	bytes   int // of their replies
+	bytes   int // the total size of the replies in answers
 }
 
+// A groupAnswer is a reply that is sent once its group is committed.
 type groupAnswer struct {
 	request   *Request
 	reply     []byte
-	hasEffect bool // else the request may as well run again
+	hasEffect bool // false if running the request again would be harmless
 }
 
 // The first byte of a mark.
@@ -41,21 +46,23 @@ const (
 	endMark   = replica.EndMark
 )
 
-// The replies in an end mark go to every copy, so their size is bounded. A write with a larger reply is in doubt if
-// the link with the primary ends before that has arrived.
+// The replies in an end mark are sent to every replica, so their size is limited. If a write's
+// reply is too large for the mark, and the link to the primary closes before the reply message
+// arrives, the write is in doubt.
 const (
 	maxLoggedReply      = 1 << 20
 	maxLoggedWriteReply = 8 << 20
-	maxEndMarkBytes     = 32 << 20 // beyond it a mark takes only replies up to maxLoggedReply
+	// beyond this size, a mark only takes replies of up to maxLoggedReply bytes
+	maxEndMarkBytes = 32 << 20
 )
 
-// Begin begins a group. The caller has locked the gate exclusively.
+// Begin starts a group. The caller holds the command lock exclusively.
 func (e *Executor) Begin() {
 	e.group.term = e.Enter()
 	e.Resume()
 }
 
-// Resume begins the group that follows Suspend.
+// Resume starts a new group after Suspend, in the same term.
 func (e *Executor) Resume() {
 	if invariant.Enabled {
 		e.checkGroup(false)
@@ -65,10 +72,12 @@ func (e *Executor) Resume() {
 	e.core.config.Atomic(true)
 }
 
-// Term returns that in which the current group began, or nil. It lasts for the group as for a writer.
+// Term returns the term in which the current group began, or nil. The group counts as a writer of
+// that term, so it may finish even if the term ends.
 func (e *Executor) Term() *Term { return e.group.term }
 
-// Changing is called before a change of an ordered region is appended to the log.
+// Changing must be called before a change to a database is appended to the log. At the first change
+// of a group, it logs the begin mark.
 func (e *Executor) Changing() {
 	g := &e.group
 	if !g.open.Load() {
@@ -80,14 +89,17 @@ func (e *Executor) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	needed := e.core.writers.Load() > 0 // a writer may outlast its term, and the group then has none
+	// Check for writers rather than for g.term: a writer may outlast its term, and a group that it
+	// begins then has no term.
+	needed := e.core.writers.Load() > 0
 	g.marked = needed
 	if g.marked {
 		e.core.appendMark(beginMark)
 	}
 }
 
-// End ends a group, and sends it. The caller unlocks the gate next.
+// End ends the group, and sends it if a reply or a read is waiting for it. The caller then releases
+// the command lock.
 func (e *Executor) End() {
 	e.Suspend()
 	e.leaveGroup()
@@ -100,7 +112,8 @@ func (e *Executor) leaveGroup() {
 	}
 }
 
-// Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
+// Suspend ends and sends the group so far, but stays in its term. Earlier requests of the group
+// then need not wait for a long script.
 func (e *Executor) Suspend() {
 	due := e.closeGroup()
 	if due {
@@ -108,12 +121,14 @@ func (e *Executor) Suspend() {
 	}
 }
 
-// closeGroup reports whether something waits for the next flush.
+// closeGroup logs the end mark, and starts the commits of the group's replies. It reports whether a
+// reply or a read is waiting for the log to be flushed.
 func (e *Executor) closeGroup() (due bool) {
 	if invariant.Enabled {
 		e.checkGroup(true)
 	}
 	g := &e.group
+	// A group without changes has no begin mark, and needs no end mark.
 	g.mu.Lock()
 	marked := g.marked
 	if marked {
@@ -124,6 +139,7 @@ func (e *Executor) closeGroup() (due bool) {
 	g.partial.Store(false)
 	g.mu.Unlock()
 	e.noteGroupBoundary()
+	// The files are at a group boundary, so their position can be recorded exactly.
 	if marked {
 		e.core.marker.mark(e.core.log, true)
 	}
@@ -137,13 +153,16 @@ func (e *Executor) closeGroup() (due bool) {
 	return answered || awaited
 }
 
-// recordAnswers enters the outcomes of the group in the ledger, and returns its end mark.
+// recordAnswers adds the outcomes of the group's requests to the ledger, and returns the end mark
+// that lists them.
 func (e *Executor) recordAnswers() string {
 	g := &e.group
 	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxLoggedReply))
 	mark[0] = endMark
 	for _, a := range g.answers {
 		included := a.request.recordsReply() && a.fitsAfter(len(mark)) && (a.hasEffect || !a.request.light)
+		// A request that had no effect can be left out, because its origin may safely send it
+		// again.
 		if !included && !a.hasEffect {
 			continue
 		}
@@ -161,7 +180,7 @@ func (e *Executor) recordAnswers() string {
 	return stringOf(mark)
 }
 
-// fitsAfter reports whether an end mark that has so many bytes takes the reply.
+// fitsAfter reports whether the reply may be added to an end mark that already has the given size.
 func (a *groupAnswer) fitsAfter(bytes int) bool {
 	if len(a.reply) <= maxLoggedReply {
 		return true
@@ -169,6 +188,7 @@ func (a *groupAnswer) fitsAfter(bytes int) bool {
 	return a.hasEffect && len(a.reply) <= maxLoggedWriteReply && bytes+len(a.reply) <= maxEndMarkBytes
 }
 
+// commitAnswers adds a pending commit for each reply of the group.
 func (e *Executor) commitAnswers() {
 	var then callbacks
 	e.core.mu.Lock()
@@ -176,11 +196,15 @@ func (e *Executor) commitAnswers() {
 	g, position := &e.group, e.core.logEnd()
 	for _, a := range g.answers {
 		origin, awaits := a.request.from, position
+		// Normally the origin waits for the log itself, and the commit need not wait for the
+		// origin. An origin that replies at once gets neither a position nor that exemption.
 		if e.repliesAtOnce(a.request) {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
-		patient := a.request.Local() && a.request.service.waitsWithoutTimeout() // another origin inquires by itself
+		// Only local calls wait without a timeout. A remote origin finds out the outcome with a
+		// barrier.
+		patient := a.request.Local() && a.request.service.waitsWithoutTimeout()
 		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, noTimeout: patient, done: done}, &then)
 	}
 	clear(g.answers)
@@ -188,7 +212,8 @@ func (e *Executor) commitAnswers() {
 	e.lead.advanceLocked(&then)
 }
 
-// Apply calls f, which applies a group of another member, while no client reads. mark is its end mark.
+// Apply calls f, which applies a group from the primary, under the exclusive command lock so that
+// no client sees part of it. It then records the outcomes that the group's end mark lists.
 func (e *Executor) Apply(mark string, f func() error) error {
 	e.core.commandLock.Lock()
 	if invariant.Enabled {
@@ -206,8 +231,9 @@ func (e *Executor) Apply(mark string, f func() error) error {
 	return err
 }
 
-// AwaitWhole returns when the regions have no part of a group. A read of one key that begins with it
-// needs no gate: if it sees a change of the next group, the next read waits for the rest.
+// AwaitWhole waits until the regions contain no partly applied group. A read of a single key that
+// calls it first needs no command lock: if the read sees a change of the next group, the following
+// read waits for the rest of that group.
 func (e *Executor) AwaitWhole() {
 	if e.group.partial.Load() {
 		e.core.commandLock.RLock()
@@ -215,23 +241,27 @@ func (e *Executor) AwaitWhole() {
 	}
 }
 
-// repliesAtOnce reports whether the origin of a request need not wait for the log, as it reads no copy of its own.
+// repliesAtOnce reports whether the origin of a request can deliver the reply without waiting for
+// the log. That is the case if the origin is not in sync, because it then answers no reads locally.
 func (e *Executor) repliesAtOnce(r *Request) bool {
 	return !r.Local() && r.service != barrier && !e.core.View().IsCurrent(r.node)
 }
 
-// noteGroupBoundary is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
+// noteGroupBoundary records that the regions reflect the entire log. It is called between groups,
+// under the exclusive command lock. It does nothing on a replica, whose log may be ahead of its
+// regions even then.
 func (e *Executor) noteGroupBoundary() {
 	if e.group.term != nil {
 		e.core.log.NoteWhole()
 	}
 }
 
-// Append adds a change of an ordered region to the log, which sends it at the next Flush. Only the primary
-// logs, so other members drop the change.
+// Append adds a change of a database to the log. The change is sent by the next Calls.Flush. Only
+// the primary logs changes, so other hosts drop it.
 func (e *Executor) Append(c *cache.Change, head string) {
 	e.Changing()
-	if e.core.writers.Load() == 0 { // a change that the region makes by itself has no term
+	// A change that the region makes on its own has not entered a term yet.
+	if e.core.writers.Load() == 0 {
 		term := e.Enter()
 		if term == nil {
 			return
@@ -245,8 +275,9 @@ func (e *Executor) Append(c *cache.Change, head string) {
 	}
 }
 
-// checkGroup verifies that the gate is held exclusively, and whether a group of this member is open.
-// Checking builds call it, and no message of another member can make it fail.
+// checkGroup verifies that the command lock is held exclusively, and that a local group is open or
+// not, as given. It is called in builds with invariant checks. No message from another host can
+// make it fail.
 func (e *Executor) checkGroup(open bool) {
 	shared := e.core.commandLock.Try(cmdlock.Shared)
 	if shared {

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Heartbeats sends the state of this member to the others.
+// Heartbeats sends this host's state to the other members.
 type Heartbeats struct {
 	core       *core
 	memberList *MemberList
@@ -22,62 +22,66 @@ type Heartbeats struct {
 	announced State // core.state as it was last sent
 }
 
-// A State is what a member announces.
+// A State is what a host announces about itself, in its hello and in each heartbeat.
 type State struct {
 	compatState
 
-	// Only in a hello, so that the role is known before the first frame.
+	// Host and Witness are set only in a hello, so that the peer's role is known before its first
+	// frame.
 	Host    view.HostID `json:"host,omitempty"`
 	Witness bool        `json:"witness,omitempty"`
 
-	InView   bool   `json:"in_view,omitempty"`   // it has a view
-	Limit    int64  `json:"limit,omitempty"`     // of its memory
+	InView   bool   `json:"in_view,omitempty"`   // the host has a view
+	Limit    int64  `json:"limit,omitempty"`     // its memory limit, in bytes
 	Headroom int64  `json:"headroom,omitempty"`  // see Room
 	TooSmall bool   `json:"too_small,omitempty"` // see Room
-	Refused  string `json:"refused,omitempty"`   // why it takes no copy
-	Watches  bool   `json:"watches,omitempty"`   // it wants notes
+	Refused  string `json:"refused,omitempty"`   // why it cannot hold the data, or ""
+	Watches  bool   `json:"watches,omitempty"`   // it asks the primary for notes; see Notes
 
-	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that the log does not have
+	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that did not come through the log
 
-	Slow  bool `json:"slow,omitempty"`  // it lacks CPU, its disk or its links fail, or it is on probation after that
+	// it is short of CPU, its disk or its links are failing, or it is on probation after that
+	Slow  bool `json:"slow,omitempty"`
 	Light bool `json:"light,omitempty"` // see light.go
 
-	Syncs    bool      `json:"syncs,omitempty"`    // it counts only what its disk has synced
-	AsksSync syncPoint `json:"asks_sync,omitzero"` // what it last wanted all disks to sync
+	Syncs    bool      `json:"syncs,omitempty"`    // it acknowledges only what it has synced to disk
+	AsksSync syncPoint `json:"asks_sync,omitzero"` // the log index that it last asked all hosts to sync
 
 	Tier Tier `json:"tier,omitzero"`
 
-	// Of the primary; else zero.
-	EpochNumber uint64 `json:"claim,omitempty"`  // the first view of its epoch
-	Acting      bool   `json:"acting,omitempty"` // it runs writes
+	// The next two fields are zero except on the primary.
+	EpochNumber uint64 `json:"claim,omitempty"`  // the number of the epoch's first view
+	Acting      bool   `json:"acting,omitempty"` // it accepts writes
 
-	Announces bool `json:"announces,omitempty"` // as the primary, it tells light hosts of changed keys on request
+	Announces bool `json:"announces,omitempty"` // as the primary, it can notify light hosts of changed keys
 
-	// Of long scripts (scripts.go), by cmdlock.Hold.ID.
-	Script uint64 `json:"script,omitempty"` // the one that runs on it
-	Busy   bool   `json:"busy,omitempty"`   // that one has passed the threshold
-	Kills  uint64 `json:"kills,omitempty"`  // the one that it asks another member to end
-	Killed uint64 `json:"killed,omitempty"` // the last one that it has ended at such a request
+	// The following fields identify long-running scripts by their cmdlock.Hold.ID; see scripts.go.
+	Script uint64 `json:"script,omitempty"` // the script that runs on this host
+	Busy   bool   `json:"busy,omitempty"`   // that script has exceeded busy-reply-threshold
+	Kills  uint64 `json:"kills,omitempty"`  // a script that another host is asked to kill
+	Killed uint64 `json:"killed,omitempty"` // the last script killed at another host's request
 }
 
-// A heartbeat is the text of a state message.
+// A heartbeat is the JSON body of a state message.
 type heartbeat struct {
 	State
-	Tick        // only of a primary that acts
-	Clock int64 `json:"clock,omitempty"` // of a primary: ms since 1970
+	Tick        // set only by an active primary
+	Clock int64 `json:"clock,omitempty"` // the primary's time, in ms since 1970
 
-	Stall     time.Duration  `json:"stall,omitempty"`      // the delay of its own pace
-	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // of a primary: the processes that are too slow to be current
+	Stall     time.Duration  `json:"stall,omitempty"`      // the delay that the sender measures for itself; see Stalls
+	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // from the primary: the processes that it excludes for being slow
 	Lossy     bool           `json:"lossy,omitempty"`      // many of the sender's packets on this link are lost
 
 	WorkRoom int64 `json:"work_room,omitempty"` // see Host.WorkRoom; it changes too often to be part of State
 
-	// Rules leaves out a view that the link has carried already.
+	// Rules is the heartbeat of the view state machine. Its View is omitted if the same view has
+	// already been sent on the link.
 	Rules *view.Heartbeat `json:"rules,omitempty"`
 }
 
-// announce sends the state where it is news, or is due as a heartbeat. stepped says that the machine
-// has not changed since its result was put in force.
+// announce sends a heartbeat to each member for which the state has changed or a periodic heartbeat
+// is due. stepped must be true only if the view state machine has not changed since its last step
+// was applied. Only then is the machine's own heartbeat included.
 func (b *Heartbeats) announce(now time.Time, stepped bool) {
 	changed := b.core.state != b.announced
 	b.announced = b.core.state
@@ -94,6 +98,7 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 		if !due && rules == nil {
 			continue
 		}
+		// An active primary takes one tick for the whole round; see logtime.go.
 		if b.core.Acts() && !ticked {
 			b.ticks.renew(now)
 			ticked = true
@@ -105,12 +110,14 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 	}
 }
 
-// ignores reports whether a member needs no further heartbeat, as two light hosts need only know each other's names.
+// ignores reports whether a member needs no further heartbeats. Two light hosts only need to
+// exchange their names once.
 func (b *Heartbeats) ignores(m *member) bool {
 	return b.core.IsLight() && m.state.Light && m.sent.ID != 0
 }
 
-// beatInterval is longer on the link of a light host, because its lease does not depend on heartbeats.
+// beatInterval returns the time between heartbeats to a member. It is longer if either end is a
+// light host, whose lease does not depend on heartbeats.
 func (b *Heartbeats) beatInterval(m *member) time.Duration {
 	if b.core.IsLight() || m.state.Light {
 		return b.core.config.Silence / 3
@@ -118,7 +125,9 @@ func (b *Heartbeats) beatInterval(m *member) time.Duration {
 	return b.core.config.Silence / beatsPerSilence
 }
 
-// needsPeriodicHeartbeats reports whether a member gets heartbeats without news. Followers without a vote need none of each other.
+// needsPeriodicHeartbeats reports whether a member gets heartbeats even when nothing has changed.
+// In a stable cluster they are needed only between the primary and each member, and among the
+// voters.
 func (b *Heartbeats) needsPeriodicHeartbeats(m *member) bool {
 	v := b.core.View()
 	switch {
@@ -132,7 +141,8 @@ func (b *Heartbeats) needsPeriodicHeartbeats(m *member) bool {
 	return v.Host(m.received.ID).Votes && v.Host(b.core.self).Votes
 }
 
-// rulesFor returns the machine's heartbeat for a member, or nil if none is due.
+// rulesFor returns the view state machine's heartbeat for a member, or nil if there is no reason to
+// send one.
 func (b *Heartbeats) rulesFor(m *member, due bool) *view.Heartbeat {
 	h, last := b.views.heartbeat(m), m.sent
 	if !due && !m.unanswered && !isNews(&h, &last) {
@@ -158,6 +168,6 @@ func (b *Heartbeats) heartbeat(to *member, rules *view.Heartbeat) []byte {
 	if b.core.leading.Load() {
 		h.Clock, h.LeavesOut = b.core.config.Now().UnixMilli(), b.memberList.leftOut()
 	}
-	text, _ := json.Marshal(&h) // none of its types can fail
+	text, _ := json.Marshal(&h) // marshaling these types cannot fail
 	return append([]byte{stateMessage}, text...)
 }

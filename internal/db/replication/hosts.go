@@ -17,23 +17,26 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A HostState is a host as this member sees it.
+// A HostState describes a host of the cluster as this host sees it.
 type HostState struct {
 	view.Host
-	Self       bool
-	Primary    bool
-	Listed     bool          // else it is joining, or is this host after its removal
-	Linked     bool          // true of Self
-	Loading    bool          // it reads its files, and does not count as Linked yet
-	Silent     bool          // see view.Machine.Misses; the link of a follower takes longer to time out
-	Restarted  bool          // the view lists an earlier process of it
+	Self    bool
+	Primary bool
+	// in the view's host list; false for a joining host, and for this host after its removal
+	Listed  bool
+	Linked  bool // always true if Self is
+	Loading bool // it is loading its files, and does not count as Linked yet
+	// see view.Machine.Misses; the link between two replicas takes longer to time out
+	Silent     bool
+	Restarted  bool          // the view lists an earlier process of the host
 	CannotVote bool          // see view.Output
-	Slow       bool          // it says so, or the primary leaves it out for its delays
-	Refused    string        // why it takes no copy
-	Position   view.Position // as it has last announced it
+	Slow       bool          // it reports itself as slow, or the primary excludes it for its delays
+	Refused    string        // why it cannot hold the data, or ""
+	Position   view.Position // the last position that it announced
 }
 
-// Hosts returns those of the view, and then the newcomers.
+// Hosts returns the hosts of the current view, followed by the linked hosts that are not listed
+// yet. It returns nil if there is no view.
 func (v *Views) Hosts() (list []HostState) {
 	v.core.mu.Lock()
 	defer v.core.mu.Unlock()
@@ -44,6 +47,7 @@ func (v *Views) Hosts() (list []HostState) {
 	for _, h := range inForce.Hosts {
 		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.core.runsRules() && v.machine.Misses(h.ID)})
 	}
+	// linked marks a host as linked, and adds it to the list if the view does not have it.
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
 		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
 		if i < 0 {
@@ -61,10 +65,15 @@ func (v *Views) Hosts() (list []HostState) {
 		m := v.memberList.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
 		case m.link == nil, m.received.ID == 0, m.state.Light, v.memberList.isOutsider(m):
-		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2: // its link takes longer to time out
-		case !m.isLoading() || v.core.IsLight(): // no heartbeat for a light host has a time
+		// unresponsive, although its link has not timed out yet
+		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2:
+		case !m.isLoading() || v.core.IsLight():
+			// A light host cannot use isLoading, because the heartbeats that it receives carry no
+			// time.
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
-		case i >= 0: // the rules do not hear it yet, so only its link shows that it runs
+		case i >= 0:
+			// The view state machine ignores a loading host, so only the link shows that it is
+			// running.
 			list[i].Loading = m.link.Silence() < v.core.config.Silence
 		}
 	}
@@ -77,7 +86,7 @@ func (v *Views) Hosts() (list []HostState) {
 	return list
 }
 
-// Why a request of the operator is refused.
+// These errors reject an operator's request.
 var (
 	ErrLastCopy   = errors.New("no other host has the latest writes")
 	ErrNoPrimary  = errors.New("this host reaches no primary that has the votes")
@@ -85,7 +94,7 @@ var (
 	ErrNoCopy     = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
 )
 
-// Remove takes a listed host off the list for good.
+// Remove permanently removes a host from the view's host list.
 func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 	if v.core.View().Host(id).Current && !v.core.View().HasHeir(id) {
 		return ErrLastCopy
@@ -101,7 +110,7 @@ func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 	return err
 }
 
-// Takeover makes this host the primary, with the data that it has and without a vote.
+// Takeover makes this host the primary without a vote, with whatever data it has.
 func (v *Views) Takeover(ctx context.Context) error {
 	_, partial := v.core.log.Position()
 	switch {
@@ -115,8 +124,9 @@ func (v *Views) Takeover(ctx context.Context) error {
 	return v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return !v.takeover && v.reads.Current() })
 }
 
-// AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
-// without progress, and then returns the name of that host.
+// AwaitSuccessor waits while this host is the primary, no in-sync replica could replace it, and
+// another host is catching up. It returns "" when there is no more reason to wait. If it gives up,
+// normally after maxWait without progress, it returns the name of the host that is still behind.
 func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lacking string) {
 	settled := func() bool {
 		m := v.memberList.find(func(m *member) bool {
@@ -129,6 +139,7 @@ func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lack
 		lacking = m.peer.Name()
 		return false
 	}
+	// Keep waiting for as long as a full sync makes progress.
 	for range maxSuccessorRounds {
 		before := v.core.Transferred()
 		err := v.core.awaitView(ctx, maxWait, settled)
@@ -142,14 +153,17 @@ func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lack
 	return lacking
 }
 
-// maxSuccessorRounds ends the wait for a refill that starts over again and again.
+// maxSuccessorRounds limits the wait for a full sync that keeps starting over.
 const maxSuccessorRounds = 60
 
+// isStayingHost reports whether a member takes part in replication, is not light, and is not
+// stopping.
 func (m *member) isStayingHost() bool {
 	return m.participates() && !m.received.Stopping && !m.state.Light
 }
 
-// Stop has the others go on without this member, and waits briefly until they do.
+// Stop announces that this host is stopping, and waits briefly until the other hosts can continue
+// without it.
 func (v *Views) Stop(ctx context.Context) {
 	v.core.update(func() { v.stopping = true })
 	v.core.awaitView(ctx, v.core.config.Silence*5/4, func() bool {
@@ -161,7 +175,8 @@ func (v *Views) Stop(ctx context.Context) {
 	})
 }
 
-// Succeeded returns the members of the mesh without a link whose host is listed and linked with another process.
+// Succeeded returns the disconnected members that have been replaced: their host is listed, and is
+// linked through a newer process.
 func (v *Views) Succeeded() (list []cache.NodeID) {
 	hosts := slices.DeleteFunc(v.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
 	v.core.mu.Lock()
@@ -193,7 +208,8 @@ func (h *HostState) Status() cache.HostStatus {
 	return st
 }
 
-// Status returns this member's view of the order, without partitions.
+// Status returns the replication status as this host sees it. It does not include the records of
+// split brains.
 func (o *Replicator) Status() cache.OrderStatus {
 	st := o.primaryStatus()
 	st.Light, st.GrantedKeys = o.Light.lightStatus(), o.Grants.directory.Entries()
@@ -217,6 +233,8 @@ func (o *Replicator) Status() cache.OrderStatus {
 	}
 	out := o.Views.output()
 	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
+	// Report the most specific reason why this host cannot serve. The empty cases have nothing to
+	// report.
 	switch {
 	case v.HasRemoved(self.ID):
 		st.Obstacle, st.Problem = cache.ObstacleRemoved, o.Unready()
@@ -252,8 +270,9 @@ func (v *Views) output() view.Output {
 	return v.out
 }
 
-// isDeadlocked reports whether writes wait for a missing copy, which too few hosts can store a vote to leave out.
-// The primary may have its lease meanwhile, since promises need no disk.
+// isDeadlocked reports whether writes wait for a missing in-sync replica that cannot be dropped,
+// because too few voters are able to store a vote. The primary may still hold its lease meanwhile,
+// since renewing a lease needs no disk.
 func isDeadlocked(hosts []HostState) bool {
 	voters, able := 0, 0
 	for _, h := range hosts {
@@ -278,7 +297,8 @@ func (o *Replicator) primaryStatus() cache.OrderStatus {
 	return st
 }
 
-// Unready says why this member has no lease, or returns "". A witness only has to be listed, and a light host to reach the primary.
+// Unready returns a message that explains why this host has no lease, or "" if it is ready. A
+// witness is ready once the view lists it, and a light host once it can reach the primary.
 func (o *Replicator) Unready() string {
 	if o.Reads.Current() || (o.IsLight() && o.Reads.Relays()) {
 		return ""
@@ -318,6 +338,7 @@ func (o *Replicator) Unready() string {
 	case !own.Current && !own.Witness:
 		return "this host lacks the latest writes, and waits for " + o.Views.nameOf(v.Host(v.Primary))
 	}
+	// No primary is active. Name the hosts that the election is waiting for.
 	var missing []string
 	for _, h := range v.Hosts {
 		m := o.MemberList.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
@@ -344,7 +365,8 @@ const awaitsTakeoverText = "only an ephemeral host has the latest writes; latera
 
 const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
 
-// nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
+// nameOf returns a host's name for a message. It adds the address if the name equals this host's
+// own, as on a cloned machine.
 func (v *Views) nameOf(h view.Host) string {
 	if h.Name != v.core.host.Name || len(h.Addrs) == 0 {
 		return textfmt.Host(h.Name)

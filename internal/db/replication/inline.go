@@ -2,18 +2,24 @@
 
 package replication
 
-// Waking a thread costs more than a SET. So a loop that has read a request or a record does the rest itself before it
-// reads on: it runs the request, writes the files, and sends the log, the reply or the acknowledgement.
+// Waking a thread costs more than a SET. So a loop that has read a request or a log record does the
+// remaining work itself before it reads again: it runs the request, writes the files, and sends the
+// log, the reply or the acknowledgement.
 //
-// A long command or a stalled disk may keep that goroutine, while heartbeats and other clients need the loop. The
-// watchdog then gives the loop to a new goroutine; see package watchdog. It does so at once for a long script, and
-// otherwise within half the interval of heartbeats.
+// A long command or a stalled disk can block that goroutine, while heartbeats and other clients
+// need the loop. The watchdog then continues the loop in a new goroutine; see package watchdog. It
+// does so immediately for a long script, and otherwise within half a heartbeat interval.
 
-// WorkInLoop follows Receive and ReceiveLog, when no further message is at hand. more says that one is arriving. If
-// the result is true, another goroutine has called resume, and the caller must leave the loop to it.
+// WorkInLoop does the work that earlier calls of Receive and Following.ReceiveLog have left: it
+// runs queued requests, and writes applied records to the files. A read loop calls it when it has
+// no complete message left. more is true if another message is already arriving.
+//
+// resume continues the caller's loop. If WorkInLoop returns true, the watchdog has called resume in
+// another goroutine, and the caller must exit the loop.
 func (o *Replicator) WorkInLoop(more bool, resume func()) (relieved bool) {
 	runs := o.queue.pending()
-	if runs && (more || o.queue.executorAwake.Load()) { // a burst is decoded by the loop while the executor's goroutine runs it
+	// During a burst, the loop keeps decoding while the executor goroutine runs the requests.
+	if runs && (more || o.queue.executorAwake.Load()) {
 		o.queue.wake()
 		runs = false
 	}
@@ -36,13 +42,17 @@ func (o *Replicator) WorkInLoop(more bool, resume func()) (relieved bool) {
 	return o.watchdog.End(shift)
 }
 
-// FlushInLoop is Calls.Flush for an event loop. Its argument and result are those of WorkInLoop.
+// FlushInLoop sends the submitted requests and the log, on behalf of an event loop. If writing the
+// files blocks, the watchdog calls resume in another goroutine; FlushInLoop then returns true, and
+// the caller must exit the loop.
 func (o *Replicator) FlushInLoop(resume func()) (relieved bool) {
 	o.Calls.sendSubmitted()
-	return o.Lead.flushInLoop(resume, o.queue.wake) // the executor flushes even without a job
+	// If the loop may not block, wake the executor, which flushes the log even if it has no job.
+	return o.Lead.flushInLoop(resume, o.queue.wake)
 }
 
-// delegate leaves the work of the loops to goroutines that give up on a stalled disk.
+// delegate passes the work that loops normally do inline to background goroutines, which give up on
+// a stalled disk.
 func (o *Replicator) delegate() {
 	o.queue.wake()
 	o.mu.Lock()

@@ -12,26 +12,31 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A host checks its own memory before it allocates a large request or reply, and skips one that does not fit.
+// A host checks its own memory before it allocates a large request or reply, and skips a message
+// that does not fit.
 //
-// A skipped request has not run, so its origin is told that the primary lacks the memory. A skipped reply is harder,
-// because the request has run. That is harmless if the request only reads. Otherwise the outcome is lost, and the call
-// ends in doubt. To keep that rare, the primary refuses a command before it takes effect if the reply would not fit
-// into the memory that the origin has announced (Request.OriginRoom).
+// A skipped request has not run, so its origin is told that the primary lacks the memory. A skipped
+// reply is harder, because the request has run. That is harmless if the request only reads.
+// Otherwise the outcome is lost, and the call fails as in doubt. To keep that rare, the primary
+// refuses a command before it takes effect if the reply would not fit into the memory that the
+// origin has announced (Request.OriginRoom).
 
 const (
 	// minCheckedSize is the size from which a message is checked.
 	minCheckedSize = 1 << 20
-	// replyCopies is how often a reply exists on its origin: as a message, and in the buffer of the client.
+	// replyCopies is how many copies of a reply its origin holds: the message, and the client's
+	// output buffer.
 	replyCopies = 2
 	// declinedForMemory is the body of a reply with statusUnsuited. A build that does not know it ignores the body,
 	// and so still learns that the request has not run.
 	declinedForMemory = "memory"
-	// A request that was declined for memory is sent again so often, each time after a pause.
+	// A request that was declined for lack of memory is retried declineRetries times, each time
+	// after declinePause.
 	declineRetries, declinePause = 5, 200 * time.Millisecond
 )
 
-// A NoMemoryError ends a call that has had no effect, because a host had no memory for the request or its reply.
+// A NoMemoryError fails a call because a host had no memory for the request or its reply. The call
+// has had no effect.
 type NoMemoryError struct{ Bytes int }
 
 func (e NoMemoryError) Error() string {
@@ -43,16 +48,17 @@ func (NoMemoryError) Unwrap() error { return cache.ErrMemory }
 // errReplySkipped must not wrap cache.ErrMemory, which tells callers that nothing has changed.
 var errReplySkipped = fmt.Errorf("%w: this host has no memory for the reply", cache.ErrInDoubt)
 
-// SetReadOnly supplies the test by which this host recognizes its own requests that cannot change anything. The test
-// is called under the lock of the Order, and only for a reply that does not fit.
+// SetReadOnly sets the function that reports whether a request of a service is read-only. The
+// function is called under the Replicator's lock, and only when a reply does not fit into memory.
 func (cs *Calls) SetReadOnly(s Service, test func(payload string) bool) {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
 	cs.readOnly[s] = test
 }
 
-// AdmitMessage returns why this host refuses a message of a size that begins with head. It may wait for the collector.
-// After a refusal the caller skips the message, and calls ReceiveRefused instead of Receive.
+// AdmitMessage checks whether this host has memory for a message of the given size that begins with
+// head. It may wait for the garbage collector. If it returns an error, the caller skips the
+// message, and calls ReceiveRefused instead of Receive.
 func (o *Replicator) AdmitMessage(head string, size int) (refusal error) {
 	if size < minCheckedSize || !o.HasViews() {
 		return nil
@@ -72,7 +78,8 @@ func (o *Replicator) AdmitMessage(head string, size int) (refusal error) {
 	return NoMemoryError{needed}
 }
 
-// refusalOfReply returns the error that ends a call whose reply does not fit, or nil if the reply is taken anyway.
+// refusalOfReply returns the error for a call whose reply does not fit into memory, or nil if the
+// reply must be accepted anyway.
 func (cs *Calls) refusalOfReply(id uint64, size, needed int) error {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
@@ -82,15 +89,19 @@ func (cs *Calls) refusalOfReply(id uint64, size, needed int) error {
 		return errReplySkipped
 	case cs.readOnly[c.service] != nil && cs.readOnly[c.service](stringOf(c.payload)):
 		return NoMemoryError{needed}
-	case c.service == barrier: // it has the outcomes of earlier writes, and maxAccountBytes bounds it
+	case c.service == barrier:
+		// The reply holds the outcomes of earlier writes, and maxAccountBytes limits its size.
 		return nil
-	case size <= maxInlinePayload: // using the reserve below the system's limit is better than losing a popped job
+	case size <= maxInlinePayload:
+		// Using the reserve below the system's memory limit is better than losing a job that a
+		// client has popped.
 		return nil
 	}
 	return errReplySkipped
 }
 
-// ReceiveRefused handles a message that AdmitMessage has refused. It needs only the head, and does not keep that.
+// ReceiveRefused handles a message that AdmitMessage has refused. It needs only the head of the
+// message, and does not retain it.
 func (o *Replicator) ReceiveRefused(from cache.NodeID, head string, refusal error) error {
 	var then callbacks
 	o.mu.Lock()
@@ -112,7 +123,8 @@ func (o *Replicator) ReceiveRefused(from cache.NodeID, head string, refusal erro
 	return nil
 }
 
-// declineForMemory answers a request that was skipped. If it was meant for another primary, its origin sends it again.
+// declineForMemory answers a request that was skipped for lack of memory. If the request was meant
+// for another primary, the reply makes its origin send it again.
 func (o *Replicator) declineForMemory(origin *member, id, epochNumber uint64) {
 	s, body := statusUnsuited, declinedForMemory
 	if !o.state.Acting || o.state.EpochNumber != epochNumber {
@@ -121,8 +133,8 @@ func (o *Replicator) declineForMemory(origin *member, id, epochNumber uint64) {
 	origin.link.Send(append(appendReplyHead(nil, id, s, 0), body...), true)
 }
 
-// handleDeclineForMemory sends a request again a few times before it fails. On a busy primary the memory is mostly held
-// by other large requests, which finish within moments.
+// handleDeclineForMemory retries a request a few times before it fails the call. On a busy primary
+// the memory is mostly held by other large requests, which finish within moments.
 func (cs *Calls) handleDeclineForMemory(c *Call, then *callbacks) {
 	c.declines++
 	if c.declines > declineRetries {

@@ -11,8 +11,10 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Light is the part of a member that keeps only the keys which its clients read. It takes no part in the rules. It adopts
-// the views of a primary, relays its clients' commands there, and holds what that grants it (package partial).
+// Light is the replication logic of a light host, which caches only the keys that its clients read.
+// A light host does not vote or run the view state machine. It adopts the views of other hosts,
+// relays its clients' commands to the primary, and caches the keys that the primary grants it
+// (package partial).
 type Light struct {
 	core       *core
 	memberList *MemberList
@@ -21,21 +23,22 @@ type Light struct {
 	views      *Views
 	calls      *Calls
 
-	epoch     view.EpochID // of the session
+	epoch     view.EpochID // the epoch of the current session
 	renewedAt time.Time
 
 	announced atomic.Bool // see HearsChanges
 
-	local, relayed atomic.Uint64 // reads
+	local, relayed atomic.Uint64 // how many reads were answered locally, and how many were relayed
 }
 
 // A Grant is the right of a light host to answer reads of one key.
 type Grant = partial.Grant
 
-// IsLight reports whether this member keeps only the keys that its clients read.
+// IsLight reports whether this is a light host, which caches only the keys that its clients read.
 func (c *core) IsLight() bool { return c.host.Light != nil }
 
-// reconcile takes the place of the rules.
+// reconcile replaces the step of the view state machine on a light host. It finds the primary, and
+// begins, renews or ends the session with it.
 func (l *Light) reconcile(then *callbacks) {
 	now := l.views.now()
 	l.chooseView()
@@ -53,6 +56,7 @@ func (l *Light) reconcile(then *callbacks) {
 	case link == nil:
 		l.session.end()
 	case link != l.session.link || l.epoch != l.core.View().Epoch() || announced != was:
+		// Grants are valid only for one primary and one link, so start over with an empty cache.
 		l.session.end()
 		l.session.link, l.epoch, l.renewedAt = link, l.core.View().Epoch(), time.Now()
 		l.session.holder.Begin(now, partialLink{link}.Send)
@@ -63,11 +67,11 @@ func (l *Light) reconcile(then *callbacks) {
 	then.add(l.session.holder.Tidy)
 }
 
-// A lightSession is the time in which a light host holds keys from one primary, over one link.
+// A lightSession is the period in which a light host caches keys from one primary, over one link.
 type lightSession struct {
 	holder  *partial.Holder // nil unless this host is light
 	link    Link            // nil between two sessions
-	changes atomic.Uint64   // see PrimaryChanges
+	changes atomic.Uint64   // the number of sessions that have ended; see Light.PrimaryChanges
 }
 
 func (s *lightSession) end() {
@@ -78,7 +82,8 @@ func (s *lightSession) end() {
 	}
 }
 
-// chooseView follows the branch of the present view. It changes to another branch only if the own has no primary.
+// chooseView adopts the latest view that descends from the current one. After a split brain, it
+// switches to the view of another branch only if its own branch has no active primary.
 func (l *Light) chooseView() {
 	for _, m := range l.memberList.members {
 		if next := m.received.View; m.link != nil && !m.state.Light && next != nil && l.core.View() != nil && l.core.View().Precedes(next) {
@@ -111,7 +116,8 @@ func (l *Light) adopt(next *view.View) {
 	}
 }
 
-// receive leaves the message to a callback, since storing a key may wait for the collector.
+// receive handles a message of package partial from the primary. The work is done in a callback
+// outside core.mu, because storing a key may wait for the garbage collector.
 func (l *Light) receive(from *member, message string, then *callbacks) {
 	link := from.link
 	if link != l.session.link {
@@ -125,22 +131,27 @@ func (l *Light) receive(from *member, message string, then *callbacks) {
 	})
 }
 
-// PrimaryChanges returns a number that grows when a light host loses its primary, or the link with that.
+// PrimaryChanges returns a counter that increases whenever a light host loses its primary or its
+// link to the primary.
 func (l *Light) PrimaryChanges() uint64 { return l.session.changes.Load() }
 
-// Track has a light host call changed for each key that changes from now on, for as long as it runs.
+// Track makes a light host call changed for every key that changes from now on. Tracking cannot be
+// turned off.
 func (l *Light) Track(changed partial.Changed) {
 	now, _ := l.core.clock.read()
 	l.session.holder.Track(now, changed)
 }
 
-// HearsChanges reports whether this host is light, and Track tells it of every change. A primary of 173fc03f tells none.
+// HearsChanges reports whether this is a light host whose Track callback is told of every change. A
+// primary of release 173fc03f reports no changes.
 func (l *Light) HearsChanges() bool { return l.announced.Load() }
 
-// FindGrant returns that of a key on a light host, or nil. A read of this host's memory counts if Granted holds afterwards.
+// FindGrant returns a light host's grant for a key, or nil. A subsequent read of the key from local
+// memory is valid only if Granted returns true after the read.
 func (l *Light) FindGrant(region, key string) *Grant { return l.session.holder.Find(region, key) }
 
-// Granted reports whether all keys have been held since FindGrant, and so are as the cluster has them now.
+// Granted reports whether all the grants have stayed valid since FindGrant returned them. If so,
+// the local values of their keys are up to date.
 func (l *Light) Granted(grants []*Grant) bool {
 	now, step := l.core.clock.read()
 	clock := l.core.config.Now().UnixMilli()
@@ -153,10 +164,12 @@ func (l *Light) Granted(grants []*Grant) bool {
 	return true
 }
 
-// Surrender precedes a write of a key by a client of a light host.
+// Surrender drops a key from a light host's cache before one of its clients writes the key. That
+// saves the primary an invalidation.
 func (l *Light) Surrender(region, key string) { l.session.holder.Surrender(region, key) }
 
-// Losing precedes the loss of a key from the memory of a light host. It may run under the lock of a shard.
+// Losing must be called before a light host drops a key from memory. It releases the key's grant,
+// and may be called under the lock of a shard.
 func (l *Light) Losing(region, key string) { l.session.holder.Release(region, key) }
 
 // CountRead counts a read of a light host's client.

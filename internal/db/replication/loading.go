@@ -10,32 +10,37 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A member links while it reads its files, so that the primary can run the commands of its clients meanwhile. The rules
-// begin only when it knows what its copy has. Until then it takes no part in them, as if it had not started: it sends
-// heartbeats without a time, which every machine ignores, and it ignores ballots.
+// A host connects to its peers while it is still loading its files, so that the primary can run its
+// clients' commands meanwhile. The view state machine starts only when the host knows what data it
+// has. Until then the host behaves in elections as if it were down: its heartbeats carry no time,
+// so every state machine ignores them, and it ignores ballots.
 
 // Restored is what a host has found in its files.
 type Restored struct {
-	Mark    string // the last that the files have
-	Inexact bool   // changes follow it
-	Lacking bool   // keys of the files have not been restored
+	Mark    string // the last position mark in the files
+	Inexact bool   // the files have changes after that mark
+	Lacking bool   // some keys in the files were not restored
 	Damaged bool
-	Newest  uint64 // the version time of the last change, by which copies without a view are ranked
-	Backlog string // what Order.WriteBacklog has written at the last stop
+	// the version time of the last change, which ranks the hosts before the first view
+	Newest  uint64
+	Backlog string // what Replicator.WriteBacklog wrote at the last shutdown
 }
 
-// Loading reports whether Start is still to come.
+// Loading reports whether this host is still loading its files, which lasts until Start is called.
 func (c *core) Loading() bool { return c.loading.Load() }
 
-// runsRules reports whether this member takes part in the rules of package view.
+// runsRules reports whether this host runs the state machine of package view.
 func (c *core) runsRules() bool { return !c.Loading() && !c.IsLight() }
 
-// Start starts the rules, when the files have been read. It follows Open, and Run may be running.
+// Start starts the view state machine once the files have been loaded. It must be called after
+// Open. Run may already be running.
 func (o *Replicator) Start(r Restored) {
 	if o.IsLight() {
 		o.loading.Store(false)
 		return
 	}
+	// Restore the log position from the files. A position that is inexact cannot be resumed, and
+	// leads to a full sync.
 	position := decodeMark(r.Mark)
 	position.Lacking = r.Lacking || r.Damaged
 	position.Inexact = position.Inexact || r.Inexact || position.Lacking
@@ -52,6 +57,8 @@ func (o *Replicator) Start(r Restored) {
 		o.log.Rename(stored)
 	}
 	o.loading.Store(false)
+	// Pass the new state machine the heartbeats that arrived during loading, and answer them at
+	// once.
 	for _, id := range slices.Sorted(maps.Keys(o.MemberList.members)) {
 		if m := o.MemberList.members[id]; m.link != nil && m.received.ID != 0 && !m.state.Light {
 			v.machine.Receive(v.now(), m.received, m.addrs)
@@ -61,8 +68,9 @@ func (o *Replicator) Start(r Restored) {
 	o.wake()
 }
 
-// reconcileRelay takes the place of the rules while the files are read. It puts the latest view in force to which this
-// host would yield with any content of its files.
+// reconcileRelay replaces the step of the view state machine while the files are loading. So that
+// commands can be relayed, it adopts the latest view that this host would accept whatever its files
+// contain.
 func (o *Replicator) reconcileRelay() {
 	for _, m := range o.MemberList.members {
 		next := m.received.View
@@ -74,24 +82,29 @@ func (o *Replicator) reconcileRelay() {
 	o.Reads.renew(view.Output{}, o.MemberList.mayRelay())
 }
 
-// heartbeat returns the next for a member.
+// heartbeat returns the view state machine's next heartbeat for a member. If this host is loading,
+// or either end is a light host, it builds a heartbeat without a time, which state machines ignore.
 func (v *Views) heartbeat(to *member) (h view.Heartbeat) {
 	if v.core.runsRules() && !to.state.Light {
 		return v.machine.Heartbeat(to.process)
 	}
 	if v.core.runsRules() {
 		h.Position, _ = v.core.log.Position()
-		h.CannotVote = v.out.CannotVote // a light host needs it to tell what the cluster survives
+		// A light host needs this to report which failures the cluster can survive.
+		h.CannotVote = v.out.CannotVote
 	}
 	h.Stopping = v.stopping
-	h.Identity, h.View = v.identity(v.core.self), v.core.View() // a primary runs only the requests of its own epoch
+	// Always send the view, because a primary runs only requests from members that are in its own
+	// epoch.
+	h.Identity, h.View = v.identity(v.core.self), v.core.View()
 	if to.state.Light {
 		h.View = v.withoutLights()
 	}
 	return h
 }
 
-// withoutLights returns the view in force as light hosts get it. With their names, each change would cost the square of their number.
+// withoutLights returns the current view without the list of light hosts, for sending to light
+// hosts. With the list, the traffic for each view change would be quadratic in their number.
 func (v *Views) withoutLights() *view.View {
 	if whole := v.core.View(); whole != v.brief.of {
 		v.brief.of, v.brief.view = whole, new(*whole)
@@ -100,7 +113,7 @@ func (v *Views) withoutLights() *view.View {
 	return v.brief.view
 }
 
-// isLoading reports whether a member is linked, and still reads its files.
+// isLoading reports whether a member is linked, and is still loading its files.
 func (m *member) isLoading() bool {
 	return m.link != nil && m.received.ID != 0 && m.received.Sent == 0 && !m.state.Light
 }

@@ -9,12 +9,13 @@ import (
 	"lateral/internal/db/cmdlock"
 )
 
-// flushLog writes the changes to the files, and only then sends them. So the primary's files have all that a
-// client has seen on any host.
+// flushLog writes the logged changes to the files, and only then sends them to the replicas. So the
+// primary's files contain everything that a client has seen on any host.
 func (l *Lead) flushLog() { l.flushLogBy(Files.WriteOut) }
 
-// flushInLoop is flushLog for a loop that another goroutine can resume; see Order.WorkInLoop. While a disk or a
-// command keeps an earlier goroutine, it calls otherwise.
+// flushInLoop flushes the log on behalf of a loop, which the watchdog can continue in another
+// goroutine by calling resume; see Replicator.WorkInLoop. If a disk or a command is still blocking
+// an earlier goroutine, it calls otherwise instead of flushing.
 func (l *Lead) flushInLoop(resume, otherwise func()) (relieved bool) {
 	if !l.core.leading.Load() || l.core.host.Files == nil {
 		l.flushLog()
@@ -29,10 +30,14 @@ func (l *Lead) flushInLoop(resume, otherwise func()) (relieved bool) {
 	return l.core.watchdog.End(s)
 }
 
+// flushLogBy writes the files with writeOut, and then releases the written records for sending and
+// committing. It does nothing unless this host is the primary.
 func (l *Lead) flushLogBy(writeOut func(Files)) {
 	if !l.core.leading.Load() {
 		return
 	}
+	// Read the end of the log first, because only the records before this point are certain to be
+	// written.
 	epoch, commits, end := l.core.View().Epoch(), l.lastCommit.Load(), l.core.logEnd()
 	if l.core.host.Files != nil {
 		l.markFiles()
@@ -41,6 +46,7 @@ func (l *Lead) flushLogBy(writeOut func(Files)) {
 	var then callbacks
 	l.core.mu.Lock()
 	defer l.core.unlock(&then)
+	// The primary changed during the write, so the index refers to an old log.
 	if epoch != l.core.View().Epoch() {
 		return
 	}
@@ -50,9 +56,11 @@ func (l *Lead) flushLogBy(writeOut func(Files)) {
 	l.expectAcks()
 }
 
-// expectAcks starts the probes for the followers that lack a part of the log. The only follower answers its own writes
-// and probes for them, so its acknowledgement matters only once a client of this host waits, or once its own probes
-// have begun to back off.
+// expectAcks arms the probes for the replicas that have not acknowledged the whole log.
+//
+// A single replica is a special case, because it answers its own clients' writes and sends probes
+// for them itself. Its acknowledgement matters only if a client of this host is waiting, or if its
+// own probes have begun to back off.
 func (l *Lead) expectAcks() {
 	awaited := len(l.replicas) > 1 || len(l.commits)+len(l.reads.waiting) > 0
 	for _, f := range l.replicas {
@@ -63,6 +71,8 @@ func (l *Lead) expectAcks() {
 	}
 }
 
+// markFiles records the log position in the files. The position is exact only if the command lock
+// is free, so that no write is in progress.
 func (l *Lead) markFiles() {
 	quiet := l.core.commandLock.Try(cmdlock.Exclusive)
 	l.core.marker.mark(l.core.log, quiet)
@@ -71,16 +81,19 @@ func (l *Lead) markFiles() {
 	}
 }
 
-// A flusher calls flushLog for the goroutine that sends heartbeats, which must not wait until the files have a
-// long write.
+// A flusher calls flushLog for the reconcile goroutine. That goroutine sends the heartbeats, so it
+// must not wait until a long write has reached the files.
 type flusher struct {
 	lead  *Lead
 	tasks *sync.WaitGroup
-	done  chan struct{} // of a call that has taken too long, or nil; has room for one
+	done  chan struct{} // receives a value when an overdue flush finishes; nil if there is none
 }
 
+// flush flushes the log, and waits at most a quarter of a lease for the files. It does nothing
+// while an earlier flush is still running.
 func (f *flusher) flush() {
-	if f.lead.core.host.Files == nil || !f.lead.core.leading.Load() { // only this goroutine makes it lead
+	// The check cannot become outdated, because only this goroutine makes the host the primary.
+	if f.lead.core.host.Files == nil || !f.lead.core.leading.Load() {
 		f.lead.flushLog()
 		return
 	}

@@ -10,27 +10,29 @@ import (
 	"lateral/internal/db/cmdlock"
 )
 
-// A Tick places a time of the primary's clock in its log: every later change was made at that time or
-// after it. So a member that has the log up to there may remove what had expired by then.
+// A Tick pairs a time on the primary's clock with a log index. Every change after the index was
+// made at that time or later. So a replica that has applied the log up to the index may remove the
+// keys that had expired by that time: no later change can depend on them.
 type Tick struct {
 	Time   int64  `json:"time,omitempty"` // ms since 1970
 	Logged uint64 `json:"logged,omitempty"`
 }
 
-// Ticks is the time of the log, as primary and as follower.
+// Ticks tracks the time by which keys expire. The primary takes ticks and sends them in heartbeats,
+// and a replica advances its time as it applies the log.
 type Ticks struct {
 	core       *core
 	memberList *MemberList
 
 	own     Tick
 	takenAt time.Time
-	queued  bool // a job is to take the next
+	queued  bool // an executor job to take the next tick is queued
 
-	reached atomic.Int64 // the time of the last tick that the log has been applied up to
+	reached atomic.Int64 // the time of the last tick whose index has been applied, in ms
 }
 
-// LogTime returns the time by which this member may remove what has expired. It is now on the primary,
-// and never later.
+// LogTime returns the time up to which this host may remove expired keys. On the active primary
+// that is now. On other hosts it is the time of the last applied tick, but never later than now.
 func (t *Ticks) LogTime(now int64) int64 {
 	if t.core.Acts() {
 		return now
@@ -38,7 +40,8 @@ func (t *Ticks) LogTime(now int64) int64 {
 	return min(now, t.reached.Load())
 }
 
-// renew takes a tick while the gate is free. It holds up clients for one only if that is long overdue.
+// renew takes a tick if the command lock is free. Only when a tick is long overdue does it queue a
+// job for that, which makes clients wait.
 func (t *Ticks) renew(now time.Time) {
 	free := t.core.commandLock.Try(cmdlock.Exclusive)
 	if free {
@@ -50,7 +53,8 @@ func (t *Ticks) renew(now time.Time) {
 	}
 }
 
-// take makes a tick. It needs the gate exclusively, because every writer reads the clock under the gate.
+// take records a new tick. The caller holds the command lock exclusively, because every writer
+// reads the clock under that lock.
 func (t *Ticks) take() {
 	t.own = Tick{Time: t.core.config.Now().UnixMilli(), Logged: t.core.logEnd()}
 	if t.core.leading.Load() {
@@ -67,7 +71,8 @@ func (t *Ticks) runJob() {
 	t.take()
 }
 
-// receive keeps a tick unless an earlier one is still ahead: a member that always lags would reach none.
+// receive stores a tick from the primary, unless an earlier tick has not been reached yet. If each
+// new tick replaced the pending one, a replica that always lags would never reach any.
 func (t *Ticks) receive(from *member, tick Tick) {
 	if from != t.memberList.primary || !from.state.Acting {
 		return
@@ -90,7 +95,8 @@ func (t *Ticks) reconcile() {
 	}
 }
 
-// Settled returns a version time up to which the log has no further change, or 0. Earlier tombstones are of no use.
+// Settled returns a version time such that no future log record has an earlier version, or 0.
+// Tombstones from before that time are no longer needed.
 func (t *Ticks) Settled() uint64 {
 	const margin = 1000 // ms by which the next primary's clock may be behind
 	return cache.StampAt(max(t.reached.Load()-margin, 0), 0).Time

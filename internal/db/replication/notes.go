@@ -11,26 +11,28 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Notes names the client behind a change.
+// Notes tells replicas which client caused a change.
 //
-// A change does not say which command or client has made it, but keyspace notifications and client-side
-// caches depend on that. While another member has a client that needs it, the primary therefore puts a note into
-// the log before each change.
+// A log record does not say which command or client made the change, but keyspace notifications and
+// client-side caching need that information. So while any other host has a client that needs it,
+// the primary logs a note before each change.
 type Notes struct {
 	core       *core
 	memberList *MemberList
 	heartbeats *Heartbeats
 
-	wanted atomic.Bool // by another member
+	wanted atomic.Bool // another host has asked for notes
 	reader atomic.Pointer[NoteReader]
 }
 
-// A NoteReader returns the cache.Command.Caller for a note. It must neither block nor keep the note.
+// A NoteReader returns the cache.Command.Caller for a note. It must neither block nor retain the
+// note.
 type NoteReader func(note string) (caller uint64)
 
 const noteMark = 3
 
-// ReadNotes asks for notes, or with nil for no more. The primary learns of that before any later request of this member.
+// ReadNotes asks the primary for notes, and passes them to read. With nil it stops asking. The
+// primary learns of the change before it receives any later request from this host.
 func (n *Notes) ReadNotes(read NoteReader) {
 	n.core.mu.Lock()
 	defer n.core.mu.Unlock()
@@ -43,7 +45,7 @@ func (n *Notes) ReadNotes(read NoteReader) {
 	}
 }
 
-// NotesWanted reports whether changes are to have notes.
+// NotesWanted reports whether another host has asked for notes.
 func (n *Notes) NotesWanted() bool { return n.wanted.Load() }
 
 func (n *Notes) reconcile() {

@@ -20,37 +20,38 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// An Replicator is one member's part in ordering the writes of a cluster. Its methods may be called
-// concurrently. Run must be running.
+// A Replicator runs replication on one host. Its methods may be called concurrently, and require
+// Run to be running.
 //
-// It hands messages and links to its parts, and reviews them in turn. A part uses the core, and the parts that are declared
-// before it. What needs a later part is a method of the Order.
+// It dispatches messages and link events to its components, and reconciles the components in turn.
+// Each component uses only the core and the components that are declared before it. Logic that
+// needs a later component is a method of the Replicator.
 type Replicator struct {
 	core
 	MemberList  MemberList   // the other members, their links, and which of them is the primary
-	session     lightSession // a light host's keys
-	Stalls      Stalls       // how promptly this host works
+	session     lightSession // a light host's cached keys
+	Stalls      Stalls       // whether this host is slow
 	probes      probes       // the messages that make the kernel repeat a lost packet early
-	Ticks       Ticks        // the primary's time in the log
+	Ticks       Ticks        // the primary's time, by which keys expire
 	Reads       Reads        // the lease, and the reads that wait for a commit
-	Views       Views        // the rules of package view, their ballots and their record; the operator's requests
-	Heartbeats  Heartbeats   // the state that this member announces
+	Views       Views        // the view state machine, its ballots and its record; operator requests
+	Heartbeats  Heartbeats   // the state that this host announces
 	Notes       Notes        // which client has made a change
-	Failovers   Failovers    // the handover on request, and that of a slow primary
+	Failovers   Failovers    // handovers, on request or from a slow primary
 	Grants      Grants       // the primary's side of the light hosts
-	Syncs       Syncs        // how far the disk has the log
-	Lead        Lead         // the primary's side: followers, feeds, refills and commits
+	Syncs       Syncs        // how much of the log is synced to disk
+	Lead        Lead         // the primary's side: replicas, full syncs and commits
 	Calls       Calls        // the origin's side of requests: attempts, barriers and outcomes
 	Scripts     Scripts      // long scripts, and SCRIPT KILL
 	Light       Light        // a light host's view and lease
-	Executor    Executor     // writers, groups, and the requests that run here
-	Following   Following    // the follower's side: the subscription and the acknowledgements
-	Comparisons Comparisons  // the comparison of copies by content
+	Executor    Executor     // writers, groups, and the requests that run on this host
+	Following   Following    // the replica's side: the subscription and the acknowledgements
+	Comparisons Comparisons  // checksum comparisons of the hosts' data
 
 	hasOwnValues, peersAreEqual atomic.Bool // see peer_memory.go
 }
 
-// New returns an Order that is not running yet. Open must follow.
+// New returns a Replicator that is not running yet. The caller must call Open next.
 func New(c Config) *Replicator {
 	if c.Atomic == nil {
 		c.Atomic = func(bool) {}
@@ -84,13 +85,15 @@ func New(c Config) *Replicator {
 }
 
 const (
-	// reconcileSoon is the period of reviews while something is waited for.
+	// reconcileSoon is the interval between reconcile passes while the host is waiting for
+	// something, such as an election.
 	reconcileSoon = 20 * time.Millisecond
 	// beatsPerSilence is the number of heartbeats in Config.Silence.
 	beatsPerSilence = 10
 )
 
-// Open gives the order its host, before that reads its files. It is called before Run and Start.
+// Open attaches the Replicator to its host, and restores the stored view. It must be called before
+// the host loads its files, and before Run and Start.
 func (o *Replicator) Open(h Host) {
 	v := &o.Views
 	stored, err := decodeRecord(h.Record)
@@ -98,6 +101,7 @@ func (o *Replicator) Open(h Host) {
 		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new one", "error", err)
 	}
 	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
+	// Until Start, the log is marked as partial, because the position of the data is unknown.
 	o.log.Reset(view.Position{}, true)
 	o.loading.Store(true)
 	if h.Light != nil {
@@ -114,11 +118,14 @@ func (o *Replicator) Open(h Host) {
 	}
 }
 
-// Run elects, and serves requests, until ctx ends.
+// Run runs the reconcile loop, which handles elections and heartbeats, and the executor, which
+// serves requests. It returns when ctx is done.
 func (o *Replicator) Run(ctx context.Context) error {
 	var serving sync.WaitGroup
 	serving.Go(func() { o.Executor.serve(ctx) })
 	serving.Go(func() { o.Stalls.run(ctx) })
+	// Shutdown runs these in reverse order: stop the executor, fail all waiters, wait for the
+	// background tasks, and store the record a last time.
 	defer o.Views.recorder.close(o.config.LinkTimeout)
 	defer o.tasks.Wait()
 	defer o.close()
@@ -142,12 +149,13 @@ func (o *Replicator) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		timer.Reset(o.reconcile())
-		flusher.flush() // evictions have no commit
+		// Flush even if no commit is pending, because evictions are logged without one.
+		flusher.flush()
 		o.Views.recorder.store(o.Views.recorder.latest, o.config.Silence/8)
 	}
 }
 
-// close fails everything that waits.
+// close gives up this host's role, and fails all pending reads, commits and calls.
 func (o *Replicator) close() {
 	var then callbacks
 	o.mu.Lock()
@@ -190,8 +198,10 @@ const (
 
 var errMessage = errors.New("a malformed message")
 
-// Receive handles a message of a linked member. It does not block. WorkInLoop must follow.
+// Receive handles a message from a linked member, and may retain it. It does not block. The caller
+// must call WorkInLoop afterwards.
 func (o *Replicator) Receive(from cache.NodeID, message string) error {
+	// A request is decoded before core.mu is taken; see arrival.go.
 	if isRequest(message) {
 		return o.Executor.receiveRequest(from, message, false)
 	}
@@ -235,6 +245,7 @@ func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	default:
 		return errMessage
 	}
+	// The message may be the answer that the probes were waiting for.
 	o.probes.clearIfAnswered(m)
 	if r.Bad != "" {
 		return errMessage
@@ -242,7 +253,8 @@ func (o *Replicator) Receive(from cache.NodeID, message string) error {
 	return nil
 }
 
-// ReceiveLent is Receive for a message that it must not keep.
+// ReceiveLent handles a message that is valid only during the call. It checks that the message fits
+// into memory, and copies what it needs. The caller must call WorkInLoop afterwards.
 func (o *Replicator) ReceiveLent(from cache.NodeID, message string) error {
 	if refusal := o.AdmitMessage(message, len(message)); refusal != nil {
 		return o.ReceiveRefused(from, message, refusal)
@@ -265,19 +277,22 @@ func (o *Replicator) receivePartial(from *member, message string, then *callback
 	return err
 }
 
-// Linked is called before anything is read from a new link. hello is nil if the peer takes no part.
+// Linked registers a new link, and must be called before anything is read from it. hello is nil if
+// the peer does not take part in replication.
 func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
 	m := o.MemberList.members[p.ID()]
-	if m != nil && m.link != nil { // the end of the link that this one replaces is reported later
+	// The new link replaces one whose closing has not been reported yet.
+	if m != nil && m.link != nil {
 		o.unlink(m, now)
 	}
 	if m == nil || m.peer != p {
 		m = &member{id: p.ID(), peer: p, gone: true}
 		o.MemberList.members[m.id] = m
 	}
+	// Reset everything that describes the previous link.
 	m.link, m.replicates = l, hello != nil
 	m.heartbeatSentAt, m.confirmed = time.Time{}, 0
 	m.outboundLoss, m.reportsLoss = lossMeter{}, false
@@ -294,7 +309,7 @@ func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 	o.wake()
 }
 
-// Unlinked is called when nothing more is read from a link.
+// Unlinked must be called after the last read from a link.
 func (o *Replicator) Unlinked(id cache.NodeID, l Link) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -304,6 +319,8 @@ func (o *Replicator) Unlinked(id cache.NodeID, l Link) {
 	}
 }
 
+// unlink ends everything that depends on a member's link: parked requests, calls in flight,
+// subscriptions and the light host session.
 func (o *Replicator) unlink(m *member, now time.Time) {
 	o.queue.push(executorJob{abandon: m.link})
 	o.Calls.orphanAll(m)
@@ -320,7 +337,8 @@ func (o *Replicator) unlink(m *member, now time.Time) {
 }
 
 func (o *Replicator) updateMemberState(m *member, s State) {
-	if s == m.state && !m.heartbeatSentAt.IsZero() { // a heartbeat
+	// A periodic heartbeat that changes nothing needs no reconcile pass.
+	if s == m.state && !m.heartbeatSentAt.IsZero() {
 		return
 	}
 	m.state = s
@@ -330,9 +348,11 @@ func (o *Replicator) updateMemberState(m *member, s State) {
 	o.wake()
 }
 
-// isSettled reports whether a heartbeat without news can wait for the next periodic review.
+// isSettled reports whether this host has a lease or a light host session. A heartbeat without
+// changes can then wait for the next periodic reconcile pass.
 func (o *Replicator) isSettled() bool { return o.Reads.Current() || o.session.link != nil }
 
+// receiveHeartbeat stores a member's state, and passes its heartbeat to the view state machine.
 func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) error {
 	var h heartbeat
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
@@ -351,17 +371,21 @@ func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) e
 	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || rules.View.Check() != nil {
 		return errMessage
 	}
+	// The sender omits a view that it has already sent on this link.
 	rules.View = cmp.Or(rules.View, m.received.View)
 	answer := o.runsRules() && !m.state.Light && v.machine.Receive(v.now(), *rules, m.addrs)
 	m.unanswered = m.unanswered || answer
 	if answer || isNews(rules, &m.received) || !o.isSettled() {
 		o.wake()
 	}
-	if m.state.Light { // the rules must not take it for a host
+	// Clear the time, so that the state machine never mistakes a light host for a full host.
+	if m.state.Light {
 		rules.Sent = 0
 	}
 	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
 	o.passRole(m)
+	// Track since when the member's heartbeats have been late. rules.Ack is the time of the last
+	// heartbeat that the member received from this host.
 	m.lateSince = cmp.Or(m.lateSince, time.Now())
 	if v.core.clock.last-rules.Ack <= o.maxGoodRoundTrip() {
 		m.lateSince = time.Time{}

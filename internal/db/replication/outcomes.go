@@ -14,49 +14,54 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// An origin finds the outcomes of its requests in the end marks of the log, but a refill skips marks. So every
-// copy also keeps the outcomes until their origin confirms them, and whichever is the primary answers an inquiry.
+// An origin normally finds the outcomes of its requests in the end marks of the log, but a full
+// sync skips those marks. So every host also keeps the outcomes in a ledger until their origin
+// confirms them. After a failover the origin sends an inquiry, and the new primary answers it from
+// its ledger.
 
-// A logPlace is an index in the log of the epoch that has a claim.
+// A logPlace is an index in the log of the epoch with the given number.
 type logPlace struct{ epochNumber, index uint64 }
 
 func (p logPlace) after(other logPlace) bool {
 	return p.epochNumber > other.epochNumber || (p.epochNumber == other.epochNumber && p.index > other.index)
 }
 
-// A outcomeLedger has the outcomes of other members' requests that this copy's log has had.
+// An outcomeLedger holds the outcomes of other hosts' requests that have appeared in this host's
+// log.
 type outcomeLedger struct {
-	mu       sync.Mutex // guards what follows; no lock is taken under it
-	since    logPlace   // every mark after it has been noted; zero if there is no such place
+	mu sync.Mutex // guards the fields below; no other lock is taken under it
+	// every end mark after this place has been recorded; zero if there is no such place
+	since    logPlace
 	accounts map[cache.NodeID]*originAccount
 }
 
-// An originAccount is the part of a ledger for one origin.
+// An originAccount holds the ledger's outcomes for one origin.
 type originAccount struct {
-	outcomes  []requestOutcome // in the order of the log
+	outcomes  []requestOutcome // in log order
 	bytes     int
-	forgotten uint64       // the largest id that was dropped without a confirmation
-	confirmed confirmation // the latest, which may have overtaken the log
+	forgotten uint64 // the highest request id that was dropped without a confirmation
+	// the latest confirmation, which may arrive before the end marks that it covers
+	confirmed confirmation
 }
 
-// An requestOutcome is what is known of one request.
+// A requestOutcome is what is known about one request.
 type requestOutcome struct {
 	id    uint64
 	fate  requestFate
 	reply string
 }
 
-// The fates of a request. These are wire numbers.
+// A requestFate says whether a request has run. The values are part of the wire format.
 type requestFate byte
 
 const (
 	fateUnknown requestFate = iota
 	fateNotRun
 	fateAnswered
-	fateReplyLost // it has run
+	fateReplyLost // the request has run, but its reply was not kept
 )
 
-// fateOfMarked returns that of a request in an end mark.
+// fateOfMarked returns the fate of a request that is listed in an end mark.
 func fateOfMarked(hasReply bool) requestFate {
 	if hasReply {
 		return fateAnswered
@@ -65,14 +70,16 @@ func fateOfMarked(hasReply bool) requestFate {
 }
 
 const (
-	// maxAccountBytes bounds the bytes that are kept for an origin whose confirmations do not arrive.
+	// maxAccountBytes limits the bytes that are kept for an origin whose confirmations do not
+	// arrive.
 	maxAccountBytes = 2 * maxLoggedWriteReply
 	outcomeWeight   = 32
 )
 
 func (o requestOutcome) weight() int { return outcomeWeight + len(o.reply) }
 
-// A confirmation says that an origin needs no outcome of its requests up to an id, except the open ones.
+// A confirmation says that an origin no longer needs the outcomes of its requests up to the id
+// last, except those in open.
 type confirmation struct {
 	last uint64
 	open []uint64 // ascending
@@ -83,7 +90,8 @@ func (c *confirmation) covers(id uint64) bool {
 	return id <= c.last && !isOpen
 }
 
-// begin says that no mark will be skipped from a place on. An earlier such place stays.
+// begin records that no end mark will be skipped from the given place on. It keeps an earlier place
+// if there is one.
 func (l *outcomeLedger) begin(at logPlace) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,7 +100,8 @@ func (l *outcomeLedger) begin(at logPlace) {
 	}
 }
 
-// reset follows the loss of the copy, whose last records may belong to no history.
+// reset empties the ledger when the local data is discarded. The last records of the old log may
+// not have survived, so their outcomes cannot be trusted.
 func (l *outcomeLedger) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,7 +120,7 @@ func (l *outcomeLedger) accountOf(origin cache.NodeID) *originAccount {
 	return a
 }
 
-// note keeps an outcome and its reply.
+// note stores an outcome, unless the origin has already confirmed it.
 func (l *outcomeLedger) note(origin cache.NodeID, o requestOutcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,7 +133,7 @@ func (l *outcomeLedger) note(origin cache.NodeID, o requestOutcome) {
 	a.shrink(maxAccountBytes)
 }
 
-// shrink forgets the oldest outcomes.
+// shrink drops the oldest outcomes until the account has at most the given size.
 func (a *originAccount) shrink(bytes int) {
 	for a.bytes > bytes {
 		oldest := a.outcomes[0]
@@ -161,19 +170,21 @@ func (l *outcomeLedger) confirm(origin cache.NodeID, c confirmation) {
 		}
 		return covered
 	})
-	if len(a.outcomes) == 0 { // a burst leaves no large array
+	// Free the array, which may be large after a burst.
+	if len(a.outcomes) == 0 {
 		a.outcomes = nil
 	}
 }
 
-// origins returns those that have an account.
+// origins returns the processes that have an account.
 func (l *outcomeLedger) origins() []cache.NodeID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Keys(l.accounts))
 }
 
-// forget drops the outcomes of an origin that may still ask for them.
+// forget drops the outcomes of an origin that may still ask for them. Unlike close, it keeps the
+// account, so that the answer is "unknown" rather than "not run".
 func (l *outcomeLedger) forget(origin cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,7 +200,7 @@ func (l *outcomeLedger) close(origin cache.NodeID) {
 	delete(l.accounts, origin)
 }
 
-// answer returns a fate and a reply for each request of an inquiry.
+// answer returns the fate and the reply of each request in an inquiry.
 func (l *outcomeLedger) answer(origin cache.NodeID, inquiry string) (answer []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,7 +213,10 @@ func (l *outcomeLedger) answer(origin cache.NodeID, inquiry string) (answer []by
 		id := in.Uvarint64()
 		notBefore := logPlace{epochNumber: in.Uvarint64(), index: in.Uvarint64()}
 		o, found := byID[id]
-		delete(byID, id) // a repeated id must not multiply a large reply
+		// Answer each id only once, so that repeating an id cannot multiply a large reply.
+		delete(byID, id)
+		// A missing outcome proves that the request did not run only if the ledger has seen every
+		// end mark since the request could have run, and has not dropped it.
 		watched := l.since != logPlace{} && !l.since.after(notBefore)
 		if !found && watched && id > a.forgotten {
 			o.fate = fateNotRun
@@ -222,21 +236,25 @@ func inquiryAbout(calls []*Call) (inquiry []byte) {
 	return inquiry
 }
 
-// answerBarrier answers an inquiry after the commit, when the ledger has the barrier's own group too.
+// answerBarrier answers a barrier. If the barrier carries an inquiry, the ledger is read after the
+// commit, when it also has the outcomes of the barrier's own group.
 func (e *Executor) answerBarrier(r *Request) {
 	if r.Local() || len(r.Payload) == 0 {
 		r.Answer(nil)
 		return
 	}
 	r.AnswerAfter(func() []byte {
-		if e.core.LacksReplicas() { // a write may then be answered only by an origin that has it too
+		// With too few replicas, give no outcomes. An origin may then acknowledge a write only if
+		// it has the write in its own log.
+		if e.core.LacksReplicas() {
 			return nil
 		}
 		return e.core.ledger.answer(r.node, string(r.Payload))
 	})
 }
 
-// recordOutcomes notes which requests of this member have had an effect, and keeps the outcomes of others.
+// recordOutcomes processes the outcomes in an end mark that this replica has applied. It marks this
+// host's own calls as run, and adds the outcomes of other hosts' requests to the ledger.
 func (cs *Calls) recordOutcomes(outcomes string) {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
@@ -258,19 +276,24 @@ func (cs *Calls) recordOutcomes(outcomes string) {
 		if c == nil {
 			continue
 		}
+		// The request ran in the group that has just been applied.
 		c.notBefore = cs.core.log.Index() - 1
 		c.ran = true
 		if !included || c.hasReply {
 			continue
 		}
 		c.reply, c.hasReply = strings.Clone(reply), true
+		// The reply can be delivered as soon as the group is committed, without waiting for the
+		// reply message; see peer_acks.go.
 		if cs.core.followed.complete && c.service != barrier && !delayed {
 			cs.logged = append(cs.logged, loggedCall{c.id, cs.core.log.Index()})
 		}
 	}
 }
 
-// reconcileOutcomes confirms this member's outcomes, and drops those whose origin sends no confirmations.
+// reconcileOutcomes periodically confirms this host's finished calls to the other hosts. It also
+// drops the outcomes of origins that are no longer in the member list, and so will send no
+// confirmations.
 func (cs *Calls) reconcileOutcomes(now time.Time) {
 	if now.Sub(cs.confirmedAt) < cs.core.config.Silence/beatsPerSilence/2 {
 		return

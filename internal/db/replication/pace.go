@@ -4,36 +4,38 @@ package replication
 
 import "time"
 
-// A pace says how promptly a host works.
+// A pace describes how quickly a host responds.
 type pace struct {
-	slow  bool          // it has been slow for seconds, or is on probation after that
-	delay time.Duration // that it has lately added to a write, on average
+	slow  bool          // the host has been slow for seconds, or is on probation after that
+	delay time.Duration // the average delay that it has recently added to a write
 }
 
 const (
 	// slowDelay is the average delay above which a host counts as slow. A saturated Go process can take nearly that long
 	// to schedule a goroutine.
 	slowDelay = 20 * time.Millisecond
-	// paceFactor is how much faster a host must be to take the place of a slow one. Hosts that are equally busy
-	// differ by less, so they keep their roles.
+	// paceFactor is how many times faster a host must be to replace a slow one. Hosts that are
+	// equally busy differ by less, so they keep their roles.
 	paceFactor = 4
 )
 
-// outpaces reports whether writes would clearly gain if this host took the place of the other.
+// outpaces reports whether writes would clearly be faster if a host with pace p replaced a host
+// with pace other.
 func (p pace) outpaces(other pace) bool {
 	return !p.slow && other.slow && other.delay > max(slowDelay, paceFactor*p.delay)
 }
 
-// A paceGauge derives a pace from samples of a delay. It judges the average of each window, so a single long pause
-// is one strike, and makes no host slow.
+// A paceGauge derives a pace from samples of a delay. It averages the samples over each paceWindow.
+// A slow window adds a strike and a fast window removes one, and the host is slow at maxStrikes. So
+// a single long pause does not make a host slow.
 type paceGauge struct {
 	pace
-	windows   int // that have ended, up to maxStrikes
-	strikes   int // slow windows less prompt ones, from 0 to maxStrikes
+	windows   int // completed windows, capped at maxStrikes
+	strikes   int // slow windows minus fast windows, from 0 to maxStrikes
 	probation time.Duration
-	slowAt    time.Time // when it last had maxStrikes
+	slowAt    time.Time // when strikes was last at maxStrikes
 
-	began   time.Time // the present window; zero before the first sample
+	began   time.Time // the start of the current window; zero before the first sample
 	sum     time.Duration
 	samples int
 }
@@ -42,7 +44,8 @@ const (
 	paceWindow = 500 * time.Millisecond
 	maxStrikes = 4
 
-	// A slow host must be prompt for its probation before writes depend on it again. Each relapse makes that four times as long.
+	// A slow host must stay fast for a probation period before writes depend on it again. Each
+	// relapse makes the period four times as long.
 	firstProbation, maxProbation = 2 * time.Second, 5 * time.Minute
 )
 
@@ -56,7 +59,7 @@ func (g *paceGauge) add(now time.Time, delay time.Duration) {
 	}
 }
 
-// isMeasured reports whether the samples so far would have shown a slow host.
+// isMeasured reports whether enough windows have passed to detect a slow host.
 func (g *paceGauge) isMeasured() bool { return g.windows == maxStrikes }
 
 func (g *paceGauge) endWindow(now time.Time) {
@@ -68,6 +71,7 @@ func (g *paceGauge) endWindow(now time.Time) {
 	} else {
 		g.strikes = max(g.strikes-1, 0)
 	}
+	// Forget earlier relapses after a long healthy period.
 	calm := now.Sub(g.slowAt)
 	if calm > 3*maxProbation {
 		g.probation = 0

@@ -21,8 +21,9 @@ const (
 	minLossShare = 0.04
 	// minLostPackets keeps a brief outage of an idle link from counting, which causes a few retransmissions in a row.
 	minLostPackets = 8
-	// A new link is judged sooner, because an election may follow within a few round trips. It counts as new for
-	// newLinkPackets, and as lossy from newLinkLosses on. Fewer retransmissions also occur while a peer boots.
+	// A new link is evaluated sooner, because an election may follow within a few round trips. It
+	// counts as new for its first newLinkPackets packets, and as lossy from newLinkLosses losses
+	// on. Fewer retransmissions also occur while a peer boots.
 	newLinkPackets, newLinkLosses = 64, 3
 	// lossHalfLife is the time after which a packet counts half.
 	lossHalfLife = 2 * time.Second

@@ -10,24 +10,32 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A follower commits its own writes by the rule of the primary, one hop earlier. With the log it is sent the
-// names of the followers that the primary waits for, and these acknowledge to it too. One that the primary begins
-// to wait for later is not current before it has all earlier records (follower.joinAt), so it cannot be missed.
+// A replica can commit its own clients' writes one network hop earlier than the primary could tell
+// it, by applying the primary's rule itself. Along with the log, the primary sends the list of the
+// other replicas that it waits for. Those replicas acknowledge to the origin of a request as well
+// as to the primary.
 //
-// This only saves time. The reply of the primary follows in any case, also if two followers have no link.
+// The list may be outdated, but that is safe. A replica that the primary starts to wait for later
+// does not become in sync until it has all earlier records (replicaState.joinAt).
+//
+// This is only an optimization. The primary's reply message follows in any case, even if two
+// replicas have no link to each other.
 
-// A peerAck says that a follower has applied and written the log of an epoch up to an index.
+// A peerAck says that a replica has applied and written the log of an epoch up to an index. first
+// and primary identify the epoch.
 type peerAck struct {
 	first   uint64
 	primary cache.NodeID
 	index   uint64
 }
 
-// A loggedCall is an attempt whose reply has come in the end mark at an index, and in no message yet.
+// A loggedCall is a call attempt whose reply has arrived in the end mark at index, but not yet in a
+// reply message.
 type loggedCall struct{ id, index uint64 }
 
-// appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
-// primary's disk or for light hosts, of which only the primary knows.
+// appendAwaited appends the replicas that writes wait for, leaving out except. It appends nothing
+// while writes also wait for the primary's disk or for light hosts, because only the primary can
+// track those.
 func (l *Lead) appendAwaited(list []cache.NodeID, except *replicaState) []cache.NodeID {
 	if l.core.state.Syncs || l.syncs.soleCopy.Load() || len(l.core.View().Lights) > 0 {
 		return list
@@ -66,9 +74,11 @@ func (f *Following) receivePeerAck(m *member, in *valuecodec.Reader, then *callb
 	}
 }
 
-// ackedByPeers returns up to where this follower knows all copies to have the log.
+// ackedByPeers returns the index up to which this replica knows that all awaited replicas have the
+// log, or 0.
 func (f *Following) ackedByPeers() uint64 {
-	if len(f.core.followed.awaited) == 0 { // the primary has not named them yet, or says so itself with each record
+	// The primary has not sent the list yet, or reports the commit index itself with each record.
+	if len(f.core.followed.awaited) == 0 {
 		return 0
 	}
 	index := f.core.followed.applied
@@ -82,7 +92,8 @@ func (f *Following) ackedByPeers() uint64 {
 	return index
 }
 
-// commitByPeers ends the reads and calls of a whole copy that wait no longer.
+// commitByPeers advances the commit index from the other replicas' acknowledgements, and completes
+// the reads and calls that were waiting for it. The local data must be complete.
 func (f *Following) commitByPeers(then *callbacks) {
 	f.core.log.Commit(f.ackedByPeers())
 	f.lead.advanceLocked(then)
@@ -90,7 +101,8 @@ func (f *Following) commitByPeers(then *callbacks) {
 	f.calls.deliverAnswered(then)
 }
 
-// answerLogged does for the calls that are committed what their reply messages would.
+// answerLogged treats each logged call whose group is committed as if its reply message had
+// arrived.
 func (cs *Calls) answerLogged() {
 	if len(cs.logged) == 0 {
 		return
@@ -110,7 +122,8 @@ func (cs *Calls) answerLogged() {
 	})
 }
 
-// noteOrigin has the next acknowledgement go to the origin of a request too, if the primary waits for that origin.
+// noteOrigin adds the origin of an applied request to the receivers of the next acknowledgement, if
+// the primary waits for that origin.
 func (f *followState) noteOrigin(process cache.NodeID) {
 	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
 		f.origins = append(f.origins, process)

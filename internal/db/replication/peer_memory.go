@@ -2,11 +2,13 @@
 
 package replication
 
-// What the other hosts announce about their memory concerns every write: a large one must fit on each of them, and
-// the removal of an absent key matters only if one of them keeps values of its own.
+// Writes depend on two things that the other hosts announce about their memory. A large write must
+// fit on each of them. And deleting a key that is absent here has to be logged only if another host
+// may hold values that did not come through the log.
 
-// NoteOwnValue says that this host may hold a value that the log does not have, until the process ends. It takes no lock.
-// The primary learns that half a round trip later. A node within an application calls it before it has a link.
+// NoteOwnValue records that this host may hold a value that did not come through the log. The flag
+// stays set until the process exits, and reaches the primary half a round trip later. A node that
+// is embedded in an application calls it before it has any link. NoteOwnValue takes no lock.
 func (o *Replicator) NoteOwnValue() {
 	noted := o.hasOwnValues.Swap(true)
 	if !noted {
@@ -14,10 +16,12 @@ func (o *Replicator) NoteOwnValue() {
 	}
 }
 
-// CopiesAreEqual reports whether all hosts are linked, and none holds a value that the log does not have. It takes no lock.
+// CopiesAreEqual reports whether all data hosts are linked, and none holds a value that did not
+// come through the log. It takes no lock.
 func (o *Replicator) CopiesAreEqual() bool { return o.peersAreEqual.Load() && !o.hasOwnValues.Load() }
 
-// reconcilePeerMemory needs the lock.
+// reconcilePeerMemory updates the result of CopiesAreEqual, and passes the smallest memory limits
+// of the other in-sync hosts to Host.PeerRoom. The caller holds core.mu.
 func (o *Replicator) reconcilePeerMemory() {
 	o.state.OnlyLogged = !o.hasOwnValues.Load()
 	v := o.View()
@@ -44,7 +48,8 @@ func (o *Replicator) reconcilePeerMemory() {
 	}
 }
 
-// workRoom returns what this host announces in its heartbeats; see Request.OriginRoom.
+// workRoom returns the memory that one command may use on this host, which heartbeats announce; see
+// Request.OriginRoom.
 func (c *core) workRoom() int64 {
 	if c.host.WorkRoom == nil {
 		return 0

@@ -9,37 +9,44 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Linux repeats a lost segment at once if a later one is acknowledged (RACK, RFC 8985). If none follows, it waits
-// for 200 ms, and a request or an acknowledgement is usually the last segment on its link. So a member whose answer is
-// late is sent a probe, which it echoes. The probe reveals a loss on the way there, and the echo one on the way back.
-// While answers are on time, nothing is sent.
+// Linux retransmits a lost TCP segment immediately if a later segment is acknowledged (RACK, RFC
+// 8985). If no segment follows, it waits for 200 ms, and a request or an acknowledgement is usually
+// the last segment on its link.
+//
+// So when a member's answer is late, this host sends a probe, and the member replies with a pong.
+// The probe reveals a loss on the way there, and the pong a loss on the way back. No probes are
+// sent while answers arrive on time.
 
-// probes sends those of all members.
+// probes schedules and sends the probes on all links.
 type probes struct {
 	core *core
 
-	awaits func(*member) bool // reports whether a client still waits for a message of the member
+	// reports whether a client is still waiting for a message from the member
+	awaits func(*member) bool
 
-	began time.Time // probes carry the time since then
+	began time.Time // probes carry the time elapsed since this moment
 }
 
-// A probeState is the state of the probes on a member's link.
+// A probeState is the state of the probes on one member's link.
 type probeState struct {
-	alarm        Alarm         // nil until it is needed; it is set unless due is zero
-	minRoundTrip time.Duration // the shortest round trip of a probe; 0 before the first
+	alarm        Alarm         // nil until first needed; armed whenever due is not zero
+	minRoundTrip time.Duration // the shortest round trip of a probe so far; 0 before the first
 	due          time.Time     // when the answer counts as late; zero if none is expected
-	gap          time.Duration // between the last probe and due
-	asked        bool          // the member has sent a probe, so an answer for it is late
+	gap          time.Duration // the time from the last probe to due; doubles with each probe
+	// the member has sent a probe, so it is waiting for an answer from this host
+	asked bool
 }
 
 const (
 	// probeSlack is the time that a member may take for its answer, beyond two round trips.
 	probeSlack = 3 * time.Millisecond
-	// maxProbeGap ends the probes for one answer, at about the time when the kernel's own timer has run out.
+	// maxProbeGap stops the probes for one answer at about the time when the kernel's own
+	// retransmission timer fires.
 	maxProbeGap = 100 * time.Millisecond
 )
 
-// expect notes that a client has begun to wait for a message of a member. m may be nil.
+// expect arms the probe alarm, because a client has started to wait for a message from m. m may be
+// nil.
 func (p *probes) expect(m *member) {
 	if m == nil || m.link == nil || p.core.closed {
 		return
@@ -50,13 +57,15 @@ func (p *probes) expect(m *member) {
 	}
 	gap := probeSlack + 2*state.minRoundTrip
 	due := time.Now().Add(gap)
-	if state.due.IsZero() || due.Before(state.due) { // overlapping writes share an alarm, which then rings early
+	// Overlapping writes share one alarm. It then fires early, and sendDue sets it again.
+	if state.due.IsZero() || due.Before(state.due) {
 		state.alarm.Set(gap)
 	}
 	state.gap, state.due = gap, due
 }
 
-// clearIfAnswered clears the alarm of a member that has answered. m may be nil.
+// clearIfAnswered clears a member's probe alarm if no client is waiting for the member any more. m
+// may be nil.
 func (p *probes) clearIfAnswered(m *member) {
 	if m != nil && !m.probing.due.IsZero() && !p.awaits(m) {
 		m.probing.due = time.Time{}
@@ -64,7 +73,7 @@ func (p *probes) clearIfAnswered(m *member) {
 	}
 }
 
-// end follows the end of the link.
+// end releases the alarm when the link closes.
 func (state *probeState) end() {
 	if state.alarm != nil {
 		state.alarm.Close()
@@ -98,7 +107,8 @@ func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {
 
 func (p *probes) receivePong(m *member, in *valuecodec.Reader) {
 	trip := time.Since(p.began) - time.Duration(in.Uvarint64())
-	// The bound keeps the first echo of a host that was paused from ending the probes, which alone could correct it.
+	// Cap the sample. Otherwise the first pong from a host that was paused could push the gap above
+	// maxProbeGap and stop all probes, and only a later probe could correct the estimate.
 	trip = min(trip, maxProbeGap/4)
 	if in.Bad == "" && trip > 0 && (m.probing.minRoundTrip == 0 || trip < m.probing.minRoundTrip) {
 		m.probing.minRoundTrip = trip

@@ -12,26 +12,32 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Reads decides whether this member may answer from its copy, and holds back results that are not committed yet.
-// A read is linearizable if this member had a lease when it began, and if its result is shown only when
-// all current copies have the changes that it has seen.
+// Reads decides whether this host may answer reads from its own memory, and holds back results that
+// are not committed yet.
+//
+// A local read is linearizable under two conditions. The host must hold a lease when the read
+// begins, so that it has every acknowledged write. And the result must not be returned until all
+// in-sync hosts have the changes that the read saw, so that a failover cannot take them back.
 type Reads struct {
 	core       *core
 	memberList *MemberList
 	probes     *probes
 
-	lease   atomic.Int64 // the view.Time until which the copy is current; 0 once it is given up
-	relays  atomic.Bool  // a primary acts, and would run the commands of this member
-	served  atomic.Bool  // it has had a lease or relayed since the start, and has not been removed
-	alone   atomic.Bool  // it leads, and has no followers, light hosts or files
+	lease  atomic.Int64 // the view.Time at which the lease expires; 0 once it has been given up
+	relays atomic.Bool  // a primary is active, and would run this host's commands
+	// this host has had a lease or relayed commands since it started, and has not been removed
+	served  atomic.Bool
+	alone   atomic.Bool // this host is the primary, and has no replicas, light hosts or files
 	waiting []pendingRead
 
-	// awaitGroup says that one of those has seen a part of the open group, which no flush has sent. The end of the group
-	// has to, since its writer may in turn wait for that reader, as a client does for the writer of a tier.
+	// awaitGroup is set if a waiting read has seen part of the open group, which no flush has sent
+	// yet. The group must then be flushed when it ends, because its writer may in turn be waiting
+	// for that reader. For example, a client waits for the goroutine that writes to a tier.
 	awaitGroup atomic.Bool
 }
 
-// renew takes the lease from a step of the rules, whose view is in force.
+// renew takes over the lease from a step of the view state machine. The step's view must already be
+// the current view.
 func (rs *Reads) renew(out view.Output, relays bool) {
 	rs.lease.Store(int64(out.Lease))
 	rs.relays.Store(relays)
@@ -39,24 +45,28 @@ func (rs *Reads) renew(out view.Output, relays bool) {
 	rs.served.Store((serves || rs.served.Load()) && !rs.core.View().HasRemoved(rs.core.self) && !out.Apart)
 }
 
-// Current reports whether this member has a lease.
+// Current reports whether this host has a lease, and so may answer reads from its own memory.
 func (rs *Reads) Current() bool {
 	until := view.Time(rs.lease.Load())
 	if until == view.Never {
 		return true
 	}
+	// A forward jump of the wall clock may mean that the machine was suspended, so it counts
+	// against the lease.
 	now, step := rs.core.clock.read()
 	return now+max(step, 0) < until
 }
 
-// Relays reports whether a member without a lease can have the primary run its commands.
+// Relays reports whether this host has no lease, but can have the primary run its commands.
 func (rs *Reads) Relays() bool { return rs.relays.Load() && !rs.Current() }
 
-// Interrupted reports whether this member has had a lease or relayed commands, and now waits for a lease.
+// Interrupted reports whether this host has served clients before, with a lease or by relaying, and
+// has no lease now.
 func (rs *Reads) Interrupted() bool { return rs.served.Load() && !rs.Current() }
 
-// Uncommitted follows the read of a key. It returns 0 if the result may be shown, and else a ticket. Of several
-// tickets the largest counts.
+// Uncommitted must be called after reading a key. It returns 0 if the result may be returned to the
+// client. Otherwise it returns a ticket to pass to CommitRead. After reading several keys, use the
+// largest ticket.
 func (rs *Reads) Uncommitted(key string) (ticket uint64) {
 	if rs.alone.Load() {
 		return 0
@@ -64,7 +74,8 @@ func (rs *Reads) Uncommitted(key string) (ticket uint64) {
 	return rs.core.log.Uncommitted(key)
 }
 
-// UncommittedAny is Uncommitted for a read of any keys.
+// UncommittedAny must be called after a read that may depend on any key. It returns 0 if all
+// changes are committed, and otherwise a ticket to pass to CommitRead.
 func (rs *Reads) UncommittedAny() (ticket uint64) {
 	if rs.alone.Load() {
 		return 0
@@ -72,7 +83,7 @@ func (rs *Reads) UncommittedAny() (ticket uint64) {
 	return rs.core.log.UncommittedAny()
 }
 
-// A pendingRead is a result that waits for the other copies.
+// A pendingRead is a read whose result is held back until the changes that it saw are committed.
 type pendingRead struct {
 	ticket uint64
 	since  time.Time
@@ -81,7 +92,9 @@ type pendingRead struct {
 
 var errUnconfirmed = fmt.Errorf("%w: the read has seen a write that the cluster has not confirmed", cache.ErrLoading)
 
-// CommitRead calls done as Term.Commit does. After an error the result must not be shown.
+// CommitRead calls done when the changes behind a ticket are committed. done may be called on any
+// goroutine, and must not block. If it gets an error, the result of the read must not be returned
+// to the client.
 func (rs *Reads) CommitRead(ticket uint64, done func(error)) {
 	var then callbacks
 	rs.core.mu.Lock()
@@ -98,6 +111,8 @@ func (rs *Reads) CommitRead(ticket uint64, done func(error)) {
 	}
 }
 
+// tryFinish schedules the callback of a read if it is committed, or has failed or timed out. It
+// reports whether it did so.
 func (rs *Reads) tryFinish(r pendingRead, then *callbacks) (ended bool) {
 	var err error
 	switch index, valid := rs.core.log.IndexOf(r.ticket); {
@@ -117,12 +132,14 @@ func (rs *Reads) advance(then *callbacks) {
 	rs.waiting = slices.DeleteFunc(rs.waiting, func(r pendingRead) bool { return rs.tryFinish(r, then) })
 }
 
-// A read needs no gate if the changes under way concern other keys. It calls LastWhole first, and UnchangedSince last.
+// A read needs no command lock if the changes in progress affect only other keys. To check that, it
+// calls LastWhole before reading, and UnchangedSince afterwards.
 
-// LastWhole returns a ticket of the last moment at which the regions had no part of a group.
+// LastWhole returns a ticket for the last moment at which the regions contained no partly applied
+// group.
 func (rs *Reads) LastWhole() (ticket uint64) { return rs.core.log.LastWhole() }
 
-// UnchangedSince reports whether no change of a key has begun since then.
+// UnchangedSince reports whether no change to a key has begun since the moment of the ticket.
 func (rs *Reads) UnchangedSince(ticket uint64, key string) bool {
 	return rs.core.log.UnchangedSince(ticket, key)
 }

@@ -20,7 +20,8 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A hostRecord is the content of a host's file. That has it twice, as lines of JSON, since a host without it loses its place.
+// A hostRecord is the replication state that a host keeps on disk. The file contains it twice, as
+// two lines of JSON, because a host that cannot read its record loses its identity in the cluster.
 type hostRecord struct {
 	Version int `json:"version"`
 	view.Record
@@ -33,7 +34,7 @@ const recordVersion = 1
 
 func (r hostRecord) checksum() uint32 {
 	r.Checksum = 0
-	text, _ := json.Marshal(&r) // none of its types can fail
+	text, _ := json.Marshal(&r) // marshaling these types cannot fail
 	return crc32.ChecksumIEEE(text)
 }
 
@@ -43,6 +44,8 @@ func (r hostRecord) encode() []byte {
 	return bytes.Repeat(append(text, '\n'), 2)
 }
 
+// decodeRecord decodes the first half of the file, and falls back on the second half if the first
+// is damaged.
 func decodeRecord(text []byte) (r hostRecord, err error) {
 	r, err = decodeLine(text[:len(text)/2])
 	if err != nil {
@@ -68,27 +71,32 @@ func decodeLine(text []byte) (r hostRecord, err error) {
 	return r, nil
 }
 
-// ReadRecord decodes what Host.Save was given.
+// ReadRecord decodes the bytes that were passed to Host.Save.
 func ReadRecord(text []byte) (view.Record, error) {
 	r, err := decodeRecord(text)
 	return r.Record, err
 }
 
-// A recordWriter stores records. A slow disk delays a review only briefly: the host goes on while the write is
-// under way, and only its votes wait. It belongs to the goroutine of the reviews.
+// A recordWriter stores the hostRecord in the background. A slow disk delays a reconcile pass only
+// briefly: the host keeps working while the write is in progress, and only its votes wait. Only the
+// reconcile goroutine may use a recordWriter, except for the field problem.
 type recordWriter struct {
 	save       func([]byte) error
-	beforeSave func() // is called before each write, in its goroutine
-	saved      func() // is called after each write
-	latest     hostRecord
-	stored     hostRecord
-	writing    hostRecord
-	result     chan error // nil unless a write is under way
-	retryAt    time.Time
-	problem    atomic.Pointer[string] // why the latest is not on disk, or nil
+	beforeSave func() // called before each write, in the writing goroutine
+	saved      func() // called after each write
+	// latest is the record that should be on disk, stored the one that is, and writing the one
+	// being written.
+	latest  hostRecord
+	stored  hostRecord
+	writing hostRecord
+	result  chan error // nil unless a write is in progress
+	retryAt time.Time
+	problem atomic.Pointer[string] // why the latest record is not on disk, or nil
 }
 
-// store waits for the disk, unless that has failed to keep up already.
+// store starts to write a record, and waits at most maxWait for the disk. It returns immediately if
+// the record is already stored, if an earlier write is still in progress, or if a write has just
+// failed.
 func (r *recordWriter) store(latest hostRecord, maxWait time.Duration) {
 	r.latest = latest
 	if r.isSaved() || r.result != nil || time.Now().Before(r.retryAt) {
@@ -105,7 +113,7 @@ func (r *recordWriter) store(latest hostRecord, maxWait time.Duration) {
 	r.await(maxWait)
 }
 
-// repeat has the latest record written once more.
+// repeat makes the next store write the latest record again.
 func (r *recordWriter) repeat() { r.stored = hostRecord{} }
 
 // isSaved reports whether the latest record is on disk, or no disk is used.
@@ -138,7 +146,7 @@ func (r *recordWriter) finish(err error) {
 	r.problem.Store(nil)
 }
 
-// close makes a last attempt.
+// close makes a last attempt to store the latest record.
 func (r *recordWriter) close(maxWait time.Duration) {
 	if r.result != nil {
 		r.await(maxWait)
@@ -147,7 +155,8 @@ func (r *recordWriter) close(maxWait time.Duration) {
 	r.store(r.latest, maxWait)
 }
 
-// FilesClosed follows Run, if the files have taken every change. A disk that was slow or full may have caught up only then.
+// FilesClosed is called after Run has returned, if the files were closed with every change written.
+// It clears view.Record.Behind, because a slow or full disk may have caught up only at that point.
 func (v *Views) FilesClosed() {
 	r := &v.recorder
 	if r.latest.Behind && r.latest.View.IsCurrent(v.core.config.Node) {
@@ -156,7 +165,8 @@ func (v *Views) FilesClosed() {
 	}
 }
 
-// A fileMarker tells the files which position their records amount to.
+// A fileMarker writes marks to the files that say which log position their content corresponds to.
+// A restart reads its position from the last mark.
 type fileMarker struct {
 	files Files // may be nil
 
@@ -165,7 +175,8 @@ type fileMarker struct {
 	buf  []byte
 }
 
-// mark is exact if no write is between the log and the files.
+// mark records the current log position in the files. exact must be true only if no write is in
+// progress, so that the files have been given exactly the changes in the log.
 func (m *fileMarker) mark(log *replica.Log, exact bool) {
 	if m.files == nil {
 		return

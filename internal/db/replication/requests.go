@@ -23,8 +23,8 @@ import (
 	"lateral/internal/db/replication/partial"
 )
 
-// Executor admits the writers of a term, encloses their changes in groups, and runs the requests of all origins.
-// core.mu guards none of its fields.
+// Executor runs writes on the primary. It admits writers to the current term, encloses their
+// changes in groups, and runs the requests of all origins. core.mu guards none of its fields.
 type Executor struct {
 	core       *core
 	memberList *MemberList
@@ -38,57 +38,63 @@ type Executor struct {
 	valueRefs valueRefSource
 }
 
-// A Service is what understands the payload of a request. These are wire numbers.
+// A Service selects the handler that interprets the payload of a request. The values are part of
+// the wire format.
 type Service byte
 
 // The services.
 const (
-	barrier     Service = iota // it does nothing, and is committed like a write
+	barrier     Service = iota // changes nothing, but is committed like a write
 	Commands                   // a cache.Command
 	RESP                       // commands of a Redis client
-	Revocations                // the deletions of a history that was given up; see package splitbrain
+	Revocations                // deletions from a discarded history; see package splitbrain
 	Batches                    // writes of an import
-	emptyWrites                // a group without changes; see Order.Barrier
-	comparison                 // the name of a region; see Order.Compare
+	emptyWrites                // a group without changes; see Calls.Barrier
+	comparison                 // the name of a region; see Comparisons.Compare
 	Settings                   // the lock of the shared settings; see package shared
-	Tiers                      // about the backing tier; see package backing
+	Tiers                      // requests about the backing tier; see package backing
 	services
 )
 
-// waitsWithoutTimeout reports whether a call that may have run waits for its outcome without a limit of time. The
-// callers of other services have an error for the doubt; see Term.CommitWithoutTimeout.
+// waitsWithoutTimeout reports whether a call that may have run waits indefinitely for its outcome.
+// Only Redis commands do, because the callers of other services can be given an error that says "in
+// doubt"; see Term.CommitWithoutTimeout.
 func (s Service) waitsWithoutTimeout() bool { return s == RESP }
 
 // A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Postpone, Defer and Decline.
 type Handler func(r *Request)
 
-// Handle sets the handler of a service. A primary without one declines its requests.
+// Handle sets the handler of a service. A primary declines the requests of a service that has no
+// handler.
 func (e *Executor) Handle(s Service, h Handler) { e.core.queue.handlers[s].Store(&h) }
 
-// A Request is a call as the primary sees it. Its methods are called within a group that has a Term.
+// A Request is a call as the primary sees it. Its methods must be called within a group that has a
+// Term.
 type Request struct {
-	// Payload must not be changed. If the service has a Decoder, it is valid until the reply has been sent.
+	// Payload must not be modified. If the service has a Decoder, Payload is valid only until the
+	// reply has been sent.
 	Payload []byte
-	// Decoded is the result of that Decoder, or nil.
+	// Decoded is the result of the service's Decoder, or nil.
 	Decoded any
-	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
+	// NeedsReplicas makes the request fail after its commit if Replicator.ConfirmReplicas fails.
 	NeedsReplicas bool
-	// Blocks says that the origin withdraws the request at its timeout. The request then still gets one complete attempt,
-	// even if that has been postponed.
+	// Blocks says that the origin withdraws the request when the command's timeout expires. The
+	// request still gets one complete attempt to run, even if it is postponed when the withdrawal
+	// arrives.
 	Blocks bool
 
 	executor *Executor
 	requestKey
-	from        *member // nil: this member
+	from        *member // the origin; nil if that is this host
 	node        cache.NodeID
 	epochNumber uint64
 	service     Service
-	began       uint64 // the index of the log before it ran
-	light       bool   // its origin is a light host
-	pooled      bool   // Payload is of borrow.Take
+	began       uint64 // the log index before the request ran
+	light       bool   // the origin is a light host
+	pooled      bool   // Payload comes from borrow.Take
 	published   bool
-	forbidden   bool                  // to the role of its origin
-	withdraw    func()                // of a request that is parked
+	forbidden   bool                  // the origin's role does not permit the service
+	withdraw    func()                // set while the request is parked; see Park
 	after       func() ([]byte, bool) // see ReadAfter
 	delayed     bool                  // see AnswerDelayed
 
@@ -96,15 +102,15 @@ type Request struct {
 
 	invalidations      partial.Wait
 	postponed, resumed bool
-	withdrawn          bool // while it was postponed; see Blocks
+	withdrawn          bool // a withdrawal arrived while the request was postponed; see Blocks
 }
 
 type requestKey struct {
-	link Link // nil: this member
+	link Link // nil for a request from this host
 	id   uint64
 }
 
-// The outcomes of a request. These are wire numbers.
+// A replyStatus is the result code in a reply message. The values are part of the wire format.
 type replyStatus byte
 
 const (
@@ -118,23 +124,27 @@ func statusOf(err error) replyStatus {
 	switch err {
 	case nil:
 		return statusDone
-	case errUndone: // a request is within one group, which a history has whole or not at all
+	case errUndone:
+		// A request lies within one group, and a group survives a failover completely or not at
+		// all.
 		return statusNotRun
 	}
 	return statusInDoubt
 }
 
-// Local reports whether the request is of this member.
+// Local reports whether the request comes from this host.
 func (r *Request) Local() bool { return r.from == nil }
 
-// OriginRoom returns the memory that the origin has free for one command, as of its last heartbeat. It is 0 for a
-// request of this member, and for an origin that has no limit or is too old to announce one.
+// OriginRoom returns the memory that the origin has free for one command, as of its last heartbeat.
+// It is 0 for a request from this host, and for an origin that has no limit or is too old to
+// announce one.
 func (r *Request) OriginRoom() int64 { return r.originRoom }
 
-// Relayed reports whether the origin is not a current copy, and so sends its reads too.
+// Relayed reports whether the origin is not in sync, and therefore sends its reads to the primary
+// too.
 func (r *Request) Relayed() bool { return !r.executor.core.View().IsCurrent(r.node) }
 
-// Answer has a reply sent when the group is committed. It keeps the reply.
+// Answer sets the reply, which is sent when the group is committed. It retains the slice.
 func (r *Request) Answer(reply []byte) {
 	if invariant.Enabled {
 		r.checkAnswer()
@@ -147,32 +157,38 @@ func (r *Request) Answer(reply []byte) {
 	}
 }
 
-// Publishes puts the request into the log although it may write nothing, so that it does not run twice. It
-// returns the process that has its messages.
+// Publishes records the request in the log even if it changes no key, so that its messages are not
+// published twice after a retry. It returns the ID of this process, on which the messages are
+// published.
 func (r *Request) Publishes() cache.NodeID {
 	r.published = true
 	r.executor.Changing()
 	return r.executor.core.config.Node
 }
 
-// AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
-// meanwhile, a request that has written is in doubt.
+// AnswerAfter answers the request with the result of reply, which is called in a new goroutine
+// after the commit. The reply is not in the log, so if the link closes meanwhile, a request that
+// has written is in doubt.
 func (r *Request) AnswerAfter(reply func() []byte) {
 	r.ReadAfter(func() ([]byte, bool) { return reply(), true })
 }
 
-// ReadAfter is AnswerAfter for a request without an effect. Unless its reply is final, the origin sends it again.
+// ReadAfter answers a request that has no effect with the result of read, which is called in a new
+// goroutine after the commit. If read returns final as false, the origin sends the request again.
 func (r *Request) ReadAfter(read func() (reply []byte, final bool)) {
 	r.after = read
 	r.Answer(nil)
 }
 
-// recordsReply reports whether an origin that finds the request in the log may answer its client. It is then one
-// replica that has it.
+// recordsReply reports whether the reply goes into the end mark, so that the origin may answer its
+// client from the log. An origin that does so only knows that one replica has the write, namely
+// itself. So the reply is left out if the write needs more replicas than that.
 func (r *Request) recordsReply() bool {
 	return !r.Local() && (r.after == nil || r.delayed) && (!r.NeedsReplicas || r.executor.core.MinReplicas() <= 1)
 }
 
+// committed is the callback of the request's commit. position is the log index that the origin must
+// apply before it delivers the reply.
 func (r *Request) committed(err error, position uint64, reply []byte) {
 	if err == nil && r.NeedsReplicas {
 		err = r.executor.core.ConfirmReplicas()
@@ -197,10 +213,11 @@ func (r *Request) replyAfter(position uint64) {
 	r.executor.reply(r, statusDone, position, reply)
 }
 
-// KeepPayload makes the Payload valid for good.
+// KeepPayload keeps Payload valid after the reply has been sent.
 func (r *Request) KeepPayload() { r.pooled = false }
 
-// Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
+// Park leaves the request unanswered, so that a later group can call Answer, as for BLPOP. If the
+// request is withdrawn first, or its link or term ends, withdraw is called under the command lock.
 func (r *Request) Park(withdraw func()) {
 	r.withdraw = withdraw
 	r.executor.core.queue.parked[r.requestKey] = r
@@ -209,10 +226,11 @@ func (r *Request) Park(withdraw func()) {
 	}
 }
 
-// Defer has the origin send the request again soon. It has had no effect.
+// Defer returns the request to its origin, which sends it again shortly. The request must have had
+// no effect.
 func (r *Request) Defer() { r.executor.reply(r, statusNotRun, 0, nil) }
 
-// Decline fails a request that has had no effect.
+// Decline fails the request with ErrUnsuited. The request must have had no effect.
 func (r *Request) Decline() { r.executor.reply(r, statusUnsuited, 0, nil) }
 
 func (e *Executor) reply(r *Request, s replyStatus, position uint64, reply []byte) {
@@ -222,7 +240,8 @@ func (e *Executor) reply(r *Request, s replyStatus, position uint64, reply []byt
 	}
 }
 
-// holdReply leaves a reply to the next flush of its link, so that it shares a packet with the log.
+// holdReply queues a reply until its link is next flushed, so that the reply shares a packet with
+// the log records.
 func (e *Executor) holdReply(r *Request, s replyStatus, position uint64, reply []byte) {
 	if r.Local() {
 		e.calls.handleLocalReply(r.id, s, reply)
@@ -244,40 +263,43 @@ func appendReplyHead(message []byte, id uint64, s replyStatus, position uint64) 
 	return binary.AppendUvarint(append(message, byte(s)), position)
 }
 
-// A executorJob is the next thing to run under the gate. One field is set.
+// An executorJob is a piece of work that runs under the exclusive command lock. Exactly one field
+// is set.
 type executorJob struct {
-	request   *Request
-	resume    *Request // see Postpone
-	call      func()   // see PostponeFor
-	withdraw  requestKey
-	abandon   Link // it has ended, or its host is removed, so its parked requests end
-	endOfTerm bool // all parked requests go to the next primary
-	tick      bool // see ticks.renew
+	request  *Request
+	resume   *Request // see Postpone
+	call     func()   // see PostponeFor
+	withdraw requestKey
+	// drop the parked requests of this link, which has closed or whose host was removed
+	abandon   Link
+	endOfTerm bool // return all parked requests, so that they go to the next primary
+	tick      bool // see Ticks.renew
 }
 
-// jobQueue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
+// A jobQueue holds the executor's jobs in order of arrival. A barrier therefore runs after every
+// request that arrived on its origin's previous link.
 type jobQueue struct {
 	executor      *Executor // answers the requests
 	handlers      [services]atomic.Pointer[Handler]
 	decoders      [services]atomic.Pointer[Decoder]
 	wakeup        chan struct{}
-	parked        map[requestKey]*Request // guarded by the gate
-	executorAwake atomic.Bool             // the executor's goroutine is awake
-	loops         sync.WaitGroup          // that are running jobs
+	parked        map[requestKey]*Request // guarded by the command lock
+	executorAwake atomic.Bool             // the executor goroutine is running jobs
+	loops         sync.WaitGroup          // counts the read loops that are running jobs inline
 
-	mu      sync.Mutex // guards what follows; no lock is taken under it
+	mu      sync.Mutex // guards the fields below; no other lock is taken under it
 	stopped bool
 	jobs    []executorJob
-	next    int // the index of the first that has not been taken
+	next    int // the index of the first job that has not been popped
 }
 
-// push adds a job for the executor's goroutine.
+// push adds a job, and wakes the executor goroutine.
 func (q *jobQueue) push(j executorJob) {
 	q.add(j)
 	q.wake()
 }
 
-// add adds a job that the caller will run, unless it calls wake.
+// add adds a job without waking the executor. The caller must either run the job or call wake.
 func (q *jobQueue) add(j executorJob) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -286,7 +308,8 @@ func (q *jobQueue) add(j executorJob) {
 
 func (q *jobQueue) wake() { sleep.Wake(q.wakeup) }
 
-// admitLoop counts a loop in q.loops, unless the executor has stopped.
+// admitLoop registers a read loop that is about to run jobs in q.loops. It returns false if the
+// executor has stopped.
 func (q *jobQueue) admitLoop() (admitted bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -296,7 +319,7 @@ func (q *jobQueue) admitLoop() (admitted bool) {
 	return !q.stopped
 }
 
-// stop returns when no loop runs jobs any more.
+// stop keeps read loops from running further jobs, and waits for the jobs that they are running.
 func (q *jobQueue) stop() {
 	q.mu.Lock()
 	q.stopped = true
@@ -310,7 +333,8 @@ func (q *jobQueue) pending() bool {
 	return q.next < len(q.jobs)
 }
 
-// pop takes one job at a time, so that those behind a long script can still be sent back.
+// pop removes the next job. Jobs are taken one at a time, so that the requests behind a long script
+// stay in the queue, from where they can be returned to their origins.
 func (q *jobQueue) pop() (j executorJob, found bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -325,7 +349,7 @@ func (q *jobQueue) pop() (j executorJob, found bool) {
 	return j, true
 }
 
-// takeRequests takes the requests of clients out of the queue.
+// takeRequests removes and returns all queued requests except barriers.
 func (q *jobQueue) takeRequests() (taken []*Request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -346,20 +370,22 @@ func (e *Executor) handleWithdrawal(from *member, in *valuecodec.Reader) {
 	}
 }
 
-// bytesOf returns a view that must not be changed.
+// bytesOf returns the bytes of s without copying them. The result must not be modified.
 func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
-// stringOf returns a view of bytes that never change.
+// stringOf returns b as a string without copying it. b must not be modified while the string is in
+// use.
 func stringOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// A group ends after so many requests, or so much time. That bounds the wait of local clients at the gate, and lets
-// the followers apply one group while the next runs.
+// A group ends after maxGroupJobs jobs or maxGroupTime. That limits how long local clients wait for
+// the command lock, and lets the replicas apply one group while the next one runs.
 const (
 	maxGroupJobs = 20
 	maxGroupTime = 2 * time.Millisecond
 )
 
-// serve runs the jobs that no loop has run. It returns when ctx has ended, and no job is running.
+// serve is the executor goroutine, which runs the jobs that no read loop has run inline. It returns
+// when ctx is done and no job is running.
 func (e *Executor) serve(ctx context.Context) {
 	watchdog.Run(func(resume func()) bool { return e.serveJobs(ctx, resume) })
 	e.core.queue.stop()
@@ -380,7 +406,8 @@ func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool)
 				e.core.commandLock.Lock()
 				e.runGroup()
 			}
-			relieved = e.lead.flushInLoop(resume, e.lead.flushLog) // also without a job, for a loop that has been relieved
+			// Flush even if there was no job, on behalf of a loop that could not flush itself.
+			relieved = e.lead.flushInLoop(resume, e.lead.flushLog)
 			if relieved {
 				return true
 			}
@@ -388,7 +415,9 @@ func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool)
 	}
 }
 
-// tryGroup runs and sends one group within a shift. It leaves further jobs, or a wait for the gate, to serve.
+// tryGroup runs and sends one group on behalf of a read loop, under the watchdog's supervision. If
+// the command lock is taken, or more jobs remain, it wakes the executor goroutine instead of
+// waiting.
 func (e *Executor) tryGroup() {
 	q := &e.core.queue
 	admitted := q.admitLoop()
@@ -408,7 +437,8 @@ func (e *Executor) tryGroup() {
 	}
 }
 
-// runGroup is called under the exclusive gate, and unlocks it.
+// runGroup runs queued jobs as one group. The caller has taken the command lock exclusively, and
+// runGroup releases it.
 func (e *Executor) runGroup() {
 	defer e.core.commandLock.Unlock()
 	e.Begin()
@@ -437,7 +467,9 @@ func (e *Executor) runJob(j *executorJob) {
 	case j.withdraw.id != 0:
 		e.withdraw(e.core.queue.parked[j.withdraw])
 	default:
-		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) } // the blocked clients of each origin keep their order
+		// A term or a link has ended. Return its parked requests in id order, so that the blocked
+		// clients of each origin keep their order.
+		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) }
 		for _, r := range slices.SortedFunc(maps.Values(e.core.queue.parked), byID) {
 			if j.endOfTerm || r.link == j.abandon {
 				e.unpark(r)
@@ -454,8 +486,10 @@ func (e *Executor) withdraw(r *Request) {
 	e.unpark(r)
 }
 
+// unpark cancels a parked request, and returns it to its origin as not run.
 func (e *Executor) unpark(r *Request) {
-	if r == nil { // it has been answered
+	// The request has already been answered.
+	if r == nil {
 		return
 	}
 	delete(e.core.queue.parked, r.requestKey)
@@ -463,7 +497,10 @@ func (e *Executor) unpark(r *Request) {
 	r.Defer()
 }
 
+// runRequest passes a request to the handler of its service, within the current group.
 func (e *Executor) runRequest(r *Request) {
+	// A request runs only in the epoch that it was sent to. The origin relies on that when it asks
+	// for the outcome after a failover.
 	if t := e.group.term; t == nil || !t.Lasts() || t.epochNumber != r.epochNumber {
 		r.Defer()
 		return
@@ -481,7 +518,9 @@ func (e *Executor) runRequest(r *Request) {
 		r.Answer(nil)
 	case r.service == barrier:
 		e.answerBarrier(r)
-	case r.service == RESP && e.core.queue.handlers[RESP].Load() == nil: // the role goes to a host with a listener
+	case r.service == RESP && e.core.queue.handlers[RESP].Load() == nil:
+		// This host has no Redis listener. The origin retries until a host with a listener has
+		// become the primary.
 		r.Defer()
 	case r.service >= services || e.core.queue.handlers[r.service].Load() == nil:
 		r.Decline()

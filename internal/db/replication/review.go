@@ -9,12 +9,15 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// reconcile lets each part act on what has changed, and returns the time until the next review is due.
+// reconcile runs one reconcile pass, in which each component acts on what has changed. It returns
+// the time until the next pass is due.
 func (o *Replicator) reconcile() (next time.Duration) {
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
 	now := time.Now()
+	// A long gap between passes means that this process was paused. The silence of the other hosts
+	// during that time says nothing about them.
 	if !o.reconciled.IsZero() && now.Sub(o.reconciled) > o.reconnectGrace() {
 		o.resumed = now
 	}
@@ -22,9 +25,11 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	o.Notes.reconcile()
 	o.Scripts.reconcile(&then)
 	o.Views.reconcileOldHosts(now)
+	// Decide this host's role first. The heartbeats and votes below announce the result.
 	o.reconcileRole(&then)
 	o.reconcilePeerMemory()
-	now = time.Now() // the disk may have taken its time
+	// Read the clock again, because storing the record may have taken a while.
+	now = time.Now()
 	o.Ticks.reconcile()
 	o.Syncs.reconcile()
 	if o.followed.complete {
@@ -32,6 +37,7 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	}
 	o.Heartbeats.announce(now, true)
 	o.Views.sendVotes()
+	// Complete or time out the commits, reads and calls that are waiting.
 	o.Lead.advanceLocked(&then)
 	o.reconcileSettlement(now)
 	o.Calls.reconcile(now, &then)
@@ -49,6 +55,8 @@ func (o *Replicator) reconcile() (next time.Duration) {
 	return o.nextReconcile(unsettled)
 }
 
+// reconcileRole steps the view state machine, and applies the result. Light hosts and loading hosts
+// only look for a primary.
 func (o *Replicator) reconcileRole(then *callbacks) {
 	if o.IsLight() {
 		o.Light.reconcile(then)
@@ -66,11 +74,14 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	room := o.host.Room()
 	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
 	o.Lead.trimLog()
-	if o.Acts() && time.Since(o.Ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
+	// Heartbeats normally take the ticks, but a primary without peers sends none.
+	if o.Acts() && time.Since(o.Ticks.takenAt) >= o.config.Silence/4 {
 		o.Ticks.renew(time.Now())
 	}
 }
 
+// nextReconcile returns the time until the next pass: short while something is pending, half a
+// heartbeat interval normally, and long on a primary without peers.
 func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
 	electing := !o.MemberList.noPrimarySince.IsZero() && o.MemberList.hasElectedPrimary()
 	switch {
@@ -83,7 +94,8 @@ func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
 	return o.config.Silence / 2
 }
 
-// stepViews applies the rules until their record is stored. It releases core.mu meanwhile.
+// stepViews steps the view state machine, and stores its record, until a step leaves the record
+// unchanged. It returns the output of that step. It releases core.mu while it waits for the disk.
 func (o *Replicator) stepViews() view.Output {
 	v := &o.Views
 	for {
@@ -103,7 +115,9 @@ func (o *Replicator) stepViews() view.Output {
 		if unchanged && !startsEmpty {
 			return out
 		}
-		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
+		// The step assumes that writes wait for these replicas. Mark them before unlocking, because
+		// a replica may unsubscribe meanwhile.
+		if o.leading.Load() {
 			for _, process := range out.Awaited {
 				o.Lead.replicaOf(process).listed = true
 			}
@@ -111,6 +125,8 @@ func (o *Replicator) stepViews() view.Output {
 		o.mu.Unlock()
 		v.recorder.store(r, o.config.Silence/8)
 		if startsEmpty {
+			// This host was made primary in the middle of a full sync, and partial data cannot be
+			// used.
 			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the databases start empty")
 			o.Following.clearData()
 			o.log.Reset(view.Position{}, false)
@@ -120,6 +136,7 @@ func (o *Replicator) stepViews() view.Output {
 	}
 }
 
+// input collects this host's state for a step of the view state machine.
 func (o *Replicator) input() view.Input {
 	v := &o.Views
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
@@ -127,7 +144,9 @@ func (o *Replicator) input() view.Input {
 	in.Moved, in.Vacated = v.reconcileAddresses()
 	in.Behind = o.filesLag()
 	in.Lossy = o.MemberList.lossyLinks(time.Now())
-	if in.Behind && !o.Syncs.lagging { // only a write shows whether this disk still stores a vote
+	// The data files have just begun to lag. Only writing the record again shows whether the disk
+	// can still store a vote.
+	if in.Behind && !o.Syncs.lagging {
 		v.recorder.repeat()
 	}
 	o.Syncs.lagging = in.Behind
@@ -137,7 +156,8 @@ func (o *Replicator) input() view.Input {
 	}
 	in.Preferred = o.queue.handlers[RESP].Load() != nil && o.Comparisons.outvoted == ""
 	in.Idle = o.Following.isIdle() && !v.out.Follows
-	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
+	// Read the position after Idle, so that it is final if Idle is true.
+	in.Position, in.Partial = o.log.Position()
 	if o.leading.Load() {
 		in.InSync, in.Late = o.Lead.reconcileReplicas(time.Now())
 		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
@@ -149,7 +169,7 @@ func (o *Replicator) input() view.Input {
 	return in
 }
 
-// applyStep puts the result of a step in force.
+// applyStep makes this host take the role that a step of the view state machine has assigned to it.
 func (o *Replicator) applyStep(out view.Output) {
 	v := &o.Views
 	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
@@ -161,6 +181,7 @@ func (o *Replicator) applyStep(out view.Output) {
 	}
 	o.self, v.out = v.machine.Host, out
 	o.Stalls.diskOrLinksFail = out.Unsteady || o.Syncs.lagging
+	// Start or stop being the primary.
 	if out.Leads && !o.leading.Load() {
 		o.Lead.begin()
 	}
@@ -174,6 +195,7 @@ func (o *Replicator) applyStep(out view.Output) {
 	if out.Leads && o.host.Leads != nil {
 		o.host.Leads(len(next.Hosts) > 1)
 	}
+	// A primary can pause writes while it keeps the role, for example during a handover.
 	if !out.Writes {
 		o.Lead.endTerm()
 	} else if !o.Acts() {
@@ -182,17 +204,21 @@ func (o *Replicator) applyStep(out view.Output) {
 	o.Calls.choosePrimary()
 	o.Following.reconcile()
 
+	// A lease is of no use unless the local data is a prefix of the primary's log.
 	position, _ := o.log.Position()
 	if !next.Contains(position) {
 		out.Lease = 0
 	}
 	o.Reads.renew(out, o.MemberList.mayRelay() && !out.Apart)
+	// This host has just stopped writing or following. Step again at once, so that the state
+	// machine learns that it is idle.
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}
 }
 
-// adopt makes a view the one in force.
+// adopt makes next the current view. If the epoch changes, this host stops leading or following the
+// old one.
 func (o *Replicator) adopt(next *view.View) {
 	was := o.View()
 	if was == nil {
@@ -215,7 +241,8 @@ func (o *Replicator) adopt(next *view.View) {
 	o.Views.logView(was, next)
 }
 
-// checkRole verifies what holds after every review, whatever other members send. Checking builds call it under core.mu.
+// checkRole verifies the invariants that hold after every reconcile pass, whatever other hosts
+// send. Builds with invariant checks call it under core.mu.
 func (o *Replicator) checkRole() {
 	invariant.Check(o.Acts() == o.state.Acting, "the announced role differs from the term")
 	invariant.Check(!o.Acts() || o.HasViews(), "a host acts without a view")

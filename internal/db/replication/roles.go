@@ -4,9 +4,10 @@ package replication
 
 import "lateral/internal/base/role"
 
-// The role of a member follows from the host that it names, in its hello and its heartbeats, and from the view.
+// A member's role (full host, witness or removed) is derived from the host ID and witness flag in
+// its hello and heartbeats, and from the view.
 
-// roleOf is called under core.mu.
+// roleOf returns the role of a member. The caller holds core.mu.
 func (c *core) roleOf(m *member) role.Role {
 	switch {
 	case c.View().HasRemoved(m.host):
@@ -17,14 +18,14 @@ func (c *core) roleOf(m *member) role.Role {
 	return role.Full
 }
 
-// passRole tells the member's link, which enforces the role for all other protocols.
+// passRole passes a member's role to its link, which enforces the role for all other protocols.
 func (c *core) passRole(m *member) {
 	if m.link != nil {
 		m.link.SetRole(c.roleOf(m))
 	}
 }
 
-// Role returns that of this host. It takes no lock.
+// Role returns the role of this host. It takes no lock.
 func (c *core) Role() role.Role {
 	switch {
 	case c.removed.Load():
@@ -35,7 +36,8 @@ func (c *core) Role() role.Role {
 	return role.Full
 }
 
-// serviceNeeds has the least role for the requests of each service. Those of a witness change settings.
+// serviceNeeds holds the minimum role that an origin needs for each service. A witness sends
+// requests only to change settings.
 var serviceNeeds = [services]role.Role{
 	barrier:     role.Witness,
 	emptyWrites: role.Witness,
@@ -48,7 +50,8 @@ var serviceNeeds = [services]role.Role{
 	Tiers:       role.Full,
 }
 
-// permits reports whether the requests of a role are run. A service without a rule has none run.
+// permits reports whether an origin with role r may use the service. A service without an entry in
+// serviceNeeds permits no role.
 func (s Service) permits(r role.Role) bool {
 	return s < services && serviceNeeds[s] != 0 && r >= serviceNeeds[s]
 }

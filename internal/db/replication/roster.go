@@ -11,60 +11,67 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// MemberList knows the other members, and which of them is the primary.
+// MemberList tracks the other members, their links, and which of them is the primary.
 type MemberList struct {
 	core *core
 
-	members        map[cache.NodeID]*member
-	primary        *member     // the one that this member follows; nil: none, or itself
-	noPrimarySince time.Time   // since when no primary acts; zero while one does
-	hasPeers       atomic.Bool // a member has a link, or has not been given up yet
+	members map[cache.NodeID]*member
+	// the primary that this host follows; nil if there is none, or if this host is the primary
+	primary        *member
+	noPrimarySince time.Time   // since when no primary has been active; zero while one is
+	hasPeers       atomic.Bool // some member has a link, or may still reconnect
 }
 
-// A member is another node, whether or not it has ordered regions.
+// A member is this host's record of another node in the mesh, whether or not that node has
+// databases.
 type member struct {
 	id         cache.NodeID
 	peer       Peer
-	link       Link  // nil while it has none
-	replicates bool  // it takes part in the order
-	state      State // the last that it has sent
-	tick       Tick  // its earliest that has not been reached here; zero if there is none
+	link       Link  // nil while disconnected
+	replicates bool  // the member takes part in replication
+	state      State // the last State received from it
+	// its earliest tick that this host has not reached yet; zero if there is none
+	tick Tick
 
-	host                 view.HostID // as it has last named itself
-	witness              bool
-	process              cache.NodeID
-	addrs                []string
-	localIP              string
-	sent, received       view.Heartbeat // the last on its link
-	unanswered           bool           // it is to get a heartbeat at once
-	clock                int64          // of its last heartbeat, until that has been passed on
+	host           view.HostID // the host ID that it last announced
+	witness        bool
+	process        cache.NodeID
+	addrs          []string
+	localIP        string
+	sent, received view.Heartbeat // the last heartbeats on its link
+	unanswered     bool           // it needs a heartbeat immediately
+	// the time in its last heartbeat; 0 once that has been passed to Host.PrimaryClock
+	clock                int64
 	clockAt              time.Time
-	acked                peerAck   // the last that it has sent to this follower
-	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last that it was sent
-	confirmed            uint64    // calls.ended at the last confirmation on its link
+	acked                peerAck   // its last acknowledgement to this replica
+	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last answer sent to it
+	confirmed            uint64    // Calls.ended when the last confirmation was sent on its link
 	probing              probeState
 	old                  oldHost // see compat.go
 
-	stall     time.Duration  // see heartbeat
-	leavesOut []cache.NodeID // likewise
-	workRoom  int64          // likewise
+	stall     time.Duration  // heartbeat.Stall, as last received
+	leavesOut []cache.NodeID // heartbeat.LeavesOut, as last received
+	workRoom  int64          // heartbeat.WorkRoom, as last received
 
-	outboundLoss lossMeter // of the packets that this host sends on the link
+	outboundLoss lossMeter // measures the packets that this host sends on the link
 	reportsLoss  bool      // the last heartbeat said that the other direction is lossy
 
-	// While this member is the primary (slow_copies.go).
-	waits    paceGauge // of the log for its acknowledgements
-	outpaced bool      // it is slow, and a prompt copy stands in for it
-	tooSlow  bool      // it is slower than even the last copy may be
+	// The next three fields are used while this host is the primary; see slow_copies.go.
+	waits    paceGauge // how long its acknowledgements take
+	outpaced bool      // it is slow, and a fast replica can replace it
+	tooSlow  bool      // it is too slow even for the last replica
 
-	lateSince       time.Time // from when on its heartbeats have been late; zero if the last was not
-	lostAt          time.Time // when its last link ended
-	heardAt         time.Time // when that link had last delivered something
-	gone            bool      // it has no link, and nothing waits for it any more
-	watched         time.Time // since when it has to send heartbeats; zero if it has not
-	heartbeatSentAt time.Time // when it was last sent the state
+	// since when its heartbeats have been late; zero if the last one was on time
+	lateSince time.Time
+	lostAt    time.Time // when its last link closed
+	heardAt   time.Time // when that link last delivered data
+	gone      bool      // it has no link, and is no longer expected to reconnect soon
+	// since when its link has been checked for silence; zero if it is not checked
+	watched         time.Time
+	heartbeatSentAt time.Time // when it was last sent a heartbeat
 }
 
+// participates reports whether a member has a link and takes part in replication.
 func (m *member) participates() bool { return m.link != nil && m.replicates }
 
 // find returns the member with the smallest id among those that match, or nil.
@@ -86,14 +93,16 @@ func (r *MemberList) Hello() *State {
 	return &hello
 }
 
-// A member that was given up is remembered, to recognise a partition. One that seems to have ended may be
-// behind a firewall that refuses connections.
+// A member that is gone stays in the list for keepGone, so that a network partition can be
+// recognized. A member whose process seems to have exited stays for keepEnded, because it may only
+// be behind a firewall that refuses connections.
 const (
 	keepGone  = 7 * 24 * time.Hour
 	keepEnded = 10 * time.Minute
 )
 
-// reconcile ends silent links and gives members up. It reports whether one is about to be.
+// reconcile closes silent links, marks disconnected members as gone, and eventually deletes them.
+// It reports whether a disconnected member is still within its time to reconnect.
 func (r *MemberList) reconcile(now time.Time, then *callbacks) (unsettled bool) {
 	company := false
 	for id, m := range r.members {
@@ -113,20 +122,25 @@ func (r *MemberList) reconcile(now time.Time, then *callbacks) (unsettled bool) 
 	return unsettled
 }
 
+// isGone reports whether to stop waiting for a disconnected member to reconnect.
 func (r *MemberList) isGone(m *member, now time.Time) bool {
 	lost := now.Sub(m.lostAt)
 	if m.peer.Ended() || lost >= r.core.config.LinkTimeout {
 		return true
 	}
 	greeting := !m.peer.Reached().Before(m.lostAt)
-	if greeting && now.Sub(m.heardAt) < r.core.config.Silence+r.core.reconnectGrace() { // no longer than for a silent one
+	// A new connection is in its handshake. Wait for it, but no longer than for a member that has
+	// stopped responding.
+	if greeting && now.Sub(m.heardAt) < r.core.config.Silence+r.core.reconnectGrace() {
 		return false
 	}
-	// After a pause of this process the link has ended for that reason, and the next takes its time.
+	// If this process was paused, the pause is what closed the link, so allow extra time for the
+	// new link.
 	return lost >= r.core.reconnectGrace() && now.Sub(r.core.resumed) >= 2*r.core.reconnectGrace()
 }
 
-// closeIfSilent ends the link between the primary and another member if it is silent.
+// closeIfSilent closes the link to a member after Config.Silence without data, if either end of the
+// link is the primary.
 func (r *MemberList) closeIfSilent(m *member, now time.Time, then *callbacks) {
 	if !m.participates() || (r.core.state.EpochNumber == 0 && m.state.EpochNumber == 0) {
 		m.watched = time.Time{}
@@ -142,12 +156,13 @@ func (r *MemberList) closeIfSilent(m *member, now time.Time, then *callbacks) {
 	}
 }
 
-// hasElectedPrimary reports whether a member leads a view, and so is about to act.
+// hasElectedPrimary reports whether this host or a linked member is the primary of a view, and so
+// is active or about to be.
 func (r *MemberList) hasElectedPrimary() bool {
 	return r.core.state.EpochNumber != 0 || r.find(func(m *member) bool { return m.participates() && m.state.EpochNumber != 0 }) != nil
 }
 
-// primaryName is "" while none acts.
+// primaryName returns the name of the active primary, or "" if there is none.
 func (r *MemberList) primaryName() string {
 	switch {
 	case r.core.state.Acting:
@@ -158,6 +173,8 @@ func (r *MemberList) primaryName() string {
 	return ""
 }
 
+// primaryActs reports whether another host is the active primary of the current epoch, and is
+// linked.
 func (r *MemberList) primaryActs() bool {
 	p := r.primary
 	if p == nil || p.link == nil || !p.state.Acting {
@@ -166,19 +183,21 @@ func (r *MemberList) primaryActs() bool {
 	return p.state.EpochNumber == r.core.View().Epoch().First
 }
 
-// mayRelay reports whether the primary may answer this member's reads. Its hello does not suffice: only with its
-// first heartbeat does this member have the cluster's users, and learn whether it has been removed.
+// mayRelay reports whether this host may send its reads to the primary. The primary's hello is not
+// enough: only with the primary's first heartbeat does this host have the cluster's users, and
+// learn whether it has been removed.
 func (r *MemberList) mayRelay() bool {
 	return !r.core.host.Witness && r.primaryActs() && r.primary.received.View.Epoch() == r.core.View().Epoch()
 }
 
-// isOutsider reports whether a member will not become a host of this cluster by itself.
+// isOutsider reports whether a member has been removed or belongs to an unrelated cluster, and so
+// will not join this cluster automatically.
 func (r *MemberList) isOutsider(m *member) bool {
 	v, theirs := r.core.View(), m.received.View
 	return v.HasRemoved(m.received.ID) || (v != nil && theirs != nil && !v.IsRelated(theirs))
 }
 
-// linkedProcess returns nil if a process has no link.
+// linkedProcess returns the linked member for a process, or nil.
 func (r *MemberList) linkedProcess(process cache.NodeID) *member {
 	return r.find(func(m *member) bool { return m.process == process && m.participates() })
 }

@@ -15,8 +15,9 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Scripts announces a script that holds this member's gate for long. Heartbeats need no gate, so they go on, and
-// carry the request to end it.
+// Scripts announces long-running scripts to the other hosts, and implements SCRIPT KILL across
+// hosts. A script holds the command lock, but heartbeats do not need that lock, so they can carry
+// both the announcement and the request to kill the script.
 type Scripts struct {
 	core       *core
 	memberList *MemberList
@@ -24,19 +25,23 @@ type Scripts struct {
 	calls      *Calls
 
 	busy  atomic.Bool    // see PrimaryBusy
-	kills []*killRequest // those that have no result yet
+	kills []*killRequest // requests that have no result yet
 }
 
-// ErrBusy ends a call that has had no effect, because a script of the primary has passed the threshold.
+// ErrBusy fails a call because a script on the primary has exceeded busy-reply-threshold. The call
+// has had no effect.
 var ErrBusy = fmt.Errorf("%w: the primary is busy running a script", cache.ErrLoading)
 
-// PrimaryBusy reports whether the primary is another member, and its script has passed the threshold.
+// PrimaryBusy reports whether another host is the primary, and runs a script that has exceeded
+// busy-reply-threshold.
 func (s *Scripts) PrimaryBusy() bool { return s.busy.Load() }
 
-// HoldChanged is called when the gate has got or lost a Hold, or that has become busy. Other members learn
-// of it before any later reply.
+// HoldChanged must be called when a cmdlock.Hold on the command lock begins, ends or becomes busy.
+// The other hosts learn of the change before they receive any later reply.
 func (s *Scripts) HoldChanged() {
-	s.core.watchdog.ReplaceAll() // the script may run in the goroutine that reads heartbeats
+	// The script may be running in the goroutine that reads heartbeats, so move the loops to new
+	// goroutines.
+	s.core.watchdog.ReplaceAll()
 	var then callbacks
 	s.core.mu.Lock()
 	defer s.core.unlock(&then)
@@ -49,7 +54,7 @@ func (s *Scripts) HoldChanged() {
 	s.heartbeats.announce(time.Now(), false)
 }
 
-// busyMember names the member whose script makes this one refuse commands, or returns "".
+// busyMember returns the name of the host whose script makes this host reject commands, or "".
 func (s *Scripts) busyMember() string {
 	switch {
 	case s.core.state.Busy:
@@ -60,15 +65,16 @@ func (s *Scripts) busyMember() string {
 	return ""
 }
 
-// A killRequest is a request to end the script of another member.
+// A killRequest asks another host to kill its script.
 type killRequest struct {
 	member *member
 	host   string
 	script uint64
-	result chan bool // has room for one
+	result chan bool // buffered, with capacity 1
 }
 
-// KillScript ends a long script of another member, preferably the primary's, and reports whether it has.
+// KillScript kills a long-running script on another host, normally the primary, and reports whether
+// a script was killed.
 func (s *Scripts) KillScript(ctx context.Context) (killed bool, err error) {
 	k := s.addKill()
 	if k == nil {
@@ -101,9 +107,12 @@ func (s *Scripts) addKill() *killRequest {
 
 func (s *Scripts) reconcile(then *callbacks) {
 	p := s.memberList.primary
-	s.busy.Store(p != nil && p.link != nil && p.state.Busy) // first, or the command after SCRIPT KILL could be refused
+	// Update busy before delivering the results of kills. Otherwise the command after SCRIPT KILL
+	// could still be rejected.
+	s.busy.Store(p != nil && p.link != nil && p.state.Busy)
 	s.reconcileOwnKills()
 	s.handleKillRequests()
+	// Return the queued requests to their origins, which then fail them with ErrBusy.
 	if s.core.state.Busy {
 		for _, r := range s.core.queue.takeRequests() {
 			then.add(r.Defer)
@@ -114,6 +123,8 @@ func (s *Scripts) reconcile(then *callbacks) {
 	}
 }
 
+// reconcileOwnKills completes this host's kill requests whose script has ended, and announces the
+// latest remaining request.
 func (s *Scripts) reconcileOwnKills() {
 	s.kills = slices.DeleteFunc(s.kills, func(k *killRequest) bool {
 		ended := k.member.gone || k.member.state.Script != k.script
@@ -128,6 +139,7 @@ func (s *Scripts) reconcileOwnKills() {
 	}
 }
 
+// handleKillRequests kills this host's script if another host has asked for that.
 func (s *Scripts) handleKillRequests() {
 	h := s.core.commandLock.Hold()
 	if h == nil || s.memberList.find(func(m *member) bool { return m.state.Kills == h.ID }) == nil {

@@ -9,13 +9,16 @@ import (
 	"lateral/cache"
 )
 
-// Every write waits for the slowest current copy. So the primary leaves a slow copy out while a prompt one can take over
-// in its place. The slow host still follows the log, which shows when it has recovered, and relays its clients' commands.
+// Every write waits for the slowest in-sync replica. So the primary drops a slow replica from the
+// in-sync list, provided that a fast replica remains for failover. The slow host keeps following
+// the log, which shows when it has recovered, and relays its clients' commands.
 
-// MaxLastCopyDelay is the default of SetLastCopyDelay, which leaves only the bound for a single write (lead.maxDelay).
+// MaxLastCopyDelay is the default for SetLastCopyDelay. With this value, the last replica is
+// dropped only if it exceeds the timeout for a single write (Lead.maxDelay).
 const MaxLastCopyDelay = time.Second
 
-// SetLastCopyDelay sets the average delay above which a slow copy is left out although no other could take over.
+// SetLastCopyDelay sets the average delay above which a slow replica is dropped even if no other
+// replica could take over from the primary.
 func (l *Lead) SetLastCopyDelay(d time.Duration) { l.core.update(func() { l.lastCopyDelay = d }) }
 
 // prefersSpeed reports whether the operator has chosen fast writes over a second copy of them.
@@ -23,14 +26,14 @@ func (l *Lead) prefersSpeed() bool {
 	return l.lastCopyDelay < MaxLastCopyDelay && l.core.MinReplicas() == 0
 }
 
-// pace joins what a member says about itself, and how long this primary's writes have waited for it. The latter
-// also covers a disk or a link that is only slow.
+// pace combines the delay that a member reports for itself with the time that this primary's writes
+// have waited for it. The waiting time also reveals a disk or a link that is slow without failing.
 func (m *member) pace() pace {
 	return pace{slow: m.state.Slow || m.waits.slow, delay: max(m.stall, m.waits.delay)}
 }
 
-// noteWait takes a sample of how long a follower has held the log up. Catching up is no sign of slowness, and
-// neither is a wait while this host is slow itself.
+// noteWait records how long a replica took to acknowledge a sample. A replica that is merely
+// catching up is not measured, and a wait counts as zero while this host is slow itself.
 func (l *Lead) noteWait(f *replicaState, now time.Time, waited time.Duration) {
 	if f.member == nil {
 		return
@@ -39,12 +42,14 @@ func (l *Lead) noteWait(f *replicaState, now time.Time, waited time.Duration) {
 		waited = 0
 	}
 	waits := &f.member.waits
-	if f.awaited() || waits.slow || waits.strikes > 0 { // strikes that stood still would count again at its return
+	// Keep measuring a dropped replica until its strikes are gone. Otherwise they would still count
+	// when it returns.
+	if f.awaited() || waits.slow || waits.strikes > 0 {
 		waits.add(now, max(waited, 0))
 	}
 }
 
-// reconcilePaces decides which followers are left out for being slow.
+// reconcilePaces decides which replicas are dropped for being slow.
 func (l *Lead) reconcilePaces() {
 	substitutes := l.substitutes()
 	mayBeAlone := l.prefersSpeed() && !l.core.state.Slow
@@ -64,13 +69,16 @@ func (l *Lead) reconcilePaces() {
 	}
 }
 
-// outpaces is that of the paces. A copy that has just joined may have as slow a disk or network, which its first writes show.
+// outpaces reports whether m is clearly faster than other. Unless other reports itself as slow, m
+// must have been measured first: a replica that has just joined may have an equally slow disk or
+// network, which only its first writes reveal.
 func (m *member) outpaces(other *member) bool {
 	return (m.waits.isMeasured() || other.state.Slow) && m.pace().outpaces(other.pace())
 }
 
-// keepsUpWith reports whether a copy is slow only by delays that the others nearly have too, as on equally slow disks.
-// It would never count as prompt there. The factor is below paceFactor, so that it is not left out again at once.
+// keepsUpWith reports whether a replica is slow only by a delay that the other replicas nearly have
+// too, as when all disks are equally slow. In such a cluster it would never count as fast again.
+// The factor is below paceFactor, so that the replica is not dropped again right after it returns.
 func (m *member) keepsUpWith(others []*member) bool {
 	own := m.pace().delay
 	faster := func(other *member) bool { return own > paceFactor/2*other.pace().delay }
@@ -81,8 +89,9 @@ func (m *member) isLeftOut() bool { return m.outpaced || m.tooSlow }
 
 func (f *replicaState) isLeftOut() bool { return f.member != nil && f.member.isLeftOut() }
 
-// substitutes returns the current copies that are not slow. It returns none unless these suffice: one must
-// have a vote, so that it can take over, and they must be as many as a write needs.
+// substitutes returns the in-sync replicas that are not slow. It returns nil unless they are enough
+// to do without the slow ones: one of them must have a vote, so that it can take over, and they
+// must satisfy min-replicas-to-write.
 func (l *Lead) substitutes() (prompt []*member) {
 	v, votes := l.core.View(), false
 	for process, f := range l.replicas {
@@ -98,7 +107,7 @@ func (l *Lead) substitutes() (prompt []*member) {
 	return prompt
 }
 
-// leftOut returns the processes that this primary leaves out for being slow.
+// leftOut returns the processes that this primary excludes for being slow.
 func (r *MemberList) leftOut() (list []cache.NodeID) {
 	for _, m := range r.members {
 		if m.link != nil && m.isLeftOut() {
@@ -109,14 +118,15 @@ func (r *MemberList) leftOut() (list []cache.NodeID) {
 	return list
 }
 
-// forgetPaces drops what this member has concluded as the primary.
+// forgetPaces drops the measurements that this host has made as the primary.
 func (r *MemberList) forgetPaces() {
 	for _, m := range r.members {
 		m.waits, m.outpaced, m.tooSlow = paceGauge{}, false, false
 	}
 }
 
-// isSlow reports whether a process says that it is slow, or the primary leaves it out for that.
+// isSlow reports whether a process reports itself as slow, or the primary excludes it for being
+// slow.
 func (r *MemberList) isSlow(process cache.NodeID) bool {
 	if r.primary != nil && slices.Contains(r.primary.leavesOut, process) {
 		return true

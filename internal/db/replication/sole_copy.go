@@ -9,21 +9,25 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// An acknowledged write must survive the power loss of any one host. Normally an in-sync replica ensures that. While
-// the primary of several hosts has none that could replace it (view.Output.SoleCopy), its disk takes that job:
+// An acknowledged write must survive the power loss of any one host. Normally an in-sync replica
+// ensures that. While the primary of several hosts has no in-sync replica that could replace it
+// (view.Output.SoleCopy), it relies on its disk instead:
 //
 //   - A write is acknowledged only after it has been synced. Concurrent writes share a sync.
-//   - Earlier writes were acknowledged on the strength of the replica. They are synced before the view that drops the
-//     replica is stored, because a restart with that view no longer waits for the replica.
+//   - Earlier writes were acknowledged because the replica had them. They are synced before the
+//     view that drops the replica is stored, because a restart with that view no longer waits for
+//     the replica.
 //
-// A failed or stalled disk must not stop the host, so the primary then acknowledges writes without a sync. The status
-// of the files reports that.
+// A failed or stalled disk must not stop the host, so the primary then acknowledges writes without
+// a sync. The status of the files reports that.
 
-// maxSyncWait is how long a sole copy waits for one sync. Files that are this far behind count as lagging.
+// maxSyncWait is how long a primary without a replica waits for one sync. Files that are this far
+// behind count as lagging.
 const maxSyncWait = time.Second
 
-// reconcileSoleCopy follows each step of the view rules. When a replica returns, the primary keeps syncing until that view
-// is on disk, since a restart would otherwise forget the replica.
+// reconcileSoleCopy updates Syncs.soleCopy after each step of the view state machine. When a
+// replica returns, the primary keeps syncing until the view with that replica is on disk, since a
+// restart would otherwise forget the replica.
 func (s *Syncs) reconcileSoleCopy(isSoleCopy, viewIsStored bool) {
 	needed := isSoleCopy || (s.soleCopy.Load() && !viewIsStored)
 	s.soleCopy.Store(needed && s.core.host.Files != nil)
@@ -37,8 +41,9 @@ func (s *Syncs) syncsAsSoleCopy() bool {
 	return !s.running || s.core.reconciled.Sub(s.startedAt) <= maxSyncWait
 }
 
-// syncBeforeView is called without core.mu, before the record of the view rules is stored. On a sole copy it returns
-// when all writes so far are synced, or when the disk has turned out to be failing or stalled.
+// syncBeforeView is called without core.mu, before the hostRecord is stored. If this host holds the
+// only copy of the data, it waits until all writes so far are synced, or until the disk has turned
+// out to be failing or stalled.
 func (s *Syncs) syncBeforeView() {
 	if !s.soleCopy.Load() {
 		return
@@ -46,7 +51,8 @@ func (s *Syncs) syncBeforeView() {
 	ctx, cancel := context.WithTimeout(s.core.runCtx, maxSyncWait)
 	defer cancel()
 
-	// Files.Sync would outwait a full disk. Such a disk can still store a vote, which must not be delayed.
+	// Files.Sync would keep waiting on a full disk. A full disk can still store a vote, which must
+	// not be delayed, so cancel the wait as soon as the files lag.
 	go func() {
 		for ctx.Err() == nil && !s.core.filesLag() {
 			sleep.For(ctx, reconcileSoon)

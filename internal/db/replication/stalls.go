@@ -9,21 +9,24 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// Stalls measures the pace of this host. A round trip cannot tell which of its two ends is slow. But a timer that fires
-// late can, and so can files that are behind, and links of which most are late or lossy.
+// Stalls measures whether this host is slow. A round trip cannot show which of its two ends is
+// slow, so Stalls uses local evidence: timers that fire late, files that lag, and a majority of
+// links that are late or lossy.
 type Stalls struct {
 	core       *core
 	memberList *MemberList
 
 	own             paceGauge
-	late            time.Duration // the moving average of how late its timers fire
-	diskOrLinksFail bool          // its disk or its links fail, as of the last review
+	late            time.Duration // the moving average of how late this host's timers fire
+	diskOrLinksFail bool          // as of the last reconcile pass
 }
 
-// faultDelay is what a failing disk or failing links count as. Any host that is not slow outpaces it.
+// faultDelay is the delay that a failing disk or failing links count as. It is large enough that
+// any host that is not slow outpaces this one.
 const faultDelay = 2 * paceFactor * slowDelay
 
-// run samples until ctx ends. A witness and a host without peers delay no writes, and count as prompt.
+// run measures the timer delay until ctx is done. A witness and a host without peers delay no
+// writes, so they never count as slow.
 func (s *Stalls) run(ctx context.Context) {
 	for turn := 0; !s.core.host.Witness && ctx.Err() == nil; turn++ {
 		alone := !s.memberList.hasPeers.Load()
@@ -40,8 +43,9 @@ func (s *Stalls) run(ctx context.Context) {
 	}
 }
 
-// stallPause spreads the samples evenly over 100 ms, which is the period of a CPU quota. At a fixed distance they could
-// all fall into the part of each period in which the process runs.
+// stallPause returns the pause before a sample. The pauses vary so that the samples spread evenly
+// over 100 ms, the period of a CPU quota. At a fixed interval, they could all fall into the part of
+// each period in which the process runs.
 func stallPause(turn int) time.Duration { return time.Duration(50+turn%100*61%100) * time.Millisecond }
 
 func (s *Stalls) note(late time.Duration, alone bool) {
@@ -64,7 +68,8 @@ func (s *Stalls) note(late time.Duration, alone bool) {
 	}
 }
 
-// Stalls reports whether this process lacks a processor, so that its measurements of other hosts mean nothing.
+// Stalls reports whether this process is short of CPU, which makes its measurements of other hosts
+// meaningless.
 func (s *Stalls) Stalls() bool {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()

@@ -10,39 +10,47 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// The files get each change before it is answered, but they are synced only a few times a second. Three things make a
-// host sync at once: SyncAlways, a member that asks for it on behalf of AwaitSynced, and being the only copy (sole_copy.go).
+// Each change is written to the files before it is acknowledged, but the files are synced to disk
+// only a few times a second. A host syncs immediately in three cases: SyncAlways is on, a host has
+// asked for it on behalf of Replicator.AwaitSynced, or the primary has no replica (sole_copy.go).
 //
-// With SyncAlways the primary and its followers sync side by side. A follower acknowledges what it has synced, so after
-// a stall of its disk it is left out like any slow copy. If the primary's disk stalls, it commits what a follower has synced.
-// Writes stop only if no disk takes them.
+// With SyncAlways, the primary and its replicas sync in parallel. A replica acknowledges only what
+// it has synced, so if its disk stalls, it is dropped like any slow replica. If the primary's disk
+// stalls, the primary commits what a replica has synced. Writes stop only if no disk works.
 
-// Syncs is the progress of this host's disk in the log of the present epoch.
+// Syncs tracks how much of the current epoch's log this host has synced to disk, and starts the
+// syncs.
 type Syncs struct {
 	core       *core
 	memberList *MemberList
 	reads      *Reads
 
-	always    bool
-	lagging   bool      // the files are behind, as of the last review
-	wanted    uint64    // the largest index that a member has asked for, this one included
-	running   bool      // a goroutine syncs
+	always  bool
+	lagging bool // the files are behind, as of the last reconcile pass
+	// the highest index that any host, including this one, has asked to be synced
+	wanted    uint64
+	running   bool      // a sync is in progress
 	startedAt time.Time // when that sync began
-	resets    uint64    // a sync that has begun before the last says nothing about the present log
-	done      filePlace
+	// counts calls of reset; a sync that began before the last reset says nothing about the current
+	// log
+	resets uint64
+	// done is how far the files are synced.
+	done filePlace
 
-	// On the primary.
-	soleCopy      atomic.Bool // see sole_copy.go; it changes only under core.mu
-	flushed       uint64      // the end of the log that is in the files; no feed goes beyond it
-	writtenCommit uint64      // the last commit whose changes are in the files
+	// The next three fields are used on the primary.
+	soleCopy atomic.Bool // see sole_copy.go; it changes only under core.mu
+	// the last log index that is in the files; only records up to here are streamed to replicas
+	flushed       uint64
+	writtenCommit uint64 // the number of the last commit whose changes are in the files
 
-	synced func(then *callbacks) // is called under core.mu when done has advanced
+	synced func(then *callbacks) // called under core.mu after each sync
 }
 
-// A filePlace is how far the files have the log.
+// A filePlace says how much of the log the files contain.
 type filePlace struct {
-	index  uint64
-	commit uint64 // on the primary: the last one whose changes are all before the index
+	index uint64
+	// on the primary: the number of the last commit whose changes all lie within index
+	commit uint64
 }
 
 // A syncPoint is an index in the log of an epoch.
@@ -51,24 +59,27 @@ type syncPoint struct {
 	Index       uint64 `json:"index"`
 }
 
-// SyncAlways says whether a write is answered only when it outlasts a power failure.
+// SyncAlways sets whether each write must be synced to disk before it is acknowledged, so that it
+// survives a power failure.
 func (s *Syncs) SyncAlways(always bool) {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()
 	if s.always != always {
 		s.always = always
-		s.core.state.Syncs = s.core.state.Syncs || (always && s.core.host.Files != nil) // the next write may come before the review
+		// Apply the setting here, because the next write may come before the next reconcile pass.
+		s.core.state.Syncs = s.core.state.Syncs || (always && s.core.host.Files != nil)
 		s.core.wake()
 	}
 }
 
-// reset forgets what is synced, as the copy begins to follow or to lead another log.
+// reset forgets the synced position, when this host starts or stops leading or following a log.
 func (s *Syncs) reset() {
 	s.resets++
 	s.done = filePlace{}
 }
 
-// written returns how far the files have the log, synced or not. ok is false unless the copy is whole.
+// written returns how much of the log is in the files, whether synced or not. ok is false unless
+// the local data is complete.
 func (s *Syncs) written() (p filePlace, ok bool) {
 	if s.core.leading.Load() {
 		return filePlace{s.flushed, s.writtenCommit}, true
@@ -76,7 +87,8 @@ func (s *Syncs) written() (p filePlace, ok bool) {
 	return filePlace{index: s.core.followed.applied}, s.core.followed.complete
 }
 
-// reconcile follows the setting and the requests of the members, and answers those.
+// reconcile applies the SyncAlways setting of this host and of the primary, answers the other
+// hosts' sync requests, and starts a sync if one is due.
 func (s *Syncs) reconcile() {
 	primarySyncs := s.memberList.primary != nil && s.memberList.primary.state.Syncs && !s.core.leading.Load()
 	s.core.state.Syncs = s.core.host.Files != nil && (s.always || primarySyncs)
@@ -88,7 +100,9 @@ func (s *Syncs) reconcile() {
 		asked := s.askedIndex(m.state.AsksSync)
 		s.wanted = max(s.wanted, asked)
 		answered := s.askedIndex(m.syncAnswered)
-		if answered < min(asked, s.done.index) { // also a part of the way: an earlier request may wait for that
+		// Report partial progress too, because an earlier request from the same member may be
+		// waiting for it.
+		if answered < min(asked, s.done.index) {
 			m.syncAnswered = syncPoint{m.state.AsksSync.EpochNumber, s.done.index}
 			m.link.Send(binary.AppendUvarint(binary.AppendUvarint([]byte{syncedMessage}, m.syncAnswered.EpochNumber), s.done.index), true)
 		}
@@ -96,7 +110,7 @@ func (s *Syncs) reconcile() {
 	s.begin()
 }
 
-// askedIndex returns 0 for a point in another epoch.
+// askedIndex returns the index of p, or 0 if p belongs to another epoch.
 func (s *Syncs) askedIndex(p syncPoint) uint64 {
 	if p.EpochNumber != s.core.View().Epoch().First {
 		return 0
@@ -104,7 +118,8 @@ func (s *Syncs) askedIndex(p syncPoint) uint64 {
 	return p.Index
 }
 
-// begin starts a sync if it is due. What is written meanwhile shares the next.
+// begin starts a sync in the background if one is due and none is running. The writes that arrive
+// meanwhile share the next sync.
 func (s *Syncs) begin() {
 	due := s.core.state.Syncs || s.soleCopy.Load() || s.done.index < s.wanted
 	if !due || s.running || s.core.closed || s.core.host.Files == nil {
@@ -118,7 +133,8 @@ func (s *Syncs) begin() {
 	resets := s.resets
 	s.core.tasks.Go(func() {
 		err := s.core.host.Files.Sync(s.core.runCtx)
-		if err == nil { // else this host has stopped
+		// Sync fails only when this host has stopped.
+		if err == nil {
 			s.end(place, resets)
 		}
 	})
@@ -139,7 +155,8 @@ func (s *Syncs) end(place filePlace, resets uint64) {
 	s.synced(&then)
 }
 
-// ackableIndex returns how far this follower counts as having the log.
+// ackableIndex returns the index that this replica may acknowledge: the applied index, or with
+// SyncAlways the synced index.
 func (s *Syncs) ackableIndex() uint64 {
 	if s.core.state.Syncs {
 		return min(s.core.followed.applied, s.done.index)
@@ -147,8 +164,9 @@ func (s *Syncs) ackableIndex() uint64 {
 	return s.core.followed.applied
 }
 
-// deliverableIndex returns up to where this follower may answer its clients. The primary does not wait for the origin of a
-// write, so the origin waits for its own disk, unless that has made the cluster go on without it.
+// deliverableIndex returns the log index up to which this replica may deliver replies to its
+// clients. The primary does not wait for the origin of a write, so the origin has to wait for its
+// own disk. It stops doing so once its lagging disk has got it dropped from the in-sync replicas.
 func (s *Syncs) deliverableIndex() uint64 {
 	if s.lagging && !s.core.View().IsCurrent(s.core.config.Node) {
 		return s.core.followed.applied
@@ -164,7 +182,9 @@ func (s *Syncs) receiveSynced(m *member, in *valuecodec.Reader) {
 	}
 }
 
-// askForSync announces the end of this copy, and returns it. That is zero unless the copy has all answered writes.
+// askForSync asks all hosts to sync up to the end of the local log, and returns that point. It
+// returns the zero point, and asks for nothing, unless this host is known to have all acknowledged
+// writes.
 func (s *Syncs) askForSync() syncPoint {
 	_, whole := s.written()
 	if !whole || !s.reads.Current() {
@@ -176,6 +196,7 @@ func (s *Syncs) askForSync() syncPoint {
 	return s.core.state.AsksSync
 }
 
+// countSynced reports whether this host has synced up to goal, and how many other hosts have.
 func (s *Syncs) countSynced(goal syncPoint) (own bool, others int) {
 	if goal.EpochNumber == 0 {
 		return false, 0

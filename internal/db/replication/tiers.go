@@ -14,16 +14,17 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// A Tier is what a member announces of its backing tier. A copy beside a tier lacks keys, and is refilled with a part of
-// them. So a member subscribes only if its tier suits the primary's, and relays its commands until then.
+// A Tier describes a host's backing tier. A host with a tier may hold only some of the keys in
+// memory, so a full sync from it transfers only those. A replica therefore subscribes only if its
+// tier is compatible with the primary's, and relays its commands until then.
 type Tier struct {
 	compatTier
 	Name   string `json:"name,omitempty"`   // "" without a tier
-	Evicts bool   `json:"evicts,omitempty"` // it drops keys from memory by itself
-	Works  bool   `json:"works,omitempty"`  // it is connected with the servers
+	Evicts bool   `json:"evicts,omitempty"` // the host drops keys from memory on its own
+	Works  bool   `json:"works,omitempty"`  // the host is connected to the tier's servers
 }
 
-// admits reports whether a follower with a tier may copy from a primary with this one.
+// admits reports whether a primary with tier t can serve a replica with the given tier.
 func (t Tier) admits(replica Tier) bool {
 	if replica.Evicts && !t.Evicts {
 		return false
@@ -31,7 +32,7 @@ func (t Tier) admits(replica Tier) bool {
 	return t.Name == "" || t.Name == replica.Name
 }
 
-// Tiers returns the tiers of the other members that hold keys or are about to, by their names.
+// Tiers returns the tiers of the other linked hosts that hold data or are about to, by host name.
 func (r *MemberList) Tiers() map[string]Tier {
 	r.core.mu.Lock()
 	defer r.core.mu.Unlock()
@@ -44,8 +45,9 @@ func (r *MemberList) Tiers() map[string]Tier {
 	return tiers
 }
 
-// PostponeFor is Postpone for a wait outside the gate. Then around is called within a group, where resume calls the handler
-// again unless the request has been withdrawn or sent back.
+// PostponeFor postpones the request, and calls wait in a new goroutine, outside the command lock.
+// When wait returns, around is called within a group. Its argument resume calls the handler again,
+// unless the request has been withdrawn or returned to its origin meanwhile.
 func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 	r.Postpone()
 	e := r.executor
@@ -55,21 +57,24 @@ func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 	}()
 }
 
-// Repeat has the origin send a parked request again. It has had no effect, and its withdraw is not called.
+// Repeat returns a parked request to its origin, which sends it again. The request must have had no
+// effect. The withdraw function given to Park is not called.
 func (r *Request) Repeat() {
 	delete(r.executor.core.queue.parked, r.requestKey)
 	r.Defer()
 }
 
-// LogPosition tells the other copies what the backing tier has of a region. The caller is within a group that has a Term.
+// LogPosition logs how much of a region the backing tier has stored, for the replicas to read. It
+// must be called within a group that has a Term.
 func (e *Executor) LogPosition(region, position string) {
 	change := cache.Change{Op: cache.Remove, Region: region}
 	change.Element.Value.Bytes = string(rune(replica.PositionMark)) + position
 	e.core.log.Append(&change, "")
 }
 
-// AnswerDelayed is Answer with a reply that leaves only when wait has returned after the commit. The log has the reply
-// all the same, so its origin finds it there if the primary changes meanwhile. wait may be nil.
+// AnswerDelayed answers the request, but sends the reply only after the commit and after wait has
+// returned. The reply is still recorded in the log, so the origin finds it there if the primary
+// changes meanwhile. wait may be nil.
 func (r *Request) AnswerDelayed(reply []byte, wait func()) {
 	if wait != nil {
 		r.delayed, r.after = true, func() ([]byte, bool) {
@@ -82,7 +87,8 @@ func (r *Request) AnswerDelayed(reply []byte, wait func()) {
 
 var errEqualize = errors.New("it holds other keys than the primary")
 
-// FullSyncAll makes the other copies equal to the primary's, and returns when they are current again.
+// FullSyncAll gives every replica that is following the log a full sync, and waits until all data
+// hosts are in sync again.
 func (t *Term) FullSyncAll(ctx context.Context) error {
 	l := t.lead
 	l.core.update(func() {
@@ -97,7 +103,7 @@ func (t *Term) FullSyncAll(ctx context.Context) error {
 	})
 }
 
-// SetTier announces the tier that is in force on this member.
+// SetTier announces the tier that this host uses.
 func (b *Heartbeats) SetTier(t Tier) {
 	b.core.mu.Lock()
 	defer b.core.mu.Unlock()

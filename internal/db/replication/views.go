@@ -15,8 +15,9 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// Views runs the rules of package view. The machine may be ahead of core.view, since a step is in force only after
-// its record has gone to the recorder. core.mu does not guard the recorder.
+// Views runs the state machine of package view. The machine's view may be ahead of core.view,
+// because a step is applied only after its record has been passed to the recordWriter. core.mu
+// guards the fields, except recorder and loaded.
 type Views struct {
 	core       *core
 	memberList *MemberList
@@ -28,41 +29,46 @@ type Views struct {
 	ballotOf view.ID
 	recorder recordWriter
 	location locationState
-	brief    struct{ of, view *view.View } // see withoutLights
-	out      view.Output                   // of the step that is in force
+	brief    struct{ of, view *view.View } // a cache for withoutLights
+	out      view.Output                   // the output of the last applied step
 
 	loaded   atomic.Bool // see SetLoaded
-	restored bool        // the copy has begun with keys from files
+	restored bool        // the host started with keys from its files
 	damaged  bool        // see Restored
-	newest   uint64      // likewise
-	stored   view.Record // at the start
+	newest   uint64      // see Restored
+	stored   view.Record // the record that was read at startup
 	stopping bool
 	removals []view.HostID
 	takeover bool
 }
 
-// monotonicClock is the clock of the rules. That of Go stands still while a machine is suspended, which shows
-// as a step of the wall clock.
+// monotonicClock is the clock of the view state machine. Go's monotonic clock stops while the
+// machine is suspended, which would extend a lease. So monotonicClock also watches the wall clock,
+// where a suspension shows as a forward jump.
 type monotonicClock struct {
 	began time.Time
 	last  view.Time
-	drift atomic.Int64 // of the wall clock, at the last review
+	// the accumulated jumps of the wall clock, in ns, as of the last Views.now
+	drift atomic.Int64
 }
 
-// maxDrift is the largest step that leaves the leases valid.
+// maxDrift is the largest forward jump of the wall clock that leaves the leases valid.
 const maxDrift = 25 * time.Millisecond
 
-// read may be called concurrently.
+// read returns the monotonic time, and how far the wall clock has jumped since the last Views.now.
+// It may be called concurrently.
 func (c *monotonicClock) read() (now view.Time, step time.Duration) {
 	t := time.Now()
 	now = t.Sub(c.began)
 	return now, time.Duration(t.UnixNano()-c.began.UnixNano()-c.drift.Load()) - now
 }
 
-// now returns the next time for the machine.
+// now returns a strictly increasing time for the state machine. If the machine may have been
+// suspended, it cancels this host's leases.
 func (v *Views) now() view.Time {
 	now, step := v.core.clock.read()
-	if step.Abs() > maxDrift { // the thread may have lost its processor between the two clocks
+	// Read again, because the thread may have been preempted between reading the two clocks.
+	if step.Abs() > maxDrift {
 		now, step = v.core.clock.read()
 	}
 	v.core.clock.last = max(now, v.core.clock.last+1)
@@ -75,7 +81,7 @@ func (v *Views) now() view.Time {
 	return v.core.clock.last
 }
 
-// newMachine starts the rules from the record that the host had at its start.
+// newMachine creates the view state machine from the record that was read at startup.
 func (v *Views) newMachine() {
 	h := &v.core.host
 	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.core.config.Silence), MaxRestartWait: h.MaxRestartWait, Discovery: h.Discovery}
@@ -108,12 +114,15 @@ func (v *Views) ensureBallot() *ballot.Ballot {
 	return v.ballot
 }
 
-// A ballotEnvelope is a message of a ballot, as JSON.
+// A ballotEnvelope is the JSON body of a vote message: a Raft message, and the view whose ballot it
+// belongs to.
 type ballotEnvelope struct {
 	View view.ID `json:"view"`
 	Raft []byte  `json:"raft"`
 }
 
+// receiveVote passes a ballot message to the ballot, and installs the next view if the message
+// decides it.
 func (v *Views) receiveVote(from *member, text string) error {
 	var in ballotEnvelope
 	if err := json.Unmarshal([]byte(text), &in); err != nil {
@@ -123,6 +132,8 @@ func (v *Views) receiveVote(from *member, text string) error {
 	if err != nil {
 		return errMessage
 	}
+	// The state machine may reject the message, for example while this host has promised not to
+	// elect another primary.
 	allowed := v.core.runsRules() && v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
 	if !allowed {
 		return nil
@@ -140,6 +151,8 @@ func (v *Views) receiveVote(from *member, text string) error {
 	return nil
 }
 
+// sendVotes sends the ballot's outgoing messages, unless they have to wait until the vote is on
+// disk.
 func (v *Views) sendVotes() {
 	if !v.core.runsRules() || !v.hasBallot() || v.machine.Abstains() {
 		return
@@ -154,7 +167,7 @@ func (v *Views) sendVotes() {
 	}
 }
 
-// Ended is given a process that has provably ended.
+// Ended reports to the state machine that a process has provably exited.
 func (v *Views) Ended(process cache.NodeID) {
 	v.core.ledger.close(process)
 	v.core.mu.Lock()
@@ -165,7 +178,8 @@ func (v *Views) Ended(process cache.NodeID) {
 	}
 }
 
-// Refused is given an address at which a process has answered a dial, but no link has come of it.
+// Refused reports to the state machine that a process accepted a connection at addr, but did not
+// establish a link.
 func (v *Views) Refused(addr string) {
 	v.core.mu.Lock()
 	defer v.core.mu.Unlock()
@@ -219,10 +233,11 @@ func (v *Views) logView(was, next *view.View) {
 	}
 }
 
-// A member without a view neither reads nor writes. It takes the view of a peer, or founds the first (view/found.go).
+// A host without a view serves neither reads nor writes. It either adopts the view of a peer, or
+// creates the first view of a new cluster (view/bootstrap.go).
 
-// SetLoaded says whether the mesh has looked for other members, and has loaded the regions from those that have
-// them in another mode.
+// SetLoaded sets whether the mesh has finished looking for other members, and has loaded the
+// regions from the members that run them in another mode.
 func (v *Views) SetLoaded(loaded bool) {
 	was := v.loaded.Swap(loaded)
 	if was != loaded {
@@ -230,17 +245,20 @@ func (v *Views) SetLoaded(loaded bool) {
 	}
 }
 
-// addBootstrapInput completes the input of a member without a view.
+// addBootstrapInput adds the input that the state machine needs to decide whether this host creates
+// the first view.
 func (v *Views) addBootstrapInput(in *view.Input) {
 	in.Position = view.Position{Writes: uint64(v.core.host.Copy.Keys()), Time: v.newest}
 	in.Unshared = v.restored
 	in.Loaded = v.loaded.Load() && v.bootstrapBlocker() == "" && v.memberList.find(v.mayBringView) == nil
-	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.
+	// While the mode is being changed host by host, a peer that already has a view also has what
+	// this host wrote in the old mode. So this host joins that view.
 	joins := v.core.host.Merged && v.memberList.find(func(m *member) bool { return m.received.View != nil }) != nil
 	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins
 }
 
-// bootstrapBlocker says why a member without a view may not found one yet, or returns "".
+// bootstrapBlocker returns why this host may not create the first view yet. It returns "" if
+// nothing prevents that, or if there is a view.
 func (v *Views) bootstrapBlocker() string {
 	if v.core.host.Awaits == nil || v.core.HasViews() {
 		return ""
@@ -248,8 +266,10 @@ func (v *Views) bootstrapBlocker() string {
 	return v.core.host.Awaits()
 }
 
-// mayBringView reports whether a member's first heartbeat is still due. If its hello has named a view, that also holds
-// between two links: when both hosts dial at once, the first link ends before the second begins.
+// mayBringView reports whether this host should wait for a member's first heartbeat, which may
+// contain a view. If the member has announced that it has a view, the wait continues while it has
+// no link. That is needed when both hosts dial at once, because the first link then closes before
+// the second opens.
 func (v *Views) mayBringView(m *member) bool {
 	if m.link != nil {
 		return m.replicates && m.received.Sent == 0 && !m.state.Light
@@ -257,17 +277,19 @@ func (v *Views) mayBringView(m *member) bool {
 	return m.state.InView && time.Since(m.lostAt) < max(v.core.host.MaxRestartWait, v.core.config.LinkTimeout)
 }
 
-// A hostLocation is where a host was when the view last listed its process. A clone has another.
+// A hostLocation is the name and IP address that a host had when the view last listed its process.
+// A clone of the host has a different location.
 type hostLocation struct {
 	Name string `json:"name"`
-	IP   string `json:"ip,omitempty"` // "" before its first link
+	IP   string `json:"ip,omitempty"` // "" before the host's first link
 }
 
-// locationState is what a host knows of its own address, and of those of the others.
+// locationState holds what a host knows about its own location and the addresses of the other
+// hosts.
 type locationState struct {
 	own      hostLocation
-	moved    bool          // this process runs at another place
-	resolved []view.HostID // the listed hosts whose address Host.Resolved has had
+	moved    bool          // this process runs at a different location than the stored one
+	resolved []view.HostID // the listed hosts whose address has appeared in Host.Resolved
 }
 
 func newLocationState(stored hostLocation, h *Host) locationState {
@@ -275,7 +297,9 @@ func newLocationState(stored hostLocation, h *Host) locationState {
 	return locationState{own: stored, moved: stored != hostLocation{} && (stored.Name != h.Name || readdressed)}
 }
 
-// reconcileLocation also covers a network that has come up after this process.
+// reconcileLocation updates the stored location once the view lists this process. It also clears
+// moved if the stored address turns out to be present, as when the network came up after this
+// process started.
 func (v *Views) reconcileLocation() {
 	p := &v.location
 	here := hostLocation{Name: v.core.host.Name}
@@ -286,7 +310,7 @@ func (v *Views) reconcileLocation() {
 	}
 	machine := v.machine
 	entry := machine.View.Host(machine.Host)
-	// The view may know of a move that this host's disk has not taken.
+	// The view may already list the new address, although this host did not get to store it.
 	succeeds := p.moved && entry.Name == here.Name && hasIP(entry.Addrs, here.IP) && !hasIP(entry.Addrs, p.own.IP)
 	listed := entry.Process == v.core.config.Node || succeeds
 	if listed && (here.IP != "" || p.moved || p.own.Name == "") {
@@ -295,8 +319,11 @@ func (v *Views) reconcileLocation() {
 	p.moved = p.moved && here != p.own
 }
 
-// reconcileAddresses returns view.Input.Moved and Vacated. Where a DNS name stands for all hosts, as for pods, the
-// platform says which addresses exist. A host whose old address is gone from that name has no original that still runs.
+// reconcileAddresses returns the values for view.Input.Moved and view.Input.Vacated.
+//
+// Where one DNS name resolves to all hosts, as for pods, the platform tells which addresses exist.
+// If a host's old address has disappeared from that name, no process runs there any more, so a host
+// that has moved is not a clone.
 func (v *Views) reconcileAddresses() (moved bool, vacated []view.HostID) {
 	p, latest := &v.location, v.machine.View
 	if v.core.host.Resolved == nil || latest == nil {
@@ -306,6 +333,7 @@ func (v *Views) reconcileAddresses() (moved bool, vacated []view.HostID) {
 	if len(ips) == 0 {
 		return p.moved, nil
 	}
+	// An address counts as vacated only if it was seen under the DNS name before.
 	p.resolved = slices.DeleteFunc(p.resolved, func(id view.HostID) bool { return latest.Host(id).ID == 0 })
 	for _, h := range latest.Hosts {
 		exists := slices.ContainsFunc(ips, func(ip string) bool { return hasIP(h.Addrs, ip) })
@@ -317,6 +345,8 @@ func (v *Views) reconcileAddresses() (moved bool, vacated []view.HostID) {
 			vacated = append(vacated, h.ID)
 		}
 	}
+	// This host is not a clone if it has kept its name, and its old address is gone or belongs to
+	// another host.
 	inherited := v.memberList.find(func(m *member) bool {
 		return m.link != nil && m.received.ID != 0 && m.received.ID != v.machine.Host && hasIP(m.addrs, p.own.IP)
 	})

@@ -10,9 +10,10 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// The waits of clients that depend on several parts of the order.
+// This file has the blocking client operations that involve several components of the Replicator.
 
-// AwaitRead is CommitRead for a caller that can wait.
+// AwaitRead blocks until the changes behind a ticket from Reads.Uncommitted are committed. After an
+// error, the result of the read must not be returned to the client.
 func (o *Replicator) AwaitRead(ctx context.Context, ticket uint64) error {
 	if ticket == 0 {
 		return nil
@@ -28,19 +29,20 @@ func (o *Replicator) AwaitRead(ctx context.Context, ticket uint64) error {
 	}
 }
 
-// AwaitWrites returns when all current copies have the writes that have run on this member.
+// AwaitWrites waits until all in-sync replicas have the writes that have run on this host.
 func (o *Replicator) AwaitWrites(ctx context.Context) error {
 	ticket := o.Reads.UncommittedAny()
 	switch {
-	case ticket == 0 || !o.leading.Load(): // a forwarded write returns only then
+	case ticket == 0 || !o.leading.Load(): // a forwarded write is already committed when it returns
 		return nil
-	case ctx.Err() != nil: // as within a transaction
+	case ctx.Err() != nil: // for example within a transaction
 		return context.Cause(ctx)
 	}
 	return o.AwaitRead(ctx, ticket)
 }
 
-// AwaitReplicas waits until so many Replicas have those writes, or ctx ends, and returns how many are known to.
+// AwaitReplicas waits until at least want in-sync replicas have the writes that have run on this
+// host, or until ctx is done. It returns how many replicas are known to have them.
 func (o *Replicator) AwaitReplicas(ctx context.Context, want int) int {
 	if err := o.AwaitWrites(ctx); err != nil {
 		return 0
@@ -51,14 +53,16 @@ func (o *Replicator) AwaitReplicas(ctx context.Context, want int) int {
 	return o.Replicas()
 }
 
-// AwaitSynced waits until all answered writes are synced on so many other hosts, and with own on this one, or until ctx
-// ends. It returns where they are known to be.
+// AwaitSynced waits until all acknowledged writes are synced to disk on the given number of other
+// hosts, and also on this host if own is true, or until ctx is done. It returns whether they are
+// known to be synced here, and on how many other hosts.
 func (o *Replicator) AwaitSynced(ctx context.Context, own bool, others int) (isOwn bool, onOthers int) {
 	if err := o.AwaitWrites(ctx); err != nil {
 		return false, 0
 	}
 	var goal syncPoint
 	o.awaitView(ctx, math.MaxInt64, func() bool {
+		// A sync point is valid for only one epoch, so ask again after a failover.
 		if epochNumber := o.View().Epoch().First; goal.EpochNumber != epochNumber || epochNumber == 0 {
 			goal = o.Syncs.askForSync()
 		}
@@ -68,9 +72,10 @@ func (o *Replicator) AwaitSynced(ctx context.Context, own bool, others int) (isO
 	return isOwn, onOthers
 }
 
-// Failover hands the role of the primary over, as Failovers.Failover does. If the caller names no successor, it first
-// waits for an empty write. A replica that has only just died holds that write up until it is no longer in sync, so it
-// cannot be chosen. The handover would have to wait for that replica anyway.
+// Failover hands over the primary role; see Failovers.Failover. If the caller does not choose a
+// successor, it first waits for an empty write. A replica that has only just died holds that write
+// up until it is no longer in sync, so it cannot be chosen. The handover would have to wait for
+// that replica anyway.
 func (o *Replicator) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
 	if to == 0 && (o.Reads.Current() || o.Reads.Relays()) {
 		barrierCtx, cancel := context.WithTimeout(ctx, o.config.LinkTimeout)
@@ -80,7 +85,8 @@ func (o *Replicator) Failover(ctx context.Context, to view.HostID) (view.HostID,
 	return o.Failovers.Failover(ctx, to)
 }
 
-// afterSync ends the waits for this host's disk.
+// afterSync completes the commits, replies and acknowledgements that were waiting for this host's
+// disk.
 func (o *Replicator) afterSync(then *callbacks) {
 	if o.followed.complete {
 		o.Following.commitByPeers(then)
@@ -90,8 +96,9 @@ func (o *Replicator) afterSync(then *callbacks) {
 	}
 }
 
-// awaitsMessage reports whether a client still waits for a message of a member. Of the calls only the last counts: the
-// replies to earlier ones have a segment behind them, or are those of blocked commands.
+// awaitsMessage reports whether a client is still waiting for a message from a member, so that
+// probes are useful. Only the most recent call is considered. The replies to earlier calls are
+// followed by another TCP segment anyway, or belong to blocking commands.
 func (o *Replicator) awaitsMessage(m *member) bool {
 	if m.link == nil || o.closed {
 		return false

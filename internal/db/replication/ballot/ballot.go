@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ballot lets a fixed set of voters agree on one value, by go.etcd.io/raft.
+// Package ballot lets a fixed set of voters agree on a single value, using go.etcd.io/raft.
 //
-// The value is the first entry of the log that is not empty. Each view has a ballot of its own, so Raft's
-// configuration never changes, and its log needs no snapshot. A Ballot has no timer either: the rules of
-// package view say when a host campaigns, and whose requests it takes.
+// The decided value is the first non-empty entry of the Raft log. Each view has its own ballot, so
+// the Raft configuration never changes, and the log never needs compaction. A Ballot has no timers
+// either: package view decides when a host campaigns, and which requests it accepts.
 package ballot
 
 import (
@@ -18,22 +18,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// State is what a voter stores before it sends a message.
+// State is the Raft state that a voter must store on disk before it sends a message.
 type State struct {
 	Term    uint64  `json:"term"`
 	Vote    uint64  `json:"vote,omitempty"`
 	Entries []Entry `json:"entries,omitempty"`
 }
 
-// Progress is what voters need to know of each other in order not to campaign in vain.
+// Progress summarizes a voter's Raft state. Voters exchange it to avoid campaigns that cannot
+// succeed.
 type Progress struct {
 	Term     uint64 `json:"term,omitempty"`
-	LastTerm uint64 `json:"last_term,omitempty"` // of the last entry
+	LastTerm uint64 `json:"last_term,omitempty"` // the term of the last entry
 	Entries  int    `json:"entries,omitempty"`
-	HasValue bool   `json:"-"` // one of them has; only the voter itself needs that
+	HasValue bool   `json:"-"` // some entry has a value; only the voter itself needs this
 }
 
-// Progress returns that of a voter. s is nil if that has not voted yet.
+// Progress returns the summary of s. s is nil for a voter that has not voted yet.
 func (s *State) Progress() (p Progress) {
 	if s == nil {
 		return p
@@ -49,12 +50,13 @@ func (s *State) hasValue() bool {
 	return slices.ContainsFunc(s.Entries, func(e Entry) bool { return len(e.Value) > 0 })
 }
 
-// CompareLogs is positive if p has the later log. Raft grants no vote to a candidate with an earlier log.
+// CompareLogs returns a positive number if p's log is more up to date than other's. Raft grants no
+// vote to a candidate whose log is less up to date than the voter's.
 func (p Progress) CompareLogs(other Progress) int {
 	return cmp.Or(cmp.Compare(p.LastTerm, other.LastTerm), cmp.Compare(p.Entries, other.Entries))
 }
 
-// An Entry is one of Raft's log.
+// An Entry is an entry of the Raft log.
 type Entry struct {
 	Term  uint64 `json:"term"`
 	Value []byte `json:"value,omitempty"`
@@ -78,21 +80,22 @@ func Decode(b []byte) (Message, error) {
 
 // Encode returns the message in Raft's format.
 func (m Message) Encode() []byte {
-	b, _ := proto.Marshal(m.raft) // it has no field that can be invalid
+	b, _ := proto.Marshal(m.raft) // a Raft message has no field that can be invalid
 	return b
 }
 
-// To returns the receiver.
+// To returns the ID of the receiving voter.
 func (m Message) To() uint64 { return m.raft.GetTo() }
 
-// IsRequest reports whether the sender campaigns.
+// IsRequest reports whether the message is a request from a campaigning voter, rather than a
+// response.
 func (m Message) IsRequest() bool { return !raft.IsResponseMsg(m.raft.GetType()) }
 
-// A Ballot is one voter's part. It is not safe for concurrent use.
+// A Ballot is one voter's instance of the vote. It is not safe for concurrent use.
 type Ballot struct {
 	self   uint64
 	voters []uint64
-	state  *State // replaced at each change
+	state  *State // never modified; replaced on each change
 
 	log      *raft.MemoryStorage
 	raft     *raft.RawNode
@@ -101,19 +104,21 @@ type Ballot struct {
 	outbox   []Message
 }
 
-// firstIndex follows the snapshot that has the voters.
+// firstIndex is the index of the first log entry. Index 1 is the initial snapshot, which lists the
+// voters.
 const firstIndex = 2
 
 var discardLogger = &raft.DefaultLogger{Logger: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
 
-// New returns the part of a voter. stored is nil if that has not voted yet.
+// New returns the Ballot for the voter self. stored is the voter's saved State, or nil if it has
+// not voted yet.
 func New(self uint64, voters []uint64, stored *State) *Ballot {
 	b := &Ballot{self: self, voters: voters, state: cmp.Or(stored, &State{Term: 1})}
 	b.restart()
 	return b
 }
 
-// restart makes Raft a follower with the stored state.
+// restart creates a new Raft node, as a follower, from b.state.
 func (b *Ballot) restart() {
 	one := new(uint64(1))
 	b.log = raft.NewMemoryStorage()
@@ -128,15 +133,17 @@ func (b *Ballot) restart() {
 	must(err)
 }
 
-// must is for the errors of a log in memory and of a constant configuration.
+// must panics on an error. It is used where only an in-memory log or a constant configuration could
+// cause one.
 func must(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// Campaign begins a term after its own and a given one, which also makes up for lost messages. The value is proposed
-// unless the log has one already. It may be nil.
+// Campaign starts an election in a term that is higher than both this voter's term and after.
+// Calling it again is also how lost messages are made up for. If this voter wins, it proposes
+// value, unless the log already has a value. value may be nil.
 func (b *Ballot) Campaign(after uint64, value []byte) {
 	if after > b.state.Term {
 		b.state = &State{Term: after, Entries: b.state.Entries}
@@ -147,8 +154,9 @@ func (b *Ballot) Campaign(after uint64, value []byte) {
 	b.advance()
 }
 
-// Receive takes a message. Raft panics at one that contradicts its log, as after the loss of a disk, and
-// that must not end the process.
+// Receive handles a message from another voter. Raft panics on a message that contradicts its log,
+// which can happen after a disk was lost. Receive returns that panic as an error, so that the
+// process survives.
 func (b *Ballot) Receive(m Message) (err error) {
 	defer func() {
 		if failure := recover(); failure != nil {
@@ -161,6 +169,8 @@ func (b *Ballot) Receive(m Message) (err error) {
 	return err
 }
 
+// advance processes Raft's pending output: it updates the State, queues the messages, and records
+// the decided value.
 func (b *Ballot) advance() {
 	for b.raft.HasReady() {
 		ready := b.raft.Ready()
@@ -201,15 +211,17 @@ func (b *Ballot) propose() {
 	b.proposal = nil
 }
 
-// State returns another pointer after each change.
+// State returns the state to store. The pointer changes whenever the state does, so callers can
+// detect a change by comparing pointers.
 func (b *Ballot) State() *State { return b.state }
 
-// TakeMessages returns those that are to be sent, once State is stored.
+// TakeMessages removes and returns the outgoing messages. The caller must store State before it
+// sends them.
 func (b *Ballot) TakeMessages() []Message {
 	messages := b.outbox
 	b.outbox = nil
 	return messages
 }
 
-// Decided returns the value, which is empty until this voter knows it.
+// Decided returns the decided value, which is empty until this voter has learned it.
 func (b *Ballot) Decided() []byte { return b.decided }

@@ -16,32 +16,35 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// A Batch is writes of an import, which the primary makes in one group: the service replication.Batches. Unlike a
-// command, it does not wait for the hold or the marker of that import.
+// A Batch is a list of writes from an import, which the primary applies as one group. It is sent
+// with the service replication.Batches. Unlike an ordinary command, a batch does not wait for the
+// import's hold or marker.
 //
-// A request is, for each write, a text with its region, its deadline as a varint, a text with its command, and a
-// part: a text with its payload, and unless that is empty its three numbers as varints and its two flags. The
-// reply is an outcome that has the time of a Receipt, as a uvarint.
+// A request encodes each write as: the region (text), the expiry time (varint), the command (text),
+// and a part. A part is its payload (text) and, unless that is empty, its three numbers (varints)
+// and two flags. The reply is an outcome of package commandcodec that contains Receipt.Time as a
+// uvarint.
 type Batch []BatchWrite
 
 // A BatchWrite is a put or a removal.
 type BatchWrite struct {
 	cache.Command
-	Expires int64      // ms since 1970; 0: by Attr
-	Part    *bulk.Part // in place of Value, or nil
+	Expires int64      // ms since 1970; 0 means that Attr decides
+	Part    *bulk.Part // replaces Value if not nil
 }
 
 // A Receipt is the outcome of a Batch.
 type Receipt struct {
-	Time uint64 // a version time after its writes, and before later ones
+	Time uint64 // a version time after the batch's writes, and before all later writes
 	Err  error
 }
 
-// A BatchWriter makes the writes of a batch on the primary, within a group. pace, unless it is nil, waits
-// until its tiers and peers can take more.
+// A BatchWriter applies the writes of a batch on the primary, within a group. If pace is not nil,
+// calling it waits until the tiers and peers can accept more writes.
 type BatchWriter func(Batch) (_ Receipt, pace func())
 
-// Start has the primary write a batch. done is called when that is committed, and must not block.
+// Start applies the batch on the primary: directly if this host is the primary, and otherwise by
+// forwarding it. done is called with the result after the commit, and must not block.
 func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(Receipt)) {
 	term := o.Executor.Enter()
 	if term == nil {
@@ -49,7 +52,8 @@ func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(Rec
 	} else {
 		o.CommandLock().Lock()
 		o.Executor.Begin()
-		receipt, _ := write(b) // the caller paces itself by its own tiers
+		// Ignore pace, because a local caller throttles itself by its own tiers.
+		receipt, _ := write(b)
 		o.Executor.End()
 		o.CommandLock().Unlock()
 		o.Executor.Leave()
@@ -58,7 +62,7 @@ func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(Rec
 	o.Calls.Flush()
 }
 
-// ServeBatch handles a request on the primary.
+// ServeBatch handles a forwarded batch on the primary.
 func ServeBatch(request *replication.Request, write BatchWriter) {
 	b, err := decodeBatch(string(request.Payload))
 	if err != nil {
@@ -85,7 +89,8 @@ func decodeBatch(request string) (b Batch, err error) {
 	in := valuecodec.Reader{Rest: request}
 	for in.Rest != "" {
 		region, expires := in.Text(), in.Varint()
-		c, err := commandcodec.DecodeCommand(strings.Clone(in.Text())) // else one key would keep the whole request
+		// Clone the command, or a single stored key would keep the whole request in memory.
+		c, err := commandcodec.DecodeCommand(strings.Clone(in.Text()))
 		if err != nil {
 			return nil, err
 		}

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package commands runs the writes of Go programs and of the HTTP API in the order: it is the service
-// replication.Commands.
+// Package commands replicates the writes of Go programs and of the HTTP API. It runs them on the
+// primary, and implements the service replication.Commands for the hosts that forward them.
 //
-// A request is the name of a region, as a text, and a command of package commandcodec. The reply is an
-// outcome of that package.
+// A request is the name of a region, as a length-prefixed text, followed by a command in the format
+// of package commandcodec. The reply is an outcome in the format of the same package.
 package commands
 
 import (
@@ -20,30 +20,34 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Region is this member's copy of an ordered region.
+// A Region is this host's copy of a replicated region.
 type Region interface {
 	Name() string
 	LoadedNow() bool
-	// Awaits reports whether a forwarded write waits for more than its commit, such as a remote tier. AwaitWrites
-	// is that wait.
+	// Awaits reports whether a forwarded write must wait for more than its commit, for example for
+	// a remote tier. AwaitWrites performs that wait.
 	Awaits() bool
 	AwaitWrites(ctx context.Context) error
-	// Delay precedes a forwarded write. It returns the wait for a backing tier, or nil.
+	// Delay is called before a forwarded write. It returns a function that waits until the backing
+	// tier has the write, or nil.
 	Delay() func()
-	// Generation is that of cache.Command.SeenGeneration.
+	// Generation returns the value for cache.Command.SeenGeneration.
 	Generation(key string) uint64
-	// Prepare precedes a forwarded write. It postpones one that would wait for a tier under the gate.
+	// Prepare is called before a forwarded write. It postpones a write that would otherwise wait
+	// for a tier while holding the command lock.
 	Prepare(request *replication.Request, c *cache.Command) (postponed bool, err error)
-	// Read answers a read as it would for a caller on this member.
+	// Read answers a read as it would for a local caller.
 	Read(ctx context.Context, c cache.Command) (cache.Reply, error)
-	// DoHere carries out a command on the copy, and waits for no other member.
+	// DoHere runs a command on the local data, without waiting for other hosts.
 	DoHere(ctx context.Context, c cache.Command) (cache.Reply, error)
 }
 
-// ErrUnfetched is the error of a Get in Region.DoHere that would wait for a tier. The write has had no effect.
+// ErrUnfetched is returned by Region.DoHere for a Get that would have to wait for a tier. The write
+// that needed the key has had no effect.
 var ErrUnfetched = errors.New("the key has yet to be read from the tier")
 
-// Write has the primary carry out a command, and returns when it is committed.
+// Write runs a command on the primary, forwarding it if necessary, and returns when it is
+// committed.
 func Write(ctx context.Context, o *replication.Replicator, r Region, c *cache.Command) (rep cache.Reply, err error) {
 	if o.LacksReplicas() {
 		return rep, replication.ErrNoReplicas
@@ -65,7 +69,9 @@ func Write(ctx context.Context, o *replication.Replicator, r Region, c *cache.Co
 
 func runUnderCommandLock(ctx context.Context, o *replication.Replicator, r Region, c cache.Command) (cache.Reply, error) {
 	commandLock := o.CommandLock()
-	single := c.Op != cache.Take && c.Value.Form != cache.FormCollection // a large collection is several changes
+	// A take is a read and a removal, and a large collection is logged as several changes, so both
+	// need a group.
+	single := c.Op != cache.Take && c.Value.Form != cache.FormCollection
 	if single {
 		commandLock.RLock()
 		defer commandLock.RUnlock()
@@ -78,7 +84,8 @@ func runUnderCommandLock(ctx context.Context, o *replication.Replicator, r Regio
 	return run(ctx, r, c)
 }
 
-// run carries out a write on the primary, under the gate. A take needs no votes there.
+// run performs a write on the primary. The caller holds the command lock, so a take is simply a
+// read followed by a removal, and needs no agreement with other hosts.
 func run(ctx context.Context, r Region, c cache.Command) (cache.Reply, error) {
 	c.Acks = cache.NoAcks
 	if c.Op != cache.Take {
@@ -95,17 +102,19 @@ func run(ctx context.Context, r Region, c cache.Command) (cache.Reply, error) {
 	return cache.Reply{Found: err == nil, Element: got.Element, Stamp: got.Element.Stamp}, err
 }
 
-// Depends reports whether the outcome of a write depends on what its key holds.
+// Depends reports whether the outcome of a write depends on the current value of its key.
 func Depends(c *cache.Command) bool {
 	return c.Seen != nil || c.Op == cache.Expire || c.Op == cache.Take || c.Op == cache.PutIfAbsent
 }
 
-// doWithTiers tests the condition of a write against the tiers too, since a key that its caller has seen in memory
-// may be in a tier here.
+// doWithTiers performs a write, and evaluates its condition against the tiers as well as memory. A
+// key that the caller saw in memory on its own host may be only in a tier on this host.
 func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, error) {
 	if !Depends(&c) || c.SeenGeneration != 0 || r.Generation(c.Key) == 0 {
 		return r.DoHere(ctx, c)
 	}
+	// Read the key, check the condition, and write on the condition that the key is unchanged.
+	// Retry if the key's generation has changed in between.
 	for ctx.Err() == nil {
 		write := c
 		write.SeenGeneration = r.Generation(c.Key)
@@ -131,7 +140,7 @@ func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, e
 	return cache.Reply{}, context.Cause(ctx)
 }
 
-// Forward sends a command to the primary, which may be a read.
+// Forward sends a command to the primary, and waits for the reply. The command may also be a read.
 func Forward(ctx context.Context, o *replication.Replicator, region string, c *cache.Command) (cache.Reply, error) {
 	if collection.IsOversized(&c.Value) {
 		return cache.Reply{}, collection.ErrOversized
@@ -150,11 +159,13 @@ func Forward(ctx context.Context, o *replication.Replicator, region string, c *c
 	return commandcodec.DecodeReply(string(reply))
 }
 
-// wireErrors keep their identity on the way from the primary. Wire numbers: only append.
+// wireErrors lists the errors that keep their identity when they are sent from the primary to the
+// origin. Their positions are part of the wire format, so only append to the list.
 var wireErrors = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrTooLarge, cache.ErrKey, cache.ErrClosed,
 	cache.ErrNotReplicated, cache.ErrLoading, cache.ErrNoMajority}
 
-// Serve handles a request on the primary. find returns this member's copy of a region, or nil.
+// Serve handles a forwarded command on the primary. find returns this host's copy of a region, or
+// nil.
 func Serve(ctx context.Context, o *replication.Replicator, request *replication.Request, find func(name string) Region) {
 	in := valuecodec.Reader{Rest: string(request.Payload)}
 	name := in.Text()
@@ -168,7 +179,8 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 		request.Decline()
 	case !r.LoadedNow():
 		request.Defer()
-	case !store.Writes(c.Op): // it may wait for a tier
+	case !store.Writes(c.Op):
+		// A read may have to wait for a tier, so it runs outside the command lock.
 		request.ReadAfter(func() ([]byte, bool) { return serveRead(ctx, o, r, c) })
 	case o.LacksReplicas():
 		request.Answer(encodeOutcome(cache.Reply{}, replication.ErrNoReplicas))
@@ -177,7 +189,8 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 	}
 }
 
-// serveRead leaves a read to the next primary if it has failed on one that has ended meanwhile.
+// serveRead answers a forwarded read. If the read failed and this host has stopped being the
+// primary, final is false, so that the origin retries on the next primary.
 func serveRead(ctx context.Context, o *replication.Replicator, r Region, c cache.Command) (reply []byte, final bool) {
 	rep, err := r.Read(ctx, c)
 	ended := ctx.Err() != nil || !o.Acts()

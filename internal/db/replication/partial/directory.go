@@ -13,67 +13,71 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A Directory is what the primary knows of the keys that light hosts hold. Its methods may be called concurrently.
-// The zero value is ready for Begin.
+// A Directory is the primary's record of the keys that light hosts cache. Its methods may be called
+// concurrently. The zero value is ready for Begin.
 type Directory struct {
-	active  atomic.Bool   // there is a session that may have a lease, or that tracks
-	blocked atomic.Uint64 // one more than Barrier; 0 without one
+	active  atomic.Bool   // some session may have a lease, or tracks changes
+	blocked atomic.Uint64 // Barrier plus one, so that the zero value means no barrier
 
-	mu            sync.Mutex // guards what follows; Send and Wait.Done are called under it
+	mu            sync.Mutex // guards the fields below; Link.Send and Wait.Done are called under it
 	clock         func() Time
 	terms         Terms
-	tracking      []*directorySession // see Holder.Track
+	tracking      []*directorySession // the sessions that track changes; see Holder.Track
 	sessions      map[cache.NodeID]*directorySession
 	bySlot        map[slot]*directorySession
 	table         holderTable
 	invalidations map[fingerprint]*invalidation
-	barriers      []*commitBarrier // by their index
+	barriers      []*commitBarrier // sorted by index
 	buffer        []byte
 }
 
-// A invalidation is under way until no session has its key.
+// An invalidation is in progress until no session holds its key.
 type invalidation struct {
 	barrier *commitBarrier // nil until the key is changed
 	waits   []*Wait
 }
 
-// A commitBarrier keeps the records after an index from being committed.
+// A commitBarrier keeps the log records after index from being committed, until it is lifted.
 type commitBarrier struct {
 	index  uint64
 	lifted bool
 }
 
-// A Wait is that of a writer for the recalls of its keys.
+// A Wait lets a writer wait until the invalidations of its keys have completed.
 type Wait struct {
-	// Done is called whenever the last recall has ended. It must not block, or use the Directory.
+	// Done is called each time the last pending invalidation completes. It must not block, or call
+	// the Directory.
 	Done    func()
 	pending atomic.Int32
 }
 
-// Pending reports whether a recall is still under way.
+// Pending reports whether an invalidation is still in progress.
 func (w *Wait) Pending() bool { return w.pending.Load() > 0 }
 
-// Active reports whether a light host may hold or track a key.
+// Active reports whether a light host may be caching or tracking keys.
 func (d *Directory) Active() bool { return d.active.Load() }
 
-// Barrier returns the index up to which the log may be committed.
+// Barrier returns the index up to which the log may be committed. It is math.MaxUint64 if nothing
+// is holding commits back.
 func (d *Directory) Barrier() uint64 { return d.blocked.Load() - 1 }
 
-// Entries returns the size of the directory.
+// Entries returns the number of entries in the directory.
 func (d *Directory) Entries() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.table.entries
 }
 
-// Wants reports whether Grant would take a key now, which spares the caller the encoding of its value.
+// Wants reports whether the light host could be granted a key now. Callers check it first to avoid
+// encoding a value in vain.
 func (d *Directory) Wants(to cache.NodeID, region, key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(key) <= MaxKey && d.wants(d.sessions[to], fingerprintOf(region, key))
 }
 
-// maxQueued bounds the grants that wait for the link of one session, and with that the delay of a recall behind them.
+// maxQueued limits the bytes of grants that wait for one session's link, and thereby the delay of
+// an invalidation queued behind them.
 const maxQueued = 2 * MaxValue
 
 func (d *Directory) wants(s *directorySession, f fingerprint) bool {
@@ -90,8 +94,9 @@ func (s *directorySession) backlog() int {
 	return s.queued
 }
 
-// Grant sends a light host a key, unless it has that or there is no room. The value must be committed, and no change of
-// the key may come between its read and this call. expires is in ms, or 0.
+// Grant sends a key to a light host, unless the host already has it or a limit is exceeded. The
+// value must be committed, and the key must not change between reading the value and this call.
+// expires is the expiry time in ms, or 0 for none.
 func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, value []byte) (granted bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,6 +104,7 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 	if len(key) > MaxKey || len(region) > MaxKey || len(value) > MaxValue || !d.wants(s, f) {
 		return false
 	}
+	// The eviction may have picked this very key, so check for an invalidation again.
 	d.evictIfNearlyFull()
 	if d.table.entries >= d.terms.Entries || d.invalidations[f] != nil {
 		return false
@@ -110,6 +116,7 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 	head := len(message)
 	message = valuecodec.AppendText(valuecodec.AppendText(message, region), key)
 	message = binary.AppendUvarint(message, uint64(expires))
+	// Split a large value into parts, each with the same header.
 	for len(message)+len(value) > partSize {
 		fits := partSize - len(message)
 		message = append(message, value[:fits]...)
@@ -123,7 +130,8 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 	return true
 }
 
-// evictIfNearlyFull recalls a key shortly before the directory is full, so that its release arrives in time.
+// evictIfNearlyFull invalidates some key shortly before the directory is full, so that its release
+// arrives in time.
 func (d *Directory) evictIfNearlyFull() {
 	limit := d.terms.Entries
 	if d.table.entries-len(d.invalidations) < limit-limit/16 {
@@ -135,7 +143,8 @@ func (d *Directory) evictIfNearlyFull() {
 	}
 }
 
-// invalidate returns nil if no session has the key.
+// invalidate asks every session that holds a key to drop it, and returns the invalidation, which
+// may already be in progress. It returns nil if no session holds the key.
 func (d *Directory) invalidate(f fingerprint) *invalidation {
 	if !d.table.isHeld(f) {
 		return nil
@@ -155,14 +164,15 @@ func (d *Directory) invalidate(f fingerprint) *invalidation {
 	return d.invalidations[f]
 }
 
-// IsHeld reports whether a light host may hold a key.
+// IsHeld reports whether a light host may be caching a key.
 func (d *Directory) IsHeld(region, key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.table.isHeld(fingerprintOf(region, key))
 }
 
-// Invalidate takes a key back before it is written, and adds that to a wait.
+// Invalidate asks the light hosts to drop a key before it is written. If any host holds the key, w
+// stays pending until all have released it.
 func (d *Directory) Invalidate(region, key string, w *Wait) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -172,7 +182,8 @@ func (d *Directory) Invalidate(region, key string, w *Wait) {
 	}
 }
 
-// Changing precedes the record of a key's change. end is that of the log before it.
+// Changing must be called before a change to a key is logged. It invalidates the key, and blocks
+// commits after end, the current end of the log, until the key has been released.
 func (d *Directory) Changing(region, key string, end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -181,7 +192,9 @@ func (d *Directory) Changing(region, key string, end uint64) {
 	}
 }
 
-// ChangingMany precedes the record of a change whose keys are not known.
+// ChangingMany must be called before a change to unknown keys is logged. It revokes all sessions,
+// and blocks commits after end, the current end of the log, until the sessions with a lease have
+// ended.
 func (d *Directory) ChangingMany(end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -196,8 +209,9 @@ func (d *Directory) ChangingMany(end uint64) {
 	}
 }
 
-// Announce tells the sessions that track of a changed key. The recall comes first, so that no client reads the old value
-// again. A session is revoked in place of a message that its link cannot take.
+// Announce notifies the sessions that track changes that a key has changed. The invalidation is
+// sent first, so that a notified client cannot read the old value again. If a session's link cannot
+// take the message, the session is revoked instead.
 func (d *Directory) Announce(region, key, note string) {
 	if !d.Active() {
 		return
@@ -222,7 +236,8 @@ func (d *Directory) Announce(region, key, note string) {
 func (d *Directory) raiseBarrier(index uint64) *commitBarrier {
 	b := &commitBarrier{index: index}
 	at := len(d.barriers)
-	for at > 0 && d.barriers[at-1].index > index { // writers of different keys run side by side
+	// Writers of different keys run concurrently, so barriers can arrive out of order.
+	for at > 0 && d.barriers[at-1].index > index {
 		at--
 	}
 	d.barriers = slices.Insert(d.barriers, at, b)
@@ -230,7 +245,7 @@ func (d *Directory) raiseBarrier(index uint64) *commitBarrier {
 	return b
 }
 
-// liftBarrier takes nil too.
+// liftBarrier removes a barrier. b may be nil.
 func (d *Directory) liftBarrier(b *commitBarrier) {
 	if b != nil {
 		b.lifted = true
@@ -249,7 +264,8 @@ func (d *Directory) publishBarrier() {
 	d.blocked.Store(index + 1)
 }
 
-// finishInvalidation ends the recall of a key that no session has any more.
+// finishInvalidation completes the invalidation of a key if no session holds the key any more. It
+// lifts the barrier, and notifies the waiting writers.
 func (d *Directory) finishInvalidation(f fingerprint) {
 	r := d.invalidations[f]
 	if r == nil || d.table.isHeld(f) {

@@ -1,45 +1,58 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package partial keeps the partial copies of light hosts coherent. The primary has a Directory of the keys that it has
-// granted, and each light host a Holder of its grants. Both are given their time, and have no socket.
+// Package partial keeps the caches of light hosts coherent. A light host holds only the keys that
+// its clients read, and may answer reads of a key only while it has a grant for it from the
+// primary.
+//
+// The primary has a [Directory] of the keys that it has granted, and each light host has a [Holder]
+// of its grants. Neither reads a clock or uses a socket: the caller supplies the time and delivers
+// the messages.
 //
 //	light host                       primary
 //	read ──────────────────────────▶ answers, and grants the key with its committed value
 //	answers further reads itself     a write of the key arrives
-//	          ◀────────────────────  recall
+//	          ◀────────────────────  invalidation
 //	drops the key; release ────────▶ the write may be committed
 //
-// # Rules
+// # Grants
 //
-// Each grant ends with exactly one release, whatever its reason: a recall, an eviction, a TTL, or a write by the holder's
-// own client. The directory grants no key again before that, so no message needs a number. It relies on a link that keeps
-// the order of messages, and loses none while it lasts.
+// Each grant ends with exactly one release message, whatever the reason: an invalidation, an
+// eviction, a TTL, or a write by the holder's own client. The directory does not grant the key to
+// that host again before the release, so messages need no sequence numbers. This relies on a link
+// that keeps messages in order, and loses none while it is open.
 //
-// No change is committed while a holder may still answer with the value before it. Barrier is the index of the log up
-// to which that allows commits. A barrier also holds up all later writes, so a writer that knows its keys recalls
-// them first, and waits alone (Wait).
+// No change is committed while a holder may still answer with the old value. Directory.Barrier
+// returns the log index up to which this rule allows commits. A barrier also holds up all later
+// writes. So a writer that knows its keys in advance invalidates them first, and then only that
+// writer waits ([Wait]).
 //
-// Grants belong to a session, which needs a lease. A holder begins a new session, without any key, for each link and each
-// primary, and when its session is revoked. The directory ends a session when the next begins, or when its lease has run
-// out. A new primary knows from the view which processes may have a lease of its predecessor, and commits nothing
-// until each of them has begun a new session, has ended, or has been silent for a lease. It skips that wait if its
-// election has outlasted those leases.
+// # Sessions and leases
 //
-// A lease counts from when its holder asked, so the clocks need only run at about the same rate. A request names the last
-// lease that has arrived, so none is renewed over a link that works one way.
+// Grants belong to a session, and are valid only while the session has a lease. A holder begins a
+// new session, with an empty cache, for each link and each primary, and when its session is
+// revoked. The directory ends a session when the next one begins, or when its lease expires.
+//
+// A new primary learns from the view which light hosts may hold a lease from its predecessor. It
+// commits nothing until each of them has begun a new session, has exited, or has been silent for a
+// lease period. It skips that wait if its election took longer than those leases.
+//
+// A lease counts from when its holder sent the request, so the clocks only need to run at about the
+// same rate. Each request identifies the last lease that arrived, so no lease is renewed over a
+// link that works in only one direction.
 //
 // # Messages
 //
-// A message is a byte for its kind, the number of the session, and its fields. Numbers are uvarints, a text is its length
-// and its bytes, and a fingerprint has 8 bytes.
+// A message consists of a byte for its kind, the session number, and its fields. Numbers are
+// uvarints, a text is a length followed by that many bytes, and a fingerprint has 8 bytes.
 //
-//	1 renew    the holder's time; the time of its last request that was granted a lease, or 0; a byte if it tracks.
-//	           Session 0 ends all its sessions
-//	2 release  fingerprint
-//	3 lease    the time of the request; duration in ns; the primary's clock in ms
+//	1 renew         the holder's time; the time of its last request that got a lease, or 0; one more byte
+//	                if it tracks changes. Session number 0 ends all the holder's sessions
+//	2 release       fingerprint
+//	3 lease         the time of the request; duration in ns; the primary's clock in ms
 //	4 revoke
-//	5 recall   fingerprint
-//	6 part     the next bytes of a grant
-//	7 grant    its last bytes. All are: text region; text key; when it expires, or 0; the value, which is empty if it is absent
-//	8 changed  text region; text key; the note of its writer. Only for a session that tracks
+//	5 invalidation  fingerprint
+//	6 part          the next bytes of a grant
+//	7 grant         the last bytes of a grant. Joined with its parts, it is: text region; text key;
+//	                expiry time, or 0; the value, which is empty if the key does not exist
+//	8 changed       text region; text key; the writer's note. Only for a session that tracks changes
 package partial

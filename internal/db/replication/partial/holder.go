@@ -12,44 +12,48 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A Store is the memory of a light host. It calls Holder.Release before it loses a key by itself.
+// A Store is the key cache of a light host. It must call Holder.Release before it drops a key on
+// its own, for example by eviction.
 type Store interface {
-	// Put replaces a key by the value of a grant. After an error it may have any part of that.
+	// Put replaces a key with the value from a grant. After an error, the store may hold any part
+	// of the value.
 	Put(region, key, value string) error
 	Drop(region, key string)
 	Clear()
-	// Charge counts the memory of grants, or with a negative number frees it. It must not evict.
+	// Charge accounts for the memory that grants use. A negative number frees memory. It must not
+	// evict keys.
 	Charge(bytes int64)
-	// MaxAbsent returns of how many keys the host may remember that they are absent.
+	// MaxAbsent returns how many nonexistent keys the host may cache as absent.
 	MaxAbsent() int
 }
 
-// A Holder has the grants of a light host. Its methods may be called concurrently.
+// A Holder manages the grants of a light host. Its methods may be called concurrently.
 type Holder struct {
 	store Store
 
-	lease  atomic.Int64 // the Time at which it ends
-	offset atomic.Int64 // ms; the primary's clock is at most this far ahead of the Time
+	lease  atomic.Int64 // the Time at which the lease expires
+	offset atomic.Int64 // an upper bound for the primary's clock minus the local Time, in ms
 
-	// storeMu is held while the store is changed, so that no drop removes the value of a later grant.
+	// storeMu is held while the store is changed, so that dropping a key cannot remove the value of
+	// a later grant.
 	storeMu sync.Mutex
 	cleared uint64  // the session for which the store was last emptied
-	parts   []byte  // of the next grant
-	changed Changed // nil before Track; it is set under both locks
+	parts   []byte  // the parts of the next grant received so far
+	changed Changed // nil before Track; written under both locks
 
-	mu      sync.RWMutex // guards what follows, and may be taken under a lock of the store
+	mu      sync.RWMutex // guards the fields below; may be taken under a lock of the store
 	session *holderSession
-	last    uint64 // numbers the sessions
+	last    uint64 // the number of the latest session
 	buffer  []byte
 }
 
-// A holderSession is a session as its holder knows it.
+// A holderSession is the light host's state for one session.
 type holderSession struct {
 	id      uint64
 	send    Send
 	ended   atomic.Bool
-	asked   Time  // of the last request that has been answered
-	weight  int64 // of its grants
+	asked   Time  // the time of the last request that got a lease
+	weight  int64 // the memory charged for the session's grants, in bytes
 	present map[fingerprint]*Grant
 	absent  map[fingerprint]*Grant
 }
@@ -62,7 +66,7 @@ type Grant struct {
 	valid       atomic.Bool
 }
 
-// weight estimates its memory, with its place in a map.
+// weight estimates the memory of a grant in bytes, including its map entry.
 func (g *Grant) weight() int64 { return 104 + int64(len(g.region)+len(g.key)) }
 
 func (h *Holder) charge(s *holderSession, bytes int64) {
@@ -70,10 +74,11 @@ func (h *Holder) charge(s *holderSession, bytes int64) {
 	h.store.Charge(bytes)
 }
 
-// NewHolder returns one without a session.
+// NewHolder returns a Holder that has no session yet.
 func NewHolder(s Store) *Holder { return &Holder{store: s} }
 
-// Begin starts a session with a primary, and ends the last. Tidy should follow.
+// Begin ends the current session, and starts a new one with a primary. The caller should call Tidy
+// afterwards.
 func (h *Holder) Begin(now Time, send Send) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,12 +92,15 @@ func (h *Holder) begin(now Time, send Send) {
 	h.renew(now)
 }
 
-// A Changed is given a key that has changed, and the note of its writer. Without a region, any key may have. It must not
-// block, or keep the texts.
+// A Changed is called with a key that has changed, and the note of its writer. An empty region
+// means that any key may have changed. It must not block, or retain the strings.
 type Changed func(region, key, note string)
 
-// Track has the primary announce every change from now on, for the caches of clients. Grants cannot serve for that: a
-// script or a large value gets none, and a write that changes nothing ends them. Only the first call counts.
+// Track asks the primary to announce every change from now on, for client-side caching. Only the
+// first call has an effect.
+//
+// Invalidations of grants cannot serve that purpose. Keys that a script reads and large values get
+// no grant, and a write that changes nothing ends a grant too.
 func (h *Holder) Track(now Time, changed Changed) {
 	h.storeMu.Lock()
 	defer h.storeMu.Unlock()
@@ -108,7 +116,8 @@ func (h *Holder) Track(now Time, changed Changed) {
 	}
 }
 
-// End gives all keys up, and tells the primary. Tidy should follow.
+// End ends the session, which gives up all keys, and notifies the primary. The caller should call
+// Tidy afterwards.
 func (h *Holder) End() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -128,7 +137,7 @@ func (h *Holder) end() {
 	h.session = nil
 }
 
-// Renew asks for a lease. It is called several times in one.
+// Renew asks the primary for a lease. It should be called several times per lease period.
 func (h *Holder) Renew(now Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -150,7 +159,7 @@ func (h *Holder) renew(now Time) {
 // Leased reports whether the host has a lease.
 func (h *Holder) Leased(now Time) bool { return now < Time(h.lease.Load()) }
 
-// Len counts the grants.
+// Len returns the number of grants.
 func (h *Holder) Len() int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -160,7 +169,8 @@ func (h *Holder) Len() int {
 	return len(h.session.present) + len(h.session.absent)
 }
 
-// Find returns the grant of a key, or nil. A read of the store counts if Allows holds for all its grants afterwards.
+// Find returns the grant for a key, or nil. A subsequent read from the store is valid only if
+// Allows returns true for all its grants after the read.
 func (h *Holder) Find(region, key string) *Grant {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -171,7 +181,7 @@ func (h *Holder) Find(region, key string) *Grant {
 	return g
 }
 
-// find takes a nil session too.
+// find returns the grant with a fingerprint, or nil. s may be nil.
 func (s *holderSession) find(f fingerprint) *Grant {
 	if s == nil {
 		return nil
@@ -182,13 +192,16 @@ func (s *holderSession) find(f fingerprint) *Grant {
 	return s.absent[f]
 }
 
-// ExpiryMargin is how many ms before its end a key is left to the primary, since the clocks of hosts differ a little.
+// ExpiryMargin is how many ms before its expiry a key is no longer served locally, since the clocks
+// of hosts differ a little.
 const ExpiryMargin = 50
 
-// Allows reports whether a key has been held from Find until now, and has not expired by the primary's clock nor by this
-// host's. It gives up one that has, so that the next read is granted its absence.
+// Allows reports whether a grant has been valid from Find until now, and its key has not expired by
+// either the primary's clock or this host's clock. It releases an expired key, so that the next
+// read gets a grant for the key's absence. clock is this host's time in ms.
 func (h *Holder) Allows(g *Grant, now Time, clock int64) bool {
-	if !h.Leased(now) || g.session.ended.Load() || !g.valid.Load() { // the lease first, as it may be that of a later session
+	// Check the lease first, because it may already belong to a later session.
+	if !h.Leased(now) || g.session.ended.Load() || !g.valid.Load() {
 		return false
 	}
 	clock = max(clock, now.Milliseconds()+h.offset.Load())
@@ -199,7 +212,7 @@ func (h *Holder) Allows(g *Grant, now Time, clock int64) bool {
 	return true
 }
 
-// Release ends the grant of a key, if there is one. It leaves the store as it is.
+// Release ends the grant for a key, if there is one. It does not change the store.
 func (h *Holder) Release(region, key string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -209,7 +222,8 @@ func (h *Holder) Release(region, key string) {
 	}
 }
 
-// release returns the grant that it has ended, or nil.
+// release ends a grant, notifies the primary, and returns the grant. It returns nil if there is
+// none.
 func (h *Holder) release(f fingerprint) *Grant {
 	s := h.session
 	g := s.find(f)
@@ -225,7 +239,8 @@ func (h *Holder) release(f fingerprint) *Grant {
 	return g
 }
 
-// Surrender gives up a key that a client of this host is about to write, which spares the primary the recall.
+// Surrender drops a key that a client of this host is about to write, which saves the primary an
+// invalidation.
 func (h *Holder) Surrender(region, key string) {
 	if h.Find(region, key) == nil {
 		return
@@ -236,14 +251,15 @@ func (h *Holder) Surrender(region, key string) {
 	h.store.Drop(region, key)
 }
 
-// Tidy frees the memory of sessions that have ended.
+// Tidy clears the store if it still holds the keys of a session that has ended.
 func (h *Holder) Tidy() {
 	h.storeMu.Lock()
 	defer h.storeMu.Unlock()
 	h.tidy()
 }
 
-// tidy returns the session, or nil.
+// tidy clears the store if the session has changed, and returns the current session, or nil. The
+// caller holds storeMu.
 func (h *Holder) tidy() *holderSession {
 	h.mu.RLock()
 	s := h.session
@@ -262,7 +278,7 @@ func (h *Holder) tidy() *holderSession {
 	return s
 }
 
-// Receive handles a message of the Directory. Those of one link are passed in their order.
+// Receive handles a message from the Directory. The messages of one link must be passed in order.
 func (h *Holder) Receive(now Time, message string) error {
 	h.storeMu.Lock()
 	defer h.storeMu.Unlock()
@@ -270,6 +286,7 @@ func (h *Holder) Receive(now Time, message string) error {
 	kind, id := in.Byte(), in.Uvarint64()
 	s := h.tidy()
 	switch {
+	// Ignore the messages of a session that has ended.
 	case in.Bad != "", s == nil, s.id != id:
 	case kind == leaseMessage:
 		h.handleLease(s, now, &in)
@@ -330,19 +347,21 @@ func (h *Holder) handleInvalidation(s *holderSession, f fingerprint) {
 	}
 }
 
-// handleGrant enters a grant before the store has its value, so that an eviction in between ends it.
+// handleGrant stores a granted key. It registers the grant before it stores the value, so that an
+// eviction in between releases the grant.
 func (h *Holder) handleGrant(s *holderSession, in *valuecodec.Reader) {
 	region, key := in.TextUpTo(MaxKey), in.TextUpTo(MaxKey)
 	expires, value := int64(in.Uvarint()), in.Rest
 	if in.Bad != "" {
 		return
 	}
-	names := strings.Clone(region + key) // one allocation, which does not keep the message
+	names := strings.Clone(region + key) // one allocation, which does not keep the message alive
 	g := &Grant{session: s, region: names[:len(region)], key: names[len(region):], expires: expires}
 	f := fingerprintOf(region, key)
 	h.addGrant(f, g, value == "")
 	err := h.store.Put(g.region, g.key, value)
 
+	// The grant becomes valid only if it was not released while the value was being stored.
 	h.mu.Lock()
 	held := h.session == s && s.find(f) == g
 	if held && err != nil {
@@ -369,7 +388,8 @@ func (h *Holder) addGrant(f fingerprint, g *Grant, absent bool) {
 		s.present[f] = g
 		return
 	}
-	for other := range s.absent { // in random order
+	// Make space by releasing absent keys, in the random order of the map.
+	for other := range s.absent {
 		if len(s.absent) < limit {
 			break
 		}

@@ -10,10 +10,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Time is that of a monotonic clock of one process. It is positive.
+// Time is a reading of one process's monotonic clock. It is positive.
 type Time = time.Duration
 
-// A Send queues a message, which it does not keep. It must not block.
+// A Send queues a message. It must neither block nor retain the slice.
 type Send func(message []byte)
 
 // The kinds of messages. These are wire numbers.
@@ -29,22 +29,25 @@ const (
 )
 
 const (
-	// MaxValue is the size of the largest value that is granted. It has room for the options of a large WordPress site, and
-	// delays the recalls behind it by milliseconds.
+	// MaxValue is the size of the largest value that is granted. It is enough for the options of a
+	// large WordPress site, and delays the invalidations queued behind it only by milliseconds.
 	MaxValue = 4 << 20
 	// MaxKey is the length of the longest key that is granted.
 	MaxKey = 1 << 10
 
-	// maxGrant has room for the names of the region and the key beside the largest value.
+	// maxGrant limits a reassembled grant. It allows for the largest value, plus the names of the
+	// region and the key.
 	maxGrant = MaxValue + 4*MaxKey
-	// partSize keeps messages so small that the link does not let others overtake them.
+	// partSize keeps each message small enough that the link does not let other messages overtake
+	// it.
 	partSize = 60 << 10
 )
 
 // ErrMessage is the error for a malformed message.
 var ErrMessage = errors.New("a malformed message about a partial copy")
 
-// A fingerprint stands for a key. Of two keys with the same one, a holder has at most one, and a write of either recalls it.
+// A fingerprint is a hash of a region and a key. If two keys collide, a holder caches at most one
+// of them, and a write to either invalidates it.
 type fingerprint uint64
 
 func fingerprintOf(region, key string) fingerprint {
@@ -59,5 +62,6 @@ func appendKeyMessage(b []byte, kind byte, session uint64, f fingerprint) []byte
 	return binary.BigEndian.AppendUint64(appendHead(b, kind, session), uint64(f))
 }
 
-// withClockMargin allows for a clock that runs faster than that of a lease's holder.
+// withClockMargin lengthens a duration by 1/64, in case this host's clock runs faster than the
+// lease holder's.
 func withClockMargin(d time.Duration) time.Duration { return d + d/64 }

@@ -12,39 +12,44 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Terms say what a primary may promise at present.
+// Terms holds the limits within which the primary may currently grant leases and keys.
 type Terms struct {
-	Lease   time.Duration
-	Until   Time           // the end of its own lease
-	Listed  []cache.NodeID // the processes of which every later primary will know; only these get a lease
-	Entries int            // the most that the directory may have
+	Lease time.Duration
+	Until Time // when the primary's own lease expires
+	// the light hosts that every later primary will know of; only these get a lease
+	Listed  []cache.NodeID
+	Entries int // the maximum size of the directory
 }
 
-// A Link leads to a light host. Its methods must not block.
+// A Link is the connection to a light host. Its methods must not block.
 type Link interface {
 	Send(message []byte)
 	// Idle reports whether all messages have been written.
 	Idle() bool
 }
 
-// A directorySession is the last one of a light host, as the primary knows it.
+// A directorySession is the primary's state for the latest session of a light host.
 type directorySession struct {
-	id      uint64 // 0 for one with an earlier primary
+	id      uint64 // 0 for a session with an earlier primary
 	link    Link
 	slot    slot
-	until   Time // the end of its lease; 0 without one
-	asked   Time // the holder's time in the request for that
-	revoked bool // it gets neither a lease nor a key any more
+	until   Time // when the lease expires; 0 if there is none
+	asked   Time // the holder's time in the request for that lease
+	revoked bool // the session gets no more leases or keys
 	barrier *commitBarrier
-	queued  int // bytes of grants and changed keys since the link was last idle
+	// bytes of grants and change notifications queued since the link was last idle
+	queued int
 
-	// One recall at a time is timed.
+	// To detect a slow host, one invalidation at a time is timed.
 	timed         fingerprint
-	invalidatedAt Time          // 0 if none is under way
-	waited        time.Duration // how long the last timed recall has taken; 0 once that is reported
+	invalidatedAt Time // 0 if no invalidation is being timed
+	// how long the last timed invalidation took; 0 once TakeWait has reported it
+	waited time.Duration
 }
 
-// Begin starts the time of a primary. inherited has the processes that may have a lease of an earlier one.
+// Begin initializes the directory when this host becomes the primary. inherited lists the light
+// hosts that may hold a lease from an earlier primary. No commit is allowed until those leases have
+// ended.
 func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -55,7 +60,8 @@ func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []ca
 	}
 }
 
-// End ends that time. The leases are left to the next primary.
+// End clears the directory when this host stops being the primary. The next primary has to wait for
+// the outstanding leases.
 func (d *Directory) End() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -65,8 +71,9 @@ func (d *Directory) End() {
 	d.publishBarrier()
 }
 
-// Reconcile ends the sessions whose lease has run out or whose process has ended, and forgets those of hosts without a link.
-// It returns the processes that may still have a lease, in order.
+// Reconcile sets the terms, and closes the sessions whose lease has expired or whose process has
+// exited. It forgets the hosts that have neither a lease nor a link. It returns the processes that
+// may still hold a lease, sorted.
 func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID) bool) (leased []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -87,7 +94,8 @@ func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID
 	return leased
 }
 
-// TakeWait returns how long a recall has taken that a light host has answered since the last call.
+// TakeWait returns how long a light host took to answer a timed invalidation, if it has answered
+// one since the last call.
 func (d *Directory) TakeWait(process cache.NodeID) (waited time.Duration, measured bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -97,7 +105,8 @@ func (d *Directory) TakeWait(process cache.NodeID) (waited time.Duration, measur
 	return waited, waited > 0
 }
 
-// closeSession follows the proof that the holder answers no further read in a session.
+// closeSession releases all keys of a session. It may be called only when the holder provably
+// answers no more reads in that session.
 func (d *Directory) closeSession(s *directorySession) {
 	s.until, s.revoked = 0, true
 	d.liftBarrier(s.barrier)
@@ -114,13 +123,15 @@ func (d *Directory) closeSession(s *directorySession) {
 	}
 }
 
+// revoke tells a holder to start a new session. The old session keeps its keys until the holder
+// does so, or its lease expires.
 func (d *Directory) revoke(s *directorySession) {
 	s.revoked = true
 	d.buffer = appendHead(d.buffer[:0], revokeMessage, s.id)
 	s.link.Send(d.buffer)
 }
 
-// Receive handles a message of a Holder. clock is the time by which keys expire, in ms.
+// Receive handles a message from a Holder. clock is the time by which keys expire, in ms.
 func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link, message string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -150,7 +161,8 @@ func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link,
 	return nil
 }
 
-// sessionOf returns the session that a request names, or nil if that is over. A later one ends the earlier.
+// sessionOf returns the session with the number id, and creates it if it is new, which closes the
+// host's previous session. It returns nil if id is 0 or belongs to an earlier session.
 func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks bool) *directorySession {
 	s := d.sessions[process]
 	if s != nil && (id == 0 || id > s.id) {
@@ -171,6 +183,8 @@ func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks
 	return d.sessions[process]
 }
 
+// renew grants a lease in response to a request. echo must match the last request that got a lease,
+// which proves that the holder receives this host's messages.
 func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *directorySession, asked, echo Time) {
 	lease := min(d.terms.Lease, d.terms.Until-now)
 	switch {

@@ -7,7 +7,7 @@ import (
 	"math/bits"
 )
 
-// A slot is the number of a session in the table.
+// A slot is the number of a session in the holderTable.
 type slot int
 
 const noSlot slot = -1
@@ -19,22 +19,26 @@ const (
 
 func (s slot) bit() uint64 { return 1 << (s % groupSlots) }
 
-// A holderTable says which seats hold a fingerprint. An entry takes 16 bytes for up to 64 seats, and has no pointer.
+// A holderTable maps each fingerprint to the slots that hold it. An entry is a bit mask: it takes
+// 16 bytes for up to 64 slots, and contains no pointers.
 //
-// A seat is vacated at once, and its bits are swept out in steps. It is given out again only after that.
+// Vacating a slot takes effect at once, but its bits are cleared incrementally by sweep. The slot
+// is reused only after that.
 type holderTable struct {
 	groups       []*slotGroup
 	entries      int
-	victimCursor int // of the shards, for victims
+	victimCursor int // the shard at which victim last looked
 }
 
+// A slotGroup holds the entries for 64 slots. Its other fields, except swept, are bit masks of
+// slots.
 type slotGroup struct {
 	holders [shards]map[fingerprint]uint64
 
 	taken    uint64
-	vacated  uint64 // these wait for the next sweep
+	vacated  uint64 // slots that wait for the next sweep
 	sweeping uint64
-	swept    int // the shards that the sweep has passed
+	swept    int // the number of shards that the current sweep has finished
 }
 
 func (t *holderTable) takeSlot() slot {
@@ -107,10 +111,10 @@ func (t *holderTable) slotsOf(f fingerprint) iter.Seq[slot] {
 	}
 }
 
-// sweepStep is about how many entries one step of a sweep visits. Writes wait meanwhile.
+// sweepStep is roughly how many entries one call of sweep visits. Writes wait during that time.
 const sweepStep = 16 << 10
 
-// sweep clears the bits of vacated seats from the next shards.
+// sweep clears the bits of vacated slots from the next few shards.
 func (t *holderTable) sweep() {
 	visited := 0
 	for _, g := range t.groups {
@@ -123,7 +127,8 @@ func (t *holderTable) sweep() {
 			for f := range shard {
 				t.clear(shard, f, g.sweeping)
 			}
-			if len(shard) == 0 { // a map does not shrink
+			// A map never shrinks, so free an empty one.
+			if len(shard) == 0 {
 				g.holders[g.swept] = nil
 			}
 			g.swept++
@@ -134,7 +139,8 @@ func (t *holderTable) sweep() {
 	}
 }
 
-// victim returns some fingerprint that is held and passes a test.
+// victim returns an arbitrary fingerprint that is held and for which suits returns true. It samples
+// only a few entries per shard.
 func (t *holderTable) victim(suits func(fingerprint) bool) (f fingerprint, found bool) {
 	const triesPerShard = 4
 	for range shards * len(t.groups) {

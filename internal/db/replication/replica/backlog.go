@@ -16,11 +16,13 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A backlog is the records of a log between a stop and the next start:
+// A backlog holds the latest log records between a shutdown and the next start. Its format is:
 //
-//	position at their end; owner; number of regions, and their names; records; XXH3 of all before (8 bytes)
+//	position at the end of the records; owner; number of regions, and their names; records; XXH3 of all that (8 bytes)
 
-// positionKey leaves out the epoch, since a position can be named by several. Its time is that of a version.
+// positionKey encodes a position for the backlog. It leaves out the epoch, because the same
+// position can be expressed in several epochs. The version time is included to tell different
+// histories apart.
 func positionKey(p view.Position) (b []byte) {
 	for _, n := range []uint64{p.Index, p.Writes, p.Time} {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -28,13 +30,15 @@ func positionKey(p view.Position) (b []byte) {
 	return b
 }
 
-// WriteBacklog writes the latest records, up to the limit of the log.
+// WriteBacklog writes the latest records, up to the size limit of the log. It writes nothing in the
+// middle of a group or a full sync.
 func (l *Log) WriteBacklog(to io.Writer) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open || l.partial {
 		return nil
 	}
+	// Release the records that were kept beyond the limit.
 	l.records.Pin(math.MaxUint64)
 	l.records.Retain(math.MaxUint64, 0)
 	cursor, err := l.records.Cursor(l.records.Status().First)
@@ -58,7 +62,9 @@ func (l *Log) WriteBacklog(to io.Writer) error {
 	return err
 }
 
-// ReadBacklog follows Reset. It ignores a backlog that is damaged or ends at another position, which costs a refill.
+// ReadBacklog restores the records that WriteBacklog wrote. It must be called after Reset. It
+// ignores a backlog that is damaged or ends at a different position; an absent host then needs a
+// full sync.
 func (l *Log) ReadBacklog(backlog string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,6 +82,7 @@ func (l *Log) ReadBacklog(backlog string) {
 	for n := in.Uvarint(); n > 0 && in.Bad == ""; n-- {
 		names = append(names, strings.Clone(in.TextUpTo(cache.MaxRegion)))
 	}
+	// Append the records without advancing the position, which already includes them.
 	for records := in.Rest; records != ""; {
 		c, region, rest, err := changelog.Decode(records, owner, nil)
 		if err != nil || region >= uint64(len(names)) {

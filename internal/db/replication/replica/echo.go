@@ -14,33 +14,38 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A value that a host has sent to the primary is not sent back to it. Its record names the place in the request, which
-// the origin keeps until it has applied the log.
+// A value that a replica has sent to the primary is not sent back to it. Instead, the log frame
+// refers to the value's offset in the request, which the replica keeps until it has applied the
+// log.
 
-// An ValueRef says that the value of the record with an index is in a request of the feed's follower.
+// A ValueRef says that the value of the record at Index can be found in a request from the feed's
+// replica, at Offset.
 type ValueRef struct {
 	Index, Request uint64
 	Offset, Length int
 }
 
-// ErrValueRef says that the request of an echo has ended. The copy is intact, and a new subscription brings the value.
+// ErrValueRef means that a value reference points to a request that has already finished. The
+// replica's data is intact, and a new subscription delivers the value itself.
 var ErrValueRef = errors.New("the log refers to a request that has ended")
 
-// valueRefs has those of a feed that are not sent yet, by their indexes.
+// valueRefs holds a feed's value references that have not been sent yet, sorted by index.
 type valueRefs struct {
 	mu      sync.Mutex
 	pending []ValueRef
-	taken   []ValueRef // belongs to the goroutine of the feed
+	taken   []ValueRef // reused by take; only the feed's goroutine accesses it
 }
 
-// ValueRef may be called by any goroutine. It has no effect if the record has been sent.
+// ValueRef registers a value reference. It may be called from any goroutine, and has no effect if
+// the record has already been sent.
 func (f *Feed) ValueRef(e ValueRef) {
 	f.valueRefs.mu.Lock()
 	defer f.valueRefs.mu.Unlock()
 	f.valueRefs.pending = append(f.valueRefs.pending, e)
 }
 
-// take removes the echoes up to the index last, and returns those from first on.
+// take removes the references up to the index last, and returns those whose index is at least
+// first.
 func (q *valueRefs) take(first, last uint64) []ValueRef {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -55,7 +60,8 @@ func (q *valueRefs) take(first, last uint64) []ValueRef {
 	return q.taken
 }
 
-// emitValueRefs is emitChanges for records that begin with the index first, and have echoes.
+// emitValueRefs emits a frame of records in which the values listed in due are replaced by
+// references. first is the index of the first record.
 func (f *Feed) emitValueRefs(committed, first uint64, records []byte, due []ValueRef, emit Emit) {
 	f.committed = committed
 	frame := binary.AppendUvarint(f.begin(valueRefsFrame), committed)

@@ -27,31 +27,33 @@ const (
 	valueRefsFrame
 )
 
-// A startPayload is the first frame of a feed.
+// A startPayload is the JSON body of a feed's first frame.
 type startPayload struct {
 	Position view.Position `json:"position"`
 	Owner    cache.NodeID  `json:"owner"`
 	FullSync bool          `json:"refill,omitempty"`
 }
 
-// An Emit takes a frame in two parts, and keeps neither.
+// An Emit sends a frame that consists of head followed by body. It retains neither slice.
 type Emit func(head, body []byte)
 
-// A Feed is the primary's side of one subscription. One goroutine at a time uses it.
+// A Feed streams the log to one subscription, on the primary. Only one goroutine at a time may use
+// it.
 type Feed struct {
 	log       *Log
 	id        uint64
-	start     *startPayload // nil once it is sent
+	start     *startPayload // nil once it has been sent
 	cursor    *changelog.Cursor
-	sent      atomic.Uint64 // the index of the last record
-	committed uint64        // as the follower knows it
+	sent      atomic.Uint64 // the index of the last record emitted
+	committed uint64        // the commit index last sent
 	names     int
-	awaited   []cache.NodeID // as the follower knows them
+	awaited   []cache.NodeID // the list of awaited replicas last sent
 	head      []byte
 	valueRefs valueRefs
 }
 
-// Resume returns a feed of the records after a position. It fails if the log no longer has them.
+// Resume returns a feed of the records after a position. It fails if the log no longer has those
+// records.
 func (l *Log) Resume(subscription uint64, from view.Position) (*Feed, error) {
 	cursor, err := l.cursor(from.Index)
 	if err != nil {
@@ -70,7 +72,9 @@ func (f *Feed) begin(kind byte) []byte {
 	return f.head
 }
 
-// Next emits the next records up to an index, and reports whether more are left. The other copies have the log up to committed.
+// Next emits the next records, up to the index upTo at most, and reports whether more remain.
+// committed is the index up to which the other hosts have the log. If only committed has advanced,
+// Next emits a frame without records.
 func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 	f.emitStart(emit)
 	if f.Sent() >= upTo && committed > f.committed {
@@ -83,6 +87,7 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 	if err != nil || count == 0 {
 		return false, err
 	}
+	// Records refer to regions by number, so send new region names first.
 	for _, name := range f.log.records.Names(f.names) {
 		emit(valuecodec.AppendText(f.begin(namesFrame), name), nil)
 		f.names++
@@ -97,9 +102,12 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 	return f.Sent() < upTo, nil
 }
 
-// Await names the other copies that the records up to an index have to reach. It precedes each Next.
+// Await tells the replica which other replicas the records up to upTo must reach, if that list has
+// changed. It must be called before each Next.
 func (f *Feed) Await(upTo uint64, copies []cache.NodeID, emit Emit) {
-	if slices.Equal(copies, f.awaited) || f.Sent() > upTo { // a refill sends records that are not in the files yet
+	// A full sync also sends records that are not in the files yet, so the feed may be ahead of
+	// upTo.
+	if slices.Equal(copies, f.awaited) || f.Sent() > upTo {
 		return
 	}
 	f.emitStart(emit)
@@ -113,7 +121,7 @@ func (f *Feed) Await(upTo uint64, copies []cache.NodeID, emit Emit) {
 
 func (f *Feed) emitStart(emit Emit) {
 	if f.start != nil {
-		text, _ := json.Marshal(f.start) // numbers cannot fail
+		text, _ := json.Marshal(f.start) // marshaling a startPayload cannot fail
 		emit(f.begin(startFrame), text)
 		f.start = nil
 	}
@@ -125,20 +133,22 @@ func (f *Feed) emitChanges(committed uint64, records []byte, emit Emit) {
 	emit(f.head, records)
 }
 
-// A FullSync is a feed while it sends the keys. Its caller reads them in steps: Begin, any number of Append, End,
-// and then Append and Flush for values that cannot change.
+// A FullSync is a feed that is sending all keys. The caller reads the keys in steps. Each step is
+// Begin, any number of Append calls, and End. Values that cannot change may also be appended after
+// End. Flush then sends the step.
 type FullSync struct {
 	*Feed
 	commandLock sync.Locker
 	emit        Emit
 	flush       func() error
 
-	at      uint64 // the end of the log at the last step
+	at      uint64 // the end of the log when the last step began
 	region  string
 	records []byte
 }
 
-// FullSync begins one. gate keeps all writers out. flush may wait until emitted frames have been sent.
+// FullSync starts a full sync at the current end of the log. commandLock must exclude all writers.
+// flush may wait until the emitted frames have been sent.
 func (l *Log) FullSync(subscription uint64, commandLock sync.Locker, emit Emit, flush func() error) (*FullSync, error) {
 	commandLock.Lock()
 	defer commandLock.Unlock()
@@ -151,24 +161,25 @@ func (l *Log) FullSync(subscription uint64, commandLock sync.Locker, emit Emit, 
 	return &FullSync{Feed: f, commandLock: commandLock, emit: emit, flush: flush}, nil
 }
 
-// Begin keeps writers out until End. The records of the last step have been flushed.
+// Begin starts a step, and locks writers out until End. The records of the previous step must have
+// been flushed.
 func (r *FullSync) Begin(region string) {
 	r.commandLock.Lock()
 	r.region, r.at = region, r.log.Index()
 }
 
-// SetRegion names that of the next records of a step. The others have been flushed.
+// SetRegion sets the region of the step's next records. The earlier records must have been flushed.
 func (r *FullSync) SetRegion(region string) { r.region = region }
 
-// End lets the writers go on.
+// End lets writers continue.
 func (r *FullSync) End() { r.commandLock.Unlock() }
 
-// Append copies a record of a snapshot.
+// Append adds a copy of a snapshot record to the current step.
 func (r *FullSync) Append(kind byte, c cache.Change) {
 	r.records = changelog.Append(append(r.records, kind), &c, 0, r.log.records.Owner())
 }
 
-// Flush sends the log up to the last step, and then the records.
+// Flush sends the log up to the position of the current step, and then the step's records.
 func (r *FullSync) Flush() (err error) {
 	for more := true; more && err == nil; {
 		more, err = r.Next(r.at, 0, r.emit)
@@ -183,7 +194,7 @@ func (r *FullSync) Flush() (err error) {
 	return err
 }
 
-// keysFrameSize is exceeded by one record at most.
+// keysFrameSize is the target size of a keys frame. A frame exceeds it by at most one record.
 const keysFrameSize = 256 << 10
 
 func leadingRecords(records []byte) (size int) {
@@ -194,7 +205,7 @@ func leadingRecords(records []byte) (size int) {
 	return size
 }
 
-// Finish follows the last step.
+// Finish flushes the last step, and tells the replica that the full sync is complete.
 func (r *FullSync) Finish() error {
 	if err := r.Flush(); err != nil {
 		return err

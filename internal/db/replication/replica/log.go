@@ -12,24 +12,28 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// The first byte of a mark. The first two enclose changes that are applied together.
+// A mark is a log record that changes no key. Its first byte is its kind. BeginMark and EndMark
+// enclose a group: changes that are applied atomically.
 const (
-	BeginMark    = 1
-	EndMark      = 2
-	CompareMark  = 4 // outside a group; see Target.Compare
-	PositionMark = 5 // the rest says what a backing tier has of the mark's region; Target.Apply gets it among the changes
+	BeginMark   = 1
+	EndMark     = 2
+	CompareMark = 4 // appears only outside a group; see Target.Compare
+	// says how much of the mark's region a backing tier has; passed to Target.Apply among the
+	// changes
+	PositionMark = 5
 )
 
-// A Log is the position of this host's copy, and the latest records before it. Its methods may be called concurrently.
+// A Log holds the position of this host's data, and the latest records before that position. It
+// also tracks which keys have uncommitted changes. Its methods may be called concurrently.
 type Log struct {
 	records *changelog.Log
-	offset  atomic.Uint64 // from an index to the number of its record
+	offset  atomic.Uint64 // added to a log index, gives the number of its record in records
 
-	mu            sync.Mutex // guards what follows, and the end of records
+	mu            sync.Mutex // guards the fields below, and appending to records
 	end           view.Position
-	groupBoundary view.Position // before the open group, or end
+	groupBoundary view.Position // the position before the open group, or end if none is open
 	open          bool
-	partial       bool // a refill is under way
+	partial       bool // a full sync is in progress
 
 	earliest   view.EpochID // see Rename
 	earliestAt view.Position
@@ -39,25 +43,29 @@ type Log struct {
 	// is kept here. It belongs to the goroutine of the subscription, and mu does not guard it.
 	partsBegin string
 
-	// These are tickets. One has the number of refills above the index, so it is valid for one history.
+	// The following fields are tickets. A ticket is a log index in its low indexBits bits, and the
+	// number of calls of Reset in its high bits. A ticket therefore becomes invalid when the data
+	// is replaced.
 	last      atomic.Uint64
-	committed atomic.Uint64 // all other copies have the log up to here
+	committed atomic.Uint64 // all other hosts have the log up to here
 	lastWhole atomic.Uint64 // see NoteWhole
-	anyKey    atomic.Uint64 // the last change of many keys
+	anyKey    atomic.Uint64 // the last change that may affect any key
 	byKey     keyTickets    // the last change of each key
 }
 
 const (
 	indexBits = 48
 	indexMask = 1<<indexBits - 1
-	// voidTicket is that of a read during a refill.
+	// voidTicket is the ticket of a read during a full sync. It is never committed.
 	voidTicket = math.MaxUint64
 )
 
-// NewLog returns the log of a host without a copy. records is empty, and used by nothing else.
+// NewLog returns the log of a host that has no data yet. records must be empty, and used by nothing
+// else.
 func NewLog(records *changelog.Log) *Log { return &Log{records: records} }
 
-// Reset drops the records, and gives the log the position of another copy.
+// Reset drops all records, sets the position to p, and invalidates all tickets. partial is true if
+// the data is incomplete, as at the start of a full sync.
 func (l *Log) Reset(p view.Position, partial bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,6 +75,8 @@ func (l *Log) Reset(p view.Position, partial bool) {
 	l.records.Drop()
 	l.offset.Store(l.records.Next() - 1 - p.Index)
 	l.end, l.groupBoundary, l.open, l.partial = p, p, false, partial
+	// Start a new range of tickets. Every key counts as uncommitted until the commit index reaches
+	// p.
 	base := l.last.Load() | indexMask + 1
 	l.anyKey.Store(voidTicket)
 	l.last.Store(base + p.Index)
@@ -77,7 +87,8 @@ func (l *Log) Reset(p view.Position, partial bool) {
 	}
 }
 
-// complete ends a refill, which may have brought changes that other copies lack.
+// complete ends a full sync. The full sync may have brought changes that other hosts lack, so every
+// key counts as uncommitted up to the current index.
 func (l *Log) complete() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +96,8 @@ func (l *Log) complete() {
 	l.anyKey.Store(l.last.Load())
 }
 
-// Continue names the epoch whose log follows. What an earlier primary has said of later records is void.
+// Continue sets the epoch whose records will be appended next. It also caps the commit index at the
+// end of the log, because what an earlier primary said about later records no longer applies.
 func (l *Log) Continue(e view.EpochID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,7 +106,8 @@ func (l *Log) Continue(e view.EpochID) {
 	l.committed.Store(min(l.committed.Load(), l.last.Load()))
 }
 
-// Position returns that of the last whole group. It is zero during a refill.
+// Position returns the position after the last complete group. During a full sync it returns the
+// zero position and true.
 func (l *Log) Position() (p view.Position, partial bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,22 +115,26 @@ func (l *Log) Position() (p view.Position, partial bool) {
 		return p, true
 	}
 	p = l.groupBoundary
-	if p == l.earliestAt { // else a writer of the old epoch has come after Rename
+	// Use the epoch from Rename, unless a writer of the old epoch has appended a record since.
+	if p == l.earliestAt {
 		p.Epoch = l.earliest
 	}
 	return p, false
 }
 
-// Index returns that of the last record.
+// Index returns the index of the last record.
 func (l *Log) Index() uint64 { return l.last.Load() & indexMask }
 
-// Append adds a change or a mark, before a reader can see its effect. head is the portable one of its record, or "".
+// Append adds a change or a mark to the log, and returns its index. It must be called before a
+// reader can see the effect of the change. head is the already encoded, portable head of the
+// record, or "".
 func (l *Log) Append(c *cache.Change, head string) (index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.records.AppendEncoded(c, head)
 	l.end.Index++
 	ticket := l.last.Add(1)
+	// Record the ticket for the affected keys, so that reads of them wait for the commit.
 	e := &c.Element
 	switch {
 	case changelog.IsMark(c):
@@ -156,7 +173,7 @@ func (l *Log) cursor(after uint64) (*changelog.Cursor, error) {
 	return l.records.Cursor(l.records.Next() - (l.end.Index - after))
 }
 
-// Trim lets the records up to an index go, but for a few megabytes.
+// Trim allows the records up to an index to be dropped. A few megabytes are kept anyway.
 func (l *Log) Trim(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,14 +181,15 @@ func (l *Log) Trim(index uint64) {
 	l.records.Trim(last - min(last, l.end.Index-min(index, l.end.Index)))
 }
 
-// Pin keeps the records after an index whatever their size, or none with the largest uint64. Their writers
-// wait meanwhile, which bounds them.
+// Pin keeps the records after an index regardless of their size. math.MaxUint64 pins nothing. The
+// size is bounded in practice, because the writers of these records are waiting for their commits.
 func (l *Log) Pin(index uint64) { l.records.Pin(l.numberAfter(index)) }
 
-// Retain is Pin for records that do not block writers. They may take so many bytes beyond the limit.
+// Retain keeps the records after an index, as long as they exceed the log's limit by no more than
+// the given bytes. It is meant for replicas that writers do not wait for.
 func (l *Log) Retain(index uint64, bytes int) { l.records.Retain(l.numberAfter(index), bytes) }
 
-// BytesAfter returns about the size of the records after an index.
+// BytesAfter returns the approximate size of the records after an index.
 func (l *Log) BytesAfter(index uint64) int { return l.records.BytesFrom(l.numberAfter(index)) }
 
 func (l *Log) numberAfter(index uint64) uint64 {
@@ -181,7 +199,8 @@ func (l *Log) numberAfter(index uint64) uint64 {
 	return uint64(max(int64(index+l.offset.Load()), 0)) + 1
 }
 
-// Commit records that all other copies have the log up to an index.
+// Commit records that all other hosts have the log up to an index. It never lowers the commit
+// index.
 func (l *Log) Commit(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,10 +208,10 @@ func (l *Log) Commit(index uint64) {
 	l.committed.Store(max(was, was&^indexMask|index&indexMask))
 }
 
-// Committed returns the largest index that Commit was given.
+// Committed returns the commit index.
 func (l *Log) Committed() uint64 { return l.committed.Load() & indexMask }
 
-// Uncommitted returns a ticket if a key may have a change that another copy lacks, and else 0.
+// Uncommitted returns a ticket if a key may have a change that another host lacks, and otherwise 0.
 func (l *Log) Uncommitted(key string) (ticket uint64) {
 	if l.UncommittedAny() == 0 {
 		return 0
@@ -200,7 +219,7 @@ func (l *Log) Uncommitted(key string) (ticket uint64) {
 	return l.ifUncommitted(l.byKey.load(key))
 }
 
-// UncommittedAny is Uncommitted for all keys.
+// UncommittedAny returns a ticket if any record may be uncommitted, and otherwise 0.
 func (l *Log) UncommittedAny() (ticket uint64) { return l.ifUncommitted(l.last.Load()) }
 
 func (l *Log) ifUncommitted(ticket uint64) uint64 {
@@ -211,23 +230,27 @@ func (l *Log) ifUncommitted(ticket uint64) uint64 {
 	return ticket
 }
 
-// NoteWhole records that the copy has the effects of all records, and that they end no group halfway.
+// NoteWhole records that the data reflects all records in the log, and that the log does not end in
+// the middle of a group.
 func (l *Log) NoteWhole() { l.lastWhole.Store(l.last.Load()) }
 
-// LastWhole returns the ticket of the last NoteWhole.
+// LastWhole returns the ticket of the last record at the most recent call of NoteWhole.
 func (l *Log) LastWhole() uint64 { return l.lastWhole.Load() }
 
-// UnchangedSince reports whether no record after a ticket can concern a key.
+// UnchangedSince reports whether it is certain that no record after a ticket affects a key.
 func (l *Log) UnchangedSince(ticket uint64, key string) bool {
 	return max(l.byKey.load(key), l.anyKey.Load()) <= ticket
 }
 
-// IndexOf returns what a ticket waits for. It is invalid if the copy has been dropped since.
+// IndexOf returns the log index that a ticket waits for. valid is false if the data has been
+// discarded since the ticket was issued, or was incomplete at that time.
 func (l *Log) IndexOf(ticket uint64) (index uint64, valid bool) {
 	return ticket & indexMask, ticket != voidTicket && ticket>>indexBits == l.last.Load()>>indexBits
 }
 
-// Rename names the position by the earliest epoch of a view, which another branch may have too.
+// Rename makes Position report the earliest epoch of v in which the current position can be
+// expressed. After a split brain, the other branch may know that epoch even if it does not know the
+// later ones.
 func (l *Log) Rename(v *view.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

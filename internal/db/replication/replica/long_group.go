@@ -4,7 +4,8 @@ package replica
 
 import "lateral/internal/base/borrow"
 
-// undecodedRecords has the records of a long group until its end mark. Decoded, short ones would take four times the memory.
+// undecodedRecords buffers the records of a long group, in encoded form, until its end mark
+// arrives. Decoded, short records would take four times the memory.
 type undecodedRecords struct {
 	chunks [][]byte
 }
@@ -22,7 +23,7 @@ func (b *undecodedRecords) add(head, value string) {
 
 func (b *undecodedRecords) isEmpty() bool { return len(b.chunks) == 0 }
 
-// next removes the oldest records, and returns "" after the last.
+// next removes and returns the oldest chunk of records, or "" if none is left.
 func (b *undecodedRecords) next() (records string) {
 	if len(b.chunks) == 0 {
 		b.chunks = nil
@@ -33,7 +34,8 @@ func (b *undecodedRecords) next() (records string) {
 	return records
 }
 
-// stageUndecoded replaces the staged changes, which have been applied, by the next ones.
+// stageUndecoded decodes the next chunk of a long group, appends it to the log, and returns its
+// changes, or nil at the end. The chunk replaces the staged changes, which must have been applied.
 func (s *Subscription) stageUndecoded() []Change {
 	records := s.undecoded.next()
 	if records == "" {
@@ -41,7 +43,7 @@ func (s *Subscription) stageUndecoded() []Change {
 	}
 	s.dropStaged()
 	for records != "" {
-		c, region, rest, _ := s.decode(records) // each was decoded when it arrived
+		c, region, rest, _ := s.decode(records) // cannot fail, because each record was decoded once when it arrived
 		s.stage(&c, region, records[:len(records)-len(rest)-len(c.Element.Value.Bytes)], true)
 		records = rest
 	}

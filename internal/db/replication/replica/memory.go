@@ -10,11 +10,13 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// The primary admits a write only if it fits on the in-sync replicas, but other hosts follow the log too, and memory
-// that was free at the last heartbeat may be in use now. So a subscription checks its own host before it allocates.
-// It does so before the write reaches the log or the keys, which leaves the copy intact after a refusal.
+// The primary admits a write only if it fits on the in-sync replicas. But other hosts follow the
+// log too, and memory that was free at the last heartbeat may be in use now. So a subscription
+// checks its own host's memory before it allocates. It does so before the write reaches the log or
+// the keys, which leaves the data intact after a refusal.
 
-// A Refusal ends a subscription whose host has no memory for the next write. It wraps the error of Target.Admit.
+// A Refusal is the error that ends a subscription whose host has no memory for the next write. It
+// wraps the error of Target.Admit.
 type Refusal struct{ Cause error }
 
 func (r Refusal) Error() string { return r.Cause.Error() }
@@ -22,28 +24,33 @@ func (r Refusal) Error() string { return r.Cause.Error() }
 func (r Refusal) Unwrap() error { return r.Cause }
 
 const (
-	// LeastRefused is the size from which a write may be refused. A smaller one fits into the reserve that a host
-	// leaves below the limit of the system, and is not worth the loss of an in-sync replica.
+	// LeastRefused is the size from which a write may be refused. A smaller write fits into the
+	// reserve that a host leaves below the system's memory limit, and is not worth the loss of an
+	// in-sync replica.
 	LeastRefused = 4 << 20
 	// checkStep is by how much a group may grow between two checks.
 	checkStep = 1 << 20
 )
 
-// A memoryForecast estimates what applying the records that have been received will allocate.
+// A memoryForecast estimates how much memory it will take to apply the records that have been
+// received.
 type memoryForecast struct {
 	bytes    int
 	admitted int // the value of bytes up to which no further check is needed
-	// rebuilt has the largest EffectCost by key. Each of many APPENDs to one key reports the whole string, which
-	// exists only once.
+	// rebuilt holds the largest Target.EffectCost for each key. Each of many APPENDs to one key
+	// reports the size of the whole string, but that string exists only once.
 	rebuilt map[string]int
 }
 
 func (f *memoryForecast) reset() { f.bytes, f.admitted, f.rebuilt = 0, 0, nil }
 
-// checkMemory adds a record to the forecast, and returns why this host has no memory for it.
+// checkMemory adds a record to the forecast, and returns an error if this host has no memory for
+// it.
 func (s *Subscription) checkMemory(c *cache.Change, head string) error {
 	f, value := &s.forecast, &c.Element.Value
-	gathered := 0 // is allocated right away, and becomes the stored value
+	// gathered is the size of a buffer for a long value, which is allocated right away and becomes
+	// the stored value.
+	gathered := 0
 	if changelog.IsPart(c) {
 		gathered = s.forecastPart(c)
 	} else {
@@ -52,6 +59,7 @@ func (s *Subscription) checkMemory(c *cache.Change, head string) error {
 	if c.Op == cache.Put && (value.Form == changelog.FormPatch || value.Form == changelog.FormCopy) {
 		s.forecastEffect(*c)
 	}
+	// Skip the check for small writes, and for growth that the last check has already covered.
 	needed := f.bytes + gathered
 	if needed < LeastRefused || (gathered == 0 && f.bytes <= f.admitted) {
 		if gathered > 0 {
@@ -63,11 +71,13 @@ func (s *Subscription) checkMemory(c *cache.Change, head string) error {
 	return s.target.Admit(needed + checkStep)
 }
 
-// forecastPart returns the size of the whole value if the part is its first, and is about to be gathered.
+// forecastPart adds one part of a long value to the forecast. If it is the first part, and a buffer
+// for the whole value is about to be allocated, it returns the size of that buffer.
 func (s *Subscription) forecastPart(c *cache.Change) (gathered int) {
 	f, value := &s.forecast, &c.Element.Value
 	size, first := changelog.FirstPart(c.Hash)
-	if value.Form == changelog.FormOperations { // the members are copied out of the record
+	// The members of a collection are copied out of the record, which takes its size again.
+	if value.Form == changelog.FormOperations {
 		f.bytes += size
 	}
 	if !first {
@@ -81,7 +91,7 @@ func (s *Subscription) forecastPart(c *cache.Change) (gathered int) {
 	return 0
 }
 
-// forecastEffect adds the string that a patch or a copy makes.
+// forecastEffect adds the size of the string that a patch or a copy record will create.
 func (s *Subscription) forecastEffect(c cache.Change) {
 	f := &s.forecast
 	if changelog.IsPart(&c) {

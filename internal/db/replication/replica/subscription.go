@@ -15,40 +15,49 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A Change is one of the log, with the caller that the watchers of its region see.
+// A Change is a change from the log, together with the caller that the watchers of its region will
+// see.
 type Change struct {
 	cache.Change
 	Caller uint64
-	Head   string // of its record, if that is portable; an older primary leaves its own name out
+	// the encoded head of the record, or "" if it is not portable, as when an older primary leaves
+	// its own name out
+	Head string
 
-	outlivesFrame bool // its value is not in a frame
+	outlivesFrame bool // the value does not point into a frame
 }
 
-// A Target is the copy that a subscription changes. Its methods keep no slice, and only Restore keeps strings. The parts
-// of a long value are an exception: see changelog.SharesValue.
+// A Target is the local data that a subscription changes. Its methods must retain no slices, and
+// only Restore may retain strings. The parts of a long value are an exception; see
+// changelog.SharesValue.
 type Target interface {
-	// Apply applies changes: all at once if they have an end mark, and otherwise one by one. more returns the next
-	// changes of a long group, and nil after the last.
+	// Apply applies changes: atomically if there is an end mark, and otherwise one by one. more
+	// returns the next changes of a long group, and nil after the last.
 	Apply(changes []Change, more func() []Change, endMark string) error
-	// Request returns the payload of one that this host has sent to the primary, or "" if that has ended.
+	// Request returns the payload of a request that this host has sent to the primary, or "" if the
+	// request has finished.
 	Request(id uint64) string
-	// Prepare precedes an allocation that is too small to be refused. It may wait for the collector.
+	// Prepare is called before an allocation that is too small to be refused. It may wait for the
+	// garbage collector.
 	Prepare(size int)
-	// Admit returns why this host has no memory for size more bytes. It may wait for the collector.
+	// Admit returns an error if this host has no memory for size more bytes. It may wait for the
+	// garbage collector.
 	Admit(size int) error
 	// EffectCost returns the size of the string that applying a patch or a copy would allocate at present.
 	EffectCost(c cache.Change) int
-	// BeginFullSync precedes the records of a refill. The changes up to here come only as its keys.
+	// BeginFullSync is called before the records of a full sync. The changes before that point
+	// arrive only as keys, not as log records.
 	BeginFullSync()
-	// Restore stores a record of a refill in place of what its key holds.
+	// Restore stores a record of a full sync, replacing the key's current value.
 	Restore(kind byte, c *cache.Change) error
-	// Compare is given a CompareMark when all changes before it have been applied.
+	// Compare is called with a CompareMark, after all changes before the mark have been applied.
 	Compare(mark string)
-	// ReadNote decodes a mark that names the caller of a key's next change.
+	// ReadNote decodes a mark if it is a note, which identifies the caller of a key's next change.
 	ReadNote(mark string) (key string, caller uint64, isNote bool)
 }
 
-// A Subscription is the follower's side of a feed. One goroutine at a time uses it.
+// A Subscription receives the frames of a Feed on a replica, and applies them. Only one goroutine
+// at a time may use it.
 type Subscription struct {
 	log    *Log
 	target Target
@@ -60,17 +69,18 @@ type Subscription struct {
 	owner        cache.NodeID
 	names        []string
 	awaited      []cache.NodeID
-	attr         *cache.Attributes // of the last put, which most records repeat
+	attr         *cache.Attributes // the attributes of the last put, which most records repeat
 	open         bool              // a group has begun
-	staged       []Change          // with the marks
-	stagedCopied int               // how many of those refer to no lent frame
-	copies       []byte            // has the strings of those, as far as they fit
-	undecoded    undecodedRecords  // what follows them in a long group
-	more         func() []Change   // stageUndecoded, bound once
-	callers      map[string]uint64 // from notes, by the key of a change that has not arrived yet
-	forecast     memoryForecast    // of the memory that applying the staged and undecoded records takes
+	staged       []Change          // decoded changes and marks that have not been applied yet
+	stagedCopied int               // how many leading entries of staged no longer point into a frame
+	copies       []byte            // backing storage for the strings of those entries, as far as they fit
+	undecoded    undecodedRecords  // the records that follow staged in a long group
+	more         func() []Change   // stageUndecoded, bound once to avoid allocations
+	callers      map[string]uint64 // callers from notes, by the key of a change that has not arrived yet
+	forecast     memoryForecast    // the memory needed to apply the staged and undecoded records
 
-	joiners map[uint64]*changelog.Joiner // by region, since the parts of two may alternate
+	// reassemble long values; one per region, since the parts of two regions may alternate
+	joiners map[uint64]*changelog.Joiner
 }
 
 // Subscribe returns a subscription to the log of an epoch.
@@ -80,17 +90,20 @@ func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
 	return s
 }
 
-// Whole reports whether the copy is the epoch's log up to its index.
+// Whole reports whether the local data equals the epoch's log up to its index. It is false before
+// the first frame, and during a full sync.
 func (s *Subscription) Whole() bool { return s.started && !s.inFullSync }
 
-// Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
+// Awaited returns the other replicas that the records received so far must reach, or nil. The slice
+// is never modified.
 func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 
-// ErrFrame is wrapped by the errors of Receive that the sender has caused. After ErrValueRef and a Refusal the copy is
-// intact. After any other error it is unusable.
+// ErrFrame is wrapped by the errors of Receive that are the sender's fault.
 var ErrFrame = errors.New("a malformed frame of the log")
 
-// Receive applies a frame, and does not keep it. It ignores those of other subscriptions.
+// Receive applies a frame, and does not retain it. It ignores the frames of other subscriptions.
+// After ErrValueRef or a Refusal, the data is intact. After any other error that does not wrap
+// ErrFrame, it is unusable.
 func (s *Subscription) Receive(frame string) error {
 	err := s.receive(frame)
 	s.copyStaged()
@@ -98,7 +111,8 @@ func (s *Subscription) Receive(frame string) error {
 	return err
 }
 
-// copyStaged lets the changes of a group outlast their frame, if its end is still to come.
+// copyStaged copies the strings of staged changes out of the current frame, because their group
+// ends in a later frame.
 func (s *Subscription) copyStaged() {
 	for i := s.stagedCopied; i < len(s.staged); i++ {
 		c := &s.staged[i]
@@ -128,6 +142,7 @@ func (s *Subscription) receive(frame string) (err error) {
 	kind, id := in.Byte(), in.Uvarint64()
 	switch {
 	case id != s.id:
+	// The first frame must be a start frame, and no later frame may be one.
 	case s.started == (kind == startFrame):
 		err = ErrFrame
 	case kind == startFrame:
@@ -161,10 +176,12 @@ func (s *Subscription) receive(frame string) (err error) {
 }
 
 const (
-	maxNames   = 4096 + 1 // the regions of a node, and the empty name of marks
-	maxCallers = 256      // notes of writes that have changed nothing
-	batchSize  = 16       // single changes that are applied under one hold of the gate
-	maxStaged  = 1024     // changes of a group that are decoded at a time
+	// the maximum number of regions of a node, plus the empty name that marks use
+	maxNames   = 4096 + 1
+	maxCallers = 256 // limits the notes left over from writes that changed nothing
+	// changes outside a group that are applied under one acquisition of the command lock
+	batchSize = 16
+	maxStaged = 1024 // changes of a group that are held in decoded form at a time
 )
 
 func (s *Subscription) start(text string) error {
@@ -226,7 +243,9 @@ func (s *Subscription) receiveChanges(records string) error {
 	if !s.open {
 		return s.applyStaged("")
 	}
-	if !s.undecoded.isEmpty() { // a long group fills the heap without any write that would wait for the collector
+	// A long group fills the heap without any write that would wait for the garbage collector, so
+	// wait here.
+	if !s.undecoded.isEmpty() {
 		s.target.Prepare(checkStep)
 	}
 	return nil
@@ -239,12 +258,14 @@ func markOf(c *cache.Change) string {
 	return ""
 }
 
-// handleChange applies a change, or keeps it until its batch or group is complete. lasts says that its value outlasts the frame.
+// handleChange stages a change, and applies the staged changes once their batch or group is
+// complete. lasts is true if the change's value stays valid after the frame.
 func (s *Subscription) handleChange(c *cache.Change, region uint64, head string, lasts bool) (err error) {
 	if region >= uint64(len(s.names)) {
 		return ErrFrame
 	}
 	mark := markOf(c)
+	// Apply the single changes that precede a group or a comparison first.
 	if isMark(mark, BeginMark) && !s.open {
 		err = s.applyStaged("")
 		s.open = true
@@ -262,6 +283,7 @@ func (s *Subscription) handleChange(c *cache.Change, region uint64, head string,
 	if err := s.checkMemory(c, head); err != nil {
 		return Refusal{err}
 	}
+	// Hold the change back. Beyond maxStaged changes, a group is buffered in encoded form.
 	switch {
 	case changelog.IsPart(c) && s.undecoded.isEmpty():
 		s.gather(c, region)
@@ -281,7 +303,7 @@ func (s *Subscription) handleChange(c *cache.Change, region uint64, head string,
 	return nil
 }
 
-// gather takes a part out of its frame, because the log keeps its bytes.
+// gather copies one part of a long value out of its frame, because the log retains the bytes.
 func (s *Subscription) gather(c *cache.Change, region uint64) {
 	if s.joiners[region] == nil {
 		s.joiners[region] = new(changelog.Joiner)
@@ -297,7 +319,8 @@ func (s *Subscription) stage(c *cache.Change, region uint64, head string, lasts 
 	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head, lasts})
 }
 
-// callerOf keeps a note, or returns what the last has said of a change.
+// callerOf returns the caller that the preceding note has recorded for a change, or 0. If the
+// record is itself a note, it stores the caller and returns 0.
 func (s *Subscription) callerOf(c *cache.Change, mark string) uint64 {
 	if mark == "" && len(s.callers) == 0 {
 		return 0
@@ -327,7 +350,8 @@ func (s *Subscription) applyStaged(endMark string) error {
 	return s.target.Apply(s.logStaged(), s.more, endMark)
 }
 
-// logStaged appends the staged records to the log, and returns those for Target.Apply.
+// logStaged appends the staged records to the local log, and returns the changes to pass to
+// Target.Apply.
 func (s *Subscription) logStaged() []Change {
 	changes := s.staged[:0]
 	for i := range s.staged {

@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package splitbrain deals with the history that is given up when two have met. Nothing is merged.
+// Package splitbrain handles the losing side of a split brain. When two hosts have both accepted
+// writes and meet again, the writes of one are discarded. Nothing is merged.
 //
-// Before the losing host is refilled, it writes the keys that it has changed since the last common change to RDB
-// files (file.go), and remembers a hash of each key that it holds. Afterwards it compares (loss.go). A key of the
-// winner that is unchanged since then, and that the loser lacked, was deleted by the loser. If it has a lifetime it
-// may be a session, so the primary is asked to delete it too (revoke.go).
+// Before the losing host gets its full sync, it saves the keys that it changed since the split to
+// RDB files (file.go), and remembers a hash of each key that it holds. After the full sync, it
+// compares those hashes with the winner's keys (loss.go).
 //
-// Every host keeps a record of the event until it is acknowledged on any of them (records.go).
+// If the winner has a key that is unchanged since the split, and the loser did not have it, then
+// the loser deleted it. A deleted key with a TTL may be a session that a user has logged out of, so
+// the primary is asked to delete it too (revoke.go).
+//
+// Every host keeps a record of the split brain until an operator acknowledges it on any host
+// (records.go).
 package splitbrain

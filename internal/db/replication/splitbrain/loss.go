@@ -11,39 +11,42 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Region is the live elements of one, at one moment.
+// A Region is a snapshot of the unexpired elements of one region.
 type Region struct {
 	Name     string
-	Database int  // in which Redis clients see it, or NoDatabase
+	Database int  // the number under which Redis clients see it, or NoDatabase
 	Partial  bool // it may lack keys that were never deleted
-	// Each lends the elements until yield returns false. It may be called again.
+	// Each calls yield for each element until yield returns false. An element is valid only during
+	// that call. Each may be called more than once.
 	Each func(yield func(*cache.Element) bool) error
 }
 
-// NoDatabase is that of a region that Redis clients do not use.
+// NoDatabase is the Database of a region that Redis clients do not use.
 const NoDatabase = -1
 
-// A Loss is what the losing history held. It takes 8 bytes for each key.
+// A Loss records which keys the losing side held, and which of them it had changed. It takes 8
+// bytes per key.
 type Loss struct {
-	Since   uint64 // the version time of the last common change
-	Newest  uint64 // that of the last change of a key that it held
-	Changed int    // keys
+	Since   uint64 // the version time of the last change that both sides share
+	Newest  uint64 // the version time of the newest change among the loser's keys
+	Changed int    // the number of keys that the loser changed after Since
 
-	at      int64 // ms
+	at      int64 // the time of the measurement, in ms
 	seed    maphash.Seed
 	regions map[string]*keySet
 }
 
-// A keySet has sorted hashes.
+// A keySet holds the sorted hashes of one region's keys.
 type keySet struct {
 	changed, unchanged []uint64
 	partial            bool
 }
 
-// lastChange returns the version time at which the value or the lifetime of an element was set.
+// lastChange returns the version time at which the value or the TTL of an element was last set.
 func lastChange(e *cache.Element) uint64 { return max(e.Stamp.Time, e.LifeTime()) }
 
-// Measure reads the regions of the loser, as they are at a time.
+// Measure records the keys of the loser's regions. since is the version time of the last shared
+// change, and now is the time of the snapshot, in ms.
 func Measure(regions []Region, since uint64, now int64) (*Loss, error) {
 	l := &Loss{Since: since, at: now, seed: maphash.MakeSeed(), regions: map[string]*keySet{}}
 	for _, r := range regions {
@@ -69,8 +72,8 @@ func Measure(regions []Region, since uint64, now int64) (*Loss, error) {
 	return l, nil
 }
 
-// Compare reads a region of the winner. It reports the keys that both have changed, and returns those with a
-// lifetime that only the loser has deleted.
+// Compare reads a region of the winner, and calls collided for each key that both sides have
+// changed. It returns the keys with a TTL that the loser deleted and the winner did not change.
 func (l *Loss) Compare(winner Region, collided func(key string)) (deleted []string, err error) {
 	keys := l.regions[winner.Name]
 	if keys == nil {
@@ -84,7 +87,9 @@ func (l *Loss) Compare(winner Region, collided func(key string)) (deleted []stri
 		case changed && lastChange(e) > l.Since:
 			collided(e.Key)
 		case changed, unchanged, keys.partial:
-		case store.LifeEnd(e) < l.at: // it had expired by the loser's clock, which may be wrong
+		// it had expired by the loser's clock, which may be wrong, so it was not necessarily
+		// deleted
+		case store.LifeEnd(e) < l.at:
 		case revocable(e, l.Since):
 			deleted = append(deleted, strings.Clone(e.Key))
 		}

@@ -19,13 +19,15 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// How many records are kept, and how many of the latest are listed although they are acknowledged.
+// maxRecords is how many records are kept. The latest listedRecords of them are listed even after
+// they have been acknowledged.
 const maxRecords, listedRecords = 64, 8
 
-// A Record is a partition as hosts store and exchange it. Its With is the winner.
+// A Record describes a split brain in the form that hosts store and exchange. Its With field is the
+// name of the winner.
 type Record struct {
 	ID       string `json:"id"`
-	Revision int    `json:"revision"` // raised by the loser with each change
+	Revision int    `json:"revision"` // incremented by the loser with each change
 	cache.Partition
 }
 
@@ -38,17 +40,19 @@ func (r *Record) AddCollision(key string) {
 	}
 }
 
-// Records are the latest partitions. Their methods may be called concurrently, after Open.
+// Records holds the records of the latest split brains. After Open, its methods may be called
+// concurrently.
 type Records struct {
 	fs     vfs.FS
-	path   string // "" if they are not kept
+	path   string // "" if the records are not stored on disk
 	report func(cache.Partition)
 
-	saving chan struct{}            // has a token from a change until that is on disk
-	all    atomic.Pointer[[]Record] // the oldest first; never changed in place
+	saving chan struct{}            // a semaphore of size 1, held from a change until it is on disk
+	all    atomic.Pointer[[]Record] // oldest first; never modified in place
 }
 
-// Open reads the file, if there is one. report gets each partition that this host learns of later.
+// Open reads the records from path, if the file exists. report is called for each split brain that
+// this host learns of afterwards.
 func (rs *Records) Open(fsys vfs.FS, path string, report func(cache.Partition)) error {
 	rs.fs, rs.path, rs.report = fsys, path, report
 	rs.saving = make(chan struct{}, 1)
@@ -67,7 +71,8 @@ func (rs *Records) Open(fsys vfs.FS, path string, report func(cache.Partition)) 
 	return json.Unmarshal(content, all)
 }
 
-// List returns the partitions as a host sees them.
+// List returns the split brains from the point of view of the given host. On the winner, With is
+// the name of the loser.
 func (rs *Records) List(host string) (list []cache.Partition) {
 	all := *rs.all.Load()
 	for i, r := range all {
@@ -83,7 +88,8 @@ func (rs *Records) List(host string) (list []cache.Partition) {
 	return list
 }
 
-// Add merges records with those that are known. After an error they are in memory only.
+// Add merges records into the known ones, and saves the result. After an error, the changes are
+// only in memory.
 func (rs *Records) Add(records ...Record) error {
 	rs.saving <- struct{}{}
 	defer func() { <-rs.saving }()
@@ -95,6 +101,7 @@ func (rs *Records) Add(records ...Record) error {
 			i, all = len(all), append(all, r)
 			rs.report(r.Partition)
 		}
+		// The higher revision wins, but an acknowledgement from either side is kept.
 		acknowledged := all[i].Acknowledged || r.Acknowledged
 		if r.Revision > all[i].Revision {
 			all[i] = r
@@ -125,7 +132,8 @@ func latest(all []Record) []Record {
 	return all[max(len(all)-maxRecords, 0):]
 }
 
-// Acknowledge ends the alerts, and returns their partitions.
+// Acknowledge marks all records as acknowledged, which clears their alerts. It returns the split
+// brains that were not acknowledged before.
 func (rs *Records) Acknowledge() (ended []cache.Partition, err error) {
 	var changed []Record
 	for _, r := range *rs.all.Load() {
@@ -137,15 +145,16 @@ func (rs *Records) Acknowledge() (ended []cache.Partition, err error) {
 	return ended, rs.Add(changed...)
 }
 
-// A message goes the way of requests for history, with one record. A node that does not know it ignores it.
+// A message carries one record to a peer, over the channel that is also used for history requests.
+// A node that does not know this message ignores it.
 type message struct {
 	SplitBrain Record `json:"fork"`
 }
 
-// IsMessage reports whether a request is one for Receive.
+// IsMessage reports whether a request is a message that should be passed to Receive.
 func IsMessage(request []byte) bool { return bytes.HasPrefix(request, []byte(`{"fork":`)) }
 
-// Receive adds the record of a peer.
+// Receive adds the record in a peer's message.
 func (rs *Records) Receive(request []byte) error {
 	var m message
 	if err := json.Unmarshal(request, &m); err != nil {
@@ -159,7 +168,8 @@ type Peer func(ctx context.Context, request []byte) ([]byte, error)
 
 const spreadEvery, sendTimeout = time.Second, 2 * time.Second
 
-// Spread keeps the linked peers up to date until ctx ends. peers returns them by their processes.
+// Spread periodically sends the records to each linked peer that does not have their latest state,
+// until ctx is done. peers returns the linked peers by process ID.
 func (rs *Records) Spread(ctx context.Context, peers func() map[string]Peer) {
 	sent := map[string]*[]Record{}
 	sleep.Every(ctx, spreadEvery, func() {

@@ -12,13 +12,14 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A request to revoke is the region as a text, Loss.Since as a uint64, and keys as texts. Its reply is the number
-// of deleted keys, in decimal. Repeating it does no harm.
+// A revocation request consists of the region as a text, Loss.Since as a uint64, and the keys as
+// texts. The reply is the number of deleted keys, in decimal. Repeating a request does no harm.
 
-// requestSize bounds for how long one request holds up the primary's clients.
+// requestSize limits the size of one request, and thereby how long it blocks the primary's clients.
 const requestSize = 16 << 10
 
-// Revoke has the primary delete keys that Compare has returned, unless they have changed meanwhile.
+// Revoke asks the primary to delete the keys that Compare has returned, unless they have changed
+// since the split. ask sends one request, and returns the reply.
 func (l *Loss) Revoke(region string, keys []string, ask func(request []byte) ([]byte, error)) (deleted int, err error) {
 	for len(keys) > 0 {
 		request := binary.BigEndian.AppendUint64(valuecodec.AppendText(nil, region), l.Since)
@@ -38,7 +39,8 @@ func (l *Loss) Revoke(region string, keys []string, ask func(request []byte) ([]
 	return deleted, nil
 }
 
-// Serve answers a request of Revoke on the primary, while nothing else writes. do carries out a command there.
+// Serve handles a revocation request on the primary. No other write may run meanwhile. do runs a
+// command on the primary's data.
 func Serve(request []byte, do func(cache.Command) (cache.Reply, error)) (reply []byte) {
 	in := valuecodec.Reader{Rest: string(request)}
 	region, since, deleted := in.TextUpTo(cache.MaxRegion), in.Uint64(), 0

@@ -14,20 +14,23 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// An logApplier takes the frames of the log off the read loop during a burst. Applying a write of hundreds of
-// megabytes can outlast a lease, and the heartbeats that renew it arrive by the same link.
+// A logApplier applies log frames in its own goroutine during a burst, instead of in the link's
+// read loop. Applying a write of hundreds of megabytes can take longer than a lease, and the
+// heartbeats that renew the lease arrive on the same link.
 type logApplier struct {
 	frames    chan []byte
-	bytes     atomic.Int64  // of the frames that are queued or being applied
-	applied   chan struct{} // has room for one
+	bytes     atomic.Int64  // the size of the frames that are queued or being applied
+	applied   chan struct{} // signaled after each frame; capacity 1
 	ended     chan struct{}
-	sinceLong int // frames since the last long one; belongs to the read loop
+	sinceLong int // frames since the last long frame; used only by the read loop
 }
 
 const (
-	// longFrame begins a burst. The short frame that ends a group causes most of its work, so a burst outlasts some.
+	// A frame of at least longFrame bytes starts a burst, which lasts for burstFrames more frames.
+	// Most of a group's work is caused by the short frame that ends it, so the burst has to include
+	// that frame.
 	longFrame, burstFrames = 128 << 10, 8
-	// The read loop waits while so much is queued.
+	// The read loop waits while this many frames or bytes are queued.
 	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20
 )
 
@@ -35,7 +38,8 @@ func newApplier() logApplier {
 	return logApplier{frames: make(chan []byte, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
 }
 
-// offer queues a copy of a frame, unless the read loop is to apply it.
+// offer queues a copy of a frame, and returns true. It returns false if there is no burst and the
+// queue is empty; the read loop then applies the frame itself.
 func (a *logApplier) offer(frame string) (taken bool) {
 	a.sinceLong = min(a.sinceLong+1, burstFrames)
 	if len(frame) >= longFrame {
@@ -56,8 +60,9 @@ func (a *logApplier) offer(frame string) (taken bool) {
 	return true
 }
 
-// partFrame holds a part of a long value with its head, which is just too long for borrow.Take. Unless these buffers
-// are reused, each such value leaves its own size in garbage.
+// partFrame is the buffer size for one part of a long value with its header, which is slightly too
+// large for borrow.Take. Without a pool for these buffers, each long value would leave its own size
+// in garbage.
 const partFrame = changelog.PartSize + 8<<10
 
 var partFrames = sync.Pool{New: func() any { return new([partFrame]byte) }}
@@ -78,7 +83,8 @@ func returnFrame(b []byte) {
 	partFrames.Put((*[partFrame]byte)(b[:partFrame]))
 }
 
-// costOf is never 0, which would let the next frame overtake this one.
+// costOf returns the bytes that a queued frame counts as. It is never 0, because the queue would
+// then look empty, and the next frame could overtake this one.
 func costOf(frame string) int64 { return int64(mesh.HeaderSize + len(frame)) }
 
 func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
@@ -100,7 +106,8 @@ func (t *layer) apply(l *link, frame string) error {
 	return nil
 }
 
-// applyQueued runs until the link ends. What is left then has not been acknowledged.
+// applyQueued applies queued frames until the link closes. Frames that remain in the queue have not
+// been acknowledged, so they can be dropped.
 func (t *layer) applyQueued(ctx context.Context, l *link) {
 	defer close(l.applier.ended)
 	watchdog.Run(func(resume func()) bool { return t.applyFrames(ctx, l, resume) })

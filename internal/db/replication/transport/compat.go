@@ -4,10 +4,11 @@ package transport
 
 import "lateral/internal/cluster/mesh"
 
-// A host of c582e3b or 7ef80dee keeps its link for the regions of other modes, and sends the frames of its own order
-// on it. An unknown frame would end the link, so they are dropped.
+// A host that runs release c582e3b or 7ef80dee keeps its link for the regions of other modes, and
+// also sends the frames of its own replication protocol on it. An unknown frame type would close
+// the link, so these frames are registered and dropped.
 
-// Frames that no build after 7ef80dee sends. These are wire numbers.
+// No build after release 7ef80dee sends these frames. The values are part of the wire format.
 const (
 	frameStable mesh.FrameType = 49
 	frameRelay  mesh.FrameType = 50

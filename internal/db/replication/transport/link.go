@@ -7,12 +7,13 @@ import (
 	"lateral/internal/db/replication"
 )
 
-// A link is an replication.Link.
+// A link implements replication.Link on top of a mesh link.
 type link struct {
 	*mesh.Link
-	sender   partSender
-	applier  logApplier
-	received bool // the order has got something since its last WorkInLoop; belongs to the read loop
+	sender  partSender
+	applier logApplier
+	// the Replicator has received something since the last WorkInLoop; used only by the read loop
+	received bool
 }
 
 func newLink(l *mesh.Link) *link {

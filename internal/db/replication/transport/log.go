@@ -10,14 +10,14 @@ import (
 	"lateral/internal/db/replication/replica"
 )
 
-// logFrameBuffer collects those of the log.
+// A logFrameBuffer collects log frames, each with its mesh header.
 type logFrameBuffer struct{ buf []byte }
 
 func (f *logFrameBuffer) emit(head, body []byte) {
 	f.buf = append(append(mesh.AppendHeader(f.buf, frameLog, len(head)+len(body)), head...), body...)
 }
 
-// AppendFrames appends the next records of the log.
+// AppendFrames appends the log frames that are due for a link to buf.
 func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 	if !l.Permits(frameLog) {
 		return buf
@@ -27,7 +27,7 @@ func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 	return f.buf
 }
 
-// bulkSize is how much of a refill is collected for one write.
+// bulkSize is how many bytes of a full sync are collected for one write to the link.
 const bulkSize = 64 << 10
 
 func (l *link) Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error) {

@@ -17,31 +17,35 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A long message is sent in parts, so that log records can be sent in between. The first part holds only the header,
-// from which the receiver decides whether to keep the message or to skip it.
+// A long message is sent in parts, so that log records can be sent in between. The first part holds
+// only the header, from which the receiver decides whether to keep the message or to skip it.
 //
-//	57 part   number of the message, its size, and its next bytes up to the end
+//	57 part   number of the message, its total size, and its next bytes up to the end of the frame
 const framePart mesh.FrameType = 57
 
 const (
-	// maxUnfinishedBytes bounds the bytes of the unfinished messages of a link: two of the largest transactions.
+	// maxUnfinishedBytes limits the bytes of a link's incomplete messages. It allows for two of the
+	// largest transactions.
 	maxUnfinishedBytes = math.MaxInt32
-	// maxHead is more than the head of any message takes.
+	// maxHead is how much of a refused message is kept. It is more than the header of any message.
 	maxHead = 64
 )
 
 const (
 	partSize = 256 << 10
-	// partsSince is the first protocol that has parts. An earlier one is sent no message that exceeds a frame.
+	// partsSince is the first mesh protocol version that supports parts. A peer with an earlier
+	// version is sent no message that exceeds one frame.
 	partsSince = 9
-	// preallocDivisor is how much of a message must have arrived before all of it is allocated.
+	// The full buffer for a message is allocated only after 1/preallocDivisor of it has arrived, so
+	// that an announced size alone cannot cause a large allocation.
 	preallocDivisor = 64
 )
 
 // A longMessage is a head and a body.
 type longMessage [2][]byte
 
-// split yields the frames of a message. Each is valid until two more have followed it.
+// split yields the frames of a message. It rotates three buffers, so each frame stays valid while
+// the next two are yielded.
 func (m longMessage) split(number uint64, partSize int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		head := binary.AppendUvarint(binary.AppendUvarint(nil, number), uint64(len(m[0])+len(m[1])))
@@ -58,9 +62,9 @@ func (m longMessage) split(number uint64, partSize int) iter.Seq[[]byte] {
 	}
 }
 
-// A partSender has the long messages that wait for a link.
+// A partSender queues the long messages for one link.
 type partSender struct {
-	wake chan struct{} // has room for one
+	wake chan struct{} // signaled when a message is queued; capacity 1
 
 	mu    sync.Mutex // guards queue
 	queue []longMessage
@@ -73,7 +77,8 @@ func (s *partSender) push(m longMessage) {
 	sleep.Wake(s.wake)
 }
 
-// next waits for a message until ctx ends.
+// next waits for the next message, and removes it from the queue. It returns an empty message once
+// ctx is done.
 func (s *partSender) next(ctx context.Context) (m longMessage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +99,7 @@ func (s *partSender) next(ctx context.Context) (m longMessage) {
 	return m
 }
 
-// run sends one message after the other, no faster than the link takes them.
+// run sends the queued messages one at a time, no faster than the link accepts them.
 func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
 	for number := uint64(1); ctx.Err() == nil; number++ {
 		for frame := range s.next(ctx).split(number, partSize) {
@@ -105,22 +110,23 @@ func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
 	}
 }
 
-// partAssembler has the unfinished messages of a link. It belongs to the link's read loop.
+// A partAssembler reassembles the long messages of one link. Only the link's read loop uses it.
 type partAssembler struct {
 	byNumber map[uint64]*incomingMessage
 	bytes    int64
-	admit    func(head string, size int) (refusal error) // is given the first part of each message; may be nil
+	// called with the first part of each message, and may refuse the message; may be nil
+	admit func(head string, size int) (refusal error)
 }
 
-// An incomingMessage is a message whose parts are being received.
+// An incomingMessage is a long message whose parts are being received.
 type incomingMessage struct {
-	size     uint64 // as the first part has announced it
+	size     uint64 // the total size, as announced by the first part
 	received uint64
-	kept     []byte // all that was received, or only the head if the message is refused
+	kept     []byte // everything received so far, or only the head if the message is refused
 	refusal  error
 }
 
-// add returns the message that a part completes, or nil.
+// add adds a part to its message. It returns the message if it is complete, and otherwise nil.
 func (p *partAssembler) add(part string) (complete *incomingMessage, err error) {
 	in := valuecodec.Reader{Rest: part}
 	number, size := in.Uvarint64(), in.Uvarint64()
@@ -134,6 +140,8 @@ func (p *partAssembler) add(part string) (complete *incomingMessage, err error) 
 	if in.Rest == "" || size > maxUnfinishedBytes || p.bytes > maxUnfinishedBytes || size != a.size || a.received > size {
 		return nil, mesh.ProtocolErrorf("order: a part that fits no message")
 	}
+	// The parts of a refused message are only counted, but its head is kept so that the refusal can
+	// be answered.
 	if first && p.admit != nil {
 		a.refusal = p.admit(in.Rest, int(size))
 	}

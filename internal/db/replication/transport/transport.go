@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package transport runs an order over a mesh. It alone knows both: it registers the frames of the order,
-// and presents members and links as replication.Peer and replication.Link.
-// The comment of package mesh has the format of the frames.
+// Package transport connects a replication.Replicator to a mesh, so that neither package has to
+// import the other. It registers the replication frame types, and adapts the mesh's members and
+// links to replication.Peer and replication.Link. The package comment of mesh describes the frame
+// format.
 package transport
 
 import (
@@ -16,21 +17,21 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// The frames. These are wire numbers.
+// These frame types are part of the wire format.
 const (
 	frameReplication mesh.FrameType = 48 // a message of package replication
 	frameLog         mesh.FrameType = 52 // a frame of package replica
 )
 
-// maxPayload has room for the largest record, and a megabyte beside it.
+// maxPayload limits the size of a frame. It allows for the largest log record, plus one megabyte.
 const maxPayload = changelog.MaxRecord + 1<<20 + 24
 
-// Config has the fields of replication.Config that a mesh does not supply.
+// Config holds the fields of replication.Config that the mesh does not supply.
 type Config struct {
 	Atomic func(open bool)
 }
 
-// A layer is a mesh.Layer.
+// A layer implements mesh.Layer for a Replicator.
 type layer struct {
 	mesh       *mesh.Mesh
 	replicator *replication.Replicator
@@ -38,8 +39,9 @@ type layer struct {
 	linkOf     func(*mesh.Link) *link
 }
 
-// Attach returns the Order of a mesh that is not running yet. It runs with that mesh. It is called before other
-// protocols subscribe to new links, since it sets their roles.
+// Attach creates a Replicator for a mesh that is not running yet. The Replicator runs as a task of
+// the mesh. Attach must be called before other protocols subscribe to new links, because the
+// Replicator sets the role of each link.
 func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 	t, mc := &layer{mesh: m}, m.Config()
 	t.replicator = replication.New(replication.Config{
@@ -71,7 +73,7 @@ func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 }
 
 func (t *layer) Hello() json.RawMessage {
-	text, _ := json.Marshal(t.replicator.MemberList.Hello()) // numbers cannot fail
+	text, _ := json.Marshal(t.replicator.MemberList.Hello()) // marshaling a State cannot fail
 	return text
 }
 
@@ -80,7 +82,8 @@ func (t *layer) CheckHello(text json.RawMessage) (tooOld bool, err error) {
 	return state != nil && state.IsTooOld(), err
 }
 
-// decodeHello returns nil for a peer without an order.
+// decodeHello decodes the replication part of a hello. It returns nil for a peer that does not take
+// part in replication.
 func decodeHello(text json.RawMessage) (state *replication.State, err error) {
 	if text != nil {
 		err = json.Unmarshal(text, &state)
@@ -89,7 +92,7 @@ func decodeHello(text json.RawMessage) (state *replication.State, err error) {
 }
 
 func (t *layer) linkUp(l *mesh.Link) {
-	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
+	state, _ := decodeHello(l.LayerHello()) // CheckHello has already validated it
 	if l.IsTooOldForDatabases() {
 		state = nil
 	}
@@ -97,7 +100,9 @@ func (t *layer) linkUp(l *mesh.Link) {
 	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
 	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
 	t.replicator.Linked(l.Member(), own, state)
-	if state != nil && state.InView { // before a sync merges anything
+	// The peer has a view. Hand the databases over to replication before the mesh's own sync merges
+	// anything into them.
+	if state != nil && state.InView {
 		t.mesh.ReleaseOrdered()
 	}
 }

@@ -7,13 +7,16 @@ import (
 	"slices"
 )
 
-// After all in-sync copies have restarted, the copy with the longest log normally leads, and the others need a full sync
-// from it. If that host has bad links, the full sync may never finish, and a healthy majority would wait for ever.
+// After all in-sync hosts have restarted, the host with the longest log normally becomes the
+// primary, and the others need a full sync from it. If that host has bad links, the full sync may
+// never finish, and a healthy majority would wait forever.
 //
-// Such a host is therefore treated like one that stays down. It does not campaign, and the others elect one of their own
-// after Config.MaxRestartWait. If its links recover before that, it leads as usual.
+// A restarted host with bad links is therefore treated like one that stays down. It does not
+// campaign, and the others elect a primary among themselves after Config.MaxRestartWait. If its
+// links recover before that, it becomes the primary as usual.
 
-// steadyLeases is for how many leases a link must have had no late heartbeat to count as good here.
+// steadyLeases is the number of lease periods without a late heartbeat after which a link counts as
+// good.
 const steadyLeases = 2
 
 // restartedWithBadLinks reports whether this host has restarted, and its links to most voters are late or lossy.
@@ -21,8 +24,8 @@ func (m *Machine) restartedWithBadLinks() bool {
 	return m.isRestarted() && m.isUnsteady(steadyLeases*m.config.Lease)
 }
 
-// timeBadLinks keeps peer.badLinksSince. That time runs only while this host has good links to a majority, because
-// the fault could otherwise be its own.
+// timeBadLinks updates peer.badLinksSince for every peer. The timer runs only while this host has
+// good links to a majority, because the fault could otherwise be its own.
 func (m *Machine) timeBadLinks() {
 	canJudge := m.View.countHosts(func(h Host) bool { return h.Votes }) > 2 && m.hasSteadyMajority(m.config.Lease)
 	for i := range m.peers {
@@ -35,8 +38,9 @@ func (m *Machine) timeBadLinks() {
 	}
 }
 
-// skipsForBadLinks reports whether this host has waited long enough for a restarted host with bad links. It never passes over a
-// process that the view lists as in sync, or any host while its own files are known to lack writes.
+// skipsForBadLinks reports whether this host has waited long enough for a restarted host with bad
+// links, and may hold an election without it. It never skips a process that the view lists as in
+// sync, and skips no host while its own files are known to lack writes.
 func (m *Machine) skipsForBadLinks(id HostID) bool {
 	occupant := m.runningPeer(id)
 	waitedFor := func(p peer) bool {
@@ -46,8 +50,9 @@ func (m *Machine) skipsForBadLinks(id HostID) bool {
 	return !m.Behind && slices.ContainsFunc(m.peers, waitedFor)
 }
 
-// defersToSteadyPeer reports whether this host has bad links, and leaves the election to a copy with good ones. The wait
-// is limited, because a host of an earlier release does not pass this one over.
+// defersToSteadyPeer reports whether this host has bad links, and leaves the election to an in-sync
+// host with good links. The wait is limited, because a peer that runs an earlier release would keep
+// waiting for this host.
 func (m *Machine) defersToSteadyPeer() bool {
 	canLead := func(p peer) bool {
 		h := m.View.Host(p.ID)
@@ -57,8 +62,8 @@ func (m *Machine) defersToSteadyPeer() bool {
 	return suspect && m.now-m.quorumSince < 2*m.config.MaxRestartWait && slices.ContainsFunc(m.peers, canLead)
 }
 
-// cannotTellBadEnd reports whether this host has restarted and has one bad link, while another link is too new to show
-// whether it is bad as well.
+// cannotTellBadEnd reports whether this host has restarted and has a bad link, while another link
+// is too new to show whether it is bad as well. The fault may then be at either end.
 func (m *Machine) cannotTellBadEnd() bool {
 	isBad := func(p peer) bool { return !m.wasPrompt(&p, steadyLeases*m.config.Lease) }
 	isNew := func(p peer) bool { return !isBad(p) && m.isResponsive(&p) && m.now-p.firstSeenAt < m.config.Lease }

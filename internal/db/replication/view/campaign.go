@@ -7,23 +7,26 @@ import (
 	"time"
 )
 
-// Concurrent campaigns split the vote, and a campaign with an outdated ballot log always fails. So heartbeats carry each
-// voter's log position and claim, and only the voter with the best claim campaigns. The others start in turn after one
-// lease, because its links may lose the messages of the ballot.
+// Concurrent campaigns split the vote, and a campaign with an outdated Raft log always fails. So
+// heartbeats carry each voter's Raft log position and candidacy, and only the voter with the best
+// candidacy campaigns. That voter's links may lose the ballot messages, so after one lease period
+// the other voters start to campaign too, one after another.
 
-// A candidacy is the reason of a voter to campaign, if it can win.
+// A candidacy is the reason why a voter that could win the ballot would campaign.
 type candidacy int
 
 const (
 	noCandidacy candidacy = iota
-	// toComplete is that of a voter that only has its part of the ballot. A win decides the value in its log, or else
-	// gives a candidate that log.
+	// toComplete means that the voter has nothing to propose, but has taken part in the ballot. If
+	// it wins, it either decides the value that is already in its Raft log, or replicates that log
+	// so that a candidate can win.
 	toComplete
-	// toPropose is that of a candidate.
+	// toPropose means that the voter is a candidate, and can propose the next view.
 	toPropose
 )
 
-// reconcileCandidacy is given whether a majority with this host is free to elect.
+// reconcileCandidacy updates this host's candidacy. quorum is true if a majority that includes this
+// host is free to elect a new primary.
 func (m *Machine) reconcileCandidacy(quorum bool) {
 	votesFor := func(h Host) bool {
 		return m.isFree(h) && (h.ID == m.Host || m.runningPeer(h.ID).Ballot.CompareLogs(m.in.Ballot) <= 0)
@@ -41,7 +44,9 @@ func (m *Machine) reconcileCandidacy(quorum bool) {
 	}
 }
 
-// hasLogToShare reports whether a win without a proposal would change anything. Else the campaign only disturbs a candidate's.
+// hasLogToShare reports whether winning without a proposal would achieve anything: this host's Raft
+// log has a value, or another voter's log is behind it. Otherwise its campaign would only disturb a
+// candidate's.
 func (m *Machine) hasLogToShare() bool {
 	lags := func(h Host) bool {
 		return h.Votes && h.ID != m.Host && m.isFree(h) && m.runningPeer(h.ID).Ballot.CompareLogs(m.in.Ballot) < 0
@@ -49,7 +54,8 @@ func (m *Machine) hasLogToShare() bool {
 	return m.in.Ballot.HasValue || slices.ContainsFunc(m.View.Hosts, lags)
 }
 
-// hasBestCandidacy reports whether this host is to campaign. It waits briefly for claims that are yet to be announced.
+// hasBestCandidacy reports whether this host should campaign now. It waits briefly for candidacies
+// that have not been announced yet.
 func (m *Machine) hasBestCandidacy() bool {
 	waited := m.now - m.candidacySince
 	patient := waited < m.config.Lease/8
@@ -68,12 +74,16 @@ func (m *Machine) hasBestCandidacy() bool {
 		}
 		return h.Current && ((patient && !p.Free) || (m.outranks(p) && (patient || p.Able)))
 	}
+	// If other voters take precedence, give them one lease period, plus an eighth for each further
+	// voter ahead.
 	before := m.View.countHosts(precedes)
 	turn := m.config.Lease + m.config.Lease/8*time.Duration(before-1)
 	return m.candidacy != noCandidacy && (before == 0 || waited >= turn)
 }
 
-// Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.
+// Vote reports whether a received ballot message may be passed to the ballot, and records that this
+// host has voted. of is the view that the ballot belongs to. request is true if the sender is
+// campaigning, and false for a response.
 func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
 	m.advance(now)
 	p := m.peer(from)
@@ -82,12 +92,15 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	}
 	switch {
 	case !request:
-		m.retryAt = max(m.retryAt, now+m.config.Lease/4) // a ballot that gets on is not interrupted
+		// The ballot is making progress, so postpone the retry that would interrupt it.
+		m.retryAt = max(m.retryAt, now+m.config.Lease/4)
 		return m.Voted
 	case m.cannotVote():
 		return false
-	case from == m.View.Epoch().Process && !p.Over && !m.epochEnded: // its campaign can only keep the primary, so no lease has to end
+	// The primary's own campaign keeps the primary, so no lease has to expire first.
+	case from == m.View.Epoch().Process && !p.Over && !m.epochEnded:
 	case m.free && m.promisesHaveEnded():
+		// Any other campaign may replace the primary, so this host stops following the current one.
 		m.sealed = true
 		m.retryAt = max(m.retryAt, now+m.config.Lease/8)
 	default:
@@ -97,13 +110,15 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	return true
 }
 
-// awaitDisks puts the next campaign off while the ballot needs a voter that is storing its part.
+// awaitDisks postpones the next campaign while the ballot needs a voter that is still writing its
+// vote to disk.
 func (m *Machine) awaitDisks() {
 	isPrompt := func(h Host) bool {
 		if h.ID == m.Host {
 			return !m.Abstains()
 		}
-		takesPart := m.isFree(h) || (!m.free && m.canVote(h)) // a ballot that keeps the primary needs no free voters
+		// A ballot that keeps the primary does not require the voters to be free.
+		takesPart := m.isFree(h) || (!m.free && m.canVote(h))
 		return takesPart && !m.runningPeer(h.ID).Storing
 	}
 	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.sharesView(&p) && p.Storing })
@@ -113,10 +128,13 @@ func (m *Machine) awaitDisks() {
 	}
 }
 
-// campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
-// The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
+// campaign requests a campaign in out if one is due. Retries back off, at a different rate on each
+// host, so that one campaign eventually gets through. The intervals of two hosts come to differ by
+// at least a heartbeat interval, because steps may be that far apart and would round a smaller
+// difference away.
 func (m *Machine) campaign(out *Output, proposal *View) {
-	if m.Abstains() && m.retryAt != 0 { // the last attempt has not left this host yet
+	// The previous attempt is still waiting for the disk, and has not been sent.
+	if m.Abstains() && m.retryAt != 0 {
 		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
 	}
 	if m.now < m.retryAt {
@@ -130,8 +148,9 @@ func (m *Machine) campaign(out *Output, proposal *View) {
 	out.Campaign, out.Proposal = true, proposal
 }
 
-// latestTerm returns that of the other voters. A primary does not campaign beyond it, since that would interrupt an
-// election that is nearly over.
+// latestTerm returns the highest Raft term that the other voters have announced. A primary does not
+// use it for its own campaigns, since a higher term would interrupt an election that is nearly
+// over.
 func (m *Machine) latestTerm() (term uint64) {
 	for i := range m.peers {
 		if p := &m.peers[i]; m.sharesView(p) {
@@ -141,7 +160,8 @@ func (m *Machine) latestTerm() (term uint64) {
 	return term
 }
 
-// isOutvoted reports whether too many voters have announced a later log for this host to win.
+// isOutvoted reports whether so many voters have announced a newer Raft log that this host cannot
+// win.
 func (m *Machine) isOutvoted() bool {
 	return !m.View.hasMajority(func(h Host) bool {
 		p := m.runningPeer(h.ID)

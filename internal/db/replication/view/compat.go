@@ -4,14 +4,15 @@ package view
 
 import "slices"
 
-// admitsLights reports whether light hosts may get leases. A list may still have a host of 7ef80dee, which would drop
-// their names from the views that it stores and passes on. Its entry changes when that host is upgraded.
+// admitsLights reports whether light hosts may get leases. They may not while the list has a host
+// that runs release 7ef80dee, which would drop View.Lights from the views that it stores and
+// forwards. The entry of that host changes when it is upgraded.
 func (m *Machine) admitsLights() bool {
 	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool { return !h.KnowsLights })
 }
 
-// RefusedHost is given a host that runs, but whose build is too old to take part. That host may go on alone, so its
-// silence is no reason for a takeover.
+// RefusedHost records that a host is running, but that its build is too old to take part. That host
+// may be serving alone, so its silence must not lead to a takeover.
 func (m *Machine) RefusedHost(now Time, id HostID) {
 	m.advance(now)
 	if m.View.Host(id).ID != 0 {
@@ -19,11 +20,13 @@ func (m *Machine) RefusedHost(now Time, id HostID) {
 	}
 }
 
-// compatRecord has what 173fc03f stores beside a Record. No rule reads it, but the checksum of the file includes it.
+// compatRecord holds a field that release 173fc03f stores along with a Record. Nothing reads the
+// field, but the checksum of the file includes it.
 type compatRecord struct {
 	Lagging [3]Process `json:"lagging,omitzero"`
 }
 
-// mayLackSharedVotes recognizes a note that releases up to 86bf055d stored before the only voter gave votes to other
-// hosts. The note does not say which hosts got them, and these may have continued without this host.
+// mayLackSharedVotes detects a record that releases up to 86bf055d stored just before a sole voter
+// gave votes to other hosts. The record does not say which hosts got the votes, and those hosts may
+// have continued without this one.
 func (r *Record) mayLackSharedVotes() bool { return r.Voted && len(r.View.Voters()) == 1 }

@@ -1,72 +1,127 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package view has the rules by which hosts agree on a primary and on the current copies. A Machine has
-// no clock, lock, socket or file: it is given the time and heartbeats, and returns what its host may do.
+// Package view implements the protocol by which hosts agree on the primary and the in-sync
+// replicas.
+//
+// A [Machine] is a deterministic state machine without a clock, lock, socket or file. Its caller
+// passes it the time, the host's state and the received heartbeats, and it returns what the host
+// may do.
+//
+// # Terms
+//
+//   - A [View] is one version of the cluster configuration: the hosts, the primary, and which hosts
+//     are in sync (Host.Current) and vote. The primary counts as an in-sync host.
+//   - An [Epoch] is a sequence of views with the same primary process.
+//   - A host keeps its ID as long as it keeps its files. Each run of a host is a new process, and a
+//     view lists one process per host.
+//   - A permanent host stays in the host list while it is down. An ephemeral host leaves the list
+//     when it stops. A witness votes but holds no data.
+//   - A branch is a sequence of views that descend from each other. After a split brain there are
+//     two branches.
+//
+// # Reading order
+//
+//   - view.go: the View type.
+//   - machine.go: the inputs and outputs, and Machine.Step.
+//   - peers.go: heartbeats, and what a host concludes from them.
+//   - lead.go: how the primary grants leases and changes the view.
+//   - elect.go: how the hosts choose a new primary.
 //
 // # Views
 //
-// The voters of view n decide view n+1, in one ballot (package ballot). A write is answered when all
-// current copies have it, and only a current copy becomes the primary. So no vote is taken on a write,
-// and no clock is needed to keep one. Of the voters that could win a ballot, one campaigns (campaign.go).
+// The voters of view n decide view n+1 in a single ballot (package ballot). A write is acknowledged
+// when all in-sync hosts have it, and only an in-sync host becomes the primary. So writes need no
+// vote, and their safety does not depend on clocks. Among the voters that could win a ballot, only
+// one campaigns (campaign.go).
 //
 // # Votes
 //
-// Votes are apart from copies: a host that is outdated, silent or rebooting keeps its vote, so any majority with a
-// current copy can go on. Only hosts that stop give up votes, as many as leave a majority to those that stay
-// (votes.go). A vote counts once it is on disk, so a host with a failing disk leaves the ballot to the others. The only
-// voter stores the view that gives the votes back before it announces that view (shareVotes).
+// Voting is independent of being in sync. A host that is outdated, unresponsive or rebooting keeps
+// its vote, so any majority that includes an in-sync host can keep serving. Only hosts that shut
+// down give up their votes, and only as many as is needed for the remaining hosts to keep a
+// majority (votes.go).
 //
-// Of two hosts, both decide together; or the primary alone, once the other has no lease; or the other alone, if the
-// primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.
+// A vote counts once it is on disk, so a host with a failing disk leaves the ballot to the others.
+// A sole voter that gives votes back to other hosts stores that view before it announces it
+// (Machine.shareVotes).
 //
-// A primary drops a copy that others hear only while its own links with a majority are steady, and only if it can store
-// its vote. Otherwise it resigns, and the others elect (handover.go). Beside two lasting hosts, an ephemeral one is not
-// elected. If a takeover or a change of the list has left it with the role, it hands over to the first current lasting copy.
+// With two voters, a view is decided in one of three ways:
 //
-// On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its
-// successor, which the voters prefer among copies with equal logs.
+//   - Both decide together.
+//   - The primary decides alone, once the replica's lease has expired.
+//   - The replica decides alone, if the primary exited or resigned while the replica's lease was
+//     valid.
+//
+// The replica of such a pair loses its vote when it is no longer in sync.
+//
+// A primary drops a replica that other hosts can still reach only if its own links to a majority
+// are steady, and only if it can store its vote. Otherwise it resigns, and the other hosts hold an
+// election (handover.go).
+//
+// An ephemeral host is not elected if there are two permanent hosts. If it has become the primary
+// through a takeover or a change of the host list, it hands over to the first permanent host that
+// is in sync.
+//
+// On a [Failover] request, the primary stops accepting writes, waits until all in-sync replicas
+// have its log, and resigns. It announces its successor, which the voters prefer among hosts with
+// equal logs.
 //
 // # Leases
 //
-// Reads are local, and need a lease. A voter that receives a heartbeat of the primary promises to elect no
-// other for Config.Lease. The primary's lease is that of a majority, and a follower's ends no later. A
-// lease counts from when its holder asked, and a promise from when the request arrived, so the clocks
-// need only run at about the same rate. No view that excludes a host is proposed while it may have a
-// lease, so a view is safe whenever it is learned.
+// Reads are local, and require a lease. A voter that receives a heartbeat from the primary promises
+// not to elect another primary for Config.Lease. The primary's lease lasts as long as it has
+// promises from a majority, and a replica's lease ends no later than the primary's.
+//
+// A lease counts from when its holder sent the request, and a promise from when the request
+// arrived. So a promise always outlasts the lease that relies on it, and the clocks only need to
+// run at about the same rate. For example, with a lease of 2 s, a heartbeat that is sent at 10.0 s
+// and arrives at 10.1 s gives a lease until 12.0 s, and a promise until at least 12.1 s.
+//
+// No view that excludes a host is proposed while that host may have a lease. A view is therefore
+// safe no matter when a host learns of it.
 //
 // # Takeover
 //
-// A host decides a view without the other voters in these cases, each of which can fork the history (takeover.go):
+// In the following cases a host decides a view without the other voters. Each of them can cause a
+// split brain (takeover.go):
 //
-//   - The list has two hosts, beside any ephemeral ones, and this process has seen the other fall silent for
-//     TakeoverAfter. A host that answers with a refusal is not silent.
-//   - The missing hosts are ephemeral, and have ended or have been replaced. The only lasting host also gives up those
-//     that have not turned up since it restarted.
-//   - The operator says so.
+//   - The list has two hosts, not counting ephemeral ones, and this process has seen the other host
+//     stop responding for TakeoverAfter. A host that refuses the link does not count as
+//     unresponsive.
+//   - The missing hosts are ephemeral, and have exited or have been replaced. If there is only one
+//     permanent host, it also stops waiting for ephemeral hosts that have not appeared since it
+//     restarted.
+//   - The operator requests it.
 //
-// When two branches meet, the one with fewer writes gives way. Of two histories that were founded apart, the one with
-// fewer hosts serves nothing until the operator decides (fork.go).
+// When two branches meet, the one with fewer writes is discarded. If two clusters were created
+// independently, the one with fewer hosts stops serving until the operator decides (fork.go).
 //
-// # Restarts and copies of disks
+// # Restarts and cloned disks
 //
-// A view names processes. A restarted host keeps its vote, but its files may lack the last writes. It
-// becomes the primary only if no current copy has more, or after Config.MaxRestartWait without the others. If its files
-// are known to be behind, by its own note or by views that it has led and not stored, it waits for the others
-// without a limit, and for an ephemeral copy until that counts as lost. A copy that turns up later with more writes still
-// becomes the primary, unless a write has been made without them (restart.go). A restarted copy with bad links counts as
-// missing, since the others could not fetch its data (bad_links.go).
+// A restarted host keeps its vote, but its files may lack the last writes. It becomes the primary
+// only if no in-sync host has more data, or after it has waited Config.MaxRestartWait for the
+// others.
 //
-// A process with another name or address may be a clone, and counts only if the original cannot (peers.go).
+// A host may know that its files are behind, either from Record.Behind or because it led views that
+// it has not stored. It then waits for the permanent hosts indefinitely, and for an ephemeral
+// in-sync host until that host counts as lost.
 //
-// Not recognised are an old disk, and a clone with the name and address of its original, for as long as they
-// reach no host that knows better.
+// A host that appears later with more writes still becomes the primary, unless a new write has been
+// made without them (restart.go). A restarted host with bad links counts as missing, because the
+// others could not fetch its data (bad_links.go).
+//
+// A process with a different name or address may be a clone. Its vote counts only if the original's
+// vote cannot (peers.go). An outdated disk, and a clone with the name and address of its original,
+// go undetected until they reach a host that knows better.
 //
 // # Rare cases
 //
-//   - A primary that was paused for over 2 s asks the others whether it still is the primary. If not, it drops the
-//     writes that it had not answered.
-//   - If most hosts are ephemeral and die together, the rest go on after TakeoverAfter, once replacements have come or
-//     the DNS name of the invitation has dropped the dead addresses.
-//   - The vote of a possible clone counts if all voters are there, or if its old address has left that DNS name.
+//   - A primary that was paused for over 2 s asks the others whether it is still the primary. If
+//     not, it discards the writes that it had not acknowledged.
+//   - If most hosts are ephemeral and die together, the rest resume after TakeoverAfter, once
+//     replacements have arrived or the DNS name in the invitation no longer lists the dead
+//     addresses.
+//   - The vote of a possible clone counts if all voters are present, or if that DNS name no longer
+//     lists its old address.
 //   - A host that cannot read its view.json waits for the others.
 package view

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// detectEpochEnd gives the lease up when this host or another knows that the primary has ended.
+// detectEpochEnd ends the epoch on this host, which gives up its lease, once this host or a listed
+// peer knows that the primary has exited or resigned.
 func (m *Machine) detectEpochEnd() {
 	knows := func(p peer) bool {
 		return p.Over && p.View.Epoch() == m.View.Epoch() && m.View.Host(p.ID).Process == p.Process
@@ -21,18 +22,24 @@ func (m *Machine) detectEpochEnd() {
 	}
 }
 
-// endEpoch allows for a primary that needed no promise, and so has given leases up to its end.
+// endEpoch records that the primary has exited or resigned.
 func (m *Machine) endEpoch() {
+	// With at most two voters, the primary needed no promises, so it may have granted leases until
+	// the very end.
 	if !m.epochEnded && len(m.View.Voters()) <= 2 {
 		m.promisedUntil = m.now + withClockMargin(m.config.Lease)
 	}
-	if !m.epochEnded { // a primary that wakes amid an election and resigns may have split the vote
+	// Retry soon, because a primary that woke up during an election and then resigned may have
+	// split the vote.
+	if !m.epochEnded {
 		m.retryAt = min(m.retryAt, m.now+m.config.Lease/8)
 	}
 	m.epochEnded = true
 }
 
-// promisesHaveEnded reports whether no lease rests on a promise of this host.
+// promisesHaveEnded reports whether no host can still hold a lease that relies on this host. That
+// is the case when this host's promises and grants have expired, or when the epoch has ended and
+// every in-sync replica has given up its lease.
 func (m *Machine) promisesHaveEnded() bool {
 	if m.leads() {
 		return false
@@ -45,7 +52,7 @@ func (m *Machine) promisesHaveEnded() bool {
 	return m.now >= max(m.promisedUntil, m.grantedUntil()) || (m.epochEnded && !slices.ContainsFunc(m.View.Hosts, mayRead))
 }
 
-// grantedUntil returns the end of the leases that this host has given as the primary.
+// grantedUntil returns when the last lease expires that this host has granted as the primary.
 func (m *Machine) grantedUntil() (end Time) {
 	for i := range m.peers {
 		end = max(end, m.peers[i].leasedUntil)
@@ -53,13 +60,17 @@ func (m *Machine) grantedUntil() (end Time) {
 	return end
 }
 
-// stepElection is the step towards the next primary.
+// stepElection is the part of a step that works toward a new primary, either by a takeover or by a
+// campaign.
 func (m *Machine) stepElection(out *Output) {
+	// A host may take part in an election only if its log cannot change and it is bound by no
+	// promise.
 	m.free = m.in.Idle && m.promisesHaveEnded()
 	quorum := m.free && !m.cannotVote() && m.holdsVote(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
 	if !quorum {
 		m.quorumSince = m.now
 	}
+	// If the host with the most writes is not allowed to lead, the operator has to decide.
 	if m.free && m.hasData() {
 		p := m.peerWithMoreWrites()
 		out.AwaitsTakeover = p != nil && !m.View.MayLead(p.Identity)
@@ -75,7 +86,7 @@ func (m *Machine) stepElection(out *Output) {
 		}
 	case len(m.View.Voters()) > 1 && m.hasBestCandidacy():
 		if m.candidacy == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
-			m.proposal, m.retryAt, m.attempts = m.electionView(false), 0, 0 // earlier attempts were for another value
+			m.proposal, m.retryAt, m.attempts = m.electionView(false), 0, 0 // the earlier attempts were for another proposal
 		}
 		m.sealed = true
 		out.After = m.latestTerm()
@@ -83,18 +94,21 @@ func (m *Machine) stepElection(out *Output) {
 	}
 }
 
+// isFree reports whether a voter is ready to elect a new primary. It is always true for this host,
+// which the caller checks separately.
 func (m *Machine) isFree(h Host) bool {
 	p := m.runningPeer(h.ID)
 	return h.ID == m.Host || (m.canVote(h) && p.Free && m.holdsVote(p.Identity, p.Moved))
 }
 
-// hasData reports whether the view lists this host as current, perhaps with an earlier process.
+// hasData reports whether this host holds usable data, and the view lists it as in sync, possibly
+// with an earlier process.
 func (m *Machine) hasData() bool {
 	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.SplitBrain == nil
 }
 
-// isCandidate reports whether this host could propose a primary. One that has resigned with bad links first lets
-// another try.
+// isCandidate reports whether this host could propose a primary. A primary that has resigned
+// because of bad links first lets another host try.
 func (m *Machine) isCandidate() bool {
 	if m.hasBadLinks() && m.now-m.quorumSince < 2*m.config.Lease {
 		return false
@@ -102,7 +116,9 @@ func (m *Machine) isCandidate() bool {
 	return m.nominee() != nil || (m.isEligible() && !m.awaitsPeerWithMoreWrites() && !m.defersToSteadyPeer())
 }
 
-// nominee returns a current copy that cannot campaign for itself, unless one is there that can and stays.
+// nominee returns an in-sync host that cannot campaign for itself, because it has no vote or cannot
+// store one, so that this host can propose it. It returns nil if this host or another suitable host
+// can campaign for itself.
 func (m *Machine) nominee() (found *peer) {
 	if (m.hasData() && !m.isLeaving()) || slices.ContainsFunc(m.View.Hosts, m.hasFinalLog) {
 		return nil
@@ -120,8 +136,9 @@ func (m *Machine) nominee() (found *peer) {
 	return found
 }
 
-// hasFinalLog reports whether a voter has caught up with a primary that has resigned. The disk of that primary has kept it
-// from listing the voter as current.
+// hasFinalLog reports whether a voter that is not listed as in sync has the entire log of a primary
+// that has resigned. This happens when a failing disk kept the primary from storing the view that
+// would have listed the voter.
 func (m *Machine) hasFinalLog(h Host) bool {
 	primary, position, stays := m.peer(m.View.Epoch().Process), m.position(), !m.isLeaving() && !m.in.Partial
 	if h.Current || !h.Votes || !m.canVote(h) || !m.sharesView(primary) || !primary.Over || !primary.Free || !primary.CannotVote {
@@ -133,11 +150,14 @@ func (m *Machine) hasFinalLog(h Host) bool {
 	return stays && !position.Inexact && m.View.comparePositions(position, primary.Position) == 0
 }
 
-// isEligible reports whether this host has all answered writes, or as many as can still be had.
+// isEligible reports whether this host has all acknowledged writes, or as many as can still be
+// recovered.
 func (m *Machine) isEligible() bool {
 	if !m.hasData() || m.View.IsCurrent(m.self.Process) {
 		return m.hasData() || m.hasFinalLog(m.View.Host(m.Host))
 	}
+	// This host has restarted, so its files may lack the last writes. It is eligible unless another
+	// in-sync host has more data, or is missing and still worth waiting for.
 	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
 		p := m.runningPeer(h.ID)
 		switch {
@@ -152,13 +172,15 @@ func (m *Machine) isEligible() bool {
 	})
 }
 
-// compareData is positive if a peer is surer to have all answered writes, or has the longer log.
+// compareData returns a positive number if a peer has better data than this host. A process that
+// the view lists as in sync beats one that has restarted; otherwise the longer log wins.
 func (m *Machine) compareData(p *peer) int {
 	v := m.View
 	return cmp.Or(prefer(v.IsCurrent(p.Process), v.IsCurrent(m.self.Process)), v.comparePositions(p.Position, m.position()))
 }
 
-// outranks reports whether a peer would be the better primary. With the longest log no copy needs a refill.
+// outranks reports whether a peer would be a better primary than this host. Data comes first,
+// because under the host with the longest log no replica needs a full sync.
 func (m *Machine) outranks(p *peer) bool {
 	v := m.View
 	return cmp.Or(
@@ -172,7 +194,8 @@ func (m *Machine) outranks(p *peer) bool {
 	) > 0
 }
 
-// seniority is largest for the first host of the list.
+// seniority ranks the hosts by their order in the list. The first host has the highest value, and
+// an unlisted host has 0.
 func (v *View) seniority(id HostID) int {
 	i := slices.IndexFunc(v.Hosts, func(h Host) bool { return h.ID == id })
 	if i < 0 {
@@ -181,13 +204,16 @@ func (v *View) seniority(id HostID) int {
 	return len(v.Hosts) - i
 }
 
-// electionView returns the next view with this host, or a better copy, as the primary. No lease of the present one is left.
+// electionView returns the next view with a new primary: this host, or a peer with better data.
+// forced is true for a takeover. The view assumes that all leases of the current view have expired.
 func (m *Machine) electionView(forced bool) *View {
 	next := m.draftView()
 	next.TakeoverAfter = m.config.TakeoverAfter
 	if next.Host(m.Host).ID == 0 {
 		next.Hosts = append(next.Hosts, Host{Identity: m.self})
 	}
+	// List the running process of each host, and keep only the replicas that can continue from this
+	// host's log as in sync.
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
 		switch p := m.runningPeer(h.ID); {
@@ -201,6 +227,7 @@ func (m *Machine) electionView(forced bool) *View {
 	}
 	primary := m.self
 	e := Epoch{EpochID: EpochID{First: next.Number, Forced: forced}, Start: m.in.Position, Moved: forced && m.in.Moved}
+	// If a peer becomes the primary instead, it starts as the only in-sync host.
 	if better := cmp.Or(m.nominee(), m.peerWithMoreWrites()); m.sharesView(better) && better.Free {
 		primary, e.Start = better.Identity, better.Position
 		for i := range next.Hosts {
@@ -212,7 +239,9 @@ func (m *Machine) electionView(forced bool) *View {
 	return next
 }
 
-// staysInSyncAfterElection reports whether a current copy stays one under this host.
+// staysInSyncAfterElection reports whether an in-sync peer remains in sync if this host becomes the
+// primary. A peer with a shorter log does so only if it has not restarted, since it then still has
+// every acknowledged write.
 func (m *Machine) staysInSyncAfterElection(p *peer) bool {
 	order := m.View.comparePositions(p.Position, m.position())
 	if p.Witness || p.Position.Inexact || m.position().Inexact {

@@ -8,14 +8,18 @@ import (
 	"slices"
 )
 
-// A SplitBrain describes a branch that has given way to another.
+// A SplitBrain describes a branch whose writes were discarded in favor of another branch.
 type SplitBrain struct {
-	With   string `json:"with"`             // the primary of the other
-	Time   uint64 `json:"time,omitempty"`   // of the last version that they share; 0 if they are unrelated
-	Revoke bool   `json:"revoke,omitempty"` // its deletions were made by the cluster's own clients
+	With string `json:"with"` // the name of the winning branch's primary
+	// the time of the last version that both branches share; 0 if they are unrelated
+	Time uint64 `json:"time,omitempty"`
+	// the losing branch's deletions came from the cluster's own clients, not from a possible clone
+	Revoke bool `json:"revoke,omitempty"`
 }
 
-// comparePeerViews takes the views of others. It reports whether the primary of another branch is there.
+// comparePeerViews compares this host's view with the view of each peer, and adopts a peer's view
+// where it should. It reports whether this host is a primary that has met the primary of another
+// branch, in which case it must pause writes.
 func (m *Machine) comparePeerViews() (rival bool) {
 	m.apart = false
 	for i := range m.peers {
@@ -30,6 +34,8 @@ func (m *Machine) comparePeerViews() (rival bool) {
 		case p.View.ID() != m.View.ID():
 			rival = m.compareRelatedView(p) || rival
 		case p.Clone:
+			// A peer reports that another running process has this host's ID. Continue as a new
+			// host.
 			m.Host = HostID(m.self.Process) & MaxHostID
 			m.self.ID, m.epochEnded = m.Host, m.leads()
 		}
@@ -37,38 +43,47 @@ func (m *Machine) comparePeerViews() (rival bool) {
 	return rival
 }
 
-// compareRelatedView decides between the view of this host and another.
+// compareRelatedView decides whether to keep this host's view or to adopt the different view of a
+// peer from the same cluster.
 func (m *Machine) compareRelatedView(p *peer) (rival bool) {
 	behind, contested := m.View.descendsFrom(p.View)
 	if behind && !contested {
 		return false
 	}
+	// contested means that the newer view came from a takeover, and so may lack writes that the
+	// older branch has acknowledged.
 	ahead, contested := p.View.descendsFrom(m.View)
 	primary := m.peer(m.View.Epoch().Process)
 	hasMore := m.leads() || m.SplitBrain != nil || (m.hasData() && !p.View.Contains(m.position()))
 	switch {
 	case p.View.HasRemoved(m.Host), ahead && !contested:
 		m.install(p.View)
-	case m.followsLivePrimary(): // the primary decides
+	case m.followsLivePrimary(): // leave the decision to the primary
 	case ahead && (!hasMore || p.View.Epoch().Process == m.self.Process):
 		m.install(p.View)
 	case p == primary && !behind, m.losesTo(p):
 		m.yieldTo(p)
-	default: // the counts stand still until one side has given way
+	default:
+		// Both primaries pause writes, so that their write counts stay fixed until one of them has
+		// stepped down.
 		return m.leads() && p.View.Epoch().Process == p.Process && !p.Over
 	}
 	return false
 }
 
-// followsLivePrimary reports whether this host follows a primary that runs.
+// followsLivePrimary reports whether this host follows a primary that is running and has not
+// resigned.
 func (m *Machine) followsLivePrimary() bool {
 	primary := m.peer(m.View.Epoch().Process)
 	return m.isResponsive(primary) && primary.View.Epoch() == m.View.Epoch() && !m.epochEnded
 }
 
-// compareUnrelatedView decides between two clusters that were founded apart. Their counts of writes do not say which one the
-// operator wants, so the smaller one only stops serving. A history gives way by itself if it is empty, or if neither
-// has a lasting host, and so neither a disk nor an operator.
+// compareUnrelatedView decides between two clusters that were created independently. Their write
+// counts do not show which one the operator wants to keep, so the smaller cluster only stops
+// serving.
+//
+// A cluster's data is discarded automatically in two cases: if it is empty, or if neither cluster
+// has a permanent host, and thus neither a disk nor an operator.
 func (m *Machine) compareUnrelatedView(p *peer) (rival bool) {
 	own, theirs := m.in.Position.Writes, p.Position.Writes
 	counted := p.View.Host(p.ID).Current && !p.Behind
@@ -87,26 +102,34 @@ func (m *Machine) compareUnrelatedView(p *peer) (rival bool) {
 	return false
 }
 
-// isApart reports whether the cluster of this host serves nothing, because a larger unrelated one is there.
+// isApart reports whether this host's cluster has stopped serving, because it has met a larger,
+// unrelated cluster.
 func (m *Machine) isApart() bool {
 	return m.apart || (m.followsLivePrimary() && m.peer(m.View.Epoch().Process).Apart)
 }
 
-// losesTo compares with a count that the other branch has announced. Counts only grow, so at most one gives way.
+// losesTo reports whether this host's branch loses against the branch of a peer, which is the case
+// if the peer has announced more writes. Ties go to the later epoch. Write counts only grow, so at
+// most one side concludes that it has lost.
 func (m *Machine) losesTo(p *peer) bool {
 	if !p.View.Host(p.ID).Current || p.Position.Epoch == (EpochID{}) {
 		return false
 	}
-	if p.Ephemeral && p.Stopping { // its copy ends before it could refill this one
+	// The peer's data would vanish before it could send this host a full sync.
+	if p.Ephemeral && p.Stopping {
 		return false
 	}
 	own := m.in.Position.Writes
-	if !m.View.Host(m.Host).Current { // its primary has more, also before it has learned of its role
+	// The primary of this branch has at least the writes that its epoch began with, even if it has
+	// not learned of its role yet.
+	if !m.View.Host(m.Host).Current {
 		own = max(own, m.View.start().Writes)
 	}
 	return cmp.Or(cmp.Compare(p.Position.Writes, own), p.View.Epoch().compare(m.View.Epoch())) > 0
 }
 
+// yieldTo adopts the view of a peer from the winning branch, and records the split brain if this
+// host may have writes to lose.
 func (m *Machine) yieldTo(p *peer) {
 	if m.position().Writes > 0 || m.leads() {
 		m.SplitBrain = splitBrainOf(m.View, p.View)
@@ -114,6 +137,8 @@ func (m *Machine) yieldTo(p *peer) {
 	m.install(p.View)
 }
 
+// splitBrainOf describes the split between two branches. It finds their last common epoch, and
+// takes the earliest start time of the epochs after it.
 func splitBrainOf(loser, winner *View) *SplitBrain {
 	f := &SplitBrain{With: winner.Host(winner.Primary).Name}
 	for i, common := range slices.Backward(winner.Epochs) {
@@ -132,7 +157,8 @@ func splitBrainOf(loser, winner *View) *SplitBrain {
 	return f
 }
 
-// Loss returns a Fork if a copy may have answered writes with which a later primary did not begin, and else nil.
+// Loss returns a SplitBrain if data at position p may include acknowledged writes that a later
+// primary started without. Otherwise it returns nil.
 func (v *View) Loss(p Position) *SplitBrain {
 	for _, e := range v.Epochs {
 		later := p.Epoch != EpochID{} && e.First > p.Epoch.First

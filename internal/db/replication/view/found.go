@@ -7,10 +7,12 @@ import (
 	"slices"
 )
 
-// bootstrap makes the first view, unless a better founder is in sight. The best has the newest files.
+// bootstrap creates the first view of a new cluster, unless a better founder is known. The best
+// founder is the host with the newest files.
 //
-// Several hosts get the right to found at the moment at which the last one turns up. So each first announces that
-// right, and waits for the answers. Of two founders, at least one then knows of the other.
+// Several hosts can become eligible at the same moment, namely when the last expected host appears.
+// So each host first announces that it is eligible, and waits until its peers have acknowledged
+// that. Of any two founders, at least one then knows about the other.
 func (m *Machine) bootstrap() {
 	if !m.in.Founder {
 		m.founderSince = 0
@@ -33,12 +35,16 @@ func (m *Machine) firstView() *View {
 	return v.withEpoch(m.Host, Epoch{EpochID: EpochID{First: 1, Process: m.self.Process}, Start: m.in.Position})
 }
 
-// join takes the view of a peer as the first. Keys from files are set aside, unless that view began with the same.
-// A view that began empty has no claim to replace them, so they become a history of their own.
+// join adopts a peer's view as this host's first view. If this host has keys from its own files,
+// they are saved and discarded as in a split brain, unless the cluster began with the same data. A
+// cluster that began empty must not replace those keys, so this host then creates a separate
+// cluster, if it may.
 func (m *Machine) join(p *peer) {
 	own, first := m.in.Position, p.View.Epochs[0]
-	known := first.First == 1 // a view keeps only its latest epochs
-	// Keys expire meanwhile, so an equal copy may have fewer than the founder had.
+	// A view keeps only its latest epochs, so the first one may be gone.
+	known := first.First == 1
+	// Keys expire over time, so a host with the same files may have fewer keys than the founder
+	// had.
 	same := known && first.Start.Time == own.Time && first.Start.Writes >= own.Writes
 	beganEmpty := known && first.Start == Position{}
 	switch {

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// A primary resigns when it stops, on request, and when its links or its disk keep it from deciding a view that is due.
-// Resigning is always safe, so these rules decide only how long clients wait.
+// A primary resigns when it shuts down, on request, and when its links or its disk keep it from
+// deciding a necessary view change. Resigning is always safe, so the rules in this file only affect
+// how long clients wait.
 
-// A Failover asks the primary of an epoch to hand over to a host. The epoch keeps a request that is still on its way
-// from moving the role a second time. The zero value asks for nothing.
+// A Failover asks the primary of the epoch From to hand over to the host To. The epoch prevents a
+// delayed request from moving the role a second time. The zero value requests nothing.
 type Failover struct {
 	From EpochID `json:"from"`
 	To   HostID  `json:"to"`
 }
 
-// requestedSuccessor returns the host that a Failover of this host or of a listed one names, if that could be elected
-// at once. Otherwise it returns 0.
+// requestedSuccessor returns the target of a Failover request from this host or a listed peer, if
+// that target could be elected immediately. Otherwise it returns 0.
 func (m *Machine) requestedSuccessor() HostID {
 	feasible := func(f Failover) bool { return f.From == m.View.Epoch() && m.isElectable(m.View.Host(f.To)) }
 	for i := range m.peers {
@@ -41,7 +42,9 @@ func (m *Machine) resigns() bool {
 	return drained || stranded || m.hasBadLinks() || m.peerWithMoreWrites() != nil
 }
 
-// handsOver reports whether the primary is to end its writes, in order to resign.
+// handsOver reports whether the primary should stop accepting writes in order to resign. That
+// requires a successor that can be elected, and a reason: the primary is leaving or was asked to
+// hand over, or the successor is better suited.
 func (m *Machine) handsOver() bool {
 	interim := m.self.Ephemeral && m.View.permanentHosts() > 1
 	wanted := func(h Host) bool {
@@ -49,7 +52,8 @@ func (m *Machine) handsOver() bool {
 		if p == nil {
 			return false
 		}
-		// A primary that cannot store a view cannot list a copy that has caught up. The voters accept that copy all the same.
+		// A primary that cannot store a view cannot list a replica that has caught up. The voters
+		// accept that replica anyway; see hasFinalLog.
 		caughtUp := m.diskFails() && h.Votes && slices.Contains(m.in.InSync, p.Process)
 		better := m.canVote(h) && cmp.Or(prefer(p.Preferred, m.in.Preferred), count(m.diskFails() || interim)) > 0
 		return (m.isElectable(h) || caughtUp) && (better || m.isLeaving() || h.ID == m.successor)
@@ -57,15 +61,19 @@ func (m *Machine) handsOver() bool {
 	return slices.ContainsFunc(m.View.Hosts, wanted) && m.View.hasMajority(m.canVote)
 }
 
-// isElectable reports whether another host could be elected at once.
+// isElectable reports whether another host could be elected as the primary immediately.
 func (m *Machine) isElectable(h Host) bool {
 	p := m.peer(h.Process)
 	return h.Votes && m.sharesView(p) && !p.Stopping && m.keepsInSync(h)
 }
 
-// mayDropHealthyReplica reports whether a view would drop a copy for a fault of the primary's own links: these are unsteady, and
-// another voter hears the copy well. A failing network card would otherwise leave the primary with the only copy, just
-// before it is cut off. So for the last copy, a late heartbeat counts for longer.
+// mayDropHealthyReplica reports whether the view next might drop a replica because of the primary's
+// own bad links. That is suspected if the primary's links are unsteady while another voter has a
+// good link to the replica.
+//
+// Without this check, a failing network card could leave the primary with the only copy of the data
+// just before it is disconnected. So if the view would drop the last voting replica, a late
+// heartbeat counts for five lease periods instead of one.
 func (m *Machine) mayDropHealthyReplica(next *View) bool {
 	wronged := func(h Host) bool {
 		vouches := func(p peer) bool { return m.isResponsive(&p) && slices.Contains(p.Hears, h.Process) }
@@ -78,22 +86,26 @@ func (m *Machine) mayDropHealthyReplica(next *View) bool {
 	return slices.ContainsFunc(m.View.Hosts, wronged) && m.isUnsteady(memory)
 }
 
-// hasBadLinks reports whether the links of the primary have held a view up for so long that another host should try to lead.
+// hasBadLinks reports whether the primary's links have blocked a view change for so long that
+// another host should try to lead.
 func (m *Machine) hasBadLinks() bool { return m.blockedFor >= m.config.Lease/2 }
 
-// isUnsteady reports whether this host hears a majority only with voters that have sent a late heartbeat within some time.
-// Of two voters, neither can tell which end of the link is at fault.
+// isUnsteady reports whether this host reaches a majority only by counting voters whose heartbeats
+// were late within the given time. It is false with two voters, because neither can tell which end
+// of the link is at fault.
 func (m *Machine) isUnsteady(within time.Duration) bool {
 	v := m.View
 	return !m.hasSteadyMajority(within) && v.hasMajority(m.isPresent) && v.Host(m.Host).Votes && len(v.Voters()) > 2
 }
 
-// hasSteadyMajority reports whether this host has a majority with voters that have sent no late heartbeat within some time.
+// hasSteadyMajority reports whether this host forms a majority with the voters that have sent no
+// late heartbeat within the given time.
 func (m *Machine) hasSteadyMajority(within time.Duration) bool {
 	return m.View.hasMajority(func(h Host) bool { return h.ID == m.Host || m.wasPrompt(m.runningPeer(h.ID), within) })
 }
 
-// wasPrompt reports whether no heartbeat of a peer has arrived late within some time. p may be nil.
+// wasPrompt reports whether no heartbeat from a peer has arrived late within the given time. It is
+// false if p is nil.
 func (m *Machine) wasPrompt(p *peer, within time.Duration) bool {
 	return p != nil && (p.lateAt == 0 || m.now-p.lateAt >= within)
 }

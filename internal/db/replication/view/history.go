@@ -8,41 +8,44 @@ import (
 	"slices"
 )
 
-// An EpochID names the time in which one process is the primary.
+// An EpochID identifies an epoch: the period in which one process is the primary.
 type EpochID struct {
-	First   uint64  `json:"first"` // the number of its first view
+	First   uint64  `json:"first"` // the number of the epoch's first view
 	Process Process `json:"process"`
-	Forced  bool    `json:"forced,omitempty"` // no ballot has decided that view
+	Forced  bool    `json:"forced,omitempty"` // that view came from a takeover, not from a ballot
 }
 
 func (a EpochID) compare(b EpochID) int {
 	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Process, b.Process), prefer(a.Forced, b.Forced))
 }
 
-// An Epoch is a part of the history.
+// An Epoch is one entry in a view's history of primaries.
 type Epoch struct {
 	EpochID
-	Start Position `json:"start"`           // of its primary when it began
-	Lossy bool     `json:"lossy,omitempty"` // its primary may have lacked answered writes
-	Moved bool     `json:"moved,omitempty"` // forced by a process that may be a clone
+	Start Position `json:"start"`           // the primary's log position when the epoch began
+	Lossy bool     `json:"lossy,omitempty"` // the primary may have lacked acknowledged writes
+	Moved bool     `json:"moved,omitempty"` // the epoch was forced by a process that may be a clone
 }
 
-// maxEpochs bounds those of a view. A host that has missed more is refilled.
+// maxEpochs limits the epochs that a view remembers. A host that has missed more epochs gets a full
+// sync.
 const maxEpochs = 64
 
-// A Position identifies the content of a copy: the first records of an epoch's log. The zero value is no copy.
+// A Position identifies the data that a host has, as a prefix of an epoch's log. The zero value
+// means that the host has no data.
 type Position struct {
-	Epoch  EpochID `json:"epoch,omitzero"`
-	Index  uint64  `json:"index,omitempty"`  // records since the first view
-	Writes uint64  `json:"writes,omitempty"` // those of them that are changes, and the keys of the first view
-	Time   uint64  `json:"time,omitempty"`   // of the newest version
-	// Inexact says that the copy is only near this position, so that no log continues it.
+	Epoch EpochID `json:"epoch,omitzero"`
+	Index uint64  `json:"index,omitempty"` // the number of log records since the first view
+	// the number of those records that change data, plus the keys that the first view began with
+	Writes uint64 `json:"writes,omitempty"`
+	Time   uint64 `json:"time,omitempty"` // the time of the newest version
+	// Inexact means that the data is only close to this position, so no log can be resumed from it.
 	Inexact bool `json:"inexact,omitempty"`
-	// Lacking says that it is inexact because a restart has left keys out.
+	// Lacking means that the position is inexact because a restart did not restore all keys.
 	Lacking bool `json:"lacking,omitempty"`
 }
 
-// find returns the index of an epoch, or -1.
+// find returns the index of an epoch in v.Epochs, or -1.
 func (v *View) find(id EpochID) int {
 	if v == nil {
 		return -1
@@ -50,7 +53,8 @@ func (v *View) find(id EpochID) int {
 	return slices.IndexFunc(v.Epochs, func(e Epoch) bool { return e.EpochID == id })
 }
 
-// parent returns the index of the epoch whose log another continues, or -1.
+// parent returns the index of the epoch whose log the given epoch continues, or -1 if there is none
+// in v.Epochs.
 func (v *View) parent(epoch int) int {
 	start := v.Epochs[epoch].Start
 	parent := v.find(start.Epoch)
@@ -60,7 +64,11 @@ func (v *View) parent(epoch int) int {
 	return parent
 }
 
-// Contains reports whether the primary's log continues a position.
+// Contains reports whether data at position p is a prefix of the primary's log, so that the host
+// can resume from there.
+//
+// For example, suppose that epoch B took over from epoch A at index 10. Then the position (A, 8) is
+// contained. The position (A, 12) is not, because B's records 11 and 12 are not A's.
 func (v *View) Contains(p Position) bool {
 	p = v.Earliest(p)
 	end := uint64(math.MaxUint64)
@@ -73,8 +81,9 @@ func (v *View) Contains(p Position) bool {
 	return false
 }
 
-// End returns the index up to which the primary's log continues that of an epoch. Unless exact, later records of
-// the epoch may have had an effect too: the files of a restart may have had them, or a fork has revoked their keys.
+// End returns the index up to which the current primary's log includes the log of the epoch of. If
+// exact is false, later records of that epoch may have had an effect too: a host may have restarted
+// from files that had them, or their deletions may have been repeated after a split brain.
 func (v *View) End(of EpochID) (index uint64, exact bool) {
 	index, exact = math.MaxUint64, true
 	for i := v.find(v.Epoch()); i >= 0; i = v.parent(i) {
@@ -91,7 +100,9 @@ func (v *View) End(of EpochID) (index uint64, exact bool) {
 	return 0, false
 }
 
-// Earliest names a position by the epoch that wrote its last record.
+// Earliest returns p with its epoch replaced by the epoch that wrote its last record. A position at
+// the very start of an epoch describes the same data as the position in the parent epoch, and this
+// makes the two comparable.
 func (v *View) Earliest(p Position) Position {
 	for i := v.find(p.Epoch); i >= 0; i = v.parent(i) {
 		p.Epoch = v.Epochs[i].EpochID
@@ -102,14 +113,15 @@ func (v *View) Earliest(p Position) Position {
 	return p
 }
 
-// comparePositions orders copies by how much of the history they have.
+// comparePositions returns a positive number if a has more of the history than b, a negative number
+// if it has less, and 0 if they are equal.
 func (v *View) comparePositions(a, b Position) int {
 	a, b = v.Earliest(a), v.Earliest(b)
 	return cmp.Or(a.Epoch.compare(b.Epoch), cmp.Compare(a.Index, b.Index), prefer(b.Lacking, a.Lacking), prefer(a.Inexact, b.Inexact))
 }
 
-// IsRelated reports whether two views stem from the same first one. Once that has been dropped from either, a
-// common host shows it.
+// IsRelated reports whether two views descend from the same first view. Normally they then share an
+// epoch. If either view has dropped its oldest epochs, a common host also counts as proof.
 func (v *View) IsRelated(other *View) bool {
 	if slices.ContainsFunc(other.Epochs, func(e Epoch) bool { return v.find(e.EpochID) >= 0 }) {
 		return true
@@ -119,33 +131,39 @@ func (v *View) IsRelated(other *View) bool {
 	return shortened && (slices.ContainsFunc(v.Hosts, common) || slices.ContainsFunc(other.Hosts, func(h Host) bool { return v.HasRemoved(h.ID) }))
 }
 
-// canReplace reports whether a copy has answered writes with which a later primary did not begin, while another copy
-// has no write of that primary or its successors. The first can then replace the second without any loss. restarted says that
-// the second is from files, which may lack a part of what its earlier process began with.
+// canReplace reports whether data at position fuller can replace data at position own without
+// losing any write. That is the case if fuller has acknowledged writes that a later primary started
+// without, and own has no write from that primary or its successors. restarted means that own comes
+// from files, which may lack part of what the earlier process began with.
 func (v *View) canReplace(fuller, own Position, restarted bool) bool {
 	if fuller.Writes <= own.Writes || v.find(fuller.Epoch) < 0 {
 		return false
 	}
+	// Find the first epoch that began without some of fuller's writes.
 	without := slices.IndexFunc(v.Epochs, func(e Epoch) bool {
 		return e.First > fuller.Epoch.First && v.comparePositions(fuller, e.Start) > 0
 	})
 	if without < 0 {
 		return false
 	}
+	// Walk back from own to that epoch, and fail if any epoch on the way has added a write.
 	for i := v.find(own.Epoch); i >= without; i = min(v.find(own.Epoch), i-1) {
 		if v.Epochs[i].Start.Writes != own.Writes {
 			return false
 		}
 		own = v.Epochs[i].Start
 	}
+	// The missing writes can have been acknowledged only if that epoch is lossy, or if a restart
+	// has lost them.
 	first := v.Epochs[without]
 	fromFiles := restarted || slices.ContainsFunc(v.Epochs[without:], func(e Epoch) bool { return e.Lossy })
 	lostItsStart := fromFiles && v.comparePositions(own, first.Start) < 0
 	return (first.Lossy || lostItsStart) && v.comparePositions(fuller, own) > 0
 }
 
-// descendsFrom reports whether a view comes after another on the same branch. With contested, the step from
-// that one was a takeover, which may have left answered writes behind.
+// descendsFrom reports whether v comes after the view earlier on the same branch. contested means
+// that the step directly after earlier was a takeover, which may have left acknowledged writes
+// behind.
 func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
 	i := v.find(earlier.Epoch())
 	switch i {
@@ -158,15 +176,16 @@ func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
 	return earlier.Number < next.First, next.Forced && next.Lossy && earlier.Number+1 == next.First
 }
 
-// withEpoch makes a host the primary of a view that is being built.
+// withEpoch starts a new epoch, with the given primary, in a view that is being built.
 func (v *View) withEpoch(primary HostID, e Epoch) *View {
 	v.Primary = primary
 	v.Epochs = append(v.Epochs[max(0, len(v.Epochs)+1-maxEpochs):], e)
 	return v
 }
 
-// YieldsTo reports whether a view succeeds the stored one, and its primary has every answered write that this host's
-// files can have.
+// YieldsTo reports whether a view descends from the stored view, and its primary has every
+// acknowledged write that this host's files could contain. The host can then adopt the view before
+// it has loaded its files.
 func (r *Record) YieldsTo(later *View) bool {
 	descends, _ := later.descendsFrom(r.View)
 	if !descends {

@@ -8,12 +8,17 @@ import (
 	"time"
 )
 
-// stepPrimary is the step of a primary.
+// stepPrimary is the part of a step that only the primary runs. It computes the view that it wants,
+// and then either resigns, decides that view alone, or campaigns for it.
 func (m *Machine) stepPrimary(out *Output) {
+	// A sealed voter follows no primary until the next view is decided, so it makes a view change
+	// necessary.
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.sharesView(&p) })
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || m.pending != nil || !sameMembers(next, m.View)
+	// Hold the change back while this host's own links may be the reason for it. After a while,
+	// that makes it resign.
 	unfit := m.mayDropHealthyReplica(next)
 	if !unfit {
 		m.unblockedAt = m.now
@@ -22,8 +27,9 @@ func (m *Machine) stepPrimary(out *Output) {
 	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
 	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
 	blocked := sealed && (hopeless || m.attempts > 2)
-	// A primary that cannot vote drops no copy, but an election does. An election keeps a copy that is only late, so for
-	// such a copy the primary resigns only after its disk has failed for a lease.
+	// A primary that cannot vote cannot drop a replica, but an election can. An election keeps a
+	// replica that is only late, though. So for a late replica, the primary resigns only after its
+	// disk has failed for a whole lease period.
 	dropped := func(p Process) bool { return !next.IsCurrent(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
@@ -38,7 +44,7 @@ func (m *Machine) stepPrimary(out *Output) {
 	}
 }
 
-// decideAlone puts a view in force for which the primary's own vote suffices.
+// decideAlone installs a view for which the primary's own vote is enough.
 func (m *Machine) decideAlone(next *View) {
 	if len(m.View.Voters()) == 1 && len(next.Voters()) > 2 {
 		m.shareVotes(next)
@@ -47,8 +53,9 @@ func (m *Machine) decideAlone(next *View) {
 	m.install(next)
 }
 
-// shareVotes moves from a single voter to a view in which the other hosts have a majority. That view is stored before it
-// is announced. Otherwise this host could restart with the old view and serve alone, while the others elect a primary.
+// shareVotes moves from a single voter to a view in which the other hosts have a majority. That
+// view is stored before it is announced. Otherwise this host could restart with the old view and
+// serve alone, while the others elect a primary.
 func (m *Machine) shareVotes(next *View) {
 	// Writes do not wait for the replicas of a pending view, so it must not add any.
 	addsReplica := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && !m.View.IsCurrent(h.Process) })
@@ -76,7 +83,7 @@ func sameHost(a, b Host) bool {
 	return a.Identity == b.Identity && a.Current == b.Current && a.Votes == b.Votes && slices.Equal(a.Addrs, b.Addrs)
 }
 
-// otherVoter returns the other of two voters.
+// otherVoter returns the other voter if there are exactly two, and this host is one of them.
 func (m *Machine) otherVoter() (h Host, found bool) {
 	voters := m.View.Voters()
 	own := slices.Index(voters, m.Host)
@@ -86,7 +93,10 @@ func (m *Machine) otherVoter() (h Host, found bool) {
 	return m.View.Host(voters[1-own]), true
 }
 
-// decidesAlone reports whether the primary's vote suffices for a view.
+// decidesAlone reports whether the primary's own vote is enough to decide the view next. That is
+// the case for a sole voter. With two voters, the primary may drop the other voter, either while
+// its own lease rules out a takeover, or after the other voter has been absent for
+// View.TakeoverAfter.
 func (m *Machine) decidesAlone(next *View) bool {
 	if other, found := m.otherVoter(); found {
 		return !next.IsCurrent(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
@@ -94,7 +104,8 @@ func (m *Machine) decidesAlone(next *View) bool {
 	return len(m.View.Voters()) == 1 && !m.awaitsFirstAnswers()
 }
 
-// primaryLease returns until when no other host can be the primary, but for the operator's word.
+// primaryLease returns the time until which no other host can become the primary, except by an
+// operator's takeover.
 func (m *Machine) primaryLease() Time {
 	voters := m.View.Voters()
 	switch {
@@ -105,11 +116,15 @@ func (m *Machine) primaryLease() Time {
 	case m.awaitsFirstAnswers():
 		return 0
 	}
-	until := m.now + m.config.Lease // so that a pause ends it
+	// With one or two voters no promise is needed. The lease is still finite, so that a pause of
+	// this process ends it.
+	until := m.now + m.config.Lease
 	other, found := m.otherVoter()
 	if !found || !m.View.IsPair() || m.View.TakeoverAfter == Never {
 		return until
 	}
+	// The other host of a pair takes over after TakeoverAfter of silence, so the lease must end by
+	// then.
 	var echoed Time
 	for i := range m.peers {
 		if p := &m.peers[i]; p.ID == other.ID && p.Echo >= m.voidBefore {
@@ -119,6 +134,9 @@ func (m *Machine) primaryLease() Time {
 	return min(until, echoed)
 }
 
+// majorityLease returns the time until which a majority of the voters, including this host, has
+// promised not to elect another primary. For example, with five voters it is the second latest of
+// the four other voters' promises.
 func (m *Machine) majorityLease(voters []HostID) Time {
 	var ends []Time
 	for _, id := range voters {
@@ -135,7 +153,8 @@ func (m *Machine) majorityLease(voters []HostID) Time {
 	return ends[len(ends)-others]
 }
 
-// grantLease returns the lease of a follower.
+// grantLease returns the lease to send to a replica, or 0, and records the grant. A replica that is
+// about to be dropped gets no lease, and no lease outlasts the primary's own.
 func (m *Machine) grantLease(p *peer) time.Duration {
 	h := m.View.Host(p.ID)
 	dropping := m.proposal != nil && !m.proposal.IsCurrent(p.Process)
@@ -147,33 +166,38 @@ func (m *Machine) grantLease(p *peer) time.Duration {
 	return lease
 }
 
-// hasFailed reports whether the listed process of another host has ended, or is silent.
+// hasFailed reports whether the listed process of another host has exited, or has been unresponsive
+// for a lease period.
 func (m *Machine) hasFailed(h Host) bool {
 	return m.hasEnded(h) || (!m.isResponsive(m.peer(h.Process)) && m.now-m.awakeSince >= m.config.Lease)
 }
 
-// isDeparting reports whether a host is to be left out because it is removed or stops. Hosts that stop together all stay
-// current, so that none of them is indispensable at the next start.
+// isDeparting reports whether a host should be dropped from the in-sync hosts because it is being
+// removed or is shutting down. Permanent hosts that shut down together with the primary all stay in
+// sync, so that the next start does not depend on any particular one of them.
 func (m *Machine) isDeparting(h Host) bool {
 	p := m.peer(h.Process)
 	return m.isRemoving(h.ID) || (p != nil && p.Stopping && (!m.in.Stopping || p.Ephemeral))
 }
 
-// keepsInSync reports whether another host is current, and is to stay so.
+// keepsInSync reports whether another host is in sync, and the primary has no reason to drop it.
 func (m *Machine) keepsInSync(h Host) bool {
 	p := m.peer(h.Process)
-	// A host that cannot note that its files are behind would take them for whole after a restart.
+	// A host that cannot record that its files are behind would mistake them for complete after a
+	// restart.
 	forgets := p != nil && p.Behind && p.CannotVote && m.View.hasMajority(m.canVote)
 	return h.Current && !m.isDeparting(h) && !forgets && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
 }
 
-// mayRead reports whether a follower may still have a lease.
+// mayRead reports whether a replica may still hold a lease. A replica has given up its lease once
+// it has acknowledged a heartbeat that was sent after the last grant.
 func (m *Machine) mayRead(h Host) bool {
 	p := m.peer(h.Process)
 	return p != nil && !p.ended && m.now < p.leasedUntil && p.Ack <= p.grantedAt
 }
 
-// awaited includes the copies of a proposal, which others may complete at any time.
+// awaited returns the replicas that every write must reach. It includes the in-sync replicas of
+// this host's proposal, because other voters may decide that proposal at any time.
 func (m *Machine) awaited() (list []Process) {
 	for _, v := range []*View{m.View, m.proposal} {
 		for _, h := range v.hosts() {
@@ -185,10 +209,11 @@ func (m *Machine) awaited() (list []Process) {
 	return list
 }
 
-// maxRemoved bounds the hosts that are remembered as removed.
+// maxRemoved limits how many removed hosts a view remembers.
 const maxRemoved = 1024
 
-// nextView returns the view that the primary would have now.
+// nextView returns the view that the primary would like to have now. It may have the same members
+// as the current view.
 func (m *Machine) nextView() *View {
 	next := m.draftView()
 	next.Hosts, next.Lights = next.Hosts[:0], m.nextLights()
@@ -212,14 +237,16 @@ func (m *Machine) nextView() *View {
 	return next
 }
 
-// staysInSync reports whether the next view is to list another host as current, as this one does.
+// staysInSync reports whether an in-sync host must remain in sync in the next view. Even a host
+// that should be dropped remains until its lease has expired.
 func (m *Machine) staysInSync(h Host) bool {
 	p := m.peer(h.Process)
 	stoppedTogether := m.in.Stopping && m.in.Drained && !h.Ephemeral && p != nil && p.Stopping
 	return m.keepsInSync(h) || (h.Current && (m.mayRead(h) || stoppedTogether))
 }
 
-// ownAddrs returns where the others reach this host.
+// ownAddrs returns the addresses at which the other hosts reach this host. It returns known unless
+// a peer has reported a new address.
 func (m *Machine) ownAddrs(known []string) []string {
 	var reported []string
 	for i := range m.peers {
@@ -235,10 +262,11 @@ func (m *Machine) ownAddrs(known []string) []string {
 	return slices.Compact(reported)
 }
 
-// ephemeralLeases is for how many leases a silent ephemeral host stays in the list.
+// ephemeralLeases is the number of lease periods for which an unresponsive ephemeral host stays in
+// the list.
 const ephemeralLeases = 15
 
-// hasLeft reports whether an ephemeral host is to be taken off the list.
+// hasLeft reports whether an ephemeral host should be taken off the list.
 func (m *Machine) hasLeft(h Host) bool {
 	if !h.Ephemeral {
 		return false
@@ -249,7 +277,8 @@ func (m *Machine) hasLeft(h Host) bool {
 	return m.hasEnded(h) || m.silence(h.ID) >= ephemeralLeases*m.config.Lease
 }
 
-// hostWithoutLease returns the entry of a host that has no lease.
+// hostWithoutLease returns the next view's entry for a host that holds no lease. Only for such a
+// host can the primary freely change the listed process and the in-sync flag.
 func (m *Machine) hostWithoutLease(h Host) Host {
 	p := m.runningPeer(h.ID)
 	if p == nil || p.View.Epoch() != m.View.Epoch() {
@@ -261,7 +290,8 @@ func (m *Machine) hostWithoutLease(h Host) Host {
 	return h
 }
 
-// admit lists the newcomers that have their copy. Until then the others do not depend on them.
+// admit adds new hosts to the list once they are in sync, and new witnesses as soon as they follow
+// this epoch. Until then the cluster does not depend on them.
 func (m *Machine) admit(next *View) {
 	for i := range m.peers {
 		p := &m.peers[i]
@@ -276,7 +306,8 @@ func (m *Machine) admit(next *View) {
 	}
 }
 
-// replaces reports whether a newcomer is a missing host that has lost its files.
+// replaces reports whether the new host h is really the missing host old, which has lost its files
+// and therefore its ID.
 func (m *Machine) replaces(h, old Host) bool {
 	if h.Name != old.Name || old.Current || m.isPresent(old) {
 		return false

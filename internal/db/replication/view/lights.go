@@ -4,10 +4,11 @@ package view
 
 import "slices"
 
-// A light host is no host of the list, and its leases are those of package partial. But an election may end before they
-// do, so the view names the processes that may have one, and the next primary waits for these.
+// Light hosts are not in the host list, and their leases are managed by package partial. But an
+// election can finish before those leases expire. So the view lists the light host processes that
+// may hold a lease, and the next primary waits for them.
 
-// nextLights returns those of the next view.
+// nextLights returns View.Lights for the next view.
 func (m *Machine) nextLights() []Process {
 	if !m.in.KnowsLeases {
 		return m.View.Lights
@@ -20,7 +21,8 @@ func (m *Machine) nextLights() []Process {
 	return slices.Compact(lights)
 }
 
-// listedLights returns Output.Lights. A proposal counts too, as it may be decided at any time.
+// listedLights returns the light hosts that may be given a lease, for Output.Lights. They must be
+// listed in the stored view and also in this host's proposal, which may be decided at any time.
 func (m *Machine) listedLights() []Process {
 	if len(m.View.Lights) == 0 || m.in.Unsaved || !m.admitsLights() {
 		return nil
@@ -29,20 +31,23 @@ func (m *Machine) listedLights() []Process {
 	return slices.DeleteFunc(slices.Clone(m.View.Lights), dropped)
 }
 
-// HasEnded reports whether a process has provably ended within the last minute.
+// HasEnded reports whether a process is known to have exited. The Machine forgets a process that
+// the view does not list after about a minute.
 func (m *Machine) HasEnded(process Process) bool {
 	p := m.peer(process)
 	return p != nil && p.ended
 }
 
-// Precedes reports whether another view comes after this one on the same branch.
+// Precedes reports whether the view later comes after v on the same branch, without a takeover that
+// may have lost writes in between.
 func (v *View) Precedes(later *View) bool {
 	descends, contested := later.descendsFrom(v)
 	return descends && !contested
 }
 
-// outlastsLeases reports whether the next view comes after the lease of the present primary, and so after every lease of
-// a light host. A majority proves that if it has waited its promises out and makes no more. So does the takeover of a pair.
+// outlastsLeases reports whether the view next was decided after the current primary's lease had
+// expired, and therefore after every lease of a light host. That is certain if a majority has
+// waited for its promises to expire and makes no new ones, or after the takeover timeout of a pair.
 func (m *Machine) outlastsLeases(next *View) bool {
 	waited := func(h Host) bool {
 		p := m.runningPeer(h.ID)

@@ -10,151 +10,175 @@ import (
 	"lateral/internal/db/replication/ballot"
 )
 
-// Time is that of a monotonic clock of one process. It is positive, and grows from call to call.
+// Time is a reading of one process's monotonic clock. It is positive, and increases from call to
+// call.
 type Time = time.Duration
 
-// Never is a time that does not come, and a wait that does not end. Sums of a few do not overflow.
+// Never stands for an infinite time or duration. It is small enough that adding a few such values
+// does not overflow.
 const Never Time = math.MaxInt64 / 8
 
-// Config has the settings of a host.
+// Config holds the settings of a host.
 type Config struct {
-	Lease          time.Duration
-	TakeoverAfter  time.Duration // at least two leases; may be Never
-	MaxRestartWait time.Duration // for the hosts that are missing after a restart
-	Discovery      time.Duration // in which the others find a host that starts
-	Prompt         time.Duration // within which a good link delivers the next heartbeat, and its answer
+	Lease time.Duration
+	// how long one host of a pair waits for the other; at least two leases, or Never
+	TakeoverAfter  time.Duration
+	MaxRestartWait time.Duration // how long a restarted host waits for missing hosts
+	Discovery      time.Duration // how long the other hosts may need to find a host that has started
+	// how long a good link may take to deliver the next heartbeat and its answer
+	Prompt time.Duration
 
-	// TakeoverAtStart applies TakeoverAfter also to a host that has started and has not reached the other.
+	// TakeoverAtStart makes TakeoverAfter apply even to a host that has not reached the other host
+	// since it started.
 	TakeoverAtStart bool
 }
 
-// A Record is what a host keeps on disk. It is stored before an Output or a Heartbeat takes effect.
+// A Record is the state that a host keeps on disk. It must be stored before an Output or a
+// Heartbeat takes effect.
 type Record struct {
 	Host       HostID      `json:"host"`
 	View       *View       `json:"view,omitempty"`
-	Voted      bool        `json:"voted,omitempty"` // in the ballot for the next view
-	SplitBrain *SplitBrain `json:"fork,omitempty"`  // its copy is that of a branch that has given way
-	// Behind says that its files lack writes for which the view counts on it.
+	Voted      bool        `json:"voted,omitempty"` // the host has taken part in the ballot for the next view
+	SplitBrain *SplitBrain `json:"fork,omitempty"`  // the host's data belongs to a branch that has lost a split brain
+	// Behind means that the view lists the host as in sync, but its files lack some writes.
 	Behind bool `json:"behind,omitempty"`
 	compatRecord
 }
 
-// An Input is the state of a host apart from its Machine.
+// An Input describes the state of the host outside its Machine, for one step.
 type Input struct {
 	Position  Position
-	Idle      bool // the position cannot change before an Output allows that
-	Partial   bool // a refill is under way
-	Moved     bool // its files were written under another name or address
-	Damaged   bool // its files were
-	Behind    bool // its files have stopped taking the writes
-	Unsaved   bool // the Record of the last step is not on disk
+	Idle      bool // the position cannot change until an Output allows it
+	Partial   bool // a full sync is in progress
+	Moved     bool // the files were written under another name or address
+	Damaged   bool // the files were found damaged at startup
+	Behind    bool // the files have stopped keeping up with the writes
+	Unsaved   bool // the Record of the last step is not on disk yet
 	Stopping  bool
-	Preferred bool // it can run requests that some hosts cannot
+	Preferred bool // the host can run requests that some other hosts cannot
 
-	Ballot  ballot.Progress // in that of the present view
-	Vacated []HostID        // the platform has taken their addresses back
+	Ballot  ballot.Progress // the host's progress in the ballot of the current view
+	Vacated []HostID        // hosts whose addresses the platform has taken back
 	Lossy   []Process       // the links to these peers lose many packets, which counts like a late heartbeat
 
-	// Of a primary.
-	InSync  []Process // the writes wait for them, and they have all earlier ones
-	Late    []Process // they hold writes up
-	Drained bool      // no write is under way
+	// The next fields are set only on a primary.
+	InSync  []Process // replicas that writes wait for, and that have all earlier writes
+	Late    []Process // replicas that delay writes
+	Drained bool      // no write is in progress
 
-	LinkedLights []Process // the light hosts that want a lease
-	LeasedLights []Process // those that may have one
-	KnowsLeases  bool      // else it has just been elected, and all that the view names may have one
+	LinkedLights []Process // light hosts that want a lease
+	LeasedLights []Process // light hosts that may hold a lease
+	// false just after an election, when every light host in the view may hold a lease
+	KnowsLeases bool
 
-	// Before the first view.
-	Founder  bool // it may found one
-	Loaded   bool // it has looked for the others, and has what they hold
-	Unshared bool // its data is from files, and has been merged with no other host's
+	// The next fields are set only before the first view.
+	Founder bool // the host may create the first view
+	Loaded  bool // it has searched for other hosts, and has loaded their data
+	// its data comes from files, and has not been merged with any other host's
+	Unshared bool
 
-	// The operator's requests.
+	// The next fields are requests from the operator.
 	Remove   []HostID
 	Takeover bool
 	Failover Failover // a slow primary makes this request itself
 }
 
-// An Output is what a host may do until the next.
+// An Output says what the host may do until the next step.
 type Output struct {
-	Leads   bool      // it is the primary, and sends its log
-	Writes  bool      // it also runs writes
-	Follows bool      // it takes the log of the view's primary
+	Leads   bool      // the host is the primary, and sends its log
+	Writes  bool      // it also accepts writes
+	Follows bool      // it applies the log of the view's primary
 	Lease   Time      // until when it may answer reads
-	Awaited []Process // the other copies that a write must reach
+	Awaited []Process // the replicas that every write must reach
 	Lights  []Process // the light hosts that may be given a lease
-	// LeasesEnded says that the leases of all earlier primaries had run out when this one was elected.
+	// LeasesEnded means that the leases of all earlier primaries had expired when this primary was
+	// elected.
 	LeasesEnded bool
 
-	// SoleCopy says that it is, or may become, the primary of several hosts without a standby (standby.go).
+	// SoleCopy means that the host is, or may become, the primary of several hosts without a
+	// standby (standby.go).
 	SoleCopy bool
 
-	Spared      bool // the others no longer need this host, which stops
-	CannotVote  bool // its disk does not take its vote
-	Apart       bool // it serves nothing, because a larger unrelated cluster is there
-	Refused     bool // a listed host has lately answered with a refusal
+	Spared      bool // the host is stopping, and the others no longer need it
+	CannotVote  bool // its disk has failed to store its vote
+	Apart       bool // it serves nothing, because it has met a larger, unrelated cluster
+	Refused     bool // a listed host has recently refused a link
 	LacksWrites bool // its files were behind, so it waits for the hosts that may have more
-	Unsteady    bool // its heartbeats with most voters have just been late
-	// AwaitsTakeover says that only an ephemeral host has the latest writes, and so the operator has to choose.
+	Unsteady    bool // its heartbeats with most voters have recently been late
+	// AwaitsTakeover means that only an ephemeral host has the latest writes, so the operator has
+	// to decide.
 	AwaitsTakeover bool
 
-	// Campaign starts or repeats the ballot. Without a Proposal it completes that of another host.
+	// Campaign asks the caller to start or repeat a campaign in the ballot. Without a Proposal, the
+	// campaign completes another host's proposal.
 	Campaign bool
-	After    uint64 // the latest term of another voter
+	After    uint64 // the highest Raft term of another voter
 	Proposal *View
 }
 
-// A Machine is the part of one process in the rules.
+// A Machine runs the view protocol for one process. It is not safe for concurrent use.
 type Machine struct {
 	Record
 	config Config
 	self   Identity
 	peers  []peer
 
-	now          Time
-	in           Input   // of the last step
-	awakeSince   Time    // since when the process has run without a pause
-	voidBefore   Time    // see Suspended
-	savedAt      Time    // when the Record was last known to be on disk
-	refusedAt    Time    // when a listed host last refused this one
-	apart        bool    // see compareUnrelatedView
-	founderSince Time    // see found
-	storedView   uint64  // the number of that on disk when the process began, or 0
-	abandoned    EpochID // the last that it has led; a host of that branch may bring it back
+	now        Time
+	in         Input // the input of the last step
+	awakeSince Time  // since when the process has run without a pause
+	// leases and promises requested before this time are invalid; see Suspended
+	voidBefore   Time
+	savedAt      Time   // when the Record was last known to be on disk
+	refusedAt    Time   // when a listed host last refused a link
+	apart        bool   // see compareUnrelatedView
+	founderSince Time   // since when Input.Founder has been true; see bootstrap
+	storedView   uint64 // the number of the view that was on disk when the process started, or 0
+	// the last epoch that this process led and left; a peer may bring it back, but it must not be
+	// led again
+	abandoned EpochID
 
 	epochState
 	viewState
 }
 
-// epochState is dropped when the primary changes.
+// epochState is the part of a Machine that is reset when the primary changes.
 type epochState struct {
-	epochEnded  bool // the primary has ended or resigned; this host takes no lease and gives none
-	mayTakeOver bool // and the primary has decided no view alone that this host lacks
-	lease       Time
+	// the primary has exited or resigned; this host neither takes nor grants leases
+	epochEnded bool
+	// the epoch has ended, and the primary cannot have decided a view alone that this host has
+	// missed
+	mayTakeOver bool
+	// lease is the time at which this host's lease expires.
+	lease Time
 
 	leasesEnded bool   // see Output
-	successor   HostID // the host that the primary hands over to on request, or 0
+	successor   HostID // the host that the primary was asked to hand over to, or 0
 
 }
 
-// viewState is dropped with each new view.
+// viewState is the part of a Machine that is reset with each new view.
 type viewState struct {
-	installedAt    Time
-	unblockedAt    Time          // when the primary was last free to decide the next view
-	blockedFor     time.Duration // the time since unblockedAt, as of its last step as the primary
-	quorumSince    Time          // from when on a majority has been free to elect
-	promisedUntil  Time          // until when this host elects no other primary
-	sealed         bool          // it has voted for another, and takes no further log
-	free           bool          // as of the last step: it may do so
-	candidacy      candidacy     // as of the last step
+	installedAt   Time
+	unblockedAt   Time          // when the primary's links last did not block a view change
+	blockedFor    time.Duration // the time since unblockedAt, as of the last step as the primary
+	quorumSince   Time          // since when a majority has been free to elect
+	promisedUntil Time          // until when this host must not elect another primary
+	// this host has voted for a new primary, and accepts no more log from the old one
+	sealed         bool
+	free           bool      // as of the last step, this host may vote for a new primary
+	candidacy      candidacy // as of the last step
 	candidacySince Time
-	proposal       *View // of this process; it may be decided at any later time
-	pending        *View // decided by this process as the only voter, and in force once it is on disk; see shareVotes
-	attempts       int
-	retryAt        Time
+	// the view that this process has proposed; it may be decided at any later time
+	proposal *View
+	// decided by this process as the sole voter, and installed once it is on disk; see shareVotes
+	pending *View
+	// attempts counts this host's campaigns, and retryAt is the earliest time for the next one.
+	attempts int
+	retryAt  Time
 }
 
-// New returns the Machine of a process that starts. self.ID counts only if the record has none.
+// New returns the Machine for a starting process, with the record r from its disk. self.ID is used
+// only if the record has no host ID.
 func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Host = cmp.Or(r.Host, self.ID)
 	self.ID = r.Host
@@ -172,7 +196,8 @@ func (m *Machine) DiskRecord() Record {
 	return r
 }
 
-// draftView returns a copy of the view to be changed. It skips the number of a pending view, which may be on disk.
+// draftView returns a copy of the view to build the next view from. It skips the number of a
+// pending view, which may already be on disk.
 func (m *Machine) draftView() *View {
 	next := m.View.next()
 	next.Number = max(next.Number, m.pending.ID().Number+1)
@@ -183,10 +208,12 @@ func (m *Machine) beginView() {
 	m.viewState = viewState{installedAt: m.now, unblockedAt: m.now, quorumSince: m.now, promisedUntil: m.now + withClockMargin(m.config.Lease)}
 }
 
-// withClockMargin allows for a clock that runs faster than that of a lease's holder.
+// withClockMargin lengthens a duration by 1/64, in case this host's clock runs faster than the
+// lease holder's.
 func withClockMargin(d time.Duration) time.Duration { return d + d/64 }
 
-// advance notices a pause, after which the silence of the others says nothing about them.
+// advance sets the current time. It also detects a pause of this process, after which the silence
+// of other hosts says nothing about them.
 func (m *Machine) advance(now Time) {
 	if now-m.now >= m.config.Lease {
 		m.awakeSince = now
@@ -194,18 +221,21 @@ func (m *Machine) advance(now Time) {
 	m.now = now
 }
 
-// Suspended is called when the clock may have stood still. All that this host was granted is void.
+// Suspended must be called when the clock may have stopped, as during a suspension of the machine.
+// It cancels all leases and promises that this host has received.
 func (m *Machine) Suspended(now Time) {
 	m.now, m.awakeSince, m.voidBefore, m.lease = now, now, now, 0
 }
 
-// Step applies the rules. It is called after each event, and several times in a lease.
+// Step runs the protocol once, and returns what the host may do. It must be called after each
+// event, and several times per lease period.
 func (m *Machine) Step(now Time, in Input) (out Output) {
 	m.advance(now)
 	m.in = in
 	if !in.Unsaved {
 		m.savedAt = now
 	}
+	// Update what is known about the peers, and adopt a newer view if one of them has it.
 	m.forgetPeers()
 	m.noteLossyLinks()
 	m.timeBadLinks()
@@ -216,6 +246,8 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if m.View == nil || m.View.HasRemoved(m.Host) {
 		return out
 	}
+	// Work toward the next view. Either part may install a view, so Record.Behind is updated before
+	// and after.
 	m.detectEpochEnd()
 	m.updateBehind()
 	if m.leads() {
@@ -223,9 +255,11 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	}
 	m.stepElection(&out)
 	m.updateBehind()
+	// Derive the output from the resulting state.
 	out.Leads, out.Apart, out.SoleCopy = m.leads(), m.isApart(), m.isSoleCopy()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
-	lateLinks := 0 // a single one does not show which end is at fault
+	// A single late link does not show which end is at fault.
+	lateLinks := 0
 	for i := range m.peers {
 		lateLinks += count(!m.wasPrompt(&m.peers[i], m.config.Lease))
 	}
@@ -246,14 +280,17 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	return out
 }
 
+// leads reports whether this process is the primary, and has not resigned.
 func (m *Machine) leads() bool { return m.View.Epoch().Process == m.self.Process && !m.epochEnded }
 
-// supportsPrimary reports whether this host supports another as the primary.
+// supportsPrimary reports whether this host accepts another host as the primary, and so renews its
+// promise with each heartbeat.
 func (m *Machine) supportsPrimary() bool {
 	return m.View != nil && !m.leads() && !m.epochEnded && !m.sealed
 }
 
-// position is zero for a copy that must not become the cluster's.
+// position returns the log position that this host announces. It is zero if the host's data must
+// not become the cluster's data.
 func (m *Machine) position() Position {
 	if m.SplitBrain != nil || m.self.Witness {
 		return Position{}
@@ -261,13 +298,14 @@ func (m *Machine) position() Position {
 	return m.in.Position
 }
 
-// Decided is given the result of the ballot of the present view.
+// Decided installs the view that the ballot of the current view has decided.
 func (m *Machine) Decided(now Time, v *View) {
 	m.advance(now)
 	m.install(v)
 }
 
-// install counts as a promise, since the primary may still have a lease from the earlier voters.
+// install makes v the current view. Installing a view counts as a promise to its primary, because
+// the primary may still hold a lease from the voters of the previous view.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
 		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v)}
@@ -277,13 +315,15 @@ func (m *Machine) install(v *View) {
 	}
 	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}
 	m.beginView()
+	// Do not wait a whole lease period for a primary that cannot have a lease.
 	if m.newPrimaryIsSilent() {
 		m.promisedUntil = m.now + m.config.Lease/8
 	}
 }
 
-// newPrimaryIsSilent reports whether the view's primary is new, and has not been heard for a lease, as after a crash
-// during its ballot. It has no lease from earlier voters, and with more than two it gets none without a promise.
+// newPrimaryIsSilent reports whether the view has a new primary that has not been heard from for a
+// lease period, as after a crash during its election. Such a primary has no lease from earlier
+// voters, and with more than two voters it cannot get one without a promise.
 func (m *Machine) newPrimaryIsSilent() bool {
 	v := m.View
 	if v.Epoch().First != v.Number || len(v.Voters()) <= 2 || v.Primary == m.Host {

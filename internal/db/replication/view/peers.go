@@ -10,18 +10,24 @@ import (
 	"lateral/internal/db/replication/ballot"
 )
 
-// A Heartbeat is all that one host sends another, apart from ballots. Each replaces the earlier ones.
+// A Heartbeat is the only message of the protocol apart from ballot messages. Each heartbeat
+// supersedes all earlier ones, so losing one does no harm.
 type Heartbeat struct {
 	Status
-	Position Position  `json:"position,omitzero"`
-	Remove   []HostID  `json:"remove,omitempty"`
-	Hears    []Process `json:"hears,omitempty"` // for the primary: the other voters with which the sender has a good link
+	Position Position `json:"position,omitzero"`
+	Remove   []HostID `json:"remove,omitempty"`
+	// sent to the primary: the other voters to which the sender has a good link
+	Hears []Process `json:"hears,omitempty"`
 
+	// Sent is the time on the sender's clock. Ack and Echo are times on the receiver's clock, taken
+	// from its heartbeats.
 	Sent Time `json:"sent"`
-	Ack  Time `json:"ack,omitempty"` // the last Sent of the receiver
-	// Echo is the last one that came with a new Ack. So no lease is renewed over a link that works one way.
+	Ack  Time `json:"ack,omitempty"` // the Sent of the last heartbeat from the receiver
+	// Echo is the Sent of the last heartbeat from the receiver that carried a new Ack. Leases count
+	// from Echo, so no lease is renewed over a link that works in only one direction.
 	Echo Time `json:"echo,omitempty"`
-	// Lease is granted by a primary, from Echo on. Without one the receiver gives up what it has.
+	// Lease is the lease that a primary grants, counted from Echo. If it is 0, the receiver gives
+	// up the lease that it has.
 	Lease time.Duration `json:"lease,omitempty"`
 }
 
@@ -29,55 +35,61 @@ type Heartbeat struct {
 type Status struct {
 	Identity
 	View *View  `json:"view,omitempty"`
-	Addr string `json:"addr,omitempty"` // of the receiver, as the sender would dial it
+	Addr string `json:"addr,omitempty"` // the receiver's address, as the sender would dial it
 
-	Grants    bool `json:"grants,omitempty"` // the primary has a promise from Echo on
-	Leased    bool `json:"leased,omitempty"`
-	Over      bool `json:"over,omitempty"`
+	Grants bool `json:"grants,omitempty"` // the sender promises, counted from Echo, to elect no other primary
+	// Leased means that the sender holds a lease.
+	Leased bool `json:"leased,omitempty"`
+	// Over means that the sender knows that the primary has exited or resigned.
+	Over bool `json:"over,omitempty"`
+	// Sealed means that the sender has voted for a new primary, and accepts no more log.
 	Sealed    bool `json:"sealed,omitempty"`
-	Free      bool `json:"free,omitempty"`      // it would elect another primary, and its position stands still
-	Able      bool `json:"able,omitempty"`      // it could win that ballot, as a candidate
-	Completes bool `json:"completes,omitempty"` // it could win it, but is no candidate
+	Free      bool `json:"free,omitempty"`      // the sender may elect a new primary, and its position is final
+	Able      bool `json:"able,omitempty"`      // it is a candidate, and could win the ballot
+	Completes bool `json:"completes,omitempty"` // it could win the ballot, but is not a candidate
 	Founder   bool `json:"founder,omitempty"`
 	Moved     bool `json:"moved,omitempty"`
 	Stopping  bool `json:"stopping,omitempty"`
 	Preferred bool `json:"preferred,omitempty"`
-	Clone     bool `json:"clone,omitempty"` // the receiver has the HostID of another running process
+	Clone     bool `json:"clone,omitempty"` // the receiver has the same HostID as another running process
 
-	Spared     bool `json:"spared,omitempty"`  // by a primary: the receiver, which stops, may end
+	Spared     bool `json:"spared,omitempty"`  // from the primary to a stopping receiver: it may exit
 	Storing    bool `json:"storing,omitempty"` // see Machine.Abstains
 	CannotVote bool `json:"cannot_vote,omitempty"`
 	Behind     bool `json:"behind,omitempty"`    // see Record
 	Apart      bool `json:"apart,omitempty"`     // see Output
 	BadLinks   bool `json:"bad_links,omitempty"` // see Machine.restartedWithBadLinks
 
-	// Predecessor is the listed process of a receiver that has moved, if the sender has proof of its end. Without that
-	// the receiver would withhold a vote on which the sender counts.
+	// Predecessor is sent to a receiver that has moved. It is the receiver's listed process, if the
+	// sender has proof that this process has exited. Without that proof, the receiver would
+	// withhold a vote that the sender counts on.
 	Predecessor Process `json:"predecessor,omitempty"`
 
 	Failover  Failover `json:"failover,omitzero"`
 	Successor HostID   `json:"successor,omitempty"` // see epochState
 
-	Ballot ballot.Progress `json:"ballot,omitzero"` // only while it is free
+	Ballot ballot.Progress `json:"ballot,omitzero"` // set only while Free is true
 }
 
-// A peer is another process.
+// A peer holds what this host knows about another process.
 type peer struct {
-	Heartbeat // its last
+	Heartbeat // the last heartbeat received
 	addrs     []string
-	ended     bool
+	// ended is true if the process has provably exited.
+	ended bool
 
 	firstSeenAt Time
-	heardAt     Time // when the heartbeat arrived that is echoed
-	echo        Time
+	heardAt     Time // when the last heartbeat with a new Ack arrived
+	// echo is the Sent of that heartbeat, to be returned as Heartbeat.Echo.
+	echo Time
 
-	arrivedAt     Time // its last heartbeat
-	lateAt        Time // when a heartbeat last came late or the link was lossy, or 0
+	arrivedAt     Time // when the last heartbeat of any kind arrived
+	lateAt        Time // when a heartbeat was last late or the link was lossy, or 0
 	badLinksSince Time // 0 while its links are good; see timeBadLinks
 	stoppingSince Time
 
-	// While this host is the primary.
-	grantedAt   Time // the Sent of the last lease
+	// The next two fields are used while this host is the primary.
+	grantedAt   Time // the Sent of the last heartbeat that granted a lease
 	leasedUntil Time
 }
 
@@ -114,19 +126,21 @@ func (m *Machine) noteLossyLinks() {
 	}
 }
 
-// Receive takes a heartbeat of a process that may be dialled at some addresses. It reports whether the
-// sender should get one at once, because the two have not been in touch.
+// Receive handles a heartbeat from a process that can be dialed at addrs. It reports whether the
+// sender should get a heartbeat immediately, because the two have been out of touch.
 func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	m.advance(now)
 	p := m.ensurePeer(h.Process)
 	if h.Sent <= p.Sent {
 		return false
 	}
-	// A lease takes two round trips to renew. With a host that runs only now and then, they must fit into one of its turns.
+	// Renewing a lease takes two round trips. If a host gets CPU time only now and then, both must
+	// fit into one of its time slices.
 	gap := min(m.config.Prompt, m.config.Lease/2)
 	stale := p.heardAt == 0 || now-p.heardAt > gap
 	renews := h.Ack > p.Ack || p.heardAt == 0
 	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2 || h.Sent-p.echo > gap))
+	// The link is late if heartbeats in either direction have taken longer than Config.Prompt.
 	if p.Ack != 0 && now-min(p.arrivedAt, h.Ack) > m.config.Prompt {
 		p.lateAt = now
 	}
@@ -138,6 +152,7 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	if renews {
 		p.heardAt, p.echo = now, h.Sent
 	}
+	// Adopt a newer view of the same branch at once. All other cases wait for comparePeerViews.
 	descends, contested := h.View.descendsFrom(m.View)
 	if descends && !contested {
 		m.install(h.View)
@@ -148,6 +163,8 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	return answer
 }
 
+// receivePrimary handles a heartbeat from the current primary. It renews this host's promise, and
+// updates its lease.
 func (m *Machine) receivePrimary(p *peer) {
 	if m.supportsPrimary() {
 		m.promisedUntil = max(m.promisedUntil, p.heardAt+withClockMargin(m.config.Lease))
@@ -163,17 +180,18 @@ func (m *Machine) receivePrimary(p *peer) {
 	}
 }
 
-// Ended is given a process that has provably ended.
+// Ended records that a process has provably exited.
 func (m *Machine) Ended(now Time, process Process) {
 	m.advance(now)
 	m.ensurePeer(process).ended = true
 	if process == m.View.Epoch().Process {
+		// While this host's lease was valid, the primary cannot have dropped it from the view.
 		m.mayTakeOver = m.mayTakeOver || now < m.lease
 		m.endEpoch()
 	}
 }
 
-// Refused is given an address at which a process runs that does not link with this one.
+// Refused records that a process is running at addr, but does not establish a link with this host.
 func (m *Machine) Refused(now Time, addr string) {
 	m.advance(now)
 	listed := func(h Host) bool { return h.ID != m.Host && slices.Contains(h.Addrs, addr) }
@@ -182,7 +200,8 @@ func (m *Machine) Refused(now Time, addr string) {
 	}
 }
 
-// Heartbeat returns the next for a process. It follows a Step, and may grant a lease.
+// Heartbeat returns the next heartbeat for a process. It must be called after a Step. On the
+// primary, it may grant a lease.
 func (m *Machine) Heartbeat(to Process) Heartbeat {
 	p := m.ensurePeer(to)
 	h := Heartbeat{Position: m.position(), Remove: m.in.Remove, Sent: m.now, Ack: p.Sent, Echo: p.echo}
@@ -195,6 +214,8 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	if earlier := m.peer(receiver.Process); p.Moved && earlier != nil && earlier.ended {
 		h.Predecessor = receiver.Process
 	}
+	// Tell the primary which other voters this host can reach, so that it can tell whether its own
+	// links are at fault.
 	for _, other := range m.View.hosts() {
 		q := m.peer(other.Process)
 		if p.ID == m.View.Primary && other.Votes && q != p && m.wasPrompt(q, m.config.Lease/2) && m.now-q.arrivedAt <= m.config.Prompt {
@@ -221,20 +242,24 @@ func (m *Machine) OwnStatus() Status {
 	}
 }
 
-// isResponsive reports whether a peer is known to run. p may be nil.
+// isResponsive reports whether a peer has answered within the last lease period, and has not
+// exited. p may be nil.
 func (m *Machine) isResponsive(p *peer) bool {
 	return p != nil && p.heardAt != 0 && !p.ended && m.now-p.heardAt < m.config.Lease
 }
 
-// Misses reports whether a voter has been silent for a lease. Only voters are sure to send each other heartbeats.
+// Misses reports whether this host is a voter, and another voter has been unresponsive for a lease
+// period. Only voters are certain to send each other heartbeats.
 func (m *Machine) Misses(id HostID) bool {
 	return id != m.Host && m.View.Host(id).Votes && m.View.Host(m.Host).Votes && m.runningPeer(id) == nil
 }
 
-// sharesView reports whether a peer that runs has this view.
+// sharesView reports whether a peer is responsive, and has the same view as this host.
 func (m *Machine) sharesView(p *peer) bool { return m.isResponsive(p) && p.View.ID() == m.View.ID() }
 
-// runningPeer returns the running peer that stands for a host, or nil if there is none or it is this process.
+// runningPeer returns the responsive process that represents a host, or nil if there is none or if
+// it is this process. Among several processes with the same host ID, it prefers the one that the
+// view lists, and then one that has not moved.
 func (m *Machine) runningPeer(id HostID) (best *peer) {
 	listed := m.View.Host(id).Process
 	precedes := func(p *peer, other Process, moved bool) bool {
@@ -254,7 +279,7 @@ func (m *Machine) runningPeer(id HostID) (best *peer) {
 
 func (m *Machine) isPresent(h Host) bool { return h.ID == m.Host || m.runningPeer(h.ID) != nil }
 
-// silence returns for how long this process has listened to a host in vain.
+// silence returns how long this process has been running without hearing from a host.
 func (m *Machine) silence(id HostID) time.Duration {
 	last := m.awakeSince
 	for i := range m.peers {
@@ -265,10 +290,12 @@ func (m *Machine) silence(id HostID) time.Duration {
 	return m.now - last
 }
 
-// absence is the silence of a host since the last refusal, which shows that it runs although there is no link.
+// absence returns how long a host has shown no sign of life. Unlike silence, it restarts whenever a
+// listed host refuses a link, because a refusal shows that a process is running.
 func (m *Machine) absence(id HostID) time.Duration { return min(m.silence(id), m.now-m.refusedAt) }
 
-// hasEnded reports whether the listed process of a host has. A successor in its place is a proof too.
+// hasEnded reports whether the process that the view lists for a host has exited. A new process of
+// the same host at the same location also counts as proof.
 func (m *Machine) hasEnded(h Host) bool {
 	if p := m.peer(h.Process); p != nil && p.ended {
 		return true
@@ -280,7 +307,8 @@ func (m *Machine) hasEnded(h Host) bool {
 	return h.ID == m.Host && h.Process != m.self.Process && (!m.in.Moved || slices.ContainsFunc(m.peers, proves))
 }
 
-// holdsVote reports whether a process has the vote of its host.
+// holdsVote reports whether a process may use the vote of its host. moved is true if the process
+// runs under another name or address, and so may be a clone.
 func (m *Machine) holdsVote(who Identity, moved bool) bool {
 	h := m.View.Host(who.ID)
 	if !h.Votes || h.Process == who.Process {
@@ -292,14 +320,16 @@ func (m *Machine) holdsVote(who Identity, moved bool) bool {
 	if !moved || m.hasEnded(h) {
 		return true
 	}
-	// The original may run behind a cut. It has no majority there if all other voters are here.
+	// The process may be a clone, with the original running behind a network partition. The
+	// original has no majority there if all other voters are on this side.
 	absent := slices.ContainsFunc(m.View.Hosts, func(h Host) bool { return h.Votes && !m.isPresent(h) })
 	original := m.peer(h.Process)
 	mayDecideAlone := original != nil && len(m.View.Voters()) == 2 && m.now-original.heardAt < m.config.MaxRestartWait
 	return !absent && !mayDecideAlone
 }
 
-// isClone reports whether the listed process of a peer's host has answered since the peer appeared.
+// isClone reports whether a peer is a clone: the process that the view lists for its host ID has
+// responded since the peer appeared, so both are running.
 func (m *Machine) isClone(p *peer) bool {
 	listed := m.View.Host(p.ID).Process
 	if listed == 0 || listed == p.Process || p.View.ID() != m.View.ID() {
@@ -309,7 +339,9 @@ func (m *Machine) isClone(p *peer) bool {
 	return listed == m.self.Process || (m.isResponsive(original) && original.Ack > p.firstSeenAt)
 }
 
-// awaitsFirstAnswers reports whether a host may yet bring news of what has happened before this process awoke.
+// awaitsFirstAnswers reports whether this process has just started or resumed, and some host has
+// not answered it since. That host may know of views that were decided in the meantime. The wait
+// lasts at most one lease period.
 func (m *Machine) awaitsFirstAnswers() bool {
 	if m.now-m.awakeSince >= m.config.Lease {
 		return false
@@ -320,7 +352,8 @@ func (m *Machine) awaitsFirstAnswers() bool {
 	})
 }
 
-// isRemoving reports whether the operator has asked, on any host, for the removal of one.
+// isRemoving reports whether the operator has requested the removal of a host, on this host or on
+// any listed peer.
 func (m *Machine) isRemoving(id HostID) bool {
 	for i := range m.peers {
 		p := &m.peers[i]

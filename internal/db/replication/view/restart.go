@@ -7,15 +7,17 @@ import (
 	"slices"
 )
 
-// A view says whose memory has all answered writes. After a restart only the files are left, which may have fewer.
+// A view says which processes have all acknowledged writes in memory. After a restart only the
+// files are left, and they may lack the last writes.
 
-// isRestarted reports whether the view lists an earlier process of this host as current.
+// isRestarted reports whether the view lists this host as in sync, but with an earlier process.
 func (m *Machine) isRestarted() bool {
 	own := m.View.Host(m.Host)
 	return own.Current && own.Process != m.self.Process
 }
 
-// updateBehind keeps Record.Behind. What an earlier process has noted holds until this one is listed.
+// updateBehind updates Record.Behind. If an earlier process has set it, it stays set until the view
+// lists this process or drops the host from the in-sync hosts.
 func (m *Machine) updateBehind() {
 	if m.isRestarted() {
 		m.Behind = m.Behind || m.in.Damaged || m.hasOldDisk()
@@ -24,13 +26,15 @@ func (m *Machine) updateBehind() {
 	}
 }
 
-// hasOldDisk reports whether this host has led views of which its files know nothing, as after the restore of a backup.
-// One view proves nothing, since the others may complete the ballot of a primary that has ended.
+// hasOldDisk reports whether this host was the primary of views that its files know nothing about,
+// as after restoring a backup. A gap of one view proves nothing, since the other voters may
+// complete the ballot of a primary that has exited.
 func (m *Machine) hasOldDisk() bool {
 	return m.View.Primary == m.Host && m.storedView != 0 && m.View.Number > m.storedView+1
 }
 
-// lacksWrites reports whether this host has restarted from files that were behind, and no whole copy is here.
+// lacksWrites reports whether this host has restarted from files that were behind, and no in-sync
+// host with complete data is reachable.
 func (m *Machine) lacksWrites() bool {
 	whole := func(h Host) bool {
 		p := m.runningPeer(h.ID)
@@ -39,9 +43,12 @@ func (m *Machine) lacksWrites() bool {
 	return m.isRestarted() && m.Behind && !slices.ContainsFunc(m.View.Hosts, whole)
 }
 
-// awaitsPeerWithMoreWrites reports whether a host that has, or may have, more writes than this one is not ready to lead.
+// awaitsPeerWithMoreWrites reports whether this host must wait, because a host that has or may have
+// more writes is not ready to lead.
 func (m *Machine) awaitsPeerWithMoreWrites() bool {
-	// The power has failed just after a change of the primary, so a host that was left out may have the last writes.
+	// lostTail means that the files lack writes that the current epoch began with, as when the
+	// power failed just after a failover. A host that is no longer listed as in sync may then have
+	// those writes.
 	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
 	expected := func(h Host) bool {
 		switch {
@@ -61,13 +68,15 @@ func (m *Machine) awaitsPeerWithMoreWrites() bool {
 	return p != nil && (!m.sharesView(p) || !p.Free || !m.View.MayLead(p.Identity))
 }
 
-// stopsWithMore reports whether a lasting host has more writes than this one, and cannot lead until its next start.
+// stopsWithMore reports whether a permanent host has more writes than this host, but is shutting
+// down and cannot lead until its next start.
 func (m *Machine) stopsWithMore(h Host) bool {
 	p := m.runningPeer(h.ID)
 	return p != nil && p.Stopping && !p.Ephemeral && m.hasMoreWrites(p)
 }
 
-// peerWithMoreWrites returns the host that has all writes of this one and the most beyond them, or nil. It need not be current.
+// peerWithMoreWrites returns the peer that has all writes of this host and the most writes beyond
+// them, or nil. The peer need not be listed as in sync.
 func (m *Machine) peerWithMoreWrites() (best *peer) {
 	for _, h := range m.View.Hosts {
 		p := m.runningPeer(h.ID)
@@ -81,6 +90,7 @@ func (m *Machine) peerWithMoreWrites() (best *peer) {
 	return best
 }
 
+// hasMoreWrites reports whether a peer has all writes of this host, and more.
 func (m *Machine) hasMoreWrites(p *peer) bool {
 	v, own := m.View, m.position()
 	if !v.IsCurrent(m.self.Process) && v.Contains(p.Position) {

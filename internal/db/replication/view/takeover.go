@@ -4,7 +4,7 @@ package view
 
 import "slices"
 
-// takesOver reports whether this host becomes the primary without a ballot.
+// takesOver reports whether this host should become the primary without a ballot.
 func (m *Machine) takesOver() bool {
 	switch {
 	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.runningPeer(m.Host) != nil:
@@ -16,21 +16,28 @@ func (m *Machine) takesOver() bool {
 	case m.isStranded():
 		return true
 	}
+	// The remaining cases need a view with one or two voters.
 	other, found := m.otherVoter()
 	switch {
 	case !found:
+		// A sole voter that has restarted first gives the other hosts time to find it and report a
+		// newer view.
 		onlyVoter := len(m.View.Voters()) == 1 && m.View.Primary == m.Host
 		return onlyVoter && (m.hasData() || m.nominee() != nil) && !m.awaitsFirstAnswers() && m.now-m.awakeSince >= m.config.Discovery
 	case !m.hasData():
 		return false
 	case m.mayTakeOver && !m.Voted && m.View.IsCurrent(m.self.Process):
+		// The primary of a pair has exited or resigned, and this host is certain to have all its
+		// writes.
 		return true
 	}
 	return !m.in.Moved && m.takeoverIsDue(other)
 }
 
-// takeoverIsDue reports whether this host of a pair goes on without the other, which is silent. A process that has just
-// started has not seen it fall silent, and cannot know for how long it has gone on alone.
+// takeoverIsDue reports whether this host of a pair has waited long enough to continue without the
+// other, unresponsive host. A process that has just started does not take over unless
+// Config.TakeoverAtStart is set. It has not seen the other host stop responding, and cannot know
+// for how long that host has been serving alone.
 func (m *Machine) takeoverIsDue(other Host) bool {
 	informed := m.View.IsCurrent(m.self.Process) || m.config.TakeoverAtStart
 	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installedAt) >= m.takeoverAfter()
@@ -40,14 +47,16 @@ func (m *Machine) takeoverAfter() Time {
 	return withClockMargin(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
 }
 
-// isStranded reports whether a ballot needs hosts that will not come back, and no host here has more
-// or still hears the primary.
+// isStranded reports whether this host should take over because a ballot would need hosts that will
+// not return. It is false if a reachable peer would be a better primary, or is not yet free to
+// elect.
 func (m *Machine) isStranded() bool {
 	better := func(p peer) bool { return m.sharesView(&p) && (!p.Free || (!p.Witness && m.outranks(&p))) }
 	return m.needsLostHosts() && !slices.ContainsFunc(m.peers, better)
 }
 
-// needsLostHosts reports whether the majority, or every current copy, is among the hosts that are lost for good.
+// needsLostHosts reports whether no election is possible without hosts that are lost for good,
+// because they hold the majority or are the only in-sync voters.
 func (m *Machine) needsLostHosts() bool {
 	v := m.View
 	candidate := func(h Host) bool { return h.Current && h.Votes && m.isPresent(h) }
@@ -58,13 +67,14 @@ func (m *Machine) needsLostHosts() bool {
 	return !slices.ContainsFunc(v.Hosts, mayReturn)
 }
 
-// isLost reports whether a missing host is ephemeral, and taken to have ended. Silence alone is not enough, since the
-// smaller side of a cut would then go on too.
+// isLost reports whether a missing host is ephemeral, and is assumed to be gone for good. Silence
+// alone is not enough, since the minority side of a network partition would then keep serving too.
 func (m *Machine) isLost(h Host) bool {
 	own := m.View.Host(m.Host)
 	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
 	met := slices.ContainsFunc(m.peers, func(p peer) bool { return p.ID == h.ID && p.heardAt != 0 })
-	// Beside two lasting hosts, an ephemeral one is needed only if it has writes that they lack, and it may still serve.
+	// With two permanent hosts, an ephemeral host is needed only if it has writes that they lack,
+	// and in that case it may still be serving.
 	expendable := m.View.permanentHosts() < 2 || m.config.TakeoverAtStart
 	switch {
 	case !h.Ephemeral:
@@ -75,7 +85,8 @@ func (m *Machine) isLost(h Host) bool {
 	return m.absence(h.ID) >= m.takeoverAfter() && (slices.Contains(m.in.Vacated, h.ID) || m.hasReplacements())
 }
 
-// hasReplacements reports whether hosts wait to be listed, and would make a majority with the voters that are left.
+// hasReplacements reports whether new hosts are waiting to be listed, and would form a majority
+// with the remaining voters.
 func (m *Machine) hasReplacements() bool {
 	newcomers := count(m.View.Host(m.Host).ID == 0)
 	for i := range m.peers {

@@ -21,9 +21,10 @@ type Identity struct {
 	ID        HostID  `json:"id"`
 	Process   Process `json:"process"`
 	Name      string  `json:"name"`
-	Witness   bool    `json:"witness,omitempty"`   // it holds no data
-	Ephemeral bool    `json:"ephemeral,omitempty"` // it leaves the list by stopping
-	// KnowsLights is false in a view that 7ef80dee has stored. 173fc03f reads it too (compat.go).
+	Witness   bool    `json:"witness,omitempty"`   // the host votes, but holds no data
+	Ephemeral bool    `json:"ephemeral,omitempty"` // the host leaves the list when it stops
+	// KnowsLights is false in a view that release 7ef80dee has stored. Release 173fc03f reads this
+	// field too (compat.go).
 	KnowsLights bool `json:"knows_lights,omitempty"`
 }
 
@@ -31,29 +32,30 @@ type Identity struct {
 type Host struct {
 	Identity
 	Addrs   []string `json:"addrs,omitempty"`
-	Current bool     `json:"current,omitempty"` // its process has every answered write
+	Current bool     `json:"current,omitempty"` // in sync: the listed process has every acknowledged write
 	Votes   bool     `json:"votes,omitempty"`
 }
 
-// A View never changes once it is proposed. Its methods take nil for a view without hosts.
+// A View is one version of the cluster configuration. It never changes once it has been proposed.
+// Most methods treat a nil View as a view without hosts.
 type View struct {
 	Number  uint64    `json:"number"`
-	Primary HostID    `json:"primary"` // current, and a voter
+	Primary HostID    `json:"primary"` // always in sync, and a voter
 	Hosts   []Host    `json:"hosts"`
 	Removed []HostID  `json:"removed,omitempty"`
-	Lights  []Process `json:"lights,omitempty"` // see lights.go
-	Epochs  []Epoch   `json:"epochs"`           // the latest, in order; the last is that of Primary
+	Lights  []Process `json:"lights,omitempty"` // light hosts that may hold a lease; see lights.go
+	Epochs  []Epoch   `json:"epochs"`           // the latest epochs, oldest first; the last one is the epoch of Primary
 	// TakeoverAfter is the primary's setting. No host takes over sooner.
 	TakeoverAfter time.Duration `json:"takeover_after"`
 }
 
-// An ID distinguishes views, also those of different branches.
+// An ID identifies a view uniquely, even across the branches of a split brain.
 type ID struct {
 	Epoch  EpochID `json:"epoch"`
 	Number uint64  `json:"number"`
 }
 
-// ID returns that of the view.
+// ID returns the ID of the view.
 func (v *View) ID() ID {
 	if v == nil {
 		return ID{}
@@ -61,7 +63,7 @@ func (v *View) ID() ID {
 	return ID{v.Epoch(), v.Number}
 }
 
-// Epoch returns that of the primary.
+// Epoch returns the ID of the current primary's epoch.
 func (v *View) Epoch() EpochID {
 	if v == nil {
 		return EpochID{}
@@ -69,7 +71,7 @@ func (v *View) Epoch() EpochID {
 	return v.Epochs[len(v.Epochs)-1].EpochID
 }
 
-// start returns the position with which the primary began.
+// start returns the log position at which the current epoch began.
 func (v *View) start() Position { return v.Epochs[len(v.Epochs)-1].Start }
 
 func (v *View) hosts() []Host {
@@ -79,7 +81,7 @@ func (v *View) hosts() []Host {
 	return v.Hosts
 }
 
-// Host returns an entry, which is zero if the host is not listed.
+// Host returns the entry for a host, or the zero Host if it is not listed.
 func (v *View) Host(id HostID) Host {
 	for i := range v.hosts() {
 		if v.Hosts[i].ID == id {
@@ -89,7 +91,7 @@ func (v *View) Host(id HostID) Host {
 	return Host{}
 }
 
-// IsCurrent reports whether a process is a current copy.
+// IsCurrent reports whether the view lists a process as in sync. That includes the primary.
 func (v *View) IsCurrent(p Process) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.Process == p })
 }
@@ -113,7 +115,8 @@ func (v *View) hasMajority(test func(Host) bool) bool {
 	return 2*passing > v.countHosts(func(h Host) bool { return h.Votes })
 }
 
-// Check returns an error if a view from a file or a peer lacks what the rules rely on.
+// Check validates a view from a file or a peer. It returns an error if the view breaks an invariant
+// that the protocol relies on.
 func (v *View) Check() error {
 	if v == nil {
 		return nil
@@ -132,10 +135,11 @@ func (v *View) Check() error {
 	return nil
 }
 
-// MaxHostID is the largest. It is exact as a JSON number, and below the ids that Raft reserves.
+// MaxHostID is the largest valid HostID. It is exactly representable as a JSON number, and is below
+// the IDs that Raft reserves.
 const MaxHostID = 1<<53 - 1
 
-// next returns a copy to be changed, with the next number.
+// next returns a copy of the view with the next number, which the caller may modify.
 func (v *View) next() *View {
 	next := *v
 	next.Number++
@@ -152,12 +156,14 @@ func (v *View) countHosts(test func(Host) bool) (n int) {
 	return n
 }
 
-// MayLead is false for an ephemeral host beside two ordinary ones. As their primary it would be left with the only copy when they stop.
+// MayLead reports whether a host may be elected. An ephemeral host may not if the view has two
+// permanent data hosts, because as their primary it would be left with the only copy of the data
+// when they shut down.
 func (v *View) MayLead(host Identity) bool {
 	return !host.Ephemeral || v.countHosts(func(h Host) bool { return !h.Ephemeral && !h.Witness }) < 2
 }
 
-// HasHeir reports whether a current copy other than one host may lead.
+// HasHeir reports whether some host other than of is in sync, and may be elected.
 func (v *View) HasHeir(of HostID) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != of && v.MayLead(h.Identity) })
 }
@@ -172,5 +178,5 @@ func count(b bool) int {
 	return 0
 }
 
-// prefer compares two conditions, of which a true one is the larger.
+// prefer compares two booleans for use with cmp.Or. True is greater than false.
 func prefer(a, b bool) int { return count(a) - count(b) }

@@ -7,13 +7,16 @@ import (
 	"slices"
 )
 
-// maxVoters bounds the heartbeats, which all voters send to each other.
+// maxVoters limits the heartbeat traffic, since all voters send heartbeats to each other.
 const maxVoters = 7
 
-// assignVotes completes a view that is being built. As many hosts vote as leave a majority to those that stay.
+// assignVotes decides which hosts vote in a view that is being built. It gives out as many votes as
+// possible, provided that the hosts that keep running have a majority. For example, if three of
+// five hosts shut down, three hosts vote: the two that keep running, and one other.
 //
-// A majority is needed to decide the view at all, so the hosts that are silent keep their votes. Only hosts that
-// stop can take part in the decision and still leave too few behind.
+// Deciding the view needs a majority in the first place, so unresponsive hosts keep their votes.
+// Only hosts that are shutting down can take part in the decision and still leave too few voters
+// behind.
 func (m *Machine) assignVotes(next *View) {
 	type candidate struct {
 		*Host
@@ -24,7 +27,9 @@ func (m *Machine) assignVotes(next *View) {
 	staying := 0
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
-		if h.Ephemeral && lasting > 1 && h.ID != next.Primary { // they often end together, or share another host's machine
+		// Ephemeral hosts get no vote here, because they often exit together, or share a machine
+		// with another host.
+		if h.Ephemeral && lasting > 1 && h.ID != next.Primary {
 			h.Votes = false
 			continue
 		}
@@ -32,6 +37,7 @@ func (m *Machine) assignVotes(next *View) {
 		candidates = append(candidates, candidate{h, stays})
 		staying += count(stays)
 	}
+	// Sort the hosts by their priority for a vote.
 	slices.SortStableFunc(candidates, func(a, b candidate) int {
 		return cmp.Or(
 			prefer(b.ID == next.Primary, a.ID == next.Primary),
@@ -45,8 +51,9 @@ func (m *Machine) assignVotes(next *View) {
 	if lasting == 1 {
 		seats = min(seats, 3)
 	}
-	// The last of an even number of votes makes no further majority possible, so it is not left with an absent host.
-	// Of two hosts, one that is not current could not take over, and a restart of the other would wait for it.
+	// With an even number of voters, the last vote does not let the cluster survive another
+	// failure, so an absent host does not keep it. Of two hosts, one that is not in sync gets no
+	// vote: it could not take over, and a restart of the other would have to wait for it.
 	last := candidates[seats-1]
 	if seats%2 == 0 && (!last.stays || (seats == 2 && !last.Current)) {
 		seats--
@@ -56,14 +63,15 @@ func (m *Machine) assignVotes(next *View) {
 	}
 }
 
-// stays reports whether a host is this one, or runs in this epoch and is not about to stop.
+// stays reports whether a host is this host, or is running in this epoch and is not shutting down.
 func (m *Machine) stays(h Host) bool {
 	p := m.runningPeer(h.ID)
 	return h.ID == m.Host || (p != nil && p.View.Epoch() == m.View.Epoch() && !p.Stopping)
 }
 
-// spares reports whether a peer that stops is needed for no further view. The hosts that stay must have been heard
-// since, or one that has just crashed would leave the primary without a majority.
+// spares reports whether a stopping peer may exit, because no further view change needs it. A
+// majority of the remaining hosts must have responded since the peer began to stop. Otherwise a
+// host that has just crashed could leave the primary without a majority.
 func (m *Machine) spares(p *peer) bool {
 	confirmed := func(h Host) bool {
 		other := m.runningPeer(h.ID)
@@ -72,20 +80,23 @@ func (m *Machine) spares(p *peer) bool {
 	return p.Stopping && m.proposal == nil && !m.View.IsCurrent(p.Process) && m.View.hasMajority(confirmed)
 }
 
-// isSpared reports whether this host may end without harm to the others.
+// isSpared reports whether this host may exit without harming the others.
 func (m *Machine) isSpared() bool {
 	own, primary := m.View.Host(m.Host), m.peer(m.View.Epoch().Process)
 	return !own.Current && (!own.Votes || (m.sharesView(primary) && primary.Spared))
 }
 
-// Abstains reports whether the messages of the ballot have to wait, because the Record is not on disk. After a crash
-// this host would have forgotten its vote, and could give the old view a second majority. Two voters have none.
+// Abstains reports whether this host must hold back its ballot messages, because its Record is not
+// on disk yet. After a crash it would have forgotten its vote, and could help a second majority
+// decide a different view. With two voters there is no second majority, so they never abstain.
 func (m *Machine) Abstains() bool { return m.in.Unsaved && len(m.View.Voters()) > 2 }
 
-// cannotVote reports whether this host has abstained for longer than a slow disk explains.
+// cannotVote reports whether this host has abstained for longer than a merely slow disk would
+// explain.
 func (m *Machine) cannotVote() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease/4 }
 
-// diskFails reports whether this host has abstained for so long that another should lead.
+// diskFails reports whether this host has abstained for so long that another host should be the
+// primary.
 func (m *Machine) diskFails() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease }
 
 // canVote reports whether a host could take part in the ballot now.
