@@ -12,13 +12,15 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// RunBatch has the leader of a forwarded region carry out commands that no client has sent, up to the first
-// that fails. None of them may block or publish.
+// RunBatch runs commands that do not come from a client on the leader of an exact region. It
+// returns the error of the first command that fails. The commands must not block or publish.
 func (r *Router) RunBatch(ctx context.Context, region *keyspace.Region, commands [][][]byte) error {
 	const resp3, readOnly, isBase = false, false, true
 	target := r.targets[region]
 	settings := appendFlag(appendFlag(appendFlag(nil, resp3), readOnly), isBase)
 	settings = append(settings, target.mapping...)
+	// The leader may answer only the first commands of a request, so send the rest until none is
+	// left.
 	for len(commands) > 0 {
 		request := valuecodec.AppendText(nil, string(settings))
 		for i := range commands {

@@ -10,8 +10,8 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// WaitOf returns the read of a command that would block if its keys were empty. A request with an
-// error does not block; the other member reports it.
+// WaitOf parses a blocking command, and reports whether it would block if its keys were empty. An
+// invalid request does not block; the executing host reports its error.
 func (s *Sender) WaitOf(cmd *command.Command, args [][]byte) (read keyspace.Read, blocks bool) {
 	if !cmd.Has(command.Blocking) {
 		return read, false
@@ -20,7 +20,7 @@ func (s *Sender) WaitOf(cmd *command.Command, args [][]byte) (read keyspace.Read
 	return read, err == nil && read.Blocks
 }
 
-// Block answers the pending commands, and then a blocking one.
+// Block flushes the pending commands, and then runs a blocking command until it is answered.
 func (s *Sender) Block(target Target, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Flush()
 	switch {
@@ -32,12 +32,13 @@ func (s *Sender) Block(target Target, cmd *command.Command, args [][]byte, timeo
 	}
 }
 
-// OnePending reports whether a single command is all that waits to be answered. The Sender may be nil.
+// OnePending reports whether exactly one plain command is waiting for its reply. s may be nil.
 func (s *Sender) OnePending() bool {
 	return s.Pending() && len(s.units) == 1 && !s.units[0].Multi && len(s.units[0].trailer) == 0
 }
 
-// answerBlocked answers a command that the executor has handed back, because it would block.
+// answerBlocked waits for and answers a command that the executor has handed back because it would
+// block.
 func (s *Sender) answerBlocked(target Target, o *unitOutcome) {
 	cmd := s.runner.Table.LookupValid(o.retry)
 	if cmd == nil {
@@ -47,18 +48,20 @@ func (s *Sender) answerBlocked(target Target, o *unitOutcome) {
 	target.Block(s, cmd, o.retry, time.Duration(o.timeout))
 }
 
-// A ParkedCall is a Path.Call that the other member may keep until it has an item. When wait ends, it is
-// withdrawn, and fails with ErrNotRun unless it has been answered meanwhile.
+// A ParkedCall sends a request that the executing host may hold until an item is available. When
+// wait is done, the request is withdrawn, and the call fails with ErrNotRun unless it has been
+// answered meanwhile.
 type ParkedCall func(ctx, wait context.Context, request []byte) (reply []byte, err error)
 
-// Park is Target.Block for a command that waits at the other member.
+// Park implements Target.Block for modes in which a blocked command waits on the executing host. It
+// sends the command with call, and writes the reply.
 func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeout time.Duration, call ParkedCall) {
 	ks := s.runner.Session
 	ks.MayWait()
 	target.NoteWrite(ks)
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
 	request, _ := s.encode(target, units, newBuffer)
-	s.client.SendReplies() // to earlier requests
+	s.client.SendReplies() // Send the replies to earlier requests before blocking.
 	began := time.Now()
 	wait, resume := s.client.Suspend(args, timeout)
 	var result struct { // one allocation for the closure's two results
@@ -68,11 +71,13 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	s.client.Unlocked(func() { result.reply, result.err = call(ks.Context(), wait, request) })
 	cause := context.Cause(wait)
 	resume()
-	target.NoteWrite(ks) // SendReplies has ended the first
+	target.NoteWrite(ks) // Note the write again, because SendReplies has consumed the first note.
 	if result.err == ErrNotRun {
 		s.client.GiveUp(cause)
 		return
 	}
+	// If the client hung up while a slow reply was on its way, put the popped item back; see
+	// putback.go.
 	abandoned := result.err == nil && time.Since(began) > promptReply && s.client.Abandoned()
 	if abandoned {
 		pop, _ := s.WaitOf(cmd, args)

@@ -16,49 +16,52 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The kinds of the entries of a mapping.
+// The kinds of entries in the key mapping that is sent to the leader of an exact region.
 const (
 	foreignPrefix = iota
 	ownPrefix
 	ownDatabase
 )
 
-// A Unit is carried out atomically: one command, or a transaction.
+// A Unit is the part of a request that runs atomically: one command, or a transaction.
 type Unit struct {
 	Multi    bool
 	Watched  []WatchedKey
 	Commands [][][]byte // exactly one unless Multi
 
-	// Single is the row of a unit that is one valid command, without watched keys. Only Decode sets it.
+	// Single is the command table entry if the unit is one valid command without watched keys. Only
+	// Decode sets it.
 	Single *command.Command
-	// Watchlist is the source of Watched, or nil. It stays at the origin.
+	// Watchlist is the list that Watched was built from, or nil. It is not sent.
 	Watchlist *keyspace.Watchlist
-	// byHash says that the command names a script that the other member is expected to have.
+	// byHash is true if the command refers to a script only by hash, because the executing host is
+	// expected to have it.
 	byHash bool
-	// request has the unit alone, if Sender.SendInPlace has encoded it.
+	// request is the encoded request for this unit alone, if Sender.SendInPlace has built one.
 	request []byte
-	// trailer has the replies that follow the unit's own; see Sender.Acknowledge.
+	// trailer holds local replies to write after the unit's own reply; see Sender.Acknowledge.
 	trailer []byte
 }
 
-// A WatchedKey must still have its version when a transaction runs.
+// A WatchedKey is a key from WATCH. The transaction runs only if the key still has this version.
 type WatchedKey struct {
 	Name    string // from Target.WatchedName
 	Version cache.Stamp
 }
 
-// An unitOutcome is the result of a unit.
+// A unitOutcome is the result of running a unit.
 type unitOutcome struct {
 	reply        string
 	hits, misses uint64
 	publish      [][][]byte // commands that the origin runs after the commit
-	retry        [][]byte   // a command that would block, as it is to be repeated
-	timeout      uint64     // of that, in ns
+	retry        [][]byte   // a command that would block, in the form in which to send it again
+	timeout      uint64     // timeout of retry, in ns
 }
 
 func (o *unitOutcome) blocks() bool { return len(o.retry) > 0 }
 
-// returned reports whether the unit has not run, because it needs more of its origin.
+// returned reports whether the unit was sent back without running, because it needs more data from
+// its origin.
 func (o *unitOutcome) returned() bool { return o.reply == "" && !o.blocks() }
 
 func appendFlag(b []byte, set bool) []byte {
@@ -70,7 +73,8 @@ func appendFlag(b []byte, set bool) []byte {
 
 func readFlag(r *valuecodec.Reader) bool { return r.Byte() != 0 }
 
-// appendValue is valuecodec.AppendText for a text of any size.
+// appendValue appends a length-prefixed text, in the format of valuecodec.AppendText. It is
+// suitable for texts of any size.
 func appendValue(b []byte, s string) []byte {
 	return borrow.Append(binary.AppendUvarint(b, uint64(len(s))), s)
 }
@@ -83,7 +87,8 @@ func appendArgs(b []byte, args [][]byte) []byte {
 	return b
 }
 
-// appendWords reads a command. The words are views of the reader's text: commands do not change their bytes.
+// appendWords decodes one command and appends its arguments to words. They point into the reader's
+// string without a copy, which is safe because commands do not modify their arguments.
 func appendWords(words [][]byte, r *valuecodec.Reader) [][]byte {
 	n := r.Uvarint()
 	words = slices.Grow(words, int(min(n, uint64(len(r.Rest)))))
@@ -102,7 +107,8 @@ func appendCommands(b []byte, commands [][][]byte) []byte {
 	return b
 }
 
-// sizeOf estimates the encoding of units, rather too high: a large request that has to grow is copied.
+// sizeOf estimates the encoded size of units. It errs on the high side, because growing a large
+// request would copy it.
 func sizeOf(units []Unit) int {
 	const perUnit, perWord, spare = 8, 2, 32
 	size := spare
@@ -112,7 +118,7 @@ func sizeOf(units []Unit) int {
 			size += 1 + wire.Size(args) + perWord*len(args)
 		}
 	}
-	return size + size>>13 // a word from 16 KiB on has a longer length
+	return size + size>>13 // A word of 16 KiB or more has a longer length prefix.
 }
 
 func (u *Unit) append(b []byte) []byte { return appendCommands(u.appendHead(b), u.Commands) }
@@ -127,14 +133,15 @@ func (u *Unit) appendHead(b []byte) []byte {
 	return b
 }
 
-// A unitReader reads several units at a time into the same memory.
+// A unitReader decodes batches of units, reusing the same memory for each batch.
 type unitReader struct {
 	units    []Unit
 	commands [][][]byte
 	words    [][]byte
 }
 
-// read returns at least one unit. They are valid until the next call. If r fails, the last is malformed.
+// read decodes the next batch, of at least one unit. The units are valid until the next call. If r
+// has failed afterwards, the last unit is malformed.
 func (b *unitReader) read(r *valuecodec.Reader) []Unit {
 	b.reset()
 	b.readUnit(r)
@@ -153,7 +160,9 @@ func (b *unitReader) readUnit(r *valuecodec.Reader) {
 	first, n := len(b.commands), r.Uvarint()
 	b.commands = slices.Grow(b.commands, int(min(n, uint64(len(r.Rest)))))
 	for ; n > 0 && r.Bad == ""; n-- {
-		if len(b.words) >= maxKeptWords { // the earlier commands keep their array, so copying it would double them
+		// Start a new array. Earlier commands still refer to the old one, so growing it would store
+		// their words twice.
+		if len(b.words) >= maxKeptWords {
 			b.words = make([][]byte, 0, maxKeptWords+maxKeptWords/8)
 		}
 		from := len(b.words)
@@ -164,10 +173,10 @@ func (b *unitReader) readUnit(r *valuecodec.Reader) {
 	b.units = append(b.units, u)
 }
 
-// maxKeptWords bounds the memory that stays after a long command.
+// maxKeptWords bounds the memory that a unitReader keeps for reuse after a long command.
 const maxKeptWords = 4096
 
-// reset drops what refers to the request.
+// reset clears all references to the request.
 func (b *unitReader) reset() {
 	if cap(b.words)+cap(b.commands) > maxKeptWords {
 		*b = unitReader{}
@@ -180,7 +189,7 @@ func (b *unitReader) reset() {
 
 func (o *unitOutcome) append(b []byte) []byte { return o.appendRest(appendValue(b, o.reply)) }
 
-// appendRest appends what follows the reply.
+// appendRest appends the fields of the outcome that follow the reply.
 func (o *unitOutcome) appendRest(b []byte) []byte {
 	b = binary.AppendUvarint(b, o.hits)
 	b = binary.AppendUvarint(b, o.misses)
@@ -189,7 +198,8 @@ func (o *unitOutcome) appendRest(b []byte) []byte {
 	return binary.AppendUvarint(b, o.timeout)
 }
 
-// bareOutcome follows the reply in the outcome of most writes.
+// bareOutcome is the encoding of the fields after the reply when all are empty, as they are for
+// most writes.
 const bareOutcome = "\x00\x00\x00\x00\x00"
 
 func readOutcome(r *valuecodec.Reader) (o unitOutcome) {
@@ -208,21 +218,24 @@ func readOutcome(r *valuecodec.Reader) (o unitOutcome) {
 	return o
 }
 
-// firstOutcome reads the reply to a request of one unit.
+// firstOutcome decodes the first outcome of a reply. It is for requests with a single unit.
 func firstOutcome(reply []byte) unitOutcome {
 	return readOutcome(&valuecodec.Reader{Rest: borrow.String(reply)})
 }
 
-// ReplyOf returns the reply to a request of one unit that is answered after Executor.Handle has returned.
+// ReplyOf wraps a RESP reply as the reply to a single-unit request. It is for units that are
+// answered after Executor.Handle has returned.
 func ReplyOf(text []byte) []byte {
 	o := unitOutcome{reply: borrow.String(text)}
 	return o.append(nil)
 }
 
-// AppendReturned adds the outcome of a unit that goes to Client.Returned.
+// AppendReturned appends an outcome that sends the unit back to its origin, which passes it to
+// Client.Returned.
 func AppendReturned(reply []byte) []byte { return new(unitOutcome).append(reply) }
 
-// ReplaceLast returns a reply in which the last unit has another answer.
+// ReplaceLast returns a copy of reply in which the RESP reply of the last unit is replaced by the
+// result of replace.
 func ReplaceLast(reply []byte, replace func(old string) string) (b []byte) {
 	for in := (valuecodec.Reader{Rest: borrow.String(reply)}); in.Rest != ""; {
 		o := readOutcome(&in)

@@ -11,8 +11,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Decoded is a request whose next units have been read, and their commands looked up and checked for their
-// number of words. That needs no lock. The units refer to the request.
+// A Decoded is a request whose next batch of units has been decoded, with their commands looked up
+// and their argument counts checked. This work needs no lock, so it can be done in advance. The
+// units point into the request.
 type Decoded struct {
 	table    *command.Table
 	settings string
@@ -22,7 +23,8 @@ type Decoded struct {
 
 var decodedPool = sync.Pool{New: func() any { return new(Decoded) }}
 
-// Decode reads the first units of a request. It may be called concurrently. Executor.Run takes the result, once.
+// Decode decodes the first batch of units of a request. It may be called concurrently. The result
+// can be passed to Executor.Run once.
 func Decode(table *command.Table, request string) *Decoded {
 	d := decodedPool.Get().(*Decoded)
 	d.table, d.rest = table, valuecodec.Reader{Rest: request}
@@ -50,7 +52,7 @@ func OnlyReads(table *command.Table, request string) bool {
 	return false
 }
 
-// next replaces the units by those that follow.
+// next replaces the decoded units with the next batch.
 func (d *Decoded) next() {
 	var row *command.Command // a pipeline often repeats a command
 	units := d.reader.read(&d.rest)
@@ -66,7 +68,7 @@ func (d *Decoded) next() {
 	}
 }
 
-// release allows the reuse of the units.
+// release returns d to the pool. Its units must not be used afterwards.
 func (d *Decoded) release() {
 	d.reader.reset()
 	*d = Decoded{reader: d.reader}

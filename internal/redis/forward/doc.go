@@ -1,29 +1,42 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package forward runs commands on another member: the one that orders the writes of a region.
+// Package forward runs Redis commands on another host: the one that orders the writes of a region.
+// That is the primary for a database, or the Raft leader for an exact region. The host that the
+// client is connected to is called the origin.
 //
-//	origin                                    the member that a Target leads to
+//	origin                                    executing host
 //	client → Sender → Target.Call ──request──▶ Executor.Handle → Scope.Run → command
 //	client ← Sender ◀─────────────reply───────
 //
-// It does not know how that member is chosen, or how its writes reach the others. A mode brings a Target
-// for the origin and a Scope for that member. Those of a forwarded region, which an exact one is, are in
-// leader.go and tx.go, over a Route and a Tx. Those of the ordered regions are in package order/redis.
+// This package does not know how the executing host is chosen, or how its writes are replicated.
+// Each mode supplies a Target for the origin and a Scope for the executing host. For exact regions,
+// also called forwarded regions, these are in leader.go and tx.go, built on a Route and a Tx. For
+// databases they are in package forward/redis.
 //
 // A Sender collects the commands that a client has pipelined, and sends them in one request. They
-// are answered before any other command of that client runs. The Executor runs the ordinary
-// functions of package command.
+// are answered before any other command of that client runs. A request consists of units, each of
+// which is one command or one transaction. The Executor runs them with the ordinary functions of
+// package command.
 //
-// The Executor knows no clients. Messages must not be seen before the writes are committed, so a leader leaves them
-// to the origin, and a primary holds them back.
-// For a forwarded region the origin also has the wait of a blocking command, which is
-// repeated whenever one of its keys changes. A blocked client therefore survives the loss of the leader.
-// A read of a consumer group is repeated only when the origin's own copy has an entry for it.
+// The Executor has no client connections. Pub/sub messages must not be visible before the writes
+// are committed, so a leader returns them for the origin to publish, and a primary holds them back.
+//
+// For an exact region, the origin also does the waiting for a blocking command, and sends it again
+// whenever one of its keys changes. A blocked client therefore survives the loss of the leader. A
+// consumer group read is sent again only when the origin's own replica has an entry for it.
+//
+// # Reading order
+//
+//   - target.go: the interfaces that the origin needs from a mode.
+//   - sender.go: how the origin batches commands and writes their replies.
+//   - codec.go: units, outcomes and their encoding.
+//   - executor.go: how the executing host runs a request.
+//   - leader.go: the Target for exact regions.
 //
 // # Format
 //
 // Numbers are uvarints, a text is its length and its bytes, a list is its length and its items, and
-// a flag is one byte. Released builds read and write the same.
+// a flag is one byte. Released versions use the same format.
 //
 //	request   settings (a text), then units up to the end
 //	settings  flags: RESP3, read-only user; then the part of the Target. That of a forwarded region is
@@ -34,7 +47,7 @@
 //	reply     outcomes of the first units, at least one
 //	outcome   reply (a text), hits, misses, list of commands to publish, command to repeat, its timeout in ns
 //
-// An outcome with neither a reply nor a command to repeat returns its unit to the origin. Only a primary with views
-// sends one. Only such a primary is sent the hash of a script in place of its text, and it returns the unit if it lacks
-// the script.
+// An outcome with neither a reply nor a command to repeat returns its unit to the origin without
+// running it. Only a primary with views sends such outcomes. Only such a primary is sent a script's
+// hash instead of its text, and it returns the unit if it does not have the script.
 package forward

@@ -23,27 +23,30 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Scope is the way in which a mode makes a unit atomic. It embeds a Caller.
+// A Scope runs units atomically on the executing host, in the way that its mode requires.
+// Implementations embed a Caller.
 type Scope interface {
 	command.Host
 	caller() *Caller
 
-	// Configure is given what Target.AppendSettings has written. After an error no unit runs.
+	// Configure receives the settings that Target.AppendSettings encoded on the origin. If it
+	// fails, no unit runs.
 	Configure(settings string) error
-	// Run carries out a unit, and writes its reply to Caller.Out. After an error the unit has had no
-	// effect and has no outcome, and the request ends.
+	// Run executes a unit and writes its reply to Caller.Out. If it returns an error, the unit has
+	// had no effect and gets no outcome, and the request ends.
 	Run(u *Unit, wellFormed bool) error
-	// EndUnit is called when the outcome of a unit has been recorded. It returns how many bytes of writes
-	// wait for the end of the request.
+	// EndUnit is called after a unit's outcome has been recorded. It returns how many bytes of
+	// writes are waiting for the end of the request.
 	EndUnit() (written int)
 }
 
-// A PipelineScope runs several units faster than one by one.
+// A PipelineScope is a Scope with optimizations for running several units in a row.
 type PipelineScope interface {
-	// Prepare is given the units that will run next.
+	// Prepare is called with the units that will run next.
 	Prepare(units []Unit)
-	// RunSeries carries out the first units in place of Run, and returns how many; that may be none. It calls
-	// answered when Caller.Out has the reply of one, and ends if that returns false. One EndUnit follows them all.
+	// RunSeries executes as many of the first units as it can together, instead of Run, and returns
+	// their number, which may be 0. It calls answered whenever Caller.Out holds the reply of a
+	// unit, and stops if that returns false. EndUnit is called once for the whole series.
 	RunSeries(units []Unit, answered func() (more bool)) (done int)
 }
 
@@ -54,20 +57,21 @@ var ErrBadUnit = errors.New("the leader of the exact region does not know this c
 type ExecutorConfig struct {
 	Table       *command.Table
 	Catalog     func() *acl.Catalog
-	AnswerLimit func() int // bytes of one reply, at present
+	AnswerLimit func() int // returns the current size limit of one reply, in bytes
 	Logger      *slog.Logger
 }
 
-// An Executor carries out the requests of all members' clients. One goroutine at a time may use it.
+// An Executor runs the requests that hosts forward for their clients. Only one goroutine may use it
+// at a time.
 type Executor struct {
 	scope       Scope
 	caller      *Caller
 	answerLimit func() int
 	guard       aclGuard
-	pipeline    PipelineScope // the scope, or nil
+	pipeline    PipelineScope // scope, if it implements PipelineScope; otherwise nil
 	answered    func() bool   // x.record, bound once
 
-	reply []byte // of the current request
+	reply []byte // the outcomes of the current request so far
 }
 
 // NewExecutor returns an Executor that runs commands in the session of a Scope.
@@ -86,16 +90,17 @@ func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Exec
 	return x
 }
 
-// timeSlice is the time after which a pipeline is interrupted. Its origin sends the rest again.
+// timeSlice is how long a request may run before it is cut short. Its origin then sends the
+// remaining units again.
 const timeSlice = 50 * time.Millisecond
 
-// Handle is Run for a request that is not decoded.
+// Handle decodes a request and passes it to Run.
 func (x *Executor) Handle(request string) (reply []byte, err error) {
 	return x.Run(Decode(x.caller.Runner.Table, request))
 }
 
-// Run carries out the first units of a request, and returns their outcomes. An error is that of the
-// Scope, and concerns the unit after these.
+// Run executes units from the start of a request, not necessarily all of them, and returns their
+// outcomes. An error comes from the Scope, and concerns the first unit without an outcome.
 func (x *Executor) Run(d *Decoded) (reply []byte, err error) {
 	began := time.Now()
 	if err := x.configure(d.settings); err != nil {
@@ -107,7 +112,9 @@ func (x *Executor) Run(d *Decoded) (reply []byte, err error) {
 		d.next()
 		more, err = x.runUnits(d.reader.units, d.rest.Bad == "", began)
 	}
-	if err == nil { // a command that waits for an item keeps its words
+	// After an error the request may be parked, and a blocked command still refers to its
+	// arguments.
+	if err == nil {
 		d.release()
 	}
 	return x.reply, err
@@ -118,7 +125,8 @@ func (x *Executor) release() {
 	x.reply = nil
 }
 
-// runUnits reports whether the request may go on.
+// runUnits executes a batch of units, and reports whether the request may continue with the next
+// batch.
 func (x *Executor) runUnits(units []Unit, wellFormed bool, began time.Time) (more bool, err error) {
 	const usualOutcome = 16
 	x.reply = slices.Grow(x.reply, usualOutcome*len(units))
@@ -132,7 +140,7 @@ func (x *Executor) runUnits(units []Unit, wellFormed bool, began time.Time) (mor
 		}
 		units = units[done:]
 		written := x.scope.EndUnit()
-		if x.caller.outcome.blocks() { // later commands must not overtake it
+		if x.caller.outcome.blocks() { // Later commands must not overtake a blocked one.
 			return false, nil
 		}
 		if len(x.reply)+written >= maxBatchBytes || time.Since(began) >= timeSlice {
@@ -142,7 +150,8 @@ func (x *Executor) runUnits(units []Unit, wellFormed bool, began time.Time) (mor
 	return true, nil
 }
 
-// runFirst carries out the first unit, or a series.
+// runFirst executes the first unit, or a series of units if the Scope can, and returns how many it
+// executed.
 func (x *Executor) runFirst(units []Unit, lastWellFormed bool) (done int, err error) {
 	x.caller.reset()
 	x.guard.strip(&units[0])
@@ -159,32 +168,35 @@ func (x *Executor) runFirst(units []Unit, lastWellFormed bool) (done int, err er
 	return 1, nil
 }
 
-// record adds the outcome of the current unit to the reply, and reports whether that has room for more.
+// record appends the current unit's outcome to the reply, and reports whether the reply is still
+// below maxBatchBytes.
 func (x *Executor) record() (more bool) {
 	x.reply = x.caller.appendOutcome(x.reply)
 	x.caller.Answered++
 	return len(x.reply) < maxBatchBytes
 }
 
-// configure is the inverse of the settings in Sender.encode.
+// configure decodes and applies the settings written by Sender.encodeSettings.
 func (x *Executor) configure(settings string) error {
 	c, r := x.caller, valuecodec.Reader{Rest: settings}
 	c.Out.RESP3 = readFlag(&r)
-	readFlag(&r) // c582e3b marks its user reader, whose scripts are read-only anyway
+	// Ignore the read-only flag. Release c582e3b sets it for its user "reader", whose scripts are
+	// read-only anyway.
+	readFlag(&r)
 	c.Out.Limit = min(x.answerLimit(), cache.MaxValue)
 	return x.scope.Configure(r.Rest)
 }
 
-// A Caller stands for the client of a request, which has no connection here. It is the part of a
-// command.Host that all scopes share.
+// A Caller represents the client of a forwarded request, which has no connection on this host. It
+// implements the part of command.Host that is common to all Scopes.
 type Caller struct {
 	Runner command.Runner
 
-	Answered int // units of the current request
+	Answered int // number of units answered in the current request
 
-	// Of the current unit.
+	// State of the current unit.
 	Out       wire.Writer
-	Published int // bytes of its messages; the Scope counts them
+	Published int // bytes of the unit's pub/sub messages, counted by the Scope
 	outcome   unitOutcome
 }
 
@@ -196,7 +208,7 @@ func (c *Caller) reset() {
 	c.Out.Truncate(0)
 }
 
-// release drops what refers to the request.
+// release clears all references to the request.
 func (c *Caller) release() {
 	c.outcome, c.Answered = unitOutcome{}, 0
 	if cap(c.Out.B) > wire.MaxKeptBuffer {
@@ -212,19 +224,23 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 	if len(long) <= wire.MaxKeptBuffer || cap(long)-len(long) < len(reply)+outcomeFraming {
 		return c.outcome.append(slices.Grow(reply, min(len(long), wire.MaxKeptBuffer)+8))
 	}
-	c.Out.B = nil // its buffer becomes the message, since a second one of that size may not fit into the heap
+	// Turn the buffer of a long reply into the message, because a second buffer of that size may
+	// not fit in the heap.
+	c.Out.B = nil
 	return c.outcome.appendRest(prepend(long, binary.AppendUvarint(reply, uint64(len(long)))))
 }
 
 const (
-	// outcomeFraming is more than the outcome of a read takes beside its reply.
+	// outcomeFraming is an upper bound on the bytes that the outcome of a read needs in addition to
+	// its reply.
 	outcomeFraming = 64
-	// OutcomeRoom is the spare capacity with which the buffer of a long reply mostly needs no copy.
+	// OutcomeRoom is the spare capacity to leave in the buffer of a long reply, so that it can
+	// usually become the message without being copied.
 	OutcomeRoom = 4 << 10
 )
 
-// prepend puts a head before the bytes of a buffer that has room for it. It moves them in steps, between which the
-// collector can stop the goroutine.
+// prepend inserts head at the start of b, which must have enough capacity. It moves the bytes in
+// steps, so that the garbage collector can stop the goroutine in between.
 func prepend(b, head []byte) []byte {
 	const step = 1 << 20
 	end := len(b)
@@ -238,18 +254,22 @@ func prepend(b, head []byte) []byte {
 	return b
 }
 
-// PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.
+// PublishAtOrigin adds a publish command to the outcome for the origin to run, because the message
+// must not be visible before the commit. It retains args.
 func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.outcome.publish, args) }
 
-// HandBack has the origin send a command again on its own, as one that blocks. It keeps args.
+// HandBack tells the origin to send the command again on its own, as a blocking command. It retains
+// args.
 func (c *Caller) HandBack(args [][]byte, timeout time.Duration) {
 	c.outcome.retry, c.outcome.timeout = args, uint64(timeout)
 }
 
-// isPublished reports whether a command of an outcome is the mark of NotePublished, which no origin can run.
+// isPublished reports whether an entry of unitOutcome.publish is the marker added by NotePublished.
+// The marker has a single word, so no origin can mistake it for a valid command.
 func isPublished(args [][]byte) bool { return len(args) == 1 }
 
-// publishedWord is followed by the member in such a mark.
+// publishedWord starts the marker added by NotePublished. It is followed by the ID of the
+// publishing node.
 const publishedWord = "PUBLISHED "
 
 func publisherOf(mark [][]byte) cache.NodeID {
@@ -257,7 +277,8 @@ func publisherOf(mark [][]byte) cache.NodeID {
 	return cache.NodeID(node)
 }
 
-// NotePublished has the origin wait for the messages that this member, which is by, publishes.
+// NotePublished adds a marker to the outcome that makes the origin wait for the messages published
+// by this node, whose ID is by.
 func (c *Caller) NotePublished(by cache.NodeID) {
 	if !slices.ContainsFunc(c.outcome.publish, isPublished) {
 		c.PublishAtOrigin([][]byte{strconv.AppendUint([]byte(publishedWord), uint64(by), 10)})
@@ -273,16 +294,17 @@ func CloneArgs(args [][]byte) [][]byte {
 	return kept
 }
 
-// Failed does nothing, as the origin counts the reply.
+// Failed does nothing, because the origin counts error replies.
 func (*Caller) Failed(error) {}
 
 // Subscribed reports false.
 func (*Caller) Subscribed() bool { return false }
 
-// Unwatch does nothing, as the origin has the watched keys.
+// Unwatch does nothing, because the origin keeps the watched keys.
 func (*Caller) Unwatch() {}
 
-// Interruptible returns a context that has ended: the requests of other clients wait behind this one.
+// Interruptible returns a context that is already cancelled. A forwarded command must not wait,
+// because other clients' requests are queued behind it.
 func (*Caller) Interruptible(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()

@@ -9,19 +9,22 @@ import (
 	"lateral/internal/redis/command"
 )
 
-// The origin has checked the commands of a unit, but cannot know those of a script. So a unit with a script begins
-// with the restrictions of its client, if there are any, in the form of a command:
+// The origin checks a unit's commands against the client's ACL, but cannot know which commands a
+// script will call. If the client has restrictions, a unit with a script therefore begins with a
+// pseudo-command that carries them:
 //
 //	guardWord, user, permissions, then pairs of a renamed word and its command
 //
-// A member that does not know this command refuses the unit. A denial returns among the messages of the outcome:
+// A host that does not know this pseudo-command refuses the unit. A denied command is reported back
+// among the outcome's publish commands:
 //
 //	guardWord, user, reason, object
 const guardWord = "LATERAL.GUARD"
 
 func isGuard(args [][]byte) bool { return len(args) >= 3 && string(args[0]) == guardWord }
 
-// guarded returns a unit as it is sent.
+// guarded returns u with the client's restrictions prepended if it contains a script, and unchanged
+// otherwise.
 func (s *Sender) guarded(u Unit, user *acl.User, renames acl.Renames) Unit {
 	isScript := func(args [][]byte) bool {
 		cmd := s.runner.Table.Lookup(args[0])
@@ -38,31 +41,32 @@ func (s *Sender) guarded(u Unit, user *acl.User, renames acl.Renames) Unit {
 	return u
 }
 
-// reportDenial passes a message of an outcome to the client if it is a denial.
+// reportDenial passes an entry of unitOutcome.publish to Client.Denied if it reports an ACL denial.
 func (s *Sender) reportDenial(args [][]byte) {
 	if isGuard(args) && len(args) == 4 && len(args[2]) == 1 {
 		s.client.Denied(&acl.Denial{User: string(args[1]), Reason: acl.Reason(args[2][0]), Object: string(args[3])})
 	}
 }
 
-// A aclGuard is the command.Guard of the current unit.
+// An aclGuard enforces the restrictions sent with the current unit. It implements command.Guard.
 type aclGuard struct {
 	caller  *Caller
 	catalog func() *acl.Catalog
-	parsed  map[string]*acl.User // by name
+	parsed  map[string]*acl.User // cache of parsed users, by name
 
 	user    *acl.User
 	renames acl.Renames
 	denials int
 }
 
-// The most users whose rules are kept, and the most denials that one unit reports.
+// maxParsed bounds the cache of parsed users. maxDenials bounds the denials that one unit reports.
 const (
 	maxParsed  = 256
 	maxDenials = 16
 )
 
-// strip takes the restrictions off a unit, and puts them in force. Rules that are unknown here allow nothing.
+// strip removes the restrictions from the start of a unit, if it has any, and puts them in force.
+// If this host cannot parse the rules, all commands are denied.
 func (g *aclGuard) strip(u *Unit) {
 	g.caller.Runner.Guard = nil
 	if len(u.Commands) < 2 || !isGuard(u.Commands[0]) {

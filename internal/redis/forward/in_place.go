@@ -12,16 +12,20 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A full host in a container has room for few copies of a large request. A word takes fewer bytes in a message than in RESP,
-// so the message can be written over the request, from the front, without reaching a word that is still to be moved.
+// A host with full memory, such as one in a container, can afford only a few copies of a large
+// request. The forwarded message is therefore written over the client's request, from the front.
+// This is safe because an argument takes fewer bytes in the message than in RESP, so the writing
+// never reaches an argument that has not been moved yet.
 
-// TravelsAsItIs reports whether the requests of a command may be given to SendInPlace.
+// TravelsAsItIs reports whether cmd may be sent with SendInPlace: it is a plain write that is
+// forwarded unmodified.
 func TravelsAsItIs(cmd *command.Command) bool {
 	return cmd.Has(command.Write) && !cmd.Has(command.Script|command.Blocking|command.Executes) && cmd.ForForwarding == nil
 }
 
-// SendInPlace answers the pending commands, and then a request that its reader can surrender. It makes the elements
-// of args views of the message. Any other view of the request becomes invalid.
+// SendInPlace flushes the pending commands, and then sends and answers one large request, encoding
+// it in the buffer that from surrenders. It updates args to point into the encoded message. Any
+// other slice of the request becomes invalid.
 func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte, from *wire.Reader) {
 	s.Flush()
 	s.client.Track(cmd, args)
@@ -38,7 +42,8 @@ func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte,
 	s.send(target, []Unit{u})
 }
 
-// moveArgs is appendArgs for a buffer that has the words further on.
+// moveArgs appends args to b in the format of appendArgs, where the arguments lie further on in b's
+// own array. It updates args to their new positions.
 func moveArgs(b []byte, args [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(args)))
 	for i, arg := range args {

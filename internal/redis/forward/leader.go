@@ -13,12 +13,12 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A leaderTarget is the Target of a forwarded region.
+// A leaderTarget is the Target of an exact region. It sends commands to the region's Raft leader.
 type leaderTarget struct {
 	Route
 	region  *keyspace.Region
-	mapping []byte      // which keys are the region's, as the end of a request's settings
-	isQueue atomic.Bool // a client of this node has sent it a blocking pop; see Sender.fail
+	mapping []byte      // the encoded key mapping of the region, which ends a request's settings
+	isQueue atomic.Bool // a client of this node has sent a blocking pop; see Sender.fail
 }
 
 func (l *leaderTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
@@ -42,7 +42,8 @@ func (l *leaderTarget) Fail(s *Sender, u Unit, err error) (waited bool) {
 	return waited
 }
 
-// Send is Add for a request that uses a forwarded region.
+// Send adds a request that uses an exact region to the pending commands. It refuses a request that
+// also uses another region.
 func (s *Sender) Send(reach Reach, cmd *command.Command, args [][]byte) {
 	target := s.router.targets[reach.region]
 	if reach.others || !s.PendingFor(target) {
@@ -57,7 +58,8 @@ func (s *Sender) Send(reach Reach, cmd *command.Command, args [][]byte) {
 	}
 }
 
-// Exec sends a transaction and answers it. No commands may be pending.
+// Exec sends a transaction to the leader of an exact region, and writes its reply. No commands may
+// be pending.
 func (s *Sender) Exec(reach Reach, watched *keyspace.Watchlist, queued []command.Request) {
 	if reach.others {
 		s.out.Error("EXECABORT " + keyspace.ErrCrossRegion.Error())
@@ -76,7 +78,8 @@ func (s *Sender) Exec(reach Reach, watched *keyspace.Watchlist, queued []command
 	s.send(target, []Unit{u})
 }
 
-// Watch answers WATCH, and records the versions that the other member has. No commands may be pending.
+// Watch implements WATCH for keys of an exact region. It records the versions that the leader has.
+// No commands may be pending.
 func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) {
 	if reach.others {
 		s.runner.Fail(s.out, keyspace.ErrCrossRegion)
@@ -85,7 +88,7 @@ func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) 
 	ks, target := s.runner.Session, s.router.targets[reach.region]
 	request := [][]byte{args[0]}
 	for _, key := range args[1:] {
-		if !watched.Has(ks.Key(key)) { // a key that is watched already keeps its older version
+		if !watched.Has(ks.Key(key)) { // A key that is already watched keeps its older version.
 			request = append(request, key)
 		}
 	}
@@ -98,9 +101,11 @@ func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) 
 		s.out.OK()
 		return
 	}
+	// Replace the local versions of the new keys with the leader's.
 	reply, err := s.callOne(target, request)
 	if err != nil {
-		watched.Fail(ks.Key(added[0])) // the transaction that follows must not run unguarded
+		// Mark a key as changed, so that the following transaction cannot run unguarded.
+		watched.Fail(ks.Key(added[0]))
 		s.fail(target, Unit{}, err)
 		return
 	}
@@ -111,12 +116,13 @@ func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) 
 	s.out.OK()
 }
 
-// fail answers a unit that has no outcome.
+// fail answers a unit whose call failed with err.
 //
-// Workers of job queues survive what a restart of Redis causes: LOADING and closed connections.
-// Celery and RQ exit on any other error, also on a connection on which they never block. So a
-// region from which clients of this node take jobs fails in these two ways, and so does one that
-// this node has no copy of yet. Counters and pushes keep INDOUBT, so that no library repeats them.
+// Job queue workers survive the errors that a Redis restart causes: LOADING and closed connections.
+// Celery and RQ exit on any other error, even on a connection on which they never block. A region
+// that this node's clients use as a queue therefore fails in only these two ways. A region that
+// this node has not joined yet also replies LOADING. Increments and pushes still get INDOUBT, so
+// that client libraries do not repeat them.
 func (s *Sender) fail(target *leaderTarget, u Unit, err error) {
 	if s.client.Closing() {
 		return
@@ -135,8 +141,9 @@ func (s *Sender) fail(target *leaderTarget, u Unit, err error) {
 	}
 }
 
-// accumulates reports whether a unit is a single command that counts or appends. Transactions and
-// scripts may do that too, but workers send them.
+// accumulates reports whether a unit is a single command that increments or appends, and so is
+// unsafe to repeat. Transactions and scripts may do the same, but are excluded because workers send
+// them.
 func (s *Sender) accumulates(u Unit) bool {
 	if u.Multi || len(u.Commands) == 0 {
 		return false
@@ -146,7 +153,8 @@ func (s *Sender) accumulates(u Unit) bool {
 
 func (*leaderTarget) SharesScripts() bool { return false }
 
-// Repeat needs no withdrawal, since a call waits only briefly for a leader.
+// Repeat calls the leader again. It ignores the context for withdrawing the request, because a call
+// waits only briefly for a leader.
 func (l *leaderTarget) Repeat(ctx, _ context.Context, request []byte, slow bool) ([]byte, error) {
 	return l.Call(ctx, request, slow)
 }

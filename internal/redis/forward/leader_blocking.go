@@ -13,10 +13,10 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// majorityPoll is how often a blocked read is tried while its region has no majority.
+// majorityPoll is how often a blocked read is retried while its region has no quorum.
 const majorityPoll = 100 * time.Millisecond
 
-// replicaHasAny reports whether this member's copy of a region has one of some keys.
+// replicaHasAny reports whether this host's replica of the region has any of the keys.
 func (s *Sender) replicaHasAny(target *leaderTarget, keys [][]byte) bool {
 	ks := s.runner.Session
 	return slices.ContainsFunc(keys, func(key []byte) bool {
@@ -25,8 +25,8 @@ func (s *Sender) replicaHasAny(target *leaderTarget, keys [][]byte) bool {
 	})
 }
 
-// isDue reports whether this member's copy of a region has anything for a read of a consumer group. While
-// it has not, the leader is spared the request, which may write and so would wake all other consumers.
+// isDue reports whether this host's replica has anything for a consumer group read. Until it does,
+// the read is not sent to the leader, where it might write and so wake all other consumers.
 func (s *Sender) isDue(target *leaderTarget, read *keyspace.Read) bool {
 	ks := s.runner.Session
 	return slices.ContainsFunc(read.Keys, func(key []byte) bool {
@@ -35,23 +35,25 @@ func (s *Sender) isDue(target *leaderTarget, read *keyspace.Read) bool {
 	})
 }
 
-// BlocksAtOnce reports true for a pop if this member sees no item for it. Other pops are sent with the
-// rest of the pipeline.
+// BlocksAtOnce reports true for a blocking pop if this host's replica has no item for it. Other
+// pops are sent with the rest of the pipeline.
 func (l *leaderTarget) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
 	if !cmd.Has(command.Write) {
 		return 0, false
 	}
-	if !l.isQueue.Load() { // a store for each pop would make the workers contend
+	// Load first: an atomic store for every pop would cause contention between workers.
+	if !l.isQueue.Load() {
 		l.isQueue.Store(true)
 	}
 	read, blocks := s.WaitOf(cmd, args)
-	if !blocks || read.Ready != nil { // a group is read at least once
+	if !blocks || read.Ready != nil { // A consumer group read is always sent at least once.
 		return 0, false
 	}
 	return read.Timeout, !s.replicaHasAny(l, read.Keys)
 }
 
-// mayRepeat reports whether a command has failed for lack of a majority, and without an effect.
+// mayRepeat reports whether a command that failed with err is known to have had no effect, so that
+// it can be sent again.
 func mayRepeat(cmd *command.Command, err error) bool {
 	if errors.Is(err, cache.ErrInDoubt) {
 		return !cmd.Has(command.Write)
@@ -59,8 +61,9 @@ func mayRepeat(cmd *command.Command, err error) bool {
 	return errors.Is(err, cache.ErrNoMajority)
 }
 
-// waitAfterFailure waits out the timeout of a blocking read that has failed, if it is known to have
-// taken nothing, and answers it. It does nothing for all other units.
+// waitAfterFailure handles a failed unit that is a blocking read known to have consumed nothing: it
+// keeps blocking until the read succeeds or times out, and answers it. For all other units it does
+// nothing and returns false.
 func (s *Sender) waitAfterFailure(target *leaderTarget, u Unit, err error) (waited bool) {
 	if u.Multi {
 		return false
@@ -77,14 +80,15 @@ func (s *Sender) waitAfterFailure(target *leaderTarget, u Unit, err error) (wait
 	return blocks
 }
 
-// attemptBlockedRead sends a blocked read once. Its outcome blocks if the read has to wait, and comes with an
-// error too if that is for a majority.
+// attemptBlockedRead tries a blocked read once. If the read has to keep waiting, the outcome's
+// blocks method reports true. An error is returned with such an outcome if the region is
+// unavailable, for example without a quorum.
 //
-// A pop that ends in doubt may have taken an item, so it cannot go on waiting. While this member sees
-// no item, it therefore only asks whether there is one.
+// A pop whose result is in doubt may have taken an item, so it cannot keep waiting. To avoid that,
+// while this host's replica has no item, only EXISTS is sent to the leader.
 func (s *Sender) attemptBlockedRead(target *leaderTarget, cmd *command.Command, args [][]byte, read *keyspace.Read) (unitOutcome, error) {
 	blocked := unitOutcome{retry: args}
-	if err := target.region.WhyUnloaded(); err != nil { // an import may have stored the item, and not yet the rest
+	if err := target.region.WhyUnloaded(); err != nil { // An import may have stored the item but not yet the rest of the data.
 		return blocked, err
 	}
 	if read.Ready != nil {
@@ -112,7 +116,8 @@ func (s *Sender) attemptBlockedRead(target *leaderTarget, cmd *command.Command, 
 	return unitOutcome{}, err
 }
 
-// Block repeats a blocking command whenever one of its keys changes, and answers it.
+// Block waits on the origin, sends the blocking command again whenever one of its keys changes, and
+// answers it.
 func (l *leaderTarget) Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	ks := s.runner.Session
 	ks.MayWait()
@@ -121,13 +126,14 @@ func (l *leaderTarget) Block(s *Sender, cmd *command.Command, args [][]byte, tim
 	for _, key := range read.Keys {
 		names = append(names, ks.Key(key).Name)
 	}
+	// Subscribe before the first attempt, so that no change is missed.
 	changed, unwatch := l.Changes(names...)
 	defer unwatch()
-	s.client.SendReplies() // to earlier requests
+	s.client.SendReplies() // Send the replies to earlier requests before blocking.
 	ctx, resume := s.client.Suspend(args, timeout)
 	defer resume()
 	defer s.client.Resumed(cmd, args)
-	for { // the first attempt is made whatever the timeout is
+	for { // The first attempt is made however short the timeout is.
 		o, err := s.attemptBlockedRead(l, cmd, args, &read)
 		switch {
 		case o.blocks():
@@ -159,7 +165,9 @@ func (s *Sender) awaitChange(ctx context.Context, changed <-chan struct{}, noMaj
 		case <-ctx.Done():
 		}
 	}
-	if len(s.units) > 1 { // later reads are tracked already, and an invalidation must not overtake their replies
+	// Later reads in the pipeline are already tracked, and an invalidation must not overtake their
+	// replies, so keep the client locked.
+	if len(s.units) > 1 {
 		wait()
 		return
 	}

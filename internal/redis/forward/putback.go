@@ -13,10 +13,12 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// The primary may pop an item for a client of a member that is cut off. By the time the reply arrives, the client's
-// library has given up and closed the connection. Redis pops nothing for a client that has gone, so the item goes back.
+// The primary may pop an item for a client whose host is temporarily partitioned. By the time the
+// reply arrives, the client library has timed out and closed the connection. Redis would not pop an
+// item for a client that has gone, so the origin pushes the item back.
 
-// promptReply is the time within which a reply is sent in any case: the client may have closed only its sending side.
+// promptReply is the time within which a reply is delivered even if the client seems to have hung
+// up, because it may have closed only its sending side.
 const promptReply = time.Second
 
 func (s *Sender) putBack(target Target, push [][]byte) {
@@ -32,14 +34,17 @@ func (s *Sender) putBack(target Target, push [][]byte) {
 	}
 }
 
-// undoPop returns the command that puts the items of a reply back, or nil. A move and a consumer group keep theirs.
+// undoPop returns the command that pushes the items in reply back, or nil if there is none. Moves
+// and consumer group reads need no undo, because their items are still stored.
 func undoPop(pop *keyspace.Read, reply string) [][]byte {
 	words := wordsOf(reply)
 	if len(words) < 2 || pop.Destination != nil || pop.Kind == collection.Stream {
 		return nil
 	}
 	key, items := words[0], words[1:]
-	slices.Reverse(items) // the first to be popped is pushed last, and a score comes before its member
+	// Push the first popped item last. Reversing also puts each score before its member, as ZADD
+	// needs.
+	slices.Reverse(items)
 	switch {
 	case pop.Kind == collection.SortedSet:
 		return append([][]byte{[]byte("ZADD"), key, []byte("NX")}, items...)

@@ -12,17 +12,19 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A Route is the Path of one forwarded region, with this member's copy of it.
+// A Route is the Path to the leader of one exact region, plus access to this host's replica of the
+// region.
 type Route interface {
 	Path
 
-	// Joined reports whether this member has got a copy of the region since it started.
+	// Joined reports whether this host has obtained a replica of the region since it started.
 	Joined() bool
-	// ReadsLocally reports whether reads are to use this member's copy now.
+	// ReadsLocally reports whether reads should currently use this host's replica.
 	ReadsLocally() bool
-	// Changes returns a channel that receives when one of some keys has changed in that copy.
+	// Changes returns a channel that receives when any of the named keys changes in this host's
+	// replica.
 	Changes(names ...string) (changed <-chan struct{}, stop func())
-	// Count adds to the region's counters of reads.
+	// Count adds to the region's hit and miss counters.
 	Count(hits, misses uint64)
 }
 
@@ -42,7 +44,7 @@ func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *
 	return router
 }
 
-// Forwards reports whether a region is forwarded.
+// Forwards reports whether any region is forwarded.
 func (r *Router) Forwards() bool { return len(r.targets) > 0 }
 
 func encodeMapping(space *keyspace.Keyspace, r *keyspace.Region) (b []byte) {
@@ -62,10 +64,10 @@ func encodeMapping(space *keyspace.Keyspace, r *keyspace.Region) (b []byte) {
 	return b
 }
 
-// A Reach is the regions that a request uses.
+// A Reach summarizes the regions that a request uses.
 type Reach struct {
-	region *keyspace.Region // the first forwarded one; nil: the request runs on this member
-	others bool             // it uses another region too, or may
+	region *keyspace.Region // the first forwarded region; nil if the request uses none
+	others bool             // the request uses, or may use, another region too
 }
 
 // Forwarded reports whether the request uses a forwarded region.
@@ -91,7 +93,7 @@ func (r *Reach) addRequest(ks *keyspace.Session, cmd *command.Command, args [][]
 	case !keyless || !cmd.TouchesData():
 	case len(db.Regions) == 1 || cmd.Has(command.Write|command.Script):
 		r.add(db.Base)
-	default: // a listing of several regions reads this member's copies
+	default: // A listing of several regions reads this host's replicas.
 		r.others = true
 	}
 }
@@ -122,7 +124,8 @@ func ReachOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	return r
 }
 
-// RunsHere reports whether a request is carried out on this member.
+// RunsHere reports whether a request runs on this host: it uses no forwarded region, or it is a
+// plain read that the local replica may answer.
 func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
 	if !reach.Forwarded() {
 		return true
@@ -131,7 +134,7 @@ func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
 	return plainRead && !reach.others && r.targets[reach.region].ReadsLocally()
 }
 
-// canForward reports whether a txScope runs a command.
+// canForward reports whether cmd can run on the leader of an exact region.
 func canForward(cmd *command.Command) bool {
 	return !cmd.Has(command.Connection|command.Selects) && !cmd.UsesAllDatabases()
 }

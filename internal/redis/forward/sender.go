@@ -18,64 +18,70 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Client is what a Sender needs of a connection.
+// A Client is the interface through which a Sender uses the client's connection.
 type Client interface {
-	// Restrictions returns what applies to its scripts, and Denied is given a command that one was refused.
+	// Restrictions returns the ACL user and command renames that apply to the client's scripts.
+	// Denied reports a command that one of those scripts was not allowed to run.
 	Restrictions() (*acl.User, acl.Renames)
 	Denied(*acl.Denial)
 	// Track is called when a command is added to the pending ones.
 	Track(cmd *command.Command, args [][]byte)
 	// Resumed is called when a command that was suspended has been answered.
 	Resumed(cmd *command.Command, args [][]byte)
-	// Failed is called with the name of a command that the other member has answered with an error.
+	// Failed is called with the name of a command that the executing host has answered with an
+	// error.
 	Failed(name []byte)
-	// Returned answers a unit that the other member cannot run without more of this one.
+	// Returned must answer a unit that the executing host sent back because it needs more data from
+	// this host.
 	Returned(u Unit)
-	// NotePublished is called for a unit whose messages a member is still delivering; by is 0 if that has
-	// not named itself. AwaitPublished waits for them, since the next call may go to another member.
+	// NotePublished is called for a unit whose pub/sub messages the node by is still delivering; by
+	// is 0 if that node did not identify itself. AwaitPublished waits for those messages, because
+	// the next call may go to a different host.
 	NotePublished(by cache.NodeID)
 	AwaitPublished()
 	// SendReplies sends what has been written so far.
 	SendReplies()
 
-	// Closing reports whether the connection is to end. Nothing more is sent then.
+	// Closing reports whether the connection is about to close. Nothing more is sent after that.
 	Closing() bool
-	// CloseInDoubt ends the connection in place of a reply.
+	// CloseInDoubt closes the connection instead of replying, because the command's outcome is
+	// unknown.
 	CloseInDoubt(why error)
-	// DelayRefusal slows down a client that would repeat a refused command at once. more says that
-	// further commands of its pipeline are about to be refused.
+	// DelayRefusal slows down a client that would retry a refused command immediately. more is true
+	// if further commands of its pipeline are about to be refused.
 	DelayRefusal(more bool)
 
-	// Suspend begins the wait of a blocked read, until resume is called. The context ends when the
-	// client is to stop waiting, and GiveUp then answers it.
+	// Suspend marks the client as blocked until resume is called. The returned context is cancelled
+	// when the client should stop waiting, and GiveUp then writes the reply.
 	Suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func())
 	GiveUp(cause error)
-	// Watch returns a context that ends when the client hangs up, until stop is called.
+	// Watch returns a context that is cancelled if the client hangs up before stop is called.
 	Watch() (_ context.Context, stop func())
-	// Abandoned ends the connection if the client has hung up during such a wait, and reports whether it has.
+	// Abandoned reports whether the client hung up during a wait, and if so closes the connection.
 	Abandoned() bool
-	// Unlocked calls wait, and lets the client be sent messages and invalidations meanwhile.
+	// Unlocked calls wait, and allows pub/sub messages and invalidations to be sent to the client
+	// meanwhile.
 	Unlocked(wait func())
 }
 
-// A Sender sends the commands of one client to other members, and writes their replies. It is not safe
-// for concurrent use. The arguments that it is given must stay valid while Pending reports true.
+// A Sender forwards the commands of one client to other hosts, and writes their replies. It is not
+// safe for concurrent use. Arguments passed to it must stay valid while Pending reports true.
 type Sender struct {
 	router *Router
 	client Client
 	runner *command.Runner
 	out    *wire.Writer
 
-	// The commands that are sent together next.
+	// The pending commands, which will be sent together.
 	target  Target // nil if there are no units
 	units   []Unit
-	singles [][][]byte // backs Unit.Commands of those that are no transactions
-	bytes   int        // of their arguments
+	singles [][][]byte // backing array for Unit.Commands of single-command units
+	bytes   int        // total size of the pending arguments
 
 	refused  Target // see RefuseRest
 	settings []byte // a buffer for encode
-	notRun   bool   // the pending commands have been submitted in vain
-	executed bool   // the last reply that was delivered is an array, as that of a transaction that has run
+	notRun   bool   // the pending commands were submitted but did not run
+	executed bool   // the last reply was an array, as for a transaction that ran
 }
 
 // NewSender returns a Sender that writes replies to out.
@@ -89,7 +95,7 @@ const maxBatchBytes = 256 << 10
 // Pending reports whether commands wait to be sent or answered. The Sender may be nil.
 func (s *Sender) Pending() bool { return s != nil && len(s.units) > 0 }
 
-// PendingFor reports whether such commands are for a target. The Sender may be nil.
+// PendingFor reports whether commands for target are pending. s may be nil.
 func (s *Sender) PendingFor(target Target) bool { return s.Pending() && s.target == target }
 
 // Flush sends the pending commands and answers them. The Sender may be nil.
@@ -133,7 +139,8 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 	}
 }
 
-// AddTransaction adds a transaction to the pending commands. It keeps the arguments of the queued ones.
+// AddTransaction adds a transaction to the pending commands. It retains the arguments of the queued
+// commands.
 func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queued []command.Request) {
 	u, size := Unit{Multi: true, Watched: watchedKeys(target, watched), Commands: make([][][]byte, 0, len(queued))}, 0
 	if len(u.Watched) > 0 {
@@ -155,8 +162,9 @@ func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queu
 	}
 }
 
-// Acknowledge writes a status reply in its turn, which is after those of the pending commands. MULTI and the
-// commands that it queues are answered this way, so that pipelined transactions share a round trip.
+// Acknowledge queues a status reply to be written after the replies of the pending commands. MULTI
+// and the commands that it queues are answered this way, so that pipelined transactions share a
+// round trip.
 func (s *Sender) Acknowledge(status string) {
 	last := &s.units[len(s.units)-1]
 	w := wire.Writer{B: last.trailer}
@@ -165,7 +173,9 @@ func (s *Sender) Acknowledge(status string) {
 }
 
 func (s *Sender) writeTrailer(u *Unit) {
-	if !s.client.Closing() { // the unit's own reply may be missing
+	// On a closing connection the unit's own reply may be missing, and the trailer would be
+	// mistaken for it.
+	if !s.client.Closing() {
 		s.out.B = append(s.out.B, u.trailer...)
 	}
 }
@@ -177,7 +187,8 @@ func watchedKeys(target Target, watched *keyspace.Watchlist) (keys []WatchedKey)
 	return keys
 }
 
-// flushAndSelect answers a transaction, and repeats its SELECTs here if it has been carried out.
+// flushAndSelect sends and answers a transaction. If the transaction ran, it repeats the
+// transaction's SELECT commands in the local session and discards their replies.
 func (s *Sender) flushAndSelect(queued []command.Request) {
 	s.Flush()
 	if !s.executed {
@@ -192,14 +203,16 @@ func (s *Sender) flushAndSelect(queued []command.Request) {
 	s.out.Truncate(from)
 }
 
-// flushUnlessFits sends the pending commands unless so many bytes for a target can join them.
+// flushUnlessFits flushes the pending commands unless a unit of this size for target can be sent
+// with them.
 func (s *Sender) flushUnlessFits(target Target, size int) {
 	if target != s.target || s.bytes+size > maxBatchBytes {
 		s.Flush()
 	}
 }
 
-// admit reports whether a unit may be sent, and otherwise answers it.
+// admit reports whether a unit may be sent to target. If not, it writes an error reply, unless the
+// connection is closing.
 func (s *Sender) admit(target Target) bool {
 	if s.client.Closing() {
 		return false
@@ -218,14 +231,15 @@ func (s *Sender) addUnit(target Target, u Unit, size int) {
 	s.bytes += size
 }
 
-// includeScript gives a unit the text of its script.
+// includeScript replaces the script hash in a unit with the script's text.
 func (s *Sender) includeScript(u *Unit) {
 	args := u.Commands[0]
 	u.Commands[0] = s.runner.Table.Lookup(args[0]).ForForwarding(s.runner, args)
 	u.byHash = false
 }
 
-// prepare returns a request as the other member needs it.
+// prepare reports a command to Client.Track, and returns its arguments in the form that the
+// executing host needs.
 func (s *Sender) prepare(cmd *command.Command, args [][]byte) [][]byte {
 	s.client.Track(cmd, args)
 	if cmd.ForForwarding == nil {
@@ -236,7 +250,8 @@ func (s *Sender) prepare(cmd *command.Command, args [][]byte) [][]byte {
 
 func newBuffer(size int) []byte { return make([]byte, 0, size) }
 
-// encode returns a request in a new buffer, and whether an event loop would not carry it out either.
+// encode encodes units as a request, in memory obtained from buffer. slow is true if the request is
+// too slow to run in an event loop.
 func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byte) (request []byte, slow bool) {
 	if u := &units[0]; u.request != nil {
 		return u.request, s.isSlow(target, u)
@@ -267,6 +282,8 @@ func (s *Sender) isSlow(target Target, u *Unit) bool {
 	})
 }
 
+// call sends units to target and blocks until the reply arrives. If the first attempt did not run,
+// it keeps trying until the client hangs up.
 func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	ks := s.runner.Session
 	ks.MayWait()
@@ -280,7 +297,8 @@ func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 			return reply, err
 		}
 	}
-	// A client that has hung up may repeat its command on another connection, so this one must not run any more.
+	// Withdraw the request if the client hangs up, because the client may repeat its command on
+	// another connection.
 	wanted, stop := s.client.Watch()
 	reply, err = target.Repeat(ks.Context(), wanted, request, slow)
 	stop()
@@ -295,7 +313,8 @@ func (s *Sender) callOne(target Target, args [][]byte) (reply []byte, err error)
 	return s.call(target, []Unit{{Commands: [][][]byte{args}}})
 }
 
-// send has units carried out, and answers them.
+// send sends units and writes their replies, making further calls for any units that were not
+// executed.
 func (s *Sender) send(target Target, units []Unit) {
 	for len(units) > 0 && !s.client.Closing() {
 		if s.Refuses(target) {
@@ -307,10 +326,12 @@ func (s *Sender) send(target Target, units []Unit) {
 	}
 }
 
-// answer writes the replies of a call. It returns the units that have not been carried out.
+// answer writes the replies from the result of a call. It returns the units that were not executed
+// and must be sent again.
 func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (rest []Unit) {
 	if _, tooLarge := err.(wire.LimitError); tooLarge && len(units) > 1 {
-		// None of the units has had an effect. Sent one by one, only the one that is too large fails.
+		// None of the units has had an effect. Send them one by one, so that only the oversized
+		// unit fails.
 		for i := range units {
 			s.send(target, units[i:i+1])
 		}
@@ -325,13 +346,16 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 		switch {
 		case o.blocks():
 			s.answerBlocked(target, &o)
-		case o.returned() && units[0].byHash: // its outcome is the last
+		// The executing host does not have the script, and ran nothing after this unit. Send it
+		// again with the script's text.
+		case o.returned() && units[0].byHash:
 			s.includeScript(&units[0])
 			return units
 		case o.returned():
-			units[0].request = nil // it is sent with other settings
+			// The unit will be sent with different settings, so its encoding is obsolete.
+			units[0].request = nil
 			s.client.Returned(units[0])
-			s.executed = false // the client has repeated its SELECTs
+			s.executed = false // Client.Returned has already repeated the unit's SELECT commands.
 		default:
 			s.deliver(target, &units[0], &o)
 		}
@@ -343,7 +367,8 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 	return units
 }
 
-// answerFailure answers units with the error of their call. It returns those that are to be sent again.
+// answerFailure answers units with the error of their call. It returns the units that must be sent
+// again.
 func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []Unit) {
 	s.executed = false
 	for i, u := range units {
@@ -353,7 +378,9 @@ func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []U
 		waited := target.Fail(s, u, err)
 		s.writeTrailer(&u)
 		if waited && errors.Is(err, cache.ErrNoMajority) {
-			return units[i+1:] // time has passed, and none of them has been carried out
+			// Time has passed while this unit blocked, and none of the later units ran, so try them
+			// again.
+			return units[i+1:]
 		}
 	}
 	return nil
@@ -366,7 +393,8 @@ func (s *Sender) deliver(target Target, u *Unit, o *unitOutcome) {
 	s.executed = strings.HasPrefix(o.reply, "*") && !strings.HasPrefix(o.reply, "*-")
 }
 
-// applySideEffects publishes the messages of such a unit, and counts its reads.
+// applySideEffects handles everything in the outcome of a committed unit except its reply: it
+// publishes the messages, reports ACL denials, and counts hits and misses.
 func (s *Sender) applySideEffects(target Target, o *unitOutcome) {
 	from := len(s.out.B)
 	for _, args := range o.publish {
@@ -378,13 +406,14 @@ func (s *Sender) applySideEffects(target Target, o *unitOutcome) {
 			s.runner.Run(cmd, s.out, args)
 		}
 	}
-	s.out.Truncate(from) // the outcome has their replies
+	// Discard the replies of the publish commands, because the unit's reply already includes them.
+	s.out.Truncate(from)
 	target.Count(o.hits, o.misses)
 	s.runner.Session.Hits += int64(o.hits)
 	s.runner.Session.Misses += int64(o.misses)
 }
 
-// WriteReply writes what another member has answered, and counts an error.
+// WriteReply writes a reply from the executing host to the client, and counts it if it is an error.
 func (s *Sender) WriteReply(u *Unit, reply string) {
 	text, failed := strings.CutPrefix(reply, "-")
 	if len(reply) > wire.MaxKeptBuffer {
@@ -400,7 +429,8 @@ func (s *Sender) WriteReply(u *Unit, reply string) {
 	}
 }
 
-// Exchange sends one unit apart from the pending ones, and leaves the reply to use.
+// Exchange sends one unit separately from the pending commands, and passes its reply to use instead
+// of writing it.
 func (s *Sender) Exchange(target Target, u Unit, use func(reply string) error) error {
 	reply, err := s.call(target, []Unit{u})
 	if err != nil {
@@ -411,8 +441,8 @@ func (s *Sender) Exchange(target Target, u Unit, use func(reply string) error) e
 	return use(o.reply)
 }
 
-// RefuseRest answers the further commands for a target with LOADING, until it is called with nil. Otherwise
-// the end of a pipeline could run without its beginning.
+// RefuseRest makes the Sender answer all further commands for target with LOADING, until it is
+// called with nil. Otherwise the end of a pipeline could run although its beginning was refused.
 func (s *Sender) RefuseRest(target Target) { s.refused = target }
 
 // Refuses reports whether RefuseRest is in force for a target. The Sender may be nil.
@@ -423,5 +453,5 @@ func (s *Sender) Refuses(target Target) bool {
 // Refuse writes an error as the next reply.
 func (s *Sender) Refuse(err error) { s.runner.Fail(s.out, err) }
 
-// CloseInDoubt ends the connection in place of the next reply.
+// CloseInDoubt closes the connection instead of writing the next reply.
 func (s *Sender) CloseInDoubt(why error) { s.client.CloseInDoubt(why) }

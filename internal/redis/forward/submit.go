@@ -10,25 +10,27 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A client of an event loop must not wait for another member. It calls Submit in place of Flush, and
-// then either TryAnswer or Answer. The commands stay pending until then.
+// A client that runs in an event loop must not block waiting for another host. It calls Submit
+// instead of Flush, and passes the result to TryAnswer or Answer. The commands stay pending until
+// then.
 
 // Target returns where the pending commands go.
 func (s *Sender) Target() Target { return s.target }
 
-// NoteWrite notifies the session of the pending commands, which may take it out of its loop.
+// NoteWrite tells the session that the pending commands may write. This may detach the session from
+// its event loop.
 func (s *Sender) NoteWrite() { s.target.NoteWrite(s.runner.Session) }
 
-// Submit sends the pending commands with the next Flush of their Target. done is as in Path.Submit,
-// and may be called before Submit returns.
+// Submit queues the pending commands to be sent with the next Flush of their Target. done is called
+// as described at Path.Submit, possibly before Submit returns.
 func (s *Sender) Submit(done func(raw []byte, err error)) {
 	target := s.target
 	request, slow := s.encode(target, s.units, borrow.Take)
 	target.Submit(request, slow, done)
 }
 
-// TryAnswer answers all pending commands if that takes nothing but writing a short reply, and
-// otherwise none.
+// TryAnswer answers all pending commands from reply, if that requires only writing a short reply.
+// Otherwise it answers none and returns false.
 func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	if len(reply) >= wire.FlushSize {
 		return false
@@ -44,7 +46,7 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	if count != len(s.units) {
 		return false
 	}
-	outcomes := valuecodec.Reader{Rest: borrow.String(reply)} // reading them again costs less than keeping them
+	outcomes := valuecodec.Reader{Rest: borrow.String(reply)} // Decoding the outcomes again is cheaper than storing them.
 	for i := range s.units {
 		o := readOutcome(&outcomes)
 		s.deliver(s.target, &s.units[i], &o)
@@ -54,8 +56,8 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	return true
 }
 
-// Answer answers the pending commands from a Path.Result, and sends again what has not been carried
-// out. It may wait.
+// Answer answers the pending commands from the results of Path.Result, and resends the commands
+// that did not run. It may block.
 func (s *Sender) Answer(reply []byte, err error) {
 	s.NoteWrite()
 	rest := s.units

@@ -11,50 +11,58 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A Path leads to the member that runs some commands, which may be this one. Its methods may be called
-// concurrently.
+// A Path carries requests to the host that executes them, which may be this host. Its methods may
+// be called concurrently.
 //
-// A call that fails with cache.ErrNoMajority has had no effect; after cache.ErrInDoubt that is not known.
+// A call that fails with cache.ErrNoMajority has had no effect. After cache.ErrInDoubt, it may or
+// may not have had one.
 type Path interface {
-	// Call has that member's executor handle a request, which it keeps. With slow, that does not happen
-	// in a goroutine that others depend on. The reply must not be changed. It may fail with ErrNotRun.
+	// Call sends a request to the executing host and waits for the reply. It retains request, and
+	// the caller must not modify the reply. If slow is true, the request does not run in a
+	// goroutine that other clients depend on. Call may fail with ErrNotRun.
 	Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error)
-	// Submit is one attempt of Call without waiting. The request is of borrow.Take, may be returned there, and
-	// leaves with the next Flush. done is called once, by any goroutine, with the arguments for Result.
+	// Submit queues one attempt at a call, to be sent with the next Flush, and does not block.
+	// request must come from borrow.Take, and Submit may return it to that pool. done is called
+	// once, on any goroutine, with the arguments for Result.
 	Submit(request []byte, slow bool, done func(raw []byte, err error))
 	Flush()
-	// Result returns what Call would, or ErrNotRun.
+	// Result converts the arguments of Submit's done function to what Call would have returned, or
+	// to ErrNotRun.
 	Result(raw []byte, err error) ([]byte, error)
 }
 
-// ErrNotRun is the result of an attempt that has had no effect.
+// ErrNotRun is returned for an attempt that had no effect and can be repeated.
 var ErrNotRun = errors.New("the request was not run")
 
-// A Target is where a Sender sends commands, with the rules of its mode. Targets are comparable, and
-// are shared by all clients.
+// A Target is a destination for a Sender's commands, together with the rules of its mode. Targets
+// are comparable, and are shared by all clients.
 type Target interface {
 	Path
 
-	// AppendSettings appends what Scope.Configure needs to know of a session.
+	// AppendSettings appends the session state that Scope.Configure needs on the executing host.
 	AppendSettings(b []byte, ks *keyspace.Session) []byte
 	// WatchedName returns the name by which the Scope finds a watched key.
 	WatchedName(key keyspace.Key) string
-	// SharesScripts reports whether the Scope finds a script by its hash, and returns the unit if it lacks that.
+	// SharesScripts reports whether scripts may be sent by hash. The Scope then returns the unit if
+	// it does not have the script.
 	SharesScripts() bool
 	// IsSlow reports whether a command makes a call slow.
 	IsSlow(table *command.Table, args [][]byte) bool
 	// NoteWrite records in a session which regions a request may change.
 	NoteWrite(ks *keyspace.Session)
-	// Count adds to the counters of reads.
+	// Count adds to the hit and miss counters.
 	Count(hits, misses uint64)
 
-	// Repeat follows a Call or a Result with ErrNotRun, and waits until the request can run. It may fail with ErrNotRun
-	// once wanted has ended.
+	// Repeat sends a request again after ErrNotRun, and waits until it can run. Once wanted is
+	// done, it may withdraw the request and fail with ErrNotRun.
 	Repeat(ctx, wanted context.Context, request []byte, slow bool) (reply []byte, err error)
-	// BlocksAtOnce reports whether a command with the flag Blocking goes to Block, and not into a batch.
+	// BlocksAtOnce reports whether a command with the Blocking flag should be passed to Block right
+	// away, instead of being added to a batch.
 	BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (timeout time.Duration, blocks bool)
-	// Block waits until a blocking command has an outcome or is given up, and answers it.
+	// Block waits until a blocking command has a result or its wait is cancelled, and writes the
+	// reply.
 	Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration)
-	// Fail answers a unit that has no outcome, and reports whether it has called Block for that.
+	// Fail answers a unit whose call failed with err. It reports whether it did so by calling
+	// Block.
 	Fail(s *Sender, u Unit, err error) (waited bool)
 }

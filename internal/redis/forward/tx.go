@@ -17,10 +17,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Tx is the view of a region in which one request runs.
+// A Tx is the view of an exact region in which the leader runs one request.
 type Tx interface {
 	keyspace.Tx
-	// Atomically calls f, and takes its writes back if it aborts or exceeds a limit.
+	// Atomically calls f, and rolls back its writes if it aborts or exceeds a limit.
 	Atomically(f func()) error
 	// Written returns the size of the writes so far.
 	Written() int
@@ -29,15 +29,16 @@ type Tx interface {
 // TxConfig configures the handler of a forwarded region. All fields are required.
 type TxConfig struct {
 	Region      *keyspace.Region
-	ScriptTime  time.Duration // for all scripts of a command or transaction
-	MaxMessages int           // bytes that it may publish
+	ScriptTime  time.Duration // total time limit for the scripts of one unit
+	MaxMessages int           // bytes of pub/sub messages that one unit may publish
 }
 
-// maxScriptTime is well below the time for which other clients wait for a reply.
+// maxScriptTime caps TxConfig.ScriptTime. It is well below the time that other clients wait for a
+// reply.
 const maxScriptTime = 2 * time.Second
 
-// NewTxHandler returns the function that carries out the requests for a forwarded region, each in a Tx.
-// One goroutine at a time may call it.
+// NewTxHandler returns the function with which the leader of an exact region runs each forwarded
+// request in a Tx. Only one goroutine may call it at a time.
 func NewTxHandler(c ExecutorConfig, t TxConfig) func(tx Tx, request []byte) (reply []byte) {
 	t.ScriptTime = min(t.ScriptTime, maxScriptTime)
 	s := &txScope{config: t, session: keyspace.NewTxSession(t.Region)}
@@ -48,32 +49,32 @@ func NewTxHandler(c ExecutorConfig, t TxConfig) func(tx Tx, request []byte) (rep
 		defer borrow.Revoke(lent)
 		s.tx = tx
 		defer s.release()
-		reply, _ := x.Handle(lent) // this scope answers every unit
+		reply, _ := x.Handle(lent) // A txScope never returns an error: it answers every unit.
 		return reply
 	}
 }
 
-// A txScope is the Scope of a forwarded region. A unit that fails is taken back, and one that would block
-// is repeated by its origin.
+// A txScope is the Scope of an exact region. A unit that fails is rolled back, and a command that
+// would block is handed back to its origin.
 type txScope struct {
 	Caller
 	config   TxConfig
 	session  *keyspace.TxSession
-	settings string // of the last request; session is set up for them
+	settings string // settings of the last request, for which session is configured
 
-	// Of the current unit.
+	// State of the current unit.
 	tx      Tx
 	unit    Unit
 	runUnit func() // s.run, bound once: a closure for Tx.Atomically would be allocated for each unit
 }
 
-// release drops what refers to the request and its Tx.
+// release clears all references to the request and its Tx.
 func (s *txScope) release() {
 	s.session.End()
 	s.tx, s.unit = nil, Unit{}
 }
 
-// Configure is the inverse of leader.AppendSettings.
+// Configure applies the key mapping encoded by leaderTarget.AppendSettings.
 func (s *txScope) Configure(settings string) error {
 	if settings == s.settings {
 		return nil
@@ -109,6 +110,8 @@ func (s *txScope) Run(u *Unit, wellFormed bool) error {
 
 func (s *txScope) EndUnit() (written int) { return s.tx.Written() }
 
+// run executes the current unit within Tx.Atomically. If a watched key has changed, it replies with
+// a null array instead.
 func (s *txScope) run() {
 	for _, w := range s.unit.Watched {
 		if e, _ := s.tx.Get(w.Name); e.Version() != w.Version {
@@ -127,11 +130,13 @@ func (s *txScope) run() {
 			return
 		}
 	}
+	// A refusal discards the unit only if the unit has written something.
 	if refusal := s.session.Refusal(); refusal != nil && s.tx.Written() > written {
 		s.tx.Abort(errors.New(strings.TrimPrefix(refusal.Error(), "ERR ")))
 	}
 }
 
+// runCommand runs one command of the current unit. An error aborts the whole unit.
 func (s *txScope) runCommand(args [][]byte) error {
 	cmd := s.Runner.Table.LookupValid(args)
 	switch {
@@ -147,6 +152,7 @@ func (s *txScope) runCommand(args [][]byte) error {
 		s.session.AllowMoves(!cmd.Has(command.DenyOOM))
 		s.Runner.Run(cmd, &s.Out, args)
 	}
+	// The limits on script time and reply size apply to the unit as a whole.
 	if s.Runner.ScriptTime <= 0 {
 		return fmt.Errorf("scripts in an exact region may run for %v", s.config.ScriptTime)
 	}
@@ -160,7 +166,8 @@ func (s *txScope) runCommand(args [][]byte) error {
 }
 
 func (s *txScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
-	if cmd.Has(command.Connection) { // the state of the node is behind the lock under which this script runs
+	// Connection commands need node state that is guarded by the lock under which this script runs.
+	if cmd.Has(command.Connection) {
 		return wire.Error("ERR This Redis command is not allowed from a script of an exact region")
 	}
 	if cmd.UsesAllDatabases() {
@@ -180,7 +187,7 @@ func (s *txScope) Publish(args [][]byte, _ bool) (receivers int, err error) {
 	return 0, nil
 }
 
-// Watch answers with the versions of the keys in place of a reply of RESP; see Sender.Watch.
+// Watch replies with the encoded versions of the keys instead of a RESP reply; see Sender.Watch.
 func (s *txScope) Watch(w *wire.Writer, keys [][]byte) error {
 	for _, key := range keys {
 		v := s.session.Get(key)

@@ -16,11 +16,12 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A BoundRequest is a command or transaction that runs on the primary although it needs this member: its map of
-// databases, its regions of other modes, or the client's connection. The primary is sent a keyspace.Export. When
-// it has committed, this member makes the writes to those regions, and runs the commands of the connection.
+// A BoundRequest is a command or transaction that must run on the primary but also needs something
+// from this host: its database map, its regions of other modes, or the client's connection. The
+// request is sent with a keyspace.Export. After the primary has committed, this host applies the
+// writes to its own regions and runs the connection commands.
 type BoundRequest struct {
-	Target forward.Target // of NewTarget
+	Target forward.Target // from NewTarget
 	Sender *forward.Sender
 	Runner *command.Runner
 	Out    *wire.Writer
@@ -28,18 +29,19 @@ type BoundRequest struct {
 	Requests []command.Request
 	Multi    bool
 	Watched  keyspace.Watchlist
-	// Read is called with each key that was read. changed reports whether it has been written since. Read may be nil.
+	// Read, if not nil, is called with each key that the request read. changed reports whether the
+	// key has been written since.
 	Read func(key keyspace.Key, changed func() bool)
 
-	watchlist *keyspace.Watchlist // is given the versions that were read; see Watch
+	watchlist *keyspace.Watchlist // if not nil, receives the versions that were read; see Watch
 }
 
-// maxRounds bounds how often a request is sent with further keys.
+// maxRounds bounds how often a request is resent with more keys in its Export.
 const maxRounds = 100
 
 var errRounds = errors.New("the script keeps finding further keys outside ordered regions; name them in KEYS (nothing was written)")
 
-// annexTarget is a Target that sends an annex.
+// An annexTarget is a Target that appends an annex to the settings of its requests.
 type annexTarget struct {
 	forward.Target
 	annex annex
@@ -49,7 +51,8 @@ func (t *annexTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	return t.annex.append(t.Target.AppendSettings(b, ks))
 }
 
-// Run answers the request. A command that would block answers null, as in a transaction.
+// Run runs the request and writes its reply. A command that would block replies with null, as in a
+// transaction.
 func (b *BoundRequest) Run() {
 	export, err := keyspace.BeginExport(b.Runner.Session)
 	defer export.End()
@@ -71,13 +74,13 @@ func (b *BoundRequest) Run() {
 	}
 }
 
-// Watch answers WATCH on a member without a current copy. The versions of ordered keys are those that the primary
-// reports for a read of them.
+// Watch implements WATCH on a host that is not an in-sync replica. It gets the versions of database
+// keys from the primary, by sending EXISTS for them and asking for the versions read.
 func (b *BoundRequest) Watch(watched *keyspace.Watchlist, keys [][]byte) {
 	ks := b.Runner.Session
 	read := [][]byte{[]byte("EXISTS")}
 	for _, name := range keys {
-		if key := ks.Key(name); key.Region.Ordered && !watched.Has(key) { // one that is watched keeps its older version
+		if key := ks.Key(name); key.Region.Ordered && !watched.Has(key) { // A key that is already watched keeps its older version.
 			read = append(read, name)
 		}
 	}
@@ -86,23 +89,28 @@ func (b *BoundRequest) Watch(watched *keyspace.Watchlist, keys [][]byte) {
 		return
 	}
 	for _, name := range read[1:] {
-		watched.Fail(ks.Key(name)) // without an answer, the transaction that follows must not run unguarded
+		// Mark the key as changed until the primary answers, so that the following transaction
+		// cannot run unguarded.
+		watched.Fail(ks.Key(name))
 	}
 	from := len(b.Out.B)
 	if len(read) > 1 {
 		b.Requests, b.watchlist = []command.Request{{Command: b.Runner.Table.Lookup(read[0]), Args: read}}, watched
 		b.Run()
 	}
+	// If EXISTS succeeded, replace its integer reply with OK. An error reply stays.
 	if len(read) == 1 || bytes.HasPrefix(b.Out.B[from:], []byte(":")) {
 		b.Out.Truncate(from)
 		b.Out.OK()
 	}
 }
 
-// placeholder is sent in place of a command of the connection.
+// placeholder is sent instead of a connection command, which runs on the origin.
 var placeholder = [][]byte{[]byte("PING")}
 
-// prepare exports the keys that the commands name, and returns these as the primary needs them.
+// prepare adds the keys that the commands read to export, and builds the unit for the primary.
+// protocols has one byte per command: its RESP version, which HELLO can change within a
+// transaction.
 func (b *BoundRequest) prepare(export *keyspace.Export) (u forward.Unit, protocols string) {
 	ks := b.Runner.Session
 	u.Multi = b.Multi
@@ -137,6 +145,8 @@ func protocolAfter(q command.Request, before byte) byte {
 	return before
 }
 
+// send sends the request until the primary reports no more missing keys. It then commits the
+// returned writes and writes the reply.
 func (b *BoundRequest) send(target *annexTarget, u forward.Unit, export *keyspace.Export) error {
 	for range maxRounds {
 		encoded, err := export.Encode()
@@ -162,7 +172,8 @@ func (b *BoundRequest) send(target *annexTarget, u forward.Unit, export *keyspac
 	return errRounds
 }
 
-// answer goes through the commands in their order, since one may change how the next is tracked.
+// answer writes the replies and runs the connection commands. It keeps the commands in order,
+// because one may change how the reads of the next are tracked.
 func (b *BoundRequest) answer(u *forward.Unit, r *boundResult) {
 	from := len(b.Out.B)
 	if len(r.parts) == 0 {

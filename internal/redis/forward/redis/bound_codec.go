@@ -10,12 +10,12 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// An annex ends the settings of a BoundRequest.
+// An annex is the extra data of a BoundRequest, sent at the end of its settings.
 type annex struct {
-	tracks    bool   // the result is to have the reads
-	protocols string // for each command the byte 2 or 3
-	watched   string // of Watchlist.AppendOrdered
-	export    string // of Export.Encode
+	tracks    bool   // the result must report the keys that were read
+	protocols string // the RESP version of each command: the byte 2 or 3
+	watched   string // from Watchlist.AppendOrdered
+	export    string // from Export.Encode
 }
 
 func (a *annex) append(b []byte) []byte {
@@ -32,20 +32,20 @@ func decodeAnnex(s string) (annex, error) {
 
 // A boundResult is the primary's answer to a BoundRequest.
 type boundResult struct {
-	missing string // of Guest.Missing; unless it is empty, nothing has run
-	writes  string // of Guest.Writes
+	missing string // from OriginKeyspace.Missing; if not empty, the request had no effect
+	writes  string // from OriginKeyspace.Writes
 	reply   string
-	parts   []resultPart // one for each command, or none if they have not run
-	failure string       // of a wait after the commit; it takes the place of the reply
+	parts   []resultPart // one per command, or none if the commands did not run
+	failure string       // error reply from a wait after the commit; it replaces reply
 }
 
-// A resultPart is one command's share of a result.
+// A resultPart is the part of a boundResult that belongs to one command.
 type resultPart struct {
-	from  int    // where its reply begins
+	from  int    // offset of the command's reply in boundResult.reply
 	reads []byte // results of Key.AppendVersion
 }
 
-// encode leaves out the failure, which is appended when it occurs.
+// encode encodes the result without its failure field, which is appended later if a wait fails.
 func (r *boundResult) encode() []byte {
 	b := valuecodec.AppendText(valuecodec.AppendText(nil, r.missing), r.writes)
 	b = binary.AppendUvarint(valuecodec.AppendText(b, r.reply), uint64(len(r.parts)))

@@ -14,17 +14,18 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A boundRun is a BoundRequest as the primary sees it.
+// A boundRun is the primary's state for running a BoundRequest.
 type boundRun struct {
 	annex
 	originKeyspace *keyspace.OriginKeyspace
-	err            error // why there is no guest
+	err            error // set if the annex or its export could not be decoded
 
-	parts []resultPart          // of the commands that have begun
-	read  map[keyspace.Key]bool // by the last of them
+	parts []resultPart          // one for each command started so far
+	read  map[keyspace.Key]bool // keys read by the current command
 }
 
-// maxOriginKeyspaces bounds the maps that are kept. The origin of one that was dropped sends it again.
+// maxOriginKeyspaces bounds the cache of other hosts' database maps. If a map is dropped, its host
+// sends it again.
 const maxOriginKeyspaces = 64
 
 func (s *primaryScope) configureBound(encoded string) {
@@ -44,7 +45,8 @@ func (s *primaryScope) configureBound(encoded string) {
 	b.originKeyspace.Visit(s.session)
 }
 
-// runBound writes a result in place of a reply of RESP.
+// runBound runs the unit of a BoundRequest, and writes an encoded boundResult instead of a RESP
+// reply.
 func (s *primaryScope) runBound(u *forward.Unit, wellFormed bool) error {
 	b, err := s.bound, s.bound.err
 	if err == nil {
@@ -56,6 +58,8 @@ func (s *primaryScope) runBound(u *forward.Unit, wellFormed bool) error {
 	if err == nil {
 		err = s.runUnit(u)
 	}
+	// Temporary conditions are returned, so that the request runs again. All other outcomes become
+	// a result.
 	var r boundResult
 	switch {
 	case err == errUnloaded, err == keyspace.ErrMissed:
@@ -76,7 +80,8 @@ func (s *primaryScope) runBound(u *forward.Unit, wellFormed bool) error {
 	return nil
 }
 
-// runInWriteBuffer runs one command as a transaction, which can be dropped if it lacks a key of its origin.
+// runInWriteBuffer runs a single command as a transaction, so that its writes can be discarded if
+// it needs a key that the Export lacks.
 func (s *primaryScope) runInWriteBuffer(q command.Request) {
 	err := s.session.Transaction().Run(true, func() {
 		s.Out.Truncate(0)
@@ -90,7 +95,8 @@ func (s *primaryScope) runInWriteBuffer(q command.Request) {
 	}
 }
 
-// restart is called before each attempt of a transaction. The boundRun may be nil.
+// restart discards the parts recorded so far. It is called before each attempt of a transaction. b
+// may be nil.
 func (b *boundRun) restart() {
 	if b != nil {
 		b.parts = nil
@@ -107,7 +113,8 @@ func (s *primaryScope) beginCommand(q command.Request) {
 	b.noteReads(s.session, q.Command, q.Args)
 }
 
-// noteReads records the keys that a client may cache. The boundRun may be nil.
+// noteReads records the keys that a read-only command reads, with their versions, if the origin
+// asked for them. b may be nil.
 func (b *boundRun) noteReads(ks *keyspace.Session, cmd *command.Command, args [][]byte) {
 	if b == nil || !b.tracks || !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) {
 		return
@@ -137,16 +144,20 @@ func (b *boundRun) watchedChanged(ks *keyspace.Session) (changed bool, err error
 			keys = append(keys, key)
 		}
 	}
-	for _, key := range keys { // it may differ only because memory lacks it
+	// A version may differ only because the key is not in memory. Record a miss in that case, so
+	// that the key is fetched.
+	for _, key := range keys {
 		keyspace.Expect(ks, key)
 	}
 	return len(keys) > 0, nil
 }
 
-// barrierTime bounds the wait for the peers of a region that the primary only replicates.
+// barrierTime bounds the wait for the peers of a region that has Mode=replicate on the primary.
 const barrierTime = time.Second
 
-// withBarrier adds that wait, so that the origin reads its own writes. A slow peer fails no write of such a region.
+// withBarrier returns await extended by a wait for barrier, if the request's keyspace has a region
+// with Mode=replicate on the primary. This lets the origin read its own writes. The barrier's error
+// is ignored, because a slow peer does not fail writes in such a region.
 func (b *boundRun) withBarrier(await func() error, barrier func(context.Context) error) func() error {
 	if b.originKeyspace == nil || !b.originKeyspace.Unordered {
 		return await

@@ -11,22 +11,27 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// The primary's part for light hosts: it recalls the keys that a request names before it writes them, and grants a light
-// origin the keys that its request has read.
+// This file is the primary's support for light hosts, which cache individual keys. Before a request
+// writes a key, the primary invalidates the key on light hosts. After a request from a light host
+// has read keys, the primary grants these keys to that host.
 
-// ReadsHeld reports whether a light host answers a command itself if it holds the keys: all that the command needs is their values.
+// ReadsHeld reports whether a light host can answer a command locally if it has cached the keys,
+// because the command needs only their values.
 func ReadsHeld(cmd *command.Command, args [][]byte) bool {
 	const others = command.Write | command.Script | command.Blocking | command.Indirect | command.OtherDatabases | command.Container | command.Slow
 	return cmd.Has(command.ReadOnly) && !cmd.Has(others) && cmd.Keys.Any() && len(args) <= maxHeldWords
 }
 
-// maxHeldWords bounds the work of a command that is answered under the grants of its keys.
+// maxHeldWords bounds the number of arguments, and so the work, of a command that a light host
+// answers from its cache.
 const maxHeldWords = 4096
 
-// errInvalidating stands for a unit that waits for light hosts to release its keys.
+// errInvalidating is returned for a unit that has to wait until light hosts have released its keys.
 var errInvalidating = errors.New("light hosts hold keys that the request writes")
 
-// invalidateNextUnits begins that wait for the next units. A request that has waited goes on in any case, so readers cannot starve it.
+// invalidateNextUnits starts invalidating, on light hosts, the keys that the units will write. The
+// first units of a request that has already waited once do not wait again, so readers cannot starve
+// a writer.
 func (s *primaryScope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true
@@ -52,27 +57,32 @@ func (s *primaryScope) invalidateKeys(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// An grantCandidate is a key that the origin has read.
+// A grantCandidate is a key that a light host's request has read, and that may be granted to that
+// host.
 type grantCandidate struct {
 	key  keyspace.Key
-	most int // bytes
+	most int // largest value to grant, in bytes
 }
 
-// alwaysGranted is the size up to which a key is granted whatever part of it was read. A larger one is granted only after
-// a reply of a similar size, so a long collection is not sent for one of its members.
+// A key of up to alwaysGranted bytes is granted however little of it was read. A larger key is
+// granted only if it is at most grantedPerByte times the size of the reply, so that a large
+// collection is not sent because one member was read.
 const (
 	alwaysGranted  = 16 << 10
 	grantedPerByte = 4
 )
 
-// noteGrantCandidates follows a unit.
+// noteGrantCandidates records the keys that a unit from a light host has just read.
 func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 	most := min(max(alwaysGranted, grantedPerByte*len(s.Out.B)), replication.MaxGranted)
-	if s.Out.Ceiling > 0 { // the origin holds a grant as often as a reply, before it stores the value
+	// The origin needs as many copies of a grant as of a reply before it stores the value, so the
+	// same ceiling applies.
+	if s.Out.Ceiling > 0 {
 		most = min(most, s.Out.Ceiling)
 	}
 	for _, q := range requests {
-		if q.Command.Has(command.Selects) { // the session has left the database of the earlier keys
+		// After a SELECT, the earlier keys would be resolved in the wrong database.
+		if q.Command.Has(command.Selects) {
 			return
 		}
 	}
@@ -86,7 +96,8 @@ func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 	}
 }
 
-// grantKeys comes last, so that no later unit of the request has to recall a key.
+// grantKeys grants the recorded keys to the origin. It runs at the end of the request, so that no
+// later unit has to invalidate them again.
 func (s *primaryScope) grantKeys() {
 	for _, o := range s.grantCandidates {
 		s.session.Grant(s.request, o.key, o.most)

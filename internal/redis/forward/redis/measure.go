@@ -12,7 +12,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A measuringRoom is the wire.Room of a reply that is being measured. It grants no more than a buffer that is kept.
+// A measuringRoom is the wire.Room used while a reply is being measured. It allows no more memory
+// than a reusable buffer has.
 type measuringRoom struct{}
 
 func (measuringRoom) Reserve(size int) bool { return size <= wire.MaxKeptBuffer }
@@ -32,8 +33,9 @@ func (c *Config) admitter(ks *keyspace.Session) func(size int) error {
 	return func(size int) error { return cmp.Or(fitsMessage(size), c.AdmitReply(ks, size)) }
 }
 
-// runMeasured runs a command that is no part of a transaction. The long reply of a read is measured first, and then
-// written into a buffer that fits. Otherwise the buffers on the way would take twice its size.
+// runMeasured runs a command that is not part of a transaction. If a read has a long reply, the
+// command runs twice: once to measure the reply, and once to write it into a buffer of the right
+// size. Growing the buffer step by step would take twice the memory.
 func (s *primaryScope) runMeasured(q command.Request) {
 	out := &s.Out
 	if out.Admit == nil || !q.Command.Has(command.ReadOnly) || q.Command.Has(command.Script) {
@@ -44,7 +46,8 @@ func (s *primaryScope) runMeasured(q command.Request) {
 	if lacked == 0 {
 		return
 	}
-	out.BeginReply(false) // what was admitted for the measurement does not count
+	// Start a new reply, so that the size admitted during the measurement does not count.
+	out.BeginReply(false)
 	if err := out.Allows(lacked); err != nil {
 		s.Runner.Fail(out, err)
 		return
@@ -53,7 +56,8 @@ func (s *primaryScope) runMeasured(q command.Request) {
 	s.Runner.Run(q.Command, out, q.Args)
 }
 
-// tryShort runs a read, and returns 0 if that has been answered. Otherwise it returns the size of the reply.
+// tryShort runs a read with a small reply buffer. It returns 0 if the reply was written, and
+// otherwise the size that the reply needs.
 func (s *primaryScope) tryShort(q command.Request) (lacked int) {
 	out, ks := &s.Out, s.session
 	from, admit, hits, misses := len(out.B), out.Admit, ks.Hits, ks.Misses

@@ -12,15 +12,16 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A pipeline is what the units of one request share. They take the same shortcuts as the requests of a client of
-// the primary itself.
+// A pipeline caches state across the units of a request, so that they get the same optimizations as
+// the pipelined commands of a local client.
 type pipeline struct {
 	latest  *command.Command // the result of the last lookup
-	clocked *command.Command // a quick one, before which the clock was read
+	clocked *command.Command // the fast command for which the clock was last read, or nil
 	keys    [][]byte         // a buffer for Prepare
 }
 
-// lookup returns nil for an unknown command, or a wrong number of words.
+// lookup returns the command table entry for args, or nil if the command is unknown or has the
+// wrong number of arguments.
 func (s *primaryScope) lookup(args [][]byte) *command.Command {
 	if c := s.latest; c == nil || !c.Takes(len(args)) || !wire.IsWord(args[0], c.Name) {
 		s.latest = s.Runner.Table.LookupValid(args)
@@ -28,7 +29,8 @@ func (s *primaryScope) lookup(args [][]byte) *command.Command {
 	return s.latest
 }
 
-// Prepare recalls the keys that light hosts hold, and prefetches the first key of each command.
+// Prepare gets ready to run units. It invalidates their keys on light hosts, queues the keys to
+// fetch from a backing tier, and prefetches the first key of each command into the CPU cache.
 func (s *primaryScope) Prepare(units []forward.Unit) {
 	s.session.BeginBatch()
 	s.clocked = nil
@@ -54,7 +56,8 @@ func (s *primaryScope) Prepare(units []forward.Unit) {
 	s.keys = s.keys[:0]
 }
 
-// readClock leaves the time as it is for the repetition of a quick command.
+// readClock updates the session's time before a unit, unless the unit repeats the same fast command
+// as the previous one.
 func (s *primaryScope) readClock(requests []command.Request) {
 	var quick *command.Command
 	if len(requests) == 1 && requests[0].Command.Has(command.Fast|command.Stores) {
@@ -66,7 +69,8 @@ func (s *primaryScope) readClock(requests []command.Request) {
 	s.clocked = quick
 }
 
-// RunSeries runs the units that repeat a command on one collection. It leaves every refusal to Run.
+// RunSeries runs together the leading units that repeat one command on the same collection. If
+// anything would refuse them, it returns 0 and leaves the error to Run.
 func (s *primaryScope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
 	cmd, n := s.series(units)
 	if n < 2 || s.bound != nil || s.invalidating || s.needsFetch {
@@ -91,7 +95,8 @@ func (s *primaryScope) RunSeries(units []forward.Unit, answered func() (more boo
 	})
 }
 
-// series counts the first units that may share an editor.
+// series returns the command of the first unit, and the number of leading units that can form a
+// series with it.
 func (s *primaryScope) series(units []forward.Unit) (cmd *command.Command, n int) {
 	cmd = units[0].Single
 	if cmd == nil || !cmd.Has(command.Series) {
@@ -104,7 +109,7 @@ func (s *primaryScope) series(units []forward.Unit) (cmd *command.Command, n int
 	return cmd, n
 }
 
-// refusal returns why a command cannot run at present.
+// refusal returns the error that currently prevents a command from running, or nil.
 func (s *primaryScope) refusal(cmd *command.Command, args [][]byte) error {
 	err := cmp.Or(s.admit(command.Request{Command: cmd, Args: args}), CheckReplicas(s.session, cmd, args))
 	if err == nil && cmd.Has(command.DenyOOM) {

@@ -7,20 +7,21 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A Place says on which member a request runs, as far as ordered regions decide that.
+// A Place says on which host a request has to run, as far as ordered regions are concerned.
 type Place uint8
 
 // The places.
 const (
-	Anywhere  Place = iota // it writes to no ordered region
-	OnPrimary              // it is forwarded unless this member is the primary
-	Bound                  // the same, but it needs this member too; see BoundRequest
+	Anywhere  Place = iota // the request writes to no ordered region
+	OnPrimary              // the request is forwarded, unless this host is the primary
+	Bound                  // like OnPrimary, but the request also needs this host; see BoundRequest
 )
 
-// A footprint is what decides the Place of a request.
+// A footprint accumulates the facts about a request's commands that determine its Place.
 type footprint struct {
-	writes bool // to an ordered region
-	bound  bool // to this member, by a region of another mode or its connection
+	writes bool // the request writes to an ordered region
+	// the request needs this host: a region of another mode, or the connection
+	bound bool
 }
 
 func (f *footprint) place() Place {
@@ -33,6 +34,7 @@ func (f *footprint) place() Place {
 	return OnPrimary
 }
 
+// add adds one command to the footprint.
 func (f *footprint) add(ks *keyspace.Session, cmd *command.Command, args [][]byte) {
 	if !cmd.TouchesData() {
 		f.bound = f.bound || cmd.Has(command.Connection)
@@ -54,7 +56,8 @@ func (f *footprint) add(ks *keyspace.Session, cmd *command.Command, args [][]byt
 		}
 		return
 	}
-	// A script that reaches beyond the regions of its keys starts again, if it can.
+	// For a script, go by its declared keys. If it turns out to use other regions, it is restarted
+	// where possible.
 	keyless := true
 	for key := range cmd.Keys.In(args) {
 		keyless = false
@@ -85,26 +88,29 @@ func PlaceOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	command.Preview(ks, queued, func(q command.Request) error {
 		f.add(ks, q.Command, q.Args)
 		if !repeatable && q.Command.Has(command.Script) && ks.Database().Base.Ordered {
-			f.writes = true // should it be slow, it could not start again on the primary
+			// A slow script would have to restart on the primary, but this transaction cannot
+			// restart. So send it to the primary from the start.
+			f.writes = true
 		}
 		return nil
 	})
 	return f.place()
 }
 
-// usesOnlyDatabases reports whether a request uses ordered regions alone.
+// usesOnlyDatabases reports whether a command needs nothing but ordered regions.
 func usesOnlyDatabases(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
 	var f footprint
 	f.add(ks, cmd, args)
 	return !f.bound
 }
 
-// Relayable reports whether the primary can answer a request from its words alone.
+// Relayable reports whether the primary can answer a request from its arguments alone.
 func Relayable(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
 	return !cmd.Has(command.Watches) && usesOnlyDatabases(ks, cmd, args)
 }
 
-// RelayableTransaction is Relayable for a transaction.
+// RelayableTransaction reports whether the primary can run a transaction from its arguments and
+// watched versions alone.
 func RelayableTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queued []command.Request) bool {
 	relayable := true
 	for key := range watched.All() {
@@ -117,8 +123,9 @@ func RelayableTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, que
 	return relayable
 }
 
-// JoinsPending reports whether a read is to travel with the pending commands, which spares a pipeline of
-// reads and writes a round trip for each change between them.
+// JoinsPending reports whether a read should be forwarded together with the pending commands
+// instead of running locally. This saves a round trip each time a pipeline alternates between
+// writes and reads.
 func JoinsPending(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
 	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Blocking|command.Script) || cmd.IsSlow(args) {
 		return false
@@ -126,8 +133,8 @@ func JoinsPending(ks *keyspace.Session, cmd *command.Command, args [][]byte) boo
 	return cmd.Keys.Any() && usesOnlyDatabases(ks, cmd, args)
 }
 
-// CheckReplicas refuses a write to an ordered region while there are fewer replicas than min-replicas-to-write.
-// As in Redis, a script fails only when it calls one.
+// CheckReplicas refuses a write to an ordered region while there are fewer replicas than
+// min-replicas-to-write. As in Redis, a script fails only when it calls a write command.
 func CheckReplicas(ks *keyspace.Session, cmd *command.Command, args [][]byte) error {
 	if !ks.WritePermit.NeedsReplicas() || cmd.Has(command.Script) || PlaceOf(ks, cmd, args) == Anywhere {
 		return nil
@@ -135,7 +142,7 @@ func CheckReplicas(ks *keyspace.Session, cmd *command.Command, args [][]byte) er
 	return ks.WritePermit.CheckReplicas()
 }
 
-// CheckReplicasOfAll is CheckReplicas for the commands of a transaction.
+// CheckReplicasOfAll refuses a transaction if CheckReplicas refuses any of its commands.
 func CheckReplicasOfAll(ks *keyspace.Session, queued []command.Request) error {
 	if !ks.WritePermit.NeedsReplicas() {
 		return nil

@@ -22,23 +22,25 @@ import (
 // Config configures a handler. All fields are required.
 type Config struct {
 	Keyspace *keyspace.Keyspace
-	Scripts  *command.Scripts // of the node
-	// Publish carries out PUBLISH in a session. It calls sent if the reply has to wait for the message.
+	Scripts  *command.Scripts // the node's script cache
+	// Publish executes PUBLISH in a session. It calls sent if the reply has to wait for the
+	// message's delivery.
 	Publish func(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error)
-	// Barrier waits until the peers have what this member has written to replicated regions.
+	// Barrier waits until the peers have received this host's writes to replicated regions.
 	Barrier func(context.Context) error
-	// AdmitReply returns why a session has no memory for a reply of a size. It may be nil.
+	// AdmitReply returns an error if a session does not have the memory for a reply of this size.
+	// It may be nil.
 	AdmitReply func(ks *keyspace.Session, size int) error
 }
 
-// sessionID is that of forwarded commands. Those of clients count up from 1.
+// sessionID is the ID of the session that runs forwarded commands. Client sessions count up from 1.
 const sessionID = math.MaxUint32
 
-// maxReply fits a message of the order.
+// maxReply is the size limit of a reply, chosen to fit in one replication message.
 const maxReply = 3 << 29
 
-// NewHandler returns the handler of replication.RESP. It runs the commands of other members in a session of
-// this member's Keyspace.
+// NewHandler returns the handler of the replication.RESP service. It runs commands forwarded by
+// other hosts in a session of this host's Keyspace.
 func NewHandler(e forward.ExecutorConfig, c Config) replication.Handler {
 	s := &primaryScope{config: c, originKeyspaces: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
@@ -52,42 +54,44 @@ func NewHandler(e forward.ExecutorConfig, c Config) replication.Handler {
 		if !found {
 			decoded = forward.Decode(e.Table, borrow.String(r.Payload))
 		}
-		r.Decoded = nil // a request that is postponed runs again
+		// A Decoded can run only once, so a postponed request must be decoded again.
+		r.Decoded = nil
 		s.session.InGroup(func() { s.finish(x.Run(decoded)) })
 	}
 }
 
-// NewDecoder returns the decoder that goes with such a handler.
+// NewDecoder returns the decoder that prepares requests for the handler from NewHandler.
 func NewDecoder(table *command.Table) replication.Decoder {
 	return func(payload string) any { return forward.Decode(table, payload) }
 }
 
-// A primaryScope is the forward.Scope of a group. It takes nothing back, so it checks a unit before that runs.
+// A primaryScope is the forward.Scope that runs units on the primary, within a replication group.
+// It cannot roll a unit back, so it checks each unit before running it.
 type primaryScope struct {
 	forward.Caller
 	config          Config
 	session         *keyspace.Session
-	originKeyspaces map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
+	originKeyspaces map[uint64]*keyspace.Keyspace // other hosts' database maps, by MapSum
 
 	pipeline
 
-	// Of the current request.
+	// State of the current request.
 	request  *replication.Request
 	database int64
 	relayed  bool
 	origin   keyspace.OriginHost
-	bound    *boundRun    // nil unless it is a BoundRequest
-	await    func() error // what its last unit waits for after the commit, or nil
+	bound    *boundRun    // nil unless the request is a BoundRequest
+	await    func() error // the last unit's wait for acknowledgements after the commit, or nil
 
 	// For light hosts (light.go).
-	prepared        bool // it has had its first units
-	invalidating    bool // the next units wait for their keys
+	prepared        bool // Prepare has been called for the request's first units
+	invalidating    bool // the next units must wait until light hosts release their keys
 	grantCandidates []grantCandidate
 
 	// For a backing tier (tier.go).
-	needsFetch bool            // the next units wait for their keys
-	fetched    bool            // the request has waited for them
-	listing    command.Request // the unit that has to run outside the group
+	needsFetch bool            // the next units must wait for keys from the tier
+	fetched    bool            // the request is resuming after such a wait
+	listing    command.Request // a key listing that has to run outside the group
 }
 
 func (s *primaryScope) release() {
@@ -101,7 +105,7 @@ func (s *primaryScope) release() {
 	s.prepared, s.invalidating, s.grantCandidates = false, false, s.grantCandidates[:0]
 }
 
-// Why a unit has not been carried out.
+// Reasons why a unit was not executed.
 var (
 	errOtherMap = errors.New("the origin has another map of databases")
 	errParked   = errors.New("the command waits for an item")
@@ -110,16 +114,19 @@ var (
 	errBound    = errors.New("the script uses a key of a region that is not ordered, and has not named it in KEYS")
 )
 
-// finish ends a request with the results of the executor.
+// finish answers, postpones or defers the current request, depending on the executor's results.
 func (s *primaryScope) finish(reply []byte, err error) {
 	s.request.NeedsReplicas = s.session.WritePermit.TakeQuorate()
 	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errInvalidating && err != keyspace.ErrMissed
 	s.grantKeys()
 	switch {
-	case err == errParked: // an origin sends a command that may block alone
+	// The request is answered when the read is served. It has no other units, because origins send
+	// blocking commands alone.
+	case err == errParked:
 	case needsOrigin:
 		s.answer(forward.AppendReturned(reply))
-	case len(reply) > 0: // after an error the origin sends the rest again
+	// Answer the units that ran. If an error stopped the request, the origin sends the rest again.
+	case len(reply) > 0:
 		s.answer(reply)
 	case err == errInvalidating:
 		s.request.Postpone()
@@ -134,7 +141,7 @@ func (s *primaryScope) answer(reply []byte) {
 	answerAfter(s.request, reply, keyspace.TakeDeferred(s.session), s.await, s.bound != nil)
 }
 
-// answerAfter answers a request when delay and await have returned. Either may be nil.
+// answerAfter answers r once delay and await have returned. Either function may be nil.
 func answerAfter(r *replication.Request, reply []byte, delay func(), await func() error, bound bool) {
 	if await == nil {
 		r.AnswerDelayed(reply, delay)
@@ -148,14 +155,17 @@ func answerAfter(r *replication.Request, reply []byte, delay func(), await func(
 	})
 }
 
-// awaitAcknowledgement calls await. Its error becomes the reply of the last unit.
+// awaitAcknowledgement calls await, and returns reply. If await fails, its error becomes the reply
+// of the last unit.
 func awaitAcknowledgement(reply []byte, await func() error, bound bool) []byte {
 	err := await()
 	if err == nil {
 		return reply
 	}
 	return forward.ReplaceLast(reply, func(result string) string {
-		if bound { // the origin has to make its writes all the same
+		// The origin must still apply its writes, so append the error to the result instead of
+		// replacing it.
+		if bound {
 			return result + errorReply(err)
 		}
 		return errorReply(err)
@@ -168,7 +178,8 @@ func errorReply(err error) string {
 	return string(w.B)
 }
 
-// Configure is the inverse of primary.AppendSettings.
+// Configure decodes the settings written by primaryTarget.AppendSettings, and switches the session
+// to the origin's database map.
 func (s *primaryScope) Configure(settings string) error {
 	r := valuecodec.Reader{Rest: settings}
 	sum := r.Uint64()
@@ -183,7 +194,8 @@ func (s *primaryScope) Configure(settings string) error {
 	case r.Bad != "":
 		return forward.ErrBadUnit
 	case r.Rest != "":
-		s.request.KeepPayload() // a guest keeps the names of its map
+		// An annex follows. The OriginKeyspace built from it is cached and refers to the payload.
+		s.request.KeepPayload()
 		s.configureBound(r.Rest)
 		return nil
 	case sum != space.MapSum():
@@ -213,7 +225,9 @@ func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 	err := s.runUnit(u)
 	switch waiter := s.session.TakeWaiter(); {
 	case waiter == nil:
-	case waiter.FromEnd: // the origin must know the ID, or it would miss the entries between two primaries
+	// Hand the read back with the resolved ID. Otherwise the origin would miss entries added during
+	// a failover.
+	case waiter.FromEnd:
 		waiter.Cancel()
 		s.HandBack(u.Commands[0], waiter.Timeout)
 	default:
@@ -225,19 +239,22 @@ func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 
 func (s *primaryScope) EndUnit() (written int) {
 	s.session.ServeWaiters()
-	s.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
+	// Preempt any slow script in a later unit. It would send the group so far, without the reply to
+	// the writes already made.
+	s.session.Preempt = 1
 	crowded := keyspace.DeferAcks(s.session)
 	s.await = keyspace.TakeAcks(s.session)
 	if s.bound != nil {
 		s.await = s.bound.withBarrier(s.await, s.config.Barrier)
 	}
-	if s.await != nil || crowded { // it ends the request, so that a failure is that of the last unit
+	// Report a size that ends the request, so that a failed wait concerns only the last unit.
+	if s.await != nil || crowded {
 		return cache.MaxValue
 	}
 	return 0
 }
 
-// park leaves a blocked read to the session that writes one of its keys.
+// park suspends the request until a session that writes one of its keys serves the blocked read.
 func (s *primaryScope) park(w *keyspace.Waiter) {
 	r := s.request
 	r.Park(w.Delegate(s.session.WritePermit.Term(), func(reply []byte, err error) {
@@ -253,7 +270,7 @@ func (s *primaryScope) park(w *keyspace.Waiter) {
 	}))
 }
 
-// runUnit has written nothing if it fails.
+// runUnit checks and runs one unit. If it returns an error, it has written nothing.
 func (s *primaryScope) runUnit(u *forward.Unit) error {
 	ks := s.session
 	requests := slices.Grow(make([]command.Request, 0, 1), len(u.Commands))
@@ -267,6 +284,7 @@ func (s *primaryScope) runUnit(u *forward.Unit) error {
 		}
 		requests = append(requests, command.Request{Command: cmd, Args: args})
 	}
+	// Make all checks that can return the unit to its origin before any command runs.
 	if err := command.Preview(ks, requests, s.admit); err != nil {
 		return err
 	}
@@ -283,18 +301,20 @@ func (s *primaryScope) runUnit(u *forward.Unit) error {
 	return s.runChecked(u, requests, changed)
 }
 
-// maxRelayed bounds the reply to a relayed read, if the limit of replies is higher. A reply is copied several times on
-// its way to the link, outside the clients' budget, so a host that returns could else exhaust the primary's memory.
+// maxRelayed bounds the reply to a relayed read, if the general reply limit is higher. A reply is
+// copied several times on its way to the link, outside the clients' memory budget. Without this
+// bound, a restarted host that relays all its reads could exhaust the primary's memory.
 const maxRelayed = 8 << 20
 
-// errLongReply returns a unit to its origin, which fetches such replies one at a time.
+// errLongReply returns a unit to its origin, which then requests such long replies one at a time.
 var errLongReply = errors.New("the reply is too long to be fetched beside others")
 
-// runRelayed runs a unit that only reads, for an origin without a current copy.
+// runRelayed runs a read-only unit for an origin that is not an in-sync replica, with the reply
+// limited to maxRelayed.
 func (s *primaryScope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
 	limit, admit, tooLong := s.Out.Limit, s.Out.Admit, false
 	s.Out.Limit, s.Out.Admit = min(limit, maxRelayed), func(int) error {
-		tooLong = true // only a reply beyond the limit asks for more
+		tooLong = true // Admit is called only for a reply that exceeds the limit.
 		return wire.TooLong(maxRelayed)
 	}
 	err := s.runChecked(u, requests, changed)
@@ -305,11 +325,13 @@ func (s *primaryScope) runRelayed(u *forward.Unit, requests []command.Request, c
 	return err
 }
 
-// runChecked runs a unit that is within reach. changed says that a watched key has.
+// runChecked runs a unit that has passed the checks of runUnit. changed is true if a watched key
+// has changed.
 func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
 	s.readClock(requests)
+	// Refuse the unit as a whole if replicas or memory are lacking.
 	refusal := CheckReplicasOfAll(ks, requests)
 	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
 		refusal = ks.CheckMemory()
@@ -334,6 +356,7 @@ func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, c
 		return forward.ErrBadUnit
 	}
 	ks.EndRequest()
+	// If a key was not in memory, the unit has had no effect and must run again.
 	if ks.Missed() {
 		s.noteMiss(u, requests)
 		return keyspace.ErrMissed
@@ -344,7 +367,9 @@ func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, c
 	return s.cancellation()
 }
 
-// findScript precedes each unit. That of a transaction has the texts of its scripts.
+// findScript makes the script that a single command refers to by hash available to the runner, or
+// returns errNoScript. It must be called before each unit. Transactions always include the text of
+// their scripts.
 func (s *primaryScope) findScript(u *forward.Unit, requests []command.Request) error {
 	var sum []byte
 	if !u.Multi && len(requests) == 1 {
@@ -357,7 +382,8 @@ func (s *primaryScope) findScript(u *forward.Unit, requests []command.Request) e
 	return nil
 }
 
-// runsOnce reports whether a command cannot be taken back and sent again.
+// runsOnce reports whether a command has effects or blocks, so that it cannot be abandoned and sent
+// again.
 func runsOnce(q command.Request) bool {
 	return q.Command.Replicates() || q.Command.Has(command.Blocking)
 }
@@ -373,7 +399,7 @@ func (s *primaryScope) runCommand(q command.Request) {
 	s.runMeasured(q)
 }
 
-// cancellation returns why a script has to start again.
+// cancellation returns the reason why the unit's script was cancelled and has to run again, or nil.
 func (s *primaryScope) cancellation() error {
 	why := s.session.Transaction().TakeCancellation()
 	if errors.Is(why, cache.ErrLoading) {
@@ -382,7 +408,8 @@ func (s *primaryScope) cancellation() error {
 	return why
 }
 
-// checkReach fails for a request that uses a region which this member cannot use for its origin.
+// checkReach returns an error if the command uses a region that this host cannot access on behalf
+// of the origin.
 func (s *primaryScope) checkReach(cmd *command.Command, args [][]byte) (err error) {
 	switch {
 	case usesOnlyDatabases(s.session, cmd, args):
@@ -396,7 +423,7 @@ func (s *primaryScope) checkReach(cmd *command.Command, args [][]byte) (err erro
 	return err
 }
 
-// admit fails unless all regions of a request are within reach, and loaded.
+// admit returns an error unless all regions that a command uses are accessible and loaded.
 func (s *primaryScope) admit(q command.Request) error {
 	ks := s.session
 	if err := s.checkReach(q.Command, q.Args); err != nil {
@@ -443,10 +470,12 @@ func (s *primaryScope) runTransaction(requests []command.Request) {
 
 func (*primaryScope) String() string { return "forwarded" }
 
-// Watch is never forwarded: an origin that lacks the versions asks for them by BoundRequest.Watch.
+// Watch always fails, because WATCH is never forwarded. An origin that needs the primary's versions
+// uses BoundRequest.Watch.
 func (*primaryScope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
 
-// AdmitFromScript keeps a script from what only its origin has. It starts again as a BoundRequest.
+// AdmitFromScript checks a command called by a script. If the command needs a region that only the
+// origin has, the script is cancelled, and restarts as a BoundRequest.
 func (s *primaryScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	ks := s.session
 	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {

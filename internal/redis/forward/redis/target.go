@@ -19,10 +19,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// NewTarget returns the target of all ordered regions.
+// NewTarget returns the forward.Target for all ordered regions.
 func NewTarget(o *replication.Replicator) forward.Target { return primaryTarget{o} }
 
-// primaryTarget is the forward.Target that leads to whichever member has that role.
+// A primaryTarget is the forward.Target that sends requests to whichever host is the primary.
 type primaryTarget struct{ replicator *replication.Replicator }
 
 func (p primaryTarget) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
@@ -74,7 +74,7 @@ func (primaryTarget) Count(hits, misses uint64) {}
 
 func (primaryTarget) SharesScripts() bool { return true }
 
-// IsSlow reports false, since the order runs no request in an event loop.
+// IsSlow reports false, because the replicator never runs requests in an event loop.
 func (primaryTarget) IsSlow(*command.Table, [][]byte) bool { return false }
 
 func (p primaryTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
@@ -85,7 +85,8 @@ func (p primaryTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	return binary.AppendUvarint(b, uint64(hostAhead(ks)))
 }
 
-// hostAhead is keyspace.OriginHost.Ahead. All regions but exact ones have the same clock.
+// hostAhead returns this host's value for keyspace.OriginHost.Ahead. Any ordered region will do,
+// because all regions except exact ones share a clock.
 func hostAhead(ks *keyspace.Session) int64 {
 	for _, r := range ks.Keyspace().Regions() {
 		if r.Ordered {
@@ -112,19 +113,20 @@ func (primaryTarget) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args 
 	return read.Timeout, blocks && !read.FromEnd
 }
 
-// Block waits at the primary, among the blocked pops of all members.
+// Block parks the command on the primary, in one queue with the blocked pops of all hosts.
 func (p primaryTarget) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
 		reply, err := p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
-		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
+		// A read-only command can safely run twice, so retry it if its outcome is unknown.
+		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil {
 			reply, err = p.replicator.Calls.Block(ctx, wait, replication.RESP, request)
 		}
 		return p.Result(reply, err)
 	})
 }
 
-// Fail closes the connection if the outcome is unknown. Client libraries take that for what it is after a
-// failover of Redis: the command may have run.
+// Fail answers a unit whose call failed. If the outcome is unknown, it closes the connection.
+// Client libraries know that case from Redis failovers, and assume that the command may have run.
 func (p primaryTarget) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
 	if err == replication.ErrBusy {
 		err = keyspace.ErrScriptBusy

@@ -11,10 +11,14 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The primary's part for a backing tier. A group holds the gate, so it waits for no server. A unit that misses memory ends
-// its request: the first unit is postponed, and a later one is sent again by its origin.
+// This file is the primary's support for a backing tier. A group holds the command lock, so it must
+// not wait for the tier. A unit that needs a key that is not in memory therefore ends its request.
+// If it is the first unit, the request is postponed until the key has been fetched. A later unit is
+// sent again by the origin.
 
-// readAhead reports whether the next units lack keys. A request that has waited goes on, and fetches what it still misses.
+// readAhead queues for fetching the keys that the units will read and that are not in memory, and
+// reports whether there are any. A request that has just waited for a fetch skips this, and fetches
+// missing keys as it encounters them.
 func (s *primaryScope) readAhead(units []forward.Unit) (lacking bool) {
 	if !keyspace.MayReadAhead(s.session) || (s.fetched && s.Answered == 0) {
 		return false
@@ -30,8 +34,9 @@ func (s *primaryScope) readAhead(units []forward.Unit) (lacking bool) {
 	})
 }
 
-// isBlocking reports whether a request is a command such as BRPOP, which an origin always sends by itself. Its timeout must
-// not end the wait for the tier, or it would answer nil although the list has an item.
+// isBlocking reports whether the request is a single blocking command such as BRPOP, which origins
+// always send alone. Its timeout must not cancel the wait for the tier, or it would reply nil
+// although the list has an item.
 func (s *primaryScope) isBlocking(units []forward.Unit) bool {
 	if len(units) != 1 || units[0].Multi || len(units[0].Commands) != 1 {
 		return false
@@ -40,7 +45,8 @@ func (s *primaryScope) isBlocking(units []forward.Unit) bool {
 	return cmd != nil && cmd.Has(command.Blocking)
 }
 
-// answerMissed ends a request whose first unit has missed.
+// answerMissed handles a request whose first unit needs the backing tier. It runs a listing outside
+// the group, or postpones the request until its keys have been fetched.
 func (s *primaryScope) answerMissed() {
 	if s.listing.Command != nil {
 		s.answerListing(s.listing)
@@ -60,7 +66,8 @@ func (s *primaryScope) answerMissed() {
 	})
 }
 
-// noteMiss follows a unit that has missed.
+// noteMiss clears the session's miss after a unit, and remembers the unit if it is a listing that
+// must run outside the group.
 func (s *primaryScope) noteMiss(u *forward.Unit, requests []command.Request) {
 	s.session.Transaction().TakeCancellation()
 	miss := keyspace.TakeMiss(s.session)
@@ -69,7 +76,8 @@ func (s *primaryScope) noteMiss(u *forward.Unit, requests []command.Request) {
 	}
 }
 
-// answerListing has a session of its own run a command such as DBSIZE, as for a client of the primary itself.
+// answerListing runs a command such as DBSIZE after the commit, in a separate session, as if it
+// came from a local client.
 func (s *primaryScope) answerListing(q command.Request) {
 	ctx := s.session.WritePermit.Term().Context()
 	ks := s.session.Keyspace().NewSession(ctx, sessionID, s)
@@ -83,7 +91,7 @@ func (s *primaryScope) answerListing(q command.Request) {
 		ks.WritePermit.NoteReadOfAll()
 		err := ks.WritePermit.Finish().Await(ctx)
 		if err != nil || ctx.Err() != nil {
-			return nil // the origin sends it to the next primary
+			return nil // The origin then sends the command to the next primary.
 		}
 		return forward.ReplyOf(out.B)
 	})
