@@ -15,7 +15,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Apply carries out a put, a removal or a new lifetime. An error is that of Check, and nothing has changed then.
+// Apply executes a put, a removal or a TTL change. It fails only if Check fails, and has changed
+// nothing in that case.
 func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 	if err := d.Check(c); err != nil {
 		return rep, err
@@ -34,6 +35,7 @@ func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 	return rep, nil
 }
 
+// apply executes a single-key command on the locked key, after checking its conditions.
 func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 	rep.Found = w.at.Live()
 	if c.Op == cache.PutIfAbsent && w.at.Absent() && w.db.tiered.Load() {
@@ -59,7 +61,7 @@ func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 	return cache.Reply{Stamp: w.put(c)}
 }
 
-// conflicts reports whether a conditional write finds another version than its writer saw.
+// conflicts reports whether the key has a different version than a conditional write expects.
 func (w *Write) conflicts(c *cache.Command) bool {
 	switch e := w.at.Entry; {
 	case w.at.Live():
@@ -72,6 +74,9 @@ func (w *Write) conflicts(c *cache.Command) bool {
 	return !c.Seen.IsZero()
 }
 
+// put stores the command's value and returns the new stamp. Where possible, it logs something
+// shorter than the value: the operations of an edit, a reference to the source of a copy, or a
+// patch.
 func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return w.putEdit(edit, c.Attr)
@@ -89,10 +94,12 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	return stamp
 }
 
-// mayContinue reports whether a value may have much of the one before it, or be mostly zeros.
+// mayContinue reports whether a value written with this dependency may be similar to the previous
+// value, or mostly zeros, so that logging a patch is worth trying.
 func mayContinue(d cache.Dependency) bool { return d != cache.Independent && d != cache.Locks }
 
-// storeAny is store with the attributes of a command.
+// storeAny stores a value of any type. attr are the attributes as given in a command, and may be
+// nil.
 func (w *Write) storeAny(v cache.Value, whole string, attr *cache.Attributes, stamp cache.Stamp) {
 	attr = w.attributes(attr, stamp)
 	if store.IsCollection(&v) {
@@ -101,7 +108,8 @@ func (w *Write) storeAny(v cache.Value, whole string, attr *cache.Attributes, st
 	w.store(v, whole, attr, stamp)
 }
 
-// patchFor returns a patch that makes a string of what the key holds, or the string itself if that is no longer.
+// patchFor returns a patch that turns the key's current string into v. It returns v itself if a
+// patch is not possible or would not be shorter.
 func (w *Write) patchFor(v cache.Value) cache.Value {
 	old, isText := w.Text()
 	if v.Form != cache.FormBytes || len(v.Bytes) < max(minPatched, len(old)) || isText != w.at.Live() {
@@ -114,7 +122,8 @@ func (w *Write) patchFor(v cache.Value) cache.Value {
 	return cache.Value{Bytes: borrow.String(patch), Form: changelog.FormPatch}
 }
 
-// setTTL keeps the stamp of the value.
+// setTTL executes a cache.Expire command. The value keeps its stamp. If the key is not in memory,
+// setTTL first stores the element that the command fetched from a tier.
 func (w *Write) setTTL(c *cache.Command) cache.Reply {
 	fetched := !w.at.Live()
 	if fetched {
@@ -127,8 +136,8 @@ func (w *Write) setTTL(c *cache.Command) cache.Reply {
 	return cache.Reply{Found: true, Stamp: w.at.Entry.Stamp()}
 }
 
-// Renew gives the key the lifetime of some attributes, if it holds a string or a collection. After false nothing has
-// changed, and the caller uses Apply.
+// Renew sets the key's TTL from attr, if the key holds a string or a collection. If it returns
+// false, nothing has changed and the caller must use Apply.
 func (w *Write) Renew(attr *cache.Attributes) (done bool) {
 	if !w.heldByAllReplicas() || (w.at.Entry.Form() != cache.FormBytes && w.at.Entry.Form() != cache.FormCollection) {
 		return false
@@ -137,6 +146,8 @@ func (w *Write) Renew(attr *cache.Attributes) (done bool) {
 	return true
 }
 
+// renew sets the key's TTL and publishes the change. fetched says that the value has just been
+// loaded from a tier.
 func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 	w.saveTTL()
 	life := cache.Element{Stamp: w.beginChange(alreadySaved)}
@@ -144,14 +155,15 @@ func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 	e := w.at.Entry
 	w.restamp(e.Stamp(), e.AttrIn(new(cache.Attributes)).WithLife(&life))
 	how := cache.Value{Form: changelog.FormTTL}
-	if fetched || !w.heldByAllReplicas() || w.logsWhole { // other copies may lack the value
+	if fetched || !w.heldByAllReplicas() || w.logsWhole { // Other replicas may not have the value, so publish all of it.
 		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
 		w.change.local = !w.heldByAllReplicas()
 	}
 	w.finishPut(how)
 }
 
-// storeFetched stores the element that a command has found in a tier, unless it has ended since.
+// storeFetched puts into memory the element that a command has read from a tier. It returns false
+// if the element has expired or been superseded since.
 func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 	rec := store.Record{Element: cache.Element{Key: w.key, Value: c.Value, Attr: c.SeenAttr, Stamp: c.Stamp, Accessed: c.Accessed}}
 	if c.SeenAttr == nil || c.Stamp.IsZero() || !rec.Live(w.by.Now) {
@@ -161,7 +173,8 @@ func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 		if c.SeenGeneration == 0 {
 			return false
 		}
-		// No write has come since the command's read, so the tombstone is from tombstoneExpired, by a reader with a later time.
+		// The key has not been written since the command read it. The newer entry must be a
+		// tombstone that tombstoneExpired left for a reader with a later time, so override it.
 		rec.Stamp = w.db.keys.Clock.Next(w.by.Now)
 	}
 	rec.Shared = w.db.keys.Shared
@@ -170,7 +183,7 @@ func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 	return true
 }
 
-// wholeValue returns the value of an entry as the log carries it.
+// wholeValue returns the entry's complete value in the form used in the log.
 func wholeValue(e *store.Entry) cache.Value {
 	rec := e.Record()
 	if members := rec.Collection(); members != nil {
@@ -179,8 +192,9 @@ func wholeValue(e *store.Entry) cache.Value {
 	return rec.Value
 }
 
-// persistCopiedValue gives the files the value of a copy if its source has been written meanwhile, perhaps before it in the
-// journal. Only the other APIs of a local database can do that.
+// persistCopiedValue writes the whole value of a copied key to the files if the source key has been
+// written meanwhile. That write may precede the copy in the journal, which could then not replay
+// the copy. This can happen only in a local database, through an API other than Redis.
 func (d *DB) persistCopiedValue(s *journal.Source, key string) {
 	if d.config.Files == nil || d.config.Log != nil {
 		return
@@ -195,8 +209,9 @@ func (d *DB) persistCopiedValue(s *journal.Source, key string) {
 	}
 }
 
-// Extend pads a string to a length, and writes a text into it. It does nothing if the key has no string. Watchers get
-// one event, when the string is complete.
+// Extend writes one part of a long string: it pads the string at key to length, and copies text to
+// offset. It does nothing if the key holds no string. Watchers get a single event, for the last
+// part.
 func (d *DB) Extend(now int64, key string, length, offset int, text string) error {
 	w := d.Begin(&Writer{Now: now}, key)
 	defer w.End()
@@ -220,9 +235,11 @@ func removesMany(op cache.Op, key string) bool {
 	return op == cache.RemoveAll || op == cache.RemoveGroup || op == cache.RemoveTag || (op == cache.Remove && cache.IsPrefix(key))
 }
 
-// removeMany removes everything, a group, a prefix or a tag. It spares what has a later stamp, since that write may
-// precede it in the log. A removal of everything takes constant time unless there is such a write. Any other locks one
-// shard at a time, so it is not atomic for readers.
+// removeMany removes all keys, or those of a group, prefix or tag. It spares keys with a later
+// stamp than the removal, because their writes may precede the removal in the log.
+//
+// Removing all keys takes constant time, unless there is such a later write. Any other removal
+// locks one shard at a time, so readers do not see it as atomic.
 func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply {
 	d.sweeps.Add(1)
 	defer d.sweeps.Add(-1)
@@ -235,6 +252,8 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	} else if op == cache.RemoveAll {
 		defer d.config.Flushing(keys, bytes)(stamp)
 	}
+	// To remove all keys, try resetting the table. Otherwise, or if that is not possible, visit
+	// every entry.
 	var count int
 	var dropped iter.Seq[store.Record]
 	if op == cache.RemoveAll {
@@ -243,6 +262,7 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	if dropped == nil {
 		count, dropped = d.sweep(op, name, stamp, by.InTx)
 	}
+	// Publish the removal. A transaction holds it back, and keeps the dropped entries for its undo.
 	c.Region, c.found, c.caller, c.origin = d.keys.Name, count > 0, by.Caller, origin
 	d.config.Reader.Changed(by.Now, cache.Removed, origin, &c.Change, nil)
 	if by.InTx {
@@ -253,7 +273,8 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	return cache.Reply{Count: count, Found: count > 0, Stamp: stamp}
 }
 
-// sweep drops the entries of a range that are older than a stamp, and counts the values. With keep it returns them all.
+// sweep removes the entries that op and name select and that are older than stamp, and returns how
+// many were live. If keep is true, it also returns the removed entries.
 func (d *DB) sweep(op cache.Op, name string, stamp cache.Stamp, keep bool) (count int, _ iter.Seq[store.Record]) {
 	var dropped []store.Record
 	inRange := func(e *store.Entry) bool {
@@ -267,7 +288,8 @@ func (d *DB) sweep(op cache.Op, name string, stamp cache.Stamp, keep bool) (coun
 			dropped = append(dropped, *rec)
 		}
 		if op == cache.RemoveTag && rec.Shared && d.table.Stored().Lacks(rec.Key, rec.Stamp.Time) {
-			return store.Tombstone // the tier may have an older version without the tag
+			// The tier may have an older version without the tag, which must stay hidden.
+			return store.Tombstone
 		}
 		d.keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
 		return store.Drop

@@ -14,24 +14,26 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A change is what a write has done, as the log, the files and the watchers learn it.
+// A change describes a completed write, for the log, the files and the watchers.
 type change struct {
 	cache.Change
-	head   string // the portable head of its record, if it has arrived with one
+	head   string // the encoded head of the log record, if the change arrived with one
 	origin cache.Origin
 	caller uint64
 	note   string
 
-	found      bool // the key had a value
-	local      bool // it concerns a value that only this host has
-	standalone bool // the files get the value, because they could not repeat the effect
-	quiet      bool // watchers are not to learn of it
+	found bool // the key had a value before the change
+	local bool // the value exists only on this host, so the change is not recorded
+	// the files need the whole value, because they could not replay the effect
+	standalone bool
+	quiet      bool // do not notify watchers
 
-	written     cache.Value    // what the event of a put has
-	maxInterest store.Interest // the highest for which that suffices
+	written     cache.Value    // the value to put in the watchers' event
+	maxInterest store.Interest // the highest watcher interest that written satisfies
 }
 
-// finishChange follows each change of the entry that the log or the files get.
+// finishChange completes w.change after the entry has been modified, and publishes it. In a
+// transaction, it hands the change to the Tx instead.
 func (w *Write) finishChange(kind cache.EventKind) {
 	d, c := w.db, &w.change
 	c.Region, c.More, c.origin, c.quiet = d.keys.Name, w.by.More, w.origin, w.quiet
@@ -39,6 +41,8 @@ func (w *Write) finishChange(kind cache.EventKind) {
 		w.makeValueImmutable()
 	}
 	w.callReader(kind)
+	// Attach only as much of the value as is needed: all of it, or an empty collection that shows
+	// its type.
 	c.maxInterest = store.Keys
 	switch {
 	case kind != cache.Written:
@@ -54,8 +58,9 @@ func (w *Write) finishChange(kind cache.EventKind) {
 	}
 }
 
-// makeValueImmutable gives the change bytes that the files may keep. A string that never changes needs no copy. The values
-// of a Tx last anyway, as do those that are split.
+// makeValueImmutable makes the change refer to bytes that the files can safely retain. It copies
+// them, unless the entry's string is immutable already. Values in a Tx and values that are split
+// into parts do not need this, because they stay valid anyway.
 func (w *Write) makeValueImmutable() {
 	v := &w.change.Element.Value
 	if w.change.Op == cache.Put && v.Form == cache.FormBytes && !w.at.Entry.Private() {
@@ -65,7 +70,7 @@ func (w *Write) makeValueImmutable() {
 	}
 }
 
-// callReader follows every change of the entry, which the Write's change describes.
+// callReader reports w.change to the Reader. It must be called after every change of the entry.
 func (w *Write) callReader(kind cache.EventKind) {
 	if w.notifyReader {
 		w.noteVersion()
@@ -73,6 +78,8 @@ func (w *Write) callReader(kind cache.EventKind) {
 	}
 }
 
+// noteVersion reports the entry's new version to the dataset's history, if the Reader follows
+// changes.
 func (w *Write) noteVersion() {
 	if w.notifyReader {
 		before := w.version
@@ -81,7 +88,8 @@ func (w *Write) noteVersion() {
 	}
 }
 
-// publish passes a change on. Outside a transaction its key is still locked, which gives the changes of a key their order.
+// publish sends a change to the log, the files, light hosts and watchers. Outside a transaction the
+// key is still locked, which keeps the changes of each key in order.
 func (d *DB) publish(c *change) {
 	key := c.Element.Key
 	if c.note != "" && d.logs(c) {
@@ -100,6 +108,7 @@ func (d *DB) publish(c *change) {
 	if c.quiet {
 		return
 	}
+	// Building an event copies the key, so do it only if a watcher wants one.
 	d.watchers.NotifyKey(key)
 	if !d.watchers.Want(store.Keys) {
 		return
@@ -118,24 +127,28 @@ func (d *DB) notifyLightHosts(key, note string) {
 
 func (d *DB) isRecorded() bool { return d.config.Log != nil || d.config.Files != nil }
 
-// logs reports whether a change is new to the log.
+// logs reports whether c has to be appended to the log. Changes that came from the log, and local
+// ones, do not.
 func (d *DB) logs(c *change) bool {
 	return d.config.Log != nil && c.origin == cache.Application && !c.local
 }
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// record encodes a change once, and gives those bytes to the log and the files.
+// record encodes a change once, and passes the same bytes to the log and the files.
 func (d *DB) record(c *change) {
 	kind := d.kindOf(&c.Change)
 	if v := &c.Element.Value; kind == journal.Effect || len(v.Bytes) > changelog.PartSize {
 		d.table.Budget().Allocated(journal.Garbage(v))
 	}
+	// If the files could not replay the effect, write the whole value there. Kind 0 leaves the
+	// files out below.
 	if c.standalone && d.config.Files != nil {
 		e := c.Element
 		e.Value, kind = c.written, 0
 		d.persistWholeValue(e)
 	}
+	// A change from the primary's log is already encoded.
 	if c.head != "" && kind != 0 && d.config.Files != nil {
 		d.config.Files.AppendEncoded(kind, &c.Change, c.head)
 		return
@@ -147,11 +160,13 @@ func (d *DB) record(c *change) {
 	}
 }
 
-// recordParts is apart because its function moves the change to the heap. The log and the files keep the value, which
-// must therefore never change.
+// recordParts records a large change as several parts. The log and the files retain the value, so
+// it must never be modified. This is a separate function because its closure makes the change
+// escape to the heap.
 func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) {
 	if c.Element.Value.Form < changelog.FormOperations {
-		c.Replaced = cache.Stamp{} // a value in parts counts as an effect, and builds on nothing
+		// A value in parts is recorded as an effect, but does not build on an earlier version.
+		c.Replaced = cache.Stamp{}
 	}
 	if kind != 0 {
 		kind = journal.Effect
@@ -164,7 +179,8 @@ func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) {
 	})
 }
 
-// recordPart leaves the files out if the kind is 0.
+// recordPart encodes one record. It appends the record to the log if toLog is true, and to the
+// files unless kind is 0.
 func (d *DB) recordPart(c *cache.Change, kind byte, toLog bool) {
 	toFiles := kind != 0 && d.config.Files != nil
 	if !toLog && !toFiles {
@@ -181,7 +197,7 @@ func (d *DB) recordPart(c *cache.Change, kind byte, toLog bool) {
 	}
 }
 
-// kindOf returns the kind of record under which the files keep a change.
+// kindOf returns the journal record kind under which the files store a change.
 func (d *DB) kindOf(c *cache.Change) byte {
 	switch {
 	case changelog.IsEffect(c):

@@ -15,50 +15,55 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Config is what a DB is made from. Dataset, Reader and Flushing are required.
+// A Config configures a DB. Dataset, Reader and Flushing are required.
 type Config struct {
 	Dataset *journal.Dataset
 	Reader  Reader
 	Log     Log   // nil for a local database
-	Files   Files // nil unless it is kept in files
-	Tx      *Tx   // shared by the databases that have one gate; nil without a Log
-	Tiered  bool  // a key that memory lacks may be in a tier
-	// Flushing precedes a removal of everything, which is so many keys and bytes. Its result follows it, with the stamp
-	// of the record.
+	Files   Files // nil unless the database is persisted
+	Tx      *Tx   // shared by all databases with the same command lock; nil without a Log
+	Tiered  bool  // a key that is not in memory may be in a tier
+	// Flushing is called before all keys are removed, with their number and size. The function it
+	// returns is called afterwards, with the stamp of the removal's record.
 	Flushing func(keys int, bytes int64) (end func(recorded cache.Stamp))
 }
 
-// A Log takes the changes of the primary. It keeps nothing but what changelog.SharesValue allows, and
-// may be called under the lock of a shard.
+// A Log receives the changes made on the primary. Its methods may be called under the lock of a
+// shard. They must not retain their arguments, except values that changelog.SharesValue allows.
 type Log interface {
-	// Append is also given the portable head of the change's record.
+	// Append appends a change. head is the already encoded head of the change's record.
 	Append(c *cache.Change, head string)
-	// Note precedes a change whose Writer has a note.
+	// Note is called before Append if the change's Writer has a Note.
 	Note(key, note string)
-	// Announce follows each change of a key that clients can see, also an expiry or an eviction.
+	// Announce is called after each change of a key that clients can see, including expiry and
+	// eviction, so that light hosts can be told.
 	Announce(region, key, note string)
-	// IsSendingFullSync reports whether another copy is being refilled from this one.
+	// IsSendingFullSync reports whether this host is sending a full sync to a replica.
 	IsSendingFullSync() bool
-	// CopiesAreEqual reports whether every host holds only what the log has given it.
+	// CopiesAreEqual reports whether every host holds only data that came through the log.
 	CopiesAreEqual() bool
 }
 
-// Files is a persist.Journal.
+// Files writes changes to disk. It is implemented by persist.Journal.
 type Files interface {
 	journal.Sink
 	AppendEncoded(kind byte, c *cache.Change, head string)
 }
 
-// A Reader keeps what depends on the keys beside the log: tiers, loads that are under way, and a digest.
+// A Reader maintains the state, other than the log, that depends on the keys: tiers, loads in
+// progress, and a digest.
 type Reader interface {
-	// Follows reports whether Changed and journal.History.Replaced have to be called at present.
+	// Follows reports whether Changed and journal.History.Replaced currently have to be called.
 	Follows() bool
-	// Changed follows a change, under the lock of its key if it has one. e is the entry that a put has written.
+	// Changed is called after a change, under the lock of its key if it concerns a single key. For
+	// a put, e is the entry that was written.
 	Changed(now int64, kind cache.EventKind, origin cache.Origin, c *cache.Change, e *store.Entry)
-	// Removing precedes a removal of many keys. Cleared follows one that has emptied the table, under its locks.
+	// Removing is called before a removal of many keys. Cleared is called after the table has been
+	// emptied, under the table's locks.
 	Removing(now int64, op cache.Op, name string, stamp cache.Stamp)
 	Cleared()
-	// Generation is that of cache.Command.SeenGeneration.
+	// Generation returns the key's current generation, to compare with
+	// cache.Command.SeenGeneration.
 	Generation(key string) uint64
 }
 
@@ -70,17 +75,19 @@ type DB struct {
 	attrs    *store.Attributes
 	watchers *store.Watchers
 
-	writes  [store.MaxShards]*Write // each belongs to the holder of its shard's lock; nil before the first use
-	parts   sync.Mutex              // keeps the parts of different puts from mixing; taken under the lock of a shard
-	sweeps  atomic.Int32            // see Sweeping
+	// one reusable Write per shard, guarded by the shard's lock; nil before first use
+	writes [store.MaxShards]*Write
+	// keeps the parts of different large puts from interleaving; taken under a shard's lock
+	parts   sync.Mutex
+	sweeps  atomic.Int32 // see Sweeping
 	partial partialState
 
-	tiered      atomic.Bool        // Config.Tiered, until SetTiered changes it
+	tiered      atomic.Bool        // initially Config.Tiered; see SetTiered
 	wholeUpTo   store.HighWater    // see LogWholeUpTo
 	lostEffects func(*journal.Put) // see PassLostEffects
 }
 
-// New returns the engine of a table.
+// New returns a DB that works on the table of c.Dataset.
 func New(c Config) *DB {
 	t := c.Dataset.Table
 	d := &DB{config: c, keys: c.Dataset, table: t, attrs: t.Attributes(), watchers: t.Watchers()}
@@ -88,10 +95,11 @@ func New(c Config) *DB {
 	return d
 }
 
-// Dataset returns the keys, for an export.
+// Dataset returns the database's keys, for exporting them.
 func (d *DB) Dataset() *journal.Dataset { return d.keys }
 
-// Tx returns that of the Config. It is nil beside a tier, which cannot take a write back.
+// Tx returns Config.Tx. It returns nil while the database has a tier, because a write to a tier
+// cannot be undone.
 func (d *DB) Tx() *Tx {
 	if d.tiered.Load() {
 		return nil
@@ -99,14 +107,16 @@ func (d *DB) Tx() *Tx {
 	return d.config.Tx
 }
 
-// Complete reports whether memory has all keys. Only memory then bounds a collection, and a string has up to
-// changelog.MaxString bytes.
+// Complete reports whether memory holds all keys, that is, there is no tier. A collection is then
+// limited only by memory, and a string by changelog.MaxString.
 func (d *DB) Complete() bool { return !d.tiered.Load() }
 
-// Sweeping reports whether many keys are being removed, which the log shows only afterwards.
+// Sweeping reports whether a removal of many keys is in progress. The log shows such a removal only
+// after it has finished.
 func (d *DB) Sweeping() bool { return d.sweeps.Load() > 0 }
 
-// Check tests a write against the limits, and decodes its collection. Callers branch on cache.ErrKey and cache.ErrTooLarge.
+// Check returns an error if a write exceeds the limits. It also decodes a collection value. Callers
+// test the error for cache.ErrKey and cache.ErrTooLarge.
 func (d *DB) Check(c *cache.Command) error {
 	if err := d.check(c); err != nil {
 		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(d.keys.Name), err)
@@ -115,6 +125,8 @@ func (d *DB) Check(c *cache.Command) error {
 }
 
 func (d *DB) check(c *cache.Command) error {
+	// Edits and strings may be larger than the store's general limit, because the log splits them
+	// into parts.
 	size, limit := 0, changelog.MaxString
 	switch held := c.Value.Held.(type) {
 	case *collection.Edit:
@@ -132,6 +144,7 @@ func (d *DB) check(c *cache.Command) error {
 	if size > limit {
 		return store.TooLarge("value", size, limit)
 	}
+	// With a tier, the general limit applies after all.
 	if !d.tiered.Load() {
 		return nil
 	}
@@ -141,13 +154,15 @@ func (d *DB) check(c *cache.Command) error {
 	return nil
 }
 
-// CopiesFrom reports whether a put may have a journal.Source with a value of another database.
+// CopiesFrom reports whether a put to d can copy the value v from other by reference, as a
+// journal.Source, so that the log need not carry the value.
 func (d *DB) CopiesFrom(other *DB, v *cache.Value) bool {
 	alike := d.keys.Copies == other.keys.Copies && d.keys.Shared == other.keys.Shared
 	return alike && d.Complete() && other.Complete() && v.Size() >= minPatched && v.Form != cache.FormHash
 }
 
-// Source returns the value of a put that copies an element of this database, unless other hosts may lack that.
+// Source returns a put value that refers to the element e of this database, for copying e to
+// another key. ok is false if other hosts may not have e.
 func (d *DB) Source(e cache.Element) (v cache.Value, ok bool) {
 	rec, found := d.table.Lookup(e.Key)
 	return (&journal.Source{From: d.keys, Element: e}).Value(), found && rec.Shared == d.keys.Shared

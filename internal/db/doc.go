@@ -1,40 +1,56 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package db is the engine of databases: keys whose writes have one order. It works directly on a store.Table, and
-// decides between no versions. The packages below it choose the host that writes, and carry its log.
+// Package db is the storage engine of databases: sets of keys whose writes happen in a single
+// order. It works directly on a store.Table, and never has to resolve conflicts between versions.
+// Package replication and its neighbours choose the primary, the host that writes, and carry its
+// log to the replicas.
+//
+// # Reading order
+//
+//   - db.go: the DB type, and the interfaces to the log, the files and the tiers.
+//   - write.go: how one key is locked and changed.
+//   - change.go: how a change reaches the log, the files and the watchers.
+//   - follow.go: how a replica applies the primary's log.
+//   - tx.go: transactions.
 //
 // # One write path
 //
-// Every change of a key is a Write (write.go). Begin locks the key's shard, a method changes the entry in place, and
-// publish (change.go) encodes that once, for the log and the files, and tells the watchers:
+// Every change of a key is made through a Write (write.go). Begin locks the key's shard, and a
+// method of the Write changes the entry in place. Then publish (change.go) encodes the change once,
+// for both the log and the files, and notifies the watchers:
 //
 //	Redis command ──▶ SetText, Rewrite, Patch, Edit ─┐
 //	cache.Command ──▶ Apply ─────────────────────────┼──▶ store ──▶ log, files, watchers, Reader
 //	primary's log ──▶ Follow ────────────────────────┘
 //
-// The log has results and effects (package changelog), and no commands. Collections are plain, and a removal leaves no
-// tombstone unless the database has a tier.
+// The log contains no commands. It contains results: whole values, or effects, which are changes to
+// part of a value (package changelog). Collections are plain, meaning that their members have no
+// versions. A removal leaves no tombstone unless the database has a tier.
 //
 // # Transactions
 //
-// A transaction or script writes in place too. Its Tx (tx.go) keeps how to undo each write, and holds back what would be
-// published. No reader sees a part: each either holds the gate, as do the steps of an export, or asks Tx.Touched after
-// its read and then reads again under the gate.
+// A transaction or script also writes in place. Its Tx (tx.go) records how to undo each write, and
+// holds back publication until the commit. No reader sees part of a transaction. A reader either
+// holds the command lock, as each step of an export does, or calls Tx.Touched after reading and, if
+// necessary, reads again under the command lock.
 //
-// # Copies
+// # Replicas
 //
-// Copies are equal because they apply one log. So the primary logs what it evicts or finds idle, and a follower removes
-// by itself only what the time of the log has ended (expire.go). With a tier each copy evicts for itself, since that
-// loses nothing. A local database has no log, and its owner decides on expiry and eviction.
+// Replicas are identical because they apply the same log. The primary therefore logs its evictions
+// and idle timeouts, and a replica expires a key on its own only once the log's time has passed the
+// key's TTL (expire.go). With a tier, each replica evicts independently, because eviction then
+// loses no data. A local database has no log, and its owner decides on expiry and eviction.
 //
-// # Readers
+// # The Reader
 //
-// Tiers, and peers that merge, are no concern of this package. A Reader learns of the changes for them, and may write to
-// the same table what bypasses the log. So an entry may be a tombstone, a collection with versions, or a value that
-// only this host has. A write replaces or converts each of these.
+// This package does not deal with tiers, or with peers that merge writes as cache regions do. It
+// reports changes to a Reader, which handles both. The Reader may also write to the same table,
+// bypassing the log. An entry may therefore be a tombstone, a collection with member versions, or a
+// value that only this host has. A write replaces or converts such entries.
 //
 // # Memory
 //
-// Begin and the methods of a Write keep none of their arguments. Apply keeps the key and the value of its command. A
-// callback runs under the lock of the shard: it must be quick, must not use the database, and must not keep what it is lent.
+// Begin and the methods of a Write do not retain their arguments. Apply retains the key and the
+// value of its command. Callbacks run under the lock of the shard: they must be quick, must not use
+// the database, and must not retain their arguments.
 package db

@@ -12,14 +12,17 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// maxEdits is the size from which the edits of a Write are published before the next. It bounds a record.
+// maxEdits is the size in bytes at which a Write's accumulated edits are published before it takes
+// the next one. It bounds the size of a record.
 const maxEdits = 16 << 10
 
-// Edit changes the collection of the key as f says; see collection.Edit.Run for what f may keep. An absent key is an
-// empty collection, and an empty one is removed. Consecutive edits share one record and one event.
+// Edit calls f to change the key's collection in place; see collection.Edit.Run for what f may
+// retain. A missing key is an empty collection, and a collection that becomes empty is removed.
+// Consecutive edits share one log record and one event.
 //
-// It returns false, having changed nothing, if f does, or if the caller has to make the edit from a read and use Apply:
-// the key has another type or form, may be in a tier, or the edit is too large for the lock of a shard or for its undo.
+// If done is false, nothing has changed. Either f returned false, or the caller must read the key,
+// make the edit there and use Apply. That is necessary if the key has another type or encoding, if
+// it may be in a tier, or if the edit is too large to make under the shard lock or to undo.
 func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done, changed bool) {
 	if w.db.tiered.Load() {
 		return false, false
@@ -30,6 +33,7 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	if !w.heldByAllReplicas() || !w.at.HoldsPlain() || w.at.Entry.Kind() != kind {
 		return false, false
 	}
+	// Run f, which only collects the changes. The collection is not modified yet.
 	needsInverse := w.saveIfDue()
 	edit, members := &w.edit, w.at.OwnCollection()
 	edit.Begin(members)
@@ -37,6 +41,7 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	done = edit.Run(f) && edit.Size() <= cache.MaxValue
 	changed = done && edit.Changed()
 	performs := changed && edit.Len() > 0
+	// In a transaction, record how to undo the edit before performing it.
 	if performs && needsInverse {
 		done = w.saveInverse(edit)
 		changed, performs = done, done
@@ -49,7 +54,7 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	case performs:
 		w.restamp(w.change.Element.Stamp, w.collectionAttributes())
 	case changed:
-		w.editing = w.editing && !w.gathers // the removal says it all
+		w.editing = w.editing && !w.gathers // The removal makes the gathered edits redundant.
 		w.remove()
 	case done:
 		w.at.Touch(w.by.Now)
@@ -64,18 +69,19 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	return done, changed
 }
 
-// Gather precedes edits that are the steps of one command, whose operations take about so many bytes. They share one
-// record however long that gets, and no undo makes a later one fail.
+// Gather declares that the following edits are steps of one command, whose operations take about
+// the given number of bytes. They share one record, however long it gets. Gather saves the whole
+// value for undo, so that no later step fails because its inverse is too large.
 func (w *Write) Gather(bytes int) {
 	w.endEdits()
 	w.saveWhole()
 	w.gathers, w.operations = true, make([]byte, 0, bytes)
 }
 
-// perform makes the changes of the Write's edit, and adds them to its change.
+// perform applies w.edit to members, and appends its operations to the pending record.
 func (w *Write) perform(members *collection.Collection) {
 	if w.editing {
-		w.at.CountPut() // endEdits counts the first
+		w.at.CountPut() // endEdits counts the first edit of the record.
 	} else {
 		w.change.Element.Stamp = w.beginChange(alreadySaved)
 		w.editing, w.operations = true, w.operations[:0]
@@ -85,7 +91,7 @@ func (w *Write) perform(members *collection.Collection) {
 	members.Restamp(w.change.Element.Stamp)
 }
 
-// endEdits publishes the edits so far.
+// endEdits publishes the edits made so far, if any.
 func (w *Write) endEdits() {
 	if w.editing {
 		w.editing = false
@@ -93,14 +99,14 @@ func (w *Write) endEdits() {
 	}
 }
 
-// collectionAttributes returns those of a collection that is edited.
+// collectionAttributes returns the attributes to store with the key's collection after an edit.
 func (w *Write) collectionAttributes() *cache.Attributes {
 	e := w.at.Entry
 	return w.db.attrs.ForCollection(&cache.Element{Attr: store.OwnAttr(w.entryAttributes()), Stamp: e.Stamp()}, true)
 }
 
-// create is Edit for an absent key. Most collections are small and short-lived, such as a job or a queue that is emptied
-// as fast as it is filled, so they are built in reused memory.
+// create implements Edit for a missing key. Most collections are small and short-lived, such as a
+// job or a queue that is drained as fast as it is filled, so they are built in reused memory.
 func (w *Write) create(kind collection.Kind, f func(*collection.Edit) bool) (done, changed bool) {
 	edit := &w.edit
 	edit.Begin(collection.Empty(kind))
@@ -110,7 +116,9 @@ func (w *Write) create(kind collection.Kind, f func(*collection.Edit) bool) (don
 	if !done || !edit.Changed() {
 		return done, false
 	}
-	const fewMembers = 2 // as of a stream with one entry; making the edit again would copy a long value once more
+	// A stream with one entry has two members. Such a collection may exceed maxEdits, because
+	// redoing the edit would copy its long value again.
+	const fewMembers = 2
 	tooLarge := edit.Size() > cache.MaxValue || (edit.Size() > maxEdits && edit.Len() > fewMembers)
 	if edit.Len() == 0 || tooLarge || !w.Admits(edit.ResultSize(), nil) {
 		return false, false
@@ -138,7 +146,8 @@ func (w *Write) Warm(n int, name func(i int) []byte) {
 	w.at.Collection().Warm(names)
 }
 
-// putEdit stores the result of an edit that was made from a read.
+// putEdit stores the result of an edit that the caller made on a collection it had read, and
+// returns the new stamp.
 func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp cache.Stamp) {
 	onto, continues := w.baseOf(edit)
 	if edit.Len() == 0 {
@@ -148,11 +157,13 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 		attr = w.at.Entry.Attr()
 	}
 	stamp = w.beginChange(saveWhole)
+	// A zero Replaced stamp tells replicas that the record does not build on their current value.
 	if !continues || w.logsWhole {
 		w.change.Replaced = cache.Stamp{}
 	}
 	var operations string
-	whole := onto.Len() > 0 && w.change.Replaced.IsZero() // other copies may lack the base
+	// If replicas may not have the base collection, log the whole result instead of the edit.
+	whole := onto.Len() > 0 && w.change.Replaced.IsZero()
 	if !whole && w.db.isRecorded() {
 		operations = borrow.String(edit.AppendOperations(make([]byte, 0, edit.OperationsSize())))
 	}
@@ -166,7 +177,8 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 	return stamp
 }
 
-// baseOf returns the collection that an edit changes, and whether the key holds that.
+// baseOf returns the collection that the edit applies to, and whether that is the key's current
+// value in memory.
 func (w *Write) baseOf(edit *collection.Edit) (onto *collection.Collection, held bool) {
 	if !edit.Replaces() && w.at.Live() && w.at.Entry.Kind() == edit.Kind() {
 		rec := w.at.Entry.Record()
@@ -174,13 +186,13 @@ func (w *Write) baseOf(edit *collection.Edit) (onto *collection.Collection, held
 			return members, true
 		}
 	}
-	if w.db.tiered.Load() && !w.at.Live() { // the edit may have begun in a tier
+	if w.db.tiered.Load() && !w.at.Live() { // The edit may be based on a value read from a tier.
 		return edit.Base(), false
 	}
 	return collection.Empty(edit.Kind()), false
 }
 
-// operationsOf returns those that make a collection.
+// operationsOf returns the encoded operations that build the collection from scratch.
 func operationsOf(members *collection.Collection) (all string) {
 	for operations := range members.Operations(math.MaxInt) {
 		all = operations

@@ -11,13 +11,19 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Expiry is not logged, since all copies hold the same lifetimes. Idleness is, because they know of different reads. So is
-// expiry during a refill, whose copy may not have the key yet, and has to tell its watchers.
+// TTL expiry is normally not logged, because all replicas know the same TTLs. Idle timeouts are
+// logged, because each replica sees different reads. TTL expiry is also logged during a full sync:
+// the receiving replica may not have the key yet, but still has to notify its watchers.
+//
+// The log record for an expiry or eviction is called a notice. Its heat is the time of the evicted
+// key's last use, or idleHeat.
 
-// idleHeat marks the notice of a key that has been idle for too long.
+// idleHeat is the heat that marks a notice as an expiry, such as an idle timeout, rather than an
+// eviction.
 const idleHeat = 1
 
-// Expire is store.Hooks.Expire.
+// Expire removes the key, or up to the given number of its hash fields, if they have expired at
+// time now. It implements store.Hooks.Expire, so the caller holds the shard's lock.
 func (d *DB) Expire(now int64, key string, hash uint64, fields int) {
 	w := d.open(key, hash, cache.LocalOnly)
 	defer w.close()
@@ -25,22 +31,28 @@ func (d *DB) Expire(now int64, key string, hash uint64, fields int) {
 	w.expire(now, fields)
 }
 
-// expire removes the key, or up to so many of its fields, as far as they are due at a time.
+// expire removes the locked key, or up to the given number of its hash fields, if they have expired
+// at time now.
 func (w *Write) expire(now int64, fields int) {
 	e := w.at.Entry
 	switch {
 	case !w.at.Live():
 		return
 	case !e.Expired(now):
-	case w.origin != cache.Application && w.db.table.Unwritten(e) && isIdle(e, now): // the primary may know of later reads
+	// The key is idle but not yet in the backing tier. Keep it, because the primary may know of
+	// later reads.
+	case w.origin != cache.Application && w.db.table.Unwritten(e) && isIdle(e, now):
 	case !w.isOnlyIdle(now):
+		// This host may remove the key on its own. It logs the removal only for a full sync in
+		// progress.
 		w.noteExpiry(now)
 		logged := w.db.isSendingFullSync() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
 		if !logged {
 			w.dropUnlogged(cache.Expired, 0)
 		}
 		return
-	default: // for any copy but the primary it is still live
+	// The key is idle. Only the primary may remove it, and on replicas it stays live.
+	default:
 		removed := w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
 		if removed {
 			w.noteExpiry(now)
@@ -54,24 +66,29 @@ func (w *Write) expire(now int64, fields int) {
 
 func (d *DB) isSendingFullSync() bool { return d.config.Log != nil && d.config.Log.IsSendingFullSync() }
 
-// isOnlyIdle reports whether a key that has expired is the primary's to remove.
+// isOnlyIdle reports whether an expired key has only exceeded its idle timeout, in a replicated
+// database. Only the primary may remove such a key.
 func (w *Write) isOnlyIdle(now int64) bool {
 	e := w.at.Entry
 	return e.IsShared() && w.db.table.Role() != store.Independent && isIdle(e, now)
 }
 
-// isIdle reports whether a read would have kept an entry that has expired.
+// isIdle reports whether an expired entry has exceeded only its idle timeout and not its TTL, so
+// that a read would have kept it alive.
 func isIdle(e *store.Entry, now int64) bool {
 	element := cache.Element{Attr: e.AttrIn(new(cache.Attributes)), Stamp: e.Stamp()}
 	return element.Attr.MaxIdle > 0 && now <= store.LifeEnd(&element)
 }
 
-// noteExpiry gives later writes later stamps, by which a follower knows that their key had expired.
+// noteExpiry advances the clock to the time of an expiry. Later writes then get later stamps, from
+// which a replica can tell that the key had expired before them.
 func (w *Write) noteExpiry(at int64) {
 	w.db.table.NoteExpiry(at)
 	w.db.keys.Clock.Reached(at)
 }
 
+// expireFields removes up to limit expired fields from the key's hash, and the key itself if no
+// field remains.
 func (w *Write) expireFields(now int64, limit int) {
 	w.noteExpiry(now)
 	e := w.at.Entry
@@ -93,11 +110,15 @@ func (w *Write) expireFields(now int64, limit int) {
 	w.db.watchers.SendUpTo(offers, &event)
 }
 
-// dropUnlogged drops a value without a record. op is cache.Expire if it was a hash whose last fields have expired.
+// dropUnlogged removes the key's value without writing a log record, and notifies the Reader, light
+// hosts and watchers. op is cache.Expire if the value was a hash whose last fields expired, and 0
+// otherwise.
 func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 	e := w.at.Entry
 	key, stamp := e.Key(), e.Stamp()
-	if hidden := e.Hidden(); hidden != nil && kind == cache.Expired { // the log goes on with the version that it has hidden
+	// The expired value was hiding a version from the log. Restore that version's stamp, because
+	// later log records build on it.
+	if hidden := e.Hidden(); hidden != nil && kind == cache.Expired {
 		placeholder := cache.Element{Key: key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: hidden.State}
 		w.at.Put(&store.Record{Element: placeholder, Shared: true}, w.by.Now)
 	} else if kind == cache.Expired && w.db.table.Unwritten(e) {
@@ -115,13 +136,15 @@ func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 	}
 }
 
-// evict is lose for a removal that the primary has decided on, and so logs.
+// evict removes the key and records a notice for it. It is used for removals that the primary
+// decides.
 func (w *Write) evict(kind cache.EventKind, heat int64) {
 	w.db.recordNotice(w.at.Entry.Key(), w.at.Entry.OrderStamp(), heat, w.origin != cache.FromLateral)
 	w.dropUnlogged(kind, 0)
 }
 
-// notices spares a full cache, in which nearly every write evicts, the garbage of one change for each key.
+// notices pools the changes used for notices. In a full cache nearly every write evicts a key, and
+// each would otherwise allocate one.
 var notices = sync.Pool{New: func() any { return new(cache.Change) }}
 
 func (d *DB) recordNotice(key string, version cache.Stamp, heat int64, toLog bool) {
@@ -130,10 +153,11 @@ func (d *DB) recordNotice(key string, version cache.Stamp, heat int64, toLog boo
 	*notice = journal.Removal(d.keys.Name, cache.Remove, key, store.Successor(version))
 	notice.Hash = changelog.NoticeHash(heat)
 	d.recordPart(notice, journal.Dropped, toLog)
-	*notice = cache.Change{} // the key would keep the value in memory
+	*notice = cache.Change{} // The key string would keep the evicted value in memory.
 }
 
-// Evicted is store.Hooks.Lost.
+// Evicted records that the table has evicted rec, and notifies light hosts and watchers. It
+// implements store.Hooks.Lost.
 func (d *DB) Evicted(rec store.Record, version cache.Stamp) {
 	d.keys.History.Replaced(rec.Key, version, cache.Stamp{})
 	if rec.State != cache.Live {
@@ -145,7 +169,8 @@ func (d *DB) Evicted(rec store.Record, version cache.Stamp) {
 	d.watchers.NotifyGone(cache.Evicted, rec.Key, rec.Stamp)
 }
 
-// Outdate evicts a version on all copies, since a tier has its successor. The caller is the primary.
+// Outdate evicts the key on all replicas if it still has the given version, because a tier has a
+// newer one. It must be called on the primary.
 func (d *DB) Outdate(now int64, key string, version cache.Stamp) {
 	w := d.lock(key, cache.Application)
 	defer w.unlock()

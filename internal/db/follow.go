@@ -16,9 +16,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Follow applies a change from the primary's log, whose value is no delta of a collection. head is the portable head of
-// its record, or "". Neither the clock nor the memory limit makes it refuse one. After an error the copy differs from the
-// primary's.
+// Follow applies a change from the primary's log on a replica. The change's value must not be a
+// collection delta. head is the encoded head of its record, or "". Follow never refuses a change
+// because of the clock or the memory limit. After an error, this replica differs from the primary.
 func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err error) {
 	e := &c.Element
 	d.keys.Observe(e)
@@ -36,6 +36,7 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 		d.removeMany(&by, cache.FromLateral, removal)
 		return nil
 	}
+	// A large value arrives in several parts. Nothing is applied before the last one.
 	p := journal.Put{Change: *c}
 	if c.Op == cache.Put {
 		complete, err := d.keys.Prepare(&p)
@@ -43,15 +44,20 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 			return err
 		}
 	}
-	if p.Hash != c.Hash { // the files get the parts together, under the lock of the key
+	// The value was assembled from parts. The files get all parts together, under the lock of the
+	// key, so the head cannot be reused.
+	if p.Hash != c.Hash {
 		head = ""
 	}
 	w := d.lock(e.Key, cache.FromLateral)
 	w.by, w.quiet = by, caller == QuietCaller
+	// A removal with a heat is the notice of an eviction or expiry on the primary.
 	if heat := changelog.HeatOf(c.Hash); c.Op == cache.Remove && heat != 0 {
 		w.followNotice(heat, e.Stamp)
 		w.quiet = false
-		w.unlock() // End would wait for the collector, which lacks the very room that evictions make
+		// End could wait for the garbage collector, which needs the very memory that evictions
+		// free.
+		w.unlock()
 		return nil
 	}
 	err = w.follow(&p, head)
@@ -66,7 +72,9 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 	return nil
 }
 
-// follow finds the key as the writer did, however late the change arrives: live if it builds on the key, and else perhaps expired.
+// follow applies a put or removal from the log to the locked key. However late the change arrives,
+// it must find the key in the state that the primary saw: live if the change builds on the old
+// value, and otherwise possibly expired.
 func (w *Write) follow(p *journal.Put, head string) error {
 	d, base := w.db, p.Base()
 	d.table.CountReceived()
@@ -77,9 +85,11 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		}
 		w.expire(at, math.MaxInt)
 	}
+	// With a tier, the value that the change builds on may have been evicted to disk.
 	recalled := d.tiered.Load() && !base.IsZero() && w.at.Absent() && d.keys.Reload(&w.at, w.key, w.by.Now)
 	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
-	if d.partial.inFullSync.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) { // the primary had the key
+	// The key may not have arrived in the full sync yet, but the primary had it.
+	if d.partial.inFullSync.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) {
 		w.change.found = true
 	}
 	if p.Op == cache.Remove {
@@ -88,20 +98,23 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	}
 	replacedHere := !w.at.Absent() && !w.heldByAllReplicas() && w.at.Entry.State() != cache.Tombstone
 	err := d.keys.Repeat(&w.at, p, w.by.Now)
+	// ErrNoBase means that this replica does not have the value that the effect builds on. There
+	// are three legitimate reasons for that.
 	switch {
 	case err == nil:
 		w.change.standalone = recalled || (p.Source != nil && !p.Source.From.Kept)
 		w.finishChange(cache.Written)
 		return nil
 	case err != journal.ErrNoBase:
-	case replacedHere: // by the program, on this host alone
+	case replacedHere: // The application has replaced the value on this host only.
 		err = nil
-	case d.partial.inFullSync.Load(): // the key is still to come, unless only a tier has it
+	case d.partial.inFullSync.Load(): // The key will arrive later in the full sync, unless only a tier has it.
 		d.passLostEffect(p)
 		w.at.Drop()
 		w.notifyUnappliedWrite()
 		err = nil
 	case d.tiered.Load():
+		// This replica has evicted the key. Any older version that it has on disk is obsolete.
 		d.passLostEffect(p)
 		w.dropPartial(p.Element.Stamp)
 		err = nil
@@ -110,7 +123,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	return err
 }
 
-// notifyUnappliedWrite tells the watchers of a write that this copy cannot repeat.
+// notifyUnappliedWrite sends watchers the event for a write that this replica could not apply.
 func (w *Write) notifyUnappliedWrite() {
 	if !w.db.watchers.Want(store.Keys) {
 		return
@@ -123,6 +136,8 @@ func (w *Write) notifyUnappliedWrite() {
 	w.db.watchers.SendUpTo(store.Keys, &cache.Event{Kind: cache.Written, Element: e, Found: true, Origin: w.origin, Caller: w.by.Caller})
 }
 
+// followNotice repeats an expiry or eviction that the primary has logged. During a full sync, it
+// notifies watchers even if the key has not arrived yet.
 func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 	absent, inFullSync := !w.at.Live(), w.db.partial.inFullSync.Load()
 	switch {
@@ -139,14 +154,17 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 	}
 }
 
-// partialState keeps a part of a collection from passing for all of it, on a follower that has left the rest to a tier.
+// partialState keeps a replica from mistaking part of a collection for the whole, when it has
+// evicted the rest to a tier.
 type partialState struct {
-	last       atomic.Uint64 // identifies the last delta; a large one arrives in parts that have one stamp
+	// identifies the last delta; a large delta arrives in parts with the same stamp
+	last       atomic.Uint64
 	dropped    atomic.Bool
-	inFullSync atomic.Bool // a key that is missing is still to come
+	inFullSync atomic.Bool // a missing key may still arrive in the full sync
 }
 
-// dropPartial leaves this copy and its disks without the key, of which they may have a version up to a stamp.
+// dropPartial removes the key from this replica's memory and disks, which may hold an outdated
+// version no newer than stamp.
 func (w *Write) dropPartial(stamp cache.Stamp) {
 	d, key := w.db, strings.Clone(w.key)
 	d.partial.dropped.Store(true)
@@ -158,11 +176,13 @@ func (w *Write) dropPartial(stamp cache.Stamp) {
 	d.watchers.NotifyGone(cache.Evicted, key, stamp)
 }
 
-// DroppedPartial reports whether only the primary has some keys, since the last Reset.
+// DroppedPartial reports whether this replica has dropped a key since the last Reset, so that some
+// keys exist only on the primary.
 func (d *DB) DroppedPartial() bool { return d.partial.dropped.Load() }
 
-// AdmitsDelta is asked, under the lock of its key, before a Reader of a follower with tiers merges a delta from the log. It
-// refuses one that continues a collection which neither memory nor a disk has.
+// AdmitsDelta reports whether the Reader of a replica with tiers may merge a collection delta from
+// the log. It refuses a delta that continues a collection which is neither in memory nor on disk.
+// The caller holds the lock of the key.
 func (d *DB) AdmitsDelta(now int64, c *cache.Command, found bool) bool {
 	hash := d.table.Hash(c.Key)
 	id := hash ^ c.Stamp.Time
@@ -179,7 +199,8 @@ func (d *DB) AdmitsDelta(now int64, c *cache.Command, found bool) bool {
 	return false
 }
 
-// Reset empties the table for a refill. The log and the files get nothing.
+// Reset empties the table in preparation for a full sync. Nothing is written to the log or the
+// files.
 func (d *DB) Reset() {
 	d.table.Reset(math.MaxUint64, d.config.Reader.Cleared)
 	d.keys.DropParts()
@@ -188,12 +209,14 @@ func (d *DB) Reset() {
 	d.watchers.Doubt()
 }
 
-// BeginImport precedes the first record of a refill. A watcher that has come since Reset has missed the writes since then.
+// BeginImport must be called before the first record of a full sync. It tells watchers that they
+// have missed events, which matters for those added since Reset.
 func (d *DB) BeginImport() { d.watchers.Doubt() }
 
-// Import stores a record of a refill. The files get nothing.
+// Import stores one record of a full sync. Nothing is written to the files.
 func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
-	if d.tiered.Load() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) { // not between the parts of a collection
+	// Evict only before the start of a value, not between the parts of a collection.
+	if d.tiered.Load() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) {
 		d.table.Evict()
 	}
 	if d.table.Budget().OverCeiling(false) {
@@ -210,7 +233,7 @@ func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 	return nil
 }
 
-// EndImport follows the last record of a refill.
+// EndImport must be called after the last record of a full sync.
 func (d *DB) EndImport() {
 	d.partial.inFullSync.Store(false)
 	if d.tiered.Load() {

@@ -12,26 +12,32 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A light host follows no log. The primary grants it single keys, each as the records of a refill: a byte for the kind,
-// and a record of package changelog. An absent key has none.
+// A light host does not follow the log. Instead, the primary grants it individual keys to cache. A
+// granted key is sent as full sync records, each consisting of a byte for the kind and a record of
+// package changelog. A grant for a missing key has no records.
 
-// Grant passes a key of up to so many bytes to send, under its lock, unless it changes meanwhile. expires is when the key
-// or its first field does, or 0. The caller keeps transactions out.
+// Grant encodes a key for a light host and calls send with the result, under the lock of the key.
+// expires is the expiry time of the key or of its first field to expire, or 0. send is not called
+// if the value is larger than most bytes, cannot be cached, or changes while it is being encoded.
+// The caller must keep transactions from running.
 func (d *DB) Grant(now int64, key string, most int, send func(expires int64, records []byte)) {
 	rec, found := d.table.Lookup(key)
 	found = found && rec.State == cache.Live
 	var records grantRecords
 	var expires int64
 	switch {
-	case !found && !d.Complete(): // a tier may have it
+	case !found && !d.Complete(): // A tier may have the key, so its absence cannot be granted.
 		return
 	case !found:
-	case !rec.Shared, !rec.Live(now), rec.Attr.MaxIdle > 0, rec.Value.Size() > most: // reads elsewhere would not end the idleness
+	// A key with an idle timeout is not granted, because reads on the light host would not reset
+	// that timeout.
+	case !rec.Shared, !rec.Live(now), rec.Attr.MaxIdle > 0, rec.Value.Size() > most:
 		return
 	default:
 		expires = expiryOf(&rec)
 		journal.AppendElement(&records, rec.Element, true, journal.NoFlush)
 	}
+	// The key was encoded without its lock, so check that it is unchanged.
 	w := d.lock(key, cache.Application)
 	defer w.unlock()
 	unchanged := w.at.Live() == found && (!found || w.at.Entry.Stamp() == rec.Stamp)
@@ -51,7 +57,7 @@ func expiryOf(rec *store.Record) int64 {
 	return end
 }
 
-// grantRecords is a journal.Sink.
+// grantRecords is a journal.Sink that collects the records of a grant.
 type grantRecords []byte
 
 func (r *grantRecords) Append(kind byte, c cache.Change) {
@@ -60,7 +66,8 @@ func (r *grantRecords) Append(kind byte, c cache.Change) {
 
 var errGrant = errors.New("a record of another key")
 
-// TakeGranted replaces a key by the records of its grant, and evicts for it. The watchers learn nothing.
+// TakeGranted stores a granted key on a light host, replacing any old value, and evicts other keys
+// if necessary. Watchers are not notified.
 func (d *DB) TakeGranted(now int64, key, records string) error {
 	d.DropGranted(key)
 	defer d.table.Evict()
@@ -88,7 +95,8 @@ func (d *DB) DropGranted(key string) {
 	d.ExpireGranted(key, hash)
 }
 
-// ExpireGranted is DropGranted for a caller that has locked the key.
+// ExpireGranted removes a key from the memory of a light host. The caller holds the lock of the
+// key's shard.
 func (d *DB) ExpireGranted(key string, hash uint64) {
 	var at store.Cursor
 	at.Seek(d.table, key, hash)

@@ -2,7 +2,8 @@
 
 package db
 
-// A chunkedList grows by chunks, so a long one is never copied and leaves no garbage. The zero list is empty.
+// A chunkedList is an append-only list that grows in chunks, so a long list is never copied and
+// produces no garbage. The zero value is empty.
 type chunkedList[T any] struct {
 	chunks [][]T // all but the last are full
 	len    int
@@ -13,7 +14,7 @@ const listChunk = 256
 func (l *chunkedList[T]) add(item T) {
 	last := l.len / listChunk
 	if last == len(l.chunks) {
-		l.chunks = append(l.chunks, make([]T, 0, min(l.len, listChunk))) // the first grows as needed
+		l.chunks = append(l.chunks, make([]T, 0, min(l.len, listChunk))) // The first chunk starts empty and grows as needed.
 	}
 	l.chunks[last] = append(l.chunks[last], item)
 	l.len++
@@ -21,7 +22,8 @@ func (l *chunkedList[T]) add(item T) {
 
 func (l *chunkedList[T]) at(i int) *T { return &l.chunks[i/listChunk][i%listChunk] }
 
-// reset keeps the memory of a list that has at most so many items, which must fit one chunk.
+// reset empties the list. It keeps the memory for reuse if the list has at most small items, which
+// must not exceed listChunk.
 func (l *chunkedList[T]) reset(small int) {
 	if l.len > small {
 		l.chunks = nil

@@ -8,19 +8,23 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A cache is cleared by a script or transaction that removes hundreds of thousands of keys, when memory is full. So in
-// a long transaction consecutive removals share one change and one undo, and each takes a tenth of the usual memory.
+// Applications clear a cache with a script or transaction that removes hundreds of thousands of
+// keys, often when memory is full. To keep that cheap, consecutive removals in a long transaction
+// share one held change and one undo. Each removal then takes a tenth of the usual memory.
 
-// longTx is the number of changes from which that is done.
+// longTx is the number of changes from which a transaction counts as long, and batches its
+// removals.
 const longTx = 64
 
-// A removal is the first write of its key in a transaction.
+// A removal is one entry of a removalBatch. It is always the first write of its key in the
+// transaction.
 type removal struct {
 	before store.Entry // zero if the key was absent
-	time   uint64      // of its stamp
+	time   uint64      // the time of the removal's stamp
 }
 
-// removalBatch are consecutive ones. An entry has its key, so only the names of absent keys are kept.
+// A removalBatch holds consecutive removals. An entry contains its own key, so only the names of
+// absent keys are stored separately, in absent.
 type removalBatch struct {
 	all    chunkedList[removal]
 	absent chunkedList[string]
@@ -28,13 +32,14 @@ type removalBatch struct {
 
 const removalBytes = int(unsafe.Sizeof(removal{}))
 
-// pendingRemoval is the state of a Write between Tx.prepareRemoval and Tx.add.
+// pendingRemoval carries the removed entry from Tx.prepareRemoval to Tx.add.
 type pendingRemoval struct {
 	active bool
 	before store.Entry
 }
 
-// prepareRemoval precedes the removal of a key, and says what provides for its undo.
+// prepareRemoval is called before a transaction removes a key. It returns alreadySaved if the
+// removal will be batched, and saveWhole if it needs an ordinary undo.
 func (tx *Tx) prepareRemoval(w *Write) undoMode {
 	if tx.changes.len < longTx {
 		return saveWhole
@@ -50,12 +55,13 @@ func (tx *Tx) prepareRemoval(w *Write) undoMode {
 	return alreadySaved
 }
 
+// addToRemovals adds the Write's removal to the current batch, and accounts for its memory.
 func (tx *Tx) addToRemovals(w *Write) {
 	r, to := removal{before: w.removing.before, time: w.change.Element.Stamp.Time}, tx.removalsFor(w)
 	w.removing = pendingRemoval{}
 	to.all.add(r)
-	// Another host holds one record of each removal until it has them all. Here the records take the place of the
-	// entry at the commit, if there is one.
+	// A replica holds one record per removal until it has received the whole transaction. On this
+	// host, the commit frees the removed entry, if there is one, as it allocates the record.
 	bytes := max(removalBytes, recordFraming+len(w.key))
 	if r.wasAbsent() {
 		to.absent.add(tx.keep(w.key))
@@ -66,7 +72,8 @@ func (tx *Tx) addToRemovals(w *Write) {
 	tx.bytes += bytes
 }
 
-// removalsFor returns the list of the last change if a removal may join that, and else begins a change.
+// removalsFor returns the batch that w's removal belongs in: that of the last change if it is
+// compatible, and otherwise a new one.
 func (tx *Tx) removalsFor(w *Write) *removalBatch {
 	c, last := &w.change, tx.changes.at(tx.changes.len-1)
 	if last.removals != nil && last.db == w.db && last.caller == c.caller && last.note == c.note {
@@ -82,7 +89,8 @@ func (tx *Tx) removalsFor(w *Write) *removalBatch {
 
 func (r *removal) wasAbsent() bool { return r.before == store.Entry{} }
 
-// publishRemovals drops each value once it is published, so that the collector can make room for the records.
+// publishRemovals publishes the removals of a batch. It releases each removed value right after
+// publishing, so that the garbage collector can free memory for the records.
 func (c *heldChange) publishRemovals() {
 	absent := 0
 	for i := range c.removals.all.len {
@@ -100,7 +108,8 @@ func (c *heldChange) publishRemovals() {
 	}
 }
 
-// restoreRemovals drops each value once the table has a copy of it.
+// restoreRemovals undoes the removals of a batch, in reverse order. It releases each saved value as
+// soon as the table has a copy.
 func (u *undo) restoreRemovals(now int64) {
 	for i := u.removals.all.len - 1; i >= 0; i-- {
 		r := u.removals.all.at(i)

@@ -11,30 +11,35 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Beside a tier each copy holds other keys. The functions here let a tier come and go, and give all copies a value again.
+// With a tier, each replica holds a different subset of the keys in memory. This file supports
+// turning a tier on and off, and sending a value to all replicas again.
 
-// SetTiered changes Config.Tiered. No write may run meanwhile.
+// SetTiered sets whether the database has a tier. It must not run concurrently with a write.
 func (d *DB) SetTiered(tiered bool) { d.tiered.Store(tiered) }
 
-// LogWholeUpTo says that other copies may have evicted the keys which last changed up to a version time. Beside a
-// backing tier the log carries the next change of such a key as a whole value, since every copy has to hold the result.
+// LogWholeUpTo declares that other replicas may have evicted keys whose last change has a stamp
+// time up to time. With a backing tier, the next change of such a key is logged as a whole value
+// instead of an effect, because every replica has to hold the result.
 func (d *DB) LogWholeUpTo(time uint64) { d.wholeUpTo.Raise(time) }
 
-// othersMayLack reports whether an effect on the value of the key would be of no use to some copy.
+// othersMayLack reports whether some replica may have evicted the key, and so could not apply an
+// effect to it.
 func (w *Write) othersMayLack() bool {
 	return w.db.table.Stored() != nil && w.at.Live() && w.at.Entry.ChangedAt() <= w.db.wholeUpTo.Load()
 }
 
-// tombstoneExpired takes the place of dropping an unwritten value that has expired. The tier may have an older version with a
-// longer life, which must not count again.
+// tombstoneExpired replaces an expired value with a tombstone, because the value has not been
+// written to the backing tier yet. The tier may have an older version with a longer TTL, which must
+// not reappear.
 func (w *Write) tombstoneExpired() {
 	stamp := store.Successor(cache.Stamp{Time: w.at.Entry.ChangedAt(), Node: w.at.Entry.Stamp().Node})
 	tombstone := cache.Element{Key: w.key, Attr: w.db.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
 	w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
 }
 
-// PassLostEffects has keep called with each effect of the log on a key that this copy lacks. It runs under the lock of the
-// key, and has to copy the strings that it keeps. It may be nil. No write may run meanwhile.
+// PassLostEffects sets a function that receives each effect from the log whose key this replica
+// does not have. keep runs under the lock of the key, and must copy any strings that it retains. It
+// may be nil. PassLostEffects must not run concurrently with a write.
 func (d *DB) PassLostEffects(keep func(*journal.Put)) { d.lostEffects = keep }
 
 func (d *DB) passLostEffect(p *journal.Put) {
@@ -43,18 +48,21 @@ func (d *DB) passLostEffect(p *journal.Put) {
 	}
 }
 
-// QuietNote marks a put that changes nothing for clients. The reader of notes gives it QuietCaller, and Follow then tells
-// no watcher.
+// QuietNote is the note of a put that changes nothing visible to clients. The code that decodes
+// notes maps it to QuietCaller, for which Follow notifies no watcher.
 const (
 	QuietNote   = "quiet"
 	QuietCaller = math.MaxUint64
 )
 
-// Reload logs the value of a key, with the version that it has, and returns the bytes of both. stored is the tier's element, or nil;
-// it counts if memory has no version of the key. The caller is the primary.
+// Reload logs the current value of a key again, with its existing version, so that all replicas
+// have it in memory. It returns the number of key and value bytes logged. stored is the backing
+// tier's element, or nil; it is used only if memory has no version of the key. Reload must be
+// called on the primary.
 func (d *DB) Reload(by *Writer, key string, stored *cache.Element) (logged int, _ error) {
 	w := d.Begin(by, key)
 	defer w.End()
+	// Load the tier's element into memory. Collections are stored without member versions there.
 	if stored != nil && w.at.Absent() {
 		rec := store.Record{Element: *stored, Shared: d.keys.Shared}
 		rec.Attr = d.attrs.Of(stored.Attr)
@@ -74,6 +82,7 @@ func (d *DB) Reload(by *Writer, key string, stored *cache.Element) (logged int, 
 	if !w.heldByAllReplicas() {
 		return 0, nil
 	}
+	// Publish it as a quiet put, because nothing changes for clients.
 	e := w.at.Entry
 	c := change{origin: cache.Application, note: by.Note, quiet: true}
 	c.Op, c.Region, c.More = cache.Put, d.keys.Name, by.More

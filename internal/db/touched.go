@@ -7,18 +7,19 @@ type dbKey struct {
 	key string
 }
 
-// touchedKey is what a Tx knows of a key.
+// A touchedKey is a Tx's bookkeeping for one key that it has written.
 type touchedKey struct {
-	dbKey         // with a copy of the key that lasts
-	whole    bool // an undo has all that the key held, so later writes need none
-	inverses int  // what its other undos take
-	last     int  // its last change, counted from 1
+	dbKey         // the key is a copy that stays valid until the transaction ends
+	whole    bool // an undo holds the key's whole old value, so later writes need no undo
+	inverses int  // bytes taken by the key's inverse undos
+	last     int  // 1-based index of the key's last change in Tx.changes; 0 if none
 }
 
-// touchedKeys are those of a Tx. Most scripts write a few, which are found faster by comparing than by hashing.
+// touchedKeys is the set of keys that a Tx has written. Most scripts write only a few keys, so the
+// first fewKeys are searched linearly, which is faster than hashing.
 type touchedKeys struct {
 	all   chunkedList[touchedKey]
-	later map[dbKey]int // the indexes from fewKeys on
+	later map[dbKey]int // index in all of each key after the first fewKeys
 }
 
 const fewKeys = 8
@@ -48,7 +49,7 @@ func (k *touchedKeys) add(p dbKey) *touchedKey {
 	return k.all.at(i)
 }
 
-// reset keeps the memory of so many keys.
+// reset empties the set. It keeps the memory for reuse if the set has at most small keys.
 func (k *touchedKeys) reset(small int) {
 	if k.all.len > small {
 		k.later = nil

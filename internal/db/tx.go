@@ -16,48 +16,57 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Tx is the transaction that holds the gate, over any number of databases. It keeps what its writes would publish,
-// and how to undo them. Commit or Rollback ends it, and the next write with Writer.InTx begins another.
+// A Tx is the state of the transaction that holds the command lock. It may span any number of
+// databases. It holds back the changes that its writes would publish, and records how to undo them.
+// Commit or Rollback ends the transaction, and the next write with Writer.InTx begins a new one.
 //
-// Mark and Touched may be called concurrently, and all else only by the holder of the gate.
+// Mark, Touched and TouchedAny may be called concurrently. All other methods require the command
+// lock.
 type Tx struct {
-	sequence atomic.Uint64       // odd while it has writes
-	all      atomic.Uint64       // the last turn that has removed many keys
-	byKey    [1024]atomic.Uint64 // the last turn that has written a key, by its hash
+	// These counters let readers without the command lock detect a concurrent transaction, like a
+	// seqlock. sequence is incremented at a transaction's first write and at its end, so it is odd
+	// while there are uncommitted writes.
+	sequence atomic.Uint64
+	all      atomic.Uint64 // sequence number of the last transaction that removed many keys
+	// by key hash: sequence number of the last transaction that wrote such a key
+	byKey [1024]atomic.Uint64
 
 	keys    touchedKeys
 	undos   chunkedList[undo]
 	changes chunkedList[heldChange]
-	sealed  int    // the changes before this one take no further write
-	texts   []byte // has the short strings of the fields above
+	sealed  int    // later writes must not be merged into changes before this index
+	texts   []byte // backing memory for the short strings in the fields above
+	// bytes is the estimated heap size of the transaction; see Bytes.
 	bytes   int
-	freeing int // the part of bytes that belongs to listed removals of values
+	freeing int // the part of bytes for batched removals of existing values
 }
 
-// A heldChange may stand for several writes of its key.
+// A heldChange is a change that waits for the commit. It may combine several writes of its key.
 type heldChange struct {
 	change
 	db     *DB
-	joined []byte // has the value, once a further effect has been added; of a patch only the runs
-	length int    // of the string after such a patch
-	keys   int    // that a removal of everything has found
-	bytes  int64
+	joined []byte // the merged effects, once there are several; for patches, only the runs
+	length int    // length of the string after the merged patches
+	// keys and bytes are the size of the database before a removal of all keys.
+	keys  int
+	bytes int64
 
-	removals *removalBatch // if it is not nil, the change stands for these
+	removals *removalBatch // if not nil, the change represents this batch of removals
 }
 
-// What the parts of a Tx take of the heap, beside keys and values.
+// Estimated heap sizes in bytes of the parts of a Tx, not counting keys and values.
 const (
 	keyBytes        = 160
 	undoBytes       = int(unsafe.Sizeof(undo{}))
-	replacedBytes   = int(unsafe.Sizeof(absent)) // in the undo of a key that had a value
+	replacedBytes   = int(unsafe.Sizeof(absent)) // added to the undo of a key that had a value
 	changeBytes     = int(unsafe.Sizeof(heldChange{}))
 	recordFraming   = 24
 	publishedCopies = 3 // see publishedBytes
 )
 
-// publishedBytes estimates what a change takes beside itself: its value in the table, and its record in the log and in
-// the queue for the disk. Those two share a long value, which another host has to receive in addition.
+// publishedBytes estimates the memory that a change needs in addition to its heldChange: the value
+// in the table, and a record in both the log and the disk queue. The log and the disk queue share a
+// long value with the table, but a replica needs memory to receive it.
 func publishedBytes(key, value string) int {
 	if len(value) > changelog.PartSize {
 		return len(value)
@@ -65,7 +74,8 @@ func publishedBytes(key, value string) int {
 	return publishedCopies*len(value) + 2*(recordFraming+len(key))
 }
 
-// Mark precedes a read that does not hold the gate. The Tx may be nil.
+// Mark must be called before a read that does not hold the command lock. Pass the result to Touched
+// or TouchedAny after the read. tx may be nil.
 func (tx *Tx) Mark() uint64 {
 	if tx == nil {
 		return 0
@@ -73,10 +83,12 @@ func (tx *Tx) Mark() uint64 {
 	return tx.sequence.Load() &^ 1
 }
 
-// TouchedAny follows such a read. If it reports true, the read may have seen a part of a transaction.
+// TouchedAny reports whether a transaction has had uncommitted writes since mark was taken. If so,
+// the read may have seen part of that transaction.
 func (tx *Tx) TouchedAny(mark uint64) bool { return tx != nil && tx.sequence.Load() != mark }
 
-// Touched is TouchedAny for the read of one key.
+// Touched reports whether a transaction may have had an uncommitted write to key since mark was
+// taken.
 func (tx *Tx) Touched(mark uint64, key string) bool {
 	return tx.TouchedAny(mark) && max(tx.slot(key).Load(), tx.all.Load()) > mark
 }
@@ -85,7 +97,7 @@ func (tx *Tx) slot(key string) *atomic.Uint64 {
 	return &tx.byKey[xxh3.HashString(key)%uint64(len(tx.byKey))]
 }
 
-// open returns the turn of the transaction, which it begins if necessary.
+// open begins the transaction if necessary, and returns its sequence number.
 func (tx *Tx) open() (sequence uint64) {
 	sequence = tx.sequence.Load()
 	if sequence%2 == 0 {
@@ -94,7 +106,8 @@ func (tx *Tx) open() (sequence uint64) {
 	return sequence
 }
 
-// touch precedes a change of a key. Its result is valid until that of another key.
+// touch must be called before a key is changed. It makes the write visible to Touched, and returns
+// the key's bookkeeping, which is valid until another key is touched.
 func (tx *Tx) touch(w *Write) *touchedKey {
 	if t := tx.keys.find(dbKey{w.db, w.key}); t != nil {
 		return t
@@ -106,7 +119,7 @@ func (tx *Tx) touch(w *Write) *touchedKey {
 
 func (tx *Tx) touchAll() { tx.all.Store(tx.open()) }
 
-// keep returns a copy of a text that lasts until the end of the transaction.
+// keep returns a copy of text that stays valid until the transaction ends.
 func (tx *Tx) keep(text string) string {
 	if tx.texts == nil {
 		tx.texts = make([]byte, 0, 16<<10)
@@ -123,7 +136,8 @@ func (tx *Tx) keep(text string) string {
 // HasWrites reports whether Commit would publish anything.
 func (tx *Tx) HasWrites() bool { return tx != nil && tx.changes.len > 0 }
 
-// Bytes estimates the heap that the writes of the transaction take up to its commit.
+// Bytes estimates the heap memory that the transaction's writes need, up to and including the
+// commit.
 func (tx *Tx) Bytes() int {
 	if tx == nil {
 		return 0
@@ -131,8 +145,8 @@ func (tx *Tx) Bytes() int {
 	return tx.bytes
 }
 
-// RecordBytes estimates the part of Bytes that only the commit allocates. The records of removals do not count, since
-// they take the place of the values that the commit frees.
+// RecordBytes estimates the part of Bytes that is not allocated until the commit. Records of
+// batched removals do not count, because they replace the values that the commit frees.
 func (tx *Tx) RecordBytes() int {
 	if tx == nil {
 		return 0
@@ -140,8 +154,9 @@ func (tx *Tx) RecordBytes() int {
 	return (tx.bytes - tx.freeing) / 2
 }
 
-// add holds the change of a write back. Where it can it joins that to the last change of the key, so a series of
-// increments keeps one value, and one of pushes is one record.
+// add holds back the change of a write until the commit. Where possible it merges the change into
+// the key's previous one, so that a series of increments keeps one value, and a series of pushes
+// becomes one record.
 func (tx *Tx) add(w *Write) {
 	if w.removing.active {
 		tx.addToRemovals(w)
@@ -159,12 +174,14 @@ func (tx *Tx) add(w *Write) {
 	tx.changes.add(held)
 	tx.bytes += changeBytes + publishedBytes(t.key, held.Element.Value.Bytes)
 	t.last = tx.changes.len
-	if c.Element.Value.Form == changelog.FormCopy { // it names a version of its source
+	// A copy refers to a specific version of its source, so earlier changes must stay as they are.
+	if c.Element.Value.Form == changelog.FormCopy {
 		tx.sealed = tx.changes.len
 	}
 }
 
-// keepValue returns the value of a write's change in a form that lasts. It does not copy a long string that never changes.
+// keepValue returns the value of w's change in a form that stays valid until the commit. It copies
+// the value, unless that is a long immutable string.
 func (tx *Tx) keepValue(w *Write) cache.Value {
 	v := w.change.Element.Value
 	if len(v.Bytes) > store.MaxPrivate && v.Form < changelog.FormOperations && !w.at.Entry.Private() {
@@ -175,7 +192,8 @@ func (tx *Tx) keepValue(w *Write) cache.Value {
 	return v
 }
 
-// join adds the change of a write to the one before it, if both are puts and one record can say what they have done.
+// join merges w's change into last, the key's previous change, and reports whether it did. That is
+// possible if both are puts and a single record can describe their combined result.
 func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 	next := &w.change
 	was, v := &last.Element.Value, next.Element.Value
@@ -183,13 +201,15 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 		return false
 	}
 	follows := v.Form == was.Form && next.Replaced == last.Element.Stamp && len(was.Bytes)+len(last.joined)+len(v.Bytes) <= maxEdits
+	// A TTL change only updates the attributes below, a whole value replaces the earlier one, and
+	// consecutive effects of the same form are concatenated.
 	switch {
 	case v.Form == changelog.FormTTL:
 	case v.Form < changelog.FormOperations:
 		tx.bytes += publishedBytes("", v.Bytes) - publishedBytes("", was.Bytes) - len(was.Bytes) - len(last.joined)
 		*was, last.joined = tx.keepValue(w), nil
 	case v.Form == changelog.FormOperations && follows:
-		last.joined = append(append(last.joined, was.Bytes...), v.Bytes[1:]...) // the first byte is the type
+		last.joined = append(append(last.joined, was.Bytes...), v.Bytes[1:]...) // skip the first byte, which is the collection's type
 		was.Bytes = ""
 		tx.bytes += (1 + publishedCopies) * len(v.Bytes)
 	case v.Form == changelog.FormPatch && follows:
@@ -204,7 +224,7 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 	return true
 }
 
-// addRemoval holds a removal of many keys back, and keeps what it has dropped.
+// addRemoval holds back a removal of many keys, and keeps the dropped entries for its undo.
 func (tx *Tx) addRemoval(c heldChange, dropped iter.Seq[store.Record]) {
 	tx.changes.add(c)
 	tx.undos.add(undo{db: c.db, dropped: dropped})
@@ -212,7 +232,7 @@ func (tx *Tx) addRemoval(c heldChange, dropped iter.Seq[store.Record]) {
 	tx.bytes += changeBytes + undoBytes
 }
 
-// Commit publishes the changes. The Tx may be nil.
+// Commit publishes the held changes and ends the transaction. tx may be nil.
 func (tx *Tx) Commit() {
 	if tx == nil {
 		return
@@ -226,7 +246,9 @@ func (tx *Tx) Commit() {
 	}
 	for i := range tx.keys.all.len {
 		if at := tx.keys.all.at(i); at.db.table.BoundsBytes() {
-			at.db.lock(at.key, cache.Application).End() // a key may exceed that bound by itself
+			// End evicts a key that exceeds the table's byte limit on its own, which it does not do
+			// during a transaction.
+			at.db.lock(at.key, cache.Application).End()
 		}
 	}
 	tx.end()
@@ -239,7 +261,8 @@ func (c *heldChange) publish() {
 		return
 	case c.Op == cache.RemoveAll:
 		defer c.db.config.Flushing(c.keys, c.bytes)(c.Element.Stamp)
-	case v.Form == changelog.FormPatch && v.Bytes == "": // joined is empty too if the patches have only added zeros
+	// Merged patches. joined may be empty, if the patches only appended zeros.
+	case v.Form == changelog.FormPatch && v.Bytes == "":
 		v.Bytes = borrow.String(append(changelog.BeginPatch(nil, c.length), c.joined...))
 	case c.joined != nil:
 		v.Bytes = borrow.String(c.joined)
@@ -247,7 +270,8 @@ func (c *heldChange) publish() {
 	c.db.publish(&c.change)
 }
 
-// Rollback gives every key what it held before the transaction. The Tx may be nil.
+// Rollback restores every written key to its state before the transaction, and ends the
+// transaction. tx may be nil.
 func (tx *Tx) Rollback(now int64) {
 	if tx == nil {
 		return
@@ -258,7 +282,7 @@ func (tx *Tx) Rollback(now int64) {
 		if i >= longTx {
 			u.db.table.Budget().Pace()
 		}
-		*u = undo{} // the table has a copy of its value
+		*u = undo{} // Release the saved value, of which the table has a copy.
 	}
 	if tx.keys.all.len >= longTx {
 		tx.shrinkTables()
@@ -276,7 +300,7 @@ func (tx *Tx) shrinkTables() {
 	}
 }
 
-// end keeps the memory of a small transaction.
+// end resets the Tx for the next transaction. It keeps the memory of a small transaction for reuse.
 func (tx *Tx) end() {
 	const small = 64
 	if tx.sequence.Load()%2 == 0 {

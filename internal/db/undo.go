@@ -12,14 +12,21 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// An undo takes back a write of a transaction. It costs by the change: keeping the old value would make the write
-// copy a long string, or the path to a member. It has one of four forms: all that a key held; the entries that a
-// removal of many has dropped; those of consecutive removals; or an inverse effect, with the stamp and the lifetime of before.
+// An undo reverts a write of a transaction. Where possible it stores only the inverse of the
+// change, because keeping the old value would force the write to copy a long string, or the tree
+// path to a member.
+//
+// An undo has one of four forms:
+//
+//   - whole: the key's complete old record.
+//   - dropped: the entries deleted by a removal of many keys.
+//   - removals: the entries deleted by a batch of consecutive removals.
+//   - form and inverse: an inverse effect, with the previous attributes and stamp.
 type undo struct {
 	db  *DB
 	key string
 
-	whole    *store.Record // without a key if that was absent
+	whole    *store.Record // points to absent if the key did not exist
 	dropped  iter.Seq[store.Record]
 	removals *removalBatch
 
@@ -29,20 +36,21 @@ type undo struct {
 	stamp   cache.Stamp
 }
 
-// A undoMode says how Write.beginChange provides for the undo.
+// An undoMode tells Write.beginChange whether it has to save the key's value for undo.
 type undoMode bool
 
 const (
 	saveWhole    undoMode = true
-	alreadySaved undoMode = false // the caller has
+	alreadySaved undoMode = false // the caller has recorded the undo
 )
 
 var absent store.Record
 
-// maxInverse is the size of the largest inverse of an edit.
+// maxInverse is the maximum size in bytes of the inverse of an edit.
 const maxInverse = 32 << 10
 
-// saveWhole precedes a write that replaces or removes the value.
+// saveWhole saves the key's whole record for undo, before a write that replaces or removes the
+// value. It does nothing outside a transaction, or if the record is already saved.
 func (w *Write) saveWhole() {
 	if !w.by.InTx {
 		return
@@ -62,8 +70,9 @@ func (w *Write) saveWhole() {
 	t.whole = true
 }
 
-// saveIfDue precedes a change of a part of the value, and reports whether that needs an inverse. Once the inverses of a
-// key are larger than its value, it keeps the value in place of further ones.
+// saveIfDue is called before part of a value is changed, and reports whether the caller must record
+// an inverse. Once the key's inverses are larger than both its value and maxInverse, it saves the
+// whole value instead, and no more inverses are needed.
 func (w *Write) saveIfDue() (needsInverse bool) {
 	if !w.by.InTx {
 		return false
@@ -85,7 +94,8 @@ func (w *Write) keepInverse(form cache.Form, inverse []byte) {
 	t.inverses += undoBytes + len(inverse)
 }
 
-// saveInverse precedes an edit, and reports false if that takes too much away.
+// saveInverse records the inverse of an edit, before the edit is performed. It returns false if the
+// inverse would exceed maxInverse.
 func (w *Write) saveInverse(edit *collection.Edit) (ok bool) {
 	w.scratch, ok = edit.AppendInverse(w.scratch[:0], maxInverse)
 	if ok {
@@ -94,7 +104,8 @@ func (w *Write) saveInverse(edit *collection.Edit) (ok bool) {
 	return ok
 }
 
-// saveSpans precedes a patch.
+// saveSpans records the undo for a patch: the old bytes of the spans, or the whole value if spans
+// is nil.
 func (w *Write) saveSpans(length int, spans []store.Span) {
 	if spans == nil {
 		w.saveWhole()
@@ -108,12 +119,14 @@ func (w *Write) saveSpans(length int, spans []store.Span) {
 	}
 }
 
-// saveText precedes a new Text. A short one is copied, because an entry whose value is kept cannot be changed in place.
+// saveText records the undo for replacing a string. A short string is copied, because saving the
+// whole record would prevent changing the entry in place.
 func (w *Write) saveText() {
 	if !w.by.InTx {
 		return
 	}
-	first := w.db.config.Tx.touch(w).inverses == 0 // a series of increments would keep an inverse of each
+	// Use an inverse only for the first write, or a series of increments would record one each.
+	first := w.db.config.Tx.touch(w).inverses == 0
 	if length := len(w.at.Entry.Bytes()); first && length > 0 && length < minPatched {
 		w.saveSpans(length, []store.Span{{Length: length}})
 	} else {
@@ -121,7 +134,7 @@ func (w *Write) saveText() {
 	}
 }
 
-// saveTTL precedes a new lifetime.
+// saveTTL records the undo for a TTL change.
 func (w *Write) saveTTL() {
 	needsInverse := w.saveIfDue()
 	if needsInverse {
@@ -155,7 +168,8 @@ func (d *DB) putBack(key string, rec *store.Record, now int64) {
 	}
 }
 
-// invert leaves a key alone that a write outside the log has replaced meanwhile.
+// invert applies an inverse effect, and restores the key's stamp and attributes. It leaves the key
+// alone if a write that bypasses the log has replaced it meanwhile.
 func (u *undo) invert(now int64) {
 	w := u.db.lock(u.key, cache.Application)
 	defer w.unlock()
@@ -165,7 +179,7 @@ func (u *undo) invert(now int64) {
 	case u.form == changelog.FormTTL && w.at.Live():
 	case u.form == changelog.FormOperations && w.heldByAllReplicas() && w.at.HoldsPlain():
 		members := w.at.OwnCollection()
-		members.Replay(u.inverse) // it fails only for another type, and then changes nothing
+		members.Replay(u.inverse) // Replay fails only if the type differs, and then changes nothing.
 		members.Restamp(u.stamp)
 		w.at.CollectionChanged()
 	case u.form == changelog.FormPatch && isText:

@@ -13,22 +13,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Writer is what the writes of one command have in common.
+// A Writer holds the parameters that are common to all writes of one command.
 type Writer struct {
 	Now int64 // ms since 1970
-	// Began is when a new lifetime starts. With 0 it counts from the stamp, which follows the fastest clock.
+	// Began is the time in ms from which a new TTL counts. If it is 0, the TTL counts from the
+	// write's stamp, which follows the fastest clock in the cluster.
 	Began  int64
-	Caller uint64 // for the watchers
-	Note   string // for the watchers of other hosts; may be ""
-	Named  bool   // each write needs an event of its own
+	Caller uint64 // identifies the writer to watchers
+	Note   string // identifies the writer and event to watchers on other hosts; may be ""
+	Named  bool   // each write needs its own event, so writes must not be merged
 	More   bool   // see cache.Command.More
-	InTx   bool   // the writes are a part of Config.Tx
-	// SkipsAbsent says that the removal of an absent key needs neither a stamp nor an event, as in Redis.
+	InTx   bool   // the writes are part of the transaction in Config.Tx
+	// SkipsAbsent allows the removal of a missing key to be skipped, with no stamp and no event, as
+	// in Redis.
 	SkipsAbsent bool
 }
 
-// A Write changes one key, and holds the lock of its shard until End. It belongs to the shard, so it must not be used
-// after that.
+// A Write changes one key, and holds the lock of the key's shard until End. The shard reuses the
+// Write, so it must not be used after End.
 type Write struct {
 	db           *DB
 	at           store.Cursor
@@ -36,25 +38,26 @@ type Write struct {
 	hash         uint64
 	by           Writer
 	origin       cache.Origin
-	notifyReader bool              // the Reader follows
-	version      cache.Stamp       // the SharedVersion that the Reader knows
-	attr         *cache.Attributes // those that the entry last had, or nil; see entryAttributes
+	notifyReader bool              // result of Reader.Follows when the key was locked
+	version      cache.Stamp       // the entry's SharedVersion as last reported to the history
+	attr         *cache.Attributes // cache of the entry's attributes, or nil; see entryAttributes
 
-	change     change         // the last one
-	quiet      bool           // watchers are not to learn of it
-	logsWhole  bool           // the log is to get the value of that change, and not its effect
-	editing    bool           // change is edits, and is not published yet
+	change     change         // the current or most recent change
+	quiet      bool           // do not notify watchers
+	logsWhole  bool           // log the whole value instead of the effect
+	editing    bool           // change holds collection edits that are not published yet
 	gathers    bool           // see Gather
 	removing   pendingRemoval // see Tx.prepareRemoval
 	edit       collection.Edit
-	operations []byte // of those edits; or a patch
+	operations []byte // the encoded pending edits, or a patch
 	scratch    []byte
 }
 
-// maxScratch is the size up to which a shard keeps a buffer.
+// maxScratch is the largest total size of buffers that a shard's Write keeps for reuse.
 const maxScratch = 32 << 10
 
-// Begin locks a key, and removes what is due of it. End must follow.
+// Begin locks a key for writing, and first removes the key or its fields if they have expired. The
+// caller must call End.
 func (d *DB) Begin(by *Writer, key string) *Write {
 	w := d.lock(key, cache.Application)
 	w.by = *by
@@ -68,7 +71,8 @@ func (d *DB) lock(key string, origin cache.Origin) *Write {
 	return d.open(key, hash, origin)
 }
 
-// open is lock for a caller that has locked the shard. close must follow.
+// open returns the shard's Write, positioned on key. The caller already holds the shard's lock, and
+// must call close.
 func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 	kept := &d.writes[d.table.ShardOf(hash)]
 	if *kept == nil {
@@ -84,7 +88,8 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 	return w
 }
 
-// close drops what would keep a request or a value from the garbage collector.
+// close clears the Write's references, so that it does not keep a request or a value from being
+// garbage collected.
 func (w *Write) close() {
 	w.key, w.by, w.at, w.change = "", Writer{}, store.Cursor{}, change{}
 	w.gathers, w.attr = false, nil
@@ -93,7 +98,7 @@ func (w *Write) close() {
 	}
 }
 
-// End publishes what is left, unlocks the key, and evicts.
+// End publishes pending edits, unlocks the key, and evicts keys if memory is over the limit.
 func (w *Write) End() {
 	w.endEdits()
 	if !w.by.InTx {
@@ -110,12 +115,14 @@ func (w *Write) unlock() {
 	table.Unlock(hash)
 }
 
-// heldByAllReplicas reports whether the key has a value that all copies hold, so that an effect may build on it.
+// heldByAllReplicas reports whether the key has a live value that came through the log, rather than
+// one that only this host has. Only then may a logged effect build on the value.
 func (w *Write) heldByAllReplicas() bool {
 	return w.at.Live() && w.at.Entry.IsShared() == w.db.keys.Shared
 }
 
-// Text returns the string of the key, if it has one that may be changed in place. It is valid until that happens.
+// Text returns the key's string, if it holds one that may be changed in place. The result is valid
+// until the string is changed.
 func (w *Write) Text() (text string, ok bool) {
 	if !w.heldByAllReplicas() || w.at.Entry.Form() != cache.FormBytes {
 		return "", false
@@ -123,8 +130,8 @@ func (w *Write) Text() (text string, ok bool) {
 	return w.at.Entry.Bytes(), true
 }
 
-// Admits reports whether a value of a size certainly passes Check and store.Table.NoRoomFor. If not, the caller
-// asks these, and uses Apply.
+// Admits reports whether a value of this size is certain to pass Check and store.Table.NoRoomFor.
+// If it returns false, the caller must run those checks and use Apply.
 func (w *Write) Admits(size int, attr *cache.Attributes) bool {
 	if size > cache.MaxValue {
 		return false
@@ -132,14 +139,15 @@ func (w *Write) Admits(size int, attr *cache.Attributes) bool {
 	return w.at.Live() || (store.IsOrdinaryKey(w.key) && !w.at.MayHaveNoRoom(len(w.key)+size, attr))
 }
 
-// SetText replaces what the key holds. whole is that of cache.Command, and attr may be nil.
+// SetText replaces the key's value with a string. whole is the key and the value in one string, or
+// ""; see cache.Command.Whole. attr may be nil.
 func (w *Write) SetText(value, whole string, attr *cache.Attributes) {
 	stamp := w.beginChange(saveWhole)
 	w.store(cache.Value{Bytes: value}, whole, w.attributes(attr, stamp), stamp)
 	w.finishPut(cache.Value{Bytes: w.at.Entry.Bytes()})
 }
 
-// Rewrite replaces a Text by one that was computed from it, and keeps its lifetime.
+// Rewrite replaces the string returned by Text with a value computed from it, and keeps the TTL.
 func (w *Write) Rewrite(value string) {
 	attr := w.keptAttributes()
 	w.saveText()
@@ -149,14 +157,17 @@ func (w *Write) Rewrite(value string) {
 	w.finishPut(cache.Value{Bytes: w.at.Entry.Bytes()})
 }
 
-// minPatched is the length from which a string is worth a patch, and a value a copy by reference.
+// minPatched is the minimum size in bytes for logging a string change as a patch, or a copy as a
+// reference to its source.
 const minPatched = 64
 
-// Patch pads a Text with zeros to a length, has write change it, and keeps its lifetime. spans has all bytes that write
-// may change; without it they are found by a comparison.
+// Patch pads the string returned by Text with zeros to length, and calls write to modify it in
+// place. It keeps the TTL. spans must cover all bytes that write may change. If spans is nil, the
+// changed bytes are found by comparison.
 func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (changed bool)) (changed bool) {
 	attr := w.keptAttributes()
 	w.saveSpans(length, spans)
+	// Without spans, keep the old string for the comparison.
 	if spans == nil && length >= minPatched {
 		w.scratch = append(w.scratch[:0], w.at.Entry.Bytes()...)
 	}
@@ -167,6 +178,8 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 		return false
 	}
 	w.restamp(w.beginChange(alreadySaved), attr)
+	// Log the whole string if replicas may lack the old one or if it is short, and a patch
+	// otherwise.
 	if w.logsWhole {
 		w.finishPut(wholeValue(w.at.Entry))
 		return true
@@ -185,7 +198,8 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 	return true
 }
 
-// finishEffect ends a put whose effect is in the buffer for operations. The log keeps a buffer that it has to split.
+// finishEffect completes a put whose effect is in w.operations. The log retains an effect that it
+// has to split into parts, so that buffer is not reused.
 func (w *Write) finishEffect(form cache.Form) {
 	effect := borrow.String(w.operations)
 	if len(effect) > changelog.PartSize {
@@ -194,10 +208,11 @@ func (w *Write) finishEffect(form cache.Form) {
 	w.finishPut(cache.Value{Bytes: effect, Form: form})
 }
 
-// Moves reports whether a Patch to a length copies the whole Text.
+// Moves reports whether a Patch to this length would have to copy the whole string.
 func (w *Write) Moves(length int) bool { return w.at.Moves(length) }
 
-// appendSpans adds to a patch what a value has of the spans of a string of a length.
+// appendSpans appends to patch the bytes of value that lie within spans. A negative span offset
+// counts back from length.
 func appendSpans(patch []byte, value string, length int, spans []store.Span) []byte {
 	for _, s := range spans {
 		if s.Offset < 0 {
@@ -210,7 +225,7 @@ func appendSpans(patch []byte, value string, length int, spans []store.Span) []b
 	return patch
 }
 
-// beginChange starts a change of the key by this host, and returns its stamp.
+// beginChange starts a change of the key that originates on this host, and returns its stamp.
 func (w *Write) beginChange(undo undoMode) cache.Stamp {
 	w.endEdits()
 	if undo == saveWhole {
@@ -225,7 +240,7 @@ func (w *Write) beginChange(undo undoMode) cache.Stamp {
 	return w.db.keys.Clock.Next(w.by.Now)
 }
 
-// store makes the key hold a value. It reuses the memory of a string.
+// store sets the key's value. If a string replaces a string, it reuses the entry's memory.
 func (w *Write) store(v cache.Value, whole string, attr *cache.Attributes, stamp cache.Stamp) {
 	if _, isText := w.Text(); isText && v.Form == cache.FormBytes {
 		w.at.SetBytes(v.Bytes, whole, v.Held)
@@ -242,13 +257,15 @@ func (w *Write) restamp(stamp cache.Stamp, attr *cache.Attributes) {
 	w.attr = attr
 }
 
-// entryAttributes returns those of the entry. It has them packed, and a write asks for them several times.
+// entryAttributes returns the entry's attributes. It caches them, because the entry stores them
+// packed and a write needs them several times.
 func (w *Write) entryAttributes() *cache.Attributes {
 	w.attr = w.at.Entry.AttrOr(w.attr)
 	return w.attr
 }
 
-// finishPut ends a put. how is the new value, or the effect that has made it.
+// finishPut completes and publishes a put. how is what gets recorded: the new value, or the effect
+// that produced it.
 func (w *Write) finishPut(how cache.Value) {
 	c, e := &w.change, w.at.Entry
 	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: w.entryAttributes(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
@@ -256,15 +273,16 @@ func (w *Write) finishPut(how cache.Value) {
 	w.finishChange(cache.Written)
 }
 
-// removesNothing reports whether the removal of the key can be left out, because no host has it. Job queues name
-// several absent keys for each one that they delete. A tier, a load that is under way, or a value that one host keeps
-// for itself would each need the removal.
+// removesNothing reports whether a removal can be skipped because no host has the key. This matters
+// for job queues, which name several missing keys for each one that they delete. The removal is
+// still needed if there is a tier, a load in progress, or a host that may hold a value of its own.
 func (w *Write) removesNothing() bool {
 	log := w.db.config.Log
 	return w.by.SkipsAbsent && w.at.Absent() && !w.notifyReader && w.db.Complete() && log != nil && log.CopiesAreEqual()
 }
 
-// remove is the removal of the key by this host.
+// remove removes the key, as a change that originates on this host, and returns the removal's
+// stamp.
 func (w *Write) remove() (stamp cache.Stamp) {
 	undo := saveWhole
 	if w.by.InTx {
@@ -277,10 +295,12 @@ func (w *Write) remove() (stamp cache.Stamp) {
 	return stamp
 }
 
-// finishRemoval carries out the removal that is the Write's change.
+// finishRemoval applies the removal in w.change to the entry, and publishes it.
 func (w *Write) finishRemoval() {
 	d, stamp := w.db, w.change.Element.Stamp
-	if d.tiered.Load() { // until a tier has the removal, its copy must not pass for current
+	// Leave a tombstone, so that the tier's value is not taken as current before the removal
+	// reaches the tier.
+	if d.tiered.Load() {
 		tombstone := cache.Element{Key: w.key, Attr: d.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
 		w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
 	} else {
@@ -290,7 +310,8 @@ func (w *Write) finishRemoval() {
 	w.finishChange(cache.Removed)
 }
 
-// attributes returns what to store for the attributes of a write that has got a stamp.
+// attributes returns the attributes to store for a write with the given stamp. If the stamp is
+// ahead of Writer.Began, it shortens the TTL by the difference.
 func (w *Write) attributes(attr *cache.Attributes, stamp cache.Stamp) *cache.Attributes {
 	if ahead := stamp.UnixMilli() - w.by.Began; ahead > 0 && w.by.Began != 0 {
 		attr = store.Shortened(attr, ahead)
@@ -298,7 +319,8 @@ func (w *Write) attributes(attr *cache.Attributes, stamp cache.Stamp) *cache.Att
 	return store.OwnAttr(w.db.attrs.Of(attr))
 }
 
-// keptAttributes returns those of a string that is written again: the database's, with the key's own lifetime if it has one.
+// keptAttributes returns the attributes for rewriting a string: the database's defaults, combined
+// with the key's own TTL if it has one.
 func (w *Write) keptAttributes() *cache.Attributes {
 	attrs, attr := w.db.attrs, w.entryAttributes()
 	switch {
