@@ -171,7 +171,7 @@ func (t *Term) Err() error {
 
 // dataDiscarded reports whether this host has begun to discard its data for a full sync since the
 // term began. The local log then no longer shows whether the term's writes survived; see
-// deposed.go.
+// primary_deposed.go.
 func (t *Term) dataDiscarded() bool { return t.dataDiscards != t.lead.core.dataDiscards.Load() }
 
 // Commit calls done when everything that has been written so far may be acknowledged, or with an

@@ -44,12 +44,12 @@
 //
 // # Reading order
 //
-//   - order.go: [Replicator], its components in dependency order, and the dispatch of messages.
+//   - replicator.go: [Replicator], its components in dependency order, and the dispatch of messages.
 //   - calls.go: how an origin sends a request, and retries it after a failover.
-//   - requests.go: how the primary queues and runs requests.
+//   - executor.go: how the primary queues and runs requests.
 //   - commit.go: when a write may be acknowledged.
 //   - follow.go: how a replica applies the log and acknowledges it.
-//   - review.go: the periodic reconcile pass, which applies changes of the view.
+//   - reconcile.go: the periodic reconcile pass, which applies changes of the view.
 //
 // Related packages:
 //
@@ -77,12 +77,12 @@
 //
 // # Views
 //
-// One goroutine runs the reconcile pass (review.go). The pass steps the state machine of package
+// One goroutine runs the reconcile pass (reconcile.go). The pass steps the state machine of package
 // view, stores the resulting record, and applies the result. Only then does it send heartbeats.
 // Votes are sent once the record is on disk. A link to the primary is closed after Config.Silence
 // without a frame, which is also the length of a lease.
 //
-// A replica becomes in sync in two steps (copies.go). As soon as it keeps up with the log, new
+// A replica becomes in sync in two steps (primary_replicas.go). As soon as it keeps up with the log, new
 // writes wait for it. Once it also has all earlier writes, the primary proposes a view that lists
 // it as in sync. A replica that is not in sync, or is still loading its files (loading.go), relays
 // its commands to the primary.
@@ -90,7 +90,7 @@
 // # Light hosts
 //
 // A light host is not in the view's host list and does not follow the log (light.go). It relays
-// commands to the primary, which grants it permission to cache the keys that it reads (grants.go).
+// commands to the primary, which grants it permission to cache the keys that it reads (light_grants.go).
 // For commits, the directory of granted keys acts like one more replica. Its position is just
 // before the first change to a key that a light host still caches.
 //
@@ -106,8 +106,8 @@
 // host is not slow and is four times as fast:
 //
 //   - A slow primary hands over (failover.go).
-//   - A slow replica is dropped from the in-sync replicas (slow_copies.go).
-//   - A slow light host gets no lease (grants.go).
+//   - A slow replica is dropped from the in-sync replicas (slow_replicas.go).
+//   - A slow light host gets no lease (light_grants.go).
 //
 // In each case the slow host then relays its commands. A wrong measurement can cost time, but
 // cannot lose a write. The last replica is reported as slow only if it reports that itself, because
@@ -127,8 +127,8 @@
 // request then either appears in an end mark, or has had no effect and is sent again (calls.go).
 //
 // A full sync skips end marks. So every host also keeps the outcomes until their origin confirms
-// them, and the reply to the barrier includes them (outcomes.go). A deposed primary learns from the
-// view which of its own writes have survived (deposed.go).
+// them, and the reply to the barrier includes them (calls_outcomes.go). A deposed primary learns from the
+// view which of its own writes have survived (primary_deposed.go).
 //
 // The caller can withdraw a request that has had no effect, and does so when its client disconnects
 // (Calls.Try and Calls.Block). A Redis client's request that may have run waits for its outcome
@@ -145,13 +145,13 @@
 //
 // An acknowledged write is in the files of all in-sync hosts, and is synced to disk within a
 // second. Syncs.SyncAlways syncs each write before it is acknowledged, and Replicator.AwaitSynced
-// syncs when a client asks for it (syncs.go). In a cluster of several hosts, a primary without an
-// in-sync replica also syncs before it acknowledges (sole_copy.go).
+// syncs when a client asks for it (disk_sync.go). In a cluster of several hosts, a primary without an
+// in-sync replica also syncs before it acknowledges (disk_sync_sole_copy.go).
 //
 // # Time
 //
 // Only the primary's clock decides when a key expires. The primary's heartbeats pair a time with a
-// log index (logtime.go). Once a replica has applied the log up to that index, it removes the keys
+// log index (log_time.go). Once a replica has applied the log up to that index, it removes the keys
 // that had expired by that time.
 //
 // # Limits
@@ -201,7 +201,7 @@
 //	1 begin     of a group
 //	2 end       of a group; for each request: uint64 node of the origin, id, byte 1 if the reply is
 //	            included or 2 if it is also delayed, text reply
-//	3 note      text key, and the note up to the end (notes.go)
+//	3 note      text key, and the note up to the end (client_notes.go)
 //	4 compare   uint64 process of the primary, id, the primary's time, region up to the end (compare.go)
 //	5 position  a note of package backing; release 173fc03f ignores this mark
 //

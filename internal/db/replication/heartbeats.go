@@ -98,7 +98,7 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 		if !due && rules == nil {
 			continue
 		}
-		// An active primary takes one tick for the whole round; see logtime.go.
+		// An active primary takes one tick for the whole round; see log_time.go.
 		if b.core.Acts() && !ticked {
 			b.ticks.renew(now)
 			ticked = true

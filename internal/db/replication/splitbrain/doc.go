@@ -4,7 +4,7 @@
 // writes and meet again, the writes of one are discarded. Nothing is merged.
 //
 // Before the losing host gets its full sync, it saves the keys that it changed since the split to
-// RDB files (file.go), and remembers a hash of each key that it holds. After the full sync, it
+// RDB files (save.go), and remembers a hash of each key that it holds. After the full sync, it
 // compares those hashes with the winner's keys (loss.go).
 //
 // If the winner has a key that is unchanged since the split, and the loser did not have it, then

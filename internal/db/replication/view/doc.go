@@ -24,7 +24,7 @@
 //   - view.go: the View type.
 //   - machine.go: the inputs and outputs, and Machine.Step.
 //   - peers.go: heartbeats, and what a host concludes from them.
-//   - lead.go: how the primary grants leases and changes the view.
+//   - primary.go: how the primary grants leases and changes the view.
 //   - elect.go: how the hosts choose a new primary.
 //
 // # Views
@@ -94,7 +94,7 @@
 //   - The operator requests it.
 //
 // When two branches meet, the one with fewer writes is discarded. If two clusters were created
-// independently, the one with fewer hosts stops serving until the operator decides (fork.go).
+// independently, the one with fewer hosts stops serving until the operator decides (split_brain.go).
 //
 // # Restarts and cloned disks
 //

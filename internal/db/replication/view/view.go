@@ -43,7 +43,7 @@ type View struct {
 	Primary HostID    `json:"primary"` // always in sync, and a voter
 	Hosts   []Host    `json:"hosts"`
 	Removed []HostID  `json:"removed,omitempty"`
-	Lights  []Process `json:"lights,omitempty"` // light hosts that may hold a lease; see lights.go
+	Lights  []Process `json:"lights,omitempty"` // light hosts that may hold a lease; see light_hosts.go
 	Epochs  []Epoch   `json:"epochs"`           // the latest epochs, oldest first; the last one is the epoch of Primary
 	// TakeoverAfter is the primary's setting. No host takes over sooner.
 	TakeoverAfter time.Duration `json:"takeover_after"`

@@ -12,7 +12,7 @@ import (
 
 // Each change is written to the files before it is acknowledged, but the files are synced to disk
 // only a few times a second. A host syncs immediately in three cases: SyncAlways is on, a host has
-// asked for it on behalf of Replicator.AwaitSynced, or the primary has no replica (sole_copy.go).
+// asked for it on behalf of Replicator.AwaitSynced, or the primary has no replica (disk_sync_sole_copy.go).
 //
 // With SyncAlways, the primary and its replicas sync in parallel. A replica acknowledges only what
 // it has synced, so if its disk stalls, it is dropped like any slow replica. If the primary's disk
@@ -38,7 +38,7 @@ type Syncs struct {
 	done filePlace
 
 	// The next three fields are used on the primary.
-	soleCopy atomic.Bool // see sole_copy.go; it changes only under core.mu
+	soleCopy atomic.Bool // see disk_sync_sole_copy.go; it changes only under core.mu
 	// the last log index that is in the files; only records up to here are streamed to replicas
 	flushed       uint64
 	writtenCommit uint64 // the number of the last commit whose changes are in the files

@@ -40,7 +40,7 @@ type Lead struct {
 	lastCommit atomic.Uint64   // the number of the most recent commit
 	// the last term's writes are all committed, and a reconcile pass has been requested for that
 	drained    bool
-	settling   bool                       // a barrier for a settlement is in flight; see deposed.go
+	settling   bool                       // a barrier for a settlement is in flight; see primary_deposed.go
 	settlement atomic.Pointer[settlement] // the latest settlement, or nil
 }
 
