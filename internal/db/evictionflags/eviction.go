@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package evictionflags gives all hosts the same settings about eviction, whatever flags each was started with.
+// Package evictionflags gives all hosts the same eviction settings, whatever flags each host was
+// started with.
 package evictionflags
 
 import (
@@ -18,27 +19,30 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// The copies of a database must evict alike, so the flags about eviction are published among the shared settings. The
-// primary's replace those of other hosts, and a host withdraws what it no longer has. CONFIG SET overrides them all.
+// All replicas of a database must evict in the same way, so hosts publish their eviction flags in
+// the shared settings. The primary's flags replace those of other hosts, and a host withdraws a
+// flag that it no longer has. CONFIG SET overrides all flags.
 //
-// An ephemeral host comes and goes, so it publishes only as the primary, which it becomes only among ephemeral hosts.
-// The next primary withdraws those flags when that host has left.
+// An ephemeral host may disappear at any time, so it publishes its flags only while it is the
+// primary, which happens only if there are just ephemeral hosts. After it has left, the next
+// primary withdraws its flags.
 
-// A publishedFlag is the value of an entry with shared.FlagPrefix.
+// A publishedFlag is the JSON value of a shared setting whose name begins with shared.FlagPrefix.
 type publishedFlag struct {
 	cache.Setting
 	Host      view.HostID `json:"host"`
 	Ephemeral bool        `json:"ephemeral,omitempty"`
 }
 
-// An Eviction publishes the flags of one host, and knows which count.
+// An Eviction publishes one host's eviction flags, and determines which settings are in force.
 type Eviction struct {
 	Process *local.Process
 	Shared  *shared.Store
-	Changed func() // is called when the host's own flags begin or cease to count
+	Changed func() // called when this host's own flags may have started or stopped applying
 
-	reconciled atomic.Bool // this host has published what it may, so the flags of others count before its own
-	passive    atomic.Bool // it may publish nothing, so its own flags do not count
+	// this host has published what it may, so published flags take precedence over its own
+	reconciled atomic.Bool
+	passive    atomic.Bool // this host may not publish, so its own flags do not apply
 }
 
 func (p *Eviction) publishedFlags() map[string]publishedFlag {
@@ -52,13 +56,16 @@ func (p *Eviction) publishedFlags() map[string]publishedFlag {
 	return flags
 }
 
-// Settings returns the settings of package eviction that are in force and have no default.
+// Settings returns the eviction settings that are in force and were set explicitly, by a flag or by
+// CONFIG SET.
 func (p *Eviction) Settings() map[string]cache.Setting {
 	all := map[string]cache.Setting{}
 	for name, f := range p.publishedFlags() {
 		all[name] = f.Setting
 	}
 	reconciled, passive := p.reconciled.Load(), p.passive.Load()
+	// This host's own flag applies until it has reconciled its flags. After that, it applies only
+	// if it equals the published value, or if none is published and this host may publish.
 	for name, own := range p.Process.CCF.Directives {
 		published, exists := all[name]
 		if !reconciled || published.Value == own.Value || (!exists && !passive) {
@@ -72,13 +79,15 @@ func (p *Eviction) Settings() map[string]cache.Setting {
 	return all
 }
 
-// PublishFlags runs until ctx ends.
+// PublishFlags keeps this host's published flags up to date until ctx is done. It reconciles them
+// whenever the replicator's state or the shared settings change.
 func (p *Eviction) PublishFlags(ctx context.Context, o *replication.Replicator) {
 	changed, stop := p.Shared.Changes()
 	defer stop()
 	for o != nil && ctx.Err() == nil {
 		reconciled := o.Changed()
 		var retry <-chan time.Time
+		// A light host never publishes flags.
 		if o.IsLight() {
 			p.noteFlagsReconciled(true)
 		}
@@ -117,10 +126,12 @@ func (p *Eviction) noteFlagsReconciled(passive bool) {
 	}
 }
 
-// flagChanges returns what this host has to publish or to withdraw.
+// flagChanges returns the entries that this host has to publish or unset.
 func (p *Eviction) flagChanges(o *replication.Replicator) (entries []shared.Entry) {
 	v, primary, published := o.View(), o.Acts(), p.publishedFlags()
 	self := v.Host(o.Self())
+	// Unset the flags that this host no longer has and, on the primary, the flags of ephemeral
+	// hosts that have left.
 	for name, f := range published {
 		_, has := p.Process.CCF.Directives[name]
 		withdrawn := f.Host == self.ID && !has
@@ -132,6 +143,8 @@ func (p *Eviction) flagChanges(o *replication.Replicator) (entries []shared.Entr
 			entries = append(entries, shared.Entry{Name: shared.FlagPrefix + name, Unset: true})
 		}
 	}
+	// Publish this host's flags. The primary overrides any published value. Another host updates
+	// only its own, or adds a missing one if it is not ephemeral.
 	for name, own := range p.Process.CCF.Directives {
 		f, exists := published[name]
 		counts := primary || f.Host == self.ID || (!exists && !self.Ephemeral)

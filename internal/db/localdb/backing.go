@@ -11,15 +11,16 @@ import (
 	"lateral/internal/storage/journal"
 )
 
-// A backedRegion is the backing tier of one region in one stage.
+// A backedRegion is a database's connection to its backing tier, together with the tier's current
+// stage.
 type backedRegion struct {
 	*backing.Database
-	Name  string // of the auxiliary
+	Name  string // name of the tier's auxiliary
 	Stage backing.Stage
 	stop  context.CancelFunc
 }
 
-// Backing returns the remote tier that has all keys of the region, or nil.
+// Backing returns the database's backing tier, the remote server that stores all its keys, or nil.
 func (m *Database) Backing() *backing.Database {
 	if b := m.Backed.Load(); b != nil {
 		return b.Database
@@ -27,6 +28,8 @@ func (m *Database) Backing() *backing.Database {
 	return nil
 }
 
+// SetBacking attaches a backing tier to the database, changes the stage of the attached tier, or
+// detaches it if tier is nil. It then notifies the functions registered with BackingView.Watch.
 func (m *Database) SetBacking(name string, tier *backing.Tier, stage backing.Stage) {
 	last := m.Backed.Load()
 	var next *backedRegion
@@ -55,14 +58,17 @@ func (m *Database) SetBacking(name string, tier *backing.Tier, stage backing.Sta
 
 func (m *Database) openBacking(tier *backing.Tier, stage backing.Stage) *backedRegion {
 	var stored uint64
-	if stage == backing.Copying { // the policy may go on evicting the earlier keys, and the stage lasts until Valkey has the rest
+	// While keys are being copied, the eviction policy may keep evicting the older keys. The stage
+	// lasts until Valkey has the rest.
+	if stage == backing.Copying {
 		stored = cache.StampAt(m.Set.Newest.Load(), 0).Time
 	}
 	database := tier.Back(m.DB, m.Files, m.RegionAdapter.Generation, stored)
 	return &backedRegion{Database: database, stop: m.Set.Process.Remotes.Start(database.Run)}
 }
 
-// Export passes on the keys for a snapshot or a refill, after the position of a backing tier.
+// Export writes the database to a snapshot or a full sync: first the position of its backing tier,
+// if any, and then its keys.
 func (m *Database) Export(to journal.Output, tombstones bool) error {
 	if b := m.Backing(); b != nil {
 		if err := b.Export(to); err != nil {
@@ -72,7 +78,8 @@ func (m *Database) Export(to journal.Output, tombstones bool) error {
 	return m.Keys.Export(to, tombstones)
 }
 
-// RestoreBacking is given each record of the files or of a refill, before the table is.
+// RestoreBacking passes a record from the files or from a full sync to the backing tier, if there
+// is one. Call it before the record is applied to the table.
 func (m *Database) RestoreBacking(kind byte, c *cache.Change) error {
 	if b := m.Backed.Load(); b != nil {
 		return b.Restore(kind, c, b.Stage)
@@ -80,7 +87,8 @@ func (m *Database) RestoreBacking(kind byte, c *cache.Change) error {
 	return nil
 }
 
-// FollowPosition is given a mark of the log.
+// FollowPosition passes a mark from the primary's log, which holds the backing tier's position, to
+// the tier.
 func (m *Database) FollowPosition(mark string) error {
 	if b := m.Backing(); b != nil {
 		return b.Follow(mark[1:])
@@ -88,10 +96,11 @@ func (m *Database) FollowPosition(mark string) error {
 	return nil
 }
 
-// A BackingView is the keyspace.Backing of an ordered region.
+// A BackingView implements keyspace.Backing for a database.
 type BackingView struct{ Of *Database }
 
-// Watch calls changed now, and under the exclusive gate whenever the tier has changed.
+// Watch calls changed once immediately, and again under the exclusive command lock whenever the
+// tier changes.
 func (v BackingView) Watch(changed func()) {
 	v.Of.Set.Creating.Lock()
 	defer v.Of.Set.Creating.Unlock()
@@ -99,22 +108,24 @@ func (v BackingView) Watch(changed func()) {
 	changed()
 }
 
-// State reports whether the region has the tier, and whether that has been given all keys.
+// State reports whether the database has a backing tier, and whether all keys have been copied to
+// it.
 func (v BackingView) State() (backed, whole bool) {
 	b := v.Of.Backed.Load()
 	return b != nil, b != nil && b.Stage != backing.Copying
 }
 
-// NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
+// NeedsPrimary reports whether only the primary can answer for a key that is not in memory.
 func (v BackingView) NeedsPrimary() bool { return v.Of.RegionAdapter.NeedsPrimary() }
 
-// A Pin is that of package keyspace.
+// A Pin is the same type as keyspace.Pin.
 type Pin = interface {
 	Fill(e cache.Element, found bool)
 	Release()
 }
 
-// Pin is that of backing.Database.
+// Pin starts tracking a key that is about to be read from the tier. It returns nil if there is no
+// tier or this host is not the primary.
 func (v BackingView) Pin(key string) Pin {
 	b := v.Of.Backing()
 	if b == nil || !v.Of.Replicator.Acts() {
@@ -123,7 +134,7 @@ func (v BackingView) Pin(key string) Pin {
 	return b.Pins().Pin(key)
 }
 
-// Pinned is that of backing.Database.
+// Pinned returns the state of a pinned key. known is false if no pin has that state.
 func (v BackingView) Pinned(key string) (e cache.Element, found, known bool) {
 	if b := v.Of.Backing(); b != nil {
 		return b.Pins().Pinned(key)
@@ -131,13 +142,14 @@ func (v BackingView) Pinned(key string) (e cache.Element, found, known bool) {
 	return e, false, false
 }
 
-// Crowded is that of backing.Database.
+// Crowded reports whether a writer has to wait for the tier before its next write.
 func (v BackingView) Crowded() bool {
 	b := v.Of.Backing()
 	return b != nil && b.Crowded()
 }
 
-// IsOnlyAck reports whether a write waits for no peer and no other tier.
+// IsOnlyAck reports whether a write has to wait for nothing but the backing tier: no peer and no
+// other tier.
 func (v BackingView) IsOnlyAck() bool { return v.Of.RegionAdapter.IsOnlyAck() }
 
 // Scan lists a page of the tier's keys.
@@ -148,7 +160,7 @@ func (v BackingView) Scan(ctx context.Context, cursor uint64, n int) (keys []str
 	return nil, 0, ErrTierChanged
 }
 
-// Count is that of backing.Database.
+// Count returns the number of matching keys in the tier.
 func (v BackingView) Count(ctx context.Context, match func(key string) bool) (int, error) {
 	if b := v.Of.Backing(); b != nil {
 		return b.Count(ctx, match)
@@ -158,10 +170,10 @@ func (v BackingView) Count(ctx context.Context, match func(key string) bool) (in
 
 var ErrTierChanged = errors.New("the tier has been changed meanwhile")
 
-// HasTiers reports whether a key that memory lacks may be on a disk or a server.
+// HasTiers reports whether a key that is not in memory may be on a disk or a remote server.
 func (m *Database) HasTiers() bool { return m.HasDisks || m.HasRemotes || m.Backing() != nil }
 
-// CheckWhole fails if a backing tier may have keys that memory lacks.
+// CheckWhole returns ErrTierChanged if a backing tier may hold keys that are not in memory.
 func (m *Database) CheckWhole() error {
 	if b := m.Backed.Load(); b != nil && b.Stage != backing.Copying {
 		return ErrTierChanged

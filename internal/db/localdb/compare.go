@@ -12,6 +12,7 @@ import (
 	"lateral/internal/transfer/rdb/export"
 )
 
+// Regions returns the names of this host's databases.
 func (c *Set) Regions() (names []string) {
 	for _, m := range c.Owner.Databases() {
 		names = append(names, m.Keys.Name)
@@ -19,6 +20,9 @@ func (c *Set) Regions() (names []string) {
 	return names
 }
 
+// Snapshot freezes the content of a database for comparison with other replicas, and calls also at
+// that moment. The returned function computes the checksum, and must be called once. It is nil if
+// this replica may legitimately differ from the others.
 func (c *Set) Snapshot(region string, now int64, also func()) (sum func() replication.Sum) {
 	m := c.Owner.Database(region)
 	if m == nil || !m.RegionAdapter.HoldsOnlyTheLog() {
@@ -33,17 +37,20 @@ func (c *Set) Snapshot(region string, now int64, also func()) (sum func() replic
 	}
 }
 
-// A sumSink is the store.Sink of a comparison.
+// A sumSink is a store.Sink that computes the checksum of a snapshot.
 type sumSink struct {
 	now int64
 	sum replication.Sum
 }
 
 func (s *sumSink) Add(e *cache.Element) {
-	if !e.Attr.Lateral { // it may hide the version of the log
+	// A value that only this host has may hide the version from the log, so the checksum is
+	// meaningless.
+	if !e.Attr.Lateral {
 		s.sum.Known = false
 	}
-	idles := !e.Attr.Eternal && e.Attr.MaxIdle > 0 // the hosts learn of each other's reads late
+	// Skip keys with an idle timeout, because hosts learn of each other's reads with a delay.
+	idles := !e.Attr.Eternal && e.Attr.MaxIdle > 0
 	if idles || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, s.now) {
 		return
 	}
@@ -56,7 +63,8 @@ func (s *sumSink) Add(e *cache.Element) {
 
 func (*sumSink) Flush() error { return nil }
 
-// CompareContent compares the content of an ordered region after its versions were found equal, and updates the verdict.
+// CompareContent compares the content of a database across hosts, after its versions were found
+// equal, and updates the verdict v.
 func (c *Set) CompareContent(ctx context.Context, v *cache.RegionVerdict) {
 	result, err := c.Replicator.Comparisons.Compare(ctx, v.Region)
 	switch {

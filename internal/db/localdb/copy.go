@@ -11,10 +11,13 @@ import (
 	"lateral/internal/storage/journal"
 )
 
+// Apply applies changes from the primary's log. The caller holds the command lock.
 func (c *Set) Apply(changes []replica.Change) error {
 	now := c.Process.Now()
 	var keys [16]string
 	for len(changes) > 0 {
+		// Take up to 16 consecutive changes of the same database, so that their keys can be
+		// prefetched together.
 		name, count := changes[0].Region, 0
 		for ; count < min(len(changes), len(keys)) && changes[count].Region == name; count++ {
 			keys[count] = changes[count].Element.Key
@@ -32,6 +35,7 @@ func (c *Set) Apply(changes []replica.Change) error {
 	return nil
 }
 
+// Restore stores one record of a full sync. It fails if this host does not have the memory for it.
 func (c *Set) Restore(kind byte, change *cache.Change) error {
 	m := c.Owner.Database(change.Region)
 	if m == nil {
@@ -47,10 +51,11 @@ func (c *Set) Restore(kind byte, change *cache.Change) error {
 	}
 	c.NoteOrdered(&change.Element)
 	c.Coverage.Raise(change.Element.Stamp)
-	m.RegionAdapter.AwaitDisks(time.Second) // the link is not read meanwhile
+	m.RegionAdapter.AwaitDisks(time.Second) // Apply back pressure: the link is not read during this wait.
 	return m.DB.Import(c.Process.Now(), kind, change)
 }
 
+// Export writes all databases, including their keys on disk, to a full sync for another replica.
 func (c *Set) Export(to *replica.FullSync) error {
 	pass := c.Copies.Begin()
 	defer pass.Close()
@@ -62,6 +67,8 @@ func (c *Set) Export(to *replica.FullSync) error {
 			return err
 		}
 	}
+	// Send again the destinations of keys copied during the export, because the replica might be
+	// unable to replay those copies from the log; see journal.Copies.
 	to.Begin("")
 	again := pass.Close()
 	to.End()
@@ -77,6 +84,7 @@ func (c *Set) Export(to *replica.FullSync) error {
 	return nil
 }
 
+// Clear removes all keys from all databases, in preparation for a full sync.
 func (c *Set) Clear() {
 	c.Coverage.setPartial(true)
 	if store := c.Files; store != nil {
@@ -88,24 +96,29 @@ func (c *Set) Clear() {
 			t.Reset()
 		}
 	}
-	c.Newest.Store(0) // the stamps that are gone may have been ahead
+	c.Newest.Store(0) // The stamps of the removed keys may have been ahead of the clock.
 	c.Process.Time.DropLead()
 	c.Owner.Cleared()
 }
 
+// BeginFullSync is called before the first record of a full sync.
 func (c *Set) BeginFullSync() {
 	for _, m := range c.Owner.Databases() {
 		m.DB.BeginImport()
 	}
 }
 
+// Filled completes a full sync, after its last record.
 func (c *Set) Filled(ctx context.Context) {
 	for _, m := range c.Owner.Databases() {
 		m.DB.EndImport()
 	}
-	c.settleSplitBrain(ctx) // first, since a restart finds the fork again only in the old files
+	// Do this first, because after a restart the split brain can be detected again only from the
+	// old files.
+	c.settleSplitBrain(ctx)
 	if store := c.Files; store != nil {
-		store.EndFullSync(ctx) // the store reports its own trouble, and the host goes on from memory
+		// The store reports its own errors, and the host keeps serving from memory.
+		store.EndFullSync(ctx)
 	}
 	if ctx.Err() == nil {
 		c.Coverage.setPartial(false)
@@ -113,6 +126,7 @@ func (c *Set) Filled(ctx context.Context) {
 	c.Owner.FullSyncDone()
 }
 
+// Keys returns the number of keys in memory, over all databases.
 func (c *Set) Keys() (sum int) {
 	for _, m := range c.Owner.Databases() {
 		sum += m.Keys.Table.Len()

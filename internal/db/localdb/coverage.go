@@ -11,14 +11,15 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// orderedCoverage says which writes the ordered regions have had through their own log. They keep no tombstones,
-// so this is how they deny the removed keys of a host that returns with its files and Mode=replicate.
+// orderedCoverage records, for each writer, the newest write that the databases have received
+// through their log. Databases keep no tombstones. When a host with Mode=replicate returns with old
+// files, this record is what shows that its keys have been removed since.
 type orderedCoverage struct {
-	last atomic.Pointer[writerMark] // spares most writes the lock
+	last atomic.Pointer[writerMark] // the most recently used mark; lets most writes skip the mutex
 
 	mu      sync.Mutex
 	writers map[cache.NodeID]*writerMark
-	partial bool // until a refill is in the files
+	partial bool // true until a full sync is complete and in the files
 }
 
 type writerMark struct {
@@ -26,6 +27,7 @@ type writerMark struct {
 	newest store.HighWater
 }
 
+// Raise records that the write with stamp s has been applied.
 func (c *orderedCoverage) Raise(s cache.Stamp) {
 	mark := c.last.Load()
 	if mark == nil || mark.writer != s.Node {
@@ -35,7 +37,8 @@ func (c *orderedCoverage) Raise(s cache.Stamp) {
 }
 
 func (c *orderedCoverage) markOf(writer cache.NodeID) *writerMark {
-	const maxWriters = 1024 // the stamps that a merge derives have writers of their own
+	// A bound is needed because the stamps derived by merges have their own writer IDs.
+	const maxWriters = 1024
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.writers == nil {
@@ -52,7 +55,8 @@ func (c *orderedCoverage) markOf(writer cache.NodeID) *writerMark {
 	return mark
 }
 
-// setPartial begins or ends a refill.
+// setPartial marks the beginning (true) or end (false) of a full sync. Beginning one clears the
+// record.
 func (c *orderedCoverage) setPartial(partial bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,6 +67,7 @@ func (c *orderedCoverage) setPartial(partial bool) {
 	}
 }
 
+// AddTo adds the recorded writes to coverage. During a full sync it adds nothing and returns false.
 func (c *orderedCoverage) AddTo(coverage *converge.Coverage) (whole bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,19 +23,23 @@ import (
 	"lateral/internal/storage/snapshots"
 )
 
-// splitBrains is the wiring of package splitbrain.
+// splitBrains holds this host's state for recovering from a split brain; see package splitbrain.
 type splitBrains struct {
 	Records    splitbrain.Records
-	Incomplete atomic.Bool                      // the copy has lost keys at the start, and has not been refilled since
-	pending    atomic.Pointer[discardedHistory] // from SetAside until settleSplitBrain has ended
+	Incomplete atomic.Bool                      // the replica lost keys at startup, and has had no full sync since
+	pending    atomic.Pointer[discardedHistory] // set by SetAside; cleared when settleSplitBrain has finished
 }
 
+// A discardedHistory describes the writes that this host made during a split brain and that are
+// being discarded. If revoke is true, its deletions are repeated in the surviving history.
 type discardedHistory struct {
 	*splitbrain.Loss
 	record splitbrain.Record
 	revoke bool
 }
 
+// OpenSplitBrains loads the records of earlier split brains from the data directory, if there is
+// one.
 func (c *Set) OpenSplitBrains(report func(cache.Partition)) {
 	path := ""
 	if c.Process.DataLock != nil {
@@ -46,7 +50,8 @@ func (c *Set) OpenSplitBrains(report func(cache.Partition)) {
 	}
 }
 
-// splitBrainSnapshots returns the ordered regions as they are at a time, until release.
+// splitBrainSnapshots takes a snapshot of every database as of now. The caller must call release,
+// even after an error.
 func (c *Set) splitBrainSnapshots(now int64) (regions []splitbrain.Region, release func(), err error) {
 	var snapshots []snapshots.Snapshot
 	for _, m := range c.Owner.Databases() {
@@ -63,6 +68,8 @@ func (c *Set) splitBrainSnapshots(now int64) (regions []splitbrain.Region, relea
 	}, err
 }
 
+// DatabaseOf returns the number of the Redis database that is mapped to a region, or
+// splitbrain.NoDatabase.
 func (c *Set) DatabaseOf(region string) int {
 	database := splitbrain.NoDatabase
 	number, numbered := strings.CutPrefix(region, ccf.DatabasePrefix)
@@ -81,7 +88,9 @@ func (c *Set) DatabaseOf(region string) int {
 	return database
 }
 
-// SetAside saves what this host has changed in a history that it is about to give up.
+// SetAside is called on the losing side of a split brain, before the full sync discards its
+// history. It saves the keys that this host changed during the split brain to files in the data
+// directory, and records the incident.
 func (c *Set) SetAside(f replication.SplitBrain) error {
 	now := c.Process.Now()
 	regions, release, err := c.splitBrainSnapshots(now)
@@ -101,7 +110,8 @@ func (c *Set) SetAside(f replication.SplitBrain) error {
 	if f.Time != 0 {
 		p.Began = time.UnixMilli(min(cache.Stamp{Time: f.Time}.UnixMilli(), now)).UTC()
 	}
-	// The same history gets the same name, should a restart interrupt its refill.
+	// Derive the ID from the history, so that it stays the same if a restart interrupts the full
+	// sync.
 	id := fmt.Sprintf("%016x", xxh3.HashString(fmt.Sprint(p.Loser, loss.Since, loss.Newest)))
 	p.Files, err = c.saveLoss(loss, id, regions)
 	if err != nil {
@@ -114,7 +124,7 @@ func (c *Set) SetAside(f replication.SplitBrain) error {
 }
 
 func (c *Set) saveLoss(loss *splitbrain.Loss, id string, regions []splitbrain.Region) (files []string, err error) {
-	if c.Process.DataLock == nil { // it was told to keep no data on disk
+	if c.Process.DataLock == nil { // This host is configured to keep no data on disk.
 		return nil, nil
 	}
 	return loss.Save(c.Process.FS, filepath.Join(c.Process.DataDir(), "partition-"+id), regions, c.Process.Ahead())
@@ -126,21 +136,23 @@ func (c *Set) recordSplitBrain(r splitbrain.Record) {
 	}
 }
 
-// settleSplitBrain follows a refill. It compares the history that was given up with the copy, and repeats its log-outs.
+// settleSplitBrain runs after a full sync. If that sync discarded a history, it compares the
+// discarded history with the new data, and repeats its deletions, so that, for example, users who
+// logged out stay logged out.
 func (c *Set) settleSplitBrain(ctx context.Context) {
 	c.SplitBrains.Incomplete.Store(false)
 	lost := c.SplitBrains.pending.Load()
 	if lost == nil {
 		return
 	}
-	const attempts = 5 // a request is in doubt if the primary changes
+	const attempts = 5 // Retry, because a request's outcome is unknown if the primary changes.
 	err := c.compareSplitBrain(ctx, lost)
 	for i := 1; i < attempts && err != nil && ctx.Err() == nil; i++ {
 		sleep.For(ctx, time.Second)
 		err = c.compareSplitBrain(ctx, lost)
 	}
 	if ctx.Err() != nil {
-		return // the next refill goes on with it
+		return // Leave the history pending for the next full sync.
 	}
 	if err != nil {
 		c.Process.Log.Error("keys that this host has deleted during the partition may be back", "error", err)
@@ -148,6 +160,8 @@ func (c *Set) settleSplitBrain(ctx context.Context) {
 	c.SplitBrains.pending.CompareAndSwap(lost, nil)
 }
 
+// compareSplitBrain makes one attempt at the work of settleSplitBrain, and updates the record with
+// the conflicting and the revoked keys.
 func (c *Set) compareSplitBrain(ctx context.Context, lost *discardedHistory) error {
 	regions, release, err := c.splitBrainSnapshots(c.Process.Now())
 	defer release()
@@ -174,7 +188,8 @@ func (c *Set) compareSplitBrain(ctx context.Context, lost *discardedHistory) err
 	return nil
 }
 
-// ServeRevocation is the replication.Handler of the requests of settleSplitBrain.
+// ServeRevocation is the replication.Handler that runs, on the primary, the deletions requested by
+// settleSplitBrain.
 func (c *Set) ServeRevocation(r *replication.Request) {
 	r.Answer(splitbrain.Serve(r.Payload, func(cmd cache.Command) (cache.Reply, error) {
 		m := c.Owner.Database(cmd.Region)

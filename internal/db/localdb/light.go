@@ -10,15 +10,17 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// LightRule returns what a light host evicts by, since that loses no key. It has room for few keys, so it goes by how
-// often they are read.
+// LightRule returns the eviction rule of a light host. Any key may be evicted there, because that
+// loses no data. A light host can hold only a few keys, so it keeps the most frequently read ones
+// (LFU).
 func LightRule(cluster eviction.Rule) eviction.Rule {
 	r := cluster
 	r.Policy, r.Limit, r.Chosen = eviction.Policy{AllKeys: true, Order: eviction.LFU}, 0, true
 	return r
 }
 
-// CompleteLightTable has the table of a light host give back each key that leaves it.
+// CompleteLightTable configures the table of a light host to release its grant whenever a key
+// expires or is evicted.
 func (m *Database) CompleteLightTable(name string, c *store.Config) {
 	c.HasCopies, c.Marker = true, ""
 	c.Hooks.Chosen = nil
@@ -33,7 +35,7 @@ func (m *Database) CompleteLightTable(name string, c *store.Config) {
 	}
 }
 
-// A LightCopy is the partial.Store of an endpoint.
+// A LightCopy is the key cache of a light host. It implements partial.Store.
 type LightCopy struct{ Set *Set }
 
 var errNotOrdered = errors.New("the region is not ordered on this host")
@@ -65,7 +67,8 @@ func (c LightCopy) Clear() {
 
 func (c LightCopy) Charge(bytes int64) { c.Set.Process.Limiter.Budget.Add(bytes) }
 
-// MaxAbsent leaves such keys about a thirty-second of the memory.
+// MaxAbsent returns how many keys the host may remember as missing. They may use about 1/32 of its
+// memory limit.
 func (c LightCopy) MaxAbsent() int {
 	const bytesPerKey, share, withoutLimit = 128, 32, 1 << 20
 	if c.Set.Process.Limiter.Limit.Load() == 0 {

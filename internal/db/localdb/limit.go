@@ -13,10 +13,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The memory of ordered regions. The primary evicts and refuses for all current copies, and a host becomes one only
-// if it has room for the data.
+// This file manages the memory limit of the databases. The primary evicts keys and refuses writes
+// on behalf of all in-sync replicas. A host becomes an in-sync replica only if it has enough
+// capacity for the data.
 
-// EvictionOrder is the store.Order of an ordered region.
+// EvictionOrder implements store.Order for a database. It tells the table whether this host may
+// decide on evictions.
 type EvictionOrder struct{ Set *Set }
 
 func (o EvictionOrder) Enter() bool { return o.Set.Replicator.Executor.Join() }
@@ -32,11 +34,13 @@ func (o EvictionOrder) Role() store.Role {
 	case o.Set.Replicator.Follows() && !o.Set.Replicator.Loading():
 		return store.Replica
 	}
-	return store.Independent // it is still loading, from its files or from peers with another mode
+	// This host is still loading, from its files or from peers with another mode.
+	return store.Independent
 }
 
-// Size is the least room that another copy must have. A host of about the same size may join a full cache, at the
-// cost of a few evictions.
+// Size returns the minimum capacity in bytes that another host needs to become a replica. It is at
+// most this host's own capacity, so that a host of about the same size can join a full cache, at
+// the cost of a few evictions.
 func (c *Set) Size() int64 {
 	needed := c.neededCapacity()
 	return min(needed, cmp.Or(c.Process.Limiter.Budget.Room(), needed))
@@ -44,18 +48,22 @@ func (c *Set) Size() int64 {
 
 func (c *Set) neededCapacity() (sum int64) {
 	for _, m := range c.Owner.Databases() {
-		if m.Keys.Table.Role() != store.Independent { // else a tier takes what has no room
+		// Skip databases with a tier, which takes whatever does not fit in memory.
+		if m.Keys.Table.Role() != store.Independent {
 			data, _ := m.Keys.Table.Memory()
 			sum += data - store.Tolerance(m.Keys.Table.Evictable())
 		}
 	}
-	return sum - sum/64 // the last write that was admitted may have exceeded the room
+	// Allow some slack, because the last admitted write may have exceeded the capacity.
+	return sum - sum/64
 }
 
-// shortfallTimeout leaves the time to lower the primary's limit too, before the follower is refused.
+// shortfallTimeout is how long a replica may have too little capacity before it is dropped. It
+// gives the operator time to lower the primary's limit too.
 const shortfallTimeout = 10 * time.Second
 
-// SetDataLimit needs limiter.setting.
+// SetDataLimit sets the memory limit for data. On a replica it records a shortfall if the data no
+// longer fits; see limits.Shortfall. The caller must hold Limiter.Setting.
 func (c *Set) SetDataLimit(limit int64) {
 	l := &c.Process.Limiter
 	if c.Replicator != nil && c.Replicator.Follows() && !l.Light {
@@ -65,7 +73,8 @@ func (c *Set) SetDataLimit(limit int64) {
 	l.Budget.SetLimit(limit)
 }
 
-// reconcileShortfall needs limiter.setting.
+// reconcileShortfall clears the recorded shortfall if the data fits or this host is the primary,
+// and otherwise starts its timeout. The caller must hold Limiter.Setting.
 func (c *Set) reconcileShortfall() {
 	recorded := &c.Process.Limiter.Shortfall
 	switch s := recorded.Load(); {
@@ -77,10 +86,12 @@ func (c *Set) reconcileShortfall() {
 	}
 }
 
-// Room is replication.Host.Room.
+// Room returns this host's capacity for the databases; see replication.Host.Room. During a
+// shortfall it reports the former capacity, so that the primary does not evict on all hosts.
 func (c *Set) Room() replication.Room {
 	l := &c.Process.Limiter
-	room := l.Budget.Room() // first, since a shortfall is recorded before the limit falls
+	// Read the capacity first, because a shortfall is recorded before the limit is lowered.
+	room := l.Budget.Room()
 	s := l.Shortfall.Load()
 	if s == nil {
 		return replication.Room{Bytes: room, Headroom: l.Budget.Headroom()}
@@ -93,14 +104,17 @@ func (c *Set) Room() replication.Room {
 	return replication.Room{Bytes: s.FormerRoom, Headroom: l.Budget.Headroom(), TooSmall: !s.Since.IsZero() && time.Since(s.Since) > shortfallTimeout}
 }
 
-// SetPeerRoom is replication.Host.PeerRoom.
+// SetPeerRoom records the smallest capacity and headroom among the other in-sync replicas; see
+// replication.Host.PeerRoom.
 func (c *Set) SetPeerRoom(least replication.Room) {
-	if c.Net.Config.Light { // it does not know how full the others are
+	if c.Net.Config.Light { // A light host does not know how full the other hosts are.
 		least.Bytes = 0
 	}
 	c.Process.Limiter.Budget.SetPeerRoom(store.PeerRoom{Limit: least.Bytes, Headroom: least.Headroom})
 }
 
+// Fits returns an error if this host does not have the capacity for size bytes of data. The error
+// says which maxmemory would suffice.
 func (c *Set) Fits(size int64) error {
 	room := c.Process.Limiter.Budget.Room()
 	if room == 0 || size <= room {
@@ -112,6 +126,8 @@ func (c *Set) Fits(size int64) error {
 		c.Process.Limiter.MibFor(c.Process.Limiter.DataLimit(limit)+size+size/32-room), limit/mib)
 }
 
+// Limit records, on the primary, the capacity of the smallest other in-sync replica, and limits the
+// databases to it.
 func (c *Set) Limit(bytes int64, host string) {
 	l := &c.Process.Limiter
 	if was := l.Smallest.Load(); was.Room != bytes {

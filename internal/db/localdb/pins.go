@@ -11,10 +11,12 @@ import (
 	"lateral/internal/db/replication/commands"
 )
 
-// A write of a Go program or of the HTTP API may depend on a key that only the backing tier has. The primary pins that
-// key before it takes the gate, as it does for Redis commands.
+// A write from a Go program or the HTTP API may depend on the current value of a key that only the
+// backing tier has. The primary reads and pins that key before it takes the command lock, as it
+// does for Redis commands.
 
-// pinFor returns nil unless a write needs a pin on this host.
+// pinFor pins the key of c if the write depends on its current value, the database has a backing
+// tier, and this host is the primary. Otherwise it returns nil.
 func (m *Database) pinFor(c *cache.Command) *backing.Pin {
 	b := m.Backing()
 	if b == nil || !commands.Depends(c) || !m.Replicator.Acts() {
@@ -34,8 +36,10 @@ func (m *Database) fillPin(ctx context.Context, pin *backing.Pin, key string) (e
 	return err
 }
 
-// CheckPinned precedes the read of such a write under the gate. The pin may be missing because the role or the tier has
-// come in between, or because it could not follow a change.
+// CheckPinned returns commands.ErrUnfetched if the database has a backing tier and key is neither
+// pinned nor in memory. A dependent write calls it under the command lock before reading the key.
+// The pin may be missing because this host became primary or got the tier meanwhile, or because the
+// pin could not track a change.
 func (m *Database) CheckPinned(key string) error {
 	b := m.Backing()
 	if b == nil {
@@ -49,7 +53,8 @@ func (m *Database) CheckPinned(key string) error {
 	return commands.ErrUnfetched
 }
 
-// Write is commands.Write with such a pin.
+// Write runs commands.Write, pinning the key first if necessary. It retries if the pin turns out to
+// be missing.
 func (m *Database) Write(ctx context.Context, here commands.Region, c *cache.Command) (cache.Reply, error) {
 	for {
 		rep, err := m.writeOnce(ctx, here, c)
@@ -72,7 +77,8 @@ func (m *Database) writeOnce(ctx context.Context, here commands.Region, c *cache
 	return commands.Write(ctx, m.Replicator, here, c)
 }
 
-// A resumedWrite is the request that has waited for its pin, while it runs. The gate guards it.
+// A resumedWrite is a forwarded request that is running again after waiting for its pin, with the
+// error of that wait. It is guarded by the command lock.
 type resumedWrite struct {
 	request *replication.Request
 	err     error

@@ -8,10 +8,12 @@ import (
 	"lateral/cache"
 )
 
-// These methods of replication.Copy guard the memory of this host against what other hosts send.
+// The methods in this file belong to replication.Copy. They protect this host from running out of
+// memory because of what other hosts send.
 
 func (c *Set) Prepare(size int) { c.Process.Limiter.Budget.Prepare(size) }
 
+// Admit returns an error if this host does not have size bytes free to receive a write.
 func (c *Set) Admit(size int) error {
 	fits := c.Process.Limiter.Budget.CanReceive(int64(size))
 	if fits {
@@ -20,6 +22,8 @@ func (c *Set) Admit(size int) error {
 	return fmt.Errorf("%w: a write needs %d MiB, which this host does not have free", cache.ErrMemory, size>>20)
 }
 
+// EffectCost returns the bytes that applying a patch or a copy would allocate, which may far exceed
+// the size of its record.
 func (c *Set) EffectCost(change cache.Change) int {
 	m := c.Owner.Database(change.Region)
 	if m == nil {
@@ -28,6 +32,8 @@ func (c *Set) EffectCost(change cache.Change) int {
 	return m.Keys.EffectCost(&change)
 }
 
+// CheckGrowth returns an error if the data has grown so far beyond this host's limit that it must
+// not take any more.
 func (c *Set) CheckGrowth() error {
 	l := &c.Process.Limiter
 	if !l.Budget.Outgrown() {

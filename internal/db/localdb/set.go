@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package localdb is one host's copy of the databases, as package replication uses it. It applies the log and refills (copy.go),
-// compares content (compare.go), says how much room the host has (limit.go), saves a history that gives way (forks.go),
-// and connects each database with its backing tier (backing.go, pins.go).
+// Package localdb is one host's replica of the databases, in the form that package replication
+// needs.
+//
+// It applies the primary's log and full syncs (copy.go), compares content with other replicas
+// (compare.go), and reports the host's memory capacity (limit.go). It saves the writes that are
+// discarded after a split brain (forks.go), and connects each database to its backing tier
+// (backing.go, pins.go).
 package localdb
 
 import (
@@ -28,79 +32,87 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A Set is this host's copy of all ordered regions. It is the replication.Copy.
+// A Set is this host's replica of all databases. It implements replication.Copy.
 type Set struct {
 	Owner      Owner
 	Process    *local.Process
-	Net        *endpoints.Endpoint     // nil on a node without ordered regions
-	Replicator *replication.Replicator // likewise
-	Files      *persist.Store          // nil unless an ordered region has Persist
-	Creating   *sync.Mutex             // held while a region is created; taken under the gate
+	Net        *endpoints.Endpoint     // nil on a node without databases
+	Replicator *replication.Replicator // nil on a node without databases
+	Files      *persist.Store          // nil unless a database has Persist set
+	Creating   *sync.Mutex             // held while a region is created; taken under the command lock
 
-	Newest       atomic.Int64 // ms of the newest stamp in the ordered regions
-	RestoresCopy atomic.Bool  // the files have a position in the log, and the view is not read yet
+	Newest       atomic.Int64 // time in ms of the newest stamp in any database
+	RestoresCopy atomic.Bool  // the files have a log position, and the view has not been read yet
 	Copies       journal.Copies
 	Coverage     orderedCoverage
 	SplitBrains  splitBrains
 }
 
-// An Owner has the regions of the node.
+// An Owner manages the regions of the node.
 type Owner interface {
-	// Databases returns the ordered regions that exist, and Existing returns one of them, or nil.
+	// Databases returns all existing databases. Existing returns the one with the given name, or
+	// nil.
 	Databases() []*Database
 	Existing(name string) *Database
-	// Database creates a region of the log if necessary. It returns nil if this node gives that another mode.
+	// Database returns the database for a region named in the log, creating it if necessary. It
+	// returns nil if the region has another mode on this node.
 	Database(name string) *Database
-	// CheckShared fails unless a region of the log that is not ordered here gets its keys in another way.
+	// CheckShared is called for a region in the log that has another mode on this node. It returns
+	// an error unless that region receives its keys in some other way.
 	CheckShared(name string) error
-	// Cleared precedes a refill, and Refilled follows it.
+	// Cleared is called when the databases have been emptied for a full sync, and FullSyncDone
+	// after the sync.
 	Cleared()
 	FullSyncDone()
 	// Redact returns the part of a key that a report may show.
 	Redact(key string) string
 }
 
-// A Database is one ordered region. A region of another mode has one without an order, which never gets a tier.
+// A Database is one database (ordered region) on this host. A region of another mode also has a
+// Database, which has no Replicator and never gets a backing tier.
 type Database struct {
 	RegionAdapter        RegionAdapter
 	Set                  *Set
 	Keys                 *journal.Dataset
 	Replicator           *replication.Replicator
 	DB                   *db.DB
-	HasDisks, HasRemotes bool                         // of the kind that cache regions have
-	OwnBacking           string                       // the name of a backing tier of the ccf that is not the cluster's
+	HasDisks, HasRemotes bool                         // has disk or remote tiers of the kind that cache regions use
+	OwnBacking           string                       // name of a backing tier in this host's ccf that is not the cluster's
 	Files                journal.Sink                 // nil unless the region persists
-	Backed               atomic.Pointer[backedRegion] // nil without such a tier
+	Backed               atomic.Pointer[backedRegion] // nil without a backing tier
 	resumed              resumedWrite
 	tierWatchers         []func() // guarded by Set.Creating
 }
 
-// A RegionAdapter connects an ordered region with what cache regions have: disks, remote caches, and peers that merge.
+// A RegionAdapter connects a database to the features of cache regions: disks, remote caches, and
+// peers that merge writes.
 type RegionAdapter interface {
 	Peek(now int64, key string) (cache.Element, bool)
 	Generation(key string) uint64
 	Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
-	// Search asks the tiers for a key that memory lacks.
+	// Search looks in the tiers for a key that is not in memory.
 	Search(ctx context.Context, key string, peers bool) (cache.Element, bool, error)
 	// ApplyLogged applies changes from the primary's log.
 	ApplyLogged(now int64, changes []replica.Change) error
-	// HoldsOnlyTheLog reports whether memory is a function of the log.
+	// HoldsOnlyTheLog reports whether the content of memory is determined by the log alone.
 	HoldsOnlyTheLog() bool
-	// NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
+	// NeedsPrimary reports whether only the primary can answer for a key that is not in memory.
 	NeedsPrimary() bool
-	// IsOnlyAck reports whether a write waits for no peer that merges, and for no remote cache.
+	// IsOnlyAck reports whether writes need no acknowledgement from a merging peer or a remote
+	// cache.
 	IsOnlyAck() bool
-	// BindBacking has misses and changes go to a backing tier, or with nil to none.
+	// BindBacking routes misses and changes to a backing tier. A nil tier removes the binding.
 	BindBacking(name string, tier *backing.Database, evicts bool)
-	// OwnSnapshot returns an image of memory and disks.
+	// OwnSnapshot returns a snapshot of this host's memory and disks.
 	OwnSnapshot() snapshots.Snapshot
 	AwaitDisks(maxWait time.Duration)
 	ExportDisks(to journal.Output) error
-	// DropKeys drops all keys, for a refill.
+	// DropKeys removes all keys, in preparation for a full sync.
 	DropKeys()
 }
 
-// NoteOrdered is given each element that enters an ordered region. Later stamps follow it, however far ahead it is.
+// NoteOrdered must be called with each element that enters a database. It advances the clock, so
+// that later stamps are newer than the element's, however far ahead that is.
 func (c *Set) NoteOrdered(e *cache.Element) {
 	stamp := cache.Stamp{Time: max(e.Stamp.Time, e.LifeTime())}
 	ms, newest := stamp.UnixMilli(), &c.Newest
@@ -110,9 +122,12 @@ func (c *Set) NoteOrdered(e *cache.Element) {
 	}
 }
 
-// backlogPath is that of the end of the order's log, from a stop while another host is absent until the next start.
+// backlogPath returns the path of the backlog file, which keeps the tail of the replication log
+// across a restart.
 func (c *Set) backlogPath() string { return filepath.Join(c.Process.DataDir(), "backlog") }
 
+// SaveBacklog saves the tail of the replication log at shutdown if another host may be missing part
+// of it. That host can then catch up after the restart without a full sync.
 func (c *Set) SaveBacklog() {
 	if c.Files == nil || !c.Replicator.Lead.HasAbsent() {
 		return
@@ -122,16 +137,19 @@ func (c *Set) SaveBacklog() {
 	}
 }
 
+// TakeBacklog returns the content of the backlog file and deletes the file. It returns "" if the
+// file cannot be read.
 func (c *Set) TakeBacklog() string {
 	backlog, err := vfs.ReadFile(c.Process.FS, c.backlogPath())
 	if err != nil {
 		return ""
 	}
-	c.Process.FS.Remove(c.backlogPath()) // one that stays is ignored after the next write
+	c.Process.FS.Remove(c.backlogPath()) // If the removal fails, the stale file is ignored after the next write.
 	return borrow.String(backlog)
 }
 
-// LeaveReplication hands the ordered regions over. It fails if their data ends with this node although another wanted it.
+// LeaveReplication hands the databases over to another host before this node stops. It returns an
+// error if the data will be lost with this node although another host was waiting for a full sync.
 func (c *Set) LeaveReplication() error {
 	if c.Replicator == nil || !c.Replicator.HasViews() {
 		return nil

@@ -2,5 +2,6 @@
 
 package membership
 
-// predatesViews reports whether the files were those of a member of the cluster under c582e3b.
+// predatesViews reports whether the data directory belonged to a cluster member running release
+// c582e3b, which had no views.
 func (m membership) predatesViews() bool { return m.Met && !m.Views }

@@ -20,43 +20,49 @@ import (
 	"lateral/secret"
 )
 
-// To found a cluster is to make its first view. A host without a view cannot see whether its cluster is new, or
-// has data on hosts that are off. So it founds only if all of these hold, and otherwise waits for a host with a view:
+// Founding a cluster means creating its first view. A host without a view cannot tell whether its
+// cluster is new or has data on hosts that are down. It therefore founds a cluster only if all of
+// the following hold, and otherwise waits for a host that has a view:
 //
-//   - Its invitation, if it has one, leads to this host, and every other host that it names is linked.
-//   - As many hosts as FoundingHosts demands are linked.
-//   - If lateral invite, join or leave has written its files, its data directory has the right to found. That
-//     right is granted to one start, and is lost with the directory.
-//   - No cluster with another secret has dialled it since that grant, unless the host that dialled is linked by now.
+//   - If it has an invitation, the invitation lists this host, and all other hosts listed there are
+//     connected.
+//   - At least FoundingHosts hosts are connected, counting this one.
+//   - If its configuration was written by lateral invite, join or leave, its data directory has the
+//     right to found. That right is granted at one start only, and is lost if the directory is
+//     lost.
+//   - Since that grant, no host with a different cluster secret has dialled this host, unless that
+//     host has connected successfully in the meantime.
 
-// An Origin says what has written a node's configuration.
+// An Origin says how a node's configuration was created.
 type Origin int
 
 // The origins.
 const (
-	Unmanaged Origin = iota // an operator or a program; the node needs no right to found
-	Entered                 // lateral invite or lateral join, before an earlier start
-	Granted                 // one of these commands, since the last start
-	Left                    // lateral leave
+	Unmanaged Origin = iota // written by an operator or a program; the node needs no right to found
+	Entered                 // written by lateral invite or lateral join, before an earlier start
+	Granted                 // written by lateral invite or lateral join since the last start
+	Left                    // written by lateral leave
 )
 
 type originKey struct{}
 
-// WithOrigin returns the context for Open of a node whose configuration is not Unmanaged.
+// WithOrigin returns a context that carries o. Pass it when opening a node whose configuration is
+// not Unmanaged.
 func WithOrigin(ctx context.Context, o Origin) context.Context {
 	return context.WithValue(ctx, originKey{}, o)
 }
 
-// foundingState is what decides about the right to found, beside the membership.
+// foundingState holds what decides the right to found a cluster, in addition to the membership
+// record.
 type foundingState struct {
 	origin    Origin
-	dialledBy atomic.Pointer[string] // membership.DialledBy, whose lock is held during writes to the disk
-	Settled   atomic.Bool            // the settings that the host has brought are adopted or withdrawn
+	dialledBy atomic.Pointer[string] // copy of membership.DialledBy, whose mutex is held during disk writes
+	Settled   atomic.Bool            // the settings that this host proposed have been adopted or withdrawn
 }
 
 func (f *foundingState) Open(ctx context.Context) { f.origin, _ = ctx.Value(originKey{}).(Origin) }
 
-// acceptGrant gives a data directory the right to found, if this start has been granted it.
+// acceptGrant records the right to found in m, if this start was granted that right.
 func (f *foundingState) acceptGrant(m *membership) {
 	if f.origin == Granted {
 		m.Founder, m.DialledBy = true, ""
@@ -64,8 +70,9 @@ func (f *foundingState) acceptGrant(m *membership) {
 	f.dialledBy.Store(new(m.DialledBy))
 }
 
-// dropOwnView makes a host that was on its own found its new cluster as a host without files does, but with its keys.
-// A reinstalled host has run standalone before lateral invite, and the view of that time would let it serve at once.
+// dropOwnView deletes the view file of a host that has been running alone. The host keeps its keys,
+// but must meet the usual conditions for founding its new cluster. A reinstalled host runs
+// standalone before lateral invite, and the view from that time would let it serve at once.
 func (reg *Registry) dropOwnView() error {
 	err := reg.Process.FS.Remove(filepath.Join(reg.Process.DataDir(), ViewFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -74,8 +81,9 @@ func (reg *Registry) dropOwnView() error {
 	return nil
 }
 
-// NoteForeignDial ends the right to found when a node with another secret dials: its cluster misses a host at this
-// address. Anyone can send such a dial, so it has no effect once there is a view.
+// NoteForeignDial revokes the right to found when a node with a different secret dials this host.
+// Such a dial suggests that an existing cluster is missing a host at this address. Anyone can make
+// such a connection, so it has no effect once this host has a view.
 func (hl *List) NoteForeignDial(from netip.Addr, why error) {
 	_, foreign := errors.AsType[*secret.Other](why)
 	if !foreign || hl.Replicator == nil || hl.Replicator.HasViews() || !hl.needsFoundingRight() || hl.foreignDialer() != "" {
@@ -93,8 +101,9 @@ func (hl *List) foreignDialer() string {
 	return ""
 }
 
-// isMissedElsewhere reports whether a host of another cluster has dialled this one. Hosts get a corrected invitation
-// one after the other, so the dial of a host that has followed since does not count.
+// isMissedElsewhere reports whether a host of another cluster has dialled this host. A dial does
+// not count if that host has connected successfully since, because hosts receive a corrected
+// invitation one after another.
 func (hl *List) isMissedElsewhere() bool {
 	address := hl.foreignDialer()
 	return address != "" && !slices.ContainsFunc(hl.Net.Mesh.MemberList().Links(), func(l *mesh.Link) bool {
@@ -103,7 +112,8 @@ func (hl *List) isMissedElsewhere() bool {
 	})
 }
 
-// needsFoundingRight is false for a host that stores no view, because each of its starts is a first one.
+// needsFoundingRight reports whether this host may found a cluster only with a granted right. A
+// host that does not persist its view is exempt, because every start is like its first.
 func (hl *List) needsFoundingRight() bool {
 	return hl.Registry.Founding.origin != Unmanaged && hl.Persists
 }
@@ -114,8 +124,9 @@ func (hl *List) mayFound() bool {
 	return obstacle == ""
 }
 
-// foundingObstacle returns why the node may not found, as an OrderStatus has it. The answer changes as
-// names are resolved and dialled.
+// foundingObstacle returns why this host may not found a cluster, as one of the cache.Obstacle
+// codes and a message for the operator. Both are empty if it may. The answer changes as names are
+// resolved and hosts are dialled.
 func (hl *List) foundingObstacle() (obstacle, problem string) {
 	const unreached = "this host has not reached its cluster yet"
 	m := hl.StartMembership()
@@ -143,8 +154,9 @@ func (hl *List) foundingObstacle() (obstacle, problem string) {
 	return "", ""
 }
 
-// invitedHosts reports whether the invitation leads to this node, and returns its addresses and names at which
-// a host is not linked. Each of those may have the data.
+// invitedHosts reports whether the invitation lists this node, and returns the invitation's
+// addresses and DNS names at which some host is not connected. Any of those hosts may have the
+// data.
 func (hl *List) invitedHosts() (named bool, unlinked []string) {
 	for _, address := range hl.Net.Config.InvitedBy {
 		own, complete := hl.checkInvitedAddress(address)
@@ -156,7 +168,8 @@ func (hl *List) invitedHosts() (named bool, unlinked []string) {
 	return named, unlinked
 }
 
-// checkInvitedAddress reports whether an entry of the invitation leads to this node, and whether all other hosts behind it are linked.
+// checkInvitedAddress reports whether an address or DNS name from the invitation resolves to this
+// node, and whether all other hosts that it resolves to are connected.
 func (hl *List) checkInvitedAddress(address string) (own, complete bool) {
 	if slices.Contains(hl.Net.Config.DnsPeers, address) {
 		return hl.Net.Discoverer.Behind(address)
@@ -166,7 +179,8 @@ func (hl *List) checkInvitedAddress(address string) (own, complete bool) {
 	return own, own || hl.Net.Discoverer.LinkedAt(address)
 }
 
-// WhyUnadmitted returns the foundingObstacle of a node that has no view, and else nothing.
+// WhyUnadmitted returns why a node without a view may not found a cluster. Both results are empty
+// if it has a view or may found one.
 func (hl *List) WhyUnadmitted() (obstacle, problem string) {
 	if !hl.IsUnadmitted() {
 		return "", ""
@@ -174,7 +188,8 @@ func (hl *List) WhyUnadmitted() (obstacle, problem string) {
 	return hl.foundingObstacle()
 }
 
-// WhyDatabasesUnready adds to the order's reason what a host without a view waits for.
+// WhyDatabasesUnready returns why the databases cannot serve: what a host without a view is waiting
+// for, or else the replicator's reason.
 func (hl *List) WhyDatabasesUnready() string {
 	if _, problem := hl.WhyUnadmitted(); problem != "" {
 		return problem
@@ -182,13 +197,15 @@ func (hl *List) WhyDatabasesUnready() string {
 	return hl.Replicator.Unready()
 }
 
-// FoundsViews is replication.Host.MayFound.
+// FoundsViews reports whether this host has databases and may create the first view; see
+// replication.Host.MayFound.
 func (hl *List) FoundsViews() bool {
 	return len(hl.Net.Mesh.Supervisor().OrderedRegions()) > 0 && hl.mayFound()
 }
 
-// HasMergedFiles is replication.Host.Merged. A build with views keeps the files of a member without a view only for
-// regions of another mode.
+// HasMergedFiles reports whether the files date from a time when the regions had another mode; see
+// replication.Host.Merged. Under a release with views, that is the only way for a cluster member to
+// have files but no view.
 func (hl *List) HasMergedFiles() bool {
 	was := hl.StartMembership()
 	return was.Met && was.Views

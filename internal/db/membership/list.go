@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package membership decides which cluster a host belongs to. It records that in the data directory (membership.go), says
-// when a host may found a new one (founding.go), looks for missing hosts (seek.go), and carries out the operator's changes
-// of the list of hosts (list.go). Package view has the rules by which the hosts agree on that list.
+// Package membership decides which cluster a host belongs to.
+//
+// It records the cluster in the data directory (membership.go), decides when a host may found a new
+// cluster (founding.go), and looks for missing hosts (seek.go). It also carries out an operator's
+// changes to the list of hosts, such as failover, removal and takeover (list.go). The rules by
+// which the hosts agree on that list are in package view.
 package membership
 
 import (
@@ -24,25 +27,29 @@ import (
 	"lateral/internal/db/replication"
 )
 
-// A List is what one endpoint knows of the hosts of its cluster.
+// A List is one endpoint's access to the list of hosts in its cluster.
 type List struct {
 	Owner         Owner
 	Net           *endpoints.Endpoint
 	Registry      *Registry
-	Replicator    *replication.Replicator             // nil without ordered regions
-	Persists      bool                                // an ordered region is kept in files, and so is the view
-	LostView      bool                                // the files are those of one of several hosts, but their list cannot be read
-	recordedPeers atomic.Pointer[map[string][]string] // membership.Peers; nil before it is renewed
+	Replicator    *replication.Replicator             // nil on a node without databases
+	Persists      bool                                // a database is persisted, and therefore so is the view
+	LostView      bool                                // the files belong to a multi-host cluster, but its view cannot be read
+	recordedPeers atomic.Pointer[map[string][]string] // copy of membership.Peers; nil until refreshRecord sets it
 }
 
-// An Owner knows the members that share cache regions. The list of hosts does not cover those.
+// An Owner knows the mesh members that share cache regions with this node. The list of hosts does
+// not cover them.
 type Owner interface {
-	// ListsAllMembers reports whether the endpoint keeps no such region in files.
+	// ListsAllMembers reports whether the list of hosts is all that matters, because the endpoint
+	// persists no cache region.
 	ListsAllMembers() bool
-	// StoredNames returns the members that keep files of those regions, and ForgetStored drops one.
+	// StoredNames returns the members that persist shared cache regions. ForgetStored removes one
+	// of them.
 	StoredNames() []string
 	ForgetStored(name string)
-	// ForgetHost ends the mesh's wait for a host, unless that may still serve such regions. ForgetEverywhere ends it in any case.
+	// ForgetHost makes the mesh stop waiting for a host, unless that host may still serve cache
+	// regions. ForgetEverywhere does so unconditionally.
 	ForgetHost(name string)
 	ForgetEverywhere(name string)
 	// MemberAddresses returns the addresses that discovery knows, by member.
@@ -51,6 +58,7 @@ type Owner interface {
 	Knock(ctx context.Context, addr string) error
 }
 
+// All returns the state of all known hosts, or nil on a node without databases.
 func (hl *List) All() []replication.HostState {
 	if hl.Replicator == nil {
 		return nil
@@ -58,19 +66,24 @@ func (hl *List) All() []replication.HostState {
 	return hl.Replicator.Views.Hosts()
 }
 
+// IsRemoved reports whether this host has been removed from the cluster.
 func (hl *List) IsRemoved() bool {
 	return slices.ContainsFunc(hl.All(), func(h replication.HostState) bool { return h.Self && hl.Replicator.View().HasRemoved(h.ID) })
 }
 
+// IsUnadmitted reports whether this host has no view and may not found one, so that it has to wait
+// for its cluster.
 func (hl *List) IsUnadmitted() bool {
 	return !hl.Replicator.HasViews() && !hl.mayFound()
 }
 
-// departureRetention is how long the link of a host may last after it has left the list.
+// departureRetention is how long a host that has left the list keeps being forgotten, because its
+// link may outlast its removal.
 const departureRetention = time.Minute
 
-// ForgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends. Its last pass
-// keeps the files from naming a host that has just left.
+// ForgetDeparted runs until ctx is done, and makes the mesh stop waiting for hosts and processes
+// that have left the list of hosts. A final pass at shutdown keeps the files from listing a host
+// that has just left.
 func (hl *List) ForgetDeparted(ctx context.Context) {
 	if hl.Replicator == nil || hl.Net.Config.Standalone {
 		return
@@ -81,7 +94,8 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 			hl.Owner.ForgetStored(name)
 			hl.forgetUnlisted(name)
 		}
-		// The mesh notices a restart by itself only at the same address, which a container does not keep.
+		// Forget processes that have been restarted. The mesh detects a restart itself only at the
+		// same address, which a container does not keep.
 		for _, id := range hl.Replicator.Views.Succeeded() {
 			hl.forgetUnlisted(id.String())
 		}
@@ -95,7 +109,8 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 	}
 }
 
-// departed returns the hosts that have lately been listed and are not now. It updates when each was.
+// departed returns the hosts that were listed recently but no longer are. lastListed maps each host
+// to when it was last seen in the list, and is updated.
 func (hl *List) departed(lastListed map[string]time.Time) []string {
 	now, hosts := time.Now(), hl.All()
 	for _, h := range hosts {
@@ -113,7 +128,8 @@ func (hl *List) forgetUnlisted(name string) {
 	}
 }
 
-// ForgetRemoved follows the end of a link. No host misses a removed one, however long ago that was removed.
+// ForgetRemoved is called when a link closes. If the peer is a removed host, the mesh stops waiting
+// for it, however long ago it was removed.
 func (hl *List) ForgetRemoved(l *mesh.Link) {
 	if l.Role() == role.Removed {
 		hl.Owner.ForgetHost(l.Member().ID().String())
@@ -126,7 +142,8 @@ func hostsUnchangedError(format string, args ...any) error {
 
 var errNoReplicator = hostsUnchangedError("this host has no databases or ordered regions, and so no list of hosts")
 
-// IsCalled reports whether a word is the id of a host, its name with or without service and endpoint, or an address.
+// IsCalled reports whether word identifies h: by its ID, its name with or without service and
+// endpoint, or one of its addresses.
 func (hl *List) IsCalled(h replication.HostState, word string) bool {
 	host, _, _ := strings.Cut(h.Name, "/")
 	names := []string{h.Status().ID, host, h.Name, h.Name + "." + hl.Net.Name}
@@ -137,7 +154,8 @@ func (hl *List) IsCalled(h replication.HostState, word string) bool {
 	return word != "" && slices.Contains(names, word)
 }
 
-// findHost returns the one listed host that a word stands for.
+// findHost returns the listed host that name identifies. It fails if there is none or more than
+// one.
 func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	if !hl.Replicator.HasViews() {
 		return none, errNoList
@@ -145,7 +163,9 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	if hl.Net.Config.Light {
 		return none, errLightDecides
 	}
-	hl.Net.Process.AwaitFiles() // a request about a host is a part of the rules
+	// Wait until the files have been read, because this host takes no part in view changes before
+	// that.
+	hl.Net.Process.AwaitFiles()
 	found := slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return !h.Listed || !hl.IsCalled(h, name) })
 	switch {
 	case len(found) == 0:
@@ -156,7 +176,8 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	return found[0], nil
 }
 
-// Failover has the primary hand over. See package lateral.
+// Failover makes the primary hand its role over to the named host, or to any suitable host if name
+// is empty. See package lateral.
 func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatus, err error) {
 	if hl == nil {
 		return none, errNoReplicator
@@ -164,7 +185,9 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	if hl.Net.Config.Light {
 		return none, errLightDecides
 	}
-	hl.Net.Process.AwaitFiles() // the request is a part of the rules
+	// Wait until the files have been read, because this host takes no part in view changes before
+	// that.
+	hl.Net.Process.AwaitFiles()
 	var named replication.HostState
 	if name != "" {
 		named, err = hl.findHost(name)
@@ -181,7 +204,7 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	return primary.Status(), nil
 }
 
-// RemoveHost takes a host off the list. See package lateral.
+// RemoveHost removes the named host from the list of hosts. See package lateral.
 func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
 	if hl == nil {
 		return cache.HostStatus{}, errNoReplicator
@@ -216,12 +239,14 @@ func (hl *List) RemoveListed(ctx context.Context, h replication.HostState) error
 	return hostsUnchangedError("%w", err)
 }
 
-// Leave takes this host off the list. See package lateral.
+// Leave removes this host from the list of hosts. See package lateral.
 func (hl *List) Leave(ctx context.Context) error {
 	if hl == nil {
 		return errNoReplicator
 	}
-	hl.Net.Process.AwaitFiles() // the request is a part of the rules
+	// Wait until the files have been read, because this host takes no part in view changes before
+	// that.
+	hl.Net.Process.AwaitFiles()
 	hosts := hl.All()
 	self := slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self && h.Listed })
 	switch {
@@ -234,7 +259,8 @@ func (hl *List) Leave(ctx context.Context) error {
 	return nil
 }
 
-// Takeover makes this host the primary. See package lateral.
+// Takeover forces this host to become the primary, and returns a description of what may be lost.
+// Without confirm it only returns the description. See package lateral.
 func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	if hl == nil {
 		return "", errNoReplicator
@@ -250,6 +276,8 @@ func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err er
 	return risk, nil
 }
 
+// takeoverRisk describes which writes a takeover by this host may lose. It returns an error if a
+// takeover is impossible, unnecessary, or better done on another host.
 func (hl *List) takeoverRisk() (string, error) {
 	st, hosts := hl.Replicator.Status(), hl.All()
 	switch {
@@ -266,6 +294,8 @@ func (hl *List) takeoverRisk() (string, error) {
 	case len(hosts) == 0:
 		return "it has never had the cluster's data, and serves without all of that", nil
 	}
+	// Refuse if another host is known or likely to have later writes, and collect the hosts that
+	// cannot be asked.
 	self := hosts[slices.IndexFunc(hosts, func(h replication.HostState) bool { return h.Self })]
 	var missing []string
 	for _, h := range hosts {
@@ -293,12 +323,13 @@ func (hl *List) takeoverRisk() (string, error) {
 	return loss + ". If a missing host returns with more writes than were made here, those made here are set aside", nil
 }
 
-// MissingHosts returns the listed hosts without a link.
+// MissingHosts returns the hosts that are neither connected nor known to be loading their files.
 func (hl *List) MissingHosts() []replication.HostState {
 	return slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return h.Linked || h.Loading })
 }
 
-// WithHost marks a host among silent members, or adds it.
+// WithHost marks h as a listed host in a list of unresponsive members, adding an entry if it has
+// none.
 func (hl *List) WithHost(list []cache.SilentMember, h replication.HostState) []cache.SilentMember {
 	name := h.Name + "." + hl.Net.Name
 	i := slices.IndexFunc(list, func(s cache.SilentMember) bool { return s.Name == name && !s.Listed })
@@ -309,5 +340,6 @@ func (hl *List) WithHost(list []cache.SilentMember, h replication.HostState) []c
 	return list
 }
 
-// lightTimeout is after how long without a link the mesh stops missing a light host that is no spoke. It outlasts a new dial.
+// lightTimeout is how long the mesh keeps waiting for a disconnected light host that is not a light
+// peer. It is long enough for a reconnect.
 const lightTimeout = 3 * time.Second

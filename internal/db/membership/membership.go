@@ -31,37 +31,39 @@ import (
 	"lateral/internal/transfer/archive/flushed"
 )
 
-// A membership says which cluster the data directory belongs to, by the node's first endpoint. It keeps the data
-// of one installation out of another, and lets an invited node find its peers when the host that invited it is gone.
+// A membership is the content of cluster.json. It records which cluster the data directory belongs
+// to, as configured in the node's first endpoint. It keeps the data of one installation out of
+// another, and lets an invited node find its peers after the host that invited it is gone.
 type membership struct {
-	Cluster string              `json:"cluster"`         // "" is that of a standalone node
-	Peers   map[string][]string `json:"peers,omitempty"` // host/service → addresses, of those that keep files too
-	Met     bool                `json:"met,omitempty"`   // there has been a link
-	Views   bool                `json:"views,omitempty"` // the directory entered the cluster under a build that has views
+	Cluster string              `json:"cluster"`         // "" for a standalone node
+	Peers   map[string][]string `json:"peers,omitempty"` // host/service → addresses, for peers that also keep files
+	Met     bool                `json:"met,omitempty"`   // the node has been connected to a peer at some time
+	Views   bool                `json:"views,omitempty"` // the directory joined the cluster under a release that has views
 
-	Removed bool `json:"removed,omitempty"` // the host is off the list of hosts
-	Reset   bool `json:"reset,omitempty"`   // the next start sets the directory aside
+	Removed bool `json:"removed,omitempty"` // the host has been removed from the list of hosts
+	Reset   bool `json:"reset,omitempty"`   // the next start moves the directory to a backup name
 	Rejoins bool `json:"rejoins,omitempty"` // the host has been in the cluster under another identity
 
 	Founder   bool   `json:"founder,omitempty"`    // the directory has the right to found; see founding.go
-	DialledBy string `json:"dialled_by,omitempty"` // the address of a node with another secret that has ended that right
+	DialledBy string `json:"dialled_by,omitempty"` // address of a node with another secret whose dial revoked that right
 }
 
-// A Registry is the record of the cluster to which the data directory belongs, and of the right to found one.
+// A Registry records which cluster the data directory belongs to, and whether it has the right to
+// found one.
 type Registry struct {
 	Process    *local.Process
-	membership membership // as it was at the start
+	membership membership // the record as it was at startup
 	Recorder   membershipRecorder
 	Founding   foundingState
 }
 
-// A membershipRecorder writes the file.
+// A membershipRecorder holds the state for writing cluster.json.
 type membershipRecorder struct {
 	Resetting atomic.Bool
 
-	mu     sync.Mutex // guards what follows, and is held during a write
+	mu     sync.Mutex // guards the fields below; held while the file is written
 	latest membership
-	failed bool // the last write
+	failed bool // the last write failed
 }
 
 const membershipFile = "cluster.json"
@@ -71,7 +73,9 @@ func readMembership(fsys vfs.FS, path string) (m membership, err error) {
 	if err != nil {
 		return m, err
 	}
-	if !utf8.Valid(text) { // which the decoder lets pass, as another key or another cluster's name
+	// The JSON decoder accepts invalid UTF-8, and would silently read a different key or cluster
+	// name.
+	if !utf8.Valid(text) {
 		return m, errors.New("the file is damaged")
 	}
 	err = json.Unmarshal(text, &m)
@@ -82,7 +86,8 @@ func isInvited(c *ccf.Lateral) bool {
 	return len(c.InvitedBy) > 0 && !endpoints.All(c.InvitedBy, isOwnAddress(c))
 }
 
-// JoinsAnew reports whether a node with a configuration would set a data directory aside only because it is invited.
+// JoinsAnew reports whether a node with this configuration would move dataDir to a backup name and
+// start empty, only because it has been invited to another cluster.
 func JoinsAnew(config *ccf.Config, dataDir string) bool {
 	c := firstEndpointOf(config)
 	if c == nil || !isInvited(c) || !local.Persists(config) {
@@ -113,7 +118,9 @@ func (reg *Registry) recordsMembership() bool {
 	return reg.Process.DataLock != nil && reg.firstEndpoint() != nil
 }
 
-// ClaimDataDir makes the locked data directory that of this node's cluster.
+// ClaimDataDir records that the data directory belongs to this node's cluster. If the directory
+// holds data that must not enter that cluster, it is moved to a backup name first. The directory
+// must be locked.
 func (reg *Registry) ClaimDataDir() error {
 	if !reg.recordsMembership() {
 		return nil
@@ -127,12 +134,15 @@ func (reg *Registry) ClaimDataDir() error {
 	was, err := readMembership(reg.Process.FS, path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		// The directory is new. An interrupted start may have left this host's settings next to it.
 		if err := reg.takeProposals(); err != nil {
 			return err
 		}
 	case err != nil:
 		reg.Process.Log.Warn("it is unknown which cluster the data belongs to; it is used", "file", path, "error", err)
 	case was.Reset, was.Removed && was.Cluster != reg.membership.Cluster:
+		// The host starts over, after a reset or after being removed. To rejoin the same cluster it
+		// keeps the peers' addresses.
 		if was.Rejoins && was.Cluster == reg.membership.Cluster {
 			reg.membership.Peers, reg.membership.Rejoins = was.Peers, true
 		}
@@ -148,6 +158,7 @@ func (reg *Registry) ClaimDataDir() error {
 			"name the cluster's cache.ccf or invitation, with which lateral leave takes it out; or choose another state directory",
 			reg.Process.DataDir(), was.Cluster, strings.Join(textfmt.Redis.Names(slices.Sorted(maps.Keys(was.Peers))), ", "))
 	case isInvited(c):
+		// The data belongs to another cluster than the one that has invited this host.
 		if err := reg.setDataDirAside(); err != nil {
 			return err
 		}
@@ -156,7 +167,9 @@ func (reg *Registry) ClaimDataDir() error {
 			return err
 		}
 	default:
-		reg.membership.Founder = !was.Views // the files have the data, but no view
+		// Files from a release without views have the data but no view, so this host may found the
+		// cluster.
+		reg.membership.Founder = !was.Views
 	}
 	reg.membership.Views = true
 	reg.recordClaim()
@@ -168,8 +181,9 @@ func (reg *Registry) recordClaim() {
 	reg.updateMembership(func(m *membership) { *m = reg.membership })
 }
 
-// setDataDirAside leaves a new directory locked. Merged with the cluster's, old data could replace its keys, or
-// flush them.
+// setDataDirAside renames the data directory to a backup name with a timestamp, and creates and
+// locks a new one. If the old data were merged with the cluster's, it could overwrite or flush the
+// cluster's keys.
 func (reg *Registry) setDataDirAside() error {
 	if err := reg.stageProposals(); err != nil {
 		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
@@ -188,8 +202,9 @@ func (reg *Registry) setDataDirAside() error {
 	return reg.takeProposals()
 }
 
-// updateMembership changes the record, and writes it if it differs from the file. A failure is logged, since a
-// node goes on from memory when its disk is full.
+// updateMembership applies change to the record, and writes the file if it is out of date. A
+// failure is logged, and callers may ignore it, because a node keeps serving from memory when its
+// disk is full.
 func (reg *Registry) updateMembership(change func(*membership)) error {
 	r := &reg.Recorder
 	r.mu.Lock()
@@ -208,9 +223,10 @@ func (reg *Registry) updateMembership(change func(*membership)) error {
 	return err
 }
 
-// Reset has the host begin as a new one at its next start. See package lateral.
+// Reset makes this host start as a new host the next time it starts. See package lateral.
 func (reg *Registry) Reset(hl *List, rejoin bool) error {
-	// The hosts of an unrelated history are in no list of this one, and may not dial it again.
+	// Remember the peers' addresses. Hosts with an unrelated history are not in this host's list,
+	// and may not dial it again.
 	peers := map[string][]string{}
 	if hl != nil && rejoin {
 		peers = hl.Owner.MemberAddresses()
@@ -226,7 +242,8 @@ func (reg *Registry) Reset(hl *List, rejoin bool) error {
 	return err
 }
 
-// isOwnAddress returns a test for the addresses of the endpoint itself: the first node may be given its own invitation.
+// isOwnAddress returns a function that reports whether an address is the endpoint's own. The first
+// node of a cluster may be given its own invitation.
 func isOwnAddress(c *ccf.Lateral) func(string) bool {
 	own, _ := net.InterfaceAddrs()
 	return func(address string) bool {
@@ -238,13 +255,14 @@ func isOwnAddress(c *ccf.Lateral) func(string) bool {
 	}
 }
 
-// invitedBy returns the addresses of the invitation. Its names are in DnsPeers.
+// invitedBy returns the addresses in the invitation, without its DNS names, which are in DnsPeers.
 func (hl *List) invitedBy() []string {
 	return slices.DeleteFunc(slices.Clone(hl.Net.Config.InvitedBy), func(a string) bool { return slices.Contains(hl.Net.Config.DnsPeers, a) })
 }
 
-// Required returns the address that counts as a missing peer until there has been a link. So a node that
-// cannot reach its cluster does not pass for a whole one.
+// Required returns an address from the invitation that counts as a missing peer until this node has
+// connected to any peer. This keeps a node that cannot reach its cluster from looking like a
+// complete cluster.
 func (hl *List) Required() []string {
 	invited := hl.invitedBy()
 	if hl.StartMembership().Met || hl.Net.Linkings.Load() > 0 {
@@ -255,7 +273,8 @@ func (hl *List) Required() []string {
 
 func (hl *List) isFirst() bool { return hl.Net.Config == hl.Registry.firstEndpoint() }
 
-// StartMembership returns the record with which the endpoint starts.
+// StartMembership returns the membership record as of startup. It is empty for all but the node's
+// first endpoint.
 func (hl *List) StartMembership() membership {
 	if hl.isFirst() {
 		return hl.Registry.membership
@@ -263,10 +282,10 @@ func (hl *List) StartMembership() membership {
 	return membership{}
 }
 
-// membershipInterval is how often the record is renewed.
+// membershipInterval is how often the membership record is refreshed.
 const membershipInterval = time.Second
 
-// KeepMembership records the peers until ctx ends.
+// KeepMembership keeps the peers in the membership record up to date until ctx is done.
 func (hl *List) KeepMembership(ctx context.Context) {
 	if hl.Net.Config.Standalone || !hl.isFirst() || !hl.Registry.recordsMembership() {
 		return
@@ -278,17 +297,21 @@ func (hl *List) KeepMembership(ctx context.Context) {
 	hl.Registry.updateMembership(hl.refreshRecord)
 }
 
-// refreshRecord gives the record today's addresses, and drops the peers that have been forgotten.
+// refreshRecord updates m with the peers' current addresses, and drops the peers that have been
+// forgotten.
 func (hl *List) refreshRecord(m *membership) {
 	if m.Reset {
 		return
 	}
 	m.Met = m.Met || hl.Net.Linkings.Load() > 0
 	m.Founder = m.Founder && len(hl.All()) < 2
-	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Replicator.HasViews()) { // it has no other source of addresses yet
+	// Keep the recorded addresses while the node has no other source of them.
+	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Replicator.HasViews()) {
 		return
 	}
 	m.Removed = hl.IsRemoved()
+	// Rebuild the peers from the members that persist cache regions and the permanent hosts in the
+	// view.
 	known := map[string][]string{}
 	maps.Copy(known, m.Peers)
 	maps.Copy(known, hl.Owner.MemberAddresses())
@@ -308,8 +331,9 @@ func (hl *List) refreshRecord(m *membership) {
 	hl.recordedPeers.Store(&peers)
 }
 
-// proposalsFile holds the host's settings while its data directory is replaced. It stands beside that directory,
-// so a start that fails or crashes in between loses no password.
+// proposalsFile returns the path of the file that holds the host's settings while its data
+// directory is being replaced. The file is next to that directory, so that a start that fails or
+// crashes midway does not lose a password.
 func (reg *Registry) proposalsFile() string { return reg.Process.DataDir() + ".proposals" }
 
 // stageProposals writes proposalsFile, unless the host has no settings.
@@ -324,7 +348,7 @@ func (reg *Registry) stageProposals() error {
 	return vfs.ReplaceFile(reg.Process.FS, reg.proposalsFile(), shared.ProposalFile(entries))
 }
 
-// takeProposals makes proposalsFile, if it exists, the settings of a new data directory.
+// takeProposals moves the settings in proposalsFile, if it exists, into the new data directory.
 func (reg *Registry) takeProposals() error {
 	file, err := vfs.ReadFile(reg.Process.FS, reg.proposalsFile())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -342,10 +366,11 @@ func (reg *Registry) takeProposals() error {
 	return nil
 }
 
-// SharedFile has the shared settings, in the directory of DataDir.
+// SharedFile is the name of the file in the data directory that holds the shared settings.
 const SharedFile = "settings"
 
-// ReadShared returns the settings that a node has stored in its DataDir; none if there is no such file.
+// ReadShared returns the shared settings stored in a data directory. A missing file means no
+// settings.
 func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
 	file, err := vfs.ReadFile(files, filepath.Join(dataDir, SharedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -357,7 +382,8 @@ func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
 	return shared.DecodeFile(file)
 }
 
-// DropFlushes deletes the kept states of a data directory in which they would never expire.
+// DropFlushes deletes the data that dataDir retains from earlier flushes. It is for a directory in
+// which that data would otherwise never expire.
 func (reg *Registry) DropFlushes(dataDir string) {
 	if err := vfs.RemoveAll(reg.Process.FS, filepath.Join(dataDir, flushed.DirName)); err != nil {
 		reg.Process.Log.Warn("flushed data cannot be deleted", "error", err)

@@ -13,8 +13,9 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// WriteRecord stores the two equal lines of replication.Host.Save. Each is padded with room for a ballot and for later views, so
-// that a host with a full disk can still vote.
+// WriteRecord durably stores the view record; see replication.Host.Save. text consists of two
+// identical lines. Each line is padded to leave space for a ballot and for later views. If the file
+// cannot be replaced, it is overwritten in place, so that a host with a full disk can still vote.
 func WriteRecord(fsys vfs.FS, path string, text []byte) error {
 	const block, spare = 4 << 10, 4
 	line := text[:len(text)/2]
@@ -24,13 +25,14 @@ func WriteRecord(fsys vfs.FS, path string, text []byte) error {
 	}
 	err := overwriteRecord(fsys, path, line)
 	if err != nil {
-		return unreplaced // it has the cause
+		return unreplaced // The first error shows the cause.
 	}
 	return nil
 }
 
-// SecureRecord makes the record durable that an earlier process has stored. That process may have been killed before a
-// sync, or its sync may have failed. Either leaves a record that this process reads and a reboot would take back.
+// SecureRecord makes the view record written by an earlier process durable. That process may have
+// been killed before syncing, or its sync may have failed. In both cases this process could read a
+// record that a reboot would then undo.
 func SecureRecord(fsys vfs.FS, path string) error {
 	f, err := fsys.OpenFile(path, os.O_RDWR)
 	if err != nil {
@@ -43,7 +45,8 @@ func SecureRecord(fsys vfs.FS, path string) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// overwriteRecord writes the two lines in turn, so that a power failure leaves one of them whole.
+// overwriteRecord overwrites the two lines of the file in place, syncing after each, so that a
+// power failure leaves at least one intact.
 func overwriteRecord(fsys vfs.FS, path string, line []byte) error {
 	f, err := fsys.OpenFile(path, os.O_RDWR)
 	if err != nil {
@@ -61,12 +64,14 @@ func overwriteRecord(fsys vfs.FS, path string, line []byte) error {
 			return err
 		}
 	}
-	return fsys.SyncDir(filepath.Dir(path)) // the replacement may have failed after its rename
+	// The earlier attempt to replace the file may have failed after its rename, so sync the
+	// directory too.
+	return fsys.SyncDir(filepath.Dir(path))
 }
 
 func padLine(line []byte, size int) []byte {
 	return slices.Concat(line, bytes.Repeat([]byte{' '}, size-len(line)))
 }
 
-// ViewFile has the identity of the host, and the list of hosts.
+// ViewFile is the name of the file that holds the host's identity and the list of hosts.
 const ViewFile = "view.json"

@@ -14,15 +14,18 @@ import (
 )
 
 const (
-	// seekInterval is how often the addresses of missing hosts are tried. A host that has lost its disk knows of no
-	// other, and must be dialled before it founds a cluster of its own.
+	// seekInterval is how often the addresses of missing hosts are probed. It is short because a
+	// host that has lost its disk knows no other host, and must be dialled before it founds a
+	// cluster of its own.
 	seekInterval = 200 * time.Millisecond
-	// seekTimeout bounds one attempt. Attempts overlap, so that one whose packets are dropped delays no other.
+	// seekTimeout bounds one probe. Probes overlap, so that a probe whose packets are dropped does
+	// not delay the next.
 	seekTimeout = time.Second
 )
 
-// SeekHosts gives the mesh those addresses of missing hosts at which a node answers, until ctx ends. It would
-// report the others as missing links, and dial them ever more rarely.
+// SeekHosts probes the addresses of missing hosts until ctx is done, and passes those where a node
+// answers to the mesh. It withholds the other addresses, because the mesh would report them as
+// missing links and dial them with increasing back-off.
 func (hl *List) SeekHosts(ctx context.Context) {
 	if hl.Net.Config.Standalone || (hl.Replicator == nil && len(hl.Net.Config.InvitedBy) == 0) {
 		return
@@ -33,10 +36,11 @@ func (hl *List) SeekHosts(ctx context.Context) {
 	defer tick.Stop()
 	answers, answered := make(chan string), map[string]time.Time{}
 	seek := func() {
-		if hl.Replicator != nil && hl.IsUnadmitted() { // DNS may list a container only some time after its start
+		if hl.Replicator != nil && hl.IsUnadmitted() { // DNS may list a container only some time after it has started.
 			hl.Net.Discoverer.Refresh()
 		}
 		sought := hl.addressesToProbe()
+		// Withdraw the addresses that have stopped answering or are no longer needed.
 		maps.DeleteFunc(answered, func(address string, at time.Time) bool {
 			return time.Since(at) > seekTimeout || !slices.Contains(sought, address)
 		})
@@ -68,13 +72,15 @@ func (hl *List) probe(ctx context.Context, address string, answers chan<- string
 	}
 }
 
-// addressesToProbe returns the addresses at which a missing host may be, and which the mesh does not dial by itself.
+// addressesToProbe returns the addresses where a missing host may be and that the mesh does not
+// already dial.
 func (hl *List) addressesToProbe() (list []string) {
 	hosts, missing := hl.All(), hl.MissingHosts()
 	for _, h := range missing {
-		list = append(list, h.Addrs...) // none for a founder, until it has admitted a second host
+		list = append(list, h.Addrs...) // A founder has no addresses until it has admitted a second host.
 	}
-	// A host that is alone because the others were removed misses none. They may have begun other clusters.
+	// A host that is alone because the others were removed does not look for them. They may have
+	// founded other clusters.
 	retired := len(hosts) == 1 && len(hl.Replicator.View().Removed) > 0
 	if len(missing) > 0 || (len(hosts) < 2 && !retired) {
 		list = append(list, hl.invitedBy()...)
@@ -87,6 +93,8 @@ func (hl *List) addressesToProbe() (list []string) {
 	if len(list) == 0 {
 		return nil
 	}
+	// Leave out duplicates, addresses of members that discovery already knows, and this host's own
+	// addresses.
 	slices.Sort(list)
 	list = slices.Compact(list)
 	for _, peer := range hl.Net.Discoverer.Members() {

@@ -12,17 +12,18 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// An Entry is the last change of a setting.
+// An Entry is the latest state of one setting. Unset marks a setting that has been removed.
 type Entry struct {
 	Name, Value string
 	Unset       bool
 	Version     uint64
 }
 
-// maxVersion leaves room for the versions that follow one of a peer.
+// maxVersion bounds the versions accepted from a peer, so that later versions cannot overflow.
 const maxVersion = 1 << 62
 
-// replaces orders concurrent changes alike on all hosts.
+// replaces reports whether e wins over old. Ties between equal versions are broken the same way on
+// all hosts.
 func (e Entry) replaces(old Entry) bool {
 	if order := cmp.Or(cmp.Compare(e.Version, old.Version), cmp.Compare(e.Value, old.Value)); order != 0 {
 		return order > 0
@@ -63,7 +64,7 @@ func encodeFile(entries []Entry) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// DecodeFile returns the entries of what Config.Save was given.
+// DecodeFile decodes the content of a settings file, as passed to Config.Save.
 func DecodeFile(file []byte) ([]Entry, error) {
 	end := len(file) - crc32.Size
 	if end < 0 || crc32.ChecksumIEEE(file[:end]) != binary.BigEndian.Uint32(file[end:]) {

@@ -1,28 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shared holds the settings that all hosts of a cluster have in common: texts by name.
+// Package shared holds the settings that all hosts of a cluster have in common, as string values by
+// name.
 //
-// They are kept apart from the data, so a password is in force while the files are read, during a refill, and
-// on a witness. Each value has a version, which is above all that its host has seen, and the highest one counts.
-// So a fork of the data undoes no change of a password. A Gossip carries the values to the other hosts.
+// The settings are stored separately from the data. A password is therefore in force while the
+// files are being read, during a full sync, and on a witness. Each value has a version that is
+// higher than any its host has seen, and the highest version wins. Discarding data after a split
+// brain therefore does not undo a password change. A Gossip sends the values to the other hosts.
 //
 // # Changes
 //
-// A change reads the settings and writes new ones, so a host makes it under a Lock, which the primary grants to one host
-// at a time. The grant has the version of the change. A lock expires, and the entries of a late holder then lose
-// against those of the next one, as with a fencing token. Entries travel before the request that ends their lock.
+// A change reads the settings and writes new ones, so it runs under a Lock, which the primary
+// grants to one host at a time. The grant includes the version to use for the change. Locks expire.
+// If a holder writes after its lock has expired, its entries lose against those of the next holder,
+// as with a fencing token. A holder's entries are sent before its request to unlock.
 //
 // # Proposals
 //
-// A host that joins gives up its keys, but brings its settings and users. They are proposals: entries of version 0,
-// which count on that host, are not sent, and give way to any entry of the cluster. If the host turns out to be among
-// the founders, they become the cluster's. Otherwise it withdraws them, since a new host must not change a running cluster.
+// A host that joins a cluster discards its keys, but keeps its settings and users as proposals. A
+// proposal is an entry with version 0: it applies only on that host, is not sent to others, and is
+// replaced by any entry from the cluster. If the host turns out to be one of the cluster's
+// founders, its proposals become the cluster's settings. Otherwise it withdraws them, because a new
+// host must not change a running cluster.
 //
 // # Format
 //
-// A request for the lock is the byte 1, or 2 to end it, and a random ticket of 8 bytes. The reply is a uvarint: the
-// version, or 1 if the lock has lasted; 0 refuses.
+// A lock request is one byte (1 to lock, 2 to unlock) followed by a random 8-byte ticket. The reply
+// is a uvarint: the granted version for a lock, or 1 for an unlock if the lock was still held. 0 is
+// a refusal.
 //
-// An entry is a uvarint version, a text with the name, a text with the value, and the byte 1 if it was unset, or
-// else 0. The file is the line "lateral settings 1", the entries, and the big-endian CRC-32 of both.
+// An entry is a uvarint version, the name and the value as length-prefixed texts, and one byte that
+// is 1 if the setting was unset and 0 otherwise. The file consists of the line "lateral settings
+// 1", the entries, and the big-endian CRC-32 of both.
 package shared

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// The frames. These are wire numbers.
+// The frame types of the settings protocol. These are wire numbers.
 const (
 	frameSettings mesh.FrameType = 70
 	frameConfirm  mesh.FrameType = 71
@@ -32,10 +32,11 @@ const (
 	senderAwaitsCluster = 2 // no entries follow
 )
 
-// A Gossip carries the settings between the members of a mesh that have an order.
+// A Gossip replicates the shared settings between the mesh members that run a replicator.
 //
-// A link begins with all entries, and each member passes on what is news to it. The frames take the urgent lane, so a
-// host has applied the primary's settings before it gets a lease or a later part of the log.
+// When a link comes up, each end sends all its entries. After that, each member forwards the
+// entries that are new to it. The frames use the link's urgent lane, so a host has applied the
+// primary's settings before it receives a lease or a later part of the log.
 type Gossip struct {
 	store    *Store
 	mesh     *mesh.Mesh
@@ -44,18 +45,20 @@ type Gossip struct {
 
 	awaiting sync.Map // a set of cache.NodeID; see WaitedWith
 
-	reporting sync.Mutex // guards own, and up and reported of each link
-	own       map[string]cache.Setting
+	reporting sync.Mutex // guards own, and the fields up and reported of each linkState
+	// own holds the settings in force on this host, as last passed to Report.
+	own map[string]cache.Setting
 }
 
+// linkState is the Gossip's state for one link.
 type linkState struct {
 	up       bool
 	reported map[string]cache.Setting
 	unwatch  func()
-	asked    chan struct{} // has room for one
+	asked    chan struct{} // signals answerConfirms that pending is not empty; capacity 1
 
 	mu      sync.Mutex // guards pending
-	pending []uint64   // requests of the peer
+	pending []uint64   // numbers of the peer's unanswered confirm requests
 }
 
 // NewGossip registers the protocol with a mesh that is not running yet.
@@ -63,7 +66,7 @@ func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
 	g := &Gossip{store: store, mesh: m, requests: mesh.NewRequests[string](m)}
 	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
 	m.Handle(
-		// Hosts that were apart may each have filled their store.
+		// The limit exceeds MaxBytes because partitioned hosts may each have filled their store.
 		mesh.Frame{Type: frameSettings, Name: "settings", Needs: role.Witness, Since: sinceVersion, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
 		mesh.Frame{Type: frameConfirm, Name: "confirm", Needs: role.Witness, Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
 		mesh.Frame{Type: frameStored, Name: "stored", Needs: role.Any, Since: sinceVersion, Receive: g.receiveStored},
@@ -89,6 +92,7 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 	}
 	g.beginReports(l)
 	l.AddLoop(func(ctx context.Context) { g.answerConfirms(ctx, l) })
+	// Watch first delivers all entries, and then each change. Proposals are never sent.
 	g.stateOf(l).unwatch = g.store.Watch(func(c Change) {
 		kind := []byte{entriesAreNew}
 		if c.Missed {
@@ -105,7 +109,8 @@ func (g *Gossip) awaitsCluster() bool {
 	return g.store.config.AwaitsCluster != nil && g.store.config.AwaitsCluster()
 }
 
-// WaitedWith reports whether a process was linked with this one while both waited for their cluster.
+// WaitedWith reports whether the given process was connected to this one while both were waiting
+// for their cluster.
 func (g *Gossip) WaitedWith(process cache.NodeID) bool {
 	_, waited := g.awaiting.Load(process)
 	return waited
@@ -120,13 +125,15 @@ func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
-	// A host that is rolled back to 173fc03f sends all of its file, and its own password must not become the cluster's.
+	// Ignore proposals. A host rolled back to release 173fc03f sends its whole file, and its own
+	// password must not become the cluster's.
 	entries = slices.DeleteFunc(entries, Entry.isProposed)
 	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
 	return nil
 }
 
-// maxPending is above the number of clients that a peer can have.
+// maxPending bounds a peer's unanswered confirm requests. It exceeds the number of clients that a
+// peer can have.
 const maxPending = 1 << 20
 
 func (s *linkState) receiveConfirm(p *mesh.Payload) error {
@@ -147,7 +154,8 @@ func (s *linkState) takePending() (numbers []uint64) {
 	return numbers
 }
 
-// answerConfirms waits for the disk, which the read loop must not.
+// answerConfirms answers the peer's confirm requests once the settings are on disk. It runs in its
+// own goroutine, because the link's read loop must not wait for the disk.
 func (g *Gossip) answerConfirms(ctx context.Context, l *mesh.Link) {
 	s := g.stateOf(l)
 	for {
@@ -169,7 +177,8 @@ func (g *Gossip) answerConfirms(ctx context.Context, l *mesh.Link) {
 	}
 }
 
-// confirmForLightPeer is Confirm on behalf of a spoke, which has no links with the others. It returns what has failed.
+// confirmForLightPeer asks the other light peers to confirm, on behalf of a light peer, which has
+// no links to them. It returns a description of the failure, or "".
 func (g *Gossip) confirmForLightPeer(ctx context.Context, from *mesh.Link) (problem string) {
 	if g.mesh.Config().LightPeer {
 		return ""
@@ -187,7 +196,8 @@ func (g *Gossip) receiveStored(l *mesh.Link, p *mesh.Payload) error {
 	return nil
 }
 
-// Confirm returns when each peer has stored this member's entries and passed them on, or has lost its link.
+// Confirm blocks until every peer has stored and forwarded this member's entries, or has
+// disconnected.
 func (g *Gossip) Confirm(ctx context.Context) error {
 	return g.confirmWith(ctx, g.mesh.MemberList().Links())
 }

@@ -20,11 +20,13 @@ const (
 )
 
 const (
-	// lockTime is how long a host that has died or is paused keeps the others from changing settings.
+	// lockTime is how long a lock lasts. It bounds how long a crashed or paused host can keep
+	// others from changing settings.
 	lockTime = 5 * time.Second
-	// lockPoll bounds the random pause between two requests for a lock that another host has.
+	// lockPoll bounds the random pause before asking again for a lock that another host holds.
 	lockPoll = 10 * time.Millisecond
-	// versionsPerLock is more than one holder can use, since MaxBytes bounds its entries.
+	// versionsPerLock is more versions than one lock holder can use, because MaxBytes bounds its
+	// entries.
 	versionsPerLock = 1 << 20
 )
 
@@ -33,17 +35,19 @@ var (
 	errLockLost         = errors.New("this host was slow or the primary has moved, so a simultaneous change on another host may replace it")
 )
 
-// A Lock is the right to change settings. Its holder has all changes that were made under earlier locks.
+// A Lock is the cluster-wide right to change settings. Its holder has received all changes made
+// under earlier locks.
 type Lock struct {
 	store    *Store
 	ticket   uint64
-	version  uint64 // of the next entry; 0 if no primary has granted the lock
+	version  uint64 // version for the next entry; 0 if no primary granted the lock
 	used     bool
 	proposes bool // see Config.Proposes
 }
 
-// Change stores the entries that edit returns, and waits until all current hosts have them. No other change is made
-// between the call of edit and its effect. The caller must not hold the gate of commands.
+// Change calls edit under the Lock, stores the entries that it returns, and waits until the other
+// hosts have confirmed them. No other change is made between the call of edit and the storing of
+// its entries. The caller must not hold the command lock.
 func (s *Store) Change(ctx context.Context, edit func() ([]Entry, error)) error {
 	return s.WithLock(ctx, func(l *Lock) error {
 		entries, err := edit()
@@ -54,7 +58,8 @@ func (s *Store) Change(ctx context.Context, edit func() ([]Entry, error)) error 
 	})
 }
 
-// WithLock is Change for a caller that calls Put itself.
+// WithLock calls change under the Lock, and then waits until the other hosts have confirmed the
+// entries that change has put. The caller must not hold the command lock.
 func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
 	l, err := s.Lock(ctx)
 	if err != nil {
@@ -71,7 +76,8 @@ func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
 	return doubt
 }
 
-// Lock waits for the primary's lock. Unlock must follow. The caller must not hold the gate of commands.
+// Lock waits until the primary grants the lock. The caller must call Unlock, and must not hold the
+// command lock.
 func (s *Store) Lock(ctx context.Context) (*Lock, error) {
 	l := &Lock{store: s, ticket: rand.Uint64() | 1, proposes: s.config.Proposes != nil && s.config.Proposes()}
 	if err := l.acquire(ctx); err != nil {
@@ -87,6 +93,7 @@ func (l *Lock) acquire(ctx context.Context) error {
 			return err
 		}
 	}
+	// Exclude the other callers on this host first, and then poll the primary.
 	select {
 	case s.locked <- struct{}{}:
 	case <-ctx.Done():
@@ -106,7 +113,8 @@ func (l *Lock) acquire(ctx context.Context) error {
 	}
 }
 
-// ask returns the number with which the primary answers. ordered is false if no primary grants locks.
+// ask sends a lock or unlock request to the primary and returns its answer. ordered is false if
+// there is no primary that grants locks.
 func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bool, err error) {
 	if l.store.config.Ask == nil || l.proposes {
 		return 0, false, nil
@@ -119,8 +127,8 @@ func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bo
 	return min(answer, maxVersion), len(reply) > 0, err
 }
 
-// Put applies entries together, and chooses their versions. It does not wait: the file and the other hosts follow
-// in the background.
+// Put assigns versions to the entries and applies them atomically. It does not wait: the file and
+// the other hosts are updated in the background.
 func (l *Lock) Put(entries ...Entry) error {
 	if len(entries) == 0 {
 		return nil
@@ -135,7 +143,8 @@ func (l *Lock) Put(entries ...Entry) error {
 	return nil
 }
 
-// Unlock fails if entries were put and the lock may not have lasted until now.
+// Unlock releases the lock. It returns an error if entries were put and the lock may have been lost
+// before this call.
 func (l *Lock) Unlock(ctx context.Context) error {
 	defer func() { <-l.store.locked }()
 	if l.version == 0 {
@@ -151,14 +160,14 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	return nil
 }
 
-// A lockGrant is the lock as the primary sees it.
+// A lockGrant is the primary's record of the lock.
 type lockGrant struct {
-	ticket  uint64 // 0: the lock is free
+	ticket  uint64 // the holder's ticket; 0 if the lock is free
 	version uint64
 	ends    time.Time
 }
 
-// Serve answers a request of Config.Ask on the primary. It does not wait.
+// Serve answers, on the primary, a request sent through Config.Ask. It does not block.
 func (s *Store) Serve(request []byte) (reply []byte) {
 	if len(request) != 1+8 {
 		return nil
@@ -173,7 +182,9 @@ func (s *Store) Serve(request []byte) (reply []byte) {
 	case request[0] != requestLock:
 	case g.ticket == 0, g.ticket == ticket:
 		answer = s.grantLocked(ticket, 0)
-	case time.Now().After(g.ends): // the former holder may still put entries, which must lose
+	// The lock has expired. Its holder may still put entries, so skip enough versions that those
+	// entries lose.
+	case time.Now().After(g.ends):
 		answer = s.grantLocked(ticket, g.version+versionsPerLock)
 	}
 	return binary.AppendUvarint(nil, answer)

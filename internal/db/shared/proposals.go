@@ -8,15 +8,16 @@ import (
 	"strings"
 )
 
-// The versions of the settings that a host brings into a cluster. Every change by an operator has a higher one.
+// The versions of the settings that a joining host brings with it. Every change by an operator has
+// a higher version.
 const (
-	proposedVersion = 0 // the entry counts only on this host, and is not sent
+	proposedVersion = 0 // the entry applies only on this host, and is not sent
 	foundingVersion = 1
 )
 
 func (e Entry) isProposed() bool { return e.Version == proposedVersion }
 
-// isSetByOperator reports whether an entry is a setting or a user that an operator has set.
+// isSetByOperator reports whether the entry is a setting or a user that an operator has set.
 func (e Entry) isSetByOperator() bool {
 	return !e.Unset && (strings.HasPrefix(e.Name, ConfigPrefix) || strings.HasPrefix(e.Name, AccessPrefix))
 }
@@ -27,7 +28,7 @@ func labelOf(name string) string {
 	return strings.TrimSpace(strings.Replace(label, "/", " ", 1))
 }
 
-// Labels returns the settings and users among some entries, by the names that operators know.
+// Labels returns the operator-facing names of the settings and users among entries.
 func Labels(entries []Entry) (labels []string) {
 	for _, e := range entries {
 		if e.isSetByOperator() {
@@ -37,8 +38,9 @@ func Labels(entries []Entry) (labels []string) {
 	return labels
 }
 
-// ProposalFile returns the file with which a host enters another cluster, or nil if it has nothing to bring. It keeps
-// the settings and users among the entries. The other entries, such as the tier, describe the data that stays behind.
+// ProposalFile returns the settings file with which a host joins another cluster, or nil if there
+// is nothing to keep. It turns the settings and users among entries into proposals. Other entries,
+// such as the tier, are dropped, because they describe the data that the host leaves behind.
 func ProposalFile(entries []Entry) []byte {
 	var kept []Entry
 	for _, e := range entries {
@@ -52,14 +54,14 @@ func ProposalFile(entries []Entry) []byte {
 	return encodeFile(kept)
 }
 
-// IsProposed reports whether a setting has a value that counts only on this host.
+// IsProposed reports whether the setting's value is a proposal, which applies only on this host.
 func (s *Store) IsProposed(name string) bool {
 	e, known := (*s.entries.Load())[name]
 	return known && e.isProposed() && !e.Unset
 }
 
-// AdoptProposals makes this host's proposals settings of the cluster that it has founded with others. Where founders
-// differ, all hosts choose the same value.
+// AdoptProposals turns this host's proposals into cluster settings, after the host has founded the
+// cluster, alone or with others. If the founders' values differ, all hosts pick the same one.
 func (s *Store) AdoptProposals() {
 	var adopted []Entry
 	for _, e := range s.Entries() {
@@ -70,8 +72,9 @@ func (s *Store) AdoptProposals() {
 	s.Merge(Change{Entries: adopted, Missed: true})
 }
 
-// WithdrawProposals is for a host that has entered an existing cluster. The clients there must notice no change. A
-// password stays in force on this host until the cluster sets or unsets one, so joining never removes it.
+// WithdrawProposals drops this host's proposals after it has joined an existing cluster, whose
+// clients must not notice any change. A proposed password stays in force on this host until the
+// cluster sets or unsets one, so joining never removes a password.
 func (s *Store) WithdrawProposals() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +92,8 @@ func (s *Store) WithdrawProposals() {
 	}
 }
 
-// noteProposals is called with mu held, or before the store is in use.
+// noteProposals records the proposals among entries, for Brought. The caller holds mu, or the store
+// is not in use yet.
 func (s *Store) noteProposals(entries []Entry) {
 	for _, e := range entries {
 		switch {
@@ -102,8 +106,8 @@ func (s *Store) noteProposals(entries []Entry) {
 	}
 }
 
-// Brought returns the settings and users that this process has proposed, and those among them that do not have the
-// proposed value now. Both have the names that operators know.
+// Brought returns the operator-facing names of the settings and users that this process has
+// proposed, and the subset that no longer has the proposed value.
 func (s *Store) Brought() (all, replaced []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

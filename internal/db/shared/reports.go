@@ -11,11 +11,13 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// Hosts report the settings that they have in force, since their flags may differ.
+// Hosts report to each other the settings that they have in force, so that differences caused by
+// their flags can be shown.
 
 const frameInForce mesh.FrameType = 73
 
-// Report replaces this member's settings, which it keeps.
+// Report sets the settings in force on this host, and sends them to all peers if they have changed.
+// It retains the map.
 func (g *Gossip) Report(settings map[string]cache.Setting) {
 	g.reporting.Lock()
 	defer g.reporting.Unlock()
@@ -28,7 +30,7 @@ func (g *Gossip) Report(settings map[string]cache.Setting) {
 	}
 }
 
-// sendReport is called with reporting held.
+// sendReport sends this host's settings over l. The caller holds g.reporting.
 func (g *Gossip) sendReport(l *mesh.Link) {
 	if g.own != nil && g.stateOf(l).up {
 		text, _ := json.Marshal(g.own) // strings cannot fail
@@ -52,7 +54,7 @@ func (g *Gossip) receiveReport(l *mesh.Link, p *mesh.Payload) error {
 	return err
 }
 
-// Differences compares the settings that both ends of a link report.
+// Differences returns the settings whose values differ between this host and a connected peer.
 func (g *Gossip) Differences() (list []cache.HostDifference) {
 	g.reporting.Lock()
 	defer g.reporting.Unlock()
@@ -60,8 +62,10 @@ func (g *Gossip) Differences() (list []cache.HostDifference) {
 		for _, name := range slices.Sorted(maps.Keys(g.own)) {
 			here := g.own[name]
 			there, reported := g.stateOf(l).reported[name]
+			// A value set for the whole cluster differs only while it is still propagating.
 			underWay := here.Where == Source || there.Where == Source
-			derived := here.Where == "default" && there.Where == "default" // from the machine
+			// Defaults may be derived from the machine, and so may differ.
+			derived := here.Where == "default" && there.Where == "default"
 			if reported && l.Permits(frameInForce) && here.Value != there.Value && !underWay && !derived {
 				there = cache.Setting{Value: mesh.Clean(there.Value, mesh.MaxName), Where: mesh.Clean(there.Where, mesh.MaxName)}
 				list = append(list, cache.HostDifference{Name: name, Peer: l.Party(), Here: here, There: there})

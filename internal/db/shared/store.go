@@ -17,67 +17,73 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// MaxBytes bounds all entries together, because each change writes them all.
+// MaxBytes bounds the total size of all entries, because every change rewrites the whole file.
 const MaxBytes = 4 << 20
 
 // Prefixes of names.
 const (
-	ConfigPrefix = "config/" // what CONFIG SET has chosen
-	FlagPrefix   = "flag/"   // a flag of one host that counts for all
+	ConfigPrefix = "config/" // values set with CONFIG SET
+	FlagPrefix   = "flag/"   // a flag of one host that applies to all hosts
 	AccessPrefix = "acl/"    // users and passwords
 )
 
-// Password names the passwords of the user default. Its value is NoPassword while any password is accepted.
+// Password is the name of the entry that holds the passwords of the user "default". Its value is
+// NoPassword if any password is accepted.
 const (
 	Password   = AccessPrefix + "requirepass"
 	NoPassword = "nopass"
 )
 
-// Source is where a stored value comes from, as operators see it.
+// Source is the origin shown to operators for a value from the shared settings.
 const Source = "cluster"
 
-// ProposedSource takes the place of Source for a value that counts only on this host.
+// ProposedSource is shown instead of Source for a proposal, which applies only on this host.
 const ProposedSource = "this host, until the cluster has a value"
 
-// ErrFull refuses a change that would pass MaxBytes.
+// ErrFull is returned for a change that would exceed MaxBytes.
 var ErrFull = errors.New("the shared settings would exceed 4 MiB")
 
 // Config connects a Store with its node. The zero Config is that of a single node without files.
 type Config struct {
-	Entries []Entry // of the file
+	Entries []Entry // the entries read from the file
 	Save    func(file []byte) error
-	// Proposes reports whether this host waits for its cluster to begin, so that a change is only a proposal.
+	// Proposes reports whether this host is waiting for its cluster to be founded, in which case a
+	// change is only a proposal.
 	Proposes func() bool
-	// AwaitsCluster reports whether this host has an invitation, and has not been a part of its cluster yet.
+	// AwaitsCluster reports whether this host has an invitation but has not joined its cluster yet.
 	AwaitsCluster func() bool
 	// Admit fails if this host may not change a setting now.
 	Admit func(context.Context) error
-	// Ask has the primary call Serve. The reply is empty if there is none that does.
+	// Ask sends a request to Store.Serve on the primary. The reply is empty if there is no primary
+	// that serves such requests.
 	Ask func(ctx context.Context, request []byte) (reply []byte, err error)
-	// Confirm returns when the other hosts have all entries of this one.
+	// Confirm blocks until the other hosts have all of this host's entries.
 	Confirm func(context.Context) error
 }
 
-// A Store may be used concurrently.
+// A Store holds one host's replica of the shared settings. It is safe for concurrent use.
 type Store struct {
 	config  Config
-	entries atomic.Pointer[map[string]Entry] // a map never changes
+	entries atomic.Pointer[map[string]Entry] // copy-on-write: a published map is never modified
 
 	mu       sync.Mutex // held while entries are replaced and watchers are called
 	watchers []*func(Change)
 	granted  lockGrant
 	proposed map[string]string // the values that this process has proposed, by name
 
-	locked chan struct{} // is full while this host has a Lock, or asks for one
+	locked chan struct{} // full while this host holds or is requesting the Lock
 
-	saving chan struct{} // guards saved, and is full during a write; a wait for a mutex would stop simulated time
+	// saving is a mutex that guards saved and is held while the file is written. It is a channel
+	// because waiting for a sync.Mutex would stop simulated time in tests.
+	saving chan struct{}
 	saved  *map[string]Entry
 }
 
-// A Change has the entries that were applied together.
+// A Change holds entries that were applied together.
 type Change struct {
 	Entries []Entry
-	// Missed says that other hosts have had them for an unknown time.
+	// Missed is true if the entries are not fresh: other hosts may have had them for an unknown
+	// time.
 	Missed bool
 }
 
@@ -97,7 +103,7 @@ func (s *Store) Get(name string) (value string, ok bool) {
 	return e.Value, ok && !e.Unset
 }
 
-// All returns the settings whose names begin with a prefix, by the rest of the name.
+// All returns the settings whose names begin with prefix, keyed by the rest of the name.
 func (s *Store) All(prefix string) map[string]string {
 	values := map[string]string{}
 	for name, e := range *s.entries.Load() {
@@ -108,13 +114,14 @@ func (s *Store) All(prefix string) map[string]string {
 	return values
 }
 
-// Entries returns all, sorted by name.
+// Entries returns all entries, sorted by name.
 func (s *Store) Entries() []Entry {
 	return slices.SortedFunc(maps.Values(*s.entries.Load()), func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// Watch calls f with all entries, and then with each change, one call at a time. It may run in the read loop of a
-// link or under the gate of commands, so it must not wait, take that gate, or change the store.
+// Watch calls f with all current entries, and then with each change, one call at a time. f may run
+// in a link's read loop or under the command lock, so it must not block, take the command lock, or
+// change the store.
 func (s *Store) Watch(f func(Change)) (stop func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +134,8 @@ func (s *Store) Watch(f func(Change)) (stop func()) {
 	}
 }
 
-// nextVersion is above those of all entries.
+// nextVersion returns a version higher than that of any entry, and at least the current time in
+// microseconds.
 func (s *Store) nextVersion() uint64 {
 	version := uint64(max(time.Now().UnixMicro(), 1))
 	for _, e := range *s.entries.Load() {
@@ -136,7 +144,8 @@ func (s *Store) nextVersion() uint64 {
 	return version
 }
 
-// put numbers entries from the version that the primary has granted to a lock, or else from the next one.
+// put assigns versions to entries and applies them. The versions start at the one that the primary
+// granted with l, or at nextVersion if there was no grant.
 func (s *Store) put(l *Lock, entries []Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,7 +179,7 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 	return bytes
 }
 
-// confirm returns when all current hosts have applied the entries of this one.
+// confirm writes the file, and waits until the other hosts have confirmed this host's entries.
 func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	if err := s.Save(); err != nil {
 		return fmt.Errorf("the change is in force, but is not on disk yet: %w", err)
@@ -184,7 +193,7 @@ func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	return nil
 }
 
-// Merge applies those entries of another host that are news.
+// Merge applies the entries from another host that are newer than this host's.
 func (s *Store) Merge(c Change) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,7 +217,7 @@ func (s *Store) publish(next map[string]Entry, c Change) {
 	}
 }
 
-// Save writes the file, unless it has all entries.
+// Save writes the settings file, unless it is up to date.
 func (s *Store) Save() error {
 	s.saving <- struct{}{}
 	defer func() { <-s.saving }()
@@ -223,7 +232,7 @@ func (s *Store) Save() error {
 	return nil
 }
 
-// IsKept reports whether the store has a file.
+// IsKept reports whether the store is persisted in a file.
 func (s *Store) IsKept() bool { return s.config.Save != nil }
 
 // Changes returns a channel that receives after a change, until stop is called.
