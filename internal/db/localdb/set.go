@@ -3,10 +3,10 @@
 // Package localdb is one host's replica of the databases, in the form that package replication
 // needs.
 //
-// It applies the primary's log and full syncs (copy.go), compares content with other replicas
-// (compare.go), and reports the host's memory capacity (limit.go). It saves the writes that are
-// discarded after a split brain (forks.go), and connects each database to its backing tier
-// (backing.go, pins.go).
+// It applies the primary's log and full syncs (replica.go), compares content with other replicas
+// (compare.go), and reports the host's memory capacity (memory_limit.go). It saves the writes that are
+// discarded after a split brain (split_brain.go), and connects each database to its backing tier
+// (backing.go, backing_pins.go).
 package localdb
 
 import (

@@ -10,7 +10,7 @@
 //
 // This package does not know how the executing host is chosen, or how its writes are replicated.
 // Each mode supplies a Target for the origin and a Scope for the executing host. For exact regions,
-// also called forwarded regions, these are in leader.go and tx.go, built on a Route and a Tx. For
+// also called forwarded regions, these are in leader.go and leader_tx.go, built on a Route and a Tx. For
 // databases they are in package forward/redis.
 //
 // A Sender collects the commands that a client has pipelined, and sends them in one request. They
