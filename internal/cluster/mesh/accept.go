@@ -256,7 +256,8 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 		return nil, errPortCheck
 	}
 	if n == 0 && m.c.Other != nil && errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil {
-		return nil, m.handOffConn(ctx, conn, nil) // a Java node sends nothing until it has a message
+		// a Java node sends nothing until it has a message, so pass silent connections on
+		return nil, m.handOffConn(ctx, conn, nil)
 	} else if err != nil {
 		return nil, fmt.Errorf("it sent only %d bytes: %w", n, stripAddrs(err))
 	}

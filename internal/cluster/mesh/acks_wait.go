@@ -34,9 +34,9 @@ func (s *Supervisor) WaitAcks(ctx context.Context, region string, change uint64,
 	return s.WaitWrite(ctx, Write{Region: region, Change: change, Want: want})
 }
 
-// WaitWrite waits until enough linked peers that replicate the region have acknowledged a write.
-// It fails with cache.ErrNotReplicated: at once if too few such peers are linked, otherwise after
-// the timeout or when ctx ends.
+// WaitWrite waits until enough linked peers that replicate the region have acknowledged a write. It
+// fails with cache.ErrNotReplicated immediately if too few replicas are linked, and otherwise after
+// the timeout or when ctx is done.
 func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 	s.ackNotifier.Subscribe()
 	defer s.ackNotifier.Unsubscribe()

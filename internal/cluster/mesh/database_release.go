@@ -76,7 +76,8 @@ func (p *Member) mergesOrderedLocked(region string) bool {
 	return p.lastHello.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
 }
 
-// Replicates reports whether the member has a replica of a region that the mesh keeps equal to this node's.
+// Replicates reports whether the member has a replica of the region that the mesh, rather than the
+// replicator, keeps in sync with this node.
 func (p *Member) Replicates(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -76,8 +76,9 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 	}
 	t.connected(m.c.OpenTimeout / 2)
 	m.noteConnected(id, time.Now())
-	// The hellos take another round trip and have their own timeout. With one timeout for
-	// both, a peer whose round trip is about half of it would be linked only now and then.
+	// The hellos take another round trip, so they get their own timeout. With a single timeout for
+	// connecting and the hellos, a peer whose round trip is about half of that timeout would link
+	// only occasionally.
 	dctx, cancel = context.WithTimeout(ctx, m.c.OpenTimeout)
 	defer cancel()
 	stop := context.AfterFunc(dctx, func() { conn.SetDeadline(time.Unix(1, 0)) })

@@ -23,7 +23,7 @@ type dialResult struct {
 	at       time.Time
 }
 
-// A Lead says where the last dial to an address led, see Dialer.Led.
+// A Lead classifies where the last dial to an address led; see Dialer.Led.
 type Lead uint8
 
 const (

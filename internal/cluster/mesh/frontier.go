@@ -38,7 +38,7 @@ type frontierSendState struct {
 	everywhere     uint64
 	pending        frontierSnapshot // sent once the peer has been sent all changes before number at
 	at             uint64           // 0 before the first snapshot
-	requestedRound uint64           // the last frontier round for which a sync was requested
+	requestedRound uint64           // the frontier's round number when this link last requested a sync
 }
 
 // A frontierSnapshot captures this node's frontier at one moment.

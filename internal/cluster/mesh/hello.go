@@ -118,13 +118,14 @@ type identity struct {
 	Port       int    `json:"port,omitempty"`      // port of the listener; 0 if there is no listener
 	Advertise  string `json:"advertise,omitempty"` // host to dial instead of the observed one
 	ListenerID string `json:"seat,omitempty"`      // see IdentifiedListener
-	// Local is the member's own address of the connection on which this hello is sent. Behind
-	// a load balancer or a floating address it differs from the dialled one.
+	// Local is the member's own IP address on the connection that carries this hello. Behind a load
+	// balancer or a floating address, it differs from the address that was dialled.
 	Local     string `json:"local,omitempty"`
 	LightPeer bool   `json:"spoke,omitempty"` // see member_light_peer.go
 }
 
-// hello is the first frame of both sides.
+// A hello is the first frame that each side sends. It identifies the sender, and lists its
+// capabilities and regions.
 type hello struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
@@ -254,8 +255,8 @@ func (i *identity) isForeignAddr(dialled netip.Addr) bool {
 	return err == nil && dialled.IsValid() && own.Unmap().WithZone("") != dialled && !dialled.IsLoopback()
 }
 
-// dialable returns the addresses at which others may reach a member: the one where it was
-// reached, and its own address on that connection.
+// dialable returns the addresses at which other members may reach this member: at, where it was
+// reached, and its own local address on that connection.
 func (i *identity) dialable(at string) (addrs []string) {
 	if at != "" {
 		addrs = append(addrs, at)
@@ -278,7 +279,8 @@ func (i *identity) check() error {
 	return nil
 }
 
-// Clean makes text from a peer safe to display: printable and short.
+// Clean makes text from a peer safe to display. It truncates s to most bytes, and replaces
+// unprintable characters.
 func Clean(s string, most int) string {
 	s = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {

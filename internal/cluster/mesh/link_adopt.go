@@ -68,7 +68,8 @@ func (m *Mesh) adopt(l *Link) error {
 	}
 	m.On.Adopted.emit(l)
 	p.setLink(l)
-	l.sharesDue.Store(true) // a region may have been created, or put in force, since the hello
+	// announce regions that were created or put in force since the hello was built
+	l.sharesDue.Store(true)
 	return nil
 }
 

@@ -126,7 +126,8 @@ func (in *connReader) moveDeadline(began time.Time) (moved bool) {
 // read runs the link's read loop. It returns the reason why the link closed.
 func (l *Link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
-	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
+	// The hello has been read, so any rawsock.Wrapper can be bypassed from here on.
+	l.in.raw, _ = rawsock.Raw(l.conn)
 	var why error
 	watchdog.Run(func(resume func()) (relieved bool) {
 		err := l.readFrames(resume)
@@ -201,7 +202,7 @@ func (e errGoodbye) Error() string { return peerSaidPrefix + Clean(e.Reason, Max
 // handle passes a frame of a registered type to its receiver.
 func (l *Link) handle(t FrameType, p []byte) error {
 	if t == frameFragment {
-		return l.handleFragment(p) // without a copy
+		return l.handleFragment(p) // handleFragment copies the bytes itself
 	}
 	s := &l.payload
 	s.Rest, s.Bad, s.Frame = borrow.String(p), "", l.m.frames[t]

@@ -237,8 +237,8 @@ func cursorSeq(cur *changelog.Cursor) uint64 {
 	return cur.Seq()
 }
 
-// hangUp closes the sending half, so that the goodbye is not lost in a reset. The read loop
-// ends when the peer has closed its half.
+// hangUp closes only the sending half of the connection, so that the goaway is not lost in a reset.
+// The read loop exits when the peer has closed its half.
 func (l *Link) hangUp() error {
 	half, ok := l.conn.(interface{ CloseWrite() error })
 	if !ok {

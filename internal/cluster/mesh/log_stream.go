@@ -201,8 +201,8 @@ func (l *Link) handleNames(s *Payload) error {
 	return s.Err()
 }
 
-// region returns the region with a number of the peer's log, or nil if this endpoint does not
-// have it.
+// region returns the region that has number n in the peer's log, or nil if this endpoint does not
+// have that region.
 func (l *Link) region(n uint64) (Region, error) {
 	if n >= uint64(len(l.regions)) {
 		return nil, fmt.Errorf("%w: a change in region number %d, %d have names", ErrProtocol, n, len(l.regions))

@@ -13,8 +13,8 @@ import (
 // yet.
 const trimEvery = time.Second
 
-// trim keeps the log short as long as all peers have read it. Its full size is only needed for
-// peers that are behind.
+// trim shortens the log whenever it grows long, until ctx is done. The log's full capacity is
+// needed only for peers that are behind.
 func (m *Mesh) trim(ctx context.Context) error {
 	for {
 		select {

@@ -153,12 +153,16 @@ type Config struct {
 	// whether it created the region on this endpoint. It may be nil.
 	Offered func(region string) bool
 
-	Started time.Time // the time from which leases are counted, the same for all endpoints of a process; zero: now
+	// time from which leases are counted, shared by all endpoints of a process; zero means now
+	Started time.Time
 
-	Heartbeat   time.Duration // 1 s
-	LinkTimeout time.Duration // 5 s: silence after which a link is dead
-	OpenTimeout time.Duration // 2 s: connect and hello (JCS: OpenTimeOut)
-	DialGrace   time.Duration // 300 ms: how long the larger id waits for the smaller to dial; < 0: not at all
+	Heartbeat   time.Duration // interval between heartbeats; default 1 s
+	LinkTimeout time.Duration // silence after which a link is dead; default 5 s
+	// timeout for connecting, and for the hellos (JCS: OpenTimeOut); default 2 s
+	OpenTimeout time.Duration
+	// how long the larger ID waits for the smaller to dial; default 300 ms; negative disables the
+	// wait
+	DialGrace time.Duration
 	// a peer whose clock is further ahead than this is refused; 0 disables the check
 	MaxSkew time.Duration
 
@@ -209,8 +213,8 @@ type Config struct {
 	// authenticate.
 	Refuse func(addr netip.Addr, why error)
 
-	// Question is sent by a dialler that wants to know whether a member listens at an address;
-	// the answer is Magic. It is longer than Magic.
+	// Question is the probe that a dialler sends to find out whether a member listens at an
+	// address. The reply is Magic. Question must be longer than Magic.
 	Question string
 
 	// Keys returns the number of keys, as the reply to netconn.KeysQuestion. If Keys is nil, the
@@ -244,7 +248,7 @@ type Mesh struct {
 	self       identity // ID is left unset, because a rejoin changes it
 	memberList MemberList
 
-	// On has the events that protocols subscribe to before Run.
+	// On holds the events that protocols subscribe to before Run.
 	On           Events
 	frames       frameTable
 	linkStates   []func(*Link) any   // see PerLink

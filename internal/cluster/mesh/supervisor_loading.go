@@ -25,8 +25,8 @@ func (m *Mesh) RegionsChanged() {
 	}
 }
 
-// uncompared reports whether there is a replicated region that the last
-// complete round with a peer did not compare.
+// uncompared reports whether some replicated region was not covered by the last complete sync round
+// with the peer.
 func (m *Mesh) uncompared(p *Member) bool {
 	for _, r := range m.c.Regions() {
 		if r.Mode().Replicated() && p.Merges(r) && p.SyncedRegion(r.Name()) == 0 {
@@ -36,7 +36,8 @@ func (m *Mesh) uncompared(p *Member) bool {
 	return false
 }
 
-// SettleTime is how long discovery has to find a peer, and a lost link has to come up again.
+// SettleTime is the time allowed for discovery to find a peer, or for a lost link to be
+// reestablished.
 const SettleTime = time.Second
 
 // These are the stages of a regionLoad.

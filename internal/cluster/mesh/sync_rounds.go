@@ -180,8 +180,8 @@ func (l *Link) Compared() {
 	l.m.supervisor.wake()
 }
 
-// SyncedRegion returns the number of the last complete round if it compared this region,
-// otherwise 0.
+// SyncedRegion returns the number of the last complete sync round if that round compared the named
+// region, and 0 otherwise.
 func (p *Member) SyncedRegion(name string) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -31,7 +31,7 @@ type TryWriter interface {
 	TryWrite(b []byte) (complete bool)
 }
 
-// smallPacket fits the smallest MTU of IPv6, with the headers of a tunnel.
+// smallPacket is a payload size that fits the minimum IPv6 MTU, even with the headers of a tunnel.
 const smallPacket = 1000
 
 // WriteSmall writes b in small packets, which get through even where large packets are silently

@@ -132,5 +132,6 @@ func shutDown(fd int) error {
 	return nil
 }
 
-// closeSocket does not block, because no Socket has SO_LINGER.
+// closeSocket closes a descriptor with a raw system call. The call cannot block, because no Socket
+// has SO_LINGER set.
 func closeSocket(fd int) { unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }

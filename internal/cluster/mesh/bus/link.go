@@ -26,7 +26,7 @@ type link struct {
 	bus  *Bus
 	peer *peer // nil if the peer's release has no bus; set before the link's loops run
 
-	// These belong to the read loop.
+	// Only the read loop uses these fields.
 	decoder decoder
 	message uint64 // number of the last message received on this link
 }
@@ -189,7 +189,7 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 	b, p := l.bus, l.peer
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p.from != l && r.kind != openRecord { // the peer has moved to another link
+	if p.from != l && r.kind != openRecord { // Ignore records from a link that the peer's stream has moved away from.
 		return nil, false, false
 	}
 	news = true

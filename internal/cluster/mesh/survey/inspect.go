@@ -29,8 +29,8 @@ const (
 // Config holds the callbacks that a node uses to answer inspection requests. If Probe or History is
 // nil, the corresponding requests are refused.
 type Config struct {
-	// Probe sends, listens and dials for a while, and returns which members this endpoint
-	// receives from and reaches; see Inspector.Survey.
+	// Probe runs a short network test, in which it sends, listens and dials. It returns which
+	// members this endpoint hears and can reach; see Inspector.Survey.
 	Probe func(ctx context.Context) cache.Surveyed
 	// History answers a peer's Inspector.History call. asker is the peer's role. The request and
 	// the response are JSON.
@@ -79,7 +79,7 @@ func New(m *mesh.Mesh, c Config) *Inspector {
 type word = mesh.Word
 
 const (
-	// maxPending is how many requests of one link are processed at once: each may pass over a
+	// maxPending is how many requests from one link are processed at once. Each request may scan a
 	// whole region.
 	maxPending = 4
 	// maxRequestKeys bounds the keys of one request: the answer has about 600 bytes of JSON for

@@ -36,8 +36,8 @@ const (
 	// maxSuspects bounds the keys that all members are asked about; beyond it the result says
 	// that there may be more differences.
 	maxSuspects = 4096
-	// maxVerifies is how often the comparison is repeated when there were more suspects than
-	// that and no element was missing.
+	// maxVerifies is how many times the comparison is attempted while there are more than
+	// maxSuspects suspects and no real difference has been found.
 	maxVerifies = 3
 	// maxPieces is the number of parts into which a region is split when it differs too much
 	// for one sketch.
