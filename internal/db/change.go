@@ -24,7 +24,8 @@ type change struct {
 
 	found bool // the key had a value before the change
 	local bool // the value exists only on this host, so the change is not recorded
-	// the files need the whole value, because they could not replay the effect
+	// standalone is true if the files need the whole value, because they could not replay the
+	// effect.
 	standalone bool
 	quiet      bool // do not notify watchers
 

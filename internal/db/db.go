@@ -75,9 +75,11 @@ type DB struct {
 	attrs    *store.Attributes
 	watchers *store.Watchers
 
-	// one reusable Write per shard, guarded by the shard's lock; nil before first use
+	// writes holds one reusable Write per shard, guarded by the shard's lock. An entry is nil
+	// before its first use.
 	writes [store.MaxShards]*Write
-	// keeps the parts of different large puts from interleaving; taken under a shard's lock
+	// parts keeps the parts of different large puts from interleaving. It is taken under a shard's
+	// lock.
 	parts   sync.Mutex
 	sweeps  atomic.Int32 // see Sweeping
 	partial partialState

@@ -157,7 +157,7 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 // partialState keeps a replica from mistaking part of a collection for the whole, when it has
 // evicted the rest to a tier.
 type partialState struct {
-	// identifies the last delta; a large delta arrives in parts with the same stamp
+	// last identifies the most recent delta. A large delta arrives in parts with the same stamp.
 	last       atomic.Uint64
 	dropped    atomic.Bool
 	inFullSync atomic.Bool // a missing key may still arrive in the full sync

@@ -28,7 +28,8 @@ type Tx struct {
 	// while there are uncommitted writes.
 	sequence atomic.Uint64
 	all      atomic.Uint64 // sequence number of the last transaction that removed many keys
-	// by key hash: sequence number of the last transaction that wrote such a key
+	// byKey holds, for each hash slot, the sequence number of the last transaction that wrote a key
+	// in that slot.
 	byKey [1024]atomic.Uint64
 
 	keys    touchedKeys

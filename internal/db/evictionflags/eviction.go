@@ -40,7 +40,8 @@ type Eviction struct {
 	Shared  *shared.Store
 	Changed func() // called when this host's own flags may have started or stopped applying
 
-	// this host has published what it may, so published flags take precedence over its own
+	// reconciled is true once this host has published the flags that it may publish. Published
+	// flags then take precedence over its own.
 	reconciled atomic.Bool
 	passive    atomic.Bool // this host may not publish, so its own flags do not apply
 }

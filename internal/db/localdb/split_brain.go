@@ -137,8 +137,8 @@ func (c *Set) recordSplitBrain(r splitbrain.Record) {
 }
 
 // settleSplitBrain runs after a full sync. If that sync discarded a history, it compares the
-// discarded history with the new data, and repeats its deletions, so that, for example, users who
-// logged out stay logged out.
+// discarded history with the new data and repeats that history's deletions. For example, a login
+// session deleted during the split brain must not come back.
 func (c *Set) settleSplitBrain(ctx context.Context) {
 	c.SplitBrains.Incomplete.Store(false)
 	lost := c.SplitBrains.pending.Load()

@@ -17,7 +17,8 @@ type waiterRegistry struct {
 	count atomic.Int64  // number of blocked reads; lets writers skip the mutex when it is 0
 	due   atomic.Bool   // ready is not empty
 	wake  chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
-	// a read was skipped because its region was unavailable; see RetryPostponed
+	// postponed is set when a read was skipped because its region was unavailable; see
+	// RetryPostponed.
 	postponed   atomic.Bool
 	transferred atomic.Uint64 // value of Replicator.Transferred at the last RetryPostponed
 

@@ -24,7 +24,7 @@ import (
 // Writes by peers and other APIs are not excluded, and merge with the request's writes.
 type Export struct {
 	session *Session
-	// the keys to send; an empty name means the list of all key names in the region
+	// keys holds the keys to send. An empty name means the list of all key names in the region.
 	keys  map[Key]bool
 	ended chan struct{}
 }

@@ -162,7 +162,7 @@ type exportedRegion struct {
 
 	putRefusal, refusal error // errors that the origin's region gives for puts and for other writes
 	undescribed         bool  // the origin has not opened the region yet
-	// set if the region is ordered on the origin but not replicated to the primary
+	// conflict is set if the region is ordered on the origin but not replicated to the primary.
 	conflict error
 }
 

@@ -27,11 +27,13 @@ type Region struct {
 	memory *Memory // may be nil
 	// strict is the result of Store.Waits.
 	strict bool
-	// removed members must leave tombstones, and rewritten members need new versions
+	// replicated means that removed members must leave tombstones, and that rewritten members need
+	// new versions.
 	replicated  bool
 	invalidated bool              // peers are sent removals, not values
 	defaults    *cache.Attributes // attributes of a key without a TTL of its own
-	// default attributes for a write that must not override a concurrent EXPIRE
+	// keptDefault holds the default attributes for a write that must not override a concurrent
+	// EXPIRE.
 	keptDefault *cache.Attributes
 	tiers       tiers   // the Store's tier methods; never nil while tiered is true
 	backing     Backing // may be nil
@@ -45,7 +47,8 @@ type Region struct {
 
 	followed         sync.Once // see Keyspace.followWrites
 	removalsFollowed sync.Once // see Keyspace.followRemovals
-	// the region may have served clients since BecameUnloaded last returned true
+	// wasLoaded is true if the region may have served clients since BecameUnloaded last returned
+	// true.
 	wasLoaded atomic.Bool
 }
 

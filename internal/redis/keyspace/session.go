@@ -59,7 +59,8 @@ type Session struct {
 	// a pipeline reads the clock once.
 	now    int64
 	frozen int // nesting depth of Lock calls; the time does not advance while positive
-	// database known to have all regions loaded; reset for each batch and wait
+	// loaded is a database whose regions are all known to be loaded. It is reset for each batch and
+	// before each wait.
 	loaded *Database
 
 	// State of the current request.
@@ -74,7 +75,7 @@ type Session struct {
 	series       editSeries   // see RunSeries
 	prepared     preparedCopy // see PrepareCopy
 	waiter       *Waiter      // registered by Block, and not yet taken
-	// values from tiers and peers; an entry is deleted when its key is written
+	// fetched holds values read from tiers and peers. An entry is deleted when its key is written.
 	fetched       map[Key]readResult
 	fetchedBytes  int   // total size of the values in fetched
 	wroteViaStore bool  // the request has written through the Store, so it cannot be repeated
@@ -95,7 +96,8 @@ type Session struct {
 type OriginHost struct {
 	Ahead     int64 // see Region.Ahead
 	LacksRoom bool  // see replication.Replicator.LacksRoom
-	// the origin's min-replicas-to-write is not met, which it cannot enforce for a script
+	// LacksReplicas is true if the origin's min-replicas-to-write is not met. The origin cannot
+	// enforce that itself for a script.
 	LacksReplicas bool
 }
 

@@ -17,7 +17,7 @@ type WritePermit struct {
 	replicator *replication.Replicator // nil if no region is ordered
 	// held is the term in which the permit was taken, or nil if it is not held.
 	held *replication.Term
-	// the first term in which the session took the permit since its last commit
+	// uncommitted is the first term in which the session took the permit since its last commit.
 	uncommitted     *replication.Term
 	ticket          uint64           // newest uncommitted write that the session has read; see NoteRead
 	confirmReplicas bool             // the session has written with min-replicas-to-write set

@@ -20,7 +20,8 @@ const (
 // A footprint accumulates the facts about a request's commands that determine its Place.
 type footprint struct {
 	writes bool // the request writes to an ordered region
-	// the request needs this host: a region of another mode, or the connection
+	// bound is true if the request needs this host, for a region of another mode or for the
+	// client's connection.
 	bound bool
 }
 
