@@ -40,7 +40,7 @@ func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)
 	isTLS := head[0] == 0x16 && head[1] == 3
 	switch {
 	case m.c.Guard == nil && isTLS:
-		// the dialler expects TLS, and recognizes that this reply is not TLS
+		// The dialler expects TLS, and recognizes that this reply is not TLS.
 		m.writeRefusal(conn, goaway{Reason: "refused: " + errTLS.Error()})
 		return nil, authError{errTLS}
 	case m.c.Guard == nil, m.c.AllowPlain && !isTLS:
@@ -256,7 +256,7 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 		return nil, errPortCheck
 	}
 	if n == 0 && m.c.Other != nil && errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil {
-		// a Java node sends nothing until it has a message, so pass silent connections on
+		// A Java node sends nothing until it has a message, so pass silent connections on.
 		return nil, m.handOffConn(ctx, conn, nil)
 	} else if err != nil {
 		return nil, fmt.Errorf("it sent only %d bytes: %w", n, stripAddrs(err))

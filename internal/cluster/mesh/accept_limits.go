@@ -56,7 +56,8 @@ type handshakeLimiter struct {
 	mu      sync.Mutex // guards what follows
 	sources map[netip.Addr]*handshakeSource
 	unknown *rate.Limiter
-	// latest time passed to begin; giving a rate.Limiter an earlier time would add tokens twice
+	// latest is the latest time passed to begin; giving a rate.Limiter an earlier time would add
+	// tokens twice.
 	latest time.Time
 }
 

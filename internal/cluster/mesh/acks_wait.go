@@ -78,7 +78,8 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 type ackWaiter struct {
 	Write
 	s *Supervisor
-	// number of a change by the caller that may be too large for a priority frame; 0 if none
+	// largeChange is the number of a change by the caller that may be too large for a priority
+	// frame; 0 if none.
 	largeChange uint64
 	timeouts    int
 	fragments   uint64 // fragments sent to the late peers as of the last timeout

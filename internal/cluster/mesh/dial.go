@@ -20,7 +20,7 @@ import (
 // dialAny tries the addresses in order until one yields an adopted link with member id, or with any
 // member if id is 0. If an address leads to a different member, that link is kept too.
 func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *dialPermit) (*Link, error) {
-	// the error to return; any other failure takes precedence over a wrongMemberError
+	// why is the error to return. Any other failure takes precedence over a wrongMemberError.
 	var why error
 	for _, a := range addrs {
 		l, err := d.m.dial(ctx, a, id, t)

@@ -112,7 +112,7 @@ func (l *Link) handleExact(s *Payload) error {
 	var message []byte
 	switch kind {
 	case exactWhole:
-		// s.Rest is already a copy of the frame, and the message is only read
+		// s.Rest is already a copy of the frame, and the message is only read.
 		message = unsafe.Slice(unsafe.StringData(s.Rest), len(s.Rest))
 	case exactFirst:
 		l.exactParts = []byte(s.Rest)

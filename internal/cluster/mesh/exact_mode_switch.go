@@ -28,7 +28,8 @@ type Holders struct {
 	Exact   bool // has the region as an exact region
 	Copy    bool // has it as an exact region, and is not a witness
 	Replica bool // has it as a replicated region, and receives changes
-	// has it as an exact region, but still holds its contents from another mode
+	// Carrying means that a member has the region as an exact region, but still holds its contents
+	// from another mode.
 	Carrying bool
 }
 

@@ -18,7 +18,7 @@ type dialResult struct {
 	id         cache.NodeID // the endpoint that answered; 0 if none
 	refused    bool         // nothing listens there
 	unresolved bool         // the host name could not be resolved
-	// the dial reached this node itself, through an address that is not its own
+	// viaProxy is set if the dial reached this node itself, through an address that is not its own.
 	viaProxy bool
 	at       time.Time
 }

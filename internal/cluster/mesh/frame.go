@@ -28,11 +28,13 @@ const (
 	MaxNames       = 4096                    // regions per log
 	MaxReason      = 1 << 10                 // bytes of a peer's text that are logged or displayed
 
-	// bytes in a host, service or endpoint name, which appears in logs, tables and every row
+	// MaxName bounds the bytes in a host, service or endpoint name, which appears in logs, tables
+	// and every row.
 	MaxName       = 255
 	maxSiblings   = 64           // sibling endpoints per hello that health.Mesh checks
 	maxNamesFrame = maxHello / 2 // the size at which a names frame is flushed: half of its limit
-	// a published message with its channel; small enough that a slow link can queue several
+	// maxMessage bounds a published message with its channel; small enough that a slow link can
+	// queue several.
 	maxMessage = 1<<20 + 16
 )
 

@@ -60,7 +60,7 @@ type peerHealth struct {
 	loaded    map[string]uint64
 	exclusion exclusion
 	verdict   exclusionVerdict // this node's response to in.Excluded
-	// the peer was logged as too old for databases; see reconcileRefusalLocked
+	// refused is set if the peer was logged as too old for databases; see reconcileRefusalLocked.
 	refused      bool
 	pending      uint64 // the end of our log at pendingAt, when the peer had last caught up
 	pendingAt    time.Time
@@ -71,7 +71,8 @@ type peerHealth struct {
 	frames       uint64    // Link.framesIn at the last reconcile pass
 	heard        time.Time // when frames last changed
 	deaf         time.Time // when a heartbeat was last overdue
-	// consecutive links that broke without having proven to work; see Link.isProven
+	// failed counts the consecutive links that broke without having proven to work; see
+	// Link.isProven.
 	failed int
 }
 

@@ -44,7 +44,7 @@ type exclusion struct {
 	timeout   time.Duration // time within which the peer must answer a probe
 	probation time.Duration
 	awaited   bool // writes wait for the peer again (the second step of readmission)
-	// since when the peer has answered every probe in time; zero if it has not
+	// inTime is the time since when the peer has answered every probe in time; zero if it has not.
 	inTime time.Time
 	ended  time.Time // when the previous exclusion ended
 
@@ -319,7 +319,7 @@ func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.D
 		}
 	}
 	if len(silent) == asked && unpausedHosts(silent).several() {
-		// all asked peers, on several hosts, are silent, so the fault is probably here
+		// All asked peers, on several hosts, are silent, so the fault is probably here.
 		return
 	}
 	for _, p := range silent {

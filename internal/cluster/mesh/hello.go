@@ -135,21 +135,22 @@ type hello struct {
 	Messages bool `json:"messages,omitempty"` // supports message frames
 	Persists bool `json:"persists,omitempty"` // keeps regions in files
 	Rotates  bool `json:"rotates,omitempty"`  // takes part in rotations of the cluster secret
-	// sequence number of this dial at the dialler; 0 from a listener, or if the dial only
-	// identifies the member
+	// Dial is the sequence number of this dial at the dialler; 0 from a listener, or if the dial
+	// only identifies the member.
 	Dial    uint64       `json:"dial"`
 	Now     int64        `json:"now"`              // the sender's wall clock, in Unix ms
 	Synced  bool         `json:"synced,omitempty"` // the clock shows a primary's time; see SharedClock
 	Age     int64        `json:"age,omitempty"`    // ms since the sender's process started; 0 if unknown
 	Regions []regionInfo `json:"regions"`
-	// exact regions; also listed in Regions only while their mode is being changed
+	// Exact lists the exact regions; also listed in Regions only while their mode is being changed.
 	Exact   []string `json:"exact,omitempty"`
 	InForce []string `json:"in_force,omitempty"` // exact regions whose Raft groups are in force (exact_mode_switch.go)
 	// Siblings lists the other endpoints of the sender's process that use discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
 	Layer    json.RawMessage `json:"order,omitempty"`    // the Layer's part of the hello; nil if the sender has no databases
-	// for each unlinked member, the Unix ms since which the sender has had no link with it
+	// Silent maps each unlinked member to the Unix time, in ms, since which the sender has had no
+	// link with it.
 	Silent map[id]int64 `json:"silent,omitempty"`
 
 	trip     time.Duration // how long the dialler waited for this hello
@@ -329,7 +330,7 @@ func decodeJSON(frame string, p []byte, v any) error {
 type rowFrame struct {
 	Whole bool         `json:"whole,omitempty"` // replaces everything received before; set in the first frame on a link
 	Up    []memberInfo `json:"up,omitempty"`    // details of linked members, including where to dial them
-	// IDs of linked members, 8 bytes each; the receiver asks about unknown IDs
+	// IDs holds the IDs of linked members, 8 bytes each; the receiver asks about unknown IDs.
 	IDs  []byte            `json:"ids,omitempty"`
 	Who  []byte            `json:"who,omitempty"`  // IDs that the sender does not know; requests their details in Up
 	Gone []id              `json:"gone,omitempty"` // links that have ended

@@ -181,7 +181,7 @@ func compareRegion(name string, here, there *endpointSettings) (list []cache.Set
 	case mode == "" || b.mode() == "":
 		return nil
 	case mode == coherence.Ordered && b.mode().Replicated() && there.tooOld:
-		// no setting would help; LinkStatus.Trouble tells the operator to upgrade
+		// No setting would help; LinkStatus.Trouble tells the operator to upgrade.
 		return nil
 	case mode != b.mode():
 		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}

@@ -94,8 +94,8 @@ type Link struct {
 	since     time.Time
 	in        *connReader
 	done      chan struct{} // closed when both loops have ended
-	// context of the loops; created with the link, because an adopted link may be closed before
-	// they start
+	// life is the context of the loops; created with the link, because an adopted link may be
+	// closed before they start.
 	life     context.Context
 	stop     context.CancelFunc
 	lifeline atomic.Pointer[lifeline] // the lifeline most recently accepted for this link
@@ -107,7 +107,7 @@ type Link struct {
 	payload Payload       // of the frame being handled
 	regions []boundRegion // indexed by the region numbers in the peer's log
 	batch   changeBatch   // the changes being applied
-	// attributes of the most recently changed region, which most records repeat
+	// lastAttr holds the attributes of the most recently changed region, which most records repeat.
 	lastAttr *cache.Attributes
 	resumed  bool   // the peer's resume has arrived
 	replayed uint64 // end of the replay announced on this link; 0 if there was none
@@ -119,9 +119,11 @@ type Link struct {
 	fragmentHeard atomic.Int64  // ns since 1970 when the last fragment arrived
 	fragmentsOut  atomic.Uint64 // fragments sent; shows that the ordered lane is making progress
 	priorityFrom  atomic.Uint64 // priority frames cover our log without omissions from this change on
-	// last change of our log that the peer has acknowledged in the priority lane
+	// priorityAcked is the last change of our log that the peer has acknowledged in the priority
+	// lane.
 	priorityAcked atomic.Uint64
-	// last change of the peer's log that was applied here in the priority lane
+	// priorityApplied is the last change of the peer's log that was applied here in the priority
+	// lane.
 	priorityApplied atomic.Uint64
 	priorityAckDue  atomic.Bool
 	healthDue       atomic.Bool
@@ -137,7 +139,7 @@ type Link struct {
 	beatDue   atomic.Bool
 	sharesDue atomic.Bool // regions were created since the hello
 
-	// passes the peer's resume frame from the read loop to the write loop, once
+	// resumeAt passes the peer's resume frame from the read loop to the write loop, once.
 	resumeAt chan resumePoint
 	syncPoke chan struct{}
 
@@ -264,7 +266,7 @@ type goaway struct {
 	Reason  string `json:"reason"`
 	Leaving bool   `json:"leaving,omitempty"` // the node shuts down
 	Unread  bool   `json:"unread,omitempty"`  // the sender has changes that the receiver has not acknowledged
-	// the process will never serve again, whereas Leaving is also set for a rejoin
+	// Exits is set if the process will never serve again, whereas Leaving is also set for a rejoin.
 	Exits     bool   `json:"exits,omitempty"`
 	Duplicate bool   `json:"duplicate,omitempty"` // another link to the same peer is kept
 	ID        id     `json:"id,omitempty"`        // the sender's ID, if this frame is sent instead of a hello

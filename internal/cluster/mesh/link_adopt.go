@@ -68,7 +68,7 @@ func (m *Mesh) adopt(l *Link) error {
 	}
 	m.On.Adopted.emit(l)
 	p.setLink(l)
-	// announce regions that were created or put in force since the hello was built
+	// Announce regions that were created or put in force since the hello was built.
 	l.sharesDue.Store(true)
 	return nil
 }

@@ -24,7 +24,7 @@ func (m *Mesh) learnMembers(up []memberInfo) {
 			m.memberInfos.byID = map[cache.NodeID]memberInfo{}
 		}
 		if old, ok := m.memberInfos.byID[cache.NodeID(s.ID)]; ok && s.Addr == "" {
-			// peers on other hosts send no loopback addresses, so keep the known address
+			// Peers on other hosts send no loopback addresses, so keep the known address.
 			s.Addr = old.Addr
 			m.memberInfos.byID[cache.NodeID(s.ID)] = s
 			s.Addr = ""

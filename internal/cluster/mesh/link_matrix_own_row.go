@@ -25,8 +25,8 @@ func encodeIDs(ids []cache.NodeID) (out []byte) {
 type ownRow struct {
 	mu   sync.Mutex // guards what follows
 	last uint64     // sequence number of the last change
-	// sequence number of the newest pruned entry; a link that is further behind resends the whole
-	// row
+	// floor is the sequence number of the newest pruned entry; a link that is further behind
+	// resends the whole row.
 	floor uint64
 	up    map[cache.NodeID]*rowEntry
 	down  map[string]*rowEntry
@@ -37,7 +37,8 @@ type ownRow struct {
 type rowEntry struct {
 	seq    uint64     // sequence number of the entry's last change
 	member memberInfo // set if the entry describes a link
-	// set if the entry describes a reason: the member's ID, or its address if the ID is unknown
+	// key is set if the entry describes a reason: the member's ID, or its address if the ID is
+	// unknown.
 	key    string
 	reason string
 	// gone marks a deleted entry, which is kept so that links can send the deletion.

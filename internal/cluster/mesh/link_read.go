@@ -31,8 +31,8 @@ type connReader struct {
 	timeout atomic.Int64 // read timeout in ns; 0 while the deadline is managed by other code
 	opened  time.Time
 	expires time.Time // the deadline that readConn has set last
-	// when the pending read began, in ns after opened; 0 if no read is pending; not reset after an
-	// error
+	// waiting is when the pending read began, in ns after opened; 0 if no read is pending; not
+	// reset after an error.
 	waiting atomic.Int64
 	filled  bool // a read since the last frame would have filled the small buffer
 	calm    int  // number of consecutive frames without such a read

@@ -36,7 +36,8 @@ type Writer struct {
 	batch              net.Buffers // the unwritten rest of the ordered lane's current batch
 	first, end         uint64      // the batch holds the changes in [first, end)
 	batchSpace         [4][]byte
-	// full blocks of the urgent lane, written before urgent; see Outbox.takeUrgent
+	// blocks holds the full blocks of the urgent lane, written before urgent; see
+	// Outbox.takeUrgent.
 	blocks [][]byte
 	pieces net.Buffers // the last result of next
 }

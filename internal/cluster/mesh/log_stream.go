@@ -232,7 +232,7 @@ type changeBatch struct {
 	changes [changeBatchSize]cache.Change
 	regions [changeBatchSize]Region
 	keys    [changeBatchSize]string
-	// the record is a placeholder for a change that arrived in a priority frame
+	// ahead is set if the record is a placeholder for a change that arrived in a priority frame.
 	ahead [changeBatchSize]bool
 }
 

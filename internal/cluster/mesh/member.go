@@ -136,7 +136,8 @@ type Member struct {
 	lostAt    time.Time                 // when its last link ended
 	dialAddr  string                    // where the member can be dialled, according to its last link
 	shares    map[string]coherence.Mode // the member's regions and their modes
-	// changes of our log that the member was sent a gap for, from the first gap to the last
+	// lost holds the changes of our log that the member was sent a gap for, from the first gap to
+	// the last.
 	lost    changeRange
 	healed  uint64     // sync rounds have recovered the lost changes before this number
 	rounds  syncRounds // sync rounds with the member
@@ -145,8 +146,8 @@ type Member struct {
 	reached time.Time // when a dial last connected; zero if the exchange of hellos then failed
 
 	states []any // see PerMember
-	// held while the member's log is applied, since two links may overlap; taken before all other
-	// locks
+	// applying is held while the member's log is applied, since two links may overlap; taken before
+	// all other locks.
 	applying sync.Mutex
 	latency  latencyStats // how long changes take to reach the member
 
@@ -157,7 +158,7 @@ type Member struct {
 	received     atomic.Uint64 // last change of its log that was applied here
 	written      atomic.Uint64 // version time of the newest change applied in log order
 	writtenAhead atomic.Uint64 // version time of the last change applied from a priority frame
-	// changes of its log before this number were replayed for their removals only
+	// Changes of the member's log before number replayed were replayed for their removals only.
 	replayed atomic.Uint64
 	acked    atomic.Uint64 // last change of our log that it acknowledged
 	skew     atomic.Int64  // its clock minus ours, ns, to within half a round trip

@@ -29,7 +29,7 @@ const maxSilent = 512
 // silences tracks how long each member has been without a link. Its lock is taken before Mesh.mu.
 type silences struct {
 	mu sync.Mutex // guards what follows
-	// when the link was lost, in ms of Config.Now, the clock by which tombstones age
+	// since is when the link was lost, in ms of Config.Now, the clock by which tombstones age.
 	since  map[id]int64
 	lapsed map[id]bool
 }
@@ -95,7 +95,7 @@ func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.repairs.ExpectOldData()
 	if m.leases.Strict() {
-		// the member may still be removing elements of strict regions; see Forget
+		// The member may still be removing elements of strict regions; see Forget.
 		return
 	}
 	m.frontier.Lapse(member)

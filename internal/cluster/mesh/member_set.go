@@ -17,10 +17,10 @@ import (
 
 // Leases is the part of package lease that membership decisions depend on.
 type Leases interface {
-	// reports whether any region is strict, in which case no member may lapse
+	// Strict reports whether any region is strict, in which case no member may lapse.
 	Strict() bool
 	Counted() map[cache.NodeID]string // the members that strict regions wait for, with their names
-	// reports whether a key is locked, in which case a goodbye must not set Leaving
+	// Holding reports whether a key is locked, in which case a goodbye must not set Leaving.
 	Holding() bool
 }
 
@@ -169,7 +169,7 @@ func (m *Mesh) pruneDroppedPeers(known []Peer) {
 			lost = append(lost, p)
 		}
 		if !m.frontier.Ended(p.id) && m.isCounted(p) {
-			// keep the record: other members may still wait for this one, and its name is needed
+			// Keep the record: other members may still wait for this one, and its name is needed.
 			continue
 		}
 		dropped := m.memberList.dropUnused(p)

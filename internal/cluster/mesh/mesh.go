@@ -104,7 +104,7 @@ type Peer struct {
 	Source                  string
 	Stale                   bool
 	Listed                  bool // its address is from the configuration or DNS
-	// one of its reported addresses leads to this node, and was left out of Addrs
+	// Self is set if one of its reported addresses leads to this node, and was left out of Addrs.
 	Self bool
 }
 
@@ -120,7 +120,8 @@ type Directory interface {
 	Left(id cache.NodeID)              // the member said goodbye
 	Ended(id cache.NodeID)             // the member's process has exited without a goodbye
 	Again() (addr string)              // returns the next configured address to dial again, or ""
-	// no row lists the member any more; drops it if rows were its only source
+	// Retract reports that no row lists the member any more. The member is dropped if rows were its
+	// only source.
 	Retract(id cache.NodeID)
 	Unreachable(addr string, reason error) // a dial failed
 }
@@ -135,35 +136,38 @@ type Config struct {
 	Receive                 bool
 	LightPeer               bool            // see member_light_peer.go; a light peer has Receive=false, but still has a Listener
 	Siblings                []cache.Sibling // the process's other endpoints
-	// compared with the peers' settings; if nil, only region modes are compared
+	// Settings is compared with the peers' settings; if nil, only region modes are compared.
 	Settings *Settings
 
 	Listener net.Listener // nil if Receive is false, except on a light peer
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Log      *changelog.Log
-	// if nil, the stable time is unknown, and tombstones are kept for the full retention period
+	// If Clock is nil, the stable time is unknown, and tombstones are kept for the full retention
+	// period.
 	Clock Clock
 
 	Directory Directory
 	Regions   func() []Region // the regions of this endpoint
-	// looks up a region, creating it if jcs.default assigns it to this endpoint
+	// Region looks up a region, creating it if jcs.default assigns it to this endpoint.
 	Region func(name string) (Region, bool)
 
 	// Offered is called for each region in a peer's hello before the link is used. It reports
 	// whether it created the region on this endpoint. It may be nil.
 	Offered func(region string) bool
 
-	// time from which leases are counted, shared by all endpoints of a process; zero means now
+	// Started is the time from which leases are counted, shared by all endpoints of a process; zero
+	// means now.
 	Started time.Time
 
 	Heartbeat   time.Duration // interval between heartbeats; default 1 s
 	LinkTimeout time.Duration // silence after which a link is dead; default 5 s
-	// timeout for connecting, and for the hellos (JCS: OpenTimeOut); default 2 s
+	// OpenTimeout is the timeout for connecting, and for the hellos (JCS: OpenTimeOut); default 2
+	// s.
 	OpenTimeout time.Duration
-	// how long the larger ID waits for the smaller to dial; default 300 ms; negative disables the
-	// wait
+	// DialGrace is how long the larger ID waits for the smaller to dial; default 300 ms; negative
+	// disables the wait.
 	DialGrace time.Duration
-	// a peer whose clock is further ahead than this is refused; 0 disables the check
+	// A peer whose clock is more than MaxSkew ahead is refused. 0 disables the check.
 	MaxSkew time.Duration
 
 	Now func() time.Time // the wall clock, for versions, TTLs and heartbeats; nil means time.Now
@@ -176,7 +180,8 @@ type Config struct {
 	Message func(from cache.NodeID, channel, message string)
 	// Exact lists the exact regions. ExactMessage receives their Raft messages, and must not block.
 	Exact []string
-	// returns the exact regions whose Raft groups are in force (exact_mode_switch.go); may be nil
+	// InForce returns the exact regions whose Raft groups are in force (exact_mode_switch.go); may
+	// be nil.
 	InForce      func() []string
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
@@ -259,14 +264,16 @@ type Mesh struct {
 	closing          bool
 	switchingID      bool   // set while a rejoin replaces the ID; no link is adopted meanwhile
 	rejoinAckedLimit uint64 // upper bound for Absence.Acked, set by Rejoin; 0 if none
-	// highest change of our log acknowledged by a member whose record has been dropped
+	// ackedByDropped is the highest change of our log acknowledged by a member whose record has
+	// been dropped.
 	ackedByDropped uint64
-	// version time up to which some peer had our changes, saved before unacknowledged changes were
-	// trimmed
+	// trimmedUnackedTime is the version time up to which some peer had our changes, saved before
+	// unacknowledged changes were trimmed.
 	trimmedUnackedTime uint64
 	joined             time.Time // when the current ID replaced an earlier one; zero for the first ID
 
-	// wall clock minus Age, in ms, when a peer's clock last agreed with ours; see ClockAgreed
+	// clockAgreedAt is the wall clock minus Age, in ms, when a peer's clock last agreed with ours;
+	// see ClockAgreed.
 	clockAgreedAt atomic.Int64
 	allAhead      atomic.Bool // the clocks of all members were ahead; see WithdrawStable
 	rejoining     atomic.Bool
@@ -291,8 +298,8 @@ type Mesh struct {
 	leases         Leases
 	repairs        Repairs
 	counters       counters
-	// accepted connections that are not links yet; after a valid hello they can no longer be
-	// evicted
+	// halfOpen holds the accepted connections that are not links yet; after a valid hello they can
+	// no longer be evicted.
 	halfOpen   netconn.Set[net.Conn]
 	handshakes handshakeLimiter // limits TLS handshakes per address
 	logLimiter *rate.Limiter    // limits the log lines that peers, even unauthenticated ones, can cause

@@ -24,7 +24,8 @@ type OutageTracker struct {
 	// Settle is how long the mesh may take to notice that discovery has dropped a peer.
 	Settle time.Duration
 
-	// the earliest since and the earliest until of all current outages; nil if there are none
+	// state holds the earliest since and the earliest until of all current outages; nil if there
+	// are none.
 	state  atomic.Pointer[outage]
 	losses atomic.Uint64
 

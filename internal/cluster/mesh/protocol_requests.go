@@ -11,7 +11,8 @@ type Requests[T any] struct {
 	mu      sync.Mutex // guards what follows
 	next    uint64
 	waiting map[uint64]chan<- Response[T]
-	// request numbers awaiting a reply on each link, so that they fail when the link closes
+	// asked holds the request numbers awaiting a reply on each link, so that they fail when the
+	// link closes.
 	asked map[*Link]map[uint64]bool
 }
 

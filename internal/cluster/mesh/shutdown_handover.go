@@ -36,7 +36,8 @@ type handover struct {
 	// rounds holds the number of the sync round that was requested on each link.
 	rounds map[*Link]uint64
 
-	// only unlinked members are awaited, so traffic on the links does not count as progress
+	// stalled is set if only unlinked members are awaited, so traffic on the links does not count
+	// as progress.
 	stalled    bool
 	progress   uint64
 	progressAt time.Time

@@ -153,7 +153,7 @@ type latencyStats struct {
 	mu     sync.Mutex // guards what follows
 	all    latencyHistogram
 	slices [minuteSlices]latencyHistogram
-	// for each element of slices, the period it covers: Unix time divided by sliceTime
+	// at[i] identifies the period that slices[i] covers, as Unix time divided by sliceTime.
 	at           [minuteSlices]int64
 	lastChangeAt time.Time     // when a change was last timed
 	last         time.Duration // the latest measurement

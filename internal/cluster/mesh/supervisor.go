@@ -38,8 +38,8 @@ type Supervisor struct {
 
 	hasSessions atomic.Bool // some region has an Acks setting
 	hasLinked   atomic.Bool // some region other than a database has Acks=linked
-	// longest AckTimeout of the databases and Acks=linked regions, in ns; at least
-	// defaultAckTimeout
+	// ackTimeout is the longest AckTimeout of the databases and Acks=linked regions, in ns; at
+	// least defaultAckTimeout.
 	ackTimeout   atomic.Int64
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
 	large        largeChanges
@@ -48,7 +48,7 @@ type Supervisor struct {
 
 	poke   chan struct{}
 	pauses pauseDetector
-	// Vitals has been called, so pauses are detected even without Acks=linked
+	// monitored is set if Vitals has been called, so pauses are detected even without Acks=linked.
 	monitored atomic.Bool
 	unloaded  atomic.Bool              // a region may not be loaded yet
 	filled    atomic.Pointer[[]Region] // the regions of which this node has a full copy
@@ -60,11 +60,12 @@ type Supervisor struct {
 	loads      map[string]*regionLoad // by region
 	reconciled time.Time
 	asked      uint64 // the number of the last healthReport.Ask
-	// when a pause ended, while the peers' confirmations are awaited; otherwise zero
+	// resuming is when a pause ended, while the peers' confirmations are awaited; otherwise zero.
 	resuming time.Time
-	// a change that no peer has acknowledged, although the peers are on several hosts; 0 if none
+	// isolated is a change that no peer has acknowledged, although the peers are on several hosts;
+	// 0 if none.
 	isolated uint64
-	// why clients are blocked although the regions are loaded; "" if they are not
+	// blockReason is why clients are blocked although the regions are loaded; "" if they are not.
 	blockReason string
 	until       int64     // the current ServingFlag value for loaded regions
 	stopping    time.Time // when the handover began; zero before

@@ -43,7 +43,8 @@ const SettleTime = time.Second
 // These are the stages of a regionLoad.
 const (
 	filling = iota
-	// compared with the peers, which have yet to confirm that their writes wait for this node
+	// filled means that the region has been compared with the peers, which have yet to confirm that
+	// their writes wait for this node.
 	filled
 	loaded
 )

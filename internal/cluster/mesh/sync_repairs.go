@@ -88,11 +88,14 @@ type MemberState struct {
 	Lost   uint64 // the first change after the last gap; 0 without one
 	Healed bool   // sync rounds have repaired all gaps
 
-	// numbers of the last sync round that this node started, and of the last that it completed
+	// Begun is the number of the last sync round that this node started, and Done is the number of
+	// the last round that it completed.
 	Begun, Done uint64
-	// maps the regions of round Done to its number; read-only, and nil before the first round
+	// Compared maps the regions of round Done to its number; read-only, and nil before the first
+	// round.
 	Compared map[string]uint64
-	// position in the member's log covered by the last round that the member completed; 0 if none
+	// Through is the position in the member's log covered by the last round that the member
+	// completed; 0 if none.
 	Through uint64
 }
 

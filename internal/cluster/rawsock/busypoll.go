@@ -23,7 +23,7 @@ import (
 var (
 	started   = time.Now()
 	pollLimit atomic.Int64 // longest duration of one poll, in ns; 0 disables polling
-	// polls may begin until this time, in ns since started; 0 if no reply is expected
+	// Polls may begin until pollDeadline, in ns since started. It is 0 if no reply is expected.
 	pollDeadline atomic.Int64
 
 	pollMu        sync.Mutex // held while polling
@@ -74,21 +74,22 @@ func BusyPoll(fd int) {
 // clients pause, or other processes need the processor.
 const (
 	budgetRefillDivisor = 200 // the budget grows by the elapsed time divided by this
-	// each successful poll adds this much, the cost of the wake-up that it saved
+	// Each successful poll adds wakeUpCost, the time that it saved, to the budget.
 	wakeUpCost = 30 * time.Microsecond
 	maxBudget  = 20 * time.Millisecond // enough to outlast a few pauses of the machine or the garbage collector
-	// the most that one failed poll costs, since the process may have been stopped during it
+	// maxCharge is the most that one failed poll costs, since the process may have been stopped
+	// during it.
 	maxCharge = 5 * time.Millisecond
 
 	maxSockets = 8
-	// how long a descriptor stays in the poll set; if it is closed meanwhile, a poll merely ends
-	// early
+	// fdRetention is how long a descriptor stays in the poll set; if it is closed meanwhile, a poll
+	// merely ends early.
 	fdRetention = 10 * time.Millisecond
 )
 
 type poller struct {
 	now func() time.Duration
-	// reports whether any descriptor is readable, and yields the processor if none is
+	// readable reports whether any descriptor is readable, and yields the processor if none is.
 	readable func(fds []int) bool
 
 	fds      []int

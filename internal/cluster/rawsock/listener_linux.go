@@ -20,13 +20,15 @@ import (
 // eleven.
 type listener struct {
 	net.Listener
-	// a duplicate descriptor, because package net does not let callers wait on the listener's own
+	// file is a duplicate descriptor, because package net does not let callers wait on the
+	// listener's own.
 	file   *os.File
 	raw    syscall.RawConn
 	closed atomic.Bool
 
 	inheritable bool // accepted connections inherit the listener's TCP options
-	// the backlog has been empty once, so no waiting connection predates those options
+	// drained is set if the backlog has been empty once, so no waiting connection predates those
+	// options.
 	drained bool
 }
 

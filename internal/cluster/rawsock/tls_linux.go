@@ -24,10 +24,11 @@ type corkableConn struct {
 	net.Conn
 	in io.Reader
 
-	// guards the fields below, because reading from TLS can also write, for example alerts
+	// mu guards the fields below, because reading from TLS can also write, for example alerts.
 	mu  sync.Mutex
 	out *vectoredIO
-	// the handshake and the first frames, which are sent in small packets, are done
+	// opened is set if the handshake and the first frames, which are sent in small packets, are
+	// done.
 	opened bool
 	// While corked is set, Write appends to records instead of writing to the socket.
 	corked  bool

@@ -50,7 +50,8 @@ type Bus struct {
 	server  Server
 	own     subscriberCounts
 	holding bool
-	// the peers record what this node misses, so a closed link is not a loss; see RecordMissed
+	// recorded is set if the peers record what this node misses, so a closed link is not a loss;
+	// see RecordMissed.
 	recorded     bool
 	startup      startupLog
 	peers        []*peer
@@ -59,7 +60,7 @@ type Bus struct {
 	peersCreated int          // used to assign each new peer its bit
 	requests     map[uint64]*pendingRequest
 	watching     bool // a silence check is scheduled; see watchSilence
-	// closed when a waiter should recheck its condition; nil if there is no waiter
+	// changed is closed when a waiter should recheck its condition; nil if there is no waiter.
 	changed chan struct{}
 }
 

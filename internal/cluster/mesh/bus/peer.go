@@ -29,7 +29,7 @@ type peer struct {
 	host      string
 	light     bool
 	lightPeer bool
-	// the peer's bit in a Receipt; if two peers share a bit, Await merely waits longer
+	// bit is the peer's bit in a Receipt; if two peers share a bit, Await merely waits longer.
 	bit   uint64
 	links []*link // this node sends on the first
 
@@ -40,10 +40,11 @@ type peer struct {
 	silenceChecks int      // silence checks since the peer's last acknowledgement; see peer_timeout.go
 	encoder       encoder
 	lastMessage   uint64 // serial of the last message or overtaking notice queued
-	// serial of the unacknowledged record that reports a new subscriber, or 0
+	// subscription is the serial of the unacknowledged record that reports a new subscriber, or 0.
 	subscription uint64
 	published    uint64 // number of messages for the peer, including dropped messages
-	// serials of the requests that the peer is still forwarding to other light peers
+	// onward holds the serials of the requests that the peer is still forwarding to other light
+	// peers.
 	onward []uint64
 
 	from        *link // the link on which the peer sends its stream
@@ -54,11 +55,13 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
-	// the peer was not told of a new subscriber, so its next link or its exit counts as a loss
+	// missedSubscription is set if the peer was not told of a new subscriber, so its next link or
+	// its exit counts as a loss.
 	missedSubscription bool
 	excluded           bool // see isExcluded
 	left               bool // its last link has ended with a goodbye
-	// ID of a pending flush request, or 0; until the reply, the peer's messages count as missed
+	// fence is the ID of a pending flush request, or 0; until the reply, the peer's messages count
+	// as missed.
 	fence uint64
 
 	// These flags are false while the peer is linked.
@@ -66,8 +69,8 @@ type peer struct {
 	owedDropped bool // the owed messages were discarded, so the peer will see a gap
 
 	absence *absence // nil while the peer is linked, and after the grace period
-	// topics missed by the restarting peer's subscribers; nil if not recording, or if the list
-	// would be incomplete
+	// record holds the topics missed by the restarting peer's subscribers; nil if not recording, or
+	// if the list would be incomplete.
 	record *topicRecord
 }
 
@@ -75,7 +78,8 @@ type peer struct {
 type absence struct {
 	link    *link
 	backlog int
-	// the link was silent before it closed, so the peer may have abandoned it earlier
+	// silent is set if the link was silent before it closed, so the peer may have abandoned it
+	// earlier.
 	silent   bool
 	reported bool // the mesh has reported how the link closed, so peer.left is valid
 }

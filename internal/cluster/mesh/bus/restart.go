@@ -25,8 +25,8 @@ import (
 // 7ef80dee replies to both with an empty text.
 const (
 	verbRecord = "record" // starts recording; the reply is recordMark
-	// the text is the ID of the node that asked to record; the reply is recordMark and the topics,
-	// or empty
+	// verbCollect fetches the recorded topics. Its text is the ID of the node that asked to record.
+	// The reply is recordMark and the topics, or empty.
 	verbCollect = "collect"
 	recordMark  = "+"
 )

@@ -16,12 +16,12 @@ import (
 // first link.
 type startupLog struct {
 	published uint64
-	// every message published so far, or nil once gracePeriod or maxBacklog is exceeded
+	// kept holds every message published so far, or nil once gracePeriod or maxBacklog is exceeded.
 	kept []record
 	size int
 
-	// a client has subscribed; inherited subscribers do not count, because peers record what they
-	// miss
+	// subscribed is set if a client has subscribed; inherited subscribers do not count, because
+	// peers record what they miss.
 	subscribed bool
 	restoring  bool // the subscribers of the previous process are being restored
 }

@@ -15,8 +15,8 @@ const (
 	Channel Kind = iota
 	Pattern
 	ShardChannel // patterns do not match it
-	// a Go program's subscription to all messages, not counted as a subscriber; a message of this
-	// kind is a loss notice
+	// Everything is a Go program's subscription to all messages, not counted as a subscriber; a
+	// message of this kind is a loss notice.
 	Everything
 	kinds
 )

@@ -59,7 +59,7 @@ type Inspector struct {
 
 	own      Config
 	requests *mesh.Requests[*response]
-	// returns the number of requests from a link's peer that are being processed
+	// pending returns the number of requests from a link's peer that are being processed.
 	pending func(*mesh.Link) *atomic.Int64
 }
 
@@ -99,7 +99,8 @@ const (
 	kindFind   = "find"   // the keys for words decoded from a sketch
 	kindKeys   = "keys"   // what is known of keys
 	kindSettle = "settle" // answered once everything written on the peer is replicated
-	// which members the peer hears and can dial; Of forwards the request to another member
+	// kindSurvey asks which members the peer hears and can dial; Of forwards the request to another
+	// member.
 	kindSurvey  = "survey"
 	kindHistory = "history" // answered by Config.History
 )
