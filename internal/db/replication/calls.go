@@ -27,7 +27,8 @@ type Call struct {
 	since     time.Time // when the wait for a primary began
 	withdrawn bool
 	declines  int // how many times a primary had no memory for the request
-	// after this time the call fails with ErrWithdrawn instead of being sent; zero means no limit
+	// expires is the time after which the call fails with ErrWithdrawn instead of being sent. Zero
+	// means no limit.
 	expires time.Time
 
 	callAttempt
@@ -68,10 +69,12 @@ type Calls struct {
 	// attempt id.
 	waiting []*Call
 	sent    map[uint64]*Call
-	// calls in sent that have a reply, and wait for the log to reach their position
+	// answered holds the calls in sent that have a reply, and wait for the log to reach their
+	// position.
 	answered []*Call
 	logged   []loggedCall // calls whose reply arrived in an end mark, in log order
-	// calls in sent that have lost their link, and that no barrier asks about yet
+	// orphans holds the calls in sent that have lost their link, and that no barrier asks about
+	// yet.
 	orphans []*Call
 	buffer  []byte
 

@@ -30,7 +30,7 @@ func (p logPlace) after(other logPlace) bool {
 // log.
 type outcomeLedger struct {
 	mu sync.Mutex // guards the fields below; no other lock is taken under it
-	// every end mark after this place has been recorded; zero if there is no such place
+	// Every end mark after since has been recorded. It is zero if there is no such place.
 	since    logPlace
 	accounts map[cache.NodeID]*originAccount
 }
@@ -40,7 +40,7 @@ type originAccount struct {
 	outcomes  []requestOutcome // in log order
 	bytes     int
 	forgotten uint64 // the highest request id that was dropped without a confirmation
-	// the latest confirmation, which may arrive before the end marks that it covers
+	// confirmed is the latest confirmation. It may arrive before the end marks that it covers.
 	confirmed confirmation
 }
 

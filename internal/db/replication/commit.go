@@ -123,16 +123,17 @@ func MayRelay(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }
 type pendingCommit struct {
 	number   uint64
 	position uint64
-	// the replica that sent the request, or nil; the commit does not wait for it, because it
-	// applies the log before it replies
+	// origin is the replica that sent the request, or nil. The commit does not wait for that
+	// replica, because the replica applies the log before it replies.
 	origin *member
-	// the link on which done queues the reply, and which must then be flushed; may be nil
+	// link is the link on which done queues the reply, and which must be flushed afterwards. It may
+	// be nil.
 	link      Link
 	term      *Term
 	since     time.Time
 	noTimeout bool // the commit may wait longer than maxNoPrimaryWait
-	// the local data was discarded before the commit was added, so position is not an index in the
-	// term's log
+	// afterDiscard is true if the local data was discarded before the commit was added. position is
+	// then not an index in the term's log.
 	afterDiscard bool
 	done         func(error)
 }

@@ -58,7 +58,7 @@ type Comparisons struct {
 	lead     *Lead
 	executor *Executor
 
-	// a semaphore of size 1, so that the primary runs one comparison at a time
+	// permit is a semaphore of size 1, so that the primary runs one comparison at a time.
 	permit chan struct{}
 
 	lastID uint64
@@ -86,7 +86,7 @@ func (c *Comparisons) Compare(ctx context.Context, region string) (result Compar
 
 func (c *Comparisons) answer(r *Request) {
 	r.AnswerAfter(func() []byte {
-		text, _ := json.Marshal(c.compare(string(r.Payload))) // texts cannot fail
+		text, _ := json.Marshal(c.compare(string(r.Payload))) // marshaling a Comparison cannot fail
 		return text
 	})
 }

@@ -33,7 +33,8 @@ func (s *State) headroom() int64 { return cmp.Or(s.Headroom, s.Limit/7) }
 // tier refuses the subscription unless Known is set.
 type compatTier struct {
 	Known bool `json:"known,omitempty"`
-	// as the primary, the host calls Executor.LogPosition; release 173fc03f does not
+	// Positions means that the host calls Executor.LogPosition when it is the primary. Release
+	// 173fc03f does not.
 	Positions bool `json:"positions,omitempty"`
 }
 

@@ -21,7 +21,8 @@ type Config struct {
 	Node cache.NodeID
 	Name string
 
-	// a link to the primary is closed after this long without a frame; also the length of a lease
+	// Silence is how long a link to the primary may go without a frame before it is closed. It is
+	// also the length of a lease.
 	Silence     time.Duration
 	LinkTimeout time.Duration
 
@@ -106,16 +107,17 @@ type Host struct {
 	TakeoverAtStart    bool          // see view.Config
 	MaxRestartWait     time.Duration // see view.Config
 	Discovery          time.Duration // see view.Config
-	// how long a replica may take to acknowledge writes; occasional writes may take half a lease
+	// AckTimeout is how long a replica may regularly take to acknowledge a write. An occasional
+	// write may take half a lease.
 	AckTimeout time.Duration
 
 	Copy Copy
-	// the key cache of a light host, which does not use Copy; nil on other hosts
+	// Light is the key cache of a light host, which does not use Copy. It is nil on other hosts.
 	Light   partial.Store
 	Records *changelog.Log // storage for the log; must be empty, and used by nothing else
 	Files   Files          // nil unless the data is persisted
-	// before the first view: the files were written in another mode, in which the peers received
-	// their changes
+	// Merged matters only before the first view. It means that the files were written in another
+	// mode, in which the peers received their changes.
 	Merged bool
 
 	Record []byte                    // the bytes that Save last stored; nil at the first start
@@ -123,21 +125,23 @@ type Host struct {
 
 	// The following functions must not block. HasIP reports whether this machine has an IP address.
 	HasIP func(ip string) bool
-	// returns the IP addresses that the platform lists for all hosts, including this one; may be
-	// nil
+	// Resolved returns the IP addresses that the platform lists for all hosts, including this one.
+	// It may be nil.
 	Resolved func() []string
 	FilesLag func() bool // reports whether the files have failed or fallen behind; may be nil
 	// MayFound reports whether this host may create the first view of a new cluster.
 	MayFound func() bool
-	// reports whether every change to the data goes through the log, so that light hosts may cache
-	// keys; may be nil
+	// MayGrant reports whether every change to the data goes through the log, so that light hosts
+	// may cache keys. It may be nil.
 	MayGrant func() bool
 	Awaits   func() string // returns why the first view may not be created yet, or ""; may be nil
 	Spare    func() int64  // returns how many bytes the log may use beyond its limit; may be nil
 	Room     func() Room
-	// is called repeatedly with the smallest limits among the other in-sync hosts; may be nil
+	// PeerRoom is called repeatedly with the smallest limits among the other in-sync hosts. It may
+	// be nil.
 	PeerRoom func(least Room)
-	// returns the memory that one command may use on this host, or 0 for no limit; may be nil
+	// WorkRoom returns the memory that one command may use on this host, or 0 for no limit. It may
+	// be nil.
 	WorkRoom    func() int64
 	LacksRoom   func() bool  // see Replicator.LacksRoom; may be nil
 	CommonAhead func() int64 // see Replicator.CommonAhead; may be nil
@@ -145,9 +149,10 @@ type Host struct {
 	// the heartbeat with that time may have waited here for a CPU. That delay must not be mistaken
 	// for a local clock that is ahead.
 	PrimaryClock func(ms int64, unread time.Duration)
-	// only in simulations: returns how long the process is going to be stalled
+	// Stall is set only in simulations. It returns how long the process is going to be stalled.
 	Stall func() time.Duration
-	// is called repeatedly on the primary, with true if the view has other hosts; may be nil
+	// Leads is called repeatedly on the primary, with true if the view has other hosts. It may be
+	// nil.
 	Leads func(company bool)
 }
 
@@ -155,8 +160,8 @@ type Host struct {
 type Room struct {
 	Bytes    int64 // the limit, counted like Copy.Size; 0 means no limit
 	Headroom int64 // what running commands may use beyond Bytes
-	// the limit has dropped below the size of the data, so the host must no longer count as a
-	// replica
+	// TooSmall means that the limit has dropped below the size of the data, so the host must no
+	// longer count as a replica.
 	TooSmall bool
 }
 

@@ -42,23 +42,25 @@ type core struct {
 	removed atomic.Bool               // the current view lists this host as removed
 	leading atomic.Bool               // this host is the primary of the view
 	term    atomic.Pointer[Term]      // nil unless this host is the primary and accepts writes
-	// how many times this host has begun to discard its data, including uncommitted writes
+	// dataDiscards counts how often this host has begun to discard its data, including its
+	// uncommitted writes.
 	dataDiscards atomic.Uint64
-	// writers between Executor.Enter and Leave; no other host takes over as primary until this is 0
+	// writers counts the writers between Executor.Enter and Executor.Leave. A handover of the
+	// primary role waits until the count is 0.
 	writers     atomic.Int64
 	transferred atomic.Uint64
 	minReplicas atomic.Int64
 
-	// guards the fields below, and the fields of the components, members and calls unless they say
-	// otherwise
+	// mu guards the fields below. It also guards the fields of the components, members and calls,
+	// unless they say otherwise.
 	mu       sync.Mutex
 	closed   bool
 	followed followState
 	state    State // what this host announces; each component sets its own fields
 	self     view.HostID
 	changed  chan struct{} // closed by the next reconcile pass; may be nil
-	// the time of the last reconcile pass; zero while passes are infrequent because the host is
-	// alone
+	// reconciled is the time of the last reconcile pass. It is zero while passes are infrequent
+	// because the host has no peers.
 	reconciled time.Time
 	resumed    time.Time // when this process last resumed after a pause
 }

@@ -27,19 +27,20 @@ type Syncs struct {
 
 	always  bool
 	lagging bool // the files are behind, as of the last reconcile pass
-	// the highest index that any host, including this one, has asked to be synced
+	// wanted is the highest index that any host, including this one, has asked to be synced.
 	wanted    uint64
 	running   bool      // a sync is in progress
 	startedAt time.Time // when that sync began
-	// counts calls of reset; a sync that began before the last reset says nothing about the current
-	// log
+	// resets counts the calls of reset. A sync that began before the last reset says nothing about
+	// the current log.
 	resets uint64
 	// done is how far the files are synced.
 	done filePlace
 
 	// The next three fields are used on the primary.
 	soleCopy atomic.Bool // see disk_sync_sole_copy.go; it changes only under core.mu
-	// the last log index that is in the files; only records up to here are streamed to replicas
+	// flushed is the last log index that is in the files. Only records up to this index are
+	// streamed to replicas.
 	flushed       uint64
 	writtenCommit uint64 // the number of the last commit whose changes are in the files
 
@@ -49,7 +50,8 @@ type Syncs struct {
 // A filePlace says how much of the log the files contain.
 type filePlace struct {
 	index uint64
-	// on the primary: the number of the last commit whose changes all lie within index
+	// commit is used on the primary. It is the number of the last commit whose changes are all at
+	// or before index.
 	commit uint64
 }
 

@@ -270,7 +270,8 @@ type executorJob struct {
 	resume   *Request // see Postpone
 	call     func()   // see PostponeFor
 	withdraw requestKey
-	// drop the parked requests of this link, which has closed or whose host was removed
+	// abandon is a link whose parked requests must be canceled, because it has closed or its host
+	// was removed.
 	abandon   Link
 	endOfTerm bool // return all parked requests, so that they go to the next primary
 	tick      bool // see Ticks.renew

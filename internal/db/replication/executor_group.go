@@ -21,8 +21,8 @@ type writeGroup struct {
 	open    atomic.Bool
 	partial atomic.Bool // the regions contain only part of a group; see Executor.AwaitWhole
 
-	// guards marked and the changes of open, because an eviction may write concurrently with the
-	// holder of the command lock
+	// mu guards marked and the changes of open. It is needed because an eviction may write
+	// concurrently with the holder of the command lock.
 	mu sync.Mutex
 	// marked is true once the begin mark has been logged.
 	marked bool
@@ -52,7 +52,7 @@ const (
 const (
 	maxLoggedReply      = 1 << 20
 	maxLoggedWriteReply = 8 << 20
-	// beyond this size, a mark only takes replies of up to maxLoggedReply bytes
+	// Beyond maxEndMarkBytes, a mark only takes replies of up to maxLoggedReply bytes.
 	maxEndMarkBytes = 32 << 20
 )
 

@@ -34,9 +34,11 @@ type Following struct {
 	subscription *replica.Subscription // nil while there is no subscription
 	id           uint64
 	busy         int // the number of goroutines that are changing the data
-	// applied in memory but possibly not in the files; nil if the files are up to date
+	// unwritten is the progress that has been applied in memory, but may not be in the files yet.
+	// It is nil if the files are up to date.
 	unwritten *applyProgress
-	// the number of the latest applyProgress, and of the latest that is in the files
+	// frames is the number of the latest applyProgress, and noted is the number of the latest one
+	// that is in the files.
 	frames, noted uint64
 	awaitsFiles   bool           // the goroutine started by awaitFiles is running
 	due           *applyProgress // what that goroutine writes next
@@ -63,10 +65,11 @@ type followState struct {
 	applied      uint64
 	appliedEpoch uint64         // the number of the epoch that applied refers to
 	awaited      []cache.NodeID // see replica.Subscription.Awaited
-	// origins of the requests applied since the last acknowledgement; see peer_acks.go
+	// origins lists the hosts whose requests have been applied since the last acknowledgement; see
+	// peer_acks.go.
 	origins []cache.NodeID
-	// the data was discarded and Copy.Filled has not finished since, so this host cannot be in sync
-	// yet
+	// fullSyncPending is true from when the data is discarded until Copy.Filled has finished. This
+	// host cannot be in sync during that time.
 	fullSyncPending bool
 	gaps            uint64 // incremented whenever end marks may have been skipped
 }
@@ -104,7 +107,7 @@ func (f *Following) reconcile() {
 }
 
 func (f *Following) sendSubscribe(s subscribeRequest) {
-	text, _ := json.Marshal(&s) // numbers cannot fail
+	text, _ := json.Marshal(&s) // marshaling a subscribeRequest cannot fail
 	f.core.followed.link.Send(append([]byte{subscribeMessage}, text...), true)
 }
 

@@ -40,7 +40,8 @@ type State struct {
 
 	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that did not come through the log
 
-	// it is short of CPU, its disk or its links are failing, or it is on probation after that
+	// Slow means that the host is short of CPU, that its disk or its links are failing, or that it
+	// is on probation after that.
 	Slow  bool `json:"slow,omitempty"`
 	Light bool `json:"light,omitempty"` // see light.go
 

@@ -170,7 +170,7 @@ func (v *Views) FilesClosed() {
 type fileMarker struct {
 	files Files // may be nil
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	last view.Position
 	buf  []byte
 }

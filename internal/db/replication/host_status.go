@@ -22,11 +22,13 @@ type HostState struct {
 	view.Host
 	Self    bool
 	Primary bool
-	// in the view's host list; false for a joining host, and for this host after its removal
+	// Listed means that the host is in the view's host list. It is false for a joining host, and
+	// for this host after its removal.
 	Listed  bool
 	Linked  bool // always true if Self is
 	Loading bool // it is loading its files, and does not count as Linked yet
-	// see view.Machine.Misses; the link between two replicas takes longer to time out
+	// Silent means that the host has stopped responding (view.Machine.Misses). It may still be
+	// Linked, because a link between two replicas takes longer to time out.
 	Silent     bool
 	Restarted  bool          // the view lists an earlier process of the host
 	CannotVote bool          // see view.Output
@@ -65,7 +67,7 @@ func (v *Views) Hosts() (list []HostState) {
 		m := v.memberList.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
 		case m.link == nil, m.received.ID == 0, m.state.Light, v.memberList.isOutsider(m):
-		// unresponsive, although its link has not timed out yet
+		// The host has stopped responding, although its link has not timed out yet.
 		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2:
 		case !m.isLoading() || v.core.IsLight():
 			// A light host cannot use isLoading, because the heartbeats that it receives carry no

@@ -22,7 +22,7 @@ type Grants struct {
 
 	directory partial.Directory
 	terms     partial.Terms
-	// the linked light hosts, as passed to the last step of the view state machine
+	// linked holds the linked light hosts, as passed to the last step of the view state machine.
 	linked []cache.NodeID
 }
 

@@ -21,7 +21,7 @@ type Restored struct {
 	Inexact bool   // the files have changes after that mark
 	Lacking bool   // some keys in the files were not restored
 	Damaged bool
-	// the version time of the last change, which ranks the hosts before the first view
+	// Newest is the version time of the last change. It ranks the hosts before the first view.
 	Newest  uint64
 	Backlog string // what Replicator.WriteBacklog wrote at the last shutdown
 }

@@ -16,7 +16,8 @@ type MemberList struct {
 	core *core
 
 	members map[cache.NodeID]*member
-	// the primary that this host follows; nil if there is none, or if this host is the primary
+	// primary is the primary that this host follows. It is nil if there is none, or if this host is
+	// the primary.
 	primary        *member
 	noPrimarySince time.Time   // since when no primary has been active; zero while one is
 	hasPeers       atomic.Bool // some member has a link, or may still reconnect
@@ -30,7 +31,7 @@ type member struct {
 	link       Link  // nil while disconnected
 	replicates bool  // the member takes part in replication
 	state      State // the last State received from it
-	// its earliest tick that this host has not reached yet; zero if there is none
+	// tick is the member's earliest tick that this host has not reached yet, or zero.
 	tick Tick
 
 	host           view.HostID // the host ID that it last announced
@@ -40,7 +41,8 @@ type member struct {
 	localIP        string
 	sent, received view.Heartbeat // the last heartbeats on its link
 	unanswered     bool           // it needs a heartbeat immediately
-	// the time in its last heartbeat; 0 once that has been passed to Host.PrimaryClock
+	// clock is the time in the member's last heartbeat. It is reset to 0 once it has been passed to
+	// Host.PrimaryClock.
 	clock                int64
 	clockAt              time.Time
 	acked                peerAck   // its last acknowledgement to this replica
@@ -61,12 +63,14 @@ type member struct {
 	outpaced bool      // it is slow, and a fast replica can replace it
 	tooSlow  bool      // it is too slow even for the last replica
 
-	// since when its heartbeats have been late; zero if the last one was on time
+	// lateSince is when the member's heartbeats began to be late, or zero if the last one was on
+	// time.
 	lateSince time.Time
 	lostAt    time.Time // when its last link closed
 	heardAt   time.Time // when that link last delivered data
 	gone      bool      // it has no link, and is no longer expected to reconnect soon
-	// since when its link has been checked for silence; zero if it is not checked
+	// watched is when this host began to check the link for silence, or zero if it does not check
+	// it.
 	watched         time.Time
 	heartbeatSentAt time.Time // when it was last sent a heartbeat
 }

@@ -38,7 +38,8 @@ type Lead struct {
 
 	commits    []pendingCommit // in log order; they can remain after this host stops being the primary
 	lastCommit atomic.Uint64   // the number of the most recent commit
-	// the last term's writes are all committed, and a reconcile pass has been requested for that
+	// drained is set once all writes of the last term are committed, so that this event requests
+	// only one reconcile pass.
 	drained    bool
 	settling   bool                       // a barrier for a settlement is in flight; see primary_deposed.go
 	settlement atomic.Pointer[settlement] // the latest settlement, or nil
@@ -49,8 +50,8 @@ type replicaState struct {
 	member       *member // nil while the replica has no subscription
 	subscription uint64
 	feed         *replica.Feed // streams the log; nil while the replica needs or receives a full sync
-	// the feed of a full sync that has been sent completely; it becomes feed at the next
-	// acknowledgement
+	// finishedSyncFeed is the feed of a full sync that has been sent completely. It becomes feed at
+	// the replica's next acknowledgement.
 	finishedSyncFeed *replica.Feed
 	fullSyncFeed     *replica.Feed // the feed of the full sync that is being sent
 	endFullSync      context.CancelFunc
@@ -65,8 +66,8 @@ type replicaState struct {
 
 	listed bool // the view or a proposed view lists the replica as in sync
 	joined bool // the replica is not listed yet, but writes already wait for it
-	// the end of the log when joined was set; the replica can be listed once it has acknowledged
-	// this index
+	// joinAt is the end of the log when joined was set. The replica can be listed as in sync once
+	// it has acknowledged this index.
 	joinAt uint64
 
 	sample    uint64        // the index whose acknowledgement is being timed

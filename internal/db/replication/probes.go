@@ -21,7 +21,7 @@ import (
 type probes struct {
 	core *core
 
-	// reports whether a client is still waiting for a message from the member
+	// awaits reports whether a client is still waiting for a message from the member.
 	awaits func(*member) bool
 
 	began time.Time // probes carry the time elapsed since this moment
@@ -33,7 +33,8 @@ type probeState struct {
 	minRoundTrip time.Duration // the shortest round trip of a probe so far; 0 before the first
 	due          time.Time     // when the answer counts as late; zero if none is expected
 	gap          time.Duration // the time from the last probe to due; doubles with each probe
-	// the member has sent a probe, so it is waiting for an answer from this host
+	// asked is set when the member sends a probe, which shows that it is waiting for an answer from
+	// this host.
 	asked bool
 }
 

@@ -25,7 +25,8 @@ type Reads struct {
 
 	lease  atomic.Int64 // the view.Time at which the lease expires; 0 once it has been given up
 	relays atomic.Bool  // a primary is active, and would run this host's commands
-	// this host has had a lease or relayed commands since it started, and has not been removed
+	// served is true if this host has had a lease or relayed commands since it started, and has not
+	// been removed.
 	served  atomic.Bool
 	alone   atomic.Bool // this host is the primary, and has no replicas, light hosts or files
 	waiting []pendingRead

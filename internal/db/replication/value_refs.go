@@ -17,9 +17,10 @@ const minValueRefBytes = 256
 // compares bytes, so it needs no knowledge of commands, and is correct even for a change that the
 // request did not cause.
 type valueRefSource struct {
-	// guards the fields below, because a writer that merges changes does not hold the command lock
+	// mu guards the fields below. It is needed because a writer that merges changes does not hold
+	// the command lock.
 	mu sync.Mutex
-	// the origin's feed; nil unless a request with value references is running
+	// feed is the origin's feed. It is nil unless a request with value references is running.
 	feed    *replica.Feed
 	request uint64
 	payload string

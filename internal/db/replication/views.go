@@ -48,7 +48,7 @@ type Views struct {
 type monotonicClock struct {
 	began time.Time
 	last  view.Time
-	// the accumulated jumps of the wall clock, in ns, as of the last Views.now
+	// drift is the sum of the wall clock's jumps up to the last Views.now, in ns.
 	drift atomic.Int64
 }
 

@@ -28,8 +28,8 @@ type Region interface {
 	// a remote tier. AwaitWrites performs that wait.
 	Awaits() bool
 	AwaitWrites(ctx context.Context) error
-	// Delay is called before a forwarded write. It returns a function that waits until the backing
-	// tier has the write, or nil.
+	// Delay is called before a forwarded write. It returns a function that waits for the backing
+	// tier before the reply is sent, or nil.
 	Delay() func()
 	// Generation returns the value for cache.Command.SeenGeneration.
 	Generation(key string) uint64

@@ -192,9 +192,9 @@ func (d *Directory) Changing(region, key string, end uint64) {
 	}
 }
 
-// ChangingMany must be called before a change to unknown keys is logged. It revokes all sessions,
-// and blocks commits after end, the current end of the log, until the sessions with a lease have
-// ended.
+// ChangingMany must be called before a change to unknown keys is logged. It revokes every session
+// that has a lease or tracks changes. It blocks commits after end, the current end of the log,
+// until the sessions with a lease have ended.
 func (d *Directory) ChangingMany(end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

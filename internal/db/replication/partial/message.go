@@ -16,7 +16,7 @@ type Time = time.Duration
 // A Send queues a message. It must neither block nor retain the slice.
 type Send func(message []byte)
 
-// The kinds of messages. These are wire numbers.
+// The kinds of messages. The values are part of the wire format.
 const (
 	renewMessage = iota + 1
 	releaseMessage

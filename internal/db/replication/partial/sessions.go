@@ -16,7 +16,7 @@ import (
 type Terms struct {
 	Lease time.Duration
 	Until Time // when the primary's own lease expires
-	// the light hosts that every later primary will know of; only these get a lease
+	// Listed holds the light hosts that every later primary will know of. Only these get a lease.
 	Listed  []cache.NodeID
 	Entries int // the maximum size of the directory
 }
@@ -37,13 +37,13 @@ type directorySession struct {
 	asked   Time // the holder's time in the request for that lease
 	revoked bool // the session gets no more leases or keys
 	barrier *commitBarrier
-	// bytes of grants and change notifications queued since the link was last idle
+	// queued counts the bytes of grants and change notifications since the link was last idle.
 	queued int
 
 	// To detect a slow host, one invalidation at a time is timed.
 	timed         fingerprint
 	invalidatedAt Time // 0 if no invalidation is being timed
-	// how long the last timed invalidation took; 0 once TakeWait has reported it
+	// waited is how long the last timed invalidation took. TakeWait resets it to 0.
 	waited time.Duration
 }
 

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// The kinds of frames. These are wire numbers.
+// The kinds of frames. The values are part of the wire format.
 const (
 	startFrame = iota + 1
 	namesFrame

@@ -18,8 +18,8 @@ const (
 	BeginMark   = 1
 	EndMark     = 2
 	CompareMark = 4 // appears only outside a group; see Target.Compare
-	// says how much of the mark's region a backing tier has; passed to Target.Apply among the
-	// changes
+	// A PositionMark says how much of its region a backing tier has stored. It is passed to
+	// Target.Apply among the changes.
 	PositionMark = 5
 )
 

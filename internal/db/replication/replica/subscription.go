@@ -20,8 +20,8 @@ import (
 type Change struct {
 	cache.Change
 	Caller uint64
-	// the encoded head of the record, or "" if it is not portable, as when an older primary leaves
-	// its own name out
+	// Head is the encoded head of the record. It is "" if the head is not portable, as when an
+	// older primary leaves its own name out.
 	Head string
 
 	outlivesFrame bool // the value does not point into a frame
@@ -79,7 +79,8 @@ type Subscription struct {
 	callers      map[string]uint64 // callers from notes, by the key of a change that has not arrived yet
 	forecast     memoryForecast    // the memory needed to apply the staged and undecoded records
 
-	// reassemble long values; one per region, since the parts of two regions may alternate
+	// joiners reassemble long values. There is one per region, since the parts of two regions may
+	// alternate.
 	joiners map[uint64]*changelog.Joiner
 }
 
@@ -176,10 +177,12 @@ func (s *Subscription) receive(frame string) (err error) {
 }
 
 const (
-	// the maximum number of regions of a node, plus the empty name that marks use
+	// maxNames is the maximum number of regions of a node, plus one for the empty name that marks
+	// use.
 	maxNames   = 4096 + 1
 	maxCallers = 256 // limits the notes left over from writes that changed nothing
-	// changes outside a group that are applied under one acquisition of the command lock
+	// batchSize is how many changes outside a group are applied under one acquisition of the
+	// command lock.
 	batchSize = 16
 	maxStaged = 1024 // changes of a group that are held in decoded form at a time
 )

@@ -87,8 +87,8 @@ func (l *Loss) Compare(winner Region, collided func(key string)) (deleted []stri
 		case changed && lastChange(e) > l.Since:
 			collided(e.Key)
 		case changed, unchanged, keys.partial:
-		// it had expired by the loser's clock, which may be wrong, so it was not necessarily
-		// deleted
+		// The key had expired by the loser's clock, which may be wrong, so its absence does not
+		// show a deletion.
 		case store.LifeEnd(e) < l.at:
 		case revocable(e, l.Since):
 			deleted = append(deleted, strings.Clone(e.Key))

@@ -12,7 +12,8 @@ type link struct {
 	*mesh.Link
 	sender  partSender
 	applier logApplier
-	// the Replicator has received something since the last WorkInLoop; used only by the read loop
+	// received is true if the Replicator has received something since the last WorkInLoop. Only the
+	// read loop uses it.
 	received bool
 }
 

@@ -26,9 +26,9 @@ type logApplier struct {
 }
 
 const (
-	// A frame of at least longFrame bytes starts a burst, which lasts for burstFrames more frames.
-	// Most of a group's work is caused by the short frame that ends it, so the burst has to include
-	// that frame.
+	// A frame of at least longFrame bytes starts a burst, which ends burstFrames frames later. Most
+	// of a group's work is caused by the short frame that ends it, so the burst has to last beyond
+	// the long frames.
 	longFrame, burstFrames = 128 << 10, 8
 	// The read loop waits while this many frames or bytes are queued.
 	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20

@@ -114,7 +114,8 @@ func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
 type partAssembler struct {
 	byNumber map[uint64]*incomingMessage
 	bytes    int64
-	// called with the first part of each message, and may refuse the message; may be nil
+	// admit is called with the first part of each message, and may refuse the message. It may be
+	// nil.
 	admit func(head string, size int) (refusal error)
 }
 

@@ -36,7 +36,8 @@ const maxEpochs = 64
 type Position struct {
 	Epoch EpochID `json:"epoch,omitzero"`
 	Index uint64  `json:"index,omitempty"` // the number of log records since the first view
-	// the number of those records that change data, plus the keys that the first view began with
+	// Writes is the number of records up to Index that change data, plus the keys that the first
+	// view began with.
 	Writes uint64 `json:"writes,omitempty"`
 	Time   uint64 `json:"time,omitempty"` // the time of the newest version
 	// Inexact means that the data is only close to this position, so no log can be resumed from it.

@@ -21,11 +21,12 @@ const Never Time = math.MaxInt64 / 8
 // Config holds the settings of a host.
 type Config struct {
 	Lease time.Duration
-	// how long one host of a pair waits for the other; at least two leases, or Never
+	// TakeoverAfter is how long one host of a pair waits for the other. It is at least two leases,
+	// and may be Never.
 	TakeoverAfter  time.Duration
 	MaxRestartWait time.Duration // how long a restarted host waits for missing hosts
 	Discovery      time.Duration // how long the other hosts may need to find a host that has started
-	// how long a good link may take to deliver the next heartbeat and its answer
+	// Prompt is how long a good link may take to deliver the next heartbeat and its answer.
 	Prompt time.Duration
 
 	// TakeoverAtStart makes TakeoverAfter apply even to a host that has not reached the other host
@@ -68,13 +69,15 @@ type Input struct {
 
 	LinkedLights []Process // light hosts that want a lease
 	LeasedLights []Process // light hosts that may hold a lease
-	// false just after an election, when every light host in the view may hold a lease
+	// KnowsLeases is false just after an election. Every light host in the view may then hold a
+	// lease.
 	KnowsLeases bool
 
 	// The next fields are set only before the first view.
 	Founder bool // the host may create the first view
 	Loaded  bool // it has searched for other hosts, and has loaded their data
-	// its data comes from files, and has not been merged with any other host's
+	// Unshared means that the data comes from files, and has not been merged with any other host's
+	// data.
 	Unshared bool
 
 	// The next fields are requests from the operator.
@@ -126,15 +129,15 @@ type Machine struct {
 	now        Time
 	in         Input // the input of the last step
 	awakeSince Time  // since when the process has run without a pause
-	// leases and promises requested before this time are invalid; see Suspended
+	// Leases and promises that were requested before voidBefore are invalid; see Suspended.
 	voidBefore   Time
 	savedAt      Time   // when the Record was last known to be on disk
 	refusedAt    Time   // when a listed host last refused a link
 	apart        bool   // see compareUnrelatedView
 	founderSince Time   // since when Input.Founder has been true; see bootstrap
 	storedView   uint64 // the number of the view that was on disk when the process started, or 0
-	// the last epoch that this process led and left; a peer may bring it back, but it must not be
-	// led again
+	// abandoned is the last epoch that this process led and then left. A peer may bring a view of
+	// that epoch back, but this process must not lead it again.
 	abandoned EpochID
 
 	epochState
@@ -143,10 +146,11 @@ type Machine struct {
 
 // epochState is the part of a Machine that is reset when the primary changes.
 type epochState struct {
-	// the primary has exited or resigned; this host neither takes nor grants leases
+	// epochEnded means that the primary has exited or resigned. This host then neither takes nor
+	// grants leases.
 	epochEnded bool
-	// the epoch has ended, and the primary cannot have decided a view alone that this host has
-	// missed
+	// mayTakeOver means that the epoch has ended, and that the primary cannot have decided a view
+	// alone that this host has missed.
 	mayTakeOver bool
 	// lease is the time at which this host's lease expires.
 	lease Time
@@ -163,14 +167,16 @@ type viewState struct {
 	blockedFor    time.Duration // the time since unblockedAt, as of the last step as the primary
 	quorumSince   Time          // since when a majority has been free to elect
 	promisedUntil Time          // until when this host must not elect another primary
-	// this host has voted for a new primary, and accepts no more log from the old one
+	// sealed means that this host has voted for a new primary, and accepts no more log from the old
+	// one.
 	sealed         bool
 	free           bool      // as of the last step, this host may vote for a new primary
 	candidacy      candidacy // as of the last step
 	candidacySince Time
-	// the view that this process has proposed; it may be decided at any later time
+	// proposal is the view that this process has proposed. It may be decided at any later time.
 	proposal *View
-	// decided by this process as the sole voter, and installed once it is on disk; see shareVotes
+	// pending is a view that this process has decided as the sole voter. It is installed once it is
+	// on disk; see shareVotes.
 	pending *View
 	// attempts counts this host's campaigns, and retryAt is the earliest time for the next one.
 	attempts int

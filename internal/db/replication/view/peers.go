@@ -16,7 +16,8 @@ type Heartbeat struct {
 	Status
 	Position Position `json:"position,omitzero"`
 	Remove   []HostID `json:"remove,omitempty"`
-	// sent to the primary: the other voters to which the sender has a good link
+	// Hears is sent only to the primary. It lists the other voters to which the sender has a good
+	// link.
 	Hears []Process `json:"hears,omitempty"`
 
 	// Sent is the time on the sender's clock. Ack and Echo are times on the receiver's clock, taken

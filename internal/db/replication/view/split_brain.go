@@ -11,9 +11,10 @@ import (
 // A SplitBrain describes a branch whose writes were discarded in favor of another branch.
 type SplitBrain struct {
 	With string `json:"with"` // the name of the winning branch's primary
-	// the time of the last version that both branches share; 0 if they are unrelated
+	// Time is the time of the last version that both branches share, or 0 if they are unrelated.
 	Time uint64 `json:"time,omitempty"`
-	// the losing branch's deletions came from the cluster's own clients, not from a possible clone
+	// Revoke means that the losing branch's deletions came from the cluster's own clients, and not
+	// from those of a possible clone.
 	Revoke bool `json:"revoke,omitempty"`
 }
 
@@ -43,8 +44,9 @@ func (m *Machine) comparePeerViews() (rival bool) {
 	return rival
 }
 
-// compareRelatedView decides whether to keep this host's view or to adopt the different view of a
-// peer from the same cluster.
+// compareRelatedView decides whether to keep this host's view or to adopt a peer's different view.
+// It also handles unrelated clusters that have no permanent hosts. It reports whether two primaries
+// have met, and this host has to wait for the other to step down.
 func (m *Machine) compareRelatedView(p *peer) (rival bool) {
 	behind, contested := m.View.descendsFrom(p.View)
 	if behind && !contested {
