@@ -129,9 +129,9 @@ func ParseMilliseconds(arg []byte) (time.Duration, error) {
 	return time.Duration(min(ms, keyspace.MaxTTL)) * time.Millisecond, nil
 }
 
-// span turns the inclusive indexes of Redis, which count from the end if negative, into the
+// rankRange turns the inclusive indexes of Redis, which count from the end if negative, into the
 // ranks [from, to) of n members.
-func span(start, stop int64, n int) (from, to int) {
+func rankRange(start, stop int64, n int) (from, to int) {
 	if start < 0 {
 		start = max(start+int64(n), 0)
 	}
@@ -145,8 +145,8 @@ func span(start, stop int64, n int) (from, to int) {
 	return int(start), int(stop) + 1
 }
 
-// page applies LIMIT to so many results; a negative count is all.
-func page(offset, count int64, total int) (skip, n int) {
+// applyLimit applies LIMIT to so many results; a negative count is all.
+func applyLimit(offset, count int64, total int) (skip, n int) {
 	skip = int(min(max(offset, 0), int64(total)))
 	n = total - skip
 	if count >= 0 {

@@ -186,7 +186,7 @@ func runBitField(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	spans := make([]keyspace.Span, 0, 4)
 	for _, op := range ops {
 		if op.verb != bitfieldGet {
-			spans = append(spans, bytesOf(op.offset, op.width))
+			spans = append(spans, byteSpanOf(op.offset, op.width))
 		}
 	}
 	return editBitmap(ks, args[1], written, spans, func(b []byte) (changed bool) {

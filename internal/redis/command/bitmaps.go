@@ -34,8 +34,8 @@ func editBitmap(ks *keyspace.Session, key []byte, bits int64, spans []keyspace.S
 	return err
 }
 
-// bytesOf returns the bytes that have so many bits at an offset.
-func bytesOf(offset, width int64) keyspace.Span {
+// byteSpanOf returns the bytes that have so many bits at an offset.
+func byteSpanOf(offset, width int64) keyspace.Span {
 	return keyspace.Span{Offset: int(offset / 8), Length: int((offset%8 + width + 7) / 8)}
 }
 
@@ -89,7 +89,7 @@ func runSetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return wire.Error("ERR bit is not an integer or out of range")
 	}
 	var old uint64
-	err = editBitmap(ks, args[1], offset+1, []keyspace.Span{bytesOf(offset, 1)}, func(b []byte) bool {
+	err = editBitmap(ks, args[1], offset+1, []keyspace.Span{byteSpanOf(offset, 1)}, func(b []byte) bool {
 		old = readBits(text(b), offset, 1)
 		writeBits(b, offset, 1, uint64(bit))
 		return old != uint64(bit)
@@ -131,7 +131,7 @@ func parseBitRange(args [][]byte) (r bitRange, err error) {
 // in returns the bits [from, to) of a string. An end before its beginning counts as 0.
 func (r bitRange) in(s string) (from, to int) {
 	n := len(s) * 8 / r.unit
-	from, to = span(r.start, max(r.end, int64(-n)), n)
+	from, to = rankRange(r.start, max(r.end, int64(-n)), n)
 	return from * r.unit, to * r.unit
 }
 

@@ -32,8 +32,8 @@ func storedBytes(kind collection.Kind, count, size int) int {
 	return bytes
 }
 
-// textsOf returns the size of the names and values of so many average members.
-func textsOf(all *collection.Collection, count int) int {
+// estimateTextBytes returns the size of the names and values of so many average members.
+func estimateTextBytes(all *collection.Collection, count int) int {
 	const overhead = 25 // see collection.MaxBytes
 	return max(all.Size()/max(all.Len(), 1)-overhead+1, 0) * count
 }
@@ -45,11 +45,11 @@ func storeResult(ks *keyspace.Session, w *wire.Writer, key []byte, kind collecti
 ) error {
 	count, size := 0, 0
 	for _, all := range sources {
-		count, size = count+all.Len(), size+textsOf(all, all.Len())
+		count, size = count+all.Len(), size+estimateTextBytes(all, all.Len())
 	}
 	err := ks.ReserveToStore(storedBytes(kind, count, size), size)
 	if err != nil {
-		count, size = measure(members)
+		count, size = measureMembers(members)
 		err = ks.ReserveToStore(storedBytes(kind, count, size), size)
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func storeResult(ks *keyspace.Session, w *wire.Writer, key []byte, kind collecti
 	return ks.Store(key, kind, event, result)
 }
 
-func measure(members iter.Seq[collection.Member]) (count, size int) {
+func measureMembers(members iter.Seq[collection.Member]) (count, size int) {
 	for m := range members {
 		count, size = count+1, size+len(m.Name)+len(m.Value)
 	}
@@ -77,7 +77,7 @@ func measure(members iter.Seq[collection.Member]) (count, size int) {
 // reserveForPops precedes the removal of so many members for a reply, each of which is listed, copied and written.
 func reserveForPops(ks *keyspace.Session, all *collection.Collection, count int) error {
 	const perMember = 2*listedBytes + mappedBytes
-	return ks.Reserve(count*perMember + (1+wire.ReplyCopies)*textsOf(all, count))
+	return ks.Reserve(count*perMember + (1+wire.ReplyCopies)*estimateTextBytes(all, count))
 }
 
 // writeEach ends a reply with members of a collection that never changes, which have about a size.

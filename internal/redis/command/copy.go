@@ -20,8 +20,8 @@ var copyCommands = []Command{
 
 const errSameKey = wire.Error("ERR source and destination objects are the same")
 
-// A transfer is the keyspace events of a destination, and of a source that is removed.
-type transfer struct {
+// A keyTransfer is the keyspace events of a destination, and of a source that is removed.
+type keyTransfer struct {
 	to   string
 	from string // "": the source stays
 
@@ -29,13 +29,13 @@ type transfer struct {
 }
 
 var (
-	renaming = transfer{to: "rename_to", from: "rename_from", needsSource: true}
-	moving   = transfer{to: "move_to", from: "move_from"}
-	copying  = transfer{to: "copy_to"}
+	renaming = keyTransfer{to: "rename_to", from: "rename_from", needsSource: true}
+	moving   = keyTransfer{to: "move_to", from: "move_from"}
+	copying  = keyTransfer{to: "copy_to"}
 )
 
 // apply writes before it removes: a write that fails loses nothing.
-func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspace.Key) error {
+func (t keyTransfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspace.Key) error {
 	stored := 0
 	if t.from == "" {
 		stored = len(v.Raw().Bytes)
@@ -52,7 +52,7 @@ func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspa
 
 // applyIf answers whether it has applied the transfer: if the source exists, and the destination is
 // free or may be replaced.
-func (t transfer) applyIf(ks *keyspace.Session, w *wire.Writer, from, to keyspace.Key, replace bool) error {
+func (t keyTransfer) applyIf(ks *keyspace.Session, w *wire.Writer, from, to keyspace.Key, replace bool) error {
 	end := ks.PrepareCopy(from, to, replace)
 	defer end()
 	source, destination := ks.Lookup(from), ks.Lookup(to)

@@ -43,12 +43,12 @@ func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
 	if err != nil {
 		return wire.LimitError("OOM more keys match than this host has room to list: use SCAN")
 	}
-	writeLasting(w, keys)
+	writeImmutableStrings(w, keys)
 	return nil
 }
 
-// writeLasting ends a reply with an array of strings that never change.
-func writeLasting(w *wire.Writer, words []string) {
+// writeImmutableStrings ends a reply with an array of strings that never change.
+func writeImmutableStrings(w *wire.Writer, words []string) {
 	size := 0
 	for _, word := range words {
 		size += wire.BulkSize(len(word))
@@ -103,7 +103,7 @@ func parseCursor(arg []byte) (uint64, error) {
 func writeScanned(w *wire.Writer, cursor uint64, words []string) {
 	w.Array(2)
 	w.Bulk(strconv.FormatUint(cursor, 10))
-	writeLasting(w, words)
+	writeImmutableStrings(w, words)
 }
 
 // scanOptions are those of SCAN, HSCAN, SSCAN and ZSCAN.

@@ -22,9 +22,9 @@ func Describe(r *Runner, w *wire.Writer, args [][]byte) error {
 	case isWord(sub, "list"):
 		return listNames(w, t, rest)
 	case isWord(sub, "info"):
-		writeInfos(w, t.named(rest))
+		writeInfos(w, t.lookupAll(rest))
 	case isWord(sub, "docs"):
-		writeDocs(w, slices.DeleteFunc(t.named(rest), func(cmd *Command) bool { return cmd == nil }))
+		writeDocs(w, slices.DeleteFunc(t.lookupAll(rest), func(cmd *Command) bool { return cmd == nil }))
 	case isWord(sub, "getkeys") && len(rest) > 0:
 		return writeKeys(w, t, rest, false)
 	case isWord(sub, "getkeysandflags") && len(rest) > 0:
@@ -35,14 +35,14 @@ func Describe(r *Runner, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// named returns the commands with some names, nil for an unknown one; or all if there are no names.
-func (t *Table) named(names [][]byte) []*Command {
+// lookupAll returns the commands with some names, nil for an unknown one; or all if there are no names.
+func (t *Table) lookupAll(names [][]byte) []*Command {
 	if len(names) == 0 {
 		return t.All()
 	}
 	commands := make([]*Command, len(names))
 	for i, name := range names {
-		commands[i] = t.described(name)
+		commands[i] = t.lookupDescription(name)
 	}
 	return commands
 }

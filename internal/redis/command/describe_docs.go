@@ -44,42 +44,42 @@ func writeDoc(w *wire.Writer, cmd *Command) {
 	}
 }
 
-// An argument is a part of a command's usage.
-type argument struct {
+// An usageArgument is a part of a command's usage.
+type usageArgument struct {
 	name, kind         string
-	token              string     // the word itself, if kind is pure-token
-	parts              []argument // if kind is block or oneof
+	token              string          // the word itself, if kind is pure-token
+	parts              []usageArgument // if kind is block or oneof
 	optional, multiple bool
 }
 
 // parseUsage reads a Command.Usage. Brackets enclose what is optional, and a bar in them divides all
 // that they enclose; outside of them it divides one word. "…" repeats what precedes it.
-func parseUsage(usage string) []argument {
+func parseUsage(usage string) []usageArgument {
 	words := strings.Fields(strings.NewReplacer("[", " [ ", "]", " ] ").Replace(usage))
 	parts, _ := parseSequence(words, false)
 	return parts
 }
 
 // parseSequence reads words up to a closing bracket, and returns those behind it.
-func parseSequence(words []string, enclosed bool) (parts []argument, rest []string) {
-	var choices []argument // before the last bar
+func parseSequence(words []string, enclosed bool) (parts []usageArgument, rest []string) {
+	var choices []usageArgument // before the last bar
 	repeated := false
 	for len(words) > 0 && words[0] != "]" {
 		word := words[0]
 		words = words[1:]
 		switch {
 		case word == "[":
-			var inner []argument
+			var inner []usageArgument
 			inner, words = parseSequence(words, true)
 			parts = append(parts, inner...)
 		case word == "…":
 			repeated = true
 		case !enclosed:
-			parts = append(parts, joined("oneof", wordArguments(word)))
+			parts = append(parts, joinArguments("oneof", wordArguments(word)))
 		default:
 			for i, a := range wordArguments(word) {
 				if i > 0 {
-					choices = append(choices, joined("block", parts))
+					choices = append(choices, joinArguments("block", parts))
 					parts = nil
 				}
 				parts = append(parts, a)
@@ -90,14 +90,14 @@ func parseSequence(words []string, enclosed bool) (parts []argument, rest []stri
 	if !enclosed || len(parts) == 0 {
 		return parts, rest
 	}
-	whole := joined("oneof", append(choices, joined("block", parts)))
+	whole := joinArguments("oneof", append(choices, joinArguments("block", parts)))
 	whole.optional, whole.multiple = true, repeated
-	return []argument{whole}, rest
+	return []usageArgument{whole}, rest
 }
 
-func wordArguments(word string) (choices []argument) {
+func wordArguments(word string) (choices []usageArgument) {
 	for choice := range strings.SplitSeq(word, "|") {
-		a := argument{name: strings.ToLower(choice), kind: "string"}
+		a := usageArgument{name: strings.ToLower(choice), kind: "string"}
 		switch {
 		case strings.ToUpper(choice) == choice:
 			a.kind, a.token = "pure-token", choice
@@ -109,19 +109,19 @@ func wordArguments(word string) (choices []argument) {
 	return choices
 }
 
-// joined makes one argument of some, of which there is at least one.
-func joined(kind string, parts []argument) argument {
+// joinArguments makes one argument of some, of which there is at least one.
+func joinArguments(kind string, parts []usageArgument) usageArgument {
 	if len(parts) == 1 {
 		return parts[0]
 	}
-	return argument{name: parts[0].name + "-" + kind, kind: kind, parts: parts}
+	return usageArgument{name: parts[0].name + "-" + kind, kind: kind, parts: parts}
 }
 
-func writeArguments(w *wire.Writer, arguments []argument) {
+func writeArguments(w *wire.Writer, arguments []usageArgument) {
 	w.Array(len(arguments))
 	for _, a := range arguments {
-		flags := applying([]trait{{"optional", a.optional}, {"multiple", a.multiple}})
-		fields := applying([]trait{{"token", a.token != ""}, {"flags", flags != nil}, {"arguments", a.parts != nil}})
+		flags := applicableNames([]trait{{"optional", a.optional}, {"multiple", a.multiple}})
+		fields := applicableNames([]trait{{"token", a.token != ""}, {"flags", flags != nil}, {"arguments", a.parts != nil}})
 		w.Map(2 + len(fields))
 		w.Bulk("name")
 		w.Bulk(a.name)

@@ -33,8 +33,8 @@ func (cmd *Command) subcommands() (rows []*Command) {
 	return rows
 }
 
-// described returns the row of a command or of "command|subcommand", or nil.
-func (t *Table) described(name []byte) *Command {
+// lookupDescription returns the row of a command or of "command|subcommand", or nil.
+func (t *Table) lookupDescription(name []byte) *Command {
 	first, sub, isSub := strings.Cut(strings.ToLower(text(prefix(name, maxEcho))), "|")
 	cmd := t.Lookup([]byte(first))
 	switch {
@@ -52,7 +52,7 @@ type trait struct {
 	applies bool
 }
 
-func applying(traits []trait) (names []string) {
+func applicableNames(traits []trait) (names []string) {
 	for _, t := range traits {
 		if t.applies {
 			names = append(names, t.name)
@@ -77,7 +77,7 @@ func (cmd *Command) hasMovableKeys() bool {
 }
 
 func (cmd *Command) reportedFlags() []string {
-	return applying([]trait{
+	return applicableNames([]trait{
 		{"write", cmd.changesKeys()},
 		{"readonly", cmd.Has(ReadOnly) && !cmd.Has(Container)},
 		{"denyoom", cmd.accesses(DenyOOM)},
@@ -97,7 +97,7 @@ func (cmd *Command) categories() []string {
 	if (cmd.Has(Container) && cmd.Arity != -1) || cmd.lowerName == "pubsub|help" { // they do nothing
 		return []string{"slow"}
 	}
-	names := applying([]trait{
+	names := applicableNames([]trait{
 		{"read", cmd.accesses(ReadOnly)},
 		{"write", cmd.changesKeys()},
 		{cmd.Category, cmd.Category != ""},
@@ -108,7 +108,7 @@ func (cmd *Command) categories() []string {
 		{"dangerous", cmd.admin || dangerousCommands.has(cmd.lowerName)},
 	})
 	name, _, _ := strings.Cut(cmd.lowerName, "|")
-	for _, further := range furtherCategories {
+	for _, further := range extraCategories {
 		if further.commands.has(name) {
 			names = append(names, further.name)
 		}

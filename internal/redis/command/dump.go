@@ -15,7 +15,7 @@ import (
 var dumpCommands = []Command{
 	{Name: "DUMP", Arity: 2, Flags: ReadOnly, Keys: oneKey, Category: "keyspace", Run: runDump,
 		Usage: "key", Summary: "a value in Redis's format, of the lowest version that holds it"},
-	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: restoresMuch,
+	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: hasLargePayload,
 		Usage:   "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]",
 		Summary: "stores what DUMP of Redis, Valkey or Lateral has returned; IDLETIME and FREQ have no effect"},
 	{Name: "LATERAL.CHANGED", Arity: 2, Flags: ReadOnly | Linearizable, Keys: oneKey, Category: "keyspace", Run: runChanged,
@@ -54,10 +54,10 @@ func runChanged(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// quickPayload is the size up to which a payload is decoded in an event loop.
-const quickPayload = 16 << 10
+// largePayload is the size up to which a payload is decoded in an event loop.
+const largePayload = 16 << 10
 
-func restoresMuch(args [][]byte) bool { return len(args[3]) > quickPayload }
+func hasLargePayload(args [][]byte) bool { return len(args[3]) > largePayload }
 
 type restoreOptions struct{ replace, absolute bool }
 
@@ -96,13 +96,13 @@ func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
 // A restored string exists decoded and stored. A collection also exists as an edit and as operations.
 const stringCopies, collectionCopies = 2, 4
 
-// A restoration is a request of RESTORE, decoded.
-type restoration struct {
+// A restoreRequest is a request of RESTORE, decoded.
+type restoreRequest struct {
 	value    rdb.Value
 	deadline int64 // on the region's clock; 0: none
 }
 
-func parseRestoration(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, absolute bool) (it restoration, err error) {
+func parseRestoreRequest(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, absolute bool) (it restoreRequest, err error) {
 	ttl, err := ParseInt(args[2])
 	if err != nil {
 		return it, err
@@ -145,7 +145,7 @@ func runRestore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	region := ks.RegionOf(args[1])
-	it, invalid := parseRestoration(ks, region, args, o.absolute)
+	it, invalid := parseRestoreRequest(ks, region, args, o.absolute)
 	w.OK()
 	return ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
 		if old.Found() && !o.replace { // Redis reports this first

@@ -73,8 +73,8 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// isRefusal reports whether Redis might have carried out a command that has failed with an error.
-func isRefusal(err error) bool {
+// isLateralRefusal reports whether Redis might have carried out a command that has failed with an error.
+func isLateralRefusal(err error) bool {
 	if _, ofRedis := err.(wire.Error); ofRedis {
 		return err == errTooLong || err == keyspace.ErrLoading || err == keyspace.ErrNoReplicas
 	}

@@ -318,14 +318,14 @@ func (s *geoSearch) find(ks *keyspace.Session, places []foundPlace) ([]foundPlac
 			break
 		}
 		if s.count > 0 && len(places)/4 > s.count { // so time and memory of the sort depend on count alone
-			places = s.best(places)
+			places = s.sortAndLimit(places)
 		}
 	}
-	return s.best(places), nil
+	return s.sortAndLimit(places), nil
 }
 
-// best sorts places, and keeps count of them.
-func (s *geoSearch) best(places []foundPlace) []foundPlace {
+// sortAndLimit sorts places, and keeps count of them.
+func (s *geoSearch) sortAndLimit(places []foundPlace) []foundPlace {
 	if direction := s.direction; direction != 0 {
 		slices.SortFunc(places, func(a, b foundPlace) int {
 			if a.distance == b.distance {

@@ -28,9 +28,9 @@ type fieldRequest struct {
 	sets   bool     // it is HSETEX
 	fields [][]byte // names, or names and values
 
-	end     fieldEnd
-	hasEnd  bool
-	without bool // KEEPTTL or PERSIST
+	expiry        fieldExpiry
+	hasExpiry     bool
+	keepOrPersist bool // KEEPTTL or PERSIST
 
 	onKey, onFields presence // NX and XX are Valkey's
 }
@@ -72,16 +72,16 @@ func (q *fieldRequest) parseOption(r keyspace.RegionAt, word []byte, args [][]by
 	switch {
 	case !isEnd && !strings.EqualFold(text(word), without):
 		return args, q.parseCondition(word)
-	case q.hasEnd || q.without:
+	case q.hasExpiry || q.keepOrPersist:
 		return nil, wire.Error("ERR Only one of EX, PX, EXAT, PXAT or " + without + " arguments can be specified")
 	case !isEnd:
-		q.without = true
+		q.keepOrPersist = true
 		return args, nil
 	case len(args) == 0:
 		return nil, wire.Error("ERR missing expire time")
 	}
-	q.hasEnd = true
-	q.end, err = form.parseFieldEnd(r, args[0])
+	q.hasExpiry = true
+	q.expiry, err = form.parseFieldExpiry(r, args[0])
 	return args[1:], err
 }
 
@@ -138,13 +138,13 @@ func (q *fieldRequest) allows(e *collection.Edit) bool {
 
 func (q *fieldRequest) set(e *collection.Edit, name, value string) {
 	switch {
-	case q.without:
+	case q.keepOrPersist:
 		e.Rewrite(name, value)
-	case q.end.over:
+	case q.expiry.past:
 		e.Set(name, value) // so that even a field which has not arrived here is removed
 		e.Remove(name)
 	default:
-		e.SetUntil(name, value, q.end.deadline)
+		e.SetUntil(name, value, q.expiry.deadline)
 	}
 }
 
@@ -154,11 +154,11 @@ func runHSetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	event := "hset"
-	if q.end.over {
+	if q.expiry.past {
 		event = "hset+hdel"
-	} else if q.hasEnd {
+	} else if q.hasExpiry {
 		event = "hset+hexpire"
-		if err := q.end.check(r); err != nil {
+		if err := q.expiry.check(r); err != nil {
 			return err
 		}
 	}
@@ -178,17 +178,17 @@ func runHGetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err := q.parse(r, args[2:]); err != nil {
 		return wrongTypeOr(ks, args[1], err)
 	}
-	if !q.hasEnd {
+	if !q.hasExpiry {
 		return getAndEdit(ks, w, args[1], "hpersist", q.fields, func(e *collection.Edit, name string) {
-			if q.without {
+			if q.keepOrPersist {
 				persistField(e, name)
 			}
 		})
 	}
-	if err := q.end.check(r); err != nil {
+	if err := q.expiry.check(r); err != nil {
 		return err
 	}
-	return getAndEdit(ks, w, args[1], q.end.event(), q.fields, func(e *collection.Edit, name string) { q.end.apply(e, name) })
+	return getAndEdit(ks, w, args[1], q.expiry.event(), q.fields, func(e *collection.Edit, name string) { q.expiry.apply(e, name) })
 }
 
 func runHGetDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -51,10 +51,10 @@ const (
 // fewFields is the number of results that need no allocation.
 const fewFields = 16
 
-// A fieldEnd is the time at which a command lets fields expire.
-type fieldEnd struct {
+// A fieldExpiry is the time at which a command lets fields expire.
+type fieldExpiry struct {
 	deadline int64 // on the clock of the region
-	over     bool  // the fields are removed at once
+	past     bool  // the fields are removed at once
 }
 
 // maxFieldDeadline is the latest that Redis takes, in ms since 1970.
@@ -70,7 +70,7 @@ func clockOffset(r keyspace.RegionAt) int64 {
 	return 0
 }
 
-func (e expire) parseFieldEnd(r keyspace.RegionAt, arg []byte) (end fieldEnd, err error) {
+func (e expire) parseFieldExpiry(r keyspace.RegionAt, arg []byte) (end fieldExpiry, err error) {
 	n, err := ParseInt(arg)
 	if err != nil {
 		return end, err
@@ -90,28 +90,28 @@ func (e expire) parseFieldEnd(r keyspace.RegionAt, arg []byte) (end fieldEnd, er
 	if e.absolute {
 		end.deadline += clockOffset(r)
 	}
-	end.over = end.deadline <= now
+	end.past = end.deadline <= now
 	return end, nil
 }
 
 // check fails if the end is one that a member of the region could not hold.
-func (end fieldEnd) check(r keyspace.RegionAt) error {
-	if end.over {
+func (end fieldExpiry) check(r keyspace.RegionAt) error {
+	if end.past {
 		return nil
 	}
 	return r.CheckExtension(keyspace.FieldTTLs)
 }
 
-func (end fieldEnd) event() string {
-	if end.over {
+func (end fieldExpiry) event() string {
+	if end.past {
 		return "hdel"
 	}
 	return "hexpire"
 }
 
 // apply ends a field that exists, and returns the answer for it.
-func (end fieldEnd) apply(e *collection.Edit, name string) int8 {
-	if end.over {
+func (end fieldExpiry) apply(e *collection.Edit, name string) int8 {
+	if end.past {
 		e.Remove(name)
 		return fieldRemoved
 	}
@@ -122,7 +122,7 @@ func (end fieldEnd) apply(e *collection.Edit, name string) int8 {
 // runOnFields is HEXPIRE, HPEXPIRE, HEXPIREAT or HPEXPIREAT.
 func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	r := ks.RegionOf(args[1])
-	end, err := e.parseFieldEnd(r, args[2])
+	end, err := e.parseFieldExpiry(r, args[2])
 	if err != nil {
 		return wrongTypeOr(ks, args[1], err)
 	}

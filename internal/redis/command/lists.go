@@ -70,7 +70,7 @@ func runLRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	from, to := span(start, stop, list.Len())
+	from, to := rankRange(start, stop, list.Len())
 	w.Array(to - from)
 	if size := replySize(list, to-from); w.WouldStream(size) {
 		return writeEach(w, size, list.Range(from, to, false), func(w *wire.Writer, m collection.Member) { w.Bulk(m.Value) })
@@ -90,7 +90,7 @@ func itemAt(list *collection.Collection, index []byte) (*collection.Member, erro
 	if err != nil {
 		return nil, err
 	}
-	if from, to := span(i, i, list.Len()); from < to {
+	if from, to := rankRange(i, i, list.Len()); from < to {
 		return new(list.At(from)), nil
 	}
 	return nil, nil
@@ -198,7 +198,7 @@ func runLTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	w.OK()
 	return ks.Edit(args[1], collection.List, "ltrim", func(e *collection.Edit) error {
-		from, to := span(start, stop, e.Len())
+		from, to := rankRange(start, stop, e.Len())
 		removeRanks(e, to, e.Len())
 		removeRanks(e, 0, from)
 		return nil

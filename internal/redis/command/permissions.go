@@ -22,7 +22,7 @@ func (cmd *Command) Permissions() (own Permission, subcommands []Permission) {
 }
 
 // IsRefused reports whether a name is that of a command of Refusals.
-func IsRefused(name string) bool { return hint([]byte(name)) != "" }
+func IsRefused(name string) bool { return refusalHint([]byte(name)) != "" }
 
 // A Guard applies the restrictions of a client to the commands of its scripts.
 type Guard interface {

@@ -13,13 +13,13 @@ import (
 // The commands that take members from an end of a list or a sorted set, and their blocking forms.
 
 var (
-	listHead     = pop{collection.List, collection.Head, "lpop"}
-	listTail     = pop{collection.List, collection.Tail, "rpop"}
-	lowestScore  = pop{collection.SortedSet, collection.Head, "zpopmin"}
-	highestScore = pop{collection.SortedSet, collection.Tail, "zpopmax"}
+	listHead     = popEnd{collection.List, collection.Head, "lpop"}
+	listTail     = popEnd{collection.List, collection.Tail, "rpop"}
+	lowestScore  = popEnd{collection.SortedSet, collection.Head, "zpopmin"}
+	highestScore = popEnd{collection.SortedSet, collection.Tail, "zpopmax"}
 
-	listEnds   = ends{"left", "right", listHead, listTail}
-	sortedEnds = ends{"min", "max", lowestScore, highestScore}
+	listEnds   = popEnds{"left", "right", listHead, listTail}
+	sortedEnds = popEnds{"min", "max", lowestScore, highestScore}
 
 	keysBeforeTimeout = Keys{First: 1, Last: -2, Step: 1}
 )
@@ -70,15 +70,15 @@ var sortedPopCommands = []Command{
 		Usage: "seconds numkeys key [key …] MIN|MAX [COUNT n]", Summary: "ZMPOP that waits"},
 }
 
-// A pop is one end of a list or a sorted set.
-type pop struct {
+// A popEnd is one end of a list or a sorted set.
+type popEnd struct {
 	kind  collection.Kind
 	end   collection.End
 	event string
 }
 
 // takeOne removes the outermost member. found says whether the key existed.
-func (p pop) takeOne(ks *keyspace.Session, w *wire.Writer, key []byte) (m collection.Member, found bool, err error) {
+func (p popEnd) takeOne(ks *keyspace.Session, w *wire.Writer, key []byte) (m collection.Member, found bool, err error) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
 		found = e.Len() > 0
 		if found {
@@ -89,14 +89,14 @@ func (p pop) takeOne(ks *keyspace.Session, w *wire.Writer, key []byte) (m collec
 	return m, found, err
 }
 
-// popped is the members that a command has removed. Their reply is not refused any more, since that would lose them.
-type popped struct {
+// poppedMembers is the members that a command has removed. Their reply is not refused any more, since that would lose them.
+type poppedMembers struct {
 	count   int
 	members iter.Seq[collection.Member]
 }
 
 // take removes up to n members, the outermost first. found says whether the key existed.
-func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int) (taken popped, found bool, err error) {
+func (p popEnd) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int) (taken poppedMembers, found bool, err error) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) (err error) {
 		found = e.Len() > 0
 		taken, err = popMany(ks, w, e, p.end, min(n, e.Len()))
@@ -106,21 +106,21 @@ func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int) (take
 }
 
 // popMany removes so many members from an end, if there is room for their reply.
-func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end collection.End, count int) (popped, error) {
+func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end collection.End, count int) (poppedMembers, error) {
 	if e.Defer(count) {
-		return popped{}, nil
+		return poppedMembers{}, nil
 	}
 	if !e.IsPlain() { // each member needs a change of its own
 		if err := reserveForPops(ks, e.Base(), count); err != nil {
-			return popped{}, err
+			return poppedMembers{}, err
 		}
 	}
-	taken := popped{count, e.PopMany(end, count)}
+	taken := poppedMembers{count, e.PopMany(end, count)}
 	return taken, taken.check(w, e.Kind())
 }
 
 // check refuses a pop if its reply would be too long, while it can still be undone.
-func (p popped) check(w *wire.Writer, kind collection.Kind) error {
+func (p poppedMembers) check(w *wire.Writer, kind collection.Kind) error {
 	if p.count == 0 || (p.count == 1 && w.Ceiling == 0) {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (p popped) check(w *wire.Writer, kind collection.Kind) error {
 }
 
 // rank returns that of the member at this end.
-func (p pop) rank(size int) int {
+func (p popEnd) rank(size int) int {
 	if p.end == collection.Tail {
 		return size - 1
 	}
@@ -151,7 +151,7 @@ func (p pop) rank(size int) int {
 }
 
 // write writes an item of a list, or a member of a sorted set and its score.
-func (p pop) write(w *wire.Writer, m collection.Member) {
+func (p popEnd) write(w *wire.Writer, m collection.Member) {
 	if p.kind == collection.SortedSet {
 		w.Bulk(m.Name)
 	}
@@ -159,7 +159,7 @@ func (p pop) write(w *wire.Writer, m collection.Member) {
 }
 
 // writeAll writes an array, in which the members of a sorted set are pairs if nested, and else flat.
-func (p pop) writeAll(w *wire.Writer, taken popped, nested bool) {
+func (p popEnd) writeAll(w *wire.Writer, taken poppedMembers, nested bool) {
 	pairs := p.kind == collection.SortedSet
 	if pairs && !nested {
 		w.Array(2 * taken.count)
@@ -175,7 +175,7 @@ func (p pop) writeAll(w *wire.Writer, taken popped, nested bool) {
 }
 
 // runOnList is LPOP or RPOP.
-func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+func (p popEnd) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(args) > 3 {
 		return ErrArity
 	}
@@ -201,7 +201,7 @@ func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 }
 
 // runOnSorted is ZPOPMIN or ZPOPMAX.
-func (p pop) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+func (p popEnd) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(args) == 2 {
 		return p.runOneOnSorted(ks, w, args[1])
 	}
@@ -218,7 +218,7 @@ func (p pop) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) er
 }
 
 // runOneOnSorted answers with one flat pair, in RESP3 too.
-func (p pop) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte) error {
+func (p popEnd) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte) error {
 	m, found, err := p.takeOne(ks, w, key)
 	switch {
 	case err != nil:
@@ -260,7 +260,7 @@ func popFirst(parse func(now int64, args [][]byte) (keyspace.Read, error)) Func 
 }
 
 // parseBlocking reads BLPOP, BRPOP, BZPOPMIN or BZPOPMAX.
-func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
+func (p popEnd) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	timeout, err := parseSeconds(lastArgument(args), now)
 	if err != nil {
 		return keyspace.Read{}, err
@@ -268,7 +268,7 @@ func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	return keyspace.Read{Keys: args[1 : len(args)-1], Kind: p.kind, End: p.end, Blocks: true, Timeout: timeout, Try: p.tryOne}, nil
 }
 
-func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
+func (p popEnd) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
 	m, found, err := p.takeOne(ks, w, key)
 	if err != nil || !found {
 		return false, err
@@ -283,13 +283,13 @@ func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered 
 	return true, nil
 }
 
-// ends are both ends of a type, with the words by which arguments name them.
-type ends struct {
+// popEnds are both ends of a type, with the words by which arguments name them.
+type popEnds struct {
 	headWord, tailWord string
-	head, tail         pop
+	head, tail         popEnd
 }
 
-func (e ends) parse(arg []byte) (pop, error) {
+func (e popEnds) parse(arg []byte) (popEnd, error) {
 	end, err := parseEnd(arg, e.headWord, e.tailWord)
 	if end == collection.Tail {
 		return e.tail, err
@@ -298,7 +298,7 @@ func (e ends) parse(arg []byte) (pop, error) {
 }
 
 // parseMany reads LMPOP or ZMPOP.
-func (e ends) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
+func (e popEnds) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
 	numKeys, err := parseCount(args[1], 1, errNumKeys)
 	if err != nil {
 		return r, err
@@ -344,7 +344,7 @@ func parsePopCount(options [][]byte) (int, error) {
 }
 
 // parseManyBlocking reads BLMPOP or BZMPOP.
-func (e ends) parseManyBlocking(now int64, args [][]byte) (keyspace.Read, error) {
+func (e popEnds) parseManyBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	r, err := e.parseMany(now, args[1:])
 	if err != nil {
 		return r, err
@@ -389,7 +389,7 @@ func runLMove(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 type listMove struct {
-	from        pop
+	from        popEnd
 	to          collection.End
 	destination []byte
 }

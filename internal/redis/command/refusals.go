@@ -54,7 +54,7 @@ var Refusals = []Refusal{
 		"modules are not supported; keep a Redis or another database for indexes, graphs and vectors"},
 }
 
-var hints = func() map[string]string {
+var refusalHints = func() map[string]string {
 	byName := map[string]string{}
 	for _, r := range Refusals {
 		for name := range strings.FieldsSeq(r.Names) {
@@ -64,13 +64,13 @@ var hints = func() map[string]string {
 	return byName
 }()
 
-// hint returns what to do instead of a command that is not supported, or "".
-func hint(name []byte) string {
+// refusalHint returns what to do instead of a command that is not supported, or "".
+func refusalHint(name []byte) string {
 	lower := strings.ToLower(text(prefix(name, maxEcho)))
 	if module, _, dotted := strings.Cut(lower, "."); dotted {
-		return hints[module+".*"]
+		return refusalHints[module+".*"]
 	}
-	return hints[lower]
+	return refusalHints[lower]
 }
 
 // maxEcho is how many bytes of a client's word an error repeats.
@@ -96,6 +96,6 @@ func Unknown(args [][]byte) error {
 		}
 		fmt.Fprintf(&b, "'%s' ", prefix(arg, maxEcho))
 	}
-	b.WriteString(hint(name))
+	b.WriteString(refusalHint(name))
 	return wire.Error(b.String())
 }

@@ -123,7 +123,7 @@ func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err er
 
 // Fail writes an error as a reply.
 func (r *Runner) Fail(w *wire.Writer, err error) {
-	if isRefusal(err) {
+	if isLateralRefusal(err) {
 		r.Session.Transaction().Refuse(err)
 	}
 	r.Host.Failed(err)

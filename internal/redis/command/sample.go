@@ -95,7 +95,7 @@ func randomMembers(kind collection.Kind, withValues string) Func {
 		if err := ks.Reserve(max(min(n, all.Len()), -n) * (listedBytes + mappedBytes/2)); err != nil {
 			return err
 		}
-		picked := pick(all, n)
+		picked := pickRandom(all, n)
 		if len(args) == 2 {
 			writeFirstName(w, picked)
 			return nil
@@ -130,8 +130,8 @@ func writeFirstName(w *wire.Writer, members []collection.Member) {
 	}
 }
 
-// pick draws n different members, or -n with repetition.
-func pick(all *collection.Collection, n int) (picked []collection.Member) {
+// pickRandom draws n different members, or -n with repetition.
+func pickRandom(all *collection.Collection, n int) (picked []collection.Member) {
 	size := all.Len()
 	if n >= size || size == 0 {
 		return keyspace.Listed(all)

@@ -170,7 +170,7 @@ func (s *Scripts) store(sum string, sc *storedScript, how ScriptChange, limit in
 	case s.loaded.bySum[sum] != nil, how == scriptCached && s.cached.bySum[sum] != nil:
 		return false, nil
 	case how == scriptCached:
-		s.cached.makeRoom(sc.bytes)
+		s.cached.evictFor(sc.bytes)
 		s.cached.add(sum, sc)
 	case s.loaded.bytes+sc.bytes > limit:
 		return false, wire.OverLimit("the loaded scripts may take %d MiB; SCRIPT FLUSH removes them", limit>>20)
@@ -197,7 +197,7 @@ func (set *scriptSet) remove(sum string) {
 	}
 }
 
-func (set *scriptSet) makeRoom(size int) {
+func (set *scriptSet) evictFor(size int) {
 	for sum := range set.bySum {
 		if len(set.bySum) < maxScripts && set.bytes+size <= maxScriptBytes {
 			return

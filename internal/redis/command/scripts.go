@@ -280,7 +280,7 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 
 func unknownInScript(name []byte) error {
 	const unknown = "ERR Unknown Redis command called from script"
-	if instead := hint(name); instead != "" {
+	if instead := refusalHint(name); instead != "" {
 		return wire.Error(fmt.Sprintf("%s: '%s' %s", unknown, name, instead))
 	}
 	return wire.Error(unknown)

@@ -37,8 +37,8 @@ const (
 	difference
 )
 
-// of yields the members of the result, each once.
-func (op setOperation) of(sets []*collection.Collection) iter.Seq[collection.Member] {
+// members yields the members of the result, each once.
+func (op setOperation) members(sets []*collection.Collection) iter.Seq[collection.Member] {
 	return func(yield func(collection.Member) bool) {
 		switch op {
 		case union:
@@ -133,7 +133,7 @@ func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]
 	}
 	var listed []collection.Member
 	count, size := 0, 0
-	for m := range op.of(sets) {
+	for m := range op.members(sets) {
 		count, size = count+1, size+len(m.Name)
 		if count <= maxListed {
 			listed = append(listed, m)
@@ -143,7 +143,7 @@ func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]
 		return writeSet(w, keyspace.SortIfFew(listed))
 	}
 	w.Set(count)
-	return writeEach(w, size, op.of(sets), writeName)
+	return writeEach(w, size, op.members(sets), writeName)
 }
 
 // storeSets returns SUNIONSTORE, SINTERSTORE or SDIFFSTORE.
@@ -156,7 +156,7 @@ func (op setOperation) storeSets(event string) Func {
 		if err := op.reserveForMerge(ks, sets); err != nil {
 			return err
 		}
-		return storeResult(ks, w, args[1], collection.Set, event, sets, op.of(sets))
+		return storeResult(ks, w, args[1], collection.Set, event, sets, op.members(sets))
 	}
 }
 
@@ -195,7 +195,7 @@ func parseIntersectionLimit(options [][]byte) (limit int, err error) {
 }
 
 func countIntersection(sets []*collection.Collection, limit int) (n int64) {
-	for range intersection.of(sets) {
+	for range intersection.members(sets) {
 		n++
 		if n == int64(limit) {
 			break

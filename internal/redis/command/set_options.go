@@ -83,7 +83,7 @@ func (o *setOptions) onlyTTL() (ms int64, ok bool) {
 	if conditional {
 		return 0, false
 	}
-	return o.expiry.ordinary()
+	return o.expiry.relativeTTL()
 }
 
 // onlyComparison reports whether the options are IFEQ and at most an ordinary lifetime. ms is 0 without one.
@@ -94,7 +94,7 @@ func (o *setOptions) onlyComparison() (ms int64, ok bool) {
 	if !o.expiry.given() {
 		return 0, true
 	}
-	return o.expiry.ordinary()
+	return o.expiry.relativeTTL()
 }
 
 func parseGetEXOptions(args [][]byte) (e expiry, persist bool, err error) {
@@ -124,8 +124,8 @@ type expiry struct {
 
 func (e *expiry) given() bool { return e.unit != 0 }
 
-// ordinary returns the ms of a valid lifetime that counts from now.
-func (e *expiry) ordinary() (ms int64, ok bool) {
+// relativeTTL returns the ms of a valid lifetime that counts from now.
+func (e *expiry) relativeTTL() (ms int64, ok bool) {
 	if !e.given() || e.absolute {
 		return 0, false
 	}

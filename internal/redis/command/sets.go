@@ -105,7 +105,7 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	var taken popped
+	var taken poppedMembers
 	err = ks.Edit(args[1], collection.Set, "spop", func(e *collection.Edit) (err error) {
 		if n >= e.Len() && e.Len() > keyspace.FewMembers {
 			taken, err = popMany(ks, w, e, collection.Head, e.Len())
@@ -139,18 +139,18 @@ func popRandom(ks *keyspace.Session, w *wire.Writer, key []byte) error {
 }
 
 // popPicked is popMany for random members.
-func popPicked(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, count int) (popped, error) {
+func popPicked(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, count int) (poppedMembers, error) {
 	if e.Defer(count) {
-		return popped{}, nil
+		return poppedMembers{}, nil
 	}
 	if err := reserveForPops(ks, e.Base(), count); err != nil {
-		return popped{}, err
+		return poppedMembers{}, err
 	}
-	picked := pick(e.Base(), count)
+	picked := pickRandom(e.Base(), count)
 	for i, m := range picked {
 		picked[i] = e.PopMember(m)
 	}
-	taken := popped{len(picked), slices.Values(picked)}
+	taken := poppedMembers{len(picked), slices.Values(picked)}
 	return taken, taken.check(w, collection.Set)
 }
 

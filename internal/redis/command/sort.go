@@ -17,9 +17,9 @@ const sortUsage = "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|
 
 var sortCommands = []Command{
 	{Name: "SORT", Arity: -2, Flags: Write | DenyOOM | Atomic | Indirect, Keys: Keys{First: 1, Last: 1, Step: 1, Find: findSortDestination},
-		Run:   sorter{mayStore: true}.run,
+		Run:   sortRequest{mayStore: true}.run,
 		Usage: sortUsage + " [STORE destination]", Summary: "sorts a list, a set or a sorted set"},
-	{Name: "SORT_RO", Arity: -2, Flags: ReadOnly | Indirect, Keys: oneKey, Run: sorter{}.run,
+	{Name: "SORT_RO", Arity: -2, Flags: ReadOnly | Indirect, Keys: oneKey, Run: sortRequest{}.run,
 		Usage: sortUsage, Summary: "SORT without STORE"},
 }
 
@@ -36,8 +36,8 @@ func findSortDestination(args [][]byte) (first, last int) {
 	return first, first
 }
 
-// A sorter is SORT or SORT_RO, with its options.
-type sorter struct {
+// A sortRequest is SORT or SORT_RO, with its options.
+type sortRequest struct {
 	mayStore bool
 
 	by, store     []byte   // nil: not given
@@ -47,7 +47,7 @@ type sorter struct {
 	unsorted      bool // BY a pattern without *
 }
 
-func (s *sorter) parse(args [][]byte) (err error) {
+func (s *sortRequest) parse(args [][]byte) (err error) {
 	s.count = -1
 	for i := 0; i < len(args); i++ {
 		switch word, more := args[i], len(args)-1-i; {
@@ -87,7 +87,7 @@ type sortItem struct {
 	number     float64
 }
 
-func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+func (s sortRequest) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err := s.parse(args[2:]); err != nil {
 		return err
 	}
@@ -101,8 +101,8 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		s.alpha = true
 		s.by = nil
 	}
-	skip, n := page(s.offset, s.count, all.Len())
-	if err := ks.Reserve(s.memory(all, n)); err != nil {
+	skip, n := applyLimit(s.offset, s.count, all.Len())
+	if err := ks.Reserve(s.estimateMemory(all, n)); err != nil {
 		return err
 	}
 	items, err := s.sorted(ks, all, skip, n)
@@ -125,8 +125,8 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// memory returns what a result of n items takes, unless patterns replace them by longer values.
-func (s *sorter) memory(all *collection.Collection, n int) int {
+// estimateMemory returns what a result of n items takes, unless patterns replace them by longer values.
+func (s *sortRequest) estimateMemory(all *collection.Collection, n int) int {
 	const itemBytes = 40
 	listed := all.Len()
 	if s.unsorted && listed > keyspace.FewMembers {
@@ -136,10 +136,10 @@ func (s *sorter) memory(all *collection.Collection, n int) int {
 		return listed * itemBytes
 	}
 	const placeBytes = 16
-	return listed*itemBytes + storedBytes(collection.List, n, textsOf(all, n)+n*placeBytes)
+	return listed*itemBytes + storedBytes(collection.List, n, estimateTextBytes(all, n)+n*placeBytes)
 }
 
-func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
+func (s *sortRequest) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
 	list, size, claimed := collection.Replace(collection.List), 0, 0
 	for i := range len(items) * len(s.get) {
 		if list.TooLarge() { // patterns can multiply the data, so the bound of a reply holds
@@ -171,7 +171,7 @@ func sortedText(kind collection.Kind, m collection.Member) string {
 }
 
 // sorted returns n items of the result, after the first skip.
-func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection, skip, n int) (items []sortItem, err error) {
+func (s *sortRequest) sorted(ks *keyspace.Session, all *collection.Collection, skip, n int) (items []sortItem, err error) {
 	if s.unsorted && all.Len() > keyspace.FewMembers { // the result is in the order of ranks
 		if s.desc {
 			skip = all.Len() - skip - n
@@ -201,7 +201,7 @@ func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection, skip, 
 	return items[skip : skip+n], nil
 }
 
-func (s *sorter) weigh(ks *keyspace.Session, member string) (sortItem, error) {
+func (s *sortRequest) weigh(ks *keyspace.Session, member string) (sortItem, error) {
 	weight := member
 	if s.by != nil {
 		weight, _ = resolvePattern(ks, s.by, member)

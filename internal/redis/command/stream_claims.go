@@ -38,7 +38,7 @@ func (c *claim) take(d *delivery, p collection.Pending, entry *collection.Member
 	case c.deliveries >= 0:
 		p.Deliveries = c.deliveries
 	case !c.justID:
-		p.Deliveries = oneMore(p.Deliveries)
+		p.Deliveries = saturatingIncrement(p.Deliveries)
 	}
 	d.assign(p.ID, c.at, p.Deliveries)
 	c.claimed = append(c.claimed, entry)
@@ -208,7 +208,7 @@ func (x *xautoClaim) parse(args [][]byte) (err error) {
 }
 
 func runXAutoClaim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := checkOrder(ks, args[1]); err != nil {
+	if err := checkGroupsSupported(ks, args[1]); err != nil {
 		return err
 	}
 	x := xautoClaim{claim: claim{at: ks.Now(), deliveries: -1}}

@@ -143,7 +143,7 @@ func (x *xreadGroup) errMissing(key []byte) error {
 // check returns the first error of the request, so that none is found after a delivery.
 func (x *xreadGroup) check(ks *keyspace.Session) error {
 	for i, key := range x.read.Keys {
-		if err := checkOrder(ks, key); err != nil {
+		if err := checkGroupsSupported(ks, key); err != nil {
 			return err
 		}
 		_, badID := parseDeliveryID(x.ids[i])
@@ -164,8 +164,8 @@ func (x *xreadGroup) check(ks *keyspace.Session) error {
 	return nil
 }
 
-// A batch is what a consumer gets of one stream.
-type batch struct {
+// A streamBatch is what a consumer gets of one stream.
+type streamBatch struct {
 	key     []byte
 	entries []*collection.Member // nil in place of one that was removed while it was pending
 	ids     []collection.ID      // of the entries of a history; else empty
@@ -177,10 +177,10 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 	if err := x.check(ks); err != nil {
 		return false, err
 	}
-	batches, size := make([]batch, 0, 4), 0
+	batches, size := make([]streamBatch, 0, 4), 0
 	for i, key := range x.read.Keys {
 		after, _ := parseDeliveryID(x.ids[i])
-		b := batch{key: key}
+		b := streamBatch{key: key}
 		err := deliver(ks, key, x.group, x.consumer, func() error { return x.errMissing(key) }, func(d *delivery) error {
 			return x.fill(&b, d, after, w, size)
 		})
@@ -199,7 +199,7 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 }
 
 // fill delivers the entries of one stream, unless their size is not allowed after the earlier bytes of the reply.
-func (x *xreadGroup) fill(b *batch, d *delivery, after collection.ID, w *wire.Writer, earlier int) error {
+func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *wire.Writer, earlier int) error {
 	b.entries, b.ids = b.entries[:0], b.ids[:0]
 	if after == newEntries {
 		b.entries = appendUndelivered(b.entries, d, x.count)
@@ -244,12 +244,12 @@ func appendUndelivered(entries []*collection.Member, d *delivery, count int64) [
 }
 
 // repeatPending delivers the consumer's pending entries after an ID again.
-func (x *xreadGroup) repeatPending(b *batch, d *delivery, after collection.ID) {
+func (x *xreadGroup) repeatPending(b *streamBatch, d *delivery, after collection.ID) {
 	for p := range d.stream.PendingOf(d.group.Name, d.consumer).From(after, true).First(x.count).All() {
 		entry := d.stream.FindEntry(p.ID)
 		b.entries, b.ids = append(b.entries, entry), append(b.ids, p.ID)
 		if entry != nil {
-			p.Delivered, p.Deliveries = d.now, oneMore(p.Deliveries)
+			p.Delivered, p.Deliveries = d.now, saturatingIncrement(p.Deliveries)
 			d.edit.SetPending(d.group.Name, p)
 		}
 	}
@@ -267,7 +267,7 @@ func entriesSize(entries []*collection.Member) (size int) {
 	return size
 }
 
-func writeBatches(w *wire.Writer, batches []batch) {
+func writeBatches(w *wire.Writer, batches []streamBatch) {
 	beginStreams(w, len(batches))
 	for _, b := range batches {
 		beginStream(w, b.key)
@@ -331,7 +331,7 @@ func (c *streamCounters) addedUpTo(id collection.ID) int64 {
 func (c *streamCounters) advance(g *collection.Group, id collection.ID) {
 	counts := g.EntriesRead != collection.Unknown && g.LastDelivered.Compare(c.first) >= 0
 	if counts && !c.deletedFrom(g.LastDelivered) {
-		g.EntriesRead = oneMore(g.EntriesRead)
+		g.EntriesRead = saturatingIncrement(g.EntriesRead)
 	} else {
 		g.EntriesRead = c.addedUpTo(id)
 	}

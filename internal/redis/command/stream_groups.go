@@ -42,8 +42,10 @@ func errOptions(args [][]byte) error {
 		args[1], bytes.ToUpper(args[0])))
 }
 
-// checkOrder refuses a command of consumer groups in a region that cannot have any.
-func checkOrder(ks *keyspace.Session, key []byte) error { return ks.Key(key).Region.CheckOrder() }
+// checkGroupsSupported refuses a command of consumer groups in a region that cannot have any.
+func checkGroupsSupported(ks *keyspace.Session, key []byte) error {
+	return ks.Key(key).Region.CheckOrder()
+}
 
 func runXGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	var run Func
@@ -61,7 +63,7 @@ func runXGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	default:
 		return ErrSubcommand
 	}
-	if err := checkOrder(ks, args[2]); err != nil {
+	if err := checkGroupsSupported(ks, args[2]); err != nil {
 		return err
 	}
 	return run(ks, w, args)
@@ -211,7 +213,7 @@ func deleteConsumer(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runXAck(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := checkOrder(ks, args[1]); err != nil {
+	if err := checkGroupsSupported(ks, args[1]); err != nil {
 		return err
 	}
 	acknowledged := 0
@@ -321,8 +323,8 @@ func (d *delivery) assign(id collection.ID, at, deliveries int64) {
 	d.active = true
 }
 
-// oneMore counts a delivery or an entry. A client can set these counters to any value.
-func oneMore(n int64) int64 { return min(n, math.MaxInt64-1) + 1 }
+// saturatingIncrement counts a delivery or an entry. A client can set these counters to any value.
+func saturatingIncrement(n int64) int64 { return min(n, math.MaxInt64-1) + 1 }
 
 var errNewConsumer = errors.New("the edit needs the event of a new consumer")
 

@@ -55,7 +55,7 @@ func (r *pendingRange) parse(args [][]byte) (err error) {
 }
 
 func runXPending(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := checkOrder(ks, args[1]); err != nil {
+	if err := checkGroupsSupported(ks, args[1]); err != nil {
 		return err
 	}
 	var r pendingRange
@@ -213,8 +213,8 @@ func (s *streamInfo) id(name string, id collection.ID) {
 	writeID(s.w, id)
 }
 
-// named begins the map of a group or a consumer, which has so many more fields.
-func (s *streamInfo) named(name string, more int) {
+// beginNamed begins the map of a group or a consumer, which has so many more fields.
+func (s *streamInfo) beginNamed(name string, more int) {
 	s.w.Map(1 + more)
 	s.w.Bulk("name")
 	s.w.Bulk(name)
@@ -273,7 +273,7 @@ func (s *streamInfo) writeGroups() {
 	groups := s.stream.Groups()
 	s.w.Array(len(groups))
 	for _, g := range groups {
-		s.named(g.Name, 5)
+		s.beginNamed(g.Name, 5)
 		s.number("consumers", int64(s.stream.ConsumerCount(g.Name)))
 		s.number("pending", int64(s.stream.Pending(g.Name).Len()))
 		s.progress(g)
@@ -288,7 +288,7 @@ func (s *streamInfo) writeConsumers(group string) {
 		if inactive != collection.Unknown {
 			inactive = max(s.now-c.Active, 0)
 		}
-		s.named(c.Name, 3)
+		s.beginNamed(c.Name, 3)
 		s.number("pending", int64(c.Pending))
 		s.number("idle", max(s.now-c.Seen, 0))
 		s.number("inactive", inactive)
@@ -304,14 +304,14 @@ func (s *streamInfo) writeFull(count int64) {
 	s.w.Bulk("groups")
 	s.w.Array(len(groups))
 	for _, g := range groups {
-		s.named(g.Name, 6)
+		s.beginNamed(g.Name, 6)
 		s.progress(g)
 		s.pending(s.stream.Pending(g.Name), count, true)
 		consumers := s.stream.Consumers(g.Name)
 		s.w.Bulk("consumers")
 		s.w.Array(len(consumers))
 		for _, c := range consumers {
-			s.named(c.Name, 4)
+			s.beginNamed(c.Name, 4)
 			s.number("seen-time", s.hostTime(c.Seen))
 			s.number("active-time", s.hostTime(c.Active))
 			s.pending(s.stream.PendingOf(g.Name, c.Name), count, false)

@@ -111,7 +111,7 @@ func (x xrange) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	from, to := stream.Seek(x.low.id, x.low.open), stream.Seek(x.high.id, !x.high.open)
-	_, n := page(0, x.count, max(to-from, 0))
+	_, n := applyLimit(0, x.count, max(to-from, 0))
 	if x.reverse {
 		from = to - n
 	}
@@ -281,7 +281,7 @@ func writeStreams(w *wire.Writer, keys [][]byte, streams []*collection.Collectio
 	for _, i := range withEntries {
 		beginStream(w, keys[i])
 		from := streams[i].Seek(after[i], true)
-		_, n := page(0, count, streams[i].Len()-from)
+		_, n := applyLimit(0, count, streams[i].Len()-from)
 		writeEntries(w, streams[i], from, from+n, false)
 		if err := w.CheckSize(start); err != nil {
 			return true, err

@@ -38,8 +38,8 @@ func parseStreamID(s string, seq uint64) (collection.ID, error) {
 	return collection.ID{Time: ms, Seq: seq}, nil
 }
 
-// trimming is the options of XADD and XTRIM. Trimming is exact, also where ~ allows less.
-type trimming struct {
+// trimOptions is the options of XADD and XTRIM. Trimming is exact, also where ~ allows less.
+type trimOptions struct {
 	noMkStream  bool
 	given       bool // MAXLEN or MINID
 	approximate bool
@@ -50,7 +50,7 @@ type trimming struct {
 }
 
 // parse reads options up to the first other word, and returns the arguments from there on.
-func (t *trimming) parse(args [][]byte) (rest [][]byte, err error) {
+func (t *trimOptions) parse(args [][]byte) (rest [][]byte, err error) {
 	t.maxLen = math.MaxInt64
 	for known := true; known && len(args) > 1; {
 		switch word := args[0]; {
@@ -75,7 +75,7 @@ func (t *trimming) parse(args [][]byte) (rest [][]byte, err error) {
 	return args, nil
 }
 
-func (t *trimming) parseLimit(arg []byte) (err error) {
+func (t *trimOptions) parseLimit(arg []byte) (err error) {
 	t.limited = true
 	t.limit, err = ParseInt(arg)
 	if t.limit < 0 {
@@ -85,7 +85,7 @@ func (t *trimming) parseLimit(arg []byte) (err error) {
 }
 
 // parseThreshold reads [=|~] threshold, and returns the arguments after it.
-func (t *trimming) parseThreshold(byID bool, args [][]byte) (rest [][]byte, err error) {
+func (t *trimOptions) parseThreshold(byID bool, args [][]byte) (rest [][]byte, err error) {
 	if t.given {
 		return nil, ErrSyntax + ", MAXLEN and MINID options at the same time are not compatible"
 	}
@@ -106,7 +106,7 @@ func (t *trimming) parseThreshold(byID bool, args [][]byte) (rest [][]byte, err 
 }
 
 // trim removes the oldest entries, given that so many are about to be added, and counts them.
-func (t *trimming) trim(e *collection.Edit, added int) int {
+func (t *trimOptions) trim(e *collection.Edit, added int) int {
 	if !t.given || (t.minID == collection.ID{} && int64(e.Len()+added) <= t.maxLen) {
 		return 0
 	}
@@ -122,7 +122,7 @@ func (t *trimming) trim(e *collection.Edit, added int) int {
 }
 
 func runXTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	var t trimming
+	var t trimOptions
 	rest, err := t.parse(args[2:])
 	if err != nil {
 		return err
@@ -133,16 +133,16 @@ func runXTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return editAndCount(ks, w, args[1], collection.Stream, "xtrim", func(e *collection.Edit) int { return t.trim(e, 0) })
 }
 
-// A wantedID is the ID of XADD: *, time-*, or a whole one.
-type wantedID struct {
+// A requestedID is the ID of XADD: *, time-*, or a whole one.
+type requestedID struct {
 	id      collection.ID
 	anyTime bool // id has the present time, and any later one will do
 	anySeq  bool
 }
 
-func parseWantedID(arg string, now int64) (w wantedID, err error) {
+func parseRequestedID(arg string, now int64) (w requestedID, err error) {
 	if arg == "*" {
-		return wantedID{id: collection.ID{Time: uint64(now)}, anyTime: true, anySeq: true}, nil
+		return requestedID{id: collection.ID{Time: uint64(now)}, anyTime: true, anySeq: true}, nil
 	}
 	arg, w.anySeq = strings.CutSuffix(arg, "-*")
 	w.id, err = parseStreamID(arg, 0)
@@ -156,7 +156,7 @@ func parseWantedID(arg string, now int64) (w wantedID, err error) {
 }
 
 // after returns the ID of the entry that follows the last one of a stream.
-func (w wantedID) after(last collection.ID) (collection.ID, error) {
+func (w requestedID) after(last collection.ID) (collection.ID, error) {
 	sameTimeWillDo := w.anyTime || (w.anySeq && w.id.Time == last.Time)
 	switch {
 	case last == collection.MaxID:
@@ -175,7 +175,7 @@ func (w wantedID) after(last collection.ID) (collection.ID, error) {
 const maxIDLength = 41
 
 func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	var t trimming
+	var t trimOptions
 	rest, err := t.parse(args[2:])
 	if err != nil {
 		return err
@@ -183,7 +183,7 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(rest) == 0 {
 		return ErrArity
 	}
-	wanted, err := parseWantedID(text(rest[0]), ks.Now()-keyspace.CommonAhead(ks))
+	wanted, err := parseRequestedID(text(rest[0]), ks.Now()-keyspace.CommonAhead(ks))
 	switch {
 	case err != nil:
 		return err
@@ -209,7 +209,7 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		} else {
 			e.Append(id, rest[1:])
 		}
-		return checkRoomForGroups(e)
+		return checkGroupReserve(e)
 	})
 	w.BulkOrNull(text(id.Append(make([]byte, 0, maxIDLength))), added)
 	return err
@@ -219,7 +219,7 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 // so a stream that was filled up to the limit could not be drained.
 const groupReserve = collection.MaxBytes / 16
 
-func checkRoomForGroups(e *collection.Edit) error {
+func checkGroupReserve(e *collection.Edit) error {
 	if e.Room() >= groupReserve || e.Freed() >= 0 || !e.Base().HasGroups() {
 		return nil
 	}

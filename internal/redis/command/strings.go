@@ -106,7 +106,7 @@ func runGetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return
 		}
 		// Unlike in a range of a list, an end before the beginning of the string is its first byte.
-		from, to := span(start, max(end, int64(-len(text))), len(text))
+		from, to := rankRange(start, max(end, int64(-len(text))), len(text))
 		w.Bulk(text[from:to])
 	})
 }

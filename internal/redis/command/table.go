@@ -62,7 +62,7 @@ func NewTable(ofServer map[string][]Command) *Table {
 	}
 	for i := range t.Groups {
 		g := &t.Groups[i]
-		g.Commands = merge(ofServer[g.Name], g.Commands)
+		g.Commands = mergeRows(ofServer[g.Name], g.Commands)
 		for j := range g.Commands {
 			cmd := &g.Commands[j]
 			cmd.Category = cmp.Or(cmd.Category, g.Category)
@@ -77,8 +77,8 @@ func NewTable(ofServer map[string][]Command) *Table {
 	return t
 }
 
-// merge joins the rows of a group. One of the server that has the name of a data command becomes its Keyless.
-func merge(ofServer, ofData []Command) []Command {
+// mergeRows joins the rows of a group. One of the server that has the name of a data command becomes its Keyless.
+func mergeRows(ofServer, ofData []Command) []Command {
 	ofData = slices.Clone(ofData)
 	var own []Command
 	for _, row := range ofServer {

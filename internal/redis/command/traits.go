@@ -40,8 +40,8 @@ const dangerousCommands nameList = "flushall flushdb info keys lastsave migrate 
 // waitingCommands are reported as blocking, although they wait for other hosts and for no key.
 const waitingCommands nameList = "wait waitaof"
 
-// furtherCategories are those that follow neither from a row nor from its group. A command includes its subcommands.
-var furtherCategories = []struct {
+// extraCategories are those that follow neither from a row nor from its group. A command includes its subcommands.
+var extraCategories = []struct {
 	name     string
 	commands nameList
 }{

@@ -49,7 +49,7 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 	}
 	var result []collection.Member
 	count := 0
-	for m := range c.of(sets) {
+	for m := range c.members(sets) {
 		count++
 		if count <= maxListed {
 			result = append(result, m)
@@ -59,7 +59,7 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 		return err
 	}
 	if count > maxListed {
-		result = slices.AppendSeq(make([]collection.Member, 0, count), c.of(sets))
+		result = slices.AppendSeq(make([]collection.Member, 0, count), c.members(sets))
 	}
 	slices.SortFunc(result, byScore)
 	return writeMembers(w, collection.SortedSet, result, c.withScores)
@@ -79,7 +79,7 @@ func (op setOperation) storeSorted(event string) Func {
 		if err := op.reserveForMerge(ks, sets); err != nil {
 			return err
 		}
-		return storeResult(ks, w, args[1], collection.SortedSet, event, sets, c.of(sets))
+		return storeResult(ks, w, args[1], collection.SortedSet, event, sets, c.members(sets))
 	}
 }
 
@@ -201,14 +201,14 @@ func zeroForNaN(f float64) float64 {
 	return f
 }
 
-// of yields the members of the result, in no order.
-func (c *combination) of(sets []*collection.Collection) iter.Seq[collection.Member] {
+// members yields the members of the result, in no order.
+func (c *combination) members(sets []*collection.Collection) iter.Seq[collection.Member] {
 	if c.op == union && len(sets) > fewSets {
-		return c.merged(sets)
+		return c.unionByMap(sets)
 	}
 	order := bySize(sets)
 	return func(yield func(collection.Member) bool) {
-		for m := range c.op.of(sets) {
+		for m := range c.op.members(sets) {
 			value := cmp.Or(m.Value, collection.Score(1)) // a member of a set has no score, and counts as 1
 			if c.op != difference {
 				value = collection.Score(c.scoreOf(m.Name, sets, order))
@@ -242,8 +242,8 @@ func (c *combination) add(before float64, seen bool, value string, weight float6
 	return score
 }
 
-// merged is of for the union of many sets.
-func (c *combination) merged(sets []*collection.Collection) iter.Seq[collection.Member] {
+// unionByMap is of for the union of many sets.
+func (c *combination) unionByMap(sets []*collection.Collection) iter.Seq[collection.Member] {
 	totals := map[string]float64{}
 	for _, i := range bySize(sets) {
 		for m := range sets[i].All() {

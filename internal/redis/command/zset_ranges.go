@@ -12,9 +12,9 @@ import (
 )
 
 var rangeCommands = []Command{
-	{Name: "ZCOUNT", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: scores.runCount,
+	{Name: "ZCOUNT", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: unitScore.runCount,
 		Usage: "key min max", Summary: "counts a range of scores"},
-	{Name: "ZLEXCOUNT", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: names.runCount,
+	{Name: "ZLEXCOUNT", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: unitName.runCount,
 		Usage: "key min max", Summary: "counts a range of names"},
 	{Name: "ZRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{general: true}.run,
 		Usage: "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", Summary: "a range of members"},
@@ -22,19 +22,19 @@ var rangeCommands = []Command{
 		Usage: "destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", Summary: "stores a range of members"},
 	{Name: "ZREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{reverse: true}.run,
 		Usage: "key start stop [WITHSCORES]", Summary: "ZRANGE with REV"},
-	{Name: "ZRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: scores}.run,
+	{Name: "ZRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: unitScore}.run,
 		Usage: "key min max [WITHSCORES] [LIMIT offset count]", Summary: "ZRANGE with BYSCORE"},
-	{Name: "ZREVRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: scores, reverse: true}.run,
+	{Name: "ZREVRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: unitScore, reverse: true}.run,
 		Usage: "key max min [WITHSCORES] [LIMIT offset count]", Summary: "ZRANGE with BYSCORE and REV"},
-	{Name: "ZRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: names}.run,
+	{Name: "ZRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: unitName}.run,
 		Usage: "key min max [LIMIT offset count]", Summary: "ZRANGE with BYLEX"},
-	{Name: "ZREVRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: names, reverse: true}.run,
+	{Name: "ZREVRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: unitName, reverse: true}.run,
 		Usage: "key max min [LIMIT offset count]", Summary: "ZRANGE with BYLEX and REV"},
-	{Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey, Run: ranks.removeRange("zremrangebyrank"),
+	{Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey, Run: unitRank.removeRange("zremrangebyrank"),
 		Usage: "key start stop", Summary: "removes a range of ranks"},
-	{Name: "ZREMRANGEBYSCORE", Arity: 4, Flags: Write, Keys: oneKey, Run: scores.removeRange("zremrangebyscore"),
+	{Name: "ZREMRANGEBYSCORE", Arity: 4, Flags: Write, Keys: oneKey, Run: unitScore.removeRange("zremrangebyscore"),
 		Usage: "key min max", Summary: "removes a range of scores"},
-	{Name: "ZREMRANGEBYLEX", Arity: 4, Flags: Write, Keys: oneKey, Run: names.removeRange("zremrangebylex"),
+	{Name: "ZREMRANGEBYLEX", Arity: 4, Flags: Write, Keys: oneKey, Run: unitName.removeRange("zremrangebylex"),
 		Usage: "key min max", Summary: "removes a range of names"},
 }
 
@@ -42,24 +42,24 @@ var rangeCommands = []Command{
 type rangeUnit uint8
 
 const (
-	ranks rangeUnit = iota
-	scores
-	names
+	unitRank rangeUnit = iota
+	unitScore
+	unitName
 )
 
-// A selection returns the ranks [from, to) that a range covers.
-type selection func(set *collection.Collection) (from, to int)
+// A rankSelector returns the ranks [from, to) that a range covers.
+type rankSelector func(set *collection.Collection) (from, to int)
 
 // parse reads a range. With reverse, ranks count from the end and other units name the upper end first.
-func (unit rangeUnit) parse(first, last []byte, reverse bool) (selection, error) {
-	if unit == ranks {
+func (unit rangeUnit) parse(first, last []byte, reverse bool) (rankSelector, error) {
+	if unit == unitRank {
 		return parseRanks(first, last, reverse)
 	}
 	if reverse {
 		first, last = last, first
 	}
 	parseBound, invalid := scoreBound, error(wire.Error("ERR min or max is not a float"))
-	if unit == names {
+	if unit == unitName {
 		parseBound, invalid = nameBound, wire.Error("ERR min or max not valid string range item")
 	}
 	begins, ends := parseBound(text(first), false), parseBound(text(last), true)
@@ -72,13 +72,13 @@ func (unit rangeUnit) parse(first, last []byte, reverse bool) (selection, error)
 	}, nil
 }
 
-func parseRanks(first, last []byte, reverse bool) (selection, error) {
+func parseRanks(first, last []byte, reverse bool) (rankSelector, error) {
 	start, stop, err := parseInts(first, last)
 	if err != nil {
 		return nil, err
 	}
 	return func(set *collection.Collection) (from, to int) {
-		from, to = span(start, stop, set.Len())
+		from, to = rankRange(start, stop, set.Len())
 		if reverse {
 			return set.Len() - to, set.Len() - from
 		}
@@ -162,10 +162,10 @@ func (z *zrange) parseOptions(options [][]byte) (err error) {
 			i += 2
 		case z.general && !z.reverse && isWord(word, "rev"):
 			z.reverse = true
-		case z.general && z.unit == ranks && isWord(word, "byscore"):
-			z.unit = scores
-		case z.general && z.unit == ranks && isWord(word, "bylex"):
-			z.unit = names
+		case z.general && z.unit == unitRank && isWord(word, "byscore"):
+			z.unit = unitScore
+		case z.general && z.unit == unitRank && isWord(word, "bylex"):
+			z.unit = unitName
 		default:
 			err = ErrSyntax
 		}
@@ -174,9 +174,9 @@ func (z *zrange) parseOptions(options [][]byte) (err error) {
 		}
 	}
 	switch {
-	case z.count != -1 && z.unit == ranks:
+	case z.count != -1 && z.unit == unitRank:
 		return ErrSyntax + ", LIMIT is only supported in combination with either BYSCORE or BYLEX"
-	case z.withScores && z.unit == names:
+	case z.withScores && z.unit == unitName:
 		return ErrSyntax + ", WITHSCORES not supported in combination with BYLEX"
 	}
 	return nil
@@ -201,9 +201,9 @@ func (z *zrange) find(ks *keyspace.Session, args [][]byte) (set *collection.Coll
 
 // limit applies LIMIT, which counts in the direction of the reply.
 func (z *zrange) limit(from, to int) (int, int) {
-	skip, n := page(z.offset, z.count, to-from)
+	skip, n := applyLimit(z.offset, z.count, to-from)
 	switch {
-	case z.unit == ranks:
+	case z.unit == unitRank:
 		return from, to
 	case z.offset < 0:
 		return from, from
