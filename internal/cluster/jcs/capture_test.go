@@ -225,7 +225,7 @@ func TestReplies(t *testing.T) {
 		if g == JCS2 && len(want) == 2 {
 			want = want[:1] // its dialler closes the connection after one answer
 		}
-		if strings.Contains(path, "get_miss") && g.enums {
+		if strings.Contains(path, "get_miss") && g.usesEnums {
 			want = []string{"onB=fromB"} // a miss has no answer there
 		}
 		if !slices.Equal(list, want) {

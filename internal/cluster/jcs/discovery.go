@@ -58,7 +58,7 @@ func (p *Packet) Encode(s *Serializer) ([]byte, error) {
 	for i, r := range p.Regions {
 		names[i] = &javaser.String{S: r}
 	}
-	o := p.Gen.discovery.make(func(r role) any {
+	o := p.Gen.discovery.newObject(func(r fieldRole) any {
 		switch r {
 		case "port":
 			return int32(p.Port)
@@ -69,7 +69,7 @@ func (p *Packet) Encode(s *Serializer) ([]byte, error) {
 		case "host":
 			return &javaser.String{S: p.Host}
 		}
-		if p.Gen.enums {
+		if p.Gen.usesEnums {
 			return p.Gen.kinds[int(p.Kind)]
 		}
 		return int32(p.Kind)
@@ -92,7 +92,7 @@ func DecodePacket(b []byte, s *Serializer) (p *Packet, rest []byte, err error) {
 			return nil, nil, err
 		}
 	}
-	l := limits
+	l := peerLimits
 	l.Memory = 16 * maxPacket
 	d := javaser.NewBytesDecoder(b, l)
 	v, err := d.Next()
@@ -118,7 +118,7 @@ func (s *Serializer) openPacket(b []byte) (stream, rest []byte, err error) {
 		stream, err = io.ReadAll(io.LimitReader(z, maxPacket))
 	}
 	if err != nil {
-		return nil, nil, s.errWrapped(err)
+		return nil, nil, s.openError(err)
 	}
 	return stream, b[len(b)-in.Len():], nil
 }
@@ -126,13 +126,13 @@ func (s *Serializer) openPacket(b []byte) (stream, rest []byte, err error) {
 func parsePacket(v javaser.Value) (*Packet, error) {
 	o, ok := v.(*javaser.Object)
 	if !ok {
-		return nil, fmt.Errorf("%w: %s where a discovery message should be", ErrProtocol, brief(v))
+		return nil, fmt.Errorf("%w: %s where a discovery message should be", ErrProtocol, describeValue(v))
 	}
 	i := slices.IndexFunc(Generations, func(g *Generation) bool { return g.discovery.class.Name == o.Class.Name })
 	if i < 0 {
 		return nil, fmt.Errorf("%w: class %.100q where a discovery message should be", ErrProtocol, o.Class.Name)
 	}
-	f := fields{o}
+	f := fieldReader{o}
 	p := &Packet{Gen: Generations[i], Requester: f.int64("requesterId"), Port: int(f.int64("port"))}
 	kind := -1
 	switch k := f.value("messageType").(type) {

@@ -14,15 +14,15 @@ import (
 // only nodes whose application has them can read it: the first maxForeign, in the order of the
 // stream.
 func Foreign(key string, v cache.Value) []string {
-	f := foreigners{met: map[javaser.Value]bool{}}
+	f := foreignClassFinder{visited: map[javaser.Value]bool{}}
 	if kind, text, ok := cache.SplitJavaKey(elementName(key)); ok && kind == kindObject {
 		if j, err := javaser.Decode([]byte(text), javaser.Limits{}); err == nil {
-			f.value(j, 0)
+			f.visit(j, 0)
 		}
 	}
 	if v.Form == cache.FormJava {
-		if j, err := look(v); err == nil {
-			f.value(j, 0)
+		if j, err := decodeUnfiltered(v); err == nil {
+			f.visit(j, 0)
 		}
 	}
 	return f.names
@@ -54,12 +54,12 @@ func elementName(key string) string {
 // maxForeign is the largest number of classes returned for one value.
 const maxForeign = 8
 
-type foreigners struct {
-	met   map[javaser.Value]bool
-	names []string
+type foreignClassFinder struct {
+	visited map[javaser.Value]bool
+	names   []string
 }
 
-func (f *foreigners) class(c *javaser.Class) {
+func (f *foreignClassFinder) addClass(c *javaser.Class) {
 	if c == nil || len(f.names) == maxForeign {
 		return
 	}
@@ -67,47 +67,47 @@ func (f *foreigners) class(c *javaser.Class) {
 	if c.Proxy != nil {
 		name = "proxy of " + strings.Join(c.Proxy, ", ")
 	}
-	if !comesWithJava(strings.TrimLeft(name, "[")) && !slices.Contains(f.names, name) {
+	if !isJDKClass(strings.TrimLeft(name, "[")) && !slices.Contains(f.names, name) {
 		f.names = append(f.names, name)
 	}
 }
 
-// comesWithJava reports whether a class is part of every Java: in one of its own packages, or
+// isJDKClass reports whether a class is part of every Java: in one of its own packages, or
 // of primitives.
-func comesWithJava(name string) bool {
+func isJDKClass(name string) bool {
 	return len(name) < 2 || strings.HasPrefix(name, "java.") || strings.HasPrefix(name, "Ljava.")
 }
 
-func (f *foreigners) value(v javaser.Value, depth int) {
+func (f *foreignClassFinder) visit(v javaser.Value, depth int) {
 	if depth > javaser.DefaultDepth || len(f.names) == maxForeign {
 		return
 	}
 	switch v := v.(type) {
 	case *javaser.Object:
-		if f.met[v] {
+		if f.visited[v] {
 			return
 		}
-		f.met[v] = true
-		f.class(v.Class)
+		f.visited[v] = true
+		f.addClass(v.Class)
 		for i := range v.Parts {
-			f.list(v.Parts[i].Refs, depth)
-			f.list(v.Parts[i].Custom, depth)
+			f.visitAll(v.Parts[i].Refs, depth)
+			f.visitAll(v.Parts[i].Custom, depth)
 		}
 	case *javaser.Array:
-		if !f.met[v] {
-			f.met[v] = true
-			f.class(v.Class)
-			f.list(v.Refs, depth)
+		if !f.visited[v] {
+			f.visited[v] = true
+			f.addClass(v.Class)
+			f.visitAll(v.Refs, depth)
 		}
 	case *javaser.Enum:
-		f.class(v.Class)
+		f.addClass(v.Class)
 	case *javaser.ClassRef:
-		f.class(v.Class)
+		f.addClass(v.Class)
 	}
 }
 
-func (f *foreigners) list(vs []javaser.Value, depth int) {
+func (f *foreignClassFinder) visitAll(vs []javaser.Value, depth int) {
 	for _, v := range vs {
-		f.value(v, depth+1)
+		f.visit(v, depth+1)
 	}
 }

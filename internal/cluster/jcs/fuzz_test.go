@@ -128,7 +128,7 @@ func bombed(t testing.TB, stream []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := JCS3.discovery.make(func(r role) any {
+	o := JCS3.discovery.newObject(func(r fieldRole) any {
 		switch r {
 		case "port":
 			return int32(1)

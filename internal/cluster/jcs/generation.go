@@ -22,28 +22,28 @@ type Generation struct {
 	// memory.
 	ResetEvery int
 
-	enums                                                  bool // commands and kinds are constants, not numbers
-	descriptor, element, attributes, accessed, attr, group shape
-	discovery                                              shape
+	usesEnums                                              bool // commands and kinds are constants, not numbers
+	descriptor, element, attributes, accessed, attr, group classLayout
+	discovery                                              classLayout
 	commands, kinds                                        map[int]*javaser.Enum
 }
 
-// A shape is a class in the form of one generation.
-type shape struct {
+// A classLayout is a class in the form of one generation.
+type classLayout struct {
 	class *javaser.Class
-	roles []role // of the fields
+	roles []fieldRole // of the fields
 }
 
-// A role is the meaning of a field, independent of its name in a generation.
-type role string
+// A fieldRole is the meaning of a field, independent of its name in a generation.
+type fieldRole string
 
-// A field is one line of a class's table: type, name, role and, for a reference, its class,
+// A fieldSpec is one line of a class's table: type, name, role and, for a reference, its class,
 // which is relative to the root package unless it starts with java.
-type field struct {
-	t    byte
-	name string
-	role role
-	of   string
+type fieldSpec struct {
+	typeCode  byte
+	name      string
+	role      fieldRole
+	className string
 }
 
 const (
@@ -72,57 +72,57 @@ const (
 )
 
 var (
-	flags      = []field{{'Z', "IS_ETERNAL", "eternal", ""}, {'Z', "IS_LATERAL", "lateral", ""}, {'Z', "IS_REMOTE", "remote", ""}, {'Z', "IS_SPOOL", "spool", ""}}
-	times      = []field{{'J', "createTime", "created", ""}, {'J', "lastAccessTime", "accessed", ""}}
-	oldTimes   = append(times[:2:2], field{'J', "maxIdleTimeSeconds", "idle", ""}, field{'J', "maxLifeSeconds", "life", ""}, field{'I', "size", "size", ""})
-	newTimes   = append(times[:2:2], field{'J', "maxIdleTime", "idle", ""}, field{'J', "maxLife", "life", ""}, field{'I', "size", "size", ""}, field{'J', "timeFactor", "factor", ""})
-	toString   = field{'L', "toString", "text", tString}
-	attrName   = []field{{'L', "attrName", "name", tObject}, {'L', "groupId", "group", tGroup}}
-	groupID    = []field{{'L', "cacheName", "region", tString}, {'L', "groupName", "group", tString}}
-	oldMessage = []field{{'I', "command", "command", ""}, {'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "ce", "element", tElem}}
-	newMessage = []field{{'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "ce", "element", tElem}, {'L', "command", "command", tComm}}
-	oldElement = []field{{'L', "attr", "attributes", tAttr}, {'L', "cacheName", "region", tString}, {'L', "key", "key", "java.io.Serializable"}, {'L', "val", "value", "java.io.Serializable"}}
-	newElement = []field{{'L', "attr", "attributes", tAttr}, {'L', "cacheName", "region", tString}, {'L', "key", "key", tObject}, {'L', "val", "value", tObject}}
-	oldPacket  = []field{{'I', "messageType", "kind", ""}, {'I', "port", "port", ""}, {'J', "requesterId", "requester", ""}, {'L', "cacheNames", "regions", tList}, {'L', "host", "host", tString}}
-	newPacket  = []field{{'I', "port", "port", ""}, {'J', "requesterId", "requester", ""}, {'L', "cacheNames", "regions", tList}, {'L', "host", "host", tString}, {'L', "messageType", "kind", tKind}}
+	flags      = []fieldSpec{{'Z', "IS_ETERNAL", "eternal", ""}, {'Z', "IS_LATERAL", "lateral", ""}, {'Z', "IS_REMOTE", "remote", ""}, {'Z', "IS_SPOOL", "spool", ""}}
+	times      = []fieldSpec{{'J', "createTime", "created", ""}, {'J', "lastAccessTime", "accessed", ""}}
+	oldTimes   = append(times[:2:2], fieldSpec{'J', "maxIdleTimeSeconds", "idle", ""}, fieldSpec{'J', "maxLifeSeconds", "life", ""}, fieldSpec{'I', "size", "size", ""})
+	newTimes   = append(times[:2:2], fieldSpec{'J', "maxIdleTime", "idle", ""}, fieldSpec{'J', "maxLife", "life", ""}, fieldSpec{'I', "size", "size", ""}, fieldSpec{'J', "timeFactor", "factor", ""})
+	toString   = fieldSpec{'L', "toString", "text", tString}
+	attrName   = []fieldSpec{{'L', "attrName", "name", tObject}, {'L', "groupId", "group", tGroup}}
+	groupID    = []fieldSpec{{'L', "cacheName", "region", tString}, {'L', "groupName", "group", tString}}
+	oldMessage = []fieldSpec{{'I', "command", "command", ""}, {'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "ce", "element", tElem}}
+	newMessage = []fieldSpec{{'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "ce", "element", tElem}, {'L', "command", "command", tComm}}
+	oldElement = []fieldSpec{{'L', "attr", "attributes", tAttr}, {'L', "cacheName", "region", tString}, {'L', "key", "key", "java.io.Serializable"}, {'L', "val", "value", "java.io.Serializable"}}
+	newElement = []fieldSpec{{'L', "attr", "attributes", tAttr}, {'L', "cacheName", "region", tString}, {'L', "key", "key", tObject}, {'L', "val", "value", tObject}}
+	oldPacket  = []fieldSpec{{'I', "messageType", "kind", ""}, {'I', "port", "port", ""}, {'J', "requesterId", "requester", ""}, {'L', "cacheNames", "regions", tList}, {'L', "host", "host", tString}}
+	newPacket  = []fieldSpec{{'I', "port", "port", ""}, {'J', "requesterId", "requester", ""}, {'L', "cacheNames", "regions", tList}, {'L', "host", "host", tString}, {'L', "messageType", "kind", tKind}}
 )
 
-// A table has everything that differs between generations.
-type table struct {
+// A generationSpec has everything that differs between generations.
+type generationSpec struct {
 	name, family, root   string
 	framed               bool
 	reset                int
 	discovery            string // class below the root
 	discoveryUID         int64
 	attrUID, groupUID    int64
-	message, element     []field
-	attributes           []field
-	attrName, group, pkt []field
+	message, element     []fieldSpec
+	attributes           []fieldSpec
+	attrName, group, pkt []fieldSpec
 }
 
 // The generations. JCS 1.3 and 1.3.3 can read each other's connections, but not each other's
 // discovery messages.
 var (
-	JCS13 = generation(table{name: "1.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
+	JCS13 = newGeneration(generationSpec{name: "1.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
 		discovery: "auxiliary.lateral.socket.tcp.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery0, attrUID: uidAttrName, groupUID: uidGroup,
-		message: oldMessage, element: oldElement, attributes: slices.Concat(flags, oldTimes, []field{{'J', "version", "version", ""}}),
-		attrName: slices.Concat(attrName, []field{toString}), group: slices.Concat(groupID, []field{toString}), pkt: oldPacket})
-	JCS133 = generation(table{name: "1.3.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
+		message: oldMessage, element: oldElement, attributes: slices.Concat(flags, oldTimes, []fieldSpec{{'J', "version", "version", ""}}),
+		attrName: slices.Concat(attrName, []fieldSpec{toString}), group: slices.Concat(groupID, []fieldSpec{toString}), pkt: oldPacket})
+	JCS133 = newGeneration(generationSpec{name: "1.3.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery, attrUID: uidAttrName, groupUID: uidGroup,
 		message: oldMessage, element: oldElement, attributes: slices.Concat(flags, oldTimes),
-		attrName: slices.Concat(attrName, []field{toString}), group: slices.Concat(groupID, []field{toString}), pkt: oldPacket})
-	JCS2 = generation(table{name: "2", family: "jcs-2", root: "org.apache.commons.jcs", reset: 70,
+		attrName: slices.Concat(attrName, []fieldSpec{toString}), group: slices.Concat(groupID, []fieldSpec{toString}), pkt: oldPacket})
+	JCS2 = newGeneration(generationSpec{name: "2", family: "jcs-2", root: "org.apache.commons.jcs", reset: 70,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery, attrUID: uidAttrName, groupUID: uidGroup,
 		message: newMessage, element: newElement, attributes: slices.Concat(flags, newTimes),
-		attrName: slices.Concat(attrName, []field{toString}), group: slices.Concat(groupID, []field{toString}), pkt: newPacket})
-	JCS3 = generation(table{name: "3", family: "jcs-3", root: "org.apache.commons.jcs3", framed: true,
+		attrName: slices.Concat(attrName, []fieldSpec{toString}), group: slices.Concat(groupID, []fieldSpec{toString}), pkt: newPacket})
+	JCS3 = newGeneration(generationSpec{name: "3", family: "jcs-3", root: "org.apache.commons.jcs3", framed: true,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery, attrUID: uidAttrName, groupUID: uidGroup,
 		message: newMessage, element: newElement, attributes: slices.Concat(flags, newTimes), attrName: attrName, group: groupID, pkt: newPacket})
-	JCS4 = generation(table{name: "4", family: "jcs-4", root: "org.apache.commons.jcs4", framed: true,
+	JCS4 = newGeneration(generationSpec{name: "4", family: "jcs-4", root: "org.apache.commons.jcs4", framed: true,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery,
-		message: []field{{'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "command", "command", tComm}, {'L', "payload", "element", tElem}},
-		element: []field{{'L', "cacheName", "region", tString}, {'L', "elementAttributes", "attributes", tAttr}, {'L', "key", "key", tObject}, {'L', "value", "value", tObject}},
-		attributes: []field{{'Z', "IsEternal", "eternal", ""}, {'Z', "IsLateral", "lateral", ""}, {'Z', "IsRemote", "remote", ""}, {'Z', "IsSpool", "spool", ""},
+		message: []fieldSpec{{'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "command", "command", tComm}, {'L', "payload", "element", tElem}},
+		element: []fieldSpec{{'L', "cacheName", "region", tString}, {'L', "elementAttributes", "attributes", tAttr}, {'L', "key", "key", tObject}, {'L', "value", "value", tObject}},
+		attributes: []fieldSpec{{'Z', "IsEternal", "eternal", ""}, {'Z', "IsLateral", "lateral", ""}, {'Z', "IsRemote", "remote", ""}, {'Z', "IsSpool", "spool", ""},
 			{'L', "MaxIdleTime", "idle", "java.time.Duration"}, {'L', "MaxLife", "life", "java.time.Duration"}, {'L', "createTime", "created", "java.time.Instant"},
 			{'L', "elementEventHandlers", "handlers", tList}, {'L', "mutableLastAccessTime", "accessed", tHolder}},
 		attrName: attrName, group: groupID, pkt: newPacket})
@@ -131,17 +131,17 @@ var (
 // Generations lists all generations, oldest first.
 var Generations = []*Generation{JCS13, JCS133, JCS2, JCS3, JCS4}
 
-// generation creates the classes of a table. All classes share one string per type name,
+// newGeneration creates the classes of a table. All classes share one string per type name,
 // because Java interns them.
-func generation(t table) *Generation {
-	g := &Generation{Name: t.name, Family: t.family, Root: t.root, Framed: t.framed, ResetEvery: t.reset, enums: t.message[0].name != "command"}
+func newGeneration(t generationSpec) *Generation {
+	g := &Generation{Name: t.name, Family: t.family, Root: t.root, Framed: t.framed, ResetEvery: t.reset, usesEnums: t.message[0].name != "command"}
 	sigs := map[string]*javaser.String{}
-	class := func(below string, uid int64, fields []field) shape {
-		s := shape{class: &javaser.Class{Name: t.root + "." + below, UID: uid, Flags: javaser.Serializable}}
+	class := func(below string, uid int64, fields []fieldSpec) classLayout {
+		s := classLayout{class: &javaser.Class{Name: t.root + "." + below, UID: uid, Flags: javaser.Serializable}}
 		for _, f := range fields {
-			jf := javaser.Field{Type: f.t, Name: f.name}
-			if f.of != "" {
-				jf.Sig = g.sig(sigs, f.of)
+			jf := javaser.Field{Type: f.typeCode, Name: f.name}
+			if f.className != "" {
+				jf.Sig = g.typeSignature(sigs, f.className)
 			}
 			s.class.Fields = append(s.class.Fields, jf)
 			s.roles = append(s.roles, f.role)
@@ -151,19 +151,19 @@ func generation(t table) *Generation {
 	g.descriptor = class("auxiliary.lateral.LateralElementDescriptor", uidDescriptor, t.message)
 	g.element = class("engine.CacheElement", uidElement, t.element)
 	g.attributes = class("engine.ElementAttributes", uidAttributes, t.attributes)
-	g.accessed = class(tHolder, uidHolder, []field{{'L', "lastAccessTime", "accessed", "java.time.Instant"}})
+	g.accessed = class(tHolder, uidHolder, []fieldSpec{{'L', "lastAccessTime", "accessed", "java.time.Instant"}})
 	g.attr = class("engine.control.group.GroupAttrName", t.attrUID, t.attrName)
 	g.group = class(tGroup, t.groupUID, t.group)
 	g.discovery = class(t.discovery, t.discoveryUID, t.pkt)
-	if g.enums {
-		g.commands = constants(t.root+"."+tComm, opNames[:])
-		g.kinds = constants(t.root+"."+tKind, kindNames[:])
+	if g.usesEnums {
+		g.commands = enumConstants(t.root+"."+tComm, opNames[:])
+		g.kinds = enumConstants(t.root+"."+tKind, kindNames[:])
 	}
 	return g
 }
 
-// sig returns a class name in the form of field types.
-func (g *Generation) sig(known map[string]*javaser.String, class string) *javaser.String {
+// typeSignature returns a class name in the form of field types.
+func (g *Generation) typeSignature(known map[string]*javaser.String, class string) *javaser.String {
 	if !strings.HasPrefix(class, "java.") {
 		class = g.Root + "." + class
 	}
@@ -173,7 +173,7 @@ func (g *Generation) sig(known map[string]*javaser.String, class string) *javase
 	return known[class]
 }
 
-func constants(class string, names []string) map[int]*javaser.Enum {
+func enumConstants(class string, names []string) map[int]*javaser.Enum {
 	c := &javaser.Class{Name: class, Flags: javaser.Serializable | javaser.IsEnum, Super: javaser.EnumBase}
 	out := map[int]*javaser.Enum{}
 	for i, n := range names {

@@ -121,9 +121,9 @@ func goldenKey(v javaser.Value) string {
 	if !ok || GenerationOf(o.Class.Name) == nil {
 		return literal(v)
 	}
-	f := fields{o}
+	f := fieldReader{o}
 	if id, ok := f.value("groupId").(*javaser.Object); ok {
-		group := fields{id}.value("groupName").(*javaser.String).S
+		group := fieldReader{id}.value("groupName").(*javaser.String).S
 		if f.value("attrName") == nil {
 			return group + "/*"
 		}

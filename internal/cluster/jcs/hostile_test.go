@@ -59,7 +59,7 @@ func TestHostileFields(t *testing.T) {
 	}
 	for i, f := range JCS4.attributes.class.Fields {
 		if f.Type == 'L' {
-			refs := fields{fields{o}.value("payload").(*javaser.Object)}.value("elementAttributes").(*javaser.Object).Parts[0].Refs
+			refs := fieldReader{fieldReader{o}.value("payload").(*javaser.Object)}.value("elementAttributes").(*javaser.Object).Parts[0].Refs
 			refs[i-4] = bomb // behind the four flags
 		}
 	}
@@ -70,7 +70,7 @@ func TestHostileFields(t *testing.T) {
 	var m *Message
 	n := allocated(func() {
 		var v javaser.Value
-		if v, err = javaser.Decode(stream, limits); err == nil {
+		if v, err = javaser.Decode(stream, peerLimits); err == nil {
 			m, err = ParseMessage(v)
 		}
 	})

@@ -40,7 +40,7 @@ var boxNames = func() map[byte]string {
 // name would have more than cache.MaxKey bytes. NamedKey is the inverse.
 func KeyName(key string) (name string, ok bool) {
 	if !strings.HasPrefix(key, "\x00") {
-		if isName(key) {
+		if looksLikeKeyName(key) {
 			key = stringMark + key
 		}
 		return key, true
@@ -60,27 +60,27 @@ func KeyName(key string) (name string, ok bool) {
 // NamedKey returns the key with a name. A text that begins with NUL is not a name and is
 // returned as it is.
 func NamedKey(name string) string {
-	if rest, ok := strings.CutPrefix(name, stringMark); ok && isName(rest) {
+	if rest, ok := strings.CutPrefix(name, stringMark); ok && looksLikeKeyName(rest) {
 		return rest
 	}
-	if key, ok := objectNamed(name); ok {
+	if key, ok := parseKeyName(name); ok {
 		return key
 	}
 	return name
 }
 
-// isName reports whether a text is the name of a key other than the text itself.
-func isName(text string) bool {
+// looksLikeKeyName reports whether a text is the name of a key other than the text itself.
+func looksLikeKeyName(text string) bool {
 	for ok := true; ok; {
 		text, ok = strings.CutPrefix(text, stringMark)
 	}
-	_, ok := objectNamed(text)
+	_, ok := parseKeyName(text)
 	return ok
 }
 
-// objectNamed returns the key for a name that is not a String's. It accepts only the canonical
+// parseKeyName returns the key for a name that is not a String's. It accepts only the canonical
 // text of a number and a stream that Java could have written.
-func objectNamed(name string) (key string, ok bool) {
+func parseKeyName(name string) (key string, ok bool) {
 	rest, ok := strings.CutPrefix(name, KeyMark)
 	i := strings.LastIndexByte(rest, ':')
 	if !ok || i < 0 || len(name) > cache.MaxKey {
@@ -98,7 +98,7 @@ func objectNamed(name string) (key string, ok bool) {
 	if err != nil || streamClass(string(b)) != class {
 		return "", false
 	}
-	v, err := javaser.Decode(b, limits)
+	v, err := javaser.Decode(b, peerLimits)
 	if err != nil {
 		return "", false
 	}

@@ -56,7 +56,7 @@ type Element struct {
 	Value  javaser.Value // nil in all but Update and answers
 	Attr   *Attributes   // likewise (JCS 4 sends some, which are ignored)
 
-	name *javaser.String // Region as received, so that it can be sent as the same object
+	regionString *javaser.String // Region as received, so that it can be sent as the same object
 }
 
 // Attributes are an ElementAttributes. Times are by the sender's clock.
@@ -66,6 +66,6 @@ type Attributes struct {
 	Created, Accessed time.Time     // precise to milliseconds, in JCS 4 to nanoseconds
 	MaxLife, MaxIdle  time.Duration // < 0 is unlimited
 	Size              int
-	old               bool          // of JCS 1.3, not 1.3.3
+	hasVersionField   bool          // of JCS 1.3, not 1.3.3
 	unit              time.Duration // in which MaxLife and MaxIdle are written; 0 is seconds
 }

@@ -80,19 +80,19 @@ func parsePlain(kind, text string) (any, error) {
 		return parseTime(text)
 	case "duration":
 		d, err := time.ParseDuration(strings.ToLower(strings.TrimPrefix(text, "PT")))
-		return d, short(err)
+		return d, numberErrorCause(err)
 	case "list", "set", "map":
 		return parseJSON(kind, text)
 	}
 	n, err := parseBox(numberKinds[kind], text)
-	return n, short(err)
+	return n, numberErrorCause(err)
 }
 
 // numberKinds has the kind of cache.JavaKey for each type of number.
 var numberKinds = map[string]byte{"byte": 'B', "short": 'S', "int": 'I', "long": 'J', "float": 'F', "double": 'D'}
 
-// short returns the reason of a number error without the number, which may be long.
-func short(err error) error {
+// numberErrorCause returns the reason of a number error without the number, which may be long.
+func numberErrorCause(err error) error {
 	var n *strconv.NumError
 	if errors.As(err, &n) {
 		return n.Err
@@ -116,7 +116,7 @@ func parseJSON(kind, text string) (any, error) {
 	if len(text) > MaxJSON {
 		return nil, fmt.Errorf("JSON of more than %d bytes", MaxJSON)
 	}
-	r := jsonReader{d: json.NewDecoder(strings.NewReader(text)), left: maxJSONItems}
+	r := jsonReader{d: json.NewDecoder(strings.NewReader(text)), valuesLeft: maxJSONItems}
 	r.d.UseNumber()
 	p, err := r.value(0)
 	if err != nil {
@@ -131,15 +131,15 @@ func parseJSON(kind, text string) (any, error) {
 	case kind == "map" && isMap, kind == "list" && isList:
 		return p, nil
 	case kind == "set" && isList:
-		return javaser.Set(list), distinct(list)
+		return javaser.Set(list), checkDistinct(list)
 	case kind == "map":
 		return nil, errors.New("it wants a JSON object")
 	}
 	return nil, errors.New("it wants a JSON array")
 }
 
-// distinct returns an error if a set would have a duplicate member.
-func distinct(list []any) error {
+// checkDistinct returns an error if a set would have a duplicate member.
+func checkDistinct(list []any) error {
 	seen := make(map[string]bool, len(list))
 	for _, p := range list {
 		w := jsonWriter{limit: MaxJSON}
@@ -154,8 +154,8 @@ func distinct(list []any) error {
 
 // A jsonReader reads token by token, so that limits are checked before anything is built.
 type jsonReader struct {
-	d    *json.Decoder
-	left int
+	d          *json.Decoder
+	valuesLeft int
 }
 
 func (r *jsonReader) value(depth int) (any, error) {
@@ -163,12 +163,12 @@ func (r *jsonReader) value(depth int) (any, error) {
 	if err != nil {
 		return nil, jsonError(err)
 	}
-	if r.left--; r.left < 0 {
+	if r.valuesLeft--; r.valuesLeft < 0 {
 		return nil, fmt.Errorf("more than %d values", maxJSONItems)
 	}
 	switch t := t.(type) {
 	case json.Number:
-		return number(t.String())
+		return parseJSONNumber(t.String())
 	case json.Delim:
 		if depth >= maxJSONDepth {
 			return nil, fmt.Errorf("it nests deeper than %d", maxJSONDepth)
@@ -188,16 +188,16 @@ func jsonError(err error) error {
 	return fmt.Errorf("not JSON: %w", err)
 }
 
-func number(s string) (any, error) {
+func parseJSONNumber(s string) (any, error) {
 	if strings.ContainsAny(s, ".eE") {
 		f, err := strconv.ParseFloat(s, 64)
-		return f, short(err)
+		return f, numberErrorCause(err)
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if n == int64(int32(n)) {
-		return int32(n), short(err)
+		return int32(n), numberErrorCause(err)
 	}
-	return n, short(err)
+	return n, numberErrorCause(err)
 }
 
 func (r *jsonReader) list(depth int) (any, error) {

@@ -27,7 +27,7 @@ func NewPattern(text string) (*Pattern, error) {
 	if len(text) > maxPattern {
 		return nil, fmt.Errorf("%w: it has %d bytes, at most %d are allowed", ErrPattern, len(text), maxPattern)
 	}
-	same, err := translate(text)
+	same, err := translatePattern(text)
 	if err != nil {
 		return nil, err
 	}
@@ -46,10 +46,10 @@ func (p *Pattern) Match(text string, within time.Duration) (bool, error) {
 	return p.re.MatchString(text)
 }
 
-// translate converts a pattern to the syntax of .NET, which regexp2 uses: a possessive
+// translatePattern converts a pattern to the syntax of .NET, which regexp2 uses: a possessive
 // quantifier ("a++") becomes an atomic group ("(?>a+)"), and the characters of a quoted part
 // (\Q…\E) are escaped. Nested character classes are not supported.
-func translate(p string) (string, error) {
+func translatePattern(p string) (string, error) {
 	var out []byte
 	atom := -1 // position in out of the last item that a quantifier would apply to
 	var groups []int
@@ -65,9 +65,9 @@ func translate(p string) (string, error) {
 			}
 			continue
 		case c == '\\':
-			atom, n = len(out), escaped(p[i:])
+			atom, n = len(out), escapeLength(p[i:])
 		case c == '[':
-			if n = classEnd(p[i:]); n == 0 {
+			if n = charClassLength(p[i:]); n == 0 {
 				return "", fmt.Errorf("%w: a class has no end, or another within it", ErrPattern)
 			}
 			atom = len(out)
@@ -114,8 +114,8 @@ func translate(p string) (string, error) {
 	return string(out), nil
 }
 
-// escaped returns the length of the escape sequence at the start of p.
-func escaped(p string) int {
+// escapeLength returns the length of the escape sequence at the start of p.
+func escapeLength(p string) int {
 	if len(p) > 2 && (p[1] == 'p' || p[1] == 'P' || p[1] == 'x' || p[1] == 'k') && (p[2] == '{' || p[2] == '<') {
 		if end := strings.IndexAny(p, "}>"); end > 0 {
 			return end + 1
@@ -124,9 +124,9 @@ func escaped(p string) int {
 	return min(2, len(p))
 }
 
-// classEnd returns the length of the character class at the start of p, or 0 if it has no end
+// charClassLength returns the length of the character class at the start of p, or 0 if it has no end
 // or contains other classes (Java: [a-z&&[^x]]).
-func classEnd(p string) int {
+func charClassLength(p string) int {
 	for i := 1; i < len(p); i++ {
 		switch {
 		case p[i] == '\\':

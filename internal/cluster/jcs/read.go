@@ -19,12 +19,12 @@ var ErrProtocol = errors.New("not a message of JCS")
 // ParseMessage reads a message from a decoded object. It accepts the field names of all
 // generations, skips unknown fields, and gives missing ones their default, as Java does.
 func ParseMessage(v javaser.Value) (*Message, error) {
-	o, err := object(v, "auxiliary.lateral.LateralElementDescriptor")
+	o, err := expectObject(v, "auxiliary.lateral.LateralElementDescriptor")
 	if err != nil {
 		return nil, err
 	}
 	m := &Message{Gen: GenerationOf(o.Class.Name), Hash: NoHash}
-	f := fields{o}
+	f := fieldReader{o}
 	m.Requester = f.int64("requesterId")
 	if h, ok := o.Field("valHashCode"); ok {
 		m.Hash, _ = h.(int32)
@@ -39,7 +39,7 @@ func ParseMessage(v javaser.Value) (*Message, error) {
 	case m.Op != Dispose: // which needs no element
 		return nil, fmt.Errorf("%s: %w", m.Op, err)
 	}
-	if m.Gen == JCS13 && m.Attr != nil && !e.Attr.old {
+	if m.Gen == JCS13 && m.Attr != nil && !e.Attr.hasVersionField {
 		m.Gen = JCS133
 	}
 	if m.Op == Update && (m.Value == nil || m.Attr == nil) {
@@ -48,7 +48,7 @@ func ParseMessage(v javaser.Value) (*Message, error) {
 	return m, nil
 }
 
-func (f fields) op() (Op, error) {
+func (f fieldReader) op() (Op, error) {
 	switch c := f.value("command").(type) {
 	case int32:
 		if c > 0 && c <= int32(GetMatching) {
@@ -66,17 +66,17 @@ func (f fields) op() (Op, error) {
 
 // ParseElement reads a CacheElement.
 func ParseElement(v javaser.Value) (*Element, error) {
-	o, err := object(v, "engine.CacheElement")
+	o, err := expectObject(v, "engine.CacheElement")
 	if err != nil {
 		return nil, err
 	}
-	f := fields{o}
+	f := fieldReader{o}
 	e := &Element{Key: f.value("key"), Value: f.value("val", "value")}
 	name, ok := f.value("cacheName").(*javaser.String)
 	if !ok || name.S == "" || len(name.S) > maxRegionName {
 		return nil, fmt.Errorf("%w: an element without the name of a region, or one of more than %d bytes", ErrProtocol, maxRegionName)
 	}
-	e.Region, e.name = name.S, name
+	e.Region, e.regionString = name.S, name
 	if a := f.value("attr", "elementAttributes"); a != nil {
 		e.Attr, err = parseAttributes(a)
 	}
@@ -84,14 +84,14 @@ func ParseElement(v javaser.Value) (*Element, error) {
 }
 
 func parseAttributes(v javaser.Value) (*Attributes, error) {
-	o, err := object(v, "engine.ElementAttributes")
+	o, err := expectObject(v, "engine.ElementAttributes")
 	if err != nil {
 		return nil, err
 	}
-	f := fields{o}
+	f := fieldReader{o}
 	a := &Attributes{Eternal: f.bool("IS_ETERNAL", "IsEternal"), Lateral: f.bool("IS_LATERAL", "IsLateral"), Remote: f.bool("IS_REMOTE", "IsRemote"),
 		Spool: f.bool("IS_SPOOL", "IsSpool"), Size: int(f.int64("size")), unit: time.Second}
-	_, a.old = o.Field("version")
+	_, a.hasVersionField = o.Field("version")
 	if n, ok := f.value("timeFactor").(int64); ok && n > 0 && n <= 1000*3600*24 {
 		a.unit = time.Duration(n) * time.Millisecond
 	}
@@ -99,18 +99,18 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 	a.MaxLife = f.ttl(a.unit, "maxLifeSeconds", "maxLife", "MaxLife")
 	a.MaxIdle = f.ttl(a.unit, "maxIdleTimeSeconds", "maxIdleTime", "MaxIdleTime")
 	if h, ok := f.value("mutableLastAccessTime").(*javaser.Object); ok {
-		a.Accessed = fields{h}.time("lastAccessTime")
+		a.Accessed = fieldReader{h}.time("lastAccessTime")
 	} else {
 		a.Accessed = f.time("lastAccessTime")
 	}
 	return a, nil
 }
 
-// object checks that v is an instance of a class, in any generation.
-func object(v javaser.Value, below string) (*javaser.Object, error) {
+// expectObject checks that v is an instance of a class, in any generation.
+func expectObject(v javaser.Value, below string) (*javaser.Object, error) {
 	o, ok := v.(*javaser.Object)
 	if !ok {
-		return nil, fmt.Errorf("%w: %s where %s should be", ErrProtocol, brief(v), below)
+		return nil, fmt.Errorf("%w: %s where %s should be", ErrProtocol, describeValue(v), below)
 	}
 	if g := GenerationOf(o.Class.Name); g == nil || o.Class.Name != g.Root+"."+below {
 		return nil, fmt.Errorf("%w: class %.100q where %s should be", ErrProtocol, o.Class.Name, below)
@@ -118,9 +118,9 @@ func object(v javaser.Value, below string) (*javaser.Object, error) {
 	return o, nil
 }
 
-// brief describes a value in an error. It does not use Tree, which would render the whole
+// describeValue describes a value in an error. It does not use Tree, which would render the whole
 // value first.
-func brief(v javaser.Value) string {
+func describeValue(v javaser.Value) string {
 	switch v := v.(type) {
 	case nil:
 		return "null"
@@ -131,15 +131,15 @@ func brief(v javaser.Value) string {
 	case *javaser.Array:
 		return fmt.Sprintf("array %.100q", v.Class.Name)
 	case *javaser.Exception:
-		return "exception of " + brief(v.Thrown)
+		return "exception of " + describeValue(v.Thrown)
 	}
 	return fmt.Sprintf("a %T", v)
 }
 
-// fields reads fields by any of several names.
-type fields struct{ *javaser.Object }
+// fieldReader reads fields by any of several names.
+type fieldReader struct{ *javaser.Object }
 
-func (f fields) value(names ...string) javaser.Value {
+func (f fieldReader) value(names ...string) javaser.Value {
 	for _, n := range names {
 		if v, ok := f.Field(n); ok {
 			return v
@@ -148,12 +148,12 @@ func (f fields) value(names ...string) javaser.Value {
 	return nil
 }
 
-func (f fields) bool(names ...string) bool {
+func (f fieldReader) bool(names ...string) bool {
 	b, _ := f.value(names...).(bool)
 	return b
 }
 
-func (f fields) int64(names ...string) int64 {
+func (f fieldReader) int64(names ...string) int64 {
 	switch n := f.value(names...).(type) {
 	case int32:
 		return int64(n)
@@ -165,7 +165,7 @@ func (f fields) int64(names ...string) int64 {
 
 // time reads milliseconds or an Instant. Times outside the years 1970 to 9999 are replaced by
 // 1970.
-func (f fields) time(name string) time.Time {
+func (f fieldReader) time(name string) time.Time {
 	t := time.UnixMilli(0)
 	switch v := f.value(name).(type) {
 	case int64:
@@ -185,7 +185,7 @@ func (f fields) time(name string) time.Time {
 
 // ttl reads a time in units, or a Duration. -1 units, or a negative Duration, means
 // unlimited.
-func (f fields) ttl(unit time.Duration, names ...string) time.Duration {
+func (f fieldReader) ttl(unit time.Duration, names ...string) time.Duration {
 	switch v := f.value(names...).(type) {
 	case int64:
 		switch {

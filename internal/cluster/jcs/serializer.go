@@ -27,17 +27,17 @@ type Serializer struct {
 	Key string // PreSharedKey; "" means no encryption
 	GCM bool   // AesCipherTransformation=AES/GCM/NoPadding
 
-	sealed func([]byte) ([]byte, error) // encrypts with a key that is already derived
+	encryptFunc func([]byte) ([]byte, error) // encrypts with a key that is already derived
 }
 
 const (
-	ivSize     = 12
-	saltSize   = 16
-	keyRounds  = 1000 // JCS: EncryptingSerializer
-	keySize    = 32
-	transECB   = "AES/ECB/PKCS5Padding"
-	transGCM   = "AES/GCM/NoPadding"
-	serializer = "utils.serialization."
+	ivSize            = 12
+	saltSize          = 16
+	keyRounds         = 1000 // JCS: EncryptingSerializer
+	keySize           = 32
+	transECB          = "AES/ECB/PKCS5Padding"
+	transGCM          = "AES/GCM/NoPadding"
+	serializerPackage = "utils.serialization."
 )
 
 // NewSerializer returns the serializer of a ccf; class "" is the standard one.
@@ -47,11 +47,11 @@ func NewSerializer(class, preSharedKey, transformation string) (Serializer, erro
 		below = strings.TrimPrefix(class, g.Root+".")
 	}
 	switch below {
-	case "", serializer + "StandardSerializer":
+	case "", serializerPackage + "StandardSerializer":
 		return Serializer{}, nil
-	case serializer + "CompressingSerializer":
+	case serializerPackage + "CompressingSerializer":
 		return Serializer{Compress: true}, nil
-	case serializer + "EncryptingSerializer":
+	case serializerPackage + "EncryptingSerializer":
 		if preSharedKey == "" {
 			return Serializer{}, errors.New("an EncryptingSerializer without PreSharedKey: JCS can't make it either; add the key that the Java nodes have")
 		}
@@ -59,7 +59,7 @@ func NewSerializer(class, preSharedKey, transformation string) (Serializer, erro
 			return Serializer{}, fmt.Errorf("AesCipherTransformation %q is not supported; use %s or %s", transformation, transECB, transGCM)
 		}
 		return Serializer{Key: preSharedKey, GCM: transformation == transGCM}, nil
-	case serializer + "JSONSerializer":
+	case serializerPackage + "JSONSerializer":
 		return Serializer{}, errors.New("JSONSerializer: no JCS node can send lateral messages with it (its mapper knows neither java.time nor the interfaces in a message); write StandardSerializer")
 	}
 	return Serializer{}, fmt.Errorf("serializer %q does not exist in JCS", class)
@@ -90,14 +90,14 @@ func (s *Serializer) Seal(dst, stream []byte) ([]byte, error) {
 }
 
 func (s *Serializer) encrypt(dst, stream []byte) ([]byte, error) {
-	if s.sealed == nil {
+	if s.encryptFunc == nil {
 		salt := make([]byte, saltSize)
 		rand.Read(salt) // never fails
 		block, err := s.cipher(salt)
 		if err != nil {
 			return dst, err
 		}
-		s.sealed = func(stream []byte) ([]byte, error) {
+		s.encryptFunc = func(stream []byte) ([]byte, error) {
 			iv := make([]byte, ivSize, ivSize+saltSize+len(stream)+2*aes.BlockSize)
 			rand.Read(iv)
 			out := append(iv, salt...)
@@ -117,7 +117,7 @@ func (s *Serializer) encrypt(dst, stream []byte) ([]byte, error) {
 			return out, nil
 		}
 	}
-	out, err := s.sealed(stream)
+	out, err := s.encryptFunc(stream)
 	return append(dst, out...), err
 }
 
@@ -129,8 +129,8 @@ func (s *Serializer) cipher(salt []byte) (cipher.Block, error) {
 	return aes.NewCipher(key)
 }
 
-// errWrapped adds the probable reason when a frame can't be opened.
-func (s *Serializer) errWrapped(err error) error {
+// openError adds the probable reason when a frame can't be opened.
+func (s *Serializer) openError(err error) error {
 	return fmt.Errorf("%w: it can't be opened with the %s (%w); the peer's serializer, or its key, is another", ErrProtocol, s, err)
 }
 
@@ -156,14 +156,14 @@ func (s *Serializer) open(b []byte, most int64) ([]byte, error) {
 	case s.Compress:
 		z, err := zlib.NewReader(bytes.NewReader(b))
 		if err != nil {
-			return nil, s.errWrapped(err)
+			return nil, s.openError(err)
 		}
 		out, err := io.ReadAll(io.LimitReader(z, most+1))
 		if err == nil && int64(len(out)) > most {
 			err = fmt.Errorf("more than %d bytes", most)
 		}
 		if err != nil {
-			return nil, s.errWrapped(err)
+			return nil, s.openError(err)
 		}
 		return out, nil
 	case s.Key != "":
@@ -174,12 +174,12 @@ func (s *Serializer) open(b []byte, most int64) ([]byte, error) {
 
 func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 	if len(b) < ivSize+saltSize {
-		return nil, s.errWrapped(fmt.Errorf("%d bytes are fewer than its vector and salt", len(b)))
+		return nil, s.openError(fmt.Errorf("%d bytes are fewer than its vector and salt", len(b)))
 	}
 	iv, salt, text := b[:ivSize], b[ivSize:ivSize+saltSize], b[ivSize+saltSize:]
 	block, err := s.cipher(salt)
 	if err != nil {
-		return nil, s.errWrapped(err)
+		return nil, s.openError(err)
 	}
 	if s.GCM {
 		gcm, err := cipher.NewGCM(block)
@@ -187,12 +187,12 @@ func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 			text, err = gcm.Open(nil, iv, text, nil)
 		}
 		if err != nil {
-			return nil, s.errWrapped(err)
+			return nil, s.openError(err)
 		}
 		return text, nil
 	}
 	if len(text) == 0 || len(text)%aes.BlockSize != 0 {
-		return nil, s.errWrapped(fmt.Errorf("%d bytes are no whole blocks", len(text)))
+		return nil, s.openError(fmt.Errorf("%d bytes are no whole blocks", len(text)))
 	}
 	out := make([]byte, len(text))
 	for i := 0; i < len(text); i += aes.BlockSize {
@@ -200,7 +200,7 @@ func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 	}
 	pad := int(out[len(out)-1])
 	if pad == 0 || pad > aes.BlockSize {
-		return nil, s.errWrapped(errors.New("bad padding"))
+		return nil, s.openError(errors.New("bad padding"))
 	}
 	return out[:len(out)-pad], nil
 }

@@ -38,11 +38,11 @@ type SkippedError struct{ Err error }
 func (e *SkippedError) Error() string { return e.Err.Error() }
 func (e *SkippedError) Unwrap() error { return e.Err }
 
-// limits apply to all streams from peers. The refused classes are typical of deserialization
+// peerLimits apply to all streams from peers. The refused classes are typical of deserialization
 // attacks: the first three are refused by JCS 2 to 4 by default
 // (jcs.serialization.class.blacklist), the others are of the same kind. JCS 1.3 refuses none,
 // and could otherwise get them through Lateral, by a get or the bridge.
-var limits = javaser.Limits{Deny: []string{
+var peerLimits = javaser.Limits{Deny: []string{
 	"org.codehaus.groovy.runtime.", "org.apache.commons.collections.functors.", "org.apache.xalan",
 	"org.apache.commons.collections4.functors.", "com.sun.org.apache.xalan.",
 }}
@@ -70,9 +70,9 @@ type Reader struct {
 func NewReader(conn io.Reader, head []byte, s Serializer) *Reader {
 	in := io.MultiReader(bytes.NewReader(head), conn)
 	if len(head) >= 4 && string(head[:4]) == streamHead {
-		return &Reader{stream: javaser.NewDecoder(in, limits)}
+		return &Reader{stream: javaser.NewDecoder(in, peerLimits)}
 	}
-	return &Reader{in: bufio.NewReaderSize(in, 64<<10), frames: javaser.NewBytesDecoder(nil, limits), ser: s}
+	return &Reader{in: bufio.NewReaderSize(in, 64<<10), frames: javaser.NewBytesDecoder(nil, peerLimits), ser: s}
 }
 
 // Framed reports whether each message is a frame.
@@ -90,7 +90,7 @@ func (r *Reader) Next() (*Message, error) {
 		case javaser.Reset:
 			continue
 		case *javaser.Exception:
-			return nil, &SkippedError{fmt.Errorf("%w: the sender failed while it wrote: %s", ErrProtocol, brief(v))}
+			return nil, &SkippedError{fmt.Errorf("%w: the sender failed while it wrote: %s", ErrProtocol, describeValue(v))}
 		}
 		m, err := ParseMessage(v)
 		if err != nil {
@@ -158,15 +158,15 @@ func readFrame(in io.Reader, buf []byte) ([]byte, error) {
 // A Writer encodes messages for a connection to a peer of one generation. It must be used by
 // one goroutine only.
 type Writer struct {
-	g     *Generation
-	reset int // see Generation.ResetEvery
-	ser   Serializer
-	enc   *javaser.Encoder
-	sent  int  // messages since the stream began or was reset
-	begun bool // the header was returned by Encode
-	fault bool // the last message assigned handles that the peer does not have
-	names map[string]*javaser.String
-	out   []byte
+	g          *Generation
+	reset      int // see Generation.ResetEvery
+	ser        Serializer
+	enc        *javaser.Encoder
+	sent       int  // messages since the stream began or was reset
+	headerSent bool // the header was returned by Encode
+	needsReset bool // the last message assigned handles that the peer does not have
+	names      map[string]*javaser.String
+	out        []byte
 }
 
 // NewWriter returns a Writer for generation g; s wraps frames.
@@ -187,20 +187,20 @@ func (w *Writer) Encode(m *Message) ([]byte, error) {
 		return w.out, err
 	}
 	switch {
-	case !w.begun:
+	case !w.headerSent:
 		w.enc.Restart(nil)
-	case w.fault || w.sent >= w.reset:
+	case w.needsReset || w.sent >= w.reset:
 		w.enc.Encode(javaser.Reset{})
-		w.sent, w.fault = 0, false
+		w.sent, w.needsReset = 0, false
 	}
 	err = w.enc.Encode(o)
 	out := w.enc.Take()
 	if err != nil {
-		w.fault = true
+		w.needsReset = true
 		return nil, err
 	}
 	w.sent++
-	w.begun = true
+	w.headerSent = true
 	return out, nil
 }
 
@@ -209,13 +209,13 @@ func (w *Writer) Encode(m *Message) ([]byte, error) {
 func (w *Writer) message(m *Message) (*javaser.Object, error) {
 	c := *m
 	c.Gen = w.g
-	if c.name == nil {
-		if c.name = w.names[m.Region]; c.name == nil {
+	if c.regionString == nil {
+		if c.regionString = w.names[m.Region]; c.regionString == nil {
 			if len(w.names) >= maxNames {
 				clear(w.names)
 			}
-			c.name = &javaser.String{S: m.Region}
-			w.names[m.Region] = c.name
+			c.regionString = &javaser.String{S: m.Region}
+			w.names[m.Region] = c.regionString
 		}
 	}
 	return c.Object()
@@ -283,9 +283,9 @@ func (r *Replies) Next() (javaser.Value, error) {
 		if err != nil {
 			return nil, err
 		}
-		return openFrame(javaser.NewBytesDecoder(nil, limits), b, &r.ser)
+		return openFrame(javaser.NewBytesDecoder(nil, peerLimits), b, &r.ser)
 	}
-	d := javaser.NewDecoder(io.MultiReader(bytes.NewReader(r.rest), r.conn), limits)
+	d := javaser.NewDecoder(io.MultiReader(bytes.NewReader(r.rest), r.conn), peerLimits)
 	v, err := d.Next()
 	r.rest = slices.Clone(d.Rest())
 	return v, err

@@ -49,7 +49,7 @@ func TestConnection(t *testing.T) {
 					m = &Message{Gen: g, Op: RemoveAll, Requester: 7, Hash: NoHash, Element: Element{Region: "alpha", Key: &javaser.String{S: "ALL"}}}
 				case i%7 == 3:
 					m.Key = &javaser.String{S: "bad \xff"} // it is refused without side effects
-				case i%7 == 4 && g.enums:
+				case i%7 == 4 && g.usesEnums:
 					m = &Message{Gen: g, Op: GetKeySet, Hash: NoHash, Element: Element{Region: "alpha"}}
 				}
 				b, err := w.Encode(m)

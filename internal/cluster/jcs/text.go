@@ -119,7 +119,7 @@ func (w *jsonWriter) value(p any) {
 		w.b = append(w.b, '"')
 	default:
 		s, _ := scalarText(p)
-		if quoted(p, s) {
+		if needsQuotes(p, s) {
 			w.text(s)
 			return
 		}
@@ -127,8 +127,8 @@ func (w *jsonWriter) value(p any) {
 	}
 }
 
-// quoted reports whether a scalar is a string in JSON.
-func quoted(p any, text string) bool {
+// needsQuotes reports whether a scalar is a string in JSON.
+func needsQuotes(p any, text string) bool {
 	switch p.(type) {
 	case nil, bool, int8, int16, int32, int64:
 		return false
@@ -223,7 +223,7 @@ func TypeOf(v cache.Value) string {
 	case cache.FormCollection:
 		return "collection"
 	}
-	j, err := look(v)
+	j, err := decodeUnfiltered(v)
 	if err != nil {
 		return "unreadable"
 	}

@@ -40,10 +40,10 @@ var ErrKey = errors.New("a key that is not UTF-8 is no String of Java's")
 // Java converts a cache value to a Java value: plain bytes become a String if they are UTF-8,
 // otherwise a byte[]. The error wraps ErrForm, or a javaser.DeniedError for a class that JCS
 // refuses, because that ends the listener of a 3.2.1 node for all its peers.
-func Java(v cache.Value) (javaser.Value, error) { return javaOf(v, limits) }
+func Java(v cache.Value) (javaser.Value, error) { return javaOf(v, peerLimits) }
 
-// look is Java for values that are only read here, so all classes are allowed.
-func look(v cache.Value) (javaser.Value, error) { return javaOf(v, javaser.Limits{}) }
+// decodeUnfiltered is Java for values that are only read here, so all classes are allowed.
+func decodeUnfiltered(v cache.Value) (javaser.Value, error) { return javaOf(v, javaser.Limits{}) }
 
 func javaOf(v cache.Value, l javaser.Limits) (javaser.Value, error) {
 	switch v.Form {
@@ -66,7 +66,7 @@ func Read(v cache.Value) (p any, ok bool) {
 	if v.Form != cache.FormJava {
 		return []byte(v.Bytes), true
 	}
-	j, err := look(v)
+	j, err := decodeUnfiltered(v)
 	if err != nil {
 		return nil, false
 	}
@@ -88,7 +88,7 @@ func Tree(v cache.Value) string {
 	if v.Form != cache.FormJava {
 		return v.Bytes
 	}
-	j, err := look(v)
+	j, err := decodeUnfiltered(v)
 	if err != nil {
 		return "not readable: " + err.Error()
 	}
@@ -101,7 +101,7 @@ func Hash(v cache.Value) (int32, bool) {
 	if v.Form == cache.FormBytes && utf8.ValidString(v.Bytes) {
 		return javaser.HashString(v.Bytes), true
 	}
-	j, err := look(v)
+	j, err := decodeUnfiltered(v)
 	if err != nil {
 		return 0, false
 	}
@@ -131,7 +131,7 @@ func keyOf(v javaser.Value, encode keyEncoder) (key string, whole bool, err erro
 }
 
 func groupKey(o *javaser.Object, encode keyEncoder) (key string, whole bool, err error) {
-	f := fields{o}
+	f := fieldReader{o}
 	switch o.Class.Name[len(GenerationOf(o.Class.Name).Root)+1:] {
 	case tGroup:
 		name, ok := f.value("groupName").(*javaser.String)
@@ -140,7 +140,7 @@ func groupKey(o *javaser.Object, encode keyEncoder) (key string, whole bool, err
 		}
 		return name.S, true, nil
 	case "engine.control.group.GroupAttrName":
-		id, err := object(f.value("groupId"), tGroup)
+		id, err := expectObject(f.value("groupId"), tGroup)
 		if err != nil {
 			return "", false, err
 		}
@@ -200,7 +200,7 @@ func (g *Generation) JavaKey(region, key string) (javaser.Value, error) {
 // JavaGroup returns the key with which a generation removes a whole group.
 func (g *Generation) JavaGroup(region, group string) javaser.Value {
 	name := &javaser.String{S: region}
-	if g.enums {
+	if g.usesEnums {
 		return g.GroupKey(name, group, nil)
 	}
 	return g.GroupID(name, group)
@@ -215,7 +215,7 @@ func javaSimpleKey(key string) (javaser.Value, error) {
 		return &javaser.String{S: key}, nil
 	}
 	if kind == kindObject {
-		return javaser.Decode([]byte(text), limits)
+		return javaser.Decode([]byte(text), peerLimits)
 	}
 	p, err := parseBox(kind, text)
 	if err != nil {

@@ -125,7 +125,7 @@ func TestKeys(t *testing.T) {
 			}
 		}
 	}
-	for _, bad := range []javaser.Value{nil, JCS3.element.make(func(role) any { return nil }), JCS3.attr.make(func(role) any { return nil })} {
+	for _, bad := range []javaser.Value{nil, JCS3.element.newObject(func(fieldRole) any { return nil }), JCS3.attr.newObject(func(fieldRole) any { return nil })} {
 		if key, _, err := KeyOf(bad); err == nil {
 			t.Errorf("%s has become %q", javaser.Tree(bad), key)
 		}

@@ -10,8 +10,8 @@ import (
 	"lateral/javaser"
 )
 
-// make builds an object of the class; get returns the value of each field.
-func (s *shape) make(get func(role) any) *javaser.Object {
+// newObject builds an object of the class; get returns the value of each field.
+func (s *classLayout) newObject(get func(fieldRole) any) *javaser.Object {
 	p := javaser.Part{Class: s.class}
 	for i, r := range s.roles {
 		switch v := get(r); s.class.Fields[i].Type {
@@ -36,7 +36,7 @@ func (s *shape) make(get func(role) any) *javaser.Object {
 // has no such operation.
 func (m *Message) Object() (*javaser.Object, error) {
 	g := m.Gen
-	if !g.enums && m.Op > GetMatching || g == JCS13 && m.Op > Get || m.Op == 0 || int(m.Op) >= len(opNames) {
+	if !g.usesEnums && m.Op > GetMatching || g == JCS13 && m.Op > Get || m.Op == 0 || int(m.Op) >= len(opNames) {
 		return nil, fmt.Errorf("%s does not exist in JCS %s", m.Op, g.Name)
 	}
 	e := &m.Element
@@ -46,7 +46,7 @@ func (m *Message) Object() (*javaser.Object, error) {
 		withAttr.Attr = &Attributes{Eternal: true, Lateral: true, Remote: true, Spool: true, MaxLife: -1, MaxIdle: -1, Created: now, Accessed: now}
 		e = &withAttr
 	}
-	return g.descriptor.make(func(r role) any {
+	return g.descriptor.newObject(func(r fieldRole) any {
 		switch r {
 		case "requester":
 			return m.Requester
@@ -55,7 +55,7 @@ func (m *Message) Object() (*javaser.Object, error) {
 		case "element":
 			return e.Object(g)
 		}
-		if g.enums {
+		if g.usesEnums {
 			return g.commands[int(m.Op)]
 		}
 		return int32(m.Op)
@@ -64,7 +64,7 @@ func (m *Message) Object() (*javaser.Object, error) {
 
 // Object builds the element in the form of a generation.
 func (e *Element) Object(g *Generation) *javaser.Object {
-	return g.element.make(func(r role) any {
+	return g.element.newObject(func(r fieldRole) any {
 		switch r {
 		case "attributes":
 			if e.Attr == nil {
@@ -72,10 +72,10 @@ func (e *Element) Object(g *Generation) *javaser.Object {
 			}
 			return e.Attr.object(g)
 		case "region":
-			if e.name == nil {
-				e.name = &javaser.String{S: e.Region}
+			if e.regionString == nil {
+				e.regionString = &javaser.String{S: e.Region}
 			}
-			return e.name
+			return e.regionString
 		case "key":
 			return e.Key
 		}
@@ -85,11 +85,11 @@ func (e *Element) Object(g *Generation) *javaser.Object {
 
 func (a *Attributes) object(g *Generation) *javaser.Object {
 	unit := a.writeUnit(g)
-	var times map[role]javaser.Value
+	var times map[fieldRole]javaser.Value
 	if g == JCS4 {
-		times = a.newTimes(g)
+		times = a.jcs4TimeFields(g)
 	}
-	return g.attributes.make(func(r role) any {
+	return g.attributes.newObject(func(r fieldRole) any {
 		switch r {
 		case "eternal":
 			return a.Eternal
@@ -115,9 +115,9 @@ func (a *Attributes) object(g *Generation) *javaser.Object {
 		case "accessed":
 			return a.Accessed.UnixMilli()
 		case "life":
-			return units(a.MaxLife, unit)
+			return ttlInUnits(a.MaxLife, unit)
 		}
-		return units(a.MaxIdle, unit)
+		return ttlInUnits(a.MaxIdle, unit)
 	})
 }
 
@@ -136,27 +136,27 @@ func (a *Attributes) writeUnit(g *Generation) time.Duration {
 	return time.Second
 }
 
-// units rounds up, so that nothing expires too early; 0 would mean at once.
-func units(d, unit time.Duration) int64 {
+// ttlInUnits rounds up, so that nothing expires too early; 0 would mean at once.
+func ttlInUnits(d, unit time.Duration) int64 {
 	if d <= 0 {
 		return -1
 	}
 	return int64((d-1)/unit + 1)
 }
 
-// newTimes returns the times in the form of JCS 4. Before the first access, the access time is
+// jcs4TimeFields returns the times in the form of JCS 4. Before the first access, the access time is
 // the same object as the creation time.
-func (a *Attributes) newTimes(g *Generation) map[role]javaser.Value {
+func (a *Attributes) jcs4TimeFields(g *Generation) map[fieldRole]javaser.Value {
 	created := javaser.Instant(a.Created)
 	accessed := created
 	if !a.Accessed.Equal(a.Created) {
 		accessed = javaser.Instant(a.Accessed)
 	}
-	return map[role]javaser.Value{"created": created, "accessed": g.accessed.make(func(role) any { return accessed }),
-		"life": duration(a.MaxLife), "idle": duration(a.MaxIdle), "handlers": javaser.List(nil)}
+	return map[fieldRole]javaser.Value{"created": created, "accessed": g.accessed.newObject(func(fieldRole) any { return accessed }),
+		"life": javaDuration(a.MaxLife), "idle": javaDuration(a.MaxIdle), "handlers": javaser.List(nil)}
 }
 
-func duration(d time.Duration) javaser.Value {
+func javaDuration(d time.Duration) javaser.Value {
 	if d <= 0 {
 		d = -time.Millisecond // unlimited
 	}
@@ -166,7 +166,7 @@ func duration(d time.Duration) javaser.Value {
 // GroupKey builds the key of an element of a group (GroupAttrName). A nil name means the whole
 // group.
 func (g *Generation) GroupKey(region *javaser.String, group string, name javaser.Value) *javaser.Object {
-	return g.attr.make(func(r role) any {
+	return g.attr.newObject(func(r fieldRole) any {
 		switch r {
 		case "name":
 			return name
@@ -179,7 +179,7 @@ func (g *Generation) GroupKey(region *javaser.String, group string, name javaser
 
 // GroupID builds a GroupId; as a key it means a group in JCS 1.3.
 func (g *Generation) GroupID(region *javaser.String, group string) *javaser.Object {
-	return g.group.make(func(r role) any {
+	return g.group.newObject(func(r fieldRole) any {
 		switch r {
 		case "region":
 			return region
