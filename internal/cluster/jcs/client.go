@@ -8,11 +8,13 @@ import (
 	"lateral/cache"
 )
 
-// KeyEscape is the prefix of a Redis client's keys that would otherwise have a special meaning in JCS, or are not
-// valid there: those that are empty, begin with NUL, or end with the separator that makes a removal one by prefix.
+// KeyEscape is prepended to Redis keys that are invalid or have a special meaning in JCS: keys that
+// are empty, begin with NUL, or end with the separator that turns a removal into a removal by
+// prefix.
 const KeyEscape = "\x00s"
 
-// ClientKey returns the key by which Redis clients name an element. Members of groups have none.
+// ClientKey converts the key under which an element is stored to the key that Redis clients see. ok
+// is false if Redis clients cannot address the element, as for members of JCS groups.
 func ClientKey(name string) (key string, ok bool) {
 	if key, escaped := strings.CutPrefix(name, KeyEscape); escaped {
 		return key, true
@@ -23,7 +25,8 @@ func ClientKey(name string) (key string, ok bool) {
 	return name, true
 }
 
-// ClientText returns a value as Redis clients read it: the Text of a Java value that has one, or else the bytes.
+// ClientText returns a value as Redis clients read it. A serialized Java value is converted with
+// Text if possible. Otherwise the stored bytes are returned.
 func ClientText(v cache.Value) string {
 	if v.Form == cache.FormJava {
 		if text, ok := Text(v); ok {

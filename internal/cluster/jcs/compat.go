@@ -4,7 +4,9 @@ package jcs
 
 import "lateral/javaser"
 
-// KeyAsWritten returns the key under which builds up to 173fc03f store a Java key: an object keeps its shared references.
+// KeyAsWritten converts a Java key to the cache key that releases up to 173fc03f use. A key object
+// is serialized as it was received, with its shared references, instead of in canonical form. The
+// results have the same meaning as in KeyOf.
 func KeyAsWritten(v javaser.Value) (key string, whole bool, err error) {
 	return keyOf(v, func(object javaser.Value) (string, error) {
 		stream, err := javaser.Encode(object)

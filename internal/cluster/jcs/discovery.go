@@ -15,16 +15,18 @@ import (
 // A Kind is the kind of a discovery message, with the number that JCS uses.
 type Kind uint8
 
-// The kinds (JCS: UDPDiscoveryMessage.BroadcastType).
+// The kinds of discovery message (UDPDiscoveryMessage.BroadcastType in JCS).
 const (
-	Passive    Kind = iota // the sender is there, with these regions
-	Request                // asks others to announce themselves; except for 1.3 and 4, they answer only if it names regions
-	Withdrawal             // REMOVE: the sender leaves; not in JCS 1.3
+	Passive Kind = iota // announces the sender and its regions
+	// Request asks other nodes to announce themselves. Generations other than 1.3 and 4 reply only
+	// if the request lists regions.
+	Request
+	Withdrawal // REMOVE: the sender leaves; not in JCS 1.3
 )
 
 var kindNames = [...]string{"PASSIVE", "REQUEST", "REMOVE"}
 
-// String is the name of the constant in JCS.
+// String returns the name of the constant in JCS.
 func (k Kind) String() string {
 	if int(k) < len(kindNames) {
 		return kindNames[k]
@@ -32,24 +34,27 @@ func (k Kind) String() string {
 	return "?"
 }
 
-// Limits of a datagram beyond those of its stream.
+// Limits for a discovery datagram, in addition to the limits for the Java stream inside it.
 const (
-	maxPacketRegions = 4096     // as many as a Lateral log can have
+	maxPacketRegions = 4096     // the number of regions that a Lateral log can hold
 	maxHostName      = 253      // bytes: the limit of DNS
 	maxPacket        = 64 << 10 // bytes: what UDP can carry
 )
 
-// A Packet is a UDPDiscoveryMessage.
+// A Packet is a decoded discovery datagram (UDPDiscoveryMessage in JCS).
 type Packet struct {
-	Gen       *Generation
-	Kind      Kind
-	Host      string // JCS 1.3 dials it; later generations dial the datagram's source
-	Port      int    // of the listener; of the group in a REQUEST without regions
+	Gen  *Generation
+	Kind Kind
+	// JCS 1.3 dials this host; later generations dial the datagram's source address
+	Host string
+	// the sender's TCP port, or the multicast group's port in a REQUEST without regions
+	Port      int
 	Requester int64
-	Regions   []string // the regions with this auxiliary
+	Regions   []string // the regions that use the announced lateral auxiliary
 }
 
-// Encode returns the datagram.
+// Encode serializes the packet as a datagram. The serializer s is applied only for the framed
+// generations, JCS 3 and 4.
 func (p *Packet) Encode(s *Serializer) ([]byte, error) {
 	if p.Kind > Withdrawal || p.Gen == JCS13 && p.Kind == Withdrawal {
 		return nil, fmt.Errorf("%s does not exist in JCS %s", p.Kind, p.Gen.Name)
@@ -87,6 +92,8 @@ func DecodePacket(b []byte, s *Serializer) (p *Packet, rest []byte, err error) {
 	if len(b) > maxPacket {
 		return nil, nil, fmt.Errorf("%w: a datagram of %d bytes", ErrProtocol, len(b))
 	}
+	// A datagram that starts with the Java stream header is not wrapped, even if a serializer is
+	// configured.
 	if !bytes.HasPrefix(b, []byte(streamHead)) && !s.Standard() {
 		if b, rest, err = s.openPacket(b); err != nil {
 			return nil, nil, err
@@ -106,7 +113,8 @@ func DecodePacket(b []byte, s *Serializer) (p *Packet, rest []byte, err error) {
 	return p, rest, err
 }
 
-// openPacket unwraps a datagram. rest is known only for a compressed one.
+// openPacket decompresses or decrypts a datagram. rest, the bytes that follow the message, is
+// returned only for compression, where the end of the wrapped data can be detected.
 func (s *Serializer) openPacket(b []byte) (stream, rest []byte, err error) {
 	if !s.Compress {
 		stream, err = s.Open(b)
@@ -128,12 +136,14 @@ func parsePacket(v javaser.Value) (*Packet, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %s where a discovery message should be", ErrProtocol, describeValue(v))
 	}
+	// The class name identifies the generation.
 	i := slices.IndexFunc(Generations, func(g *Generation) bool { return g.discovery.class.Name == o.Class.Name })
 	if i < 0 {
 		return nil, fmt.Errorf("%w: class %.100q where a discovery message should be", ErrProtocol, o.Class.Name)
 	}
 	f := fieldReader{o}
 	p := &Packet{Gen: Generations[i], Requester: f.int64("requesterId"), Port: int(f.int64("port"))}
+	// JCS 1.3 sends the kind as an int, and later generations send an enum.
 	kind := -1
 	switch k := f.value("messageType").(type) {
 	case int32:
@@ -148,6 +158,8 @@ func parsePacket(v javaser.Value) (*Packet, error) {
 	if p.Port < 0 || p.Port > 65535 {
 		return nil, fmt.Errorf("%w: port %d", ErrProtocol, p.Port)
 	}
+	// An oversized host name or an invalid region name is ignored, and the rest of the packet is
+	// still used.
 	if h, ok := f.value("host").(*javaser.String); ok && len(h.S) <= maxHostName {
 		p.Host = h.S
 	}

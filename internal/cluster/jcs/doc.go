@@ -1,53 +1,64 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package jcs implements the lateral TCP cache protocol of Apache JCS and its discovery
-// datagrams, with the classes of JCS 1.3, 1.3.3, 2, 3 and 4.
+// Package jcs implements the wire format of Apache JCS's lateral TCP cache and of its UDP
+// discovery, so that Lateral can exchange messages with Java nodes. It supports JCS 1.3, 1.3.3, 2,
+// 3 and 4. Each of these versions uses different Java classes, and is called a generation here.
 //
 // It is based on the sources of JCS (LateralTCPSender, LateralTCPListener,
 // LateralElementDescriptor, UDPDiscoveryMessage and the classes they use) and on captures of
 // real nodes in testdata/wire.
 //
+// To read the package, start with:
+//
+//   - message.go: the Go types of a message and a cache element
+//   - generation.go: the Java classes and field names of each generation
+//   - stream.go: how messages are read from and written to a connection
+//   - read.go and write.go: the conversion between messages and Java objects
+//   - value.go: the conversion between Java keys and values and the cache's own
+//
 // # Connections
 //
-// A node dials its peers to send them its changes; only answers to requests come back on the
-// same connection. There is no handshake, acknowledgement or goodbye. The first bytes show the
-// framing of the generation:
+// A node dials its peers to send them its changes. Only replies to requests come back on the same
+// connection. There is no handshake, acknowledgement or closing message. The first bytes show which
+// framing the sender uses:
 //
 //	ac ed 00 05 …   JCS 1.3, 2: a single Java object stream (package javaser). 1.3 resets it
 //	                after every 70 messages, 2 never; Lateral does so towards both
 //	int32 n, n bytes, …   JCS 3, 4: frames, each a whole stream, wrapped by the serializer
 //
-// and the package of the first class shows the rest. An answer is a stream of its own, or a
-// frame. JCS has no request ids, so queries use up to 64 further connections, one query at a time on each.
+// The Java package of the first class then identifies the generation. A reply is a separate stream,
+// or a frame. JCS has no request IDs, so Lateral sends queries over up to 64 additional
+// connections, one query at a time on each.
 //
 // # Messages
 //
-// One object, LateralElementDescriptor, with a command, the sender's
-// requesterId, a hash, and a CacheElement: region, key, value, attributes. The
-// names of its fields in each generation are in generation.go.
+// A message is one LateralElementDescriptor object. It holds a command, the sender's requesterId, a
+// hash, and a CacheElement (region, key, value and attributes). generation.go lists the field names
+// for each generation.
 //
-//	UPDATE        1   the element is stored as it is
-//	REMOVE        2   key; hash, if it is not -1: do nothing if the value held has this Java hashCode.
-//	                  A key that ends in ":" stands for all that start with it; a GroupId (1.3) or a
-//	                  GroupAttrName without attrName (later) for a group
-//	REMOVEALL     3   the region; the key is "ALL" and is ignored
+//	UPDATE        1   store the element unchanged
+//	REMOVE        2   remove the key. If the hash is not -1, keep a value whose Java hashCode equals it.
+//	                  A key that ends in ":" removes all keys with that prefix. A GroupId (1.3), or a
+//	                  GroupAttrName without attrName (later), removes a group
+//	REMOVEALL     3   clear the region; the key is "ALL" and is ignored
 //	DISPOSE       4   never sent
-//	GET           5   is answered by the element, or null
-//	GET_MATCHING  6   key is a regular expression for whole keys; is answered by a HashMap of key and element. Not in 1.3
-//	GET_KEYSET        is answered by a HashSet of keys. From 2 on
+//	GET           5   the reply is the element, or null
+//	GET_MATCHING  6   the key is a regular expression that must match whole keys; the reply is a
+//	                  HashMap from key to element. Not in 1.3
+//	GET_KEYSET        the reply is a HashSet of keys. JCS 2 and later
 //
-// JCS 2 to 4 do not answer a miss; their callers wait for a timeout. All generations accept a
-// null as the answer to a miss (AppendReply).
+// JCS 2 to 4 do not reply to a miss, so their callers wait for a timeout. All generations accept
+// null as the reply to a miss (see AppendReply).
 //
 // # Serializers
 //
-// What JCS 3 and 4 wrap around each stream, in frames and datagrams:
+// JCS 3 and 4 wrap each stream, in frames and datagrams, with the configured serializer:
 //
-//	StandardSerializer     nothing
+//	StandardSerializer     no wrapping
 //	CompressingSerializer  a zlib stream
-//	EncryptingSerializer   12 bytes of vector, 16 of salt, text under AES-256 with the key
-//	                       PBKDF2-HMAC-SHA256(PreSharedKey, salt, 1000); ECB, or GCM with 16 bytes of tag
-//	JSONSerializer         can't carry these messages in any JCS; refused
+//	EncryptingSerializer   a 12-byte IV, a 16-byte salt, and the AES-256 ciphertext under the key
+//	                       PBKDF2-HMAC-SHA256(PreSharedKey, salt, 1000); ECB, or GCM with a 16-byte tag
+//	JSONSerializer         cannot encode these messages in any JCS version; rejected
 //
 // # Discovery
 //
@@ -57,29 +68,35 @@
 //
 // # Keys and values
 //
-// A String is stored as its text in UTF-8, so that it is the same key, or value, from Go, RESP
-// and Java. A byte[] is stored as its bytes (cache.FormByteArray). Keys that are numbers,
-// booleans or elements of a group have forms of their own (cache.JavaKey, cache.GroupKey);
-// every other key is stored as its canonical stream (package javakey). Values of all other classes remain streams
-// (cache.FormJava): Read converts the JDK's numbers, dates, lists, sets and maps to Go values,
-// and Make converts back; Text and Parse do the same for texts; Tree prints any value for
-// people.
+// A String is stored as UTF-8 text, so that Go, Redis and Java clients see the same key or value. A
+// byte[] is stored as its bytes (cache.FormByteArray). Keys that are numbers, booleans or group
+// members have special encodings (cache.JavaKey, cache.GroupKey). Every other key is stored as its
+// canonical stream (package javakey).
 //
-// Nested dates and byte[] (base64) in JSON are written back as Strings, and a map with other keys than
-// Strings reads as an array of pairs. JSON input is limited to 16 MiB, 131,072 values and depth 64,
-// without duplicate keys or set members. A value with a text that would be far larger than its stream
-// reads as the stream. A String key that looks like the name of another type is named java:String:…, and
-// names over 64 KiB are not visible to Redis clients.
+// Values of all other classes stay serialized (cache.FormJava). Read converts the JDK's numbers,
+// dates, lists, sets and maps to Go values, and Make converts them back. Text and Parse convert
+// them to and from text. Tree prints any value in a human-readable form.
+//
+// Collections are shown as JSON. Dates and byte[] (base64) nested in JSON are written back as
+// Strings, and a map whose keys cannot be JSON object keys is shown as an array of pairs. JSON
+// input is limited to 16 MiB, 131,072 values and depth 64, and must not have duplicate keys or set
+// members. If the text of a value would be far larger than its stream, clients get the stream
+// instead.
+//
+// Redis clients see a key that is not a String under a name such as java:Integer:42 (see KeyName).
+// A String key that looks like such a name gets the prefix java:String:. Names over 64 KiB are not
+// visible to Redis clients.
 //
 // # Faults of JCS that Lateral works around
 //
-//   - All generations lose messages that arrive before their regions exist, so messages are delayed for 2
-//     s after each dial.
+//   - All generations lose messages that arrive before their regions exist, so Lateral delays
+//     messages for two seconds after each dial.
 //   - JCS 1.3 cannot list keys before 1.3.3.
-//   - JCS 2 may refer to any object that it has ever sent. Lateral keeps 64 MiB of them.
+//   - A JCS 2 stream may refer back to any object that it has ever sent. Lateral keeps 64 MiB of
+//     these objects.
 //   - JCS 3.2.1 abandons a link if a write blocks for 1 s, so Lateral reads up to 64 MiB ahead.
-//   - The listener of JCS 3.2.1 and 4 dies on bytes of another protocol, so unknown addresses are probed
-//     with a harmless message of JCS 3.
+//   - The listener of JCS 3.2.1 and 4 dies when it receives another protocol, so Lateral probes
+//     unknown addresses with a harmless JCS 3 message.
 //
 // Java nodes that are found through DnsPeers are ignored. A getMatching whose pattern is unsupported, such as
 // [a-z&&[^x]], or that exceeds SocketTimeOut, returns nothing and is logged.
@@ -92,7 +109,7 @@
 //
 // # An example
 //
-// A JCS 1.3 node (>) requests "exp" in region alpha. The other (<) does not have it.
+// A JCS 1.3 node (>) requests "exp" in region alpha. Its peer (<) does not have the key.
 //
 //	> ac ed 00 05                                                    a stream
 //	73 72 "\x009org.apache.jcs.auxiliary.lateral.LateralElementDescriptor"   an object of this class
@@ -126,17 +143,19 @@
 //
 // # Limits
 //
-// A message has at most MaxFrame bytes, compressed or not, and the limits of package javaser;
-// a region's name 1 KiB; a datagram 64 KiB, 4,096 regions and a host of 253 bytes. An invalid
-// message that could be read to its end is refused (SkippedError) without closing the
-// connection, as most Java nodes would never dial again. So is a frame with a class that the
-// filter of JCS refuses; a stream with such a class ends, as later messages could refer to it.
-// JCS 2 streams are never reset: a message that refers to an object that had to be dropped
-// from memory (javaser.ErrForgotten) is skipped, too.
+// A message may have at most MaxFrame bytes, both before and after decompression, and must stay
+// within the limits of package javaser. A region name may have 1 KiB. A datagram may have 64 KiB,
+// 4,096 regions and a host name of 253 bytes.
+//
+// An invalid message that could be read to its end is skipped (SkippedError). The connection stays
+// open, because most Java nodes would never dial again. A frame that contains a class on JCS's deny
+// list is skipped too. In an unframed stream such a class closes the connection, because later
+// messages could refer back to it. JCS 2 never resets its stream, so a message may refer to an
+// object that Lateral had to drop from memory (javaser.ErrForgotten). That message is also skipped.
 //
 // # Limits of protection
 //
-// JCS has no authentication. Its EncryptingSerializer prevents others from reading, and with
-// GCM from writing, but not from replaying recorded messages. Objects from peers are never
-// instantiated.
+// JCS has no authentication. Its EncryptingSerializer prevents eavesdropping and, with GCM, forged
+// messages, but not the replay of recorded messages. Lateral never instantiates objects that it
+// receives from peers.
 package jcs

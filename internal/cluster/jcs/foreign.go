@@ -10,9 +10,9 @@ import (
 	"lateral/javaser"
 )
 
-// Foreign returns the classes of a value, and of a key, that are not part of Java, so that
-// only nodes whose application has them can read it: the first maxForeign, in the order of the
-// stream.
+// Foreign returns the names of the non-JDK classes that a key and its value use. Only Java nodes
+// whose application includes these classes can deserialize the element. At most maxForeign names
+// are returned, in stream order.
 func Foreign(key string, v cache.Value) []string {
 	f := foreignClassFinder{visited: map[javaser.Value]bool{}}
 	if kind, text, ok := cache.SplitJavaKey(elementName(key)); ok && kind == kindObject {
@@ -28,13 +28,15 @@ func Foreign(key string, v cache.Value) []string {
 	return f.names
 }
 
-// IsTyped reports whether a key, or its name within its group, is anything but a String to Java.
+// IsTyped reports whether Java sees the key as something other than a String. For a group member it
+// checks the key within the group.
 func IsTyped(key string) bool {
 	_, _, typed := cache.SplitJavaKey(elementName(key))
 	return typed
 }
 
-// IsObject reports whether a key, or its name within its group, is neither a String nor a boxed primitive.
+// IsObject reports whether Java sees the key as an object other than a String or boxed primitive.
+// For a group member it checks the key within the group.
 func IsObject(key string) bool {
 	kind, _, _ := cache.SplitJavaKey(elementName(key))
 	return kind == kindObject
@@ -54,6 +56,7 @@ func elementName(key string) string {
 // maxForeign is the largest number of classes returned for one value.
 const maxForeign = 8
 
+// A foreignClassFinder walks a Java object graph and collects the names of non-JDK classes.
 type foreignClassFinder struct {
 	visited map[javaser.Value]bool
 	names   []string
@@ -72,8 +75,8 @@ func (f *foreignClassFinder) addClass(c *javaser.Class) {
 	}
 }
 
-// isJDKClass reports whether a class is part of every Java: in one of its own packages, or
-// of primitives.
+// isJDKClass reports whether a class is available in every JVM, because it is in a java.* package
+// or is a primitive type code. The caller strips the leading "[" of array classes.
 func isJDKClass(name string) bool {
 	return len(name) < 2 || strings.HasPrefix(name, "java.") || strings.HasPrefix(name, "Ljava.")
 }

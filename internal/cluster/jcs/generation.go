@@ -9,36 +9,37 @@ import (
 	"lateral/javaser"
 )
 
-// A Generation is one version of the protocol. Only generations with the same package name can
-// talk to each other.
+// A Generation describes one version of the JCS protocol. Two generations can talk to each other
+// only if they use the same root Java package.
 type Generation struct {
 	Name   string // "1.3", "1.3.3", "2", "3", "4"
 	Family string // as shown in the status: "jcs-1.3" for both versions of 1.3
-	Root   string // Java package
+	Root   string // the root Java package, such as "org.apache.jcs"
 	Framed bool   // each message has a length and its own stream; otherwise there is one stream per connection
 
-	// ResetEvery is the number of messages after which a stream is reset. JCS 1.3 does so
-	// itself; JCS 2 never does, but supports it, and would otherwise keep every message in
-	// memory.
+	// ResetEvery is the number of messages after which Lateral resets an unframed stream. JCS 1.3
+	// resets its own streams in the same way. JCS 2 never sends a reset but accepts one, and
+	// without resets would keep every received message in memory.
 	ResetEvery int
 
-	usesEnums                                              bool // commands and kinds are constants, not numbers
+	usesEnums                                              bool // commands and discovery kinds are Java enums, not ints
 	descriptor, element, attributes, accessed, attr, group classLayout
 	discovery                                              classLayout
 	commands, kinds                                        map[int]*javaser.Enum
 }
 
-// A classLayout is a class in the form of one generation.
+// A classLayout is one Java class as a particular generation declares it.
 type classLayout struct {
 	class *javaser.Class
-	roles []fieldRole // of the fields
+	roles []fieldRole // the meaning of each entry of class.Fields
 }
 
-// A fieldRole is the meaning of a field, independent of its name in a generation.
+// A fieldRole identifies the meaning of a field, such as "key". The Java name of the field differs
+// between generations.
 type fieldRole string
 
-// A fieldSpec is one line of a class's table: type, name, role and, for a reference, its class,
-// which is relative to the root package unless it starts with java.
+// A fieldSpec declares one field of a Java class. className is set for reference fields only, and
+// is relative to the generation's root package unless it starts with "java.".
 type fieldSpec struct {
 	typeCode  byte
 	name      string
@@ -46,6 +47,7 @@ type fieldSpec struct {
 	className string
 }
 
+// Class names for fieldSpec.className.
 const (
 	tString = "java.lang.String"
 	tObject = "java.lang.Object"
@@ -58,8 +60,8 @@ const (
 	tHolder = "engine.ElementAttributes$LastAccessHolder"
 )
 
-// Classes that are the same in several generations. The serialVersionUIDs are from the sources
-// of JCS; enums and the records of JCS 4 have none, written as 0.
+// The serialVersionUIDs, taken from the JCS sources. Several generations share each of them. Enums
+// and the records of JCS 4 have no UID, and are written with 0.
 const (
 	uidDescriptor = 5268222498076063575
 	uidElement    = -6062305728297627263
@@ -71,6 +73,8 @@ const (
 	uidDiscovery  = -5332377899560951793
 )
 
+// Field lists that several generations share. The "old" lists belong to JCS 1.3 and 1.3.3, and the
+// "new" lists to later generations.
 var (
 	flags      = []fieldSpec{{'Z', "IS_ETERNAL", "eternal", ""}, {'Z', "IS_LATERAL", "lateral", ""}, {'Z', "IS_REMOTE", "remote", ""}, {'Z', "IS_SPOOL", "spool", ""}}
 	times      = []fieldSpec{{'J', "createTime", "created", ""}, {'J', "lastAccessTime", "accessed", ""}}
@@ -87,12 +91,12 @@ var (
 	newPacket  = []fieldSpec{{'I', "port", "port", ""}, {'J', "requesterId", "requester", ""}, {'L', "cacheNames", "regions", tList}, {'L', "host", "host", tString}, {'L', "messageType", "kind", tKind}}
 )
 
-// A generationSpec has everything that differs between generations.
+// A generationSpec holds everything that differs between generations.
 type generationSpec struct {
 	name, family, root   string
 	framed               bool
 	reset                int
-	discovery            string // class below the root
+	discovery            string // class of the discovery message, relative to root
 	discoveryUID         int64
 	attrUID, groupUID    int64
 	message, element     []fieldSpec
@@ -131,8 +135,8 @@ var (
 // Generations lists all generations, oldest first.
 var Generations = []*Generation{JCS13, JCS133, JCS2, JCS3, JCS4}
 
-// newGeneration creates the classes of a table. All classes share one string per type name,
-// because Java interns them.
+// newGeneration builds the class descriptors for a generation. Fields of the same type share one
+// signature string, because Java interns these strings and so writes back references to them.
 func newGeneration(t generationSpec) *Generation {
 	g := &Generation{Name: t.name, Family: t.family, Root: t.root, Framed: t.framed, ResetEvery: t.reset, usesEnums: t.message[0].name != "command"}
 	sigs := map[string]*javaser.String{}
@@ -162,7 +166,8 @@ func newGeneration(t generationSpec) *Generation {
 	return g
 }
 
-// typeSignature returns a class name in the form of field types.
+// typeSignature returns the JVM signature of a class, such as "Ljava/lang/String;". It interns the
+// result in known.
 func (g *Generation) typeSignature(known map[string]*javaser.String, class string) *javaser.String {
 	if !strings.HasPrefix(class, "java.") {
 		class = g.Root + "." + class
@@ -184,8 +189,8 @@ func enumConstants(class string, names []string) map[int]*javaser.Enum {
 	return out
 }
 
-// GenerationOf returns the generation whose package a class is in; for 1.3 and 1.3.3 it is
-// 1.3.
+// GenerationOf returns the generation whose root package contains the class, or nil if there is
+// none. JCS 1.3 and 1.3.3 share a package, and both yield JCS13.
 func GenerationOf(class string) *Generation {
 	for _, g := range Generations {
 		if strings.HasPrefix(class, g.Root+".") {

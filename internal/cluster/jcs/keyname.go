@@ -11,17 +11,19 @@ import (
 	"lateral/javaser"
 )
 
-// KeyMark is the prefix of all names that KeyName creates, and of few other texts.
+// KeyMark is the prefix of every name that KeyName generates for a Java key. Ordinary keys rarely
+// start with it, so callers can use it as a quick test.
 const KeyMark = "java:"
 
-// classTag precedes the class of an object, array or enum
+// classTag precedes the class descriptor of an object, array or enum in a Java stream
 // (java.io.ObjectStreamConstants.TC_CLASSDESC).
 const classTag = 0x72
 
-// stringMark is the prefix for a String that would otherwise be taken for another key's name.
+// stringMark escapes a String key whose text could be mistaken for the name of another key.
 const stringMark = KeyMark + "String:"
 
-// boxNames are the classes of keys that are a number or boolean, by kind.
+// boxNames maps the kind of a boxed primitive key to its short class name, such as 'I' to
+// "Integer".
 var boxNames = func() map[byte]string {
 	m := map[byte]string{}
 	for class, kind := range boxKinds {
@@ -30,14 +32,20 @@ var boxNames = func() map[byte]string {
 	return m
 }()
 
-// KeyName returns the name of a key for interfaces in which all keys are texts. A number or
-// boolean is java:Integer:42, with the name of its class; a Character has the number of its
-// code unit. Any other object is java:CLASS:STREAM, with its stream in base64 (RFC 4648, URL,
-// unpadded). A String is its text, but one that looks like such a name is java:String:NAME. So
-// every text names exactly one key, and every key has one name.
+// KeyName returns a text name for a key, for interfaces such as the Redis protocol in which all
+// keys are strings:
 //
-// ok is false for keys of groups, for keys that KeyOf does not return, and for objects whose
-// name would have more than cache.MaxKey bytes. NamedKey is the inverse.
+//   - A number or boolean is named with its class, as in java:Integer:42. A Character is shown as
+//     the number of its code unit.
+//   - Any other object is named java:CLASS:STREAM, where STREAM is its serialized form in unpadded
+//     URL-safe base64 (RFC 4648).
+//   - A String is its own name. If it looks like one of the names above, it gets the prefix
+//     java:String:.
+//
+// So every text identifies exactly one key, and every key has one name. NamedKey is the inverse.
+//
+// ok is false for group members, for keys that KeyOf cannot produce, and for objects whose name
+// would exceed cache.MaxKey bytes.
 func KeyName(key string) (name string, ok bool) {
 	if !strings.HasPrefix(key, "\x00") {
 		if looksLikeKeyName(key) {
@@ -57,8 +65,8 @@ func KeyName(key string) (name string, ok bool) {
 	return name, len(name) <= cache.MaxKey && NamedKey(name) == key
 }
 
-// NamedKey returns the key with a name. A text that begins with NUL is not a name and is
-// returned as it is.
+// NamedKey converts a name returned by KeyName back to the key. Text that begins with NUL is not a
+// name and is returned unchanged.
 func NamedKey(name string) string {
 	if rest, ok := strings.CutPrefix(name, stringMark); ok && looksLikeKeyName(rest) {
 		return rest
@@ -69,7 +77,8 @@ func NamedKey(name string) string {
 	return name
 }
 
-// looksLikeKeyName reports whether a text is the name of a key other than the text itself.
+// looksLikeKeyName reports whether NamedKey would map text to a different key, in which case a
+// String with this text needs escaping.
 func looksLikeKeyName(text string) bool {
 	for ok := true; ok; {
 		text, ok = strings.CutPrefix(text, stringMark)
@@ -78,8 +87,9 @@ func looksLikeKeyName(text string) bool {
 	return ok
 }
 
-// parseKeyName returns the key for a name that is not a String's. It accepts only the canonical
-// text of a number and a stream that Java could have written.
+// parseKeyName converts the name of a boxed primitive or object key to the key. So that no key has
+// two names, it accepts only the canonical text of a number, and only a stream that Java could have
+// written.
 func parseKeyName(name string) (key string, ok bool) {
 	rest, ok := strings.CutPrefix(name, KeyMark)
 	i := strings.LastIndexByte(rest, ':')
@@ -98,6 +108,7 @@ func parseKeyName(name string) (key string, ok bool) {
 	if err != nil || streamClass(string(b)) != class {
 		return "", false
 	}
+	// Accept the stream only if decoding and encoding it again gives the same bytes.
 	v, err := javaser.Decode(b, peerLimits)
 	if err != nil {
 		return "", false
@@ -109,7 +120,8 @@ func parseKeyName(name string) (key string, ok bool) {
 // streamClass returns the name of the first class in a stream, or "object" for streams that
 // start with something else.
 func streamClass(stream string) string {
-	const head = 8 // magic, version, a tag, the tag of the class, the length of its name
+	// magic and version, the value's tag, classTag, and the length of the class name
+	const head = 8
 	if len(stream) < head || stream[5] != classTag {
 		return "object"
 	}

@@ -23,20 +23,23 @@ import (
 // ArrayList, HashSet and HashMap.
 var Types = []string{"string", "int", "long", "short", "byte", "double", "float", "boolean", "char", "date", "instant", "duration", "bytes", "list", "set", "map"}
 
-// Limits of JSON, which takes far more memory as Java objects than as text.
+// Limits for JSON input, which takes far more memory as Java objects than as text.
 const (
-	MaxJSON      = 16 << 20 // bytes: a quarter of the largest value
-	maxJSONItems = 1 << 17  // values in it: some 50 MB as objects, while they are made
-	maxJSONDepth = 64       // a quarter of what a stream may have (javaser.DefaultDepth)
+	MaxJSON = 16 << 20 // bytes: a quarter of the maximum value size
+	// values in one document, which take about 50 MB while they are converted
+	maxJSONItems = 1 << 17
+	maxJSONDepth = 64 // a quarter of a Java stream's nesting limit (javaser.DefaultDepth)
 )
 
 // ErrText is wrapped by the errors of Parse.
 var ErrText = errors.New("not the text of such a value")
 
-// Parse converts a text to a value of the type with a name in Types; Text is the inverse. A
-// date may also be given in milliseconds since 1970, and a duration in Go's format. In JSON a
-// number without a point or exponent is an Integer, or a Long if it does not fit, any other
-// number a Double, and a string a String. Duplicate keys and members are refused.
+// Parse converts text to a Java value of the type kind, which must be listed in Types. Text is the
+// inverse. A date may also be given in milliseconds since 1970, and a duration in Go's format.
+//
+// Lists, sets and maps are given as JSON. There, a number without a decimal point or exponent
+// becomes an Integer, or a Long if it is too large. Any other number becomes a Double. Duplicate
+// map keys and set members are rejected.
 func Parse(kind, text string) (cache.Value, error) {
 	if !slices.Contains(Types, kind) {
 		return cache.Value{}, fmt.Errorf("%w: there is no type %.40q; there are %s", ErrText, kind, strings.Join(Types, ", "))
@@ -63,6 +66,7 @@ func Parse(kind, text string) (cache.Value, error) {
 	return Make(p)
 }
 
+// parsePlain converts text to the Go value that Make turns into the Java type kind.
 func parsePlain(kind, text string) (any, error) {
 	switch kind {
 	case "boolean":
@@ -88,10 +92,10 @@ func parsePlain(kind, text string) (any, error) {
 	return n, numberErrorCause(err)
 }
 
-// numberKinds has the kind of cache.JavaKey for each type of number.
+// numberKinds maps the name of each numeric type to its kind code in cache.JavaKey.
 var numberKinds = map[string]byte{"byte": 'B', "short": 'S', "int": 'I', "long": 'J', "float": 'F', "double": 'D'}
 
-// numberErrorCause returns the reason of a number error without the number, which may be long.
+// numberErrorCause unwraps a strconv.NumError, whose message would repeat the possibly long input.
 func numberErrorCause(err error) error {
 	var n *strconv.NumError
 	if errors.As(err, &n) {
@@ -125,6 +129,7 @@ func parseJSON(kind, text string) (any, error) {
 	if _, err := r.d.Token(); err != io.EOF {
 		return nil, errors.New("something follows the value")
 	}
+	// Check that the top-level JSON value matches the requested type.
 	list, isList := p.([]any)
 	_, isMap := p.(javaser.Map)
 	switch {
@@ -138,7 +143,7 @@ func parseJSON(kind, text string) (any, error) {
 	return nil, errors.New("it wants a JSON array")
 }
 
-// checkDistinct returns an error if a set would have a duplicate member.
+// checkDistinct returns an error if two members of list have the same JSON text.
 func checkDistinct(list []any) error {
 	seen := make(map[string]bool, len(list))
 	for _, p := range list {
@@ -154,7 +159,8 @@ func checkDistinct(list []any) error {
 
 // A jsonReader reads token by token, so that limits are checked before anything is built.
 type jsonReader struct {
-	d          *json.Decoder
+	d *json.Decoder
+	// valuesLeft counts down from maxJSONItems.
 	valuesLeft int
 }
 
@@ -188,6 +194,8 @@ func jsonError(err error) error {
 	return fmt.Errorf("not JSON: %w", err)
 }
 
+// parseJSONNumber returns a float64 if s has a decimal point or exponent. Otherwise it returns an
+// int32, or an int64 if the number is too large.
 func parseJSONNumber(s string) (any, error) {
 	if strings.ContainsAny(s, ".eE") {
 		f, err := strconv.ParseFloat(s, 64)
@@ -223,7 +231,7 @@ func (r *jsonReader) mapping(depth int) (any, error) {
 		if err != nil {
 			return nil, jsonError(err)
 		}
-		key, _ := k.(string) // the decoder accepts nothing else
+		key, _ := k.(string) // the decoder only allows strings as object keys
 		if seen[key] {
 			return nil, fmt.Errorf("key %.40q is in it twice", key)
 		}

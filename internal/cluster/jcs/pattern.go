@@ -11,12 +11,13 @@ import (
 	"github.com/dlclark/regexp2/v2"
 )
 
-// A Pattern is a regular expression of java.util.regex that Go's regexp package does not
-// support, for example with a lookahead. It is matched by backtracking, which may take any
-// time, so each match has a time limit.
+// A Pattern matches a java.util.regex expression that Go's regexp package does not support, such as
+// one with a lookahead. Matching uses backtracking, which can take exponential time, so each match
+// has a timeout.
 type Pattern struct{ re *regexp2.Regexp }
 
-// maxPattern bounds the size of a pattern, in bytes.
+// maxPattern limits the size of a pattern in bytes, because peers supply the patterns that this
+// node compiles.
 const maxPattern = 4096
 
 // ErrPattern is returned for unsupported patterns.
@@ -31,7 +32,9 @@ func NewPattern(text string) (*Pattern, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err = regexp2.Compile(same, regexp2.Singleline); err == nil { // first without the brackets, in which "a)|(b" would become valid
+	// Compile the pattern on its own first. Inside the anchoring group, an invalid pattern such as
+	// "a)|(b" would become valid.
+	if _, err = regexp2.Compile(same, regexp2.Singleline); err == nil {
 		var re *regexp2.Regexp
 		if re, err = regexp2.Compile(`\A(?:`+same+`)\z`, regexp2.Singleline); err == nil {
 			return &Pattern{re}, nil
@@ -40,20 +43,23 @@ func NewPattern(text string) (*Pattern, error) {
 	return nil, fmt.Errorf("%w: %w", ErrPattern, err)
 }
 
-// Match reports whether a text matches, or fails if it takes longer than within.
+// Match reports whether the whole text matches the pattern. It returns an error if matching takes
+// longer than within.
 func (p *Pattern) Match(text string, within time.Duration) (bool, error) {
 	p.re.MatchTimeout = within
 	return p.re.MatchString(text)
 }
 
-// translatePattern converts a pattern to the syntax of .NET, which regexp2 uses: a possessive
-// quantifier ("a++") becomes an atomic group ("(?>a+)"), and the characters of a quoted part
+// translatePattern converts a Java pattern to the .NET syntax that regexp2 uses. A possessive
+// quantifier ("a++") becomes an atomic group ("(?>a+)"), and the characters of a quoted section
 // (\Q…\E) are escaped. Nested character classes are not supported.
 func translatePattern(p string) (string, error) {
 	var out []byte
 	atom := -1 // position in out of the last item that a quantifier would apply to
+	// groups holds the position in out of each open parenthesis.
 	var groups []int
 	for i := 0; i < len(p); {
+		// Find the length n of the next token, and track where the current atom starts.
 		n, quantifier := 1, false
 		switch c := p[i]; {
 		case strings.HasPrefix(p[i:], `\Q`):
@@ -99,6 +105,8 @@ func translatePattern(p string) (string, error) {
 		}
 		out = append(out, p[i:i+n]...)
 		i += n
+		// A "+" after a quantifier makes it possessive, so wrap the atom and its quantifier in an
+		// atomic group. A "?" makes it lazy, which .NET writes in the same way.
 		if quantifier {
 			switch {
 			case atom >= 0 && strings.HasPrefix(p[i:], "+"):
@@ -124,8 +132,8 @@ func escapeLength(p string) int {
 	return min(2, len(p))
 }
 
-// charClassLength returns the length of the character class at the start of p, or 0 if it has no end
-// or contains other classes (Java: [a-z&&[^x]]).
+// charClassLength returns the length of the character class at the start of p. It returns 0 if the
+// class is unterminated or uses nesting or intersection, as in Java's [a-z&&[^x]].
 func charClassLength(p string) int {
 	for i := 1; i < len(p); i++ {
 		switch {

@@ -36,9 +36,10 @@ func ParseMessage(v javaser.Value) (*Message, error) {
 	switch {
 	case err == nil:
 		m.Element = *e
-	case m.Op != Dispose: // which needs no element
+	case m.Op != Dispose: // Dispose needs no element
 		return nil, fmt.Errorf("%s: %w", m.Op, err)
 	}
+	// JCS 1.3 and 1.3.3 share a package name, but only 1.3 has a version field in its attributes.
 	if m.Gen == JCS13 && m.Attr != nil && !e.Attr.hasVersionField {
 		m.Gen = JCS133
 	}
@@ -92,12 +93,15 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 	a := &Attributes{Eternal: f.bool("IS_ETERNAL", "IsEternal"), Lateral: f.bool("IS_LATERAL", "IsLateral"), Remote: f.bool("IS_REMOTE", "IsRemote"),
 		Spool: f.bool("IS_SPOOL", "IsSpool"), Size: int(f.int64("size")), unit: time.Second}
 	_, a.hasVersionField = o.Field("version")
+	// JCS 2 and 3 send the unit of the TTLs as timeFactor, in milliseconds. Accept units of up to a
+	// day.
 	if n, ok := f.value("timeFactor").(int64); ok && n > 0 && n <= 1000*3600*24 {
 		a.unit = time.Duration(n) * time.Millisecond
 	}
 	a.Created = f.time("createTime")
 	a.MaxLife = f.ttl(a.unit, "maxLifeSeconds", "maxLife", "MaxLife")
 	a.MaxIdle = f.ttl(a.unit, "maxIdleTimeSeconds", "maxIdleTime", "MaxIdleTime")
+	// JCS 4 keeps the access time in a nested holder object.
 	if h, ok := f.value("mutableLastAccessTime").(*javaser.Object); ok {
 		a.Accessed = fieldReader{h}.time("lastAccessTime")
 	} else {
@@ -106,7 +110,8 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 	return a, nil
 }
 
-// expectObject checks that v is an instance of a class, in any generation.
+// expectObject returns v as an object, or an error unless v is an instance of the class below. The
+// class name is relative to the root package of any generation.
 func expectObject(v javaser.Value, below string) (*javaser.Object, error) {
 	o, ok := v.(*javaser.Object)
 	if !ok {
@@ -118,8 +123,8 @@ func expectObject(v javaser.Value, below string) (*javaser.Object, error) {
 	return o, nil
 }
 
-// describeValue describes a value in an error. It does not use Tree, which would render the whole
-// value first.
+// describeValue returns a short description of v for an error message. It avoids Tree, which would
+// render the whole value first.
 func describeValue(v javaser.Value) string {
 	switch v := v.(type) {
 	case nil:
@@ -136,7 +141,8 @@ func describeValue(v javaser.Value) string {
 	return fmt.Sprintf("a %T", v)
 }
 
-// fieldReader reads fields by any of several names.
+// A fieldReader reads the fields of a Java object. Its methods accept alternative names, because
+// field names differ between generations.
 type fieldReader struct{ *javaser.Object }
 
 func (f fieldReader) value(names ...string) javaser.Value {
@@ -163,8 +169,8 @@ func (f fieldReader) int64(names ...string) int64 {
 	return 0
 }
 
-// time reads milliseconds or an Instant. Times outside the years 1970 to 9999 are replaced by
-// 1970.
+// time reads a field that holds milliseconds since 1970 or a java.time.Instant. A time outside the
+// years 1970 to 9999 is replaced by the Unix epoch.
 func (f fieldReader) time(name string) time.Time {
 	t := time.UnixMilli(0)
 	switch v := f.value(name).(type) {
@@ -183,8 +189,8 @@ func (f fieldReader) time(name string) time.Time {
 	return t.UTC()
 }
 
-// ttl reads a time in units, or a Duration. -1 units, or a negative Duration, means
-// unlimited.
+// ttl reads a TTL field that holds a count of unit or a java.time.Duration. It returns -1, meaning
+// unlimited, for a count of -1, a negative Duration or a missing field.
 func (f fieldReader) ttl(unit time.Duration, names ...string) time.Duration {
 	switch v := f.value(names...).(type) {
 	case int64:

@@ -16,31 +16,32 @@ import (
 	"strings"
 )
 
-// A Serializer is the wrapping that JCS 3 and 4 apply to each stream, in frames and datagrams.
-// Both sides must be configured with the same; the data does not show which one it is.
+// A Serializer compresses or encrypts each stream in the frames and datagrams of JCS 3 and 4. Both
+// sides must be configured with the same serializer, because the data does not identify it.
 type Serializer struct {
 	Compress bool // CompressingSerializer: a zlib stream
 
-	// EncryptingSerializer: initialization vector (12 bytes), salt (16), and the text
-	// encrypted with AES-256. ECB, the default of JCS, reveals equal blocks and does not
-	// detect changes; GCM has neither weakness.
+	// Key and GCM configure an EncryptingSerializer. Its output is a 12-byte initialization vector,
+	// a 16-byte salt and the AES-256 ciphertext. ECB, the default mode of JCS, reveals equal blocks
+	// and does not detect tampering. GCM has neither weakness.
 	Key string // PreSharedKey; "" means no encryption
 	GCM bool   // AesCipherTransformation=AES/GCM/NoPadding
 
-	encryptFunc func([]byte) ([]byte, error) // encrypts with a key that is already derived
+	encryptFunc func([]byte) ([]byte, error) // created on first use, so that the key is derived only once
 }
 
 const (
 	ivSize            = 12
 	saltSize          = 16
-	keyRounds         = 1000 // JCS: EncryptingSerializer
+	keyRounds         = 1000 // PBKDF2 iterations, as in JCS's EncryptingSerializer
 	keySize           = 32
 	transECB          = "AES/ECB/PKCS5Padding"
 	transGCM          = "AES/GCM/NoPadding"
 	serializerPackage = "utils.serialization."
 )
 
-// NewSerializer returns the serializer of a ccf; class "" is the standard one.
+// NewSerializer returns the serializer for the settings in a cache.ccf file. An empty class selects
+// the StandardSerializer.
 func NewSerializer(class, preSharedKey, transformation string) (Serializer, error) {
 	below := class
 	if g := GenerationOf(class); g != nil {
@@ -68,9 +69,9 @@ func NewSerializer(class, preSharedKey, transformation string) (Serializer, erro
 // Standard reports whether streams are not wrapped at all.
 func (s *Serializer) Standard() bool { return !s.Compress && s.Key == "" }
 
-// Seal appends the wrapped stream to dst. The key of an EncryptingSerializer is derived once
-// and then used for many messages, each with its own vector, so s must be used by one
-// goroutine only.
+// Seal compresses or encrypts stream and appends the result to dst. It is not safe for concurrent
+// use, because the first call derives the encryption key and caches it in s. Each message gets a
+// new initialization vector.
 func (s *Serializer) Seal(dst, stream []byte) ([]byte, error) {
 	switch {
 	case s.Compress:
@@ -90,6 +91,7 @@ func (s *Serializer) Seal(dst, stream []byte) ([]byte, error) {
 }
 
 func (s *Serializer) encrypt(dst, stream []byte) ([]byte, error) {
+	// Key derivation is slow, so use one salt, and therefore one key, for all messages.
 	if s.encryptFunc == nil {
 		salt := make([]byte, saltSize)
 		rand.Read(salt) // never fails
@@ -108,6 +110,7 @@ func (s *Serializer) encrypt(dst, stream []byte) ([]byte, error) {
 				}
 				return gcm.Seal(out, iv[:ivSize], stream, nil), nil
 			}
+			// ECB mode: add PKCS #5 padding, and encrypt each block in place.
 			at := len(out)
 			pad := aes.BlockSize - len(stream)%aes.BlockSize
 			out = append(append(out, stream...), bytes.Repeat([]byte{byte(pad)}, pad)...)
@@ -129,7 +132,8 @@ func (s *Serializer) cipher(salt []byte) (cipher.Block, error) {
 	return aes.NewCipher(key)
 }
 
-// openError adds the probable reason when a frame can't be opened.
+// openError wraps a decompression or decryption error with its likely cause: the peer uses a
+// different serializer or key.
 func (s *Serializer) openError(err error) error {
 	return fmt.Errorf("%w: it can't be opened with the %s (%w); the peer's serializer, or its key, is another", ErrProtocol, s, err)
 }
@@ -176,6 +180,7 @@ func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 	if len(b) < ivSize+saltSize {
 		return nil, s.openError(fmt.Errorf("%d bytes are fewer than its vector and salt", len(b)))
 	}
+	// The sender chooses the salt, so derive the key for each message.
 	iv, salt, text := b[:ivSize], b[ivSize:ivSize+saltSize], b[ivSize+saltSize:]
 	block, err := s.cipher(salt)
 	if err != nil {
@@ -191,6 +196,7 @@ func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 		}
 		return text, nil
 	}
+	// ECB mode: decrypt each block, and strip the PKCS #5 padding.
 	if len(text) == 0 || len(text)%aes.BlockSize != 0 {
 		return nil, s.openError(fmt.Errorf("%d bytes are no whole blocks", len(text)))
 	}

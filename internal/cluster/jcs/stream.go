@@ -17,31 +17,32 @@ import (
 
 // Limits of a connection, in addition to those of its streams (javaser.Limits).
 const (
-	// MaxFrame bounds a message: the largest value, as modified UTF-8, with the rest of the
-	// message.
+	// MaxFrame limits the size of a message in bytes. It allows for the largest value, which can
+	// grow by half in Java's modified UTF-8, plus 1 MiB for the rest of the message.
 	MaxFrame = cache.MaxValue/2*3 + 1<<20
 
-	maxRegionName = 1 << 10 // bytes: as cache.MaxRegion
-	maxNames      = 4096    // regions whose names a Writer remembers
-	maxKeptFrame  = 1 << 20 // largest buffer kept between messages
+	maxRegionName = 1 << 10 // bytes: the same limit as cache.MaxRegion
+	maxNames      = 4096    // bounds a Writer's cache of region names
+	maxKeptFrame  = 1 << 20 // bytes: a larger read buffer is released after its message
 )
 
 const (
-	streamHead = "\xac\xed\x00\x05" // opens a Java object stream
-	frameHead  = 4                  // int32 length
+	streamHead = "\xac\xed\x00\x05" // the header of a Java object stream
+	frameHead  = 4                  // size of a frame's int32 length prefix
 )
 
-// A SkippedError is about one message that could be read to its end: the connection remains
-// usable.
+// A SkippedError reports that one message was invalid and has been skipped. The message was read to
+// its end, so the connection remains usable.
 type SkippedError struct{ Err error }
 
 func (e *SkippedError) Error() string { return e.Err.Error() }
 func (e *SkippedError) Unwrap() error { return e.Err }
 
-// peerLimits apply to all streams from peers. The refused classes are typical of deserialization
-// attacks: the first three are refused by JCS 2 to 4 by default
-// (jcs.serialization.class.blacklist), the others are of the same kind. JCS 1.3 refuses none,
-// and could otherwise get them through Lateral, by a get or the bridge.
+// peerLimits applies to all streams from peers. It denies classes that are typical of
+// deserialization attacks. JCS 2 to 4 deny the first three by default
+// (jcs.serialization.class.blacklist), and the other two are similar. JCS 1.3 denies none, so
+// without this list it could receive such objects through Lateral, in the reply to a get or over
+// the bridge.
 var peerLimits = javaser.Limits{Deny: []string{
 	"org.codehaus.groovy.runtime.", "org.apache.commons.collections.functors.", "org.apache.xalan",
 	"org.apache.commons.collections4.functors.", "com.sun.org.apache.xalan.",
@@ -57,16 +58,17 @@ func Opens(head [4]byte) bool {
 // A Reader reads messages from a connection of any generation. It must be used by one
 // goroutine only.
 type Reader struct {
-	in     *bufio.Reader    // for frames
-	frames *javaser.Decoder // likewise
+	in     *bufio.Reader    // nil on an unframed connection
+	frames *javaser.Decoder // decodes each frame; nil on an unframed connection
+	// stream decodes an unframed connection. It is nil if the connection uses frames.
 	stream *javaser.Decoder
 	ser    Serializer
 	buf    []byte
 }
 
-// NewReader returns a Reader for the messages of a dialler. head is what was read from the
-// connection already, at least the first 4 bytes, which distinguish streams from frames; s is
-// the serializer of frames.
+// NewReader returns a Reader for the messages that a peer sends on a connection that it has dialed.
+// head holds the bytes already read from conn, and must include the first four, which distinguish a
+// stream from frames. s is used to unwrap frames.
 func NewReader(conn io.Reader, head []byte, s Serializer) *Reader {
 	in := io.MultiReader(bytes.NewReader(head), conn)
 	if len(head) >= 4 && string(head[:4]) == streamHead {
@@ -78,8 +80,8 @@ func NewReader(conn io.Reader, head []byte, s Serializer) *Reader {
 // Framed reports whether each message is a frame.
 func (r *Reader) Framed() bool { return r.stream == nil }
 
-// Next returns the next message, or io.EOF at the end between two messages. After any other
-// error except a SkippedError the connection is unusable.
+// Next returns the next message. It returns io.EOF if the connection closes between two messages.
+// After any error other than a SkippedError, the connection is unusable.
 func (r *Reader) Next() (*Message, error) {
 	for {
 		v, err := r.next()
@@ -130,7 +132,8 @@ func openFrame(d *javaser.Decoder, b []byte, s *Serializer) (javaser.Value, erro
 	return d.Whole(b)
 }
 
-// readFrame reads one frame into buf, which grows as bytes arrive.
+// readFrame reads one frame into buf. The buffer grows as data arrives, so that a false length
+// prefix cannot force a large allocation.
 func readFrame(in io.Reader, buf []byte) ([]byte, error) {
 	var head [frameHead]byte
 	if _, err := io.ReadFull(in, head[:]); err != nil {
@@ -163,8 +166,8 @@ type Writer struct {
 	ser        Serializer
 	enc        *javaser.Encoder
 	sent       int  // messages since the stream began or was reset
-	headerSent bool // the header was returned by Encode
-	needsReset bool // the last message assigned handles that the peer does not have
+	headerSent bool // Encode has already returned the stream header
+	needsReset bool // a failed message assigned object handles that the peer never received
 	names      map[string]*javaser.String
 	out        []byte
 }
@@ -174,9 +177,9 @@ func NewWriter(g *Generation, s Serializer) *Writer {
 	return &Writer{g: g, reset: g.ResetEvery, ser: s, enc: javaser.NewEncoder(), names: map[string]*javaser.String{}}
 }
 
-// Encode returns the next bytes for the connection: whole messages only, so that one write
-// sends a frame in one piece. They are valid until the next call. An error concerns only this
-// message, which is not sent; the connection remains usable.
+// Encode returns the bytes to write to the connection for m. They always form a whole message, so
+// one write sends a frame in one piece. The bytes are valid until the next call. After an error m
+// must be dropped, but the connection remains usable.
 func (w *Writer) Encode(m *Message) ([]byte, error) {
 	o, err := w.message(m)
 	if err != nil {
@@ -186,6 +189,8 @@ func (w *Writer) Encode(m *Message) ([]byte, error) {
 		w.out, err = appendFrame(w.out[:0], w.enc, o, &w.ser)
 		return w.out, err
 	}
+	// An unframed connection is one long stream. Start it with the header. Reset it periodically,
+	// and after a failed message, so that both sides agree on the object handles.
 	switch {
 	case !w.headerSent:
 		w.enc.Restart(nil)
@@ -204,8 +209,8 @@ func (w *Writer) Encode(m *Message) ([]byte, error) {
 	return out, nil
 }
 
-// message builds the object with the connection's existing string for the region name, so that
-// a stream can refer to it.
+// message builds the Java object for m in the Writer's generation. It reuses one string object per
+// region name, so that the stream can write a back reference instead of repeating the name.
 func (w *Writer) message(m *Message) (*javaser.Object, error) {
 	c := *m
 	c.Gen = w.g
@@ -221,8 +226,9 @@ func (w *Writer) message(m *Message) (*javaser.Object, error) {
 	return c.Object()
 }
 
-// appendFrame appends one frame.
+// appendFrame serializes v, wraps it with s, and appends it to dst with a length prefix.
 func appendFrame(dst []byte, enc *javaser.Encoder, v javaser.Value, s *Serializer) ([]byte, error) {
+	// Reserve the length prefix. It is filled in once the size is known.
 	at := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
 	if s.Standard() {
@@ -249,8 +255,8 @@ func appendFrame(dst []byte, enc *javaser.Encoder, v javaser.Value, s *Serialize
 	return dst, nil
 }
 
-// AppendReply appends the answer to a request: an element, a map, a set, or nil, which every
-// generation accepts as a miss. Without frames an answer is a stream of its own.
+// AppendReply appends the reply to a request to dst. v is an element, a map, a set, or nil, which
+// every generation accepts as a miss. On an unframed connection each reply is a separate stream.
 func AppendReply(dst []byte, framed bool, s *Serializer, v javaser.Value) ([]byte, error) {
 	if framed {
 		return appendFrame(dst, javaser.NewEncoder(), v, s)
@@ -262,21 +268,22 @@ func AppendReply(dst []byte, framed bool, s *Serializer, v javaser.Value) ([]byt
 	return append(dst, b...), nil
 }
 
-// Replies reads answers from a connection. It must be used by one goroutine only.
+// Replies reads the replies to requests from a connection. It is not safe for concurrent use.
 type Replies struct {
 	conn   io.Reader
 	framed bool
 	ser    Serializer
-	rest   []byte // read ahead, without frames
+	rest   []byte // bytes read past the previous reply; unframed connections only
 }
 
-// NewReplies returns the Replies of a peer; framed is that of the requests.
+// NewReplies returns a reader for the replies on conn. framed must be true if the requests are sent
+// as frames.
 func NewReplies(conn io.Reader, framed bool, s Serializer) *Replies {
 	return &Replies{conn: conn, framed: framed, ser: s}
 }
 
-// Next returns the next answer: an element, a map, a set, or nil for a miss. After an error
-// the connection is unusable.
+// Next returns the next reply: an element, a map, a set, or nil for a miss. After an error the
+// connection is unusable.
 func (r *Replies) Next() (javaser.Value, error) {
 	if r.framed {
 		b, err := readFrame(r.conn, nil)

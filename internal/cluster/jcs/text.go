@@ -15,20 +15,26 @@ import (
 	"lateral/javaser"
 )
 
-// minText is the allowed length of a value's text, however short its stream. Longer texts may
-// have up to eight times the size of the stream, and at most cache.MaxValue: by references, a
-// short stream can expand to the same megabyte a thousand times.
+// minText is the text length in bytes that Text allows for any value, however short its stream.
+// Beyond that, the text may be eight times the size of the stream, up to cache.MaxValue. The limit
+// is needed because a short stream can use back references to repeat one large string thousands of
+// times.
 const minText = 1 << 20
 
-// Text returns a value as text, for interfaces that support only texts: a String and bytes are
-// unchanged, numbers and booleans are written as in Java source, a Date or Instant as in RFC
-// 3339 (beyond the year 9999 in milliseconds since 1970), a Duration as in ISO 8601, lists,
-// sets and maps as JSON. Parse is the inverse.
+// Text converts a value to text, for interfaces that support only strings. Parse is the inverse.
 //
-// In JSON a date is a string, a byte[] is in base64, and NaN and the infinities are their
-// names. A map is an object if its keys are Strings, numbers, booleans or dates with distinct
-// texts, otherwise an array of pairs. ok is false for objects of other classes, and for values
-// whose text would be far longer than their stream.
+//   - Strings and byte arrays are returned unchanged.
+//   - Numbers and booleans are written as in Java source.
+//   - A Date or Instant is written in RFC 3339 format, or in milliseconds since 1970 if it is
+//     outside the years 0 to 9999.
+//   - A Duration is written in ISO 8601 format.
+//   - Lists, sets and maps are written as JSON.
+//
+// In JSON, dates, NaN and the infinities are strings, and a byte[] is a base64 string. A map is a
+// JSON object if its keys are scalars with distinct texts, and otherwise an array of pairs.
+//
+// ok is false for objects of other classes, and for values whose text would be far longer than
+// their stream.
 func Text(v cache.Value) (text string, ok bool) {
 	if v.Form == cache.FormBytes || v.Form == cache.FormByteArray {
 		return v.Bytes, true
@@ -94,7 +100,8 @@ func floatText(f float64, bits int) string {
 	return s
 }
 
-// A jsonWriter stops when it exceeds its limit; its output is then unusable.
+// A jsonWriter formats Go values as JSON. It stops once the output exceeds limit bytes, and the
+// caller must then discard the output.
 type jsonWriter struct {
 	b     []byte
 	limit int
@@ -127,7 +134,7 @@ func (w *jsonWriter) value(p any) {
 	}
 }
 
-// needsQuotes reports whether a scalar is a string in JSON.
+// needsQuotes reports whether the scalar p, formatted as text, must be written as a JSON string.
 func needsQuotes(p any, text string) bool {
 	switch p.(type) {
 	case nil, bool, int8, int16, int32, int64:
@@ -171,8 +178,8 @@ func (w *jsonWriter) mapping(m javaser.Map) {
 	w.b = append(w.b, '}')
 }
 
-// keyTexts returns the keys of a map as those of a JSON object; ok is false if that is
-// impossible.
+// keyTexts formats the keys of m as JSON object keys. ok is false if a key is not a scalar, or if
+// two keys have the same text.
 func keyTexts(m javaser.Map) (keys []string, ok bool) {
 	seen := make(map[string]bool, len(m))
 	for _, e := range m {
@@ -186,7 +193,8 @@ func keyTexts(m javaser.Map) (keys []string, ok bool) {
 	return keys, true
 }
 
-// text writes a string. Unpaired surrogates, which a Java String may have, are preserved.
+// text writes s as a JSON string. Unpaired surrogates, which a Java String may contain, are
+// preserved as \u escapes.
 func (w *jsonWriter) text(s string) {
 	w.b = append(w.b, '"')
 	for i := 0; i < len(s) && !w.full(); {
@@ -210,8 +218,8 @@ func (w *jsonWriter) text(s string) {
 	w.b = append(w.b, '"')
 }
 
-// TypeOf returns the type of a value, as in Types; "hash" for a Redis hash, and the class name
-// for other classes.
+// TypeOf returns the name of a value's type. This is one of Types, "hash" or "collection" for Redis
+// data structures, or the Java class name for other objects.
 func TypeOf(v cache.Value) string {
 	switch v.Form {
 	case cache.FormBytes:

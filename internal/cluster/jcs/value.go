@@ -13,8 +13,8 @@ import (
 	"lateral/javaser"
 )
 
-// ValueOf converts a Java value to a cache value. A String becomes its text and a byte[] its
-// bytes; everything else remains a Java object, as a stream of its own that Read and Tree can
+// ValueOf converts a Java value to a cache value. A String is stored as its text and a byte[] as
+// its bytes. Anything else is stored as a self-contained Java stream, which Read and Tree can
 // decode.
 func ValueOf(v javaser.Value) (cache.Value, error) {
 	switch v := v.(type) {
@@ -37,12 +37,16 @@ var ErrForm = errors.New("a hash of Redis's fields has no counterpart in Java")
 // ErrKey is returned for a key that is not a valid Java String.
 var ErrKey = errors.New("a key that is not UTF-8 is no String of Java's")
 
-// Java converts a cache value to a Java value: plain bytes become a String if they are UTF-8,
-// otherwise a byte[]. The error wraps ErrForm, or a javaser.DeniedError for a class that JCS
-// refuses, because that ends the listener of a 3.2.1 node for all its peers.
+// Java converts a cache value to a Java value that can be sent to a peer. Plain bytes become a
+// String if they are valid UTF-8, and otherwise a byte[].
+//
+// The error wraps ErrForm if Java has no counterpart for the value. It wraps a javaser.DeniedError
+// if the value contains a class on JCS's deny list, because receiving such a class would kill the
+// listener of a JCS 3.2.1 node for all its peers.
 func Java(v cache.Value) (javaser.Value, error) { return javaOf(v, peerLimits) }
 
-// decodeUnfiltered is Java for values that are only read here, so all classes are allowed.
+// decodeUnfiltered converts a cache value to a Java value without applying the class deny list. Use
+// it only for values that are inspected locally and not sent to peers.
 func decodeUnfiltered(v cache.Value) (javaser.Value, error) { return javaOf(v, javaser.Limits{}) }
 
 func javaOf(v cache.Value, l javaser.Limits) (javaser.Value, error) {
@@ -60,8 +64,8 @@ func javaOf(v cache.Value, l javaser.Limits) (javaser.Value, error) {
 	return nil, ErrForm
 }
 
-// Read returns a value as a Go value (javaser.Plain); ok is false for objects of other
-// classes.
+// Read converts a value to a plain Go value, as described at javaser.Plain. ok is false for objects
+// of classes that javaser.Plain does not support.
 func Read(v cache.Value) (p any, ok bool) {
 	if v.Form != cache.FormJava {
 		return []byte(v.Bytes), true
@@ -73,8 +77,8 @@ func Read(v cache.Value) (p any, ok bool) {
 	return javaser.Plain(j, len(v.Bytes))
 }
 
-// Make is the inverse of Read, for the types that javaser.Of accepts. A string becomes text,
-// and []byte a byte[].
+// Make converts a Go value of a type that javaser.Of accepts to a cache value. A string is stored
+// as text, and a []byte as a Java byte[]. Read is the inverse.
 func Make(p any) (cache.Value, error) {
 	j, err := javaser.Of(p)
 	if err != nil {
@@ -83,7 +87,8 @@ func Make(p any) (cache.Value, error) {
 	return ValueOf(j)
 }
 
-// Tree prints a Java value for people; other values are returned unchanged.
+// Tree formats a serialized Java value in a human-readable form. Other values are returned
+// unchanged.
 func Tree(v cache.Value) string {
 	if v.Form != cache.FormJava {
 		return v.Bytes
@@ -95,8 +100,8 @@ func Tree(v cache.Value) string {
 	return javaser.Tree(j)
 }
 
-// Hash returns the Java hashCode of a value as a Java node would hold it; ok is false if it
-// depends on the class.
+// Hash returns the hashCode that a Java node would compute for the value. ok is false if the hash
+// cannot be computed without the code of the value's class.
 func Hash(v cache.Value) (int32, bool) {
 	if v.Form == cache.FormBytes && utf8.ValidString(v.Bytes) {
 		return javaser.HashString(v.Bytes), true
@@ -108,18 +113,20 @@ func Hash(v cache.Value) (int32, bool) {
 	return javaser.Hash(j, len(v.Bytes))
 }
 
-// Kinds of cache.JavaKey. All other objects are kindObject, with their stream as text.
+// kindObject is the cache.JavaKey kind for keys that are not boxed primitives. The text of such a
+// key is its serialized stream.
 const kindObject = javakey.Kind
 
+// boxKinds maps the class of each boxed primitive to its cache.JavaKey kind.
 var boxKinds = map[string]byte{"java.lang.Byte": 'B', "java.lang.Character": 'C', "java.lang.Double": 'D', "java.lang.Float": 'F',
 	"java.lang.Integer": 'I', "java.lang.Long": 'J', "java.lang.Short": 'S', "java.lang.Boolean": 'Z'}
 
-// KeyOf returns the canonical form of a Java key: a String is its text, so that it is the same
-// key from Go and RESP; an element of a group is a cache.GroupKey. whole means that key is the
-// name of a group, and that the whole group is meant.
+// KeyOf converts a Java key to its canonical cache key. A String becomes its text, so that Go and
+// Redis clients see the same key. A group member becomes a cache.GroupKey. If v refers to an entire
+// group, whole is true and key is the group's name.
 func KeyOf(v javaser.Value) (key string, whole bool, err error) { return keyOf(v, javakey.Canonical) }
 
-// A keyEncoder returns the stream under which a key that is an object is stored.
+// A keyEncoder serializes a key object to the stream under which it is stored.
 type keyEncoder func(javaser.Value) (string, error)
 
 func keyOf(v javaser.Value, encode keyEncoder) (key string, whole bool, err error) {
@@ -130,6 +137,8 @@ func keyOf(v javaser.Value, encode keyEncoder) (key string, whole bool, err erro
 	return key, false, err
 }
 
+// groupKey converts a JCS GroupId or GroupAttrName to a cache key. whole is true for a GroupId, and
+// for a GroupAttrName without a member name.
 func groupKey(o *javaser.Object, encode keyEncoder) (key string, whole bool, err error) {
 	f := fieldReader{o}
 	switch o.Class.Name[len(GenerationOf(o.Class.Name).Root)+1:] {
@@ -185,7 +194,8 @@ func boxText(p any) string {
 	return fmt.Sprint(p)
 }
 
-// JavaKey is the inverse of KeyOf, in the form of a generation.
+// JavaKey converts a cache key to a Java key, using the group classes of generation g. It is the
+// inverse of KeyOf.
 func (g *Generation) JavaKey(region, key string) (javaser.Value, error) {
 	if group, name, ok := cache.SplitGroup(key); ok {
 		v, err := javaSimpleKey(name)
@@ -197,7 +207,8 @@ func (g *Generation) JavaKey(region, key string) (javaser.Value, error) {
 	return javaSimpleKey(key)
 }
 
-// JavaGroup returns the key with which a generation removes a whole group.
+// JavaGroup returns the key that removes a whole group when it is sent in a Remove message of
+// generation g.
 func (g *Generation) JavaGroup(region, group string) javaser.Value {
 	name := &javaser.String{S: region}
 	if g.usesEnums {
@@ -224,6 +235,8 @@ func javaSimpleKey(key string) (javaser.Value, error) {
 	return javaser.Of(p)
 }
 
+// parseBox parses the text of a boxed primitive. kind is the JVM type code, such as 'I' for
+// Integer.
 func parseBox(kind byte, text string) (any, error) {
 	bits := map[byte]int{'B': 8, 'S': 16, 'I': 32, 'J': 64, 'C': 16, 'F': 32, 'D': 64}[kind]
 	switch kind {

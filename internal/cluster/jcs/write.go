@@ -10,7 +10,7 @@ import (
 	"lateral/javaser"
 )
 
-// newObject builds an object of the class; get returns the value of each field.
+// newObject builds an instance of the class. It calls get for the value of each field.
 func (s *classLayout) newObject(get func(fieldRole) any) *javaser.Object {
 	p := javaser.Part{Class: s.class}
 	for i, r := range s.roles {
@@ -32,15 +32,15 @@ func (s *classLayout) newObject(get func(fieldRole) any) *javaser.Object {
 	return &javaser.Object{Class: s.class, Parts: []javaser.Part{p}}
 }
 
-// Object builds the message in the form of its generation. The error means that the generation
-// has no such operation.
+// Object builds the Java object for the message, using the classes of m.Gen. It fails if that
+// generation does not support the operation.
 func (m *Message) Object() (*javaser.Object, error) {
 	g := m.Gen
 	if !g.usesEnums && m.Op > GetMatching || g == JCS13 && m.Op > Get || m.Op == 0 || int(m.Op) >= len(opNames) {
 		return nil, fmt.Errorf("%s does not exist in JCS %s", m.Op, g.Name)
 	}
 	e := &m.Element
-	if g == JCS4 && e.Attr == nil { // JCS 4 does not allow null
+	if g == JCS4 && e.Attr == nil { // JCS 4 does not allow null attributes
 		now := time.Now()
 		withAttr := *e
 		withAttr.Attr = &Attributes{Eternal: true, Lateral: true, Remote: true, Spool: true, MaxLife: -1, MaxIdle: -1, Created: now, Accessed: now}
@@ -62,7 +62,7 @@ func (m *Message) Object() (*javaser.Object, error) {
 	}), nil
 }
 
-// Object builds the element in the form of a generation.
+// Object builds the Java CacheElement for e, using the classes of generation g.
 func (e *Element) Object(g *Generation) *javaser.Object {
 	return g.element.newObject(func(r fieldRole) any {
 		switch r {
@@ -106,6 +106,8 @@ func (a *Attributes) object(g *Generation) *javaser.Object {
 		case "factor":
 			return int64(unit / time.Millisecond)
 		}
+		// The remaining fields are times. JCS 4 uses java.time objects, and earlier generations use
+		// longs.
 		if times != nil {
 			return times[r]
 		}
@@ -121,8 +123,9 @@ func (a *Attributes) object(g *Generation) *javaser.Object {
 	})
 }
 
-// writeUnit returns the unit of lifetimes: seconds, unless precision would be lost and the
-// generation supports another unit.
+// writeUnit returns the unit in which to write MaxLife and MaxIdle. JCS 1.3 supports only seconds.
+// For later generations it is the unit in which the attributes were received, if any, and otherwise
+// seconds, or milliseconds if seconds would lose precision.
 func (a *Attributes) writeUnit(g *Generation) time.Duration {
 	if g.Root == JCS13.Root {
 		return time.Second
@@ -136,7 +139,9 @@ func (a *Attributes) writeUnit(g *Generation) time.Duration {
 	return time.Second
 }
 
-// ttlInUnits rounds up, so that nothing expires too early; 0 would mean at once.
+// ttlInUnits converts a TTL to a count of unit, or to -1 (unlimited) if d is not positive. It
+// rounds up so that nothing expires early. In particular, JCS would expire an element with a count
+// of 0 at once.
 func ttlInUnits(d, unit time.Duration) int64 {
 	if d <= 0 {
 		return -1
@@ -144,8 +149,8 @@ func ttlInUnits(d, unit time.Duration) int64 {
 	return int64((d-1)/unit + 1)
 }
 
-// jcs4TimeFields returns the times in the form of JCS 4. Before the first access, the access time is
-// the same object as the creation time.
+// jcs4TimeFields returns the values of the time fields and the event handler list for JCS 4
+// attributes. Until the first access, the access time is the same Java object as the creation time.
 func (a *Attributes) jcs4TimeFields(g *Generation) map[fieldRole]javaser.Value {
 	created := javaser.Instant(a.Created)
 	accessed := created
@@ -173,11 +178,11 @@ func (g *Generation) GroupKey(region *javaser.String, group string, name javaser
 		case "group":
 			return g.GroupID(region, group)
 		}
-		return nil // Java computes this text when needed
+		return nil // the cached toString field, which Java computes on demand
 	})
 }
 
-// GroupID builds a GroupId; as a key it means a group in JCS 1.3.
+// GroupID builds a JCS GroupId. JCS 1.3 uses it as the key that removes a whole group.
 func (g *Generation) GroupID(region *javaser.String, group string) *javaser.Object {
 	return g.group.newObject(func(r fieldRole) any {
 		switch r {
