@@ -73,16 +73,16 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
 	if c.File == "" {
-		return c.archive(ctx, conn, s)
+		return c.backUpOnService(ctx, conn, s)
 	}
-	result, err := c.receive(conn, s)
+	result, err := c.downloadBackup(conn, s)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted; there is no new backup")
 	case err != nil:
 		return err
 	}
-	c.announce(ctx, result)
+	c.recordLastBackup(ctx, result)
 	out := s.Out
 	if c.File == "-" {
 		out = s.Err
@@ -98,8 +98,8 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// archive has the service write the file, where lateral restore finds it.
-func (c *backupCmd) archive(ctx context.Context, conn *respclient.Conn, s *console.Streams) error {
+// backUpOnService has the service write the file, where lateral restore finds it.
+func (c *backupCmd) backUpOnService(ctx context.Context, conn *respclient.Conn, s *console.Streams) error {
 	if c.For != "" || c.DropFieldLifetimes || c.PrefixDB != 0 {
 		return &console.Problem{Saw: "--for, --drop-field-lifetimes and --prefix-db need a file", Do: "name one"}
 	}
@@ -121,8 +121,8 @@ func (c *backupCmd) archive(ctx context.Context, conn *respclient.Conn, s *conso
 	return nil
 }
 
-// announce makes a file the last backup in the service's status. The file is good even if that fails.
-func (c *backupCmd) announce(ctx context.Context, r backupResult) {
+// recordLastBackup makes a file the last backup in the service's status. The file is good even if that fails.
+func (c *backupCmd) recordLastBackup(ctx context.Context, r backupResult) {
 	raw, err := c.DialRESP(ctx)
 	if err != nil {
 		return
@@ -136,7 +136,7 @@ func (c *backupCmd) announce(ctx context.Context, r backupResult) {
 	archiveclient.Ask(conn, archive.Request{Action: archive.Note, Record: made})
 }
 
-func (c *backupCmd) receive(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {
+func (c *backupCmd) downloadBackup(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {
 	options, _ := json.Marshal(backup.Options{Version: backupVersions[c.For], DropFieldLifetimes: c.DropFieldLifetimes, PrefixDatabase: c.PrefixDB})
 	reply, err := conn.Do("LATERAL.BACKUP", string(options))
 	if err != nil {
@@ -150,9 +150,9 @@ func (c *backupCmd) receive(conn *respclient.Conn, s *console.Streams) (r backup
 	if err := json.Unmarshal([]byte(reply.Text), &r.Summary); err != nil {
 		return r, err
 	}
-	meter := newMeter(s.Err)
+	meter := newProgressMeter(s.Err)
 	defer meter.End()
-	write := func(to io.Writer) error { return r.copyChecked(to, conn, meter) }
+	write := func(to io.Writer) error { return r.copyAndVerify(to, conn, meter) }
 	if c.File == "-" {
 		err = write(s.Out)
 	} else {
@@ -178,9 +178,9 @@ func replaceFile(path string, write func(io.Writer) error) error {
 	return &console.Problem{Saw: fmt.Sprintf("no backup: directory %s: %v", dir, failed.Err), Do: "name a file elsewhere", Err: err}
 }
 
-// copyChecked copies a file, and decodes it on the way: a backup that does not load is found out now.
-func (r *backupResult) copyChecked(to io.Writer, from io.Reader, meter *meter) error {
-	copied := &checkedWriter{Writer: to}
+// copyAndVerify copies a file, and decodes it on the way: a backup that does not load is found out now.
+func (r *backupResult) copyAndVerify(to io.Writer, from io.Reader, meter *progressMeter) error {
+	copied := &stickyErrorWriter{Writer: to}
 	file := rdb.NewReader(io.TeeReader(from, copied))
 	for keys := 0; ; keys++ {
 		err := file.Skip()
@@ -198,44 +198,44 @@ func (r *backupResult) copyChecked(to io.Writer, from io.Reader, meter *meter) e
 	}
 }
 
-// A checkedWriter keeps its first error, which a reader that has got enough bytes would drop.
-type checkedWriter struct {
+// A stickyErrorWriter keeps its first error, which a reader that has got enough bytes would drop.
+type stickyErrorWriter struct {
 	io.Writer
 	err error
 }
 
-func (w *checkedWriter) Write(b []byte) (n int, err error) {
+func (w *stickyErrorWriter) Write(b []byte) (n int, err error) {
 	if w.err == nil {
 		n, w.err = w.Writer.Write(b)
 	}
 	return n, w.err
 }
 
-// A meter is a Progress that does not flood a log.
-type meter struct {
+// A progressMeter is a Progress that does not flood a log.
+type progressMeter struct {
 	console.Progress
-	shown time.Time
+	lastShown time.Time
 }
 
-func newMeter(s *console.Screen) *meter {
-	return &meter{Progress: console.Progress{Screen: s}, shown: time.Now()}
+func newProgressMeter(s *console.Screen) *progressMeter {
+	return &progressMeter{Progress: console.Progress{Screen: s}, lastShown: time.Now()}
 }
 
 // due reports whether it is time for another line.
-func (m *meter) due() bool {
+func (m *progressMeter) due() bool {
 	interval := 5 * time.Second
 	if m.Terminal {
 		interval = 100 * time.Millisecond
 	}
-	if time.Since(m.shown) < interval {
+	if time.Since(m.lastShown) < interval {
 		return false
 	}
-	m.shown = time.Now()
+	m.lastShown = time.Now()
 	return true
 }
 
-// announce prints a line that stays.
-func (m *meter) announce(text string) {
+// printPermanent prints a line that stays.
+func (m *progressMeter) printPermanent(text string) {
 	m.End()
 	m.Progress = console.Progress{Screen: m.Screen}
 	m.Printf("%s\n", console.Escape(text))

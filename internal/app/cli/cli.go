@@ -147,7 +147,7 @@ func Main(now func() time.Time) int {
 	}
 	line, err := parseLine(parser, args, preflight.Variables(os.Environ()))
 	if err != nil {
-		s.Err.Problem(usage(line, err))
+		s.Err.Problem(usageProblem(line, err))
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

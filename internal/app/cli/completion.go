@@ -32,16 +32,16 @@ Examples:
 }
 
 func (c *completionCmd) Run(_ context.Context, s *console.Streams) error {
-	s.Out.Printf("%s", scripts[c.Shell])
+	s.Out.Printf("%s", completionScripts[c.Shell])
 	return nil
 }
 
-// scripts pass the words typed so far to lateral complete, so no script
+// completionScripts pass the words typed so far to lateral complete, so no script
 // contains a copy of the command table. Each line of the answer is a candidate,
 // a tab and its meaning; the line ":files" asks the shell for file names.
 // A generator of static scripts such as king would need a shell command in a tag
 // for every value that running services supply, such as the names of regions.
-var scripts = map[string]string{
+var completionScripts = map[string]string{
 	// bash splits --flag=value into three words, and replaces only the last one by a
 	// candidate; lateral complete takes that into account.
 	"bash": `# bash completion for lateral
@@ -102,24 +102,24 @@ type completeCmd struct {
 	inspect.Locator
 }
 
-// completeWait bounds requests to services while a user waits for the
+// completionTimeout bounds requests to services while a user waits for the
 // completion.
-const completeWait = time.Second
+const completionTimeout = time.Second
 
 func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
 	words := c.Words
 	if len(words) == 0 {
 		words = []string{""}
 	}
-	t := &typed{node: newParser(&commands{}).Model.Node, words: words, here: func() ([]string, []string) { return c.here(ctx, words) }}
-	for _, o := range t.offers() {
+	t := &partialLine{node: newParser(&commands{}).Model.Node, words: words, localNames: func() ([]string, []string) { return c.localNames(ctx, words) }}
+	for _, o := range t.candidates() {
 		s.Out.Printf("%s\n", o)
 	}
 	return nil
 }
 
-// here returns the names of the services and regions of this host.
-func (c *completeCmd) here(ctx context.Context, words []string) (services, regions []string) {
+// localNames returns the names of the services and regions of this host.
+func (c *completeCmd) localNames(ctx context.Context, words []string) (services, regions []string) {
 	p := c.Locator
 	for i, w := range words {
 		if dir, ok := strings.CutPrefix(w, "--runtime-dir="); ok {
@@ -132,7 +132,7 @@ func (c *completeCmd) here(ctx context.Context, words []string) (services, regio
 	if err != nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeWait)
+	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
 	for _, h := range inspect.Ask(ctx, cs) {
 		services = append(services, h.Client.Service)
@@ -145,55 +145,55 @@ func (c *completeCmd) here(ctx context.Context, words []string) (services, regio
 	return services, slices.Compact(regions)
 }
 
-// offer is a candidate with its meaning, as scripts read it.
-func offer(word, meaning string) string {
+// formatCandidate is a candidate with its meaning, as scripts read it.
+func formatCandidate(word, meaning string) string {
 	return fmt.Sprintf("%s\t%s", word, strings.ReplaceAll(meaning, "\n", " "))
 }
 
-// typed is an incomplete command line: the words behind the program's name. The
+// partialLine is an incomplete command line: the words behind the program's name. The
 // last one, which may be empty, is to be completed.
-type typed struct {
-	node  *kong.Node // the command parsed so far
-	words []string
-	here  func() (services, regions []string)
+type partialLine struct {
+	node       *kong.Node // the command parsed so far
+	words      []string
+	localNames func() (services, regions []string)
 
 	flag *kong.Flag // its value comes next
 	args int        // number of arguments so far
 }
 
-// offers returns the answer to a script; see scripts.
-func (t *typed) offers() []string {
+// candidates returns the answer to a script; see scripts.
+func (t *partialLine) candidates() []string {
 	last := t.words[len(t.words)-1]
 	for _, w := range t.words[:len(t.words)-1] {
-		if !t.step(w) {
+		if !t.consumeWord(w) {
 			return nil
 		}
 	}
 	name, value, assigned := strings.Cut(last, "=")
 	switch {
 	case t.flag != nil:
-		return t.values(t.flag.Value, "", strings.TrimPrefix(last, "=")) // bash: "=" is a word
+		return t.valueCandidates(t.flag.Value, "", strings.TrimPrefix(last, "=")) // bash: "=" is a word
 	case strings.HasPrefix(last, "--") && assigned:
-		if f := t.find(name); f != nil && !f.IsBool() {
-			return t.values(f.Value, name+"=", value)
+		if f := t.findFlag(name); f != nil && !f.IsBool() {
+			return t.valueCandidates(f.Value, name+"=", value)
 		}
 		return nil
 	case strings.HasPrefix(last, "-"):
-		return t.flags(last)
+		return t.flagCandidates(last)
 	case len(t.node.Children) > 0:
-		return t.commands(last)
+		return t.commandCandidates(last)
 	case len(t.node.Positional) == 0:
 		return nil
 	}
 	i := min(t.args, len(t.node.Positional)-1)
 	if p := t.node.Positional[i]; i == t.args || p.IsCumulative() {
-		return t.values(p, "", last)
+		return t.valueCandidates(p, "", last)
 	}
 	return nil
 }
 
-// step parses a complete word, and reports whether it is valid.
-func (t *typed) step(w string) bool {
+// consumeWord parses a complete word, and reports whether it is valid.
+func (t *partialLine) consumeWord(w string) bool {
 	switch {
 	case t.flag != nil:
 		if w != "=" {
@@ -201,7 +201,7 @@ func (t *typed) step(w string) bool {
 		}
 	case strings.HasPrefix(w, "-") && w != "-":
 		name, _, assigned := strings.Cut(w, "=")
-		f := t.find(name)
+		f := t.findFlag(name)
 		if f == nil {
 			return false
 		}
@@ -222,16 +222,16 @@ func (t *typed) step(w string) bool {
 	return true
 }
 
-// known returns the flags of the command and of its parents.
-func (t *typed) known() (out []*kong.Flag) {
+// availableFlags returns the flags of the command and of its parents.
+func (t *partialLine) availableFlags() (out []*kong.Flag) {
 	for _, group := range t.node.AllFlags(true) {
 		out = append(out, group...)
 	}
 	return out
 }
 
-func (t *typed) find(name string) *kong.Flag {
-	for _, f := range t.known() {
+func (t *partialLine) findFlag(name string) *kong.Flag {
+	for _, f := range t.availableFlags() {
 		if "--"+f.Name == name || f.Short != 0 && "-"+string(f.Short) == name {
 			return f
 		}
@@ -239,8 +239,8 @@ func (t *typed) find(name string) *kong.Flag {
 	return nil
 }
 
-func (t *typed) flags(start string) (out []string) {
-	for _, f := range t.known() {
+func (t *partialLine) flagCandidates(start string) (out []string) {
+	for _, f := range t.availableFlags() {
 		name := "--" + f.Name
 		given := slices.ContainsFunc(t.words[:len(t.words)-1], func(w string) bool { return w == name || strings.HasPrefix(w, name+"=") })
 		if given && !f.IsCumulative() || !strings.HasPrefix(name, start) {
@@ -249,23 +249,23 @@ func (t *typed) flags(start string) (out []string) {
 		if !f.IsBool() {
 			name += "="
 		}
-		out = append(out, offer(name, f.Help))
+		out = append(out, formatCandidate(name, f.Help))
 	}
 	return out
 }
 
-func (t *typed) commands(start string) (out []string) {
+func (t *partialLine) commandCandidates(start string) (out []string) {
 	for _, c := range t.node.Children {
 		if !c.Hidden && strings.HasPrefix(c.Name, start) {
-			out = append(out, offer(c.Name, c.Help))
+			out = append(out, formatCandidate(c.Name, c.Help))
 		}
 	}
 	return out
 }
 
-// values returns the possible values of a flag or an argument, as far as they
+// valueCandidates returns the possible values of a flag or an argument, as far as they
 // are known: words of a list, files, services or regions.
-func (t *typed) values(v *kong.Value, before, start string) (out []string) {
+func (t *partialLine) valueCandidates(v *kong.Value, before, start string) (out []string) {
 	var list []string
 	kind := v.Name
 	if v.Flag != nil && (v.Flag.PlaceHolder == "FILE" || v.Flag.PlaceHolder == "DIR") {
@@ -277,13 +277,13 @@ func (t *typed) values(v *kong.Value, before, start string) (out []string) {
 	case kind == "file":
 		return []string{":files"}
 	case kind == "service" && v.Flag.PlaceHolder == "NAME" && t.node.Name != "run": // a new service needs a new name
-		list, _ = t.here()
+		list, _ = t.localNames()
 	case kind == "region", kind == "database":
-		_, list = t.here()
+		_, list = t.localNames()
 	}
 	for _, w := range list {
 		if w != "" && strings.HasPrefix(w, start) {
-			out = append(out, offer(before+w, ""))
+			out = append(out, formatCandidate(before+w, ""))
 		}
 	}
 	return out

@@ -54,10 +54,10 @@ func TestOffers(t *testing.T) {
 		"version ":                          "",
 	} {
 		cli := commands{}
-		ty := &typed{node: newParser(&cli).Model.Node, words: strings.Split(line, " "),
-			here: func() ([]string, []string) { return []string{"admin", "groupware"}, []string{"SessionCache", "User"} }}
+		ty := &partialLine{node: newParser(&cli).Model.Node, words: strings.Split(line, " "),
+			localNames: func() ([]string, []string) { return []string{"admin", "groupware"}, []string{"SessionCache", "User"} }}
 		var got []string
-		for _, o := range ty.offers() {
+		for _, o := range ty.candidates() {
 			word, _, _ := strings.Cut(o, "\t")
 			got = append(got, word)
 		}
@@ -103,7 +103,7 @@ func TestShells(t *testing.T) {
 				lab.Missing(t, "needs "+sh.program)
 			}
 			script := filepath.Join(t.TempDir(), "script")
-			if err := os.WriteFile(script, []byte(scripts[name]), 0o600); err != nil {
+			if err := os.WriteFile(script, []byte(completionScripts[name]), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			for line, want := range map[string][]string{

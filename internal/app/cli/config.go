@@ -75,8 +75,8 @@ Examples:
   lateral config check --service web=a.ccf,b.ccf --service admin=c.ccf --json`
 }
 
-// A lint is the JSON of lateral config check.
-type lint struct {
+// A lintReport is the JSON of lateral config check.
+type lintReport struct {
 	Services []lintService `json:"services"`
 	Findings []ccf.Finding `json:"findings"`
 	Errors   int           `json:"errors"`
@@ -95,7 +95,7 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	l := check(list)
+	l := lintServices(list)
 	switch err := s.Out.Result(c.JSON, l, func() { printLint(s.Out, l) }); {
 	case err != nil:
 		return err
@@ -107,8 +107,8 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
-func check(list []preflight.Service) lint {
-	l := lint{Services: []lintService{}, Findings: []ccf.Finding{}}
+func lintServices(list []preflight.Service) lintReport {
+	l := lintReport{Services: []lintService{}, Findings: []ccf.Finding{}}
 	for _, s := range list {
 		l.Services = append(l.Services, lintService{s.Name, append([]string{}, s.Files...), s.FlagsFile})
 	}
@@ -156,7 +156,7 @@ func checkSecrets(services []preflight.Service) (list []ccf.Finding) {
 	return list
 }
 
-func printLint(s *console.Screen, l lint) {
+func printLint(s *console.Screen, l lintReport) {
 	s.Findings(l.Findings)
 	if len(l.Findings) > 0 {
 		s.Printf("\n")

@@ -34,17 +34,17 @@ func (c *referenceCmd) Run(_ context.Context, s *console.Streams) error {
 		return s.Out.JSON(ccf.Reference())
 	}
 	if c.Markdown {
-		s.Out.Printf("%s", configuration(ccf.Reference()))
+		s.Out.Printf("%s", referenceMarkdown(ccf.Reference()))
 		return nil
 	}
 	return ccf.WriteReference(s.Out)
 }
 
 //go:embed config_reference.txt
-var configurationHead string
+var referenceHeader string
 
-// configuration is the reference as docs/jcs/configuration.md.
-func configuration(list []ccf.KeyDoc) string {
+// referenceMarkdown is the reference as docs/jcs/configuration.md.
+func referenceMarkdown(list []ccf.KeyDoc) string {
 	var scopes []string
 	used, ignored := map[string][]ccf.KeyDoc{}, map[string][]string{}
 	for _, k := range list {
@@ -64,7 +64,7 @@ func configuration(list []ccf.KeyDoc) string {
 		}
 	}
 	var b strings.Builder
-	b.WriteString(configurationHead)
+	b.WriteString(referenceHeader)
 	var names []string
 	for _, scope := range scopes {
 		if len(used[scope]) > 0 {
@@ -94,13 +94,13 @@ func writeKeys(b *strings.Builder, keys []ccf.KeyDoc) {
 		if k.Own {
 			name = "**" + name + "**"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s |\n", name, k.Default, cellText(meaning(k)))
+		fmt.Fprintf(b, "| %s | %s | %s |\n", name, k.Default, cellText(describeKey(k)))
 	}
 }
 
-// meaning is the description of a key with its values and its names in other
+// describeKey is the description of a key with its values and its names in other
 // generations of JCS.
-func meaning(k ccf.KeyDoc) string {
+func describeKey(k ccf.KeyDoc) string {
 	text := k.Doc
 	if len(k.Words) > 0 && !strings.Contains(text, k.Words[0]) {
 		text += " One of " + strings.Join(k.Words, ", ") + "."

@@ -15,7 +15,7 @@ import (
 func TestConfiguration(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(root, "docs", "jcs", "configuration.md")
-	want := configuration(ccf.Reference())
+	want := referenceMarkdown(ccf.Reference())
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)

@@ -21,8 +21,8 @@ type runningService struct {
 	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
 }
 
-// ask sends LATERAL.CONFIG, and returns the settings in force after it.
-func (r *runningService) ask(ctx context.Context, words ...string) (settings map[string]cache.Setting, err error) {
+// sendConfig sends LATERAL.CONFIG, and returns the settings in force after it.
+func (r *runningService) sendConfig(ctx context.Context, words ...string) (settings map[string]cache.Setting, err error) {
 	raw, err := (&inspect.Selector{Locator: r.Locator, Service: r.Service}).DialRESP(ctx)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (r *runningService) ask(ctx context.Context, words ...string) (settings map
 }
 
 func (r *runningService) change(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
-	settings, err := r.ask(ctx, append([]string{verb, name}, value...)...)
+	settings, err := r.sendConfig(ctx, append([]string{verb, name}, value...)...)
 	if err != nil {
 		return err
 	}

@@ -22,12 +22,12 @@ import (
 func (c *showCmd) configuration(ctx context.Context, s *console.Streams) (*ccf.Config, error) {
 	finder := preflight.Finder{Parse: RunOptions, Properties: c.Properties, Locator: c.Locator}
 	if len(c.Paths) > 0 {
-		return c.ofFiles()
+		return c.configFromFiles()
 	}
 	running, err := c.Services(c.Service)
 	if err != nil {
 		s.Err.Printf("%s, so these are the values of the next start\n", console.ProblemOf(err).Saw)
-		return c.ofNextStart(finder.Default())
+		return c.nextStartConfig(finder.Default())
 	}
 	if len(running) > 1 {
 		return nil, &console.Problem{Saw: "several services run: " + inspect.Names(running), Do: "choose one with --service"}
@@ -42,11 +42,11 @@ func (c *showCmd) configuration(ctx context.Context, s *console.Streams) (*ccf.C
 	if _, err := os.Stat(inspect.RESPSocket(c.Dir(), st.Service)); err != nil {
 		return cfg, nil // it serves no Redis clients
 	}
-	cfg.Directives, err = c.ask(ctx, "show")
+	cfg.Directives, err = c.sendConfig(ctx, "show")
 	return cfg, err
 }
 
-func (c *showCmd) ofNextStart(services []preflight.Service) (*ccf.Config, error) {
+func (c *showCmd) nextStartConfig(services []preflight.Service) (*ccf.Config, error) {
 	services = slices.DeleteFunc(services, func(v preflight.Service) bool { return c.Service != "" && v.Name != c.Service })
 	if len(services) != 1 {
 		return nil, &console.Problem{Saw: console.Count(len(services), "service") + " would start here", Do: "choose one with --service, or name its files"}
@@ -56,13 +56,13 @@ func (c *showCmd) ofNextStart(services []preflight.Service) (*ccf.Config, error)
 			directives[name] = cache.Setting{Value: value, Where: shared.Source}
 		}
 	}
-	if failures := slices.DeleteFunc(check(services).Findings, func(f ccf.Finding) bool { return f.Severity != ccf.Error }); len(failures) > 0 {
+	if failures := slices.DeleteFunc(lintServices(services).Findings, func(f ccf.Finding) bool { return f.Severity != ccf.Error }); len(failures) > 0 {
 		return services[0].Config, ccf.Errors(failures)
 	}
 	return services[0].Config, nil
 }
 
-func (c *showCmd) ofFiles() (*ccf.Config, error) {
+func (c *showCmd) configFromFiles() (*ccf.Config, error) {
 	if slices.ContainsFunc(c.Paths, preflight.HasRedisFile) {
 		plan, err := (&service.Options{Config: c.Paths, Properties: c.Properties}).Resolve()
 		if plan == nil {

@@ -55,7 +55,7 @@ func (c *dashboardCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	shown := max(slices.IndexFunc(running, func(c *web.Client) bool { return c.Service == "lateral" }), 0)
 	relay := web.Relay{Dir: c.Dir(), Service: running[shown].Service, Token: rand.Text(), Writes: c.Write}
-	c.announce(s.Out, relay, ln.Addr().(*net.TCPAddr).Port, slices.Delete(running, shown, shown+1))
+	c.printAddress(s.Out, relay, ln.Addr().(*net.TCPAddr).Port, slices.Delete(running, shown, shown+1))
 	server := &http.Server{Handler: relay.Handler(slog.New(slog.DiscardHandler)), ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
@@ -80,7 +80,7 @@ func (c *dashboardCmd) listen() (net.Listener, error) {
 	return ln, nil
 }
 
-func (c *dashboardCmd) announce(s *console.Screen, relay web.Relay, port int, others []*web.Client) {
+func (c *dashboardCmd) printAddress(s *console.Screen, relay web.Relay, port int, others []*web.Client) {
 	rights := "read-only (--write allows actions)"
 	if relay.Writes {
 		rights = "with actions"

@@ -40,14 +40,14 @@ Examples:
   lateral forget 3aecd3ef91dad6d3 --json`
 }
 
-// A silence is an unreachable member as a service of this host sees it.
-type silence struct {
+// A unreachablePeer is an unreachable member as a service of this host sees it.
+type unreachablePeer struct {
 	Service string `json:"service"`
 	cache.SilentMember
 }
 
 func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
-	list, err := c.ask(ctx)
+	list, err := c.listOrForget(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,16 +55,16 @@ func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(c.Member != "" || len(list) == 0))
 }
 
-// ask sends the request to every service. It is no error if one does not know
+// listOrForget sends the request to every service. It is no error if one does not know
 // the member and another does.
-func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
+func (c *forgetCmd) listOrForget(ctx context.Context) ([]unreachablePeer, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
-	list := []silence{}
+	list := []unreachablePeer{}
 	var unknown error
 	for _, client := range cs {
 		defer client.Close()
@@ -81,7 +81,7 @@ func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
 			return nil, err
 		}
 		for _, f := range found {
-			list = append(list, silence{client.Service, f})
+			list = append(list, unreachablePeer{client.Service, f})
 		}
 	}
 	if len(list) == 0 && unknown != nil {
@@ -90,7 +90,7 @@ func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
 	return list, nil
 }
 
-func (c *forgetCmd) show(out *console.Screen, list []silence) {
+func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 	if len(list) == 0 {
 		out.Printf("no unreachable peers\n")
 		return
@@ -115,7 +115,7 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 		}
 		t.Add(x.Service, x.Endpoint, textfmt.Host(x.Name), x.ID, text)
 	}
-	hasOwnNames := func(x silence) bool { return textfmt.Host(x.Name) == x.Name }
+	hasOwnNames := func(x unreachablePeer) bool { return textfmt.Host(x.Name) == x.Name }
 	if !slices.ContainsFunc(list, hasOwnNames) { // all have the default endpoint
 		t.Drop(1)
 	}

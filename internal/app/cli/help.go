@@ -8,8 +8,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// otherSpellings are flags of run that do what the guide does in another way.
-var otherSpellings = []struct{ flag, usual string }{
+// flagAliases are flags of run that do what the guide does in another way.
+var flagAliases = []struct{ flag, usual string }{
 	{"resp", "--port, --bind and --unixsocket"},
 	{"resp-password-file", "lateral config set requirepass"},
 	{"resp-read-password-file", "ACL SETUSER"},
@@ -27,7 +27,7 @@ var otherSpellings = []struct{ flag, usual string }{
 // rareFlags are flags of run that a cluster of Redis databases does not need.
 var rareFlags = []string{"define", "busy-poll", "ready-nodes", "resp-map", "ephemeral", "image-defaults"}
 
-// helpPrinter returns a printer that leaves otherSpellings and rareFlags out of the help of run, unless all is set.
+// helpPrinter returns a printer that leaves flagAliases and rareFlags out of the help of run, unless all is set.
 // They are hidden only here, so the manual page and the completion have them.
 func helpPrinter(all bool) kong.HelpPrinter {
 	return func(options kong.HelpOptions, c *kong.Context) error {
@@ -41,7 +41,7 @@ func helpPrinter(all bool) kong.HelpPrinter {
 		for _, name := range rareFlags {
 			flagNamed(command, name).Hidden = true
 		}
-		for _, s := range otherSpellings {
+		for _, s := range flagAliases {
 			flagNamed(command, s.flag).Hidden = true
 		}
 		err := kong.DefaultHelpPrinter(options, c)
@@ -54,7 +54,7 @@ func printProgramHelp(options kong.HelpOptions, c *kong.Context) error {
 	fmt.Fprintf(c.Stdout, "%s\n\n", tagline)
 	err := kong.DefaultHelpPrinter(options, c)
 	fmt.Fprintln(c.Stdout, "\nOther spellings among the flags of run, which \"lateral help --all run\" explains:")
-	for _, s := range otherSpellings {
+	for _, s := range flagAliases {
 		fmt.Fprintf(c.Stdout, "  --%-25s usually %s\n", s.flag, s.usual)
 	}
 	return err

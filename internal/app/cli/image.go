@@ -14,9 +14,9 @@ const unreachableNote = `Only this container or pod can reach the Redis port. Fo
   -e LATERAL_BIND=0.0.0.0 -e LATERAL_REQUIREPASS=PASSWORD -p 6379:6379
 `
 
-// takeMountedFiles makes the choice for which the image has no shell. Mounted files say all that the node
+// useMountedFiles makes the choice for which the image has no shell. Mounted files say all that the node
 // does, as with --service and --config. Without any it is a Redis server.
-func (c *runCmd) takeMountedFiles() {
+func (c *runCmd) useMountedFiles() {
 	dir := ccffiles.SystemDir()
 	if c.File+c.Service+c.Join == "" && len(c.Config) == 0 && len(ccffiles.In(dir)) > 0 {
 		c.Service, c.Config = imageService, []string{dir}
@@ -24,7 +24,7 @@ func (c *runCmd) takeMountedFiles() {
 }
 
 func (c *runCmd) applyImageDefaults(stderr *console.Screen) {
-	c.takeMountedFiles()
+	c.useMountedFiles()
 	if c.File != "" || len(c.Config) > 0 {
 		return
 	}

@@ -67,7 +67,7 @@ Examples:
 
 func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
-	view := &importView{meter: newMeter(s.Err)}
+	view := &importView{progressMeter: newProgressMeter(s.Err)}
 	result, err := c.run(ctx, s, view)
 	view.End()
 	if err != nil {
@@ -105,15 +105,15 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	var server *importer.Source
 	switch {
 	case strings.Contains(c.Source, "://"):
-		server, err = c.server(view.note)
+		server, err = c.parseSourceURL(view.note)
 	case len(service.DataFiles(c.Source)) > 0:
 		file, err = c.export(ctx, config.Note)
 	default:
-		file, err = c.open(s.In)
+		file, err = c.openSourceFile(s.In)
 	}
 	if file != nil {
 		defer file.Close()
-		err = checkKind(file, c.Source)
+		err = checkIsRDB(file, c.Source)
 	}
 	if err == nil {
 		config.Target, err = c.DialRESP(ctx)
@@ -129,8 +129,8 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	return importer.Follow(ctx, config, server)
 }
 
-// open returns the source as a file that can be read twice.
-func (c *importCmd) open(in io.Reader) (*os.File, error) {
+// openSourceFile returns the source as a file that can be read twice.
+func (c *importCmd) openSourceFile(in io.Reader) (*os.File, error) {
 	if c.Source != "-" {
 		f, err := os.Open(c.Source)
 		if err != nil {
@@ -186,7 +186,7 @@ func isAddress(source string) bool {
 	return malformed == nil && !strings.Contains(source, "/") && err != nil
 }
 
-func (c *importCmd) server(note func(string)) (*importer.Source, error) {
+func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) {
 	const form = "write redis://[USER@]HOST[:PORT], or rediss:// for TLS"
 	u, err := url.Parse(c.Source)
 	if err != nil || u.Hostname() == "" { // the error would show a password
@@ -274,7 +274,7 @@ func importProblem(err error, changed bool) error {
 
 // An importView shows the progress of an import.
 type importView struct {
-	*meter
+	*progressMeter
 	phase importer.Phase
 }
 
@@ -285,11 +285,11 @@ var phaseAnnouncements = map[importer.Phase]string{
 	importer.Draining:     "applying the last writes of the source",
 }
 
-func (v *importView) note(text string) { v.announce("note: " + text) }
+func (v *importView) note(text string) { v.printPermanent("note: " + text) }
 
 func (v *importView) show(p importer.Progress) {
 	if text := phaseAnnouncements[p.Phase]; text != "" && p.Phase != v.phase {
-		v.announce(text)
+		v.printPermanent(text)
 	}
 	v.phase = p.Phase
 	if v.due() {

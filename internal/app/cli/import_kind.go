@@ -36,8 +36,8 @@ func directoryProblem(dir *os.File) error {
 	return &console.Problem{Saw: dir.Name() + " is a directory, not an RDB file", Do: "name the dump.rdb in it"}
 }
 
-// checkKind refuses a file that is no RDB file at all.
-func checkKind(f io.ReaderAt, name string) error {
+// checkIsRDB refuses a file that is no RDB file at all.
+func checkIsRDB(f io.ReaderAt, name string) error {
 	start := make([]byte, 4<<10)
 	n, err := f.ReadAt(start, 0)
 	if err != nil && err != io.EOF {

@@ -60,7 +60,7 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	invited := m.takeInvitedEndpoint()
+	invited := m.useInvitedEndpoint()
 	v, err := c.invitationOf(m)
 	if err != nil {
 		return err
@@ -70,9 +70,9 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 		return nil
 	}
 	runs, err := m.apply(ctx, s, func() error {
-		changed, err := m.enter(v, nil)
+		changed, err := m.addClusterSettings(v, nil)
 		if changed {
-			m.change.say("Made the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
+			m.change.addMessage("Made the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
 		}
 		c.noteIgnoredPort(m)
 		return err
@@ -100,9 +100,9 @@ func (c *inviteCmd) printNew(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// takeInvitedEndpoint reports whether the server has its cluster from --join, and then takes that in place of the files'.
-func (m *member) takeInvitedEndpoint() bool {
-	if m.named && m.node == nil {
+// useInvitedEndpoint reports whether the server has its cluster from --join, and then takes that in place of the files'.
+func (m *localMember) useInvitedEndpoint() bool {
+	if m.explicitConfig && m.node == nil {
 		return false
 	}
 	server, found := preflight.Finder{Parse: RunOptions, Locator: m.Locator}.Behind(m.node)
@@ -113,11 +113,11 @@ func (m *member) takeInvitedEndpoint() bool {
 	if len(endpoints) != 1 {
 		return false
 	}
-	m.endpoint, m.dropped = endpoints[0], false
+	m.endpoint, m.clusterRemoved = endpoints[0], false
 	return true
 }
 
-func printInvitation(s *console.Streams, m *member, v invitation.Invitation) {
+func printInvitation(s *console.Streams, m *localMember, v invitation.Invitation) {
 	if m.customized {
 		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same settings.\n", m.path)
 	}
@@ -133,8 +133,8 @@ func printInvitation(s *console.Streams, m *member, v invitation.Invitation) {
 const foundingTimeout = 10 * time.Second
 
 // isReinstalled reports whether the node does not begin its cluster because of an earlier one, and says so.
-func isReinstalled(ctx context.Context, s *console.Streams, m *member) bool {
-	st, _ := m.await(ctx, foundingTimeout, func(st *cache.Status) bool { return st.Order == nil || st.Order.View > 0 || st.Order.Obstacle != "" })
+func isReinstalled(ctx context.Context, s *console.Streams, m *localMember) bool {
+	st, _ := m.awaitStatus(ctx, foundingTimeout, func(st *cache.Status) bool { return st.Order == nil || st.Order.View > 0 || st.Order.Obstacle != "" })
 	if obstacleOf(st) != cache.ObstacleReinstalled {
 		return false
 	}
@@ -144,7 +144,7 @@ func isReinstalled(ctx context.Context, s *console.Streams, m *member) bool {
 }
 
 // invitationOf returns the invitation to the cluster of a host, with a new name and secret where it has none.
-func (c *inviteCmd) invitationOf(m *member) (v invitation.Invitation, err error) {
+func (c *inviteCmd) invitationOf(m *localMember) (v invitation.Invitation, err error) {
 	own, err := c.ownAddresses(m)
 	if err != nil {
 		return v, err
@@ -157,21 +157,21 @@ func (c *inviteCmd) invitationOf(m *member) (v invitation.Invitation, err error)
 	if name != "" && c.Name != "" && name != c.Name {
 		return v, &console.Problem{Saw: fmt.Sprintf("--name %s, but %s makes this host a part of cluster %s", c.Name, m.path, name), Do: "leave out --name"}
 	}
-	v = invitation.New(cmp.Or(name, c.Name), m.withLastingHosts(own))
+	v = invitation.New(cmp.Or(name, c.Name), m.withPermanentHosts(own))
 	if len(secrets) > 0 {
 		v.Secret = secrets[0]
 	}
 	return v, invitation.CheckName(v.Cluster)
 }
 
-func (c *inviteCmd) ownAddresses(m *member) ([]string, error) {
+func (c *inviteCmd) ownAddresses(m *localMember) ([]string, error) {
 	l := m.endpoint.Lateral
 	return c.addresses(m.port(), cmp.Or(l.AdvertiseHost, boundHost(l.TcpListenerHost)))
 }
 
-// withLastingHosts adds an address of each other host that is not ephemeral, so that the invitation outlasts this one.
+// withPermanentHosts adds an address of each other host that is not ephemeral, so that the invitation outlasts this one.
 // Without a list of hosts, those of the host's own invitation stand in.
-func (m *member) withLastingHosts(own []string) []string {
+func (m *localMember) withPermanentHosts(own []string) []string {
 	others := m.endpoint.Lateral.InvitedBy
 	if o := m.status.Order; o != nil && len(o.Hosts) > 0 {
 		others = nil

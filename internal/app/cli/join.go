@@ -61,7 +61,7 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Again && c.Invitation == "" {
 		return c.rejoin(ctx, s)
 	}
-	v, err := c.read(ctx, s)
+	v, err := c.readInvitation(ctx, s)
 	if err != nil {
 		return &console.Problem{Saw: err.Error(), Do: "run lateral invite on a host of the cluster, and paste the line that it prints", Err: err}
 	}
@@ -71,14 +71,14 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	var answered bool
 	runs, err := m.apply(ctx, s, func() (err error) {
-		answered, err = c.write(ctx, m, v)
+		answered, err = c.writeClusterFiles(ctx, m, v)
 		c.noteIgnoredPort(m)
 		return err
 	})
 	if err != nil || !runs {
 		return err
 	}
-	named := m.isNamedBy(v)
+	named := m.isListedIn(v)
 	return awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
 }
 
@@ -92,9 +92,9 @@ func needsNoPeer(st *cache.Status, named bool) bool {
 	return serves || st.Order.Obstacle == cache.ObstacleFounding
 }
 
-// write makes the files those of the invitation's cluster. answered says that a host of it is known to run.
-func (c *joinCmd) write(ctx context.Context, m *member, v invitation.Invitation) (answered bool, err error) {
-	k, err := m.kinshipWith(v)
+// writeClusterFiles makes the files those of the invitation's cluster. answered says that a host of it is known to run.
+func (c *joinCmd) writeClusterFiles(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
+	k, err := m.relationTo(v)
 	if err != nil {
 		return false, err
 	}
@@ -108,19 +108,19 @@ func (c *joinCmd) write(ctx context.Context, m *member, v invitation.Invitation)
 		return c.move(ctx, m, v)
 	case k == inSameCluster:
 		if err := m.renewSecretFile(v); err != nil {
-			m.change.say("The rotated secret is only in the state directory: %v", err)
+			m.change.addMessage("The rotated secret is only in the state directory: %v", err)
 		}
 		return c.update(ctx, m, v)
 	case k == withOtherSecret && c.Force:
-		if err := c.takeSecret(ctx, m, v); err != nil {
+		if err := c.adoptSecret(ctx, m, v); err != nil {
 			return false, err
 		}
 		return c.update(ctx, m, v)
 	}
-	return false, m.refusal(v, k)
+	return false, m.otherClusterProblem(v, k)
 }
 
-func (c *joinCmd) read(ctx context.Context, s *console.Streams) (invitation.Invitation, error) {
+func (c *joinCmd) readInvitation(ctx context.Context, s *console.Streams) (invitation.Invitation, error) {
 	argument := cmp.Or(c.Invitation, os.Getenv("LATERAL_JOIN"), "-")
 	if argument != "-" {
 		return invitation.Read(argument)
@@ -136,11 +136,11 @@ func (c *joinCmd) read(ctx context.Context, s *console.Streams) (invitation.Invi
 }
 
 // join writes the files. They keep all addresses, because any host may be gone when this one starts without its data.
-func (c *joinCmd) join(ctx context.Context, m *member, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
+func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
 	m.meshPort = cmp.Or(m.meshPort, v.Port())
-	answering, unreached := m.toOthers(v).Reach(ctx)
+	answering, unreached := m.withoutOwnAddresses(v).Reach(ctx)
 	// Some host must be the first to get a corrected invitation, while the others still have the wrong one.
-	isCorrection := m.dropped && !c.Light && (m.isNamedBy(v) || isUnfounded(&m.status))
+	isCorrection := m.clusterRemoved && !c.Light && (m.isListedIn(v) || isUnfounded(&m.status))
 	if errors.Is(unreached, invitation.ErrRefused) && !isCorrection {
 		return false, &console.Problem{Saw: unreached.Error(), Why: "the invitation is mistyped or outdated, or the clocks differ; nothing was changed", Err: unreached,
 			Do: "run lateral invite on that host again, and paste its line; if this invitation is to replace that host's, join that host first"}
@@ -155,19 +155,19 @@ func (c *joinCmd) join(ctx context.Context, m *member, v invitation.Invitation, 
 		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: "2"})
 	}
 	before, _ := m.server()
-	if _, err := m.enter(v, settings); err != nil {
+	if _, err := m.addClusterSettings(v, settings); err != nil {
 		return false, err
 	}
-	m.change.say("Joined the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
+	m.change.addMessage("Joined the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
 	if unreached != nil {
-		m.change.say("No server of it answers yet: %s\nThe hosts link as soon as one runs, and a firewall allows TCP port %d.",
+		m.change.addMessage("No server of it answers yet: %s\nThe hosts link as soon as one runs, and a firewall allows TCP port %d.",
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
-	if keys := m.keys(); keys > 0 {
-		m.change.say("The server sets aside what it has held (%s); lateral restore brings it back.", console.Count(keys, "key"))
+	if keys := m.keyCount(); keys > 0 {
+		m.change.addMessage("The server sets aside what it has held (%s); lateral restore brings it back.", console.Count(keys, "key"))
 	}
 	if c.Light && len(before.StoredNames) > 0 {
-		m.change.say("A light host stores no settings, so only the cluster's count. This host gives up: %s.", console.Escape(strings.Join(before.StoredNames, ", ")))
+		m.change.addMessage("A light host stores no settings, so only the cluster's count. This host gives up: %s.", console.Escape(strings.Join(before.StoredNames, ", ")))
 	}
 	return len(answering) > 0, nil
 }
@@ -176,45 +176,45 @@ func (c *joinCmd) role() invitation.Role {
 	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}
 }
 
-func (c *joinCmd) namesRole() bool { return c.Witness || c.Light || c.Ephemeral || c.Full }
+func (c *joinCmd) hasRoleFlag() bool { return c.Witness || c.Light || c.Ephemeral || c.Full }
 
 // keepRole makes a command without a role ask for the present one. The line that lateral invite prints
 // has no role, and is pasted on hosts of every kind.
-func (c *joinCmd) keepRole(m *member) {
-	if c.namesRole() {
+func (c *joinCmd) keepRole(m *localMember) {
+	if c.hasRoleFlag() {
 		return
 	}
 	l := m.endpoint.Lateral
 	c.Witness, c.Light, c.Ephemeral = l.Witness, l.Light, l.Ephemeral
 	for _, s := range c.role().Settings() {
-		m.change.say("This host keeps the role --%s; --full asks for an ordinary host.", strings.ToLower(s.Key))
+		m.change.addMessage("This host keeps the role --%s; --full asks for an ordinary host.", strings.ToLower(s.Key))
 	}
 }
 
 // roleChange returns the keys of roles that the files lack, and those that are to go. A line that the operator has
 // written goes only with --full.
-func (c *joinCmd) roleChange(m *member) (added []invitation.Setting, removed []string) {
+func (c *joinCmd) roleChange(m *localMember) (added []invitation.Setting, removed []string) {
 	l, wanted := m.endpoint.Lateral, c.role().Settings()
 	present := invitation.Role{Witness: l.Witness, Light: l.Light, Ephemeral: l.Ephemeral}.Settings()
 	for _, s := range present {
-		if !slices.Contains(wanted, s) && (m.isJoined(s.Key) || c.Full) {
+		if !slices.Contains(wanted, s) && (m.writtenByJoin(s.Key) || c.Full) {
 			removed = append(removed, s.Key)
 		}
 	}
 	return slices.DeleteFunc(wanted, func(s invitation.Setting) bool { return slices.Contains(present, s) }), removed
 }
 
-func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.Invitation, answering []string) error {
+func (c *joinCmd) checkDirection(ctx context.Context, m *localMember, v invitation.Invitation, answering []string) error {
 	if c.Force {
 		return nil
 	}
-	return service.CheckJoin(ctx, v, answering, func() int { return m.storedKeys(ctx) }, "--force")
+	return service.CheckJoin(ctx, v, answering, func() int { return m.storedKeyCount(ctx) }, "--force")
 }
 
 // update is join for a host whose files name the cluster already.
-func (c *joinCmd) update(ctx context.Context, m *member, v invitation.Invitation) (answered bool, err error) {
+func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	settings, removed := c.roleChange(m)
-	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeys(ctx) > 0
+	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeyCount(ctx) > 0
 	switch {
 	case needsReset(&m.status):
 	case len(removed) > 0:
@@ -227,14 +227,14 @@ func (c *joinCmd) update(ctx context.Context, m *member, v invitation.Invitation
 	}
 	var answering []string
 	if len(peersOf(&m.status)) == 0 { // a node that has a link learns all addresses by it
-		answering, _ = m.toOthers(v).Reach(ctx)
+		answering, _ = m.withoutOwnAddresses(v).Reach(ctx)
 	}
 	if slices.ContainsFunc(answering, func(address string) bool { return !slices.Contains(m.endpoint.Lateral.InvitedBy, address) }) {
 		settings = append(settings, m.peerSettings(v)...)
 	}
-	m.change.say("This host has the files of cluster %s already: %s.", v.Cluster, m.path)
+	m.change.addMessage("This host has the files of cluster %s already: %s.", v.Cluster, m.path)
 	if len(settings)+len(removed) > 0 {
-		if err := m.replace(settings, removed); err != nil {
+		if err := m.replaceSettings(settings, removed); err != nil {
 			return false, err
 		}
 		if err := m.writeConfig(); err != nil {
@@ -242,23 +242,23 @@ func (c *joinCmd) update(ctx context.Context, m *member, v invitation.Invitation
 		}
 	}
 	for _, setting := range settings {
-		m.change.say("Wrote %s=%s.", setting.Key, setting.Value)
+		m.change.addMessage("Wrote %s=%s.", setting.Key, setting.Value)
 	}
-	m.sayRoleEnds(removed)
+	m.reportRemovedRoles(removed)
 	if needsReset(&m.status) {
 		m.rejoinAsNew()
 	}
 	return m.change.reset || len(answering) > 0, nil
 }
 
-func (m *member) sayRoleEnds(keys []string) {
+func (m *localMember) reportRemovedRoles(keys []string) {
 	for _, key := range keys {
-		m.change.say("This host gives up the role --%s.", strings.ToLower(key))
+		m.change.addMessage("This host gives up the role --%s.", strings.ToLower(key))
 	}
 }
 
 // peerSettings returns those of an invitation, with the names that the operator has added to DnsPeers.
-func (m *member) peerSettings(v invitation.Invitation) []invitation.Setting {
+func (m *localMember) peerSettings(v invitation.Invitation) []invitation.Setting {
 	l, settings := m.endpoint.Lateral, v.Peers()
 	for _, name := range l.DnsPeers {
 		switch last := len(settings) - 1; {
@@ -272,12 +272,12 @@ func (m *member) peerSettings(v invitation.Invitation) []invitation.Setting {
 	return settings
 }
 
-func (m *member) isNamedBy(v invitation.Invitation) bool {
-	return len(m.toOthers(v).Addresses) < len(v.Addresses)
+func (m *localMember) isListedIn(v invitation.Invitation) bool {
+	return len(m.withoutOwnAddresses(v).Addresses) < len(v.Addresses)
 }
 
-// toOthers returns an invitation without the addresses that lateral invite would print for this host.
-func (m *member) toOthers(v invitation.Invitation) invitation.Invitation {
+// withoutOwnAddresses returns an invitation without the addresses that lateral invite would print for this host.
+func (m *localMember) withoutOwnAddresses(v invitation.Invitation) invitation.Invitation {
 	own, _ := new(inviteCmd).ownAddresses(m)
 	v.Addresses = slices.DeleteFunc(slices.Clone(v.Addresses), func(address string) bool { return slices.Contains(own, address) })
 	return v
@@ -288,18 +288,18 @@ func needsReset(st *cache.Status) bool {
 	return obstacleOf(st) == cache.ObstacleRemoved || obstacleOf(st) == cache.ObstacleUnrelated
 }
 
-func (m *member) rejoinAsNew() {
+func (m *localMember) rejoinAsNew() {
 	why := "This host was removed."
 	if obstacleOf(&m.status) == cache.ObstacleUnrelated {
 		why = "The data of this host is unrelated to the cluster's."
 	}
-	m.change.say("%s It joins as a new host, and sets its data aside; lateral restore brings that back.", why)
+	m.change.addMessage("%s It joins as a new host, and sets its data aside; lateral restore brings that back.", why)
 	m.change.reset, m.change.rejoin = true, true
 }
 
 // rejoin needs no file, so it also serves a container.
 func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
-	if c.namesRole() {
+	if c.hasRoleFlag() {
 		return &console.Problem{Saw: "--again keeps the role of the host", Do: "for another role, give the invitation in its place"}
 	}
 	running, err := c.Services("")
@@ -310,10 +310,10 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	if len(removed) == 0 {
 		return &console.Problem{Saw: "this host has not been removed, and has no unrelated data, as far as it knows", Do: "lateral status shows its state"}
 	}
-	m := &member{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
+	m := &localMember{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
 	m.rejoinAsNew()
 	if files := m.status.Files; len(files) > 0 {
-		m.path, m.named, m.packaged = files[0], true, isPackaged(files[0])
+		m.path, m.explicitConfig, m.packaged = files[0], true, isPackaged(files[0])
 	}
 	runs, err := m.apply(ctx, s, func() error { return nil })
 	if err != nil || !runs {

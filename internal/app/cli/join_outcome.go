@@ -18,9 +18,9 @@ const linkTimeout = 10 * time.Second
 
 // awaitPeers fails unless the node gets a link, or needs none. If a host has answered, the link is
 // waited for in both cases.
-func awaitPeers(ctx context.Context, s *console.Streams, m *member, answered bool, needsNone func(*cache.Status) bool) error {
+func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, answered bool, needsNone func(*cache.Status) bool) error {
 	st := new(cache.Status)
-	m.await(ctx, linkTimeout, func(now *cache.Status) bool {
+	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
 		st = now
 		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
 	})
@@ -28,7 +28,7 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *member, answered boo
 		st = m.awaitEntry(ctx, st)
 	}
 	if st.Order != nil && st.Order.Brought != nil && !m.change.isEmpty() {
-		printBrought(s, st.Order.Brought)
+		printSettingsOutcome(s, st.Order.Brought)
 	}
 	switch {
 	case len(peersOf(st)) > 0 && isUnfounded(st):
@@ -53,9 +53,9 @@ func isEntering(st *cache.Status) bool {
 }
 
 // awaitEntry returns the status of a linked node once it has entered its cluster, or evidently waits for further hosts.
-func (m *member) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status {
+func (m *localMember) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status {
 	unhindered := time.Now()
-	m.await(ctx, linkTimeout, func(now *cache.Status) bool {
+	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
 		if len(peersOf(now)) > 0 {
 			st = now
 		}
@@ -67,7 +67,7 @@ func (m *member) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status
 	return st
 }
 
-func printBrought(s *console.Streams, b *cache.BroughtSettings) {
+func printSettingsOutcome(s *console.Streams, b *cache.BroughtSettings) {
 	if b.Pending {
 		s.Err.Printf("A new cluster takes this host's settings: %s. If it gets other values, the log says so.\n", console.Escape(strings.Join(b.Names, ", ")))
 		return

@@ -67,7 +67,7 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 		}
 		s.Out.Printf("%s: a new cluster secret, fingerprint %s\n", c.File, k.Fingerprint())
 		s.Err.Printf(addingSteps, absolute(c.File))
-		return giveToService(c.File)
+		return chownToServiceUser(c.File)
 	}
 	user := secret.Me()
 	if user == 0 { // the file belongs to the user of the services, and stays with that user
@@ -106,8 +106,8 @@ func absolute(path string) string {
 	return abs
 }
 
-// giveToService makes the user of the packaged services the owner of a file that root has made in their directory.
-func giveToService(path string) error {
+// chownToServiceUser makes the user of the packaged services the owner of a file that root has made in their directory.
+func chownToServiceUser(path string) error {
 	owner := preflight.OwnerFor(absolute(path))
 	if owner == nil || os.Geteuid() != 0 {
 		return nil

@@ -52,13 +52,13 @@ Examples:
 
 func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Java {
-		return c.everywhere(ctx, s)
+		return c.listWithJavaNodes(ctx, s)
 	}
 	if c.Values {
 		return &console.Problem{Saw: "--values without --java", Do: "lateral get REGION KEY prints the value of one key; of Java nodes: lateral keys REGION --java --values"}
 	}
 	if c.Removed {
-		return c.removals(ctx, s)
+		return c.listJavaRemovals(ctx, s)
 	}
 	rep, err := c.Do(ctx, cache.Command{Op: cache.Keys, Region: c.Region, Pattern: c.Pattern})
 	if err != nil {
@@ -92,8 +92,8 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 	return w.Flush()
 }
 
-// removals prints the keys that Java nodes have invalidated.
-func (c *keysCmd) removals(ctx context.Context, s *console.Streams) error {
+// listJavaRemovals prints the keys that Java nodes have invalidated.
+func (c *keysCmd) listJavaRemovals(ctx context.Context, s *console.Streams) error {
 	list, err := inspect.Send(ctx, &c.Selector, cache.Command{Region: c.Region},
 		func(client *web.Client, ctx context.Context, cmd cache.Command) ([]cache.JavaRemoval, error) {
 			return client.JavaRemovals(ctx, cmd.Region, c.Pattern)
@@ -108,15 +108,15 @@ func (c *keysCmd) removals(ctx context.Context, s *console.Streams) error {
 	return s.Out.Result(c.JSON, list, func() { s.Out.Table("", t) })
 }
 
-// heldEverywhere is the JSON of lateral keys --java.
-type heldEverywhere struct {
+// keyHolders is the JSON of lateral keys --java.
+type keyHolders struct {
 	Region string         `json:"region"`
 	Keys   []web.Key      `json:"keys"` // held by the service itself
 	Java   []web.JavaHeld `json:"java"`
 }
 
-// everywhere prints the keys of this service and of Java nodes.
-func (c *keysCmd) everywhere(ctx context.Context, s *console.Streams) error {
+// listWithJavaNodes prints the keys of this service and of Java nodes.
+func (c *keysCmd) listWithJavaNodes(ctx context.Context, s *console.Streams) error {
 	node, region, err := c.Pick(ctx, c.Region)
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (c *keysCmd) everywhere(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	all := heldEverywhere{Region: c.Region, Keys: []web.Key{}, Java: java}
+	all := keyHolders{Region: c.Region, Keys: []web.Key{}, Java: java}
 	for _, k := range own.Keys {
 		all.Keys = append(all.Keys, web.KeyOf(k))
 	}
@@ -145,7 +145,7 @@ func (c *keysCmd) everywhere(ctx context.Context, s *console.Streams) error {
 	return err
 }
 
-func printHolders(s *console.Screen, service string, all *heldEverywhere, values bool) {
+func printHolders(s *console.Screen, service string, all *keyHolders, values bool) {
 	held := map[string][]string{}
 	for _, k := range all.Keys {
 		held[keyLine(k)] = append(held[keyLine(k)], service)
@@ -158,7 +158,7 @@ func printHolders(s *console.Screen, service string, all *heldEverywhere, values
 				if texts[keyLine(k)] == nil {
 					texts[keyLine(k)] = map[string]string{}
 				}
-				texts[keyLine(k)][h.Addr] = brief(h.Elements[i])
+				texts[keyLine(k)][h.Addr] = valuePreview(h.Elements[i])
 			}
 		}
 	}
@@ -193,8 +193,8 @@ func keyLine(k web.Key) string {
 	return console.Printable(k.Key)
 }
 
-// brief is a value in one short line.
-func brief(e web.Element) string {
+// valuePreview is a value in one short line.
+func valuePreview(e web.Element) string {
 	v, err := e.Content()
 	if err != nil {
 		return err.Error()

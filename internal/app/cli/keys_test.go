@@ -43,13 +43,13 @@ own      groupware   -
 10.0.0.2:1 (jcs-1.3) could not be asked: JCS 1.3 has no question
 `} {
 		var b bytes.Buffer
-		printHolders((&console.Screen{Writer: &b}), "groupware", &heldEverywhere{Keys: []web.Key{{Key: "own"}, {Key: "k"}}, Java: java(values)}, values)
+		printHolders((&console.Screen{Writer: &b}), "groupware", &keyHolders{Keys: []web.Key{{Key: "own"}, {Key: "k"}}, Java: java(values)}, values)
 		if b.String() != want {
 			t.Errorf("values %v:\n%s\nwant\n%s", values, b.String(), want)
 		}
 	}
 	var b bytes.Buffer
-	printHolders((&console.Screen{Writer: &b}), "groupware", &heldEverywhere{}, false)
+	printHolders((&console.Screen{Writer: &b}), "groupware", &keyHolders{}, false)
 	if !strings.Contains(b.String(), "no Java node shares the region") {
 		t.Error(b.String())
 	}

@@ -75,7 +75,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		s.Err.Printf("The server runs on and serves nothing, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
 		return nil
 	}
-	return release(ctx, s, files, last)
+	return removeClusterFilesAndStop(ctx, s, files, last)
 }
 
 func hasOnlyCopy(st *cache.OrderStatus) bool {
@@ -115,7 +115,7 @@ func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.A
 }
 
 // standaloneFiles returns the files of a node as they are after it has left, or why they cannot be made so.
-func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*member, error) {
+func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 	if len(node.Status.Files) == 0 {
 		return nil, errors.New("its cluster is named by a flag or a variable")
 	}
@@ -140,8 +140,8 @@ func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*member, error) {
 	return m, m.makeStandalone()
 }
 
-// release writes the files of a host that has left, and stops its node.
-func release(ctx context.Context, s *console.Streams, m *member, last bool) error {
+// removeClusterFilesAndStop writes the files of a host that has left, and stops its node.
+func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *localMember, last bool) error {
 	if !last {
 		if err := m.node.Reset(ctx, false); err != nil {
 			return err

@@ -29,8 +29,8 @@ Examples:
   lateral loglevel warn --service groupware`
 }
 
-// A loudness is the log level of a service.
-type loudness struct {
+// A serviceLogLevel is the log level of a service.
+type serviceLogLevel struct {
 	Service string `json:"service"`
 	web.LogLevel
 }
@@ -47,10 +47,10 @@ func (c *loglevelCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
-	list := []loudness{}
+	list := []serviceLogLevel{}
 	for _, client := range cs {
 		defer client.Close()
-		x := loudness{Service: client.Service}
+		x := serviceLogLevel{Service: client.Service}
 		if c.Level == "" {
 			x.LogLevel, err = client.LogLevel(ctx)
 		} else {

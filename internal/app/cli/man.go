@@ -29,26 +29,26 @@ Examples:
 }
 
 func (c *manCmd) Run(_ context.Context, s *console.Streams) error {
-	s.Out.Printf("%s", manual(newParser(&commands{}).Model, epoch()))
+	s.Out.Printf("%s", manual(newParser(&commands{}).Model, manualDate()))
 	return nil
 }
 
-// epoch is the date of the manual: SOURCE_DATE_EPOCH in reproducible builds,
+// manualDate is the date of the manual: SOURCE_DATE_EPOCH in reproducible builds,
 // else today. See https://reproducible-builds.org/specs/source-date-epoch/
-func epoch() time.Time {
+func manualDate() time.Time {
 	if n, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil {
 		return time.Unix(n, 0).UTC()
 	}
 	return time.Now().UTC()
 }
 
-// page is a manual page in the macros of man(7). The generators for kong do not
+// manPage is a manual page in the macros of man(7). The generators for kong do not
 // serve: mango-kong omits the help of arguments, and king takes descriptions from
 // struct tags of its own, so the texts of --help would be written twice.
-type page struct{ strings.Builder }
+type manPage struct{ strings.Builder }
 
 func manual(m *kong.Application, date time.Time) string {
-	p := &page{}
+	p := &manPage{}
 	fmt.Fprintf(p, ".TH LATERAL 1 %s \"Lateral %s\"\n", date.Format(time.DateOnly), roff(lateral.Version)) // the date is not escaped
 	p.macro("SH", "NAME")
 	p.text("lateral - a Redis server and clustered cache that assembles itself")
@@ -91,7 +91,7 @@ func manual(m *kong.Application, date time.Time) string {
 }
 
 // command writes the help of a command.
-func (p *page) command(c *kong.Node) {
+func (p *manPage) command(c *kong.Node) {
 	p.macro("SS", "lateral "+c.Summary())
 	p.text(c.Help)
 	if c.Detail != "" {
@@ -111,7 +111,7 @@ func (p *page) command(c *kong.Node) {
 }
 
 // paragraphs writes text. Indented lines are not filled.
-func (p *page) paragraphs(text string) {
+func (p *manPage) paragraphs(text string) {
 	for i, part := range strings.Split(text, "\n\n") {
 		if i > 0 {
 			p.macro("PP")
@@ -129,7 +129,7 @@ func (p *page) paragraphs(text string) {
 }
 
 // terms writes a list of terms with their meanings.
-func (p *page) terms(list [][2]string) {
+func (p *manPage) terms(list [][2]string) {
 	for _, t := range list {
 		p.macro("TP")
 		p.WriteString(`\fB` + roff(t[0]) + "\\fR\n")
@@ -138,7 +138,7 @@ func (p *page) terms(list [][2]string) {
 }
 
 // text writes a paragraph in lines of at most 76 characters.
-func (p *page) text(s string) {
+func (p *manPage) text(s string) {
 	line := ""
 	for word := range strings.FieldsSeq(s) {
 		if line != "" && len(line)+1+len(word) > 76 {
@@ -151,7 +151,7 @@ func (p *page) text(s string) {
 }
 
 // macro writes a macro call with its arguments.
-func (p *page) macro(name string, args ...string) {
+func (p *manPage) macro(name string, args ...string) {
 	p.WriteString("." + name)
 	for _, a := range args {
 		fmt.Fprintf(p, ` "%s"`, strings.ReplaceAll(roff(a), `"`, `\(dq`))

@@ -34,23 +34,23 @@ type memberFlags struct {
 	inspect.Locator
 }
 
-// A member is the files by which this host belongs to a cluster, and the node that uses them.
-type member struct {
+// A localMember is the files by which this host belongs to a cluster, and the node that uses them.
+type localMember struct {
 	inspect.Locator
-	path        string       // the cache.ccf, which may not exist yet
-	sources     []ccf.Source // its text first
-	endpoint    ccf.Auxiliary
-	customized  bool // it has settings that the file of lateral join would lack
-	impliesMode bool // it has short keys only, which apply beside full ones only with a Mode
-	packaged    bool // it is that of lateral.service
-	named       bool // --config has chosen it
-	meshPort    int  // 0: that of the file
-	dropped     bool // its cluster has been taken out, so the file of secrets is outdated
+	path           string       // the cache.ccf, which may not exist yet
+	sources        []ccf.Source // its text first
+	endpoint       ccf.Auxiliary
+	customized     bool // it has settings that the file of lateral join would lack
+	impliesMode    bool // it has short keys only, which apply beside full ones only with a Mode
+	packaged       bool // it is that of lateral.service
+	explicitConfig bool // --config has chosen it
+	meshPort       int  // 0: that of the file
+	clusterRemoved bool // its cluster has been taken out, so the file of secrets is outdated
 
 	node   *web.Client // nil if none runs
 	status cache.Status
 
-	change change
+	change pendingChange
 }
 
 const memberConfig = `# "lateral config reference" lists all keys. Give all hosts the same regions and limits.
@@ -63,7 +63,7 @@ const grantText = "The next start of the server may begin a new cluster. It then
 
 const secretFile = "cluster.secret"
 
-func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
+func (f *memberFlags) openMember(ctx context.Context) (*localMember, error) {
 	if f.MeshPort < 0 || f.MeshPort > 65535 {
 		return nil, &console.Problem{Saw: fmt.Sprint("--mesh-port ", f.MeshPort), Do: "choose a port from 1 to 65535"}
 	}
@@ -76,15 +76,15 @@ func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
 		return nil, err
 	}
 	m.findNode(ctx)
-	if packageInstalled() && !m.packaged && !m.named && m.node == nil {
+	if packageInstalled() && !m.packaged && !m.explicitConfig && m.node == nil {
 		return nil, &console.Problem{Saw: "the server of this host is lateral.service, and only root can change its files",
 			Do: "run the command with sudo; for a server of your own, add --config " + shellWord(m.path)}
 	}
 	return m, nil
 }
 
-func (f *memberFlags) readMember(files []string) (*member, error) {
-	m := &member{Locator: f.Locator, named: f.Config != "", meshPort: f.MeshPort}
+func (f *memberFlags) readMember(files []string) (*localMember, error) {
+	m := &localMember{Locator: f.Locator, explicitConfig: f.Config != "", meshPort: f.MeshPort}
 	m.path = files[0]
 	m.packaged = isPackaged(m.path)
 	for _, name := range files {
@@ -148,7 +148,7 @@ func hasOwnSettings(text string) bool {
 }
 
 // parse finds the only endpoint of the files.
-func (m *member) parse() error {
+func (m *localMember) parse() error {
 	c, err := ccf.Parse(m.sources...)
 	if err != nil {
 		return err
@@ -167,23 +167,23 @@ func (m *member) parse() error {
 	return nil
 }
 
-func (m *member) states(key string) bool { return m.endpoint.Lateral.Where[key] != ccf.Pos{} }
+func (m *localMember) hasSetting(key string) bool { return m.endpoint.Lateral.Where[key] != ccf.Pos{} }
 
-func (m *member) port() int {
-	if m.states("TcpListenerPort") || m.meshPort == 0 {
+func (m *localMember) port() int {
+	if m.hasSetting("TcpListenerPort") || m.meshPort == 0 {
 		return m.endpoint.Lateral.TcpListenerPort
 	}
 	return m.meshPort
 }
 
-func (f *memberFlags) noteIgnoredPort(m *member) {
+func (f *memberFlags) noteIgnoredPort(m *localMember) {
 	if l := m.endpoint.Lateral; f.MeshPort != 0 && f.MeshPort != l.TcpListenerPort {
-		m.change.say("--mesh-port has no effect: this host keeps port %d until you set TcpListenerPort in %s.", l.TcpListenerPort, m.path)
+		m.change.addMessage("--mesh-port has no effect: this host keeps port %d until you set TcpListenerPort in %s.", l.TcpListenerPort, m.path)
 	}
 }
 
 // clusterName is "" as long as the files have neither a name nor a secret.
-func (m *member) clusterName() string {
+func (m *localMember) clusterName() string {
 	l := m.endpoint.Lateral
 	if l.Secured() {
 		return cmp.Or(l.ClusterName, "default")
@@ -191,12 +191,12 @@ func (m *member) clusterName() string {
 	return l.ClusterName
 }
 
-func (m *member) secretPath() string {
+func (m *localMember) secretPath() string {
 	return cmp.Or(m.endpoint.Lateral.ClusterSecretFile, filepath.Join(filepath.Dir(m.path), secretFile))
 }
 
 // secrets returns those in force, the one for invitations first. After a rotation they are not those of the files.
-func (m *member) secrets() ([]secret.Secret, error) {
+func (m *localMember) secrets() ([]secret.Secret, error) {
 	configured, err := m.configuredSecrets()
 	switch {
 	case len(configured) == 0:
@@ -217,8 +217,8 @@ func (m *member) secrets() ([]secret.Secret, error) {
 }
 
 // configuredSecrets returns none if their file does not exist.
-func (m *member) configuredSecrets() ([]secret.Secret, error) {
-	if m.dropped {
+func (m *localMember) configuredSecrets() ([]secret.Secret, error) {
+	if m.clusterRemoved {
 		return nil, nil
 	}
 	if text := m.endpoint.Lateral.ClusterSecret; text != "" {
@@ -231,12 +231,12 @@ func (m *member) configuredSecrets() ([]secret.Secret, error) {
 	return list, err
 }
 
-// enter adds what the files lack for the cluster of an invitation. No line of them is changed.
+// addClusterSettings adds what the files lack for the cluster of an invitation. No line of them is changed.
 // If the cluster is new to the files, the next start gets the right to found it.
-func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
+func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
 	entered := strings.Contains(m.text(), invitation.EnteredComment)
 	l := m.endpoint.Lateral
-	neverSecured := !l.Secured() && !m.dropped
+	neverSecured := !l.Secured() && !m.clusterRemoved
 	if neverSecured && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
 		return false, &console.Problem{Saw: "the server has its cluster from its flags or variables, and not from " + m.path,
 			Why: "they would override the file", Do: "change LATERAL_JOIN or --join, and restart it"}
@@ -253,8 +253,8 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	}
 	lines := ""
 	for _, s := range peers {
-		if !m.states(s.Key) {
-			lines += m.line(s.Key, s.Value)
+		if !m.hasSetting(s.Key) {
+			lines += m.settingLine(s.Key, s.Value)
 		}
 	}
 	secrets, err := m.secrets()
@@ -287,12 +287,12 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 }
 
 // writeForServer makes a private file of the user that runs the server.
-func (m *member) writeForServer(path, text string) error {
+func (m *localMember) writeForServer(path, text string) error {
 	// #nosec G301 -- the service may run as another user
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if err := m.change.remember(path); err != nil {
+	if err := m.change.saveOriginal(path); err != nil {
 		return err
 	}
 	m.change.restart = true
@@ -309,8 +309,8 @@ func (m *member) writeForServer(path, text string) error {
 	return os.Chown(path, uid, gid)
 }
 
-func (m *member) writeConfig() error {
-	if err := m.change.remember(m.path); err != nil {
+func (m *localMember) writeConfig() error {
+	if err := m.change.saveOriginal(m.path); err != nil {
 		return err
 	}
 	m.change.restart = true

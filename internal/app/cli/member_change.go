@@ -30,40 +30,40 @@ import (
 //
 // If a step fails, the files are put back, and the unit is running or stopped as it was before.
 
-// A change is what a command has done to the files of a host, and what must follow from that.
-type change struct {
-	originals []original
+// A pendingChange is what a command has done to the files of a host, and what must follow from that.
+type pendingChange struct {
+	originals []originalFile
 	messages  []string // they are printed when the check has passed
 	restart   bool     // the server reads the changed files only when it starts
 	reset     bool     // the server starts as a new host
 	rejoin    bool     // after the reset it still dials the hosts that it has known
 }
 
-// An original is a file as it was before the change.
-type original struct {
+// An originalFile is a file as it was before the change.
+type originalFile struct {
 	path    string
 	content []byte
 	existed bool
 }
 
-func (c *change) isEmpty() bool { return !c.restart && !c.reset }
+func (c *pendingChange) isEmpty() bool { return !c.restart && !c.reset }
 
-func (c *change) say(format string, args ...any) {
+func (c *pendingChange) addMessage(format string, args ...any) {
 	c.messages = append(c.messages, fmt.Sprintf(format, args...))
 }
 
-// remember must precede each write of a file.
-func (c *change) remember(path string) error {
+// saveOriginal must precede each write of a file.
+func (c *pendingChange) saveOriginal(path string) error {
 	content, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	c.originals = append(c.originals, original{path, content, err == nil})
+	c.originals = append(c.originals, originalFile{path, content, err == nil})
 	return nil
 }
 
 // undo puts the files back, and says which ones it cannot.
-func (c *change) undo(s *console.Streams) {
+func (c *pendingChange) undo(s *console.Streams) {
 	for _, o := range slices.Backward(c.originals) {
 		if err := o.restore(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			s.Err.Printf("A file could not be put back: %v\n", err)
@@ -72,7 +72,7 @@ func (c *change) undo(s *console.Streams) {
 	c.originals = nil
 }
 
-func (o original) restore() error {
+func (o originalFile) restore() error {
 	if !o.existed {
 		return os.Remove(o.path)
 	}
@@ -83,7 +83,7 @@ func (o original) restore() error {
 }
 
 // apply calls write, and has the local server run with the result. If it cannot start a server, it says how to.
-func (m *member) apply(ctx context.Context, s *console.Streams, write func() error) (runs bool, err error) {
+func (m *localMember) apply(ctx context.Context, s *console.Streams, write func() error) (runs bool, err error) {
 	err = write()
 	upToDate := m.node != nil && m.change.isEmpty() && hasSecret(&m.status)
 	if err == nil && !upToDate {
@@ -111,7 +111,7 @@ func (m *member) apply(ctx context.Context, s *console.Streams, write func() err
 	return m.activateProcess(ctx, s)
 }
 
-func (m *member) activateUnit(ctx context.Context, s *console.Streams) error {
+func (m *localMember) activateUnit(ctx context.Context, s *console.Streams) error {
 	ran := m.node != nil
 	verb, message := "restart", "Restarting"
 	if !ran && m.change.isEmpty() { // it may be reading its files
@@ -137,7 +137,7 @@ func (m *member) activateUnit(ctx context.Context, s *console.Streams) error {
 	return err
 }
 
-func (m *member) activateProcess(ctx context.Context, s *console.Streams) (restarted bool, err error) {
+func (m *localMember) activateProcess(ctx context.Context, s *console.Streams) (restarted bool, err error) {
 	restarted, err = m.restartInPlace(ctx)
 	switch {
 	case restarted:
@@ -153,19 +153,19 @@ func (m *member) activateProcess(ctx context.Context, s *console.Streams) (resta
 }
 
 // server returns the local server as it would start now. It reports false if the flags of that start are unknown.
-func (m *member) server() (preflight.Service, bool) {
+func (m *localMember) server() (preflight.Service, bool) {
 	finder := preflight.Finder{Parse: RunOptions, Locator: m.Locator}
 	switch {
 	case m.underSystemd():
 		return finder.Packaged(), true
-	case m.named && m.node == nil:
+	case m.explicitConfig && m.node == nil:
 		return preflight.Service{}, false
 	}
 	return finder.Behind(m.node)
 }
 
 // checkStart returns what would keep the server from starting, if this command is the one to start it.
-func (m *member) checkStart() error {
+func (m *localMember) checkStart() error {
 	if m.node == nil && !m.underSystemd() {
 		return nil
 	}
@@ -173,14 +173,14 @@ func (m *member) checkStart() error {
 	if !known {
 		return nil
 	}
-	for _, f := range check([]preflight.Service{server}).Findings {
+	for _, f := range lintServices([]preflight.Service{server}).Findings {
 		if f.Severity == ccf.Error {
 			return &console.Problem{Saw: f.File + ": " + f.Saw, Why: "the server would not start; nothing was changed", Do: f.Do}
 		}
 	}
 	for _, a := range ccffiles.Linking(server.Config) {
-		if l := a.Lateral; !listensOn(&m.status, l.TcpListenerPort) && m.isTaken(l.TcpListenerHost, l.TcpListenerPort) {
-			return takenPort(l.TcpListenerPort, "stop that program, or choose another port with --mesh-port")
+		if l := a.Lateral; !listensOn(&m.status, l.TcpListenerPort) && m.isPortTaken(l.TcpListenerHost, l.TcpListenerPort) {
+			return portTakenProblem(l.TcpListenerPort, "stop that program, or choose another port with --mesh-port")
 		}
 	}
 	if server.Account == nil { // a process keeps its flags, and a unit that the operator has altered may have others
@@ -188,18 +188,18 @@ func (m *member) checkStart() error {
 	}
 	for _, l := range server.Listeners {
 		switch {
-		case !m.isTaken(l.Host, l.Port):
+		case !m.isPortTaken(l.Host, l.Port):
 		case l.API == preflight.Redis:
-			return takenPort(l.Port, fmt.Sprintf("stop and disable that program, or run Lateral beside it on another port:\n"+
+			return portTakenProblem(l.Port, fmt.Sprintf("stop and disable that program, or run Lateral beside it on another port:\n"+
 				"    echo LATERAL_PORT=%d | sudo tee -a %s\nlateral import --help says how to copy the data of a Redis server", l.Port+1, server.FlagsFile))
 		default:
-			return takenPort(l.Port, "stop that program, or choose another port in "+server.FlagsFile)
+			return portTakenProblem(l.Port, "stop that program, or choose another port in "+server.FlagsFile)
 		}
 	}
 	return nil
 }
 
-func takenPort(port int, do string) error {
+func portTakenProblem(port int, do string) error {
 	return &console.Problem{Saw: fmt.Sprint("another program has port ", port), Why: "the server would not start; nothing was changed", Do: do}
 }
 
@@ -207,8 +207,8 @@ func listensOn(st *cache.Status, port int) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return strings.HasSuffix(e.Listen, fmt.Sprint(":", port)) })
 }
 
-// isTaken reports whether another program than the server listens at a port. systemd may hold it for the server.
-func (m *member) isTaken(address string, port int) bool {
+// isPortTaken reports whether another program than the server listens at a port. systemd may hold it for the server.
+func (m *localMember) isPortTaken(address string, port int) bool {
 	ip, _ := netip.ParseAddr(address) // the zero value stands for any address
 	owners, err := sysinfo.OwnersOf("tcp", ip, uint16(port))
 	isOwn := func(p sysinfo.Process) bool {

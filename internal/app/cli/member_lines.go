@@ -23,27 +23,27 @@ var invitationKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret
 // clusterKeys have no meaning outside a cluster.
 var clusterKeys = slices.Concat(invitationKeys, []string{"TcpServers", "Witness", "Light", "Ephemeral", "FoundingHosts"})
 
-// isJoined reports whether a key stands below the comment of invite and join, and so counts as written by them.
-func (m *member) isJoined(key string) bool {
+// writtenByJoin reports whether a key stands below the comment of invite and join, and so counts as written by them.
+func (m *localMember) writtenByJoin(key string) bool {
 	above, _, found := strings.Cut(m.text(), invitation.EnteredComment)
 	at := m.endpoint.Lateral.Where[key]
 	return found && at.File == m.path && at.Line > strings.Count(above, "\n")
 }
 
-func (m *member) line(key, value string) string {
+func (m *localMember) settingLine(key, value string) string {
 	return "jcs.auxiliary." + m.endpoint.Name + ".attributes." + key + "=" + value + "\n"
 }
 
 var lineEnd = regexp.MustCompile(`\r\n?|\n`)
 
 // text returns the file with a line feed for each of the line ends that the parser counts.
-func (m *member) text() string {
+func (m *localMember) text() string {
 	text, _ := textfmt.Decode(m.sources[0].Data)
 	return lineEnd.ReplaceAllString(string(text), "\n")
 }
 
-// without returns the text without the lines of some keys of the endpoint.
-func (m *member) without(keys ...string) string {
+// textWithout returns the text without the lines of some keys of the endpoint.
+func (m *localMember) textWithout(keys ...string) string {
 	lines := slices.Collect(strings.Lines(m.text()))
 	for _, key := range keys {
 		at := m.endpoint.Lateral.Where[key]
@@ -57,7 +57,7 @@ func (m *member) without(keys ...string) string {
 }
 
 // setText makes the file of a text and further lines with full keys. The file keeps its kind of line end.
-func (m *member) setText(text, lines string) error {
+func (m *localMember) setText(text, lines string) error {
 	if m.impliesMode {
 		lines = "\nMode=ordered\n" + lines
 	}
@@ -68,21 +68,21 @@ func (m *member) setText(text, lines string) error {
 	return m.parse()
 }
 
-func (m *member) makeStandalone() error {
+func (m *localMember) makeStandalone() error {
 	keys := []string{"Standalone"}
 	if m.endpoint.Lateral.UdpDiscoveryEnabled {
 		keys = append(keys, "UdpDiscoveryEnabled")
 	}
-	return m.dropCluster("\n"+leftComment+m.line("Standalone", "true"), slices.Concat(clusterKeys, keys))
+	return m.removeClusterSettings("\n"+leftComment+m.settingLine("Standalone", "true"), slices.Concat(clusterKeys, keys))
 }
 
-// dropCluster puts lines in the place of some keys, among which are the invitationKeys.
-func (m *member) dropCluster(lines string, keys []string) error {
-	text := strings.ReplaceAll(m.without(keys...), clusterComment, "")
+// removeClusterSettings puts lines in the place of some keys, among which are the invitationKeys.
+func (m *localMember) removeClusterSettings(lines string, keys []string) error {
+	text := strings.ReplaceAll(m.textWithout(keys...), clusterComment, "")
 	if err := m.setText(text, lines); err != nil {
 		return err
 	}
-	m.dropped = true
+	m.clusterRemoved = true
 	if m.clusterName() != "" {
 		return errors.New("its cluster is also named outside " + m.path)
 	}
@@ -90,20 +90,20 @@ func (m *member) dropCluster(lines string, keys []string) error {
 }
 
 // undoLeave removes the lines that makeStandalone has added.
-func (m *member) undoLeave() error {
+func (m *localMember) undoLeave() error {
 	if !strings.Contains(m.text(), leftComment) {
 		return nil
 	}
-	return m.setText(strings.ReplaceAll(m.without("Standalone"), leftComment, ""), "")
+	return m.setText(strings.ReplaceAll(m.textWithout("Standalone"), leftComment, ""), "")
 }
 
-// replace gives keys other values, and removes further keys.
-func (m *member) replace(settings []invitation.Setting, removed []string) error {
+// replaceSettings gives keys other values, and removes further keys.
+func (m *localMember) replaceSettings(settings []invitation.Setting, removed []string) error {
 	keys := slices.Clone(removed)
 	lines := ""
 	for _, s := range settings {
 		keys = append(keys, s.Key)
-		lines += m.line(s.Key, s.Value)
+		lines += m.settingLine(s.Key, s.Value)
 	}
-	return m.setText(m.without(keys...), lines)
+	return m.setText(m.textWithout(keys...), lines)
 }

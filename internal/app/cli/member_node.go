@@ -42,11 +42,11 @@ func isPackaged(file string) bool {
 }
 
 // findNode looks for the running node that has the files, or that has none and would take them.
-func (m *member) findNode(ctx context.Context) {
+func (m *localMember) findNode(ctx context.Context) {
 	running, _ := web.Discover(m.Dir())
 	for _, a := range inspect.Ask(ctx, running) {
 		hasFile := slices.ContainsFunc(a.Status.Files, func(name string) bool { return sameFile(name, m.path) })
-		wouldTake := len(a.Status.Files) == 0 && !m.named && (len(running) == 1 || a.Status.Service == service.DefaultName)
+		wouldTake := len(a.Status.Files) == 0 && !m.explicitConfig && (len(running) == 1 || a.Status.Service == service.DefaultName)
 		if a.Err == nil && (hasFile || wouldTake) {
 			m.node, m.status = a.Client, a.Status
 		}
@@ -78,39 +78,39 @@ func sameFile(a, b string) bool {
 	return err == nil && err2 == nil && os.SameFile(first, second)
 }
 
-// keys counts those of the node, as it was before the files were changed.
-func (m *member) keys() (n int) {
+// keyCount counts those of the node, as it was before the files were changed.
+func (m *localMember) keyCount() (n int) {
 	for _, r := range m.status.Regions {
 		n += r.Elements
 	}
 	return n
 }
 
-// storedKeys is keys, or without a node the number in the files that lateral run would read by default.
-func (m *member) storedKeys(ctx context.Context) int {
+// storedKeyCount is keys, or without a node the number in the files that lateral run would read by default.
+func (m *localMember) storedKeyCount(ctx context.Context) int {
 	if dir := m.defaultDataDir(); m.node == nil && dir != "" {
 		return service.StoredKeys(ctx, dir)
 	}
-	return m.keys()
+	return m.keyCount()
 }
 
 // defaultDataDir returns where the server keeps its data unless a flag says otherwise, or "" if that is unknown.
-func (m *member) defaultDataDir() string {
+func (m *localMember) defaultDataDir() string {
 	options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
 	if m.packaged {
 		options.StateDir = packagedStateDir
 	}
 	dir, err := options.FilesDir()
-	if err != nil || m.named {
+	if err != nil || m.explicitConfig {
 		return ""
 	}
 	return dir
 }
 
-func (m *member) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
+func (m *localMember) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
 
 // unitName returns that of the packaged unit which runs the node, without its suffix, or "".
-func (m *member) unitName(ctx context.Context) string {
+func (m *localMember) unitName(ctx context.Context) string {
 	if m.underSystemd() {
 		return strings.TrimSuffix(packagedUnit, ".service")
 	}
@@ -125,8 +125,8 @@ func (m *member) unitName(ctx context.Context) string {
 	return instance
 }
 
-func (m *member) runCommand() string {
-	if m.named {
+func (m *localMember) runCommand() string {
+	if m.explicitConfig {
 		return "lateral run --config " + shellWord(m.path)
 	}
 	return "lateral run"
@@ -143,7 +143,7 @@ const obstacleTimeout = 3 * time.Second
 const readyTimeout = 30 * time.Second
 
 // startUnit returns when the node is ready, or runs and waits for other hosts. systemctl alone would wait along with it.
-func (m *member) startUnit(ctx context.Context, verb string) error {
+func (m *localMember) startUnit(ctx context.Context, verb string) error {
 	restartCtx, cancel := context.WithCancel(ctx) // its end leaves the job of systemd running
 	defer cancel()
 	restarted := make(chan error, 1)
@@ -171,7 +171,7 @@ func (m *member) startUnit(ctx context.Context, verb string) error {
 }
 
 // currentStatus is empty while no node answers.
-func (m *member) currentStatus(ctx context.Context) (st cache.Status) {
+func (m *localMember) currentStatus(ctx context.Context) (st cache.Status) {
 	if m.node == nil {
 		m.findNode(ctx)
 		return m.status
@@ -201,7 +201,7 @@ const (
 )
 
 // restartInPlace sends SIGHUP, at which a node takes up a new cluster, or a new place in its own.
-func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error) {
+func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err error) {
 	pid, err := processOf(inspect.Answer{Client: m.node, Status: m.status})
 	if err != nil {
 		return false, nil // it runs in a container
@@ -214,13 +214,13 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 	if err := process.Signal(syscall.SIGHUP); err != nil {
 		return false, fmt.Errorf("service %s, pid %d: %w", m.status.Service, pid, err)
 	}
-	_, began := m.await(ctx, reloadTimeout, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
+	_, began := m.awaitStatus(ctx, reloadTimeout, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
 	if !began {
 		return false, nil
 	}
 	ended := func() bool { return process.Signal(syscall.Signal(0)) != nil || isZombie(pid) }
 	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
-	st, _ := m.await(ctx, restartTimeout, func(st *cache.Status) bool { return runs(st) || ended() })
+	st, _ := m.awaitStatus(ctx, restartTimeout, func(st *cache.Status) bool { return runs(st) || ended() })
 	if !runs(st) {
 		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why; the files are as they were",
 			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
@@ -228,8 +228,8 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 	return true, nil
 }
 
-// await asks the node for its status until that is as wanted. The status is empty while it does not answer.
-func (m *member) await(ctx context.Context, maxWait time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
+// awaitStatus asks the node for its status until that is as wanted. The status is empty while it does not answer.
+func (m *localMember) awaitStatus(ctx context.Context, maxWait time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	poll := time.NewTicker(50 * time.Millisecond)

@@ -74,14 +74,14 @@ func (c *meshCmd) passes(r *inspect.Report) bool {
 
 // surveyAll asks the services of this host, or the one with a name, once.
 func surveyAll(ctx context.Context, p *inspect.Locator, service string, wanted int) (*inspect.Report, error) {
-	return lookAll(func() ([]*web.Client, error) { return p.Services(service) },
+	return surveyUntilStable(func() ([]*web.Client, error) { return p.Services(service) },
 		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, wanted) })
 }
 
-// lookAll asks the services that list returns. If others have started
+// surveyUntilStable asks the services that list returns. If others have started
 // meanwhile, it asks all again: a new service may know of links that are
 // missing.
-func lookAll(list func() ([]*web.Client, error), ask func([]*web.Client) *inspect.Report) (*inspect.Report, error) {
+func surveyUntilStable(list func() ([]*web.Client, error), ask func([]*web.Client) *inspect.Report) (*inspect.Report, error) {
 	cs, err := list()
 	for err == nil {
 		asked := inspect.Names(cs)

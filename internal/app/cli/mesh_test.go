@@ -40,7 +40,7 @@ func TestLookAll(t *testing.T) {
 			c.lists = c.lists[1:]
 			return cs, nil
 		}
-		r, err := lookAll(list, func(cs []*web.Client) *inspect.Report {
+		r, err := surveyUntilStable(list, func(cs []*web.Client) *inspect.Report {
 			asked = append(asked, inspect.Names(cs))
 			return &inspect.Report{MeshStatus: cache.MeshStatus{Complete: c.complete}}
 		})

@@ -77,16 +77,16 @@ func checkArguments(command *kong.Node) error {
 	return fmt.Errorf("expected %q", strings.Join(missing, " "))
 }
 
-// listedCommands is how many commands an error names.
-const listedCommands = 5
+// maxListedCommands is how many commands an error names.
+const maxListedCommands = 5
 
 func checkSubcommand(command *kong.Node) error {
 	if len(command.Children) == 0 {
 		return nil
 	}
 	names := quoteAll(subcommands(command))
-	if len(names) > listedCommands {
-		names = append(names[:listedCommands], "...")
+	if len(names) > maxListedCommands {
+		names = append(names[:maxListedCommands], "...")
 	}
 	return fmt.Errorf("expected one of %s", strings.Join(names, ", "))
 }

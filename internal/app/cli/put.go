@@ -69,7 +69,7 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.MaxLife > 0 || c.MaxIdle > 0 || tags != "" {
 		cmd.Attr = &cache.Attributes{MaxLife: c.MaxLife, MaxIdle: c.MaxIdle, Tags: tags} // 0: the region's own
 	}
-	if cmd.Acks, err = acks(c.Acks); err != nil {
+	if cmd.Acks, err = parseAcks(c.Acks); err != nil {
 		return err
 	}
 	if cmd.Value.Bytes, err = c.value(s); err != nil {
@@ -84,7 +84,7 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	warnOfJava(s.Err, &done)
+	warnAboutJavaNodes(s.Err, &done)
 	if c.JSON {
 		err = s.Out.JSON(done)
 	}
@@ -94,7 +94,7 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 	return err
 }
 
-func acks(text string) (cache.Acks, error) {
+func parseAcks(text string) (cache.Acks, error) {
 	if text == "" {
 		return cache.RegionAcks, nil
 	}

@@ -49,13 +49,13 @@ type readiness struct {
 }
 
 func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
-	list, err := c.look(ctx)
+	list, err := c.queryReadiness(ctx)
 	for end := time.Now().Add(c.Wait); !c.allPass(list, err) && time.Now().Before(end) && ctx.Err() == nil; {
 		if err != nil && !errors.Is(err, inspect.ErrNoService) {
 			break
 		}
 		sleep.For(ctx, meshPoll)
-		list, err = c.look(context.WithoutCancel(ctx)) // the end of the time must not interrupt it
+		list, err = c.queryReadiness(context.WithoutCancel(ctx)) // the end of the time must not interrupt it
 	}
 	if err != nil {
 		return err
@@ -64,8 +64,8 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(c.allPass(list, nil)))
 }
 
-// look asks each service once.
-func (c *readyCmd) look(ctx context.Context) ([]readiness, error) {
+// queryReadiness asks each service once.
+func (c *readyCmd) queryReadiness(ctx context.Context) ([]readiness, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {
 		return nil, err

@@ -81,7 +81,7 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
-	view := &importView{meter: newMeter(s.Err)}
+	view := &importView{progressMeter: newProgressMeter(s.Err)}
 	client := c.newClient(raw, view)
 	defer client.Conn.Close()
 	defer context.AfterFunc(ctx, client.Conn.Close)()
@@ -97,13 +97,13 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	matches := archiveclient.Match(entries, c.Name)
 	info, err := os.Stat(c.Name)
-	isFile := err == nil && info.Mode().IsRegular() && c.loads()
+	isFile := err == nil && info.Mode().IsRegular() && c.changesData()
 	switch {
 	case isFile && len(matches) > 0:
 		return &console.Problem{Saw: c.Name + " is a file, and also in the list", Do: "write ./" + c.Name + ", or the whole name from the list"}
 	case isFile:
 		return c.restoreFile(ctx, s, view)
-	case len(matches) == 0 && c.loads() && (err == nil || strings.ContainsAny(c.Name, "./")):
+	case len(matches) == 0 && c.changesData() && (err == nil || strings.ContainsAny(c.Name, "./")):
 		return fileProblem(c.Name, err)
 	case len(matches) == 0:
 		return &console.Problem{Saw: "there is nothing to restore by the name " + c.Name, Why: strings.Join(notes, "\n"), Do: "lateral restore lists what there is"}
@@ -130,16 +130,16 @@ func fileProblem(path string, err error) error {
 		Do: "name an RDB file that this user can read, or what lateral restore lists"}
 }
 
-func (c *restoreCmd) loads() bool { return !c.Delete && c.To == "" }
+func (c *restoreCmd) changesData() bool { return !c.Delete && c.To == "" }
 
 func (c *restoreCmd) checkFlags() error {
 	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force || c.Settings
 	switch {
-	case c.Name == "" && (ofLoad || !c.loads()):
+	case c.Name == "" && (ofLoad || !c.changesData()):
 		return &console.Problem{Saw: "the name is missing", Do: "lateral restore lists what there is"}
-	case ofLoad && !c.loads():
+	case ofLoad && !c.changesData():
 		return &console.Problem{Saw: "--db, --evict, --force and --settings do not apply to --to or --delete", Do: "leave them out"}
-	case c.Name == "-" && !c.loads():
+	case c.Name == "-" && !c.changesData():
 		return &console.Problem{Saw: "--to and --delete do not apply to standard input", Do: "give a name that lateral restore lists"}
 	}
 	return nil
@@ -198,7 +198,7 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 		return openProblem(ctx, err)
 	}
 	defer file.Close()
-	if c.loads() {
+	if c.changesData() {
 		debug.FreeOSMemory() // the service needs it for the same keys, perhaps within one container's limit
 		c.Name = e.Name
 		return c.load(ctx, s, view, file, e.Policy(), e.Regions())
@@ -253,7 +253,7 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 		return importProblem(err, false)
 	}
 	defer file.Close()
-	if err := checkKind(file, c.Name); err != nil {
+	if err := checkIsRDB(file, c.Name); err != nil {
 		return err
 	}
 	policy := importer.Flush

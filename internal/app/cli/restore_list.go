@@ -40,13 +40,13 @@ func printPoints(out *console.Screen, entries []archiveclient.Entry) {
 	for _, e := range entries {
 		age, keys, expires := "-", "-", "-"
 		if !e.Time.IsZero() {
-			age = spanText(time.Since(e.Time))
+			age = roundedDuration(time.Since(e.Time))
 		}
 		if e.Keys != nil {
 			keys = strconv.Itoa(*e.Keys)
 		}
 		if !e.Expires.IsZero() {
-			expires = "in " + spanText(time.Until(e.Expires))
+			expires = "in " + roundedDuration(time.Until(e.Expires))
 		}
 		t.Add(console.Escape(e.Name), age, keys, databasesText(e.Databases), console.Bytes(e.Bytes), expires, console.Escape(strings.Join(e.Hosts, ", ")))
 	}
@@ -66,8 +66,8 @@ func databasesText(databases []int) string {
 	return cmp.Or(strings.Join(numbers, ","), "all")
 }
 
-// spanText rounds to one unit.
-func spanText(d time.Duration) string {
+// roundedDuration rounds to one unit.
+func roundedDuration(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:
 		return fmt.Sprintf("%.0fs", max(d, 0).Seconds())

@@ -70,7 +70,7 @@ Examples:
 func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
 	cmd := cache.Command{Op: cache.Remove, Region: c.Region, Key: keyOf(c.Key, c.Group), Origin: origin(c.Local)}
 	var err error
-	cmd.Acks, err = acks(c.Acks)
+	cmd.Acks, err = parseAcks(c.Acks)
 	if err != nil {
 		return err
 	}
@@ -100,12 +100,12 @@ func remove(o *inspect.Selector, ctx context.Context, s *console.Streams, cmd ca
 			s.Out.Printf("the removal goes to %s\n", console.Count(done.Java, "Java node"))
 		}
 	})
-	warnOfJava(s.Err, &done)
+	warnAboutJavaNodes(s.Err, &done)
 	return cmp.Or(err, console.NoUnless(done.Unmatched == ""))
 }
 
-// warnOfJava says why Java nodes may keep the value that a change was meant to invalidate.
-func warnOfJava(s *console.Screen, done *web.Done) {
+// warnAboutJavaNodes says why Java nodes may keep the value that a change was meant to invalidate.
+func warnAboutJavaNodes(s *console.Screen, done *web.Done) {
 	if done.Unmatched != "" {
 		s.Printf("%s\n", s.Paint(console.Red, "the removal cannot match in Java: "+console.Escape(done.Unmatched)))
 	} else if done.JavaDown > 0 {

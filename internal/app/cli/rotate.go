@@ -54,7 +54,7 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	var r *cache.Rotation
-	(&member{node: node.Client}).await(ctx, max(c.Wait, time.Second), func(st *cache.Status) bool {
+	(&localMember{node: node.Client}).awaitStatus(ctx, max(c.Wait, time.Second), func(st *cache.Status) bool {
 		r = cmp.Or(rotationOf(st), r)
 		return r != nil && !r.Pending && len(r.Awaited) == 0
 	})

@@ -31,10 +31,10 @@ func RunOptions(args []string, env map[string]string) (*service.Options, error) 
 		return nil, errors.New("with --help no service is started")
 	}
 	if err != nil {
-		return nil, usage(line, err)
+		return nil, usageProblem(line, err)
 	}
 	if cli.Run.ImageDefaults {
-		cli.Run.takeMountedFiles()
+		cli.Run.useMountedFiles()
 	}
 	o := cli.Run.Options
 	o.RuntimeDir, o.OwnRuntimeDir = cli.Run.Locator.Dir(), cli.Run.Locator.RuntimeDir != ""
@@ -107,7 +107,7 @@ func redisFlags(run *kong.Node, args []string) (out, directives []string) {
 			values, args = args[:n], args[n:]
 		}
 		switch {
-		case isLine(run, name):
+		case isRedisLineFlag(run, name):
 			line := name
 			for _, v := range values {
 				line += " " + redisconf.Quote(v)
@@ -204,14 +204,14 @@ func declareSettings(run *kong.Node) {
 	}
 }
 
-// isLine reports whether the flag of a directive stands for a --redis-line, and has no field of its own.
-func isLine(run *kong.Node, directive string) bool {
+// isRedisLineFlag reports whether the flag of a directive stands for a --redis-line, and has no field of its own.
+func isRedisLineFlag(run *kong.Node, directive string) bool {
 	f := flagNamed(run, directive)
 	return f == nil || len(f.Envs) == 0
 }
 
-// rivals are flags that set one thing, so that any of them overrides the variables of the others.
-var rivals = [][]string{
+// equivalentFlags are flags that set one thing, so that any of them overrides the variables of the others.
+var equivalentFlags = [][]string{
 	{"requirepass", "resp-password-file"}, {"dir", "state-dir"}, {"loglevel", "log-level"}, {"log-format", "log"},
 	{"maxclients", "resp-max-clients"}, {"timeout", "resp-idle"}, {"resp", "port"}, {"resp", "bind"}, {"save", "persist"},
 }
@@ -222,13 +222,13 @@ var separators = map[string]string{"config": ",", "resp": ", \n", "http": ", \n"
 // linkAddress is what Kubernetes and Docker put into NAME_PORT for a service or a linked container of that name.
 var linkAddress = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 
-// variable returns the value of a flag's variable; "" if a flag overrides it.
-func variable(flag string, origins, env map[string]string) string {
+// variableValue returns the value of a flag's variable; "" if a flag overrides it.
+func variableValue(flag string, origins, env map[string]string) string {
 	isFlag := func(name string) bool { return strings.HasPrefix(origins[name], "--") }
 	overrides := func(group []string) bool { return slices.Contains(group, flag) && slices.ContainsFunc(group, isFlag) }
 	value := env[variableOf(flag)]
 	injected := strings.HasSuffix(flag, "port") && linkAddress.MatchString(value)
-	if isFlag(flag) || slices.ContainsFunc(rivals, overrides) || injected {
+	if isFlag(flag) || slices.ContainsFunc(equivalentFlags, overrides) || injected {
 		return ""
 	}
 	return value
@@ -239,7 +239,7 @@ func applyVariables(flags []*kong.Flag, origins, env map[string]string) error {
 		if len(f.Envs) == 0 {
 			continue
 		}
-		text := variable(f.Name, origins, env)
+		text := variableValue(f.Name, origins, env)
 		for _, value := range strings.FieldsFunc(text, func(c rune) bool { return strings.ContainsRune(separators[f.Name], c) }) {
 			if f.IsCumulative() {
 				value = strings.TrimSpace(value)
@@ -262,10 +262,10 @@ func hasVariable(directive string) bool {
 // directiveVariables returns the lines of variables such as LATERAL_APPENDONLY.
 func directiveVariables(run *kong.Node, origins, env map[string]string) (lines []string) {
 	for _, name := range slices.Concat(redisconf.Names(), databaseDirectives(env)) {
-		if !hasVariable(name) || !isLine(run, name) {
+		if !hasVariable(name) || !isRedisLineFlag(run, name) {
 			continue
 		}
-		value := variable(name, origins, env)
+		value := variableValue(name, origins, env)
 		if value == "" {
 			continue
 		}

@@ -16,15 +16,15 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// flagBehind is the inverse of variableOf. It reports false for the variables of other programs.
-func flagBehind(variable string) (flag string, ok bool) {
+// flagForVariable is the inverse of variableOf. It reports false for the variables of other programs.
+func flagForVariable(variable string) (flag string, ok bool) {
 	return strings.CutPrefix(strings.ToLower(strings.ReplaceAll(variable, "_", "-")), "lateral-")
 }
 
 // databaseDirectives returns the settings of single databases that have a variable, such as maxmemory-db1.
 func databaseDirectives(env map[string]string) (names []string) {
 	for _, variable := range slices.Sorted(maps.Keys(env)) {
-		name, ok := flagBehind(variable)
+		name, ok := flagForVariable(variable)
 		if row := setting.Lookup(name); ok && row != nil && row.PerDatabase() {
 			names = append(names, name)
 		}
@@ -43,16 +43,16 @@ var readElsewhere = []string{"flags", "runtime-dir"}
 func unusedVariables(run *kong.Node, origins, env map[string]string) (list []ccf.Finding) {
 	used := slices.Collect(maps.Values(origins))
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		flag, ours := flagBehind(name)
+		flag, ours := flagForVariable(name)
 		injected := serviceLink.MatchString(name) || (strings.HasSuffix(name, "_PORT") && linkAddress.MatchString(env[name]))
 		if ours && env[name] != "" && !injected && !slices.Contains(used, name) && !slices.Contains(readElsewhere, flag) {
-			list = append(list, whyUnused(run, name, flag))
+			list = append(list, unusedVariableFinding(run, name, flag))
 		}
 	}
 	return list
 }
 
-func whyUnused(run *kong.Node, name, flag string) ccf.Finding {
+func unusedVariableFinding(run *kong.Node, name, flag string) ccf.Finding {
 	f := ccf.Finding{File: name, Code: ccf.CodeUnknownVariable, Severity: ccf.Warning, Saw: "Lateral has no such variable", Why: "it has no effect",
 		Do: "correct or remove it; lateral run --help lists the variables"}
 	number := flag[len(strings.TrimRight(flag, "0123456789")):]

@@ -26,7 +26,7 @@ Examples:
 }
 
 func (*startCmd) Run(ctx context.Context, s *console.Streams) error {
-	m := &member{Locator: inspect.Locator{RuntimeDir: web.SystemDir}, packaged: packageInstalled()}
+	m := &localMember{Locator: inspect.Locator{RuntimeDir: web.SystemDir}, packaged: packageInstalled()}
 	switch {
 	case !m.underSystemd():
 		return &console.Problem{Saw: "this host has no lateral.service that systemd could start", Do: "lateral run starts a server in the foreground"}

@@ -69,7 +69,7 @@ func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error 
 	if err != nil {
 		return fmt.Errorf("service %s, pid %d: %w", client.Service, pid, err)
 	}
-	if err := awaitEnd(ctx, process, client.Service, s); err != nil {
+	if err := awaitExit(ctx, process, client.Service, s); err != nil {
 		return err
 	}
 	s.Out.Printf("stopped %s\n", client.Service)
@@ -111,14 +111,14 @@ func systemctlStop(proc fs.FS, pid int) string {
 }
 
 const (
-	stopPoll   = 20 * time.Millisecond
-	stopNotice = 3 * time.Second
+	stopPoll        = 20 * time.Millisecond
+	stopNoticeDelay = 3 * time.Second
 )
 
-func awaitEnd(ctx context.Context, process *os.Process, name string, s *console.Streams) error {
+func awaitExit(ctx context.Context, process *os.Process, name string, s *console.Streams) error {
 	poll := time.NewTicker(stopPoll)
 	defer poll.Stop()
-	notice := time.After(stopNotice)
+	notice := time.After(stopNoticeDelay)
 	for process.Signal(syscall.Signal(0)) == nil && !isZombie(process.Pid) {
 		select {
 		case <-ctx.Done():

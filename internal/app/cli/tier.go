@@ -184,7 +184,7 @@ func askTier(conn *respclient.Conn, r backing.Request) (report backing.Report, e
 
 // awaitStage shows the progress until the tier is on or off.
 func awaitStage(ctx context.Context, conn *respclient.Conn, s *console.Streams, report backing.Report) (_ backing.Report, err error) {
-	meter := newMeter(s.Err)
+	meter := newProgressMeter(s.Err)
 	defer meter.End()
 	for err == nil && report.Stage != backing.On && report.Stage != backing.Off {
 		if meter.due() {

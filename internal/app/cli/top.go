@@ -24,7 +24,7 @@ type topCmd struct {
 	Service  string        `placeholder:"NAME" help:"This node only; default all of this host."`
 	inspect.Locator
 
-	hour *hour
+	overview *clusterOverview
 }
 
 func (*topCmd) Help() string {
@@ -41,14 +41,14 @@ Examples:
   lateral top -n 5 --interval 10s >> top.log`
 }
 
-// leastInterval bounds the load that top causes.
-const leastInterval = 50 * time.Millisecond
+// minTopInterval bounds the load that top causes.
+const minTopInterval = 50 * time.Millisecond
 
-// top shows the status of services repeatedly.
-type top struct {
-	by   column // rows are sorted by it
-	look func(context.Context) (*look, error)
-	n    int // number of texts that plain prints
+// topView shows the status of services repeatedly.
+type topView struct {
+	sortColumn  topColumn // rows are sorted by it
+	fetchSample func(context.Context) (*topSample, error)
+	n           int // number of texts that plain prints
 
 	out  *console.Screen
 	size func() (width, height int) // of the terminal
@@ -57,12 +57,12 @@ type top struct {
 }
 
 func (c *topCmd) Run(ctx context.Context, s *console.Streams) error {
-	tick := time.NewTicker(max(c.Interval, leastInterval))
+	tick := time.NewTicker(max(c.Interval, minTopInterval))
 	defer tick.Stop()
-	t := &top{by: columnOf(c.Sort), look: c.look, n: c.N, out: s.Out, tick: tick.C}
+	t := &topView{sortColumn: columnOf(c.Sort), fetchSample: c.fetchSample, n: c.N, out: s.Out, tick: tick.C}
 	f, file := s.Out.Writer.(*os.File)
 	if c.N > 0 || !s.Out.Terminal || !file || os.Getenv("TERM") == "dumb" {
-		return t.plain(ctx)
+		return t.runPlain(ctx)
 	}
 	t.size = func() (int, int) {
 		w, h, err := term.GetSize(int(f.Fd()))
@@ -74,21 +74,21 @@ func (c *topCmd) Run(ctx context.Context, s *console.Streams) error {
 	keys, restore := rawKeys(s.In)
 	defer restore()
 	t.keys = keys
-	return t.live(ctx)
+	return t.runInteractive(ctx)
 }
 
-// look asks the services once.
-func (c *topCmd) look(ctx context.Context) (*look, error) {
+// fetchSample asks the services once.
+func (c *topCmd) fetchSample(ctx context.Context) (*topSample, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {
 		return nil, err
 	}
-	l := &look{}
+	l := &topSample{}
 	var best *web.Client // the service that reaches the most members
 	most := -1
 	for _, h := range inspect.Ask(ctx, cs) {
 		if h.Err != nil {
-			l.silent = append(l.silent, h.Client.Service)
+			l.unresponsive = append(l.unresponsive, h.Client.Service)
 			continue
 		}
 		l.nodes = append(l.nodes, h.Status)
@@ -98,16 +98,16 @@ func (c *topCmd) look(ctx context.Context) (*look, error) {
 	}
 	if best != nil {
 		defer best.Close()
-		c.hour = c.hour.refreshed(ctx, best)
-		l.hour = c.hour
+		c.overview = c.overview.refreshed(ctx, best)
+		l.overview = c.overview
 	}
 	l.mesh = health.Mesh(l.nodes...)
 	return l, nil
 }
 
-// plain prints a text for each interval.
-func (t *top) plain(ctx context.Context) error {
-	before, err := t.look(ctx)
+// runPlain prints a text for each interval.
+func (t *topView) runPlain(ctx context.Context) error {
+	before, err := t.fetchSample(ctx)
 	if err != nil {
 		return err
 	}
@@ -117,14 +117,14 @@ func (t *top) plain(ctx context.Context) error {
 			return nil
 		case <-t.tick:
 		}
-		now, err := t.look(ctx)
+		now, err := t.fetchSample(ctx)
 		if err != nil {
 			return err
 		}
 		if i > 0 {
 			t.out.Printf("\n")
 		}
-		f := frame{by: t.by, colours: t.out.Colours}
+		f := topFrame{sortColumn: t.sortColumn, colours: t.out.Colours}
 		t.out.Printf("%s", f.draw(now, before))
 		before = now
 	}
@@ -135,23 +135,23 @@ func (t *top) plain(ctx context.Context) error {
 // last one line by line. Nothing is cleared before, so nothing flickers. The
 // alternate screen keeps what was on the terminal before.
 const (
-	enter   = "\x1b[?1049h\x1b[?25l" // alternate screen, no cursor
-	leave   = "\x1b[?25h\x1b[?1049l"
-	home    = "\x1b[H"
-	restOf  = "\x1b[K"
-	below   = "\x1b[J"
-	newline = restOf + "\r\n" // the terminal is in raw mode
+	enterAltScreen = "\x1b[?1049h\x1b[?25l" // alternate screen, no cursor
+	leaveAltScreen = "\x1b[?25h\x1b[?1049l"
+	cursorHome     = "\x1b[H"
+	eraseToLineEnd = "\x1b[K"
+	eraseBelow     = "\x1b[J"
+	newline        = eraseToLineEnd + "\r\n" // the terminal is in raw mode
 )
 
-// live refreshes one screen until the user ends it.
-func (t *top) live(ctx context.Context) error {
-	now, err := t.look(ctx)
+// runInteractive refreshes one screen until the user ends it.
+func (t *topView) runInteractive(ctx context.Context) error {
+	now, err := t.fetchSample(ctx)
 	if err != nil {
 		return err
 	}
-	t.out.Printf("%s", enter)
-	defer t.out.Printf("%s", leave)
-	var before *look
+	t.out.Printf("%s", enterAltScreen)
+	defer t.out.Printf("%s", leaveAltScreen)
+	var before *topSample
 	for {
 		t.paint(now, before)
 		select {
@@ -164,13 +164,13 @@ func (t *top) live(ctx context.Context) error {
 			if key == 'q' || key == ctrlC {
 				return nil
 			}
-			if by, ok := columnBy(key); ok {
-				t.by = by
+			if by, ok := columnForKey(key); ok {
+				t.sortColumn = by
 			}
 		case <-t.tick:
-			next, err := t.look(ctx)
+			next, err := t.fetchSample(ctx)
 			if err != nil {
-				next = &look{} // services may start again
+				next = &topSample{} // services may start again
 			}
 			before, now = now, next
 		}
@@ -181,12 +181,12 @@ func (t *top) live(ctx context.Context) error {
 const ctrlC = 3
 
 // paint draws a frame over the last one.
-func (t *top) paint(now, before *look) {
+func (t *topView) paint(now, before *topSample) {
 	width, height := t.size()
-	// The last column stays free: restOf would erase a character there.
-	f := frame{by: t.by, colours: t.out.Colours, width: max(width-1, 1), height: height, keys: t.keys != nil}
+	// The last column stays free: eraseToLineEnd would erase a character there.
+	f := topFrame{sortColumn: t.sortColumn, colours: t.out.Colours, width: max(width-1, 1), height: height, keys: t.keys != nil}
 	text := f.draw(now, before)
-	t.out.Printf("%s%s%s", home, bytes.ReplaceAll(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"), []byte(newline)), restOf+below)
+	t.out.Printf("%s%s%s", cursorHome, bytes.ReplaceAll(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"), []byte(newline)), eraseToLineEnd+eraseBelow)
 }
 
 // rawKeys switches a terminal to raw mode, so that each key is read at once and

@@ -25,7 +25,7 @@ var disputeRanks = []int{3, 0, 0, 1, 2}
 
 // disputes lists the keys to which Java nodes gave different values, the last
 // written first. An endpoint with ListenOnly finds them.
-func (f *frame) disputes(now *look) *console.Table {
+func (f *topFrame) disputes(now *topSample) *console.Table {
 	t := &console.Table{Head: []string{"node", "region", "disputed key", "Java nodes, last writer first", "apart"}, Right: map[int]bool{4: true}}
 	for _, n := range now.nodes {
 		for _, e := range n.Endpoints {
@@ -35,7 +35,7 @@ func (f *frame) disputes(now *look) *console.Table {
 			named := e.Observed.Latest[:min(len(e.Observed.Latest), maxDisputes)]
 			for i := range named {
 				d := &named[i]
-				t.Add(n.Service, console.Printable(d.Region), console.Cell{Text: console.Printable(d.KeyName.String()), Color: console.Yellow}, console.Printable(whoSaid(d)), d.Gap.Round(time.Millisecond).String())
+				t.Add(n.Service, console.Printable(d.Region), console.Cell{Text: console.Printable(d.KeyName.String()), Color: console.Yellow}, console.Printable(disputeWriters(d)), d.Gap.Round(time.Millisecond).String())
 			}
 			if more := e.Observed.Crossed - len(named); more > 0 {
 				t.Add(n.Service, "", fmt.Sprintf("… %d more: lateral verify", more), "", "")
@@ -45,7 +45,7 @@ func (f *frame) disputes(now *look) *console.Table {
 	return t
 }
 
-func whoSaid(d *cache.Dispute) string {
+func disputeWriters(d *cache.Dispute) string {
 	var who []string
 	for _, s := range d.Said {
 		who = append(who, s.Node)
@@ -53,9 +53,9 @@ func whoSaid(d *cache.Dispute) string {
 	return strings.Join(who, ", ")
 }
 
-// A frame draws a look.
-type frame struct {
-	by            column
+// A topFrame draws a look.
+type topFrame struct {
+	sortColumn    topColumn
 	colours       bool
 	width, height int // of the window; 0 for no limit
 	keys          bool
@@ -63,16 +63,16 @@ type frame struct {
 }
 
 // draw returns the lines of a look that fit into the window.
-func (f *frame) draw(now, before *look) []byte {
+func (f *topFrame) draw(now, before *topSample) []byte {
 	var b bytes.Buffer
 	f.nouns = health.NounsOf(now.nodes...)
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
 	f.persistence(s, now)
-	f.hour(s, now)
+	f.printOverview(s, now)
 	s.Printf("\n")
 	rows := rowsOf(now, before)
-	f.by.order(rows)
+	f.sortColumn.sortRows(rows)
 	f.regions(s, rows)
 	if t := f.links(now); len(t.Rows) > 0 {
 		s.Printf("\n")
@@ -83,13 +83,13 @@ func (f *frame) draw(now, before *look) []byte {
 		s.Table("", f.fit(t, disputeRanks))
 	}
 	if f.keys {
-		s.Printf("\n%s\n", s.Paint(console.Faint, f.cut(keyHelp())))
+		s.Printf("\n%s\n", s.Paint(console.Faint, f.truncate(keyHelp())))
 	}
 	return f.crop(s, b.Bytes())
 }
 
 // summary prints the state of services and mesh in a line.
-func (f *frame) summary(s *console.Screen, now *look) {
+func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	var at time.Time
 	var unready []string
 	for _, n := range now.nodes {
@@ -99,7 +99,7 @@ func (f *frame) summary(s *console.Screen, now *look) {
 		}
 	}
 	if len(now.nodes) == 0 {
-		s.Printf("%s\n", s.Paint(console.Red, f.cut("no service answers")))
+		s.Printf("%s\n", s.Paint(console.Red, f.truncate("no service answers")))
 		return
 	}
 	r := inspect.Report{MeshStatus: now.mesh, Nouns: f.nouns}
@@ -112,24 +112,24 @@ func (f *frame) summary(s *console.Screen, now *look) {
 	if now.mesh.Complete && inspect.AllStandalone(now.nodes) {
 		text = head + "standalone"
 	}
-	if len(now.silent) > 0 {
-		text += ", not answering: " + strings.Join(now.silent, ", ")
+	if len(now.unresponsive) > 0 {
+		text += ", not answering: " + strings.Join(now.unresponsive, ", ")
 	}
 	if len(unready) > 0 {
 		text += ", not ready: " + strings.Join(unready, ", ")
 		c = console.Yellow
 	}
-	if h := now.hour; h != nil && now.mesh.Complete && len(h.health.Status.Problems) > 0 {
+	if h := now.overview; h != nil && now.mesh.Complete && len(h.health.Status.Problems) > 0 {
 		text, c = text+", "+console.Escape(h.health.Status.Summary), console.Red
 	}
-	if !now.mesh.Complete || len(now.silent) > 0 {
+	if !now.mesh.Complete || len(now.unresponsive) > 0 {
 		c = console.Red
 	}
-	s.Printf("%s\n", s.Paint(c, f.cut(text)))
+	s.Printf("%s\n", s.Paint(c, f.truncate(text)))
 }
 
 // persistence prints a line for each service that keeps regions on disk.
-func (f *frame) persistence(s *console.Screen, now *look) {
+func (f *topFrame) persistence(s *console.Screen, now *topSample) {
 	for _, n := range now.nodes {
 		p := n.Persistence
 		if p == nil {
@@ -142,25 +142,25 @@ func (f *frame) persistence(s *console.Screen, now *look) {
 		case len(p.Warnings) > 0:
 			color, text = console.Yellow, p.Warnings[0]
 		}
-		s.Printf("%s\n", s.Paint(color, f.cut(console.Printable(n.Service+" on disk: "+text))))
+		s.Printf("%s\n", s.Paint(color, f.truncate(console.Printable(n.Service+" on disk: "+text))))
 	}
 }
 
 // redisHeads has the heads that differ for databases, by the name of the column.
 var redisHeads = map[string]string{"service": "service", "region": "database", "elements": "keys"}
 
-func (f *frame) regions(s *console.Screen, rows []topRow) {
+func (f *topFrame) regions(s *console.Screen, rows []topRow) {
 	t := &console.Table{Right: map[int]bool{}}
 	var ranks []int
 	for i, c := range columns {
 		head := f.nouns.Either(c.head, cmp.Or(redisHeads[c.name], c.head))
-		if c.name == f.by.name {
+		if c.name == f.sortColumn.name {
 			head = "▾" + head
 		}
 		t.Head = append(t.Head, head)
 		t.Right[i] = c.right
 		rank := c.rank
-		if c.name == f.by.name {
+		if c.name == f.sortColumn.name {
 			rank = 0
 		}
 		ranks = append(ranks, rank)
@@ -185,7 +185,7 @@ func (f *frame) regions(s *console.Screen, rows []topRow) {
 // linkRanks are ranks of columns; see column.rank.
 var linkRanks = []int{2, 0, 0, 3, 1, 4}
 
-func (f *frame) links(now *look) *console.Table {
+func (f *topFrame) links(now *topSample) *console.Table {
 	t := &console.Table{Head: []string{f.nouns.Either("node", "service"), "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
 	for _, n := range now.nodes {
 		for _, e := range n.Endpoints {
@@ -210,7 +210,7 @@ func skewText(l cache.LinkStatus) string {
 
 // fit removes columns until the table is no wider than the window. Then it
 // shortens texts.
-func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
+func (f *topFrame) fit(t *console.Table, ranks []int) *console.Table {
 	if f.width <= 0 {
 		return t
 	}
@@ -229,7 +229,7 @@ func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
 	}
 }
 
-func (f *frame) cut(text string) string {
+func (f *topFrame) truncate(text string) string {
 	if f.width <= 0 {
 		return text
 	}
@@ -238,12 +238,12 @@ func (f *frame) cut(text string) string {
 
 // crop removes the lines that do not fit into the window, and prints their
 // number.
-func (f *frame) crop(s *console.Screen, text []byte) []byte {
+func (f *topFrame) crop(s *console.Screen, text []byte) []byte {
 	lines := bytes.SplitAfter(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if f.height <= 1 || len(lines) <= f.height {
 		return text
 	}
-	more := f.cut(fmt.Sprintf("… %d more lines", len(lines)-f.height+1))
+	more := f.truncate(fmt.Sprintf("… %d more lines", len(lines)-f.height+1))
 	return append(bytes.Join(lines[:f.height-1], nil), s.Paint(console.Faint, more)+"\n"...)
 }
 

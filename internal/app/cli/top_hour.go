@@ -17,16 +17,16 @@ import (
 	"lateral/web"
 )
 
-// An hour is the dashboard's overview: the state of the cluster and its last hour.
-type hour struct {
+// An clusterOverview is the dashboard's overview: the state of the cluster and its last hour.
+type clusterOverview struct {
 	health   history.Health
 	timeline history.Timeline
 	err      error
 }
 
 const (
-	hourTimeout = 5 * time.Second
-	topEvents   = 3
+	overviewTimeout = 5 * time.Second
+	topEvents       = 3
 )
 
 func linkCount(st *cache.Status) (n int) {
@@ -37,10 +37,10 @@ func linkCount(st *cache.Status) (n int) {
 }
 
 // refreshed asks a service. The timeline is kept until it has a new point. h may be nil.
-func (h *hour) refreshed(ctx context.Context, c *web.Client) *hour {
-	ctx, cancel := context.WithTimeout(ctx, hourTimeout)
+func (h *clusterOverview) refreshed(ctx context.Context, c *web.Client) *clusterOverview {
+	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
 	defer cancel()
-	next := new(hour)
+	next := new(clusterOverview)
 	if next.err = c.Dashboard(ctx, "health", &next.health); next.err != nil {
 		return next
 	}
@@ -58,13 +58,13 @@ var levelCells = map[health.Level]console.Cell{
 	health.Failure: {Text: "✗ ", Color: console.Red},
 }
 
-// hour prints the four answers with their plots, then the worst finding and the latest events.
-func (f *frame) hour(s *console.Screen, now *look) {
-	h := now.hour
+// printOverview prints the four answers with their plots, then the worst finding and the latest events.
+func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
+	h := now.overview
 	if h == nil || f.height > 0 && f.height < 20 { // a low window is left to the regions
 		return
 	}
-	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.cut(console.Printable(text)))) }
+	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.truncate(console.Printable(text)))) }
 	if h.err != nil {
 		line(console.Faint, "no history (the host may be an older version): "+h.err.Error())
 		return
@@ -98,7 +98,7 @@ func (f *frame) hour(s *console.Screen, now *look) {
 	}
 }
 
-func (l *look) summary() health.Summary {
+func (l *topSample) summary() health.Summary {
 	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes)}
 }
 

@@ -20,12 +20,12 @@ func TestTopHour(t *testing.T) {
 	}
 	values[41] = 0.4
 	now := looks(0, 0)
-	now.hour = &hour{
+	now.overview = &clusterOverview{
 		health: history.Health{Tiles: []health.Tile{{Topic: "speed", Title: "Speed", Level: health.Warning, Headline: "Slow peer", Detail: strings.Repeat("x", 99)}}},
 		timeline: history.Timeline{Events: []history.Finding{{Saw: "b\x1b left"}},
 			Charts: []history.Chart{{ID: "speed", Unit: history.Seconds, Lines: []history.Line{{Values: values}}}}},
 	}
-	f := frame{by: columnOf("gets"), width: 79, height: 24}
+	f := topFrame{sortColumn: columnOf("gets"), width: 79, height: 24}
 	text := string(f.draw(now, nil))
 	for _, want := range []string{"! Slow peer  ··▁█▁▁", "400 ms", "b� left"} {
 		if !strings.Contains(text, want) {
@@ -41,7 +41,7 @@ func TestTopHour(t *testing.T) {
 
 // TestTilesBesideFaults: nodes with different database maps have all links, and equal regions.
 func TestTilesBesideFaults(t *testing.T) {
-	l := &look{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
+	l := &topSample{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
 	for topic, want := range map[string]string{health.TopicMesh: "Incomplete", health.TopicAgreement: "Settings differ", health.TopicLoss: ""} {
 		if got := (health.Tile{Topic: topic}).With(l.summary()); got.Headline != want || (got.Level == health.OK) != (want == "") {
 			t.Errorf("%+v, want %q", got, want)

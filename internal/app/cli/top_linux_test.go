@@ -107,7 +107,7 @@ func TestTopOnTerminal(t *testing.T) {
 	fmt.Fprint(person, "e")
 	until("▾elements")
 	fmt.Fprint(person, "q")
-	until(leave)
+	until(leaveAltScreen)
 	if err := top.Wait(); err != nil {
 		t.Error(err)
 	}

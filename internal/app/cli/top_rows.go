@@ -13,29 +13,29 @@ import (
 	"lateral/internal/app/console"
 )
 
-// A look is the status of the services at one time.
-type look struct {
-	nodes  []cache.Status
-	silent []string // services that did not answer
-	mesh   cache.MeshStatus
-	hour   *hour // nil if no service answered
+// A topSample is the status of the services at one time.
+type topSample struct {
+	nodes        []cache.Status
+	unresponsive []string // services that did not answer
+	mesh         cache.MeshStatus
+	overview     *clusterOverview // nil if no service answered
 }
 
 // A topRow is a region of a service with its rates per second.
 type topRow struct {
-	service                                   string
-	now                                       cache.RegionStatus
-	gets, hits, puts, removes, evicted, comes float64 // hits is a part of gets; NaN stands for unknown
+	service                                      string
+	now                                          cache.RegionStatus
+	gets, hits, puts, removes, evicted, received float64 // hits is a part of gets; NaN stands for unknown
 }
 
 // rowsOf computes the rates between two looks.
-func rowsOf(now, before *look) (rows []topRow) {
+func rowsOf(now, before *topSample) (rows []topRow) {
 	for _, n := range now.nodes {
-		was := earlier(before, n)
+		was := previousStatus(before, n)
 		for _, r := range n.Regions {
-			row := topRow{service: n.Service, now: r, gets: math.NaN(), hits: math.NaN(), puts: math.NaN(), removes: math.NaN(), evicted: math.NaN(), comes: math.NaN()}
+			row := topRow{service: n.Service, now: r, gets: math.NaN(), hits: math.NaN(), puts: math.NaN(), removes: math.NaN(), evicted: math.NaN(), received: math.NaN()}
 			if i := slices.IndexFunc(was.Regions, func(o cache.RegionStatus) bool { return o.Region == r.Region }); i >= 0 {
-				row.since(&was.Regions[i].Stats, n.Now.Sub(was.Now))
+				row.computeRates(&was.Regions[i].Stats, n.Now.Sub(was.Now))
 			}
 			rows = append(rows, row)
 		}
@@ -43,9 +43,9 @@ func rowsOf(now, before *look) (rows []topRow) {
 	return rows
 }
 
-// earlier returns the previous status of a node; an empty one if the service
+// previousStatus returns the previous status of a node; an empty one if the service
 // was restarted since.
-func earlier(before *look, n cache.Status) cache.Status {
+func previousStatus(before *topSample, n cache.Status) cache.Status {
 	if before != nil {
 		for _, o := range before.nodes {
 			if o.Node == n.Node {
@@ -56,7 +56,7 @@ func earlier(before *look, n cache.Status) cache.Status {
 	return cache.Status{}
 }
 
-func (r *topRow) since(was *cache.Stats, d time.Duration) {
+func (r *topRow) computeRates(was *cache.Stats, d time.Duration) {
 	if d <= 0 {
 		return
 	}
@@ -64,14 +64,14 @@ func (r *topRow) since(was *cache.Stats, d time.Duration) {
 	looked := func(s *cache.Stats) uint64 { return s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased }
 	is := &r.now.Stats
 	r.gets, r.puts, r.removes = per(looked(is), looked(was)), per(is.Puts, was.Puts), per(is.Removes, was.Removes)
-	r.evicted, r.comes = per(is.Evictions, was.Evictions), per(is.Received, was.Received)
+	r.evicted, r.received = per(is.Evictions, was.Evictions), per(is.Received, was.Received)
 	if r.gets > 0 {
 		r.hits = per(is.Hits, was.Hits) / r.gets
 	}
 }
 
-// A column of the table of regions.
-type column struct {
+// A topColumn of the table of regions.
+type topColumn struct {
 	name string // value of --sort
 	head string
 	key  byte // sorts by this column; 0 for none
@@ -83,7 +83,7 @@ type column struct {
 	value func(*topRow) float64 // for sorting, the largest first; nil sorts by name
 }
 
-var columns = []column{
+var columns = []topColumn{
 	{name: "service", head: "node", rank: 5, text: func(r *topRow) string { return r.service }},
 	{name: "region", head: "region", key: 'r', text: func(r *topRow) string { return console.Printable(r.now.Region) }},
 	{name: "mode", head: "mode", rank: 7, text: func(r *topRow) string { return r.now.Mode }},
@@ -92,29 +92,29 @@ var columns = []column{
 	{name: "bytes", head: "bytes", key: 'b', rank: 6, right: true, text: func(r *topRow) string { return console.Bytes(r.now.Bytes) },
 		value: func(r *topRow) float64 { return float64(r.now.Bytes) }},
 	{name: "gets", head: "gets/s", key: 'g', right: true, text: func(r *topRow) string { return rateText(r.gets) }, value: func(r *topRow) float64 { return r.gets }},
-	{name: "hits", head: "hits", key: 'h', rank: 2, right: true, text: func(r *topRow) string { return partText(r.hits) }, value: func(r *topRow) float64 { return r.hits }},
+	{name: "hits", head: "hits", key: 'h', rank: 2, right: true, text: func(r *topRow) string { return percentText(r.hits) }, value: func(r *topRow) float64 { return r.hits }},
 	{name: "puts", head: "puts/s", key: 'p', rank: 3, right: true, text: func(r *topRow) string { return rateText(r.puts) }, value: func(r *topRow) float64 { return r.puts }},
 	{name: "removes", head: "removes/s", key: 'd', rank: 9, right: true, text: func(r *topRow) string { return rateText(r.removes) }, value: func(r *topRow) float64 { return r.removes }},
 	{name: "evicted", head: "evicted/s", key: 'v', rank: 8, right: true, text: func(r *topRow) string { return rateText(r.evicted) }, value: func(r *topRow) float64 { return r.evicted }},
-	{name: "received", head: "received/s", key: 'c', rank: 10, right: true, text: func(r *topRow) string { return rateText(r.comes) }, value: func(r *topRow) float64 { return r.comes }},
+	{name: "received", head: "received/s", key: 'c', rank: 10, right: true, text: func(r *topRow) string { return rateText(r.received) }, value: func(r *topRow) float64 { return r.received }},
 	{name: "stale", head: "stale", key: 's', rank: 4, right: true, text: func(r *topRow) string { return staleText(&r.now) }, value: func(r *topRow) float64 { return r.now.StaleNow.Seconds() }},
 }
 
-func columnOf(name string) column {
-	return columns[slices.IndexFunc(columns, func(c column) bool { return c.name == name })]
+func columnOf(name string) topColumn {
+	return columns[slices.IndexFunc(columns, func(c topColumn) bool { return c.name == name })]
 }
 
-func columnBy(key byte) (column, bool) {
-	i := slices.IndexFunc(columns, func(c column) bool { return c.key != 0 && c.key == key })
+func columnForKey(key byte) (topColumn, bool) {
+	i := slices.IndexFunc(columns, func(c topColumn) bool { return c.key != 0 && c.key == key })
 	if i < 0 {
-		return column{}, false
+		return topColumn{}, false
 	}
 	return columns[i], true
 }
 
-// order sorts rows by the column, the largest value first and unknown ones
+// sortRows sorts rows by the column, the largest value first and unknown ones
 // last.
-func (c *column) order(rows []topRow) {
+func (c *topColumn) sortRows(rows []topRow) {
 	slices.SortStableFunc(rows, func(a, b topRow) int {
 		by := 0
 		if c.value != nil {
@@ -136,7 +136,7 @@ func rateText(x float64) string {
 	return fmt.Sprintf("%.0f", x)
 }
 
-func partText(x float64) string {
+func percentText(x float64) string {
 	if math.IsNaN(x) {
 		return ""
 	}

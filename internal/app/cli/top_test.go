@@ -18,9 +18,9 @@ import (
 )
 
 // looks are the status of two services after some time and a number of events.
-func looks(at time.Duration, n uint64) *look {
+func looks(at time.Duration, n uint64) *topSample {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC).Add(at)
-	l := &look{mesh: cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}}
+	l := &topSample{mesh: cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}}
 	for i, service := range []string{"groupware", "admindaemon"} {
 		st := cache.Status{Service: service, Node: service, Now: now}
 		for j, region := range []string{"User", "SessionCache", "OXFolderCache"} {
@@ -47,7 +47,7 @@ func regionsIn(text string) (out []string) {
 func TestTopRates(t *testing.T) {
 	before, now := looks(0, 100), looks(2*time.Second, 300)
 	for name, want := range map[string]string{"gets": "a/O a/S g/O g/S a/U g/U", "region": "a/O g/O a/S g/S a/U g/U", "elements": "a/U g/U a/S g/S a/O g/O", "stale": "a/O g/O a/S g/S a/U g/U"} {
-		f := frame{by: columnOf(name)}
+		f := topFrame{sortColumn: columnOf(name)}
 		text := string(f.draw(now, before))
 		if got := strings.Join(regionsIn(text), " "); got != want {
 			t.Errorf("by %s: %s, want %s\n%s", name, got, want, text)
@@ -59,8 +59,8 @@ func TestTopRates(t *testing.T) {
 			t.Errorf("rates are wrong\n%s", text)
 		}
 	}
-	f := frame{by: columnOf("gets")}
-	for what, was := range map[string]*look{"at first": nil, "of another incarnation": looks(0, 0)} {
+	f := topFrame{sortColumn: columnOf("gets")}
+	for what, was := range map[string]*topSample{"at first": nil, "of another incarnation": looks(0, 0)} {
 		if was != nil {
 			was.nodes[0].Node, was.nodes[1].Node = "x", "y"
 		}
@@ -77,7 +77,7 @@ func TestTopFits(t *testing.T) {
 	now.nodes[0].Regions[0].Region = strings.Repeat("long", 30) + "\x1b[2J"
 	for width := 1; width < 200; width += 3 {
 		for _, height := range []int{2, 5, 24, 100} {
-			f := frame{by: columnOf("removes"), width: width, height: height, keys: true}
+			f := topFrame{sortColumn: columnOf("removes"), width: width, height: height, keys: true}
 			text := strings.TrimSuffix(string(f.draw(now, looks(0, 0))), "\n")
 			lines := strings.Split(text, "\n")
 			if len(lines) > height {
@@ -101,13 +101,13 @@ func TestTopFits(t *testing.T) {
 // TestTopSummary: the first line says what is wrong.
 func TestTopSummary(t *testing.T) {
 	l := looks(0, 0)
-	l.mesh.Complete, l.silent, l.nodes[0].Stopping = false, []string{"web"}, true
-	f := frame{by: columnOf("gets"), colours: true}
+	l.mesh.Complete, l.unresponsive, l.nodes[0].Stopping = false, []string{"web"}, true
+	f := topFrame{sortColumn: columnOf("gets"), colours: true}
 	line, _, _ := strings.Cut(string(f.draw(l, nil)), "\n")
 	if want := "\x1b[31m12:00:00  nodes here: 2, mesh incomplete: 1 of 1 links, 2 nodes, not answering: web, not ready: groupware\x1b[0m"; line != want {
 		t.Errorf("%q, want %q", line, want)
 	}
-	if line := string(f.draw(&look{}, nil)); !strings.HasPrefix(line, "\x1b[31mno service answers\x1b[0m\n") {
+	if line := string(f.draw(&topSample{}, nil)); !strings.HasPrefix(line, "\x1b[31mno service answers\x1b[0m\n") {
 		t.Errorf("%q", line)
 	}
 }
@@ -117,16 +117,16 @@ func TestTopSummary(t *testing.T) {
 func TestTopLive(t *testing.T) {
 	keys, ticks, frames := make(chan byte), make(chan time.Time), make(chan string)
 	n := 0
-	top := &top{by: columnOf("gets"), keys: keys, tick: ticks, size: func() (int, int) { return 120, 30 },
+	top := &topView{sortColumn: columnOf("gets"), keys: keys, tick: ticks, size: func() (int, int) { return 120, 30 },
 		out: &console.Screen{Writer: writer(func(p []byte) { frames <- string(p) }), Terminal: true},
-		look: func(context.Context) (*look, error) {
+		fetchSample: func(context.Context) (*topSample, error) {
 			if n++; n == 3 {
 				return nil, errors.New("gone")
 			}
 			return looks(time.Duration(n)*time.Second, uint64(n)*100), nil
 		}}
 	ended := make(chan error)
-	go func() { ended <- top.live(t.Context()) }()
+	go func() { ended <- top.runInteractive(t.Context()) }()
 	expect := func(what string, parts ...string) string {
 		t.Helper()
 		f := <-frames
@@ -137,9 +137,9 @@ func TestTopLive(t *testing.T) {
 		}
 		return f
 	}
-	expect("begin", enter)
-	first := expect("first", home, "▾gets/s", below, "[q]uit")
-	if strings.Contains(first, "\x1b[2J") || strings.Count(first, restOf+"\r\n")+1 != strings.Count(first, "\n")+1 {
+	expect("begin", enterAltScreen)
+	first := expect("first", cursorHome, "▾gets/s", eraseBelow, "[q]uit")
+	if strings.Contains(first, "\x1b[2J") || strings.Count(first, eraseToLineEnd+"\r\n")+1 != strings.Count(first, "\n")+1 {
 		t.Errorf("it flickers, or a line is not ended: %q", first)
 	}
 	ticks <- time.Time{}
@@ -153,7 +153,7 @@ func TestTopLive(t *testing.T) {
 	ticks <- time.Time{}
 	expect("back", "12:00:04")
 	keys <- 'q'
-	expect("end", leave)
+	expect("end", leaveAltScreen)
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
@@ -168,12 +168,15 @@ func TestTopPlain(t *testing.T) {
 	ticks := make(chan time.Time, 3)
 	var b bytes.Buffer
 	n := 0
-	top := &top{by: columnOf("gets"), n: 3, tick: ticks, out: &console.Screen{Writer: &b},
-		look: func(context.Context) (*look, error) { n++; return looks(time.Duration(n)*time.Second, uint64(n)), nil }}
+	top := &topView{sortColumn: columnOf("gets"), n: 3, tick: ticks, out: &console.Screen{Writer: &b},
+		fetchSample: func(context.Context) (*topSample, error) {
+			n++
+			return looks(time.Duration(n)*time.Second, uint64(n)), nil
+		}}
 	for range 3 {
 		ticks <- time.Time{}
 	}
-	if err := top.plain(t.Context()); err != nil {
+	if err := top.runPlain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := regexp.MustCompile(`(?m)^12:00:0\d`).FindAllString(b.String(), -1); !slices.Equal(got, []string{"12:00:02", "12:00:03", "12:00:04"}) {
@@ -196,7 +199,7 @@ func TestTopKeys(t *testing.T) {
 	if got, want := keyHelp(), "sort: [r]egion"; !strings.HasPrefix(got, want) || !strings.Contains(got, "re[c]eived") {
 		t.Errorf("%s", got)
 	}
-	if _, ok := columnBy(0); ok {
+	if _, ok := columnForKey(0); ok {
 		t.Error("a closed channel sorts")
 	}
 }
@@ -205,7 +208,7 @@ func TestTopKeys(t *testing.T) {
 // control characters. There is no table without such keys.
 func TestTopDisputes(t *testing.T) {
 	now := looks(0, 0)
-	f := frame{by: columnOf("gets")}
+	f := topFrame{sortColumn: columnOf("gets")}
 	if text := string(f.draw(now, nil)); strings.Contains(text, "disputed") {
 		t.Errorf("nobody disagrees\n%s", text)
 	}
@@ -222,7 +225,7 @@ func TestTopDisputes(t *testing.T) {
 		t.Errorf("others are not counted\n%s", text)
 	}
 	for width := 20; width < 120; width += 7 {
-		f := frame{by: columnOf("gets"), width: width}
+		f := topFrame{sortColumn: columnOf("gets"), width: width}
 		for l := range strings.SplitSeq(string(f.draw(now, nil)), "\n") {
 			if n := utf8.RuneCountInString(l); n > width {
 				t.Errorf("%d columns of %d: %s", n, width, l)

@@ -32,9 +32,9 @@ func normalize(args []string) []string {
 	return args
 }
 
-// foreignWords are names that other programs use, with ours. They are suggested
+// foreignSynonyms are names that other programs use, with ours. They are suggested
 // where our name is valid.
-var foreignWords = map[string][]string{
+var foreignSynonyms = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
 	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
 	"server": {"run"}, "shutdown": {"stop"},
@@ -47,8 +47,8 @@ var (
 	unexpected = regexp.MustCompile(`^(unknown flag|unexpected argument) ([^ ,]+)`)
 )
 
-// usage adds a remedy to an error in the command line.
-func usage(line *kong.Context, err error) error {
+// usageProblem adds a remedy to an error in the command line.
+func usageProblem(line *kong.Context, err error) error {
 	command, text := "lateral", err.Error()
 	text = unexpected.FindString(text)
 	if text == "" {
@@ -64,7 +64,7 @@ func usage(line *kong.Context, err error) error {
 		if m[1] == "unexpected argument" && (n == nil || len(n.Children) > 0) {
 			text = "there is no command " + strings.TrimPrefix(command+" "+m[2], "lateral ")
 		}
-		if w := suggest(m[2], known(line)); w != "" {
+		if w := suggest(m[2], validWords(line)); w != "" {
 			text += ", did you mean " + w + "?"
 		}
 	}
@@ -99,8 +99,8 @@ func inMicroseconds(line *kong.Context, flag string) bool {
 	})
 }
 
-// known lists the flags and commands that are valid where parsing has failed.
-func known(c *kong.Context) (list []string) {
+// validWords lists the flags and commands that are valid where parsing has failed.
+func validWords(c *kong.Context) (list []string) {
 	for _, f := range c.Flags() {
 		if !f.Hidden {
 			list = append(list, "--"+f.Name)
@@ -112,7 +112,7 @@ func known(c *kong.Context) (list []string) {
 // suggest returns the valid word that was probably meant, or "". A single
 // letter stands for the flag that begins with it.
 func suggest(word string, known []string) string {
-	for _, w := range foreignWords[word] {
+	for _, w := range foreignSynonyms[word] {
 		for _, k := range known {
 			if k == w {
 				return w

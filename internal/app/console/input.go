@@ -24,7 +24,7 @@ func (s *Streams) Interactive() bool {
 // ReadSecret reads a line of standard input as a password file is read. A terminal gets the prompt, and shows no input.
 func (s *Streams) ReadSecret(ctx context.Context, prompt string) (word string, err error) {
 	if s.Interactive() {
-		word, err = s.readUnechoed(ctx, prompt)
+		word, err = s.readWithoutEcho(ctx, prompt)
 	} else {
 		word, err = password.Read(s.In)
 	}
@@ -34,7 +34,7 @@ func (s *Streams) ReadSecret(ctx context.Context, prompt string) (word string, e
 	return word, nil
 }
 
-func (s *Streams) readUnechoed(ctx context.Context, prompt string) (string, error) {
+func (s *Streams) readWithoutEcho(ctx context.Context, prompt string) (string, error) {
 	fd := int(s.In.(*os.File).Fd())
 	state, err := term.GetState(fd)
 	if err != nil {

@@ -17,22 +17,22 @@ import (
 
 // The directives are the rows of package setting, and the others of Redis 6 to 8 and of Valkey 9.
 var (
-	// examined have one value, which decides whether they are refused or reported.
-	examined = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
+	// singleValued have one value, which decides whether they are refused or reported.
+	singleValued = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
 		enable-module-command enable-protected-configs include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
 		tls-session-cache-size tls-session-cache-timeout tls-session-caching`)
 
-	// several may have more than one value.
-	several = strings.Fields(`latency-tracking-info-percentiles loadmodule oom-score-adj-values
+	// multiValued may have more than one value.
+	multiValued = strings.Fields(`latency-tracking-info-percentiles loadmodule oom-score-adj-values
 		rdma-bind rename-command replicaof save sentinel shutdown-on-sigint shutdown-on-sigterm slaveof user`)
 
-	// ofProcess say how the process runs and logs.
-	ofProcess = strings.Fields(`daemonize logfile pidfile supervised syslog-enabled`)
+	// processDirectives say how the process runs and logs.
+	processDirectives = strings.Fields(`daemonize logfile pidfile supervised syslog-enabled`)
 
-	// tuning and the families concern parts of Redis that a service does not have.
-	tuning = strings.Fields(`active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
+	// tuningDirectives and the families concern parts of Redis that a service does not have.
+	tuningDirectives = strings.Fields(`active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
 		availability-zone bgsave-cpulist bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist
 		client-query-buffer-limit disable-thp dual-channel-replication-enabled dynamic-hz extended-redis-compatibility
 		gopher-enabled hash-seed hll-sparse-max-bytes hz ignore-warnings import-mode io-threads io-threads-do-reads jemalloc-bg-thread
@@ -43,10 +43,10 @@ var (
 		rdbchecksum rdbcompression server-cpulist server_cpulist set-proc-title shutdown-timeout slot-migration-max-failover-repl-bytes
 		socket-mark-id stop-writes-on-bgsave-error tcp-backlog tcp-keepalive use-exit-on-panic vset-force-single-threaded-execution
 		watchdog-period`)
-	families = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- list-
+	ignoredPrefixes = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- list-
 		oom-score- rdb- rdma- repl- replica- set-max- slave- slowlog-entry- stream- syslog- zset-max-`)
 
-	others = slices.Concat(examined, several, ofProcess, tuning)
+	nonSettings = slices.Concat(singleValued, multiValued, processDirectives, tuningDirectives)
 )
 
 // Names returns the known directives, but for those of single databases and the families of those without effect.
@@ -56,22 +56,22 @@ func Names() (names []string) {
 			names = append(names, strings.Fields(row.Name+" "+row.Alias)...)
 		}
 	}
-	return append(names, others...)
+	return append(names, nonSettings...)
 }
 
 // Known reports whether Redis, Valkey or Lateral has a directive.
 func Known(name string) bool {
-	return setting.Lookup(name) != nil || slices.Contains(others, name) || familyOf(name) != ""
+	return setting.Lookup(name) != nil || slices.Contains(nonSettings, name) || ignoredPrefixOf(name) != ""
 }
 
 // TakesSeveral reports whether a directive may have more than one value.
 func TakesSeveral(name string) bool {
 	row := setting.Lookup(name)
-	return slices.Contains(several, name) || (row != nil && row.Type.Several)
+	return slices.Contains(multiValued, name) || (row != nil && row.Type.Several)
 }
 
-func familyOf(name string) string {
-	for _, prefix := range families {
+func ignoredPrefixOf(name string) string {
+	for _, prefix := range ignoredPrefixes {
 		if strings.HasPrefix(name, prefix) {
 			return prefix
 		}
@@ -119,8 +119,8 @@ func isUnlimited(trackedKeys string) bool {
 	return err == nil && (n == 0 || n > setting.MaxTrackedKeys)
 }
 
-// carryOut applies a directive that is no setting. What finish reads from the last line is only checked.
-func (r *reader) carryOut(l Line) (err error) {
+// applyNonSetting applies a directive that is no setting. What finish reads from the last line is only checked.
+func (r *reader) applyNonSetting(l Line) (err error) {
 	value := l.Args[0]
 	if allowed := strings.Fields(choices[l.Name]); len(allowed) > 0 {
 		value = strings.ToLower(value)
@@ -139,12 +139,12 @@ func (r *reader) carryOut(l Line) (err error) {
 		return r.renameCommand(l)
 	case "replicaof":
 		if len(l.Args) != 2 {
-			return advise("there are no replicas", "add a host with lateral invite; copy a Redis with lateral import redis://HOST:PORT")
+			return errorWithRemedy("there are no replicas", "add a host with lateral invite; copy a Redis with lateral import redis://HOST:PORT")
 		}
 	case "loadmodule":
-		return advise("modules are not supported", "remove it; the error of each such command says what takes its place")
+		return errorWithRemedy("modules are not supported", "remove it; the error of each such command says what takes its place")
 	case "sentinel":
-		return advise("there is no Sentinel, since every host takes writes", "run lateral on each host, and add hosts with lateral invite")
+		return errorWithRemedy("there is no Sentinel, since every host takes writes", "run lateral on each host, and add hosts with lateral invite")
 	case "enable-debug-command", "enable-module-command", "enable-protected-configs", "daemonize":
 		if value != "no" {
 			return errUnused
@@ -154,7 +154,7 @@ func (r *reader) carryOut(l Line) (err error) {
 			return errUnused
 		}
 	default:
-		if !slices.Contains(examined, l.Name) {
+		if !slices.Contains(singleValued, l.Name) {
 			return errUnused
 		}
 	}
@@ -171,7 +171,7 @@ func savePoints(args []string) (bool, error) {
 		return err != nil
 	}
 	if len(args)%2 != 0 || slices.ContainsFunc(args, invalid) {
-		return false, advise("these are not pairs of seconds and changes", `write save 60 1 to keep data on disk, or save "" not to`)
+		return false, errorWithRemedy("these are not pairs of seconds and changes", `write save 60 1 to keep data on disk, or save "" not to`)
 	}
 	return true, nil
 }

@@ -28,9 +28,9 @@ import (
 )
 
 const (
-	maxFile  = 4 << 20 // the commented file that Redis ships has 120 KB
-	maxFiles = 256     // bounds the work if files include each other many times
-	maxFound = 20      // more errors mean that it is another kind of file
+	maxFileSize = 4 << 20 // the commented file that Redis ships has 120 KB
+	maxFiles    = 256     // bounds the work if files include each other many times
+	maxErrors   = 20      // more errors mean that it is another kind of file
 )
 
 // A Line is a directive with its arguments.
@@ -72,7 +72,7 @@ func Load(files []string, flags []Line, texts map[string][]byte) (*Settings, err
 func (r *reader) load(files []string, flags []Line) (*Settings, error) {
 	r.Settings = defaults()
 	for _, path := range files {
-		if err := r.file(path, r.apply); err != nil {
+		if err := r.readLines(path, r.apply); err != nil {
 			r.fail(Line{Pos: ccf.Pos{File: path}}, err)
 		}
 	}
@@ -100,15 +100,15 @@ func ReadFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if len(data) > maxFile {
-		return nil, fmt.Errorf("%s has more than %d MiB", path, maxFile>>20)
+	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	if len(data) > maxFileSize {
+		return nil, fmt.Errorf("%s has more than %d MiB", path, maxFileSize>>20)
 	}
 	return data, err
 }
 
-// file passes each line of a file to use.
-func (r *reader) file(path string, use func(Line)) error {
+// readLines passes each line of a file to use.
+func (r *reader) readLines(path string, use func(Line)) error {
 	r.files++
 	if slices.Contains(r.open, filepath.Clean(path)) {
 		return fmt.Errorf("%s includes itself", path)
@@ -155,20 +155,20 @@ func isComment(line string) bool { return line == "" || line[0] == '#' }
 func ParseLine(at ccf.Pos, text string) (Line, error) {
 	l := Line{Pos: at, Name: nameOf(text)}
 	if strings.ContainsFunc(text, isInvisible) {
-		return l, advise("the line has an invisible character", `type it again; within double quotes, \xHH stands for any byte`)
+		return l, errorWithRemedy("the line has an invisible character", `type it again; within double quotes, \xHH stands for any byte`)
 	}
 	words, ok := wire.Split([]byte(text))
 	if !ok || len(words) == 0 {
-		return l, advise("unbalanced quotes", `close the quotes before a blank, and write \" for one within them`)
+		return l, errorWithRemedy("unbalanced quotes", `close the quotes before a blank, and write \" for one within them`)
 	}
 	if !strings.EqualFold(string(words[0]), l.Name) {
-		return l, advise("this is not a directive with its arguments", "write the name, a blank and the value, without = or :")
+		return l, errorWithRemedy("this is not a directive with its arguments", "write the name, a blank and the value, without = or :")
 	}
 	for _, word := range words[1:] {
 		l.Args = append(l.Args, string(word))
 	}
 	if slices.ContainsFunc(l.Args, hasCurlyQuotes) {
-		return l, advise("a value is in typographic quotes, which would be a part of it", `write "…" with plain quotes`)
+		return l, errorWithRemedy("a value is in typographic quotes, which would be a part of it", `write "…" with plain quotes`)
 	}
 	return l, nil
 }
@@ -219,7 +219,7 @@ func (r *reader) include(l Line) error {
 		paths = found
 	}
 	for _, path := range paths {
-		if err := r.file(path, r.apply); err != nil {
+		if err := r.readLines(path, r.apply); err != nil {
 			return err
 		}
 	}
@@ -271,7 +271,7 @@ func recognize(path string, data []byte) (bool, error) {
 		switch {
 		case strings.HasPrefix(name, "jcs."), strings.HasPrefix(name, "lateral."):
 			keys++
-		case slices.Contains(unmistakable, name) && !bytes.Contains(bytes.ToLower(data), []byte("${"+name+"}")):
+		case slices.Contains(securityDirectives, name) && !bytes.Contains(bytes.ToLower(data), []byte("${"+name+"}")):
 			directives++
 			restriction = Line{Pos: ccf.Pos{File: path, Line: i + 1}, Name: name}
 		case Known(name) && !isAssignment(text):
@@ -279,7 +279,7 @@ func recognize(path string, data []byte) (bool, error) {
 		}
 	}
 	if keys > 0 && restriction.Name != "" {
-		return false, ccf.Errors{finding(ccf.Error, restriction, advise("a line of a redis.conf among the keys of a cache.ccf",
+		return false, ccf.Errors{finding(ccf.Error, restriction, errorWithRemedy("a line of a redis.conf among the keys of a cache.ccf",
 			"move it to a file of its own, and give --config for each file"))}
 	}
 	if settings == 0 {
@@ -288,8 +288,8 @@ func recognize(path string, data []byte) (bool, error) {
 	return keys == 0 && directives > 0, nil
 }
 
-// unmistakable are the restrictions that are no keys of a ccf even with =, unless it uses them as variables.
-var unmistakable = []string{"requirepass", "aclfile", "rename-command", "protected-mode", "tls-port", "tls-auth-clients", "unixsocketperm"}
+// securityDirectives are the restrictions that are no keys of a ccf even with =, unless it uses them as variables.
+var securityDirectives = []string{"requirepass", "aclfile", "rename-command", "protected-mode", "tls-port", "tls-auth-clients", "unixsocketperm"}
 
 // isAssignment reports whether a line is NAME=VALUE or NAME: VALUE, as in a ccf.
 func isAssignment(text string) bool {

@@ -52,17 +52,17 @@ func (r *reader) finishTLS() {
 	t.ClientAuth = clientAuth[r.Get(setting.TLSAuthClients).Text]
 	t.NoResumption = r.is("tls-session-caching", "no") || r.Has("tls-session-cache-timeout")
 	if t.ClientAuth != tls.NoClientCert && t.CAFile+t.CADir == "" {
-		r.fail(r.last["tls-port"], advise("clients must show a certificate, as in Redis, and no authority is named",
+		r.fail(r.last["tls-port"], errorWithRemedy("clients must show a certificate, as in Redis, and no authority is named",
 			"set tls-ca-cert-file or tls-auth-clients no, beside tls-cert-file and tls-key-file"))
 	}
 	r.chooseVersion()
 	for _, name := range []string{"tls-ciphers", "tls-ciphersuites"} {
-		if r.word(name) != "" {
-			r.fail(r.last[name], advise("ciphers cannot be chosen; all have forward secrecy", `remove it; tls-protocols "TLSv1.3" leaves the newest`))
+		if r.lastValue(name) != "" {
+			r.fail(r.last[name], errorWithRemedy("ciphers cannot be chosen; all have forward secrecy", `remove it; tls-protocols "TLSv1.3" leaves the newest`))
 		}
 	}
-	if r.word("tls-key-file-pass") != "" {
-		r.fail(r.last["tls-key-file-pass"], advise("encrypted keys are not read", "decrypt it with openssl pkey, into a file of mode 600"))
+	if r.lastValue("tls-key-file-pass") != "" {
+		r.fail(r.last["tls-key-file-pass"], errorWithRemedy("encrypted keys are not read", "decrypt it with openssl pkey, into a file of mode 600"))
 	}
 	if r.Has("tls-auth-clients-user") && !r.is("tls-auth-clients-user", "off") {
 		r.fail(r.last["tls-auth-clients-user"], errCertificateUsers)
@@ -74,7 +74,7 @@ func (r *reader) chooseVersion() {
 	versions := strings.Fields(strings.ToLower(r.Get(setting.TLSProtocols).Text))
 	for _, version := range versions {
 		if !slices.Contains([]string{"tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"}, version) {
-			r.fail(r.last["tls-protocols"], advise("unknown version of TLS", `write "TLSv1.2 TLSv1.3" or "TLSv1.3"`))
+			r.fail(r.last["tls-protocols"], errorWithRemedy("unknown version of TLS", `write "TLSv1.2 TLSv1.3" or "TLSv1.3"`))
 			return
 		}
 	}

@@ -100,10 +100,10 @@ func finding(severity ccf.Severity, l Line, err error) ccf.Finding {
 	return f
 }
 
-func advise(saw, do string) error { return &console.Problem{Saw: saw, Do: do} }
+func errorWithRemedy(saw, do string) error { return &console.Problem{Saw: saw, Do: do} }
 
 func (r *reader) fail(l Line, err error) {
-	if len(r.errs) < maxFound {
+	if len(r.errs) < maxErrors {
 		r.errs = append(r.errs, finding(ccf.Error, l, err))
 	}
 }
@@ -130,7 +130,7 @@ func (r *reader) apply(l Line) {
 	case row != nil:
 		err = r.set(row, l)
 	default:
-		err = r.carryOut(l)
+		err = r.applyNonSetting(l)
 	}
 	switch {
 	case errors.Is(err, errUnused):
@@ -152,9 +152,9 @@ func splitOnce(word string) []string {
 func checkArity(l Line) error {
 	switch {
 	case len(l.Args) == 0:
-		return advise("the value is missing", `write it after the name; "" is the empty one`)
+		return errorWithRemedy("the value is missing", `write it after the name; "" is the empty one`)
 	case len(l.Args) > 1 && !TakesSeveral(l.Name):
-		return advise("more than one value", "put a value with blanks in quotes, and a comment on a line of its own")
+		return errorWithRemedy("more than one value", "put a value with blanks in quotes, and a comment on a line of its own")
 	}
 	return nil
 }
@@ -167,15 +167,15 @@ func unknown(name string) error {
 	return p
 }
 
-// word returns the last value of a directive, or "".
-func (r *reader) word(name string) string {
+// lastValue returns the last value of a directive, or "".
+func (r *reader) lastValue(name string) string {
 	if args := r.last[name].Args; len(args) > 0 {
 		return args[0]
 	}
 	return ""
 }
 
-func (r *reader) is(name, value string) bool { return strings.EqualFold(r.word(name), value) }
+func (r *reader) is(name, value string) bool { return strings.EqualFold(r.lastValue(name), value) }
 
 // finish decides what depends on several lines.
 func (r *reader) finish() {
@@ -185,9 +185,9 @@ func (r *reader) finish() {
 		}
 	}
 	r.UnixSocket = r.Get(setting.Socket).Text
-	r.Snapshot = filepath.Join(r.Dir, cmp.Or(r.word("dbfilename"), "dump.rdb"))
-	name := cmp.Or(r.word("appendfilename"), "appendonly.aof")
-	r.AOF = []string{filepath.Join(r.Dir, cmp.Or(r.word("appenddirname"), "appendonlydir"), name+".manifest"), filepath.Join(r.Dir, name)}
+	r.Snapshot = filepath.Join(r.Dir, cmp.Or(r.lastValue("dbfilename"), "dump.rdb"))
+	name := cmp.Or(r.lastValue("appendfilename"), "appendonly.aof")
+	r.AOF = []string{filepath.Join(r.Dir, cmp.Or(r.lastValue("appenddirname"), "appendonlydir"), name+".manifest"), filepath.Join(r.Dir, name)}
 	r.AppendOnly, r.Unprotected = r.Get(setting.AppendOnly).Text == "yes", r.Get(setting.ProtectedMode).Text == "no"
 	r.MaxMemory = r.Get(setting.MaxMemory).Number
 	r.Persist = r.snapshots || r.AppendOnly
@@ -206,11 +206,11 @@ func (r *reader) refuseRoles() {
 			Do: "add a host with lateral invite and lateral join; copy and follow a Redis with lateral import redis://HOST:PORT"})
 	}
 	if r.is("cluster-enabled", "yes") {
-		r.fail(r.last["cluster-enabled"], advise("this is no Redis Cluster: every host answers for every key",
+		r.fail(r.last["cluster-enabled"], errorWithRemedy("this is no Redis Cluster: every host answers for every key",
 			"remove it, add hosts with lateral invite, and connect without cluster mode"))
 	}
 	if r.is("daemonize", "yes") && r.HasFlag("daemonize") { // a script would wait for ever
-		r.fail(r.last["daemonize"], advise("lateral run stays in the foreground",
+		r.fail(r.last["daemonize"], errorWithRemedy("lateral run stays in the foreground",
 			"start it with systemctl start lateral, or end the command with &; lateral stop stops it"))
 	}
 }
@@ -252,7 +252,7 @@ func (r *reader) reportUnused() {
 		}
 	}
 	f := ccf.Finding{File: r.unused[0].Pos.File, Severity: ccf.Note, Saw: "without effect here: " + strings.Join(abbreviate(names), ", ")}
-	if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(ofProcess, name) }) {
+	if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(processDirectives, name) }) {
 		f.Why = "lateral run stays in the foreground and logs to standard error"
 		f.Do = "systemctl start lateral runs it in the background"
 	}
@@ -263,10 +263,10 @@ func (r *reader) reportUnused() {
 func abbreviate(names []string) (short []string) {
 	count := map[string]int{}
 	for _, name := range names {
-		count[familyOf(name)]++
+		count[ignoredPrefixOf(name)]++
 	}
 	for _, name := range names {
-		if family := familyOf(name); family != "" && count[family] > 1 {
+		if family := ignoredPrefixOf(name); family != "" && count[family] > 1 {
 			name = family + "*"
 		}
 		if !slices.Contains(short, name) {

@@ -27,7 +27,7 @@ func (r *reader) finishUsers() {
 	}
 	for _, l := range r.userLines {
 		if err := parser.Declare(r.Users, l.Args[0], l.Args[1:]); err != nil {
-			r.fail(l, advise(err.Error(), "correct the line"))
+			r.fail(l, errorWithRemedy(err.Error(), "correct the line"))
 		}
 	}
 	r.choosePassword()
@@ -43,7 +43,7 @@ func (r *reader) readUsersFile(parser acl.Parser) error {
 	}
 	users, err := parser.ReadFile(bytes.NewReader(text))
 	if err != nil {
-		return advise(r.UsersFile+": "+err.Error(), "correct that line")
+		return errorWithRemedy(r.UsersFile+": "+err.Error(), "correct that line")
 	}
 	r.Users = users
 	return nil
@@ -55,24 +55,24 @@ func (r *reader) choosePassword() {
 	if u := r.Users[acl.Default]; u != nil && len(u.Passwords) > 0 {
 		declared, r.Password = u.Passwords, &u.Passwords[0]
 	}
-	if r.word("requirepass") == "" {
+	if r.lastValue("requirepass") == "" {
 		return
 	}
-	r.Password = new(sha256.Sum256([]byte(r.word("requirepass"))))
+	r.Password = new(sha256.Sum256([]byte(r.lastValue("requirepass"))))
 	if declared != nil && !slices.Contains(declared, *r.Password) && !r.HasFlag("requirepass") {
-		r.fail(r.last["requirepass"], advise("the line of the user default has another password", "remove one of the two"))
+		r.fail(r.last["requirepass"], errorWithRemedy("the line of the user default has another password", "remove one of the two"))
 	}
 }
 
 func (r *reader) renameCommand(l Line) error {
 	if len(l.Args) != 2 {
-		return advise("it takes a command and its new name", `write "" as the name to disable the command`)
+		return errorWithRemedy("it takes a command and its new name", `write "" as the name to disable the command`)
 	}
 	if r.Renames == nil {
 		r.Renames = acl.Renames{}
 	}
 	if err := resp.Catalog().Rename(r.Renames, l.Args[0], l.Args[1]); err != nil {
-		return advise(err.Error(), "correct or remove the line")
+		return errorWithRemedy(err.Error(), "correct or remove the line")
 	}
 	return nil
 }

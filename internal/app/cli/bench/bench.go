@@ -31,21 +31,21 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	}
 	runtime.LockOSThread() // the kernel kills child processes when the thread that started them ends
 	b := &measurement{Cmd: c, p: &console.Progress{Screen: s.Err}}
-	b.cluster, err = c.open(ctx)
+	b.cluster, err = c.openCluster(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.cluster.close()) }()
-	b.report = report{Machine: machine(), Began: time.Now().UTC().Truncate(time.Second), Own: c.Region == "", Region: b.cluster.region, Mode: b.cluster.mode.String(),
+	b.report = report{Machine: describeMachine(), Began: time.Now().UTC().Truncate(time.Second), Own: c.Region == "", Region: b.cluster.region, Mode: b.cluster.mode.String(),
 		Size: c.Size, Keys: c.Keys, Writers: c.Writers, OK: true}
 	for _, m := range b.cluster.members {
 		b.report.Services = append(b.report.Services, m.Service)
 	}
-	if err := b.all(ctx); err != nil {
+	if err := b.runParts(ctx); err != nil {
 		return err
 	}
 	if page != nil {
-		if _, err := page.WriteString(b.report.page()); err != nil {
+		if _, err := page.WriteString(b.report.htmlPage()); err != nil {
 			return err
 		}
 	}
@@ -53,15 +53,15 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	return cmp.Or(err, console.NoUnless(b.report.OK))
 }
 
-// all runs the parts until ctx ends.
-func (b *measurement) all(ctx context.Context) error {
+// runParts runs the parts until ctx ends.
+func (b *measurement) runParts(ctx context.Context) error {
 	defer b.p.End()
 	runs := map[string]func(context.Context) error{"throughput": b.throughput, "propagation": b.propagation, "recovery": b.recovery, "failover": b.failover}
 	for _, part := range parts {
 		switch {
 		case len(b.Part) > 0 && !slices.Contains(b.Part, part):
 			continue
-		case b.Region != "" && kills(part):
+		case b.Region != "" && killsService(part):
 			b.report.Left = append(b.report.Left, part+": it kills a service, and bench did not start these")
 			continue
 		case len(b.cluster.members) < 2 && part != "throughput":
@@ -81,9 +81,9 @@ func (b *measurement) all(ctx context.Context) error {
 	return nil
 }
 
-// machine describes the hardware and its load: results mean nothing without
+// describeMachine describes the hardware and its load: results mean nothing without
 // them.
-func machine() string {
+func describeMachine() string {
 	cpu := "?"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.Lines(string(text)) {

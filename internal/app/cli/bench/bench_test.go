@@ -54,7 +54,7 @@ func TestBenchInterrupted(t *testing.T) {
 	b := &measurement{Cmd: &Cmd{Duration: time.Hour, Size: 40, Keys: 10, Writers: 2, Rate: 1}, p: &console.Progress{Screen: &console.Screen{Writer: io.Discard}},
 		cluster: &cluster{region: "R", mode: "replicate", prefix: "b:", members: []*web.Client{writer, writer}}}
 	b.report = report{OK: true, Services: []string{"w", "w"}}
-	if err := b.all(ctx); err != nil {
+	if err := b.runParts(ctx); err != nil {
 		t.Fatal(err)
 	}
 	r := &b.report
@@ -78,7 +78,7 @@ func TestBenchRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "nobody")
 	b := &measurement{Cmd: &Cmd{Duration: time.Hour, Size: 40, Keys: 10, Writers: 2, Rate: 1}, p: &console.Progress{Screen: &console.Screen{Writer: io.Discard}},
 		cluster: &cluster{region: "R", mode: "replicate", members: []*web.Client{web.NewClient("gone", path)}}}
-	if err := b.all(t.Context()); err == nil || !strings.Contains(err.Error(), "throughput: ") {
+	if err := b.runParts(t.Context()); err == nil || !strings.Contains(err.Error(), "throughput: ") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -100,7 +100,7 @@ func TestBenchLost(t *testing.T) {
 	var text strings.Builder
 	printReport((&console.Screen{Writer: &text}), &b.report)
 	for _, want := range []string{"2 of 3", "1 of 7 acknowledged puts lost", "data was lost that should have survived"} {
-		if !strings.Contains(text.String(), want) || want != "data was lost that should have survived" && !strings.Contains(b.report.page(), want) {
+		if !strings.Contains(text.String(), want) || want != "data was lost that should have survived" && !strings.Contains(b.report.htmlPage(), want) {
 			t.Errorf("no %q in\n%s", want, text.String())
 		}
 	}

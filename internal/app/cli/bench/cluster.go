@@ -36,15 +36,15 @@ type cluster struct {
 // cleanup.
 const setupTimeout = 30 * time.Second
 
-func (c *Cmd) open(ctx context.Context) (*cluster, error) {
+func (c *Cmd) openCluster(ctx context.Context) (*cluster, error) {
 	if c.Region != "" {
-		return c.running(ctx)
+		return c.attachToRunning(ctx)
 	}
-	return c.own(ctx)
+	return c.startCluster(ctx)
 }
 
-// running finds the services of this host that have the region.
-func (c *Cmd) running(ctx context.Context) (*cluster, error) {
+// attachToRunning finds the services of this host that have the region.
+func (c *Cmd) attachToRunning(ctx context.Context) (*cluster, error) {
 	cs, err := c.Services("")
 	if err != nil {
 		return nil, err
@@ -75,9 +75,9 @@ func (c *Cmd) running(ctx context.Context) (*cluster, error) {
 	return b, nil
 }
 
-// own starts a cluster with a name of its own, so that no other service joins
+// startCluster starts a cluster with a name of its own, so that no other service joins
 // it.
-func (c *Cmd) own(ctx context.Context) (b *cluster, err error) {
+func (c *Cmd) startCluster(ctx context.Context) (b *cluster, err error) {
 	b = &cluster{region: "Bench", mode: coherence.Replicate, prefix: "bench:"}
 	if b.dir, err = os.MkdirTemp(loopback.ShortTemp(), "lateral-bench-"); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (c *Cmd) own(ctx context.Context) (b *cluster, err error) {
 			return nil, err
 		}
 	}
-	return b, b.complete(ctx)
+	return b, b.awaitComplete(ctx)
 }
 
 // clusterFile is the cache.ccf of a service. The region has room for the keys
@@ -143,17 +143,17 @@ func freePorts(n int) (ports []int, err error) {
 	return ports, nil
 }
 
-// complete waits until the mesh is complete.
-func (b *cluster) complete(ctx context.Context) error {
+// awaitComplete waits until the mesh is complete.
+func (b *cluster) awaitComplete(ctx context.Context) error {
 	var r *inspect.Report
 	t, ok := loopback.Until(ctx, setupTimeout, 5*time.Millisecond, func() bool {
 		r = inspect.Survey(ctx, b.members, len(b.members))
-		return r.Complete && r.AllReady() && len(r.Services) == len(b.members) || b.ended() != ""
+		return r.Complete && r.AllReady() && len(r.Services) == len(b.members) || b.describeExited() != ""
 	})
 	if ctx.Err() != nil {
 		return &console.Problem{Saw: "interrupted before the cluster was complete: nothing was measured", Err: ctx.Err()}
 	}
-	if gone := b.ended(); gone != "" {
+	if gone := b.describeExited(); gone != "" {
 		return &console.Problem{Saw: gone, Do: "run lateral run with its cache.ccf for details; lateral doctor checks this machine"}
 	}
 	if !ok {
@@ -162,8 +162,8 @@ func (b *cluster) complete(ctx context.Context) error {
 	return nil
 }
 
-// ended describes a process that has ended by itself, or returns "".
-func (b *cluster) ended() string {
+// describeExited describes a process that has ended by itself, or returns "".
+func (b *cluster) describeExited() string {
 	for _, p := range b.procs {
 		if p.Cmd != nil && !p.Running() {
 			return p.Name() + " has ended:\n" + p.Tail()
@@ -188,21 +188,21 @@ func (b *cluster) put(ctx context.Context, at *web.Client, key, value string, ac
 	return err
 }
 
-// hold stores a value in the memory of one member, for later invalidation.
-func (b *cluster) hold(ctx context.Context, at *web.Client, key, value string) error {
+// putLocal stores a value in the memory of one member, for later invalidation.
+func (b *cluster) putLocal(ctx context.Context, at *web.Client, key, value string) error {
 	_, err := at.Do(ctx, cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: b.region, Key: key, Value: cache.Value{Bytes: value}})
 	return err
 }
 
-// held returns the value in the memory of a member, or "".
-func (b *cluster) held(ctx context.Context, at *web.Client, key string) (string, error) {
+// getLocal returns the value in the memory of a member, or "".
+func (b *cluster) getLocal(ctx context.Context, at *web.Client, key string) (string, error) {
 	rep, err := at.Do(ctx, cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: b.region, Key: key})
 	return rep.Element.Value.Bytes, err
 }
 
 // arrived reports whether a put has reached a member.
 func (b *cluster) arrived(ctx context.Context, at *web.Client, key, value string) (bool, error) {
-	is, err := b.held(ctx, at, key)
+	is, err := b.getLocal(ctx, at, key)
 	if b.mode.Invalidated() {
 		return is == "", err
 	}

@@ -30,10 +30,10 @@ func (b *measurement) recovery(ctx context.Context) error {
 			return err
 		}
 		if run.Elements%1000 == 0 {
-			b.say("recovery: %d of %d put", run.Elements, b.Keys)
+			b.showProgress("recovery: %d of %d put", run.Elements, b.Keys)
 		}
 	}
-	b.say("recovery: %s is killed", victim.Name())
+	b.showProgress("recovery: %s is killed", victim.Name())
 	victim.Kill()
 	began := time.Now()
 	_, ok := loopback.Until(ctx, loopback.FormTimeout, time.Millisecond, func() bool { return !linkedTo(ctx, writer, victim.Service) })
@@ -51,7 +51,7 @@ func (b *measurement) recovery(ctx context.Context) error {
 		return err
 	}
 	b.report.Recovery = run
-	if err := c.complete(ctx); err != nil {
+	if err := c.awaitComplete(ctx); err != nil {
 		return err
 	}
 	run.Complete = time.Since(began).Seconds()
@@ -65,7 +65,7 @@ func (b *measurement) recovery(ctx context.Context) error {
 			run.Missing++
 		}
 		if i%1000 == 0 {
-			b.say("recovery: %d of %d elements compared", i, run.Elements)
+			b.showProgress("recovery: %d of %d elements compared", i, run.Elements)
 		}
 	}
 	if run.Missing == 0 {
@@ -135,7 +135,7 @@ func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks
 		})
 	}
 	half, cancel := context.WithTimeout(ctx, b.Duration/2)
-	sleep.Every(half, showEvery, func() { b.say("failover: writing with acks %s; %s is killed soon", run.Acks, victim.Name()) })
+	sleep.Every(half, progressInterval, func() { b.showProgress("failover: writing with acks %s; %s is killed soon", run.Acks, victim.Name()) })
 	cancel()
 	victim.Kill()
 	wg.Wait()
@@ -162,13 +162,13 @@ func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks
 	if err := victim.Start(); err != nil {
 		return run, err
 	}
-	return run, c.complete(ctx)
+	return run, c.awaitComplete(ctx)
 }
 
 // survives reports whether any other service holds the value.
 func (b *cluster) survives(ctx context.Context, key, value string) (bool, error) {
 	for _, m := range b.members[1:] {
-		is, err := b.held(ctx, m, key)
+		is, err := b.getLocal(ctx, m, key)
 		if is == value || err != nil {
 			return is == value, err
 		}

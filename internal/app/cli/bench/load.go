@@ -27,11 +27,11 @@ type measurement struct {
 	report  report
 }
 
-// showEvery is the time between two lines of progress.
-const showEvery = 100 * time.Millisecond
+// progressInterval is the time between two lines of progress.
+const progressInterval = 100 * time.Millisecond
 
-// say shows progress on a terminal.
-func (b *measurement) say(format string, args ...any) {
+// showProgress shows progress on a terminal.
+func (b *measurement) showProgress(format string, args ...any) {
 	if b.p.Terminal {
 		b.p.Say(fmt.Sprintf(format, args...))
 	}
@@ -71,8 +71,8 @@ func (b *measurement) throughput(ctx context.Context) error {
 			}
 		})
 	}
-	sleep.Every(end, showEvery, func() {
-		b.say("throughput: %d puts in %s of %s", puts.Load(), loopback.Round(time.Since(began)), b.Duration)
+	sleep.Every(end, progressInterval, func() {
+		b.showProgress("throughput: %d puts in %s of %s", puts.Load(), loopback.Round(time.Since(began)), b.Duration)
 	})
 	wg.Wait()
 	final = slices.DeleteFunc(final, func(p lastPut) bool { return p.key == "" }) // writers without a put
@@ -89,7 +89,7 @@ func (b *measurement) throughput(ctx context.Context) error {
 	giveUp := time.Now().Add(setupTimeout)
 	for _, peer := range b.cluster.members[1:] {
 		for w := range final {
-			if _, err := b.await(ctx, peer, final[w].key, final[w].value, giveUp); err != nil {
+			if _, err := b.awaitArrival(ctx, peer, final[w].key, final[w].value, giveUp); err != nil {
 				return err
 			}
 		}
@@ -133,15 +133,15 @@ func (b *measurement) compare(ctx context.Context, run *throughputRun, last []ma
 	}
 	done, cancel := context.WithCancel(ctx)
 	go func() { wg.Wait(); cancel() }()
-	sleep.Every(done, showEvery, func() { b.say("throughput: %d of %d keys compared", seen.Load(), run.Keys) })
+	sleep.Every(done, progressInterval, func() { b.showProgress("throughput: %d of %d keys compared", seen.Load(), run.Keys) })
 	wg.Wait()
 	run.Lost = int(lost.Load())
 	return errors.Join(errs...)
 }
 
-// await polls a member until a put has reached it. It returns false if that has
+// awaitArrival polls a member until a put has reached it. It returns false if that has
 // not happened by the time giveUp.
-func (b *measurement) await(ctx context.Context, at *web.Client, key, value string, giveUp time.Time) (bool, error) {
+func (b *measurement) awaitArrival(ctx context.Context, at *web.Client, key, value string, giveUp time.Time) (bool, error) {
 	for {
 		ok, err := b.cluster.arrived(ctx, at, key, value)
 		if ok || err != nil || time.Now().After(giveUp) {
@@ -163,14 +163,14 @@ func (b *measurement) propagation(ctx context.Context) error {
 		key, value := c.key("p", i%b.Keys), padded("p"+strconv.Itoa(i), b.Size)
 		if c.mode.Invalidated() {
 			for _, p := range peers {
-				if err := c.hold(ctx, p, key, "old"); err != nil {
+				if err := c.putLocal(ctx, p, key, "old"); err != nil {
 					return err
 				}
 			}
 		}
 		next = next.Add(time.Second / time.Duration(b.Rate))
 		time.Sleep(time.Until(next)) // a late put does not shorten the pause before the next
-		seen, returned, err := b.travel(ctx, writer, peers, key, value)
+		seen, returned, err := b.timeOnePut(ctx, writer, peers, key, value)
 		if err != nil {
 			return err
 		}
@@ -181,21 +181,21 @@ func (b *measurement) propagation(ctx context.Context) error {
 		}
 		put, first, all = append(put, returned), append(first, seen[0]), append(all, seen[len(seen)-1])
 		if i%20 == 0 {
-			b.say("propagation: %d puts, %s left", i+1, time.Until(until).Round(100*time.Millisecond))
+			b.showProgress("propagation: %d puts, %s left", i+1, time.Until(until).Round(100*time.Millisecond))
 		}
 	}
 	return nil
 }
 
-// travel puts once. It returns the times after which each other service had the
+// timeOnePut puts once. It returns the times after which each other service had the
 // value, in ascending order, and the duration of the put.
-func (b *measurement) travel(ctx context.Context, writer *web.Client, peers []*web.Client, key, value string) (seen []time.Duration, returned time.Duration, err error) {
+func (b *measurement) timeOnePut(ctx context.Context, writer *web.Client, peers []*web.Client, key, value string) (seen []time.Duration, returned time.Duration, err error) {
 	began := time.Now()
 	at, errs := make([]time.Duration, len(peers)), make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			ok, err := b.await(ctx, p, key, value, began.Add(loopback.ReachTimeout))
+			ok, err := b.awaitArrival(ctx, p, key, value, began.Add(loopback.ReachTimeout))
 			if errs[i] = err; ok {
 				at[i] = time.Since(began)
 			}

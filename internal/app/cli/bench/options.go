@@ -60,7 +60,7 @@ func (c *Cmd) check() error {
 		if !slices.Contains(parts, p) {
 			return &console.Problem{Saw: "there is no part " + p, Do: "choose one of: " + strings.Join(parts, ", ")}
 		}
-		if c.Region != "" && kills(p) {
+		if c.Region != "" && killsService(p) {
 			return &console.Problem{Saw: p + " kills a service, and --region names one that runs", Why: "others may depend on it",
 				Do: "omit --region to measure a temporary cluster"}
 		}
@@ -79,4 +79,4 @@ func (c *Cmd) check() error {
 	return nil
 }
 
-func kills(part string) bool { return part == "recovery" || part == "failover" }
+func killsService(part string) bool { return part == "recovery" || part == "failover" }

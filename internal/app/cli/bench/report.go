@@ -100,13 +100,13 @@ func percentilesOf(ds []time.Duration) (p percentiles) {
 	return p
 }
 
-// A figure is a result in words, for text and HTML.
-type figure struct{ part, what, is string }
+// A resultRow is a result in words, for text and HTML.
+type resultRow struct{ part, what, is string }
 
 // rows lists all results.
-func (r *report) rows() (rows []figure) {
+func (r *report) rows() (rows []resultRow) {
 	add := func(part, what, format string, args ...any) {
-		rows = append(rows, figure{part, what, fmt.Sprintf(format, args...)})
+		rows = append(rows, resultRow{part, what, fmt.Sprintf(format, args...)})
 	}
 	if t := r.Throughput; t != nil {
 		add("throughput", "puts returned", "%s per second (%d in %.2f s)", plot.Number(t.Rate), t.Puts, t.Seconds)
@@ -152,7 +152,7 @@ func (r *report) rows() (rows []figure) {
 	return rows
 }
 
-func (r *report) about() []string {
+func (r *report) headerLines() []string {
 	whose := "running services"
 	if r.Own {
 		whose = "a cluster of its own on loopback"
@@ -163,7 +163,7 @@ func (r *report) about() []string {
 
 // printReport prints a report for people.
 func printReport(s *console.Screen, r *report) {
-	for _, line := range r.about() {
+	for _, line := range r.headerLines() {
 		s.Printf("%s\n", s.Paint(console.Faint, line))
 	}
 	s.Printf("\n")
@@ -186,8 +186,8 @@ func printReport(s *console.Screen, r *report) {
 	}
 }
 
-// page is the report as one HTML file without scripts and external resources.
-func (r *report) page() string {
+// htmlPage is the report as one HTML file without scripts and external resources.
+func (r *report) htmlPage() string {
 	var b strings.Builder
 	b.WriteString(`<!doctype html>
 <html lang="en">
@@ -199,7 +199,7 @@ func (r *report) page() string {
 table{border-collapse:collapse;width:100%}td,th{padding:.3rem .6rem;border-bottom:1px solid #d5dae0;text-align:left;vertical-align:top}svg{max-width:100%;height:auto;margin:1rem 0}</style>
 <h1>lateral bench</h1>
 `)
-	for _, line := range r.about() {
+	for _, line := range r.headerLines() {
 		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(line))
 	}
 	b.WriteString("<table>\n<tr><th>part<th>what<th>measured\n")

@@ -61,15 +61,15 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	if err != nil {
 		return err
 	}
-	d.take(ctx, show.steps)
+	d.runSteps(ctx, show.steps)
 	if show.live == nil {
-		return d.conclude(ctx)
+		return d.finish(ctx)
 	}
 	switch {
 	case ctx.Err() != nil:
 		return nil
 	case !d.report.OK:
-		d.logs()
+		d.printLogs()
 		return console.No
 	}
 	return show.live(ctx)
@@ -95,8 +95,8 @@ type scenario struct {
 	live  func(context.Context) error // what follows them; nil with --once
 }
 
-// conclude reports whether all steps have succeeded.
-func (d *demo) conclude(ctx context.Context) error {
+// finish reports whether all steps have succeeded.
+func (d *demo) finish(ctx context.Context) error {
 	if d.quiet {
 		d.report.Mesh = d.Report(ctx)
 		if err := d.s.Out.JSON(d.report); err != nil {
@@ -104,15 +104,15 @@ func (d *demo) conclude(ctx context.Context) error {
 		}
 	}
 	if !d.report.OK {
-		d.logs()
+		d.printLogs()
 		return console.No
 	}
 	d.say("%s\n", d.s.Out.Paint(console.Green, "every step succeeded"))
 	return nil
 }
 
-// take takes steps up to the first that fails; the next would fail for the same reason.
-func (d *demo) take(ctx context.Context, steps []func(context.Context) step) {
+// runSteps takes steps up to the first that fails; the next would fail for the same reason.
+func (d *demo) runSteps(ctx context.Context, steps []func(context.Context) step) {
 	for _, take := range steps {
 		got := take(ctx)
 		d.report.Steps = append(d.report.Steps, got)
@@ -133,15 +133,15 @@ func (d *demo) mark(ok bool) string {
 	return d.s.Out.Paint(console.Red, "✗")
 }
 
-// logs prints the end of each node's log.
-func (d *demo) logs() {
+// printLogs prints the end of each node's log.
+func (d *demo) printLogs() {
 	for _, p := range d.Procs {
 		d.s.Err.Printf("%s\n%s\n", d.s.Err.Paint(console.Bold, "log of "+p.Name()), p.Tail())
 	}
 }
 
-// invite prints what there is to try.
-func (d *demo) invite(ports []int, command, url string) {
+// printThingsToTry prints what there is to try.
+func (d *demo) printThingsToTry(ports []int, command, url string) {
 	d.say("\nThe cluster keeps running, with light traffic, until Ctrl-C. Try it from another terminal:\n\n")
 	commands := [][2]string{
 		{fmt.Sprintf("redis-cli -p %d SET greeting hello", ports[0]), "on " + d.Hosts[0].Name},

@@ -26,8 +26,8 @@ const (
 	checkEvery = 200 * time.Millisecond
 )
 
-// live is the part of the demo after the steps, in which the user tries the cluster.
-type live struct {
+// liveDemo is the part of the demo after the steps, in which the user tries the cluster.
+type liveDemo struct {
 	*demo
 	groupware []*loopback.Proc // of each host
 	ports     []int            // their Redis ports
@@ -37,11 +37,11 @@ type live struct {
 }
 
 // newLive gives each groupware a Redis port, so it must run before they start.
-func newLive(d *demo, firstPort int) (*live, error) {
-	l := &live{demo: d, groupware: []*loopback.Proc{d.Procs[0], d.Procs[2]}}
+func newLive(d *demo, firstPort int) (*liveDemo, error) {
+	l := &liveDemo{demo: d, groupware: []*loopback.Proc{d.Procs[0], d.Procs[2]}}
 	var err error
 	l.ports, err = assignPorts(l.groupware, firstPort)
-	l.enter = lines(d.s.In)
+	l.enter = readLines(d.s.In)
 	return l, err
 }
 
@@ -75,9 +75,9 @@ func freePorts(first, n int) (free []int) {
 	return free
 }
 
-// lines has each line of the input, and is closed at its end. The goroutine that
+// readLines has each line of the input, and is closed at its end. The goroutine that
 // reads cannot be interrupted: it ends with the program.
-func lines(in io.Reader) <-chan string {
+func readLines(in io.Reader) <-chan string {
 	allowBackground()
 	each := make(chan string)
 	go func() {
@@ -90,7 +90,7 @@ func lines(in io.Reader) <-chan string {
 }
 
 // run keeps the cluster busy, and kills and restarts nodes, until ctx ends.
-func (l *live) run(ctx context.Context) error {
+func (l *liveDemo) run(ctx context.Context) error {
 	var users []func(context.Context)
 	for i, p := range l.groupware {
 		users = append(users, func(ctx context.Context) { runGroupware(ctx, p, l.Procs[2*i+1]) })
@@ -101,7 +101,7 @@ func (l *live) run(ctx context.Context) error {
 	}
 	defer stop()
 	l.dropInput()
-	l.invite(l.ports, "mesh", url)
+	l.printThingsToTry(l.ports, "mesh", url)
 	l.offerKill()
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
@@ -124,7 +124,7 @@ func (l *live) run(ctx context.Context) error {
 }
 
 // dropInput discards a line that was typed before its prompt, and notices the end of the input.
-func (l *live) dropInput() {
+func (l *liveDemo) dropInput() {
 	select {
 	case _, open := <-l.enter:
 		if !open {
@@ -135,9 +135,9 @@ func (l *live) dropInput() {
 }
 
 // victims are the nodes of the host that Enter kills.
-func (l *live) victims() []*loopback.Proc { return l.Procs[2:] }
+func (l *liveDemo) victims() []*loopback.Proc { return l.Procs[2:] }
 
-func (l *live) offerKill() {
+func (l *liveDemo) offerKill() {
 	command := "kill -9"
 	for _, p := range l.victims() {
 		command += fmt.Sprint(" ", p.Cmd.Process.Pid)
@@ -149,12 +149,12 @@ func (l *live) offerKill() {
 	l.say("Press Enter to kill host %s (%s).\n", l.Hosts[1].Name, command)
 }
 
-func (l *live) stopped() []*loopback.Proc {
+func (l *liveDemo) stopped() []*loopback.Proc {
 	return slices.DeleteFunc(slices.Clone(l.Procs), (*loopback.Proc).Running)
 }
 
 // toggle restarts the nodes that are down, or kills a host if all run.
-func (l *live) toggle(ctx context.Context) error {
+func (l *liveDemo) toggle(ctx context.Context) error {
 	if len(l.stopped()) > 0 {
 		return l.restart(ctx)
 	}
@@ -165,7 +165,7 @@ func (l *live) toggle(ctx context.Context) error {
 }
 
 // check reports nodes that have ended, and restarts them in time if the user cannot.
-func (l *live) check(ctx context.Context) error {
+func (l *liveDemo) check(ctx context.Context) error {
 	if down := l.stopped(); !slices.Equal(down, l.down) {
 		l.down, l.downSince = down, time.Now()
 		l.reportDown()
@@ -176,7 +176,7 @@ func (l *live) check(ctx context.Context) error {
 	return nil
 }
 
-func (l *live) reportDown() {
+func (l *liveDemo) reportDown() {
 	var names []string
 	for _, p := range l.down {
 		names = append(names, p.Name())
@@ -193,19 +193,19 @@ func (l *live) reportDown() {
 }
 
 // restart starts the nodes that are down, and waits until they have the data of their peers.
-func (l *live) restart(ctx context.Context) error {
+func (l *liveDemo) restart(ctx context.Context) error {
 	for _, p := range l.stopped() {
 		if err := p.Start(); err != nil {
 			return err
 		}
 	}
 	l.down = nil
-	r, took, ok := l.ready(ctx)
+	r, took, ok := l.awaitReady(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil
 	case !ok:
-		l.say("%s after %s: %s%s\n", l.mark(false), loopback.Round(took), r.Summary(), l.ended())
+		l.say("%s after %s: %s%s\n", l.mark(false), loopback.Round(took), r.Summary(), l.describeExited())
 		return nil
 	}
 	l.say("%s back after %s: %d of %d links, %d nodes; redis-cli -p %d GET meanwhile\n",

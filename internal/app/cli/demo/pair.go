@@ -15,8 +15,8 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A pair is the demo of two hosts that are one Redis. A host is an index of Procs.
-type pair struct {
+// A redisPair is the demo of two hosts that are one Redis. A host is an index of Procs.
+type redisPair struct {
 	*demo
 	ports   []int // for Redis clients
 	primary int   // the host that has last reported this role
@@ -30,11 +30,11 @@ func (d *demo) preparePair(firstPort int) (scenario, error) {
 	for _, node := range d.Procs {
 		node.Args = append(node.Args, "--maxmemory", "256M")
 	}
-	p := &pair{demo: d, ports: ports}
+	p := &redisPair{demo: d, ports: ports}
 	d.say("Two hosts on loopback, %s and %s, that are one Redis, encrypted and kept on disk:\n\n", p.name(0), p.name(1))
 	steps := []func(context.Context) step{
-		timed("the hosts link", p.repair),
-		timed("a key is read on the other host", p.share),
+		timed("the hosts link", p.restoreAndWait),
+		timed("a key is read on the other host", p.checkSharedKey),
 	}
 	if !d.once {
 		return scenario{steps, p.run}, nil
@@ -42,7 +42,7 @@ func (d *demo) preparePair(firstPort int) (scenario, error) {
 	return scenario{steps: append(steps,
 		timed("the primary is killed", p.failOver),
 		timed("it returns", p.catchUp("killed")),
-		timed("the cable is pulled", p.cut),
+		timed("the cable is pulled", p.pullCable),
 		timed("it is plugged in", p.catchUp("cut")),
 	)}, nil
 }
@@ -62,10 +62,10 @@ func timed(name string, act action) func(context.Context) step {
 	}
 }
 
-func (p *pair) name(host int) string { return p.Hosts[host].Name }
+func (p *redisPair) name(host int) string { return p.Hosts[host].Name }
 
 // status returns a host's view of the cluster, and its own row in that. It notes the primary.
-func (p *pair) status(ctx context.Context, host int) (health.Status, health.Host, error) {
+func (p *redisPair) status(ctx context.Context, host int) (health.Status, health.Host, error) {
 	ctx, cancel := context.WithTimeout(ctx, loopback.ReachTimeout)
 	defer cancel()
 	client := p.Procs[host].Client()
@@ -82,7 +82,7 @@ func (p *pair) status(ctx context.Context, host int) (health.Status, health.Host
 }
 
 // restore plugs the cable in, and starts the hosts that do not run.
-func (p *pair) restore() error {
+func (p *redisPair) restore() error {
 	p.Cable.Plug()
 	for _, node := range p.Procs {
 		if node.Running() {
@@ -95,21 +95,21 @@ func (p *pair) restore() error {
 	return nil
 }
 
-// repair also waits until both hosts are ready.
-func (p *pair) repair(ctx context.Context) (string, error) {
+// restoreAndWait also waits until both hosts are ready.
+func (p *redisPair) restoreAndWait(ctx context.Context) (string, error) {
 	err := p.restore()
 	if err != nil {
 		return "", err
 	}
 	loopback.Until(ctx, loopback.FormTimeout, 50*time.Millisecond, func() bool {
 		err = errors.Join(p.checkReady(ctx, 0), p.checkReady(ctx, 1))
-		return err == nil || p.ended() != ""
+		return err == nil || p.describeExited() != ""
 	})
 	return p.name(p.primary) + " is the primary", err
 }
 
 // checkReady returns an error unless a host sees both as ready.
-func (p *pair) checkReady(ctx context.Context, host int) error {
+func (p *redisPair) checkReady(ctx context.Context, host int) error {
 	st, _, err := p.status(ctx, host)
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (p *pair) checkReady(ctx context.Context, host int) error {
 }
 
 // expect sends one request to a host, and checks the reply.
-func (p *pair) expect(ctx context.Context, host int, want string, request ...string) error {
+func (p *redisPair) expect(ctx context.Context, host int, want string, request ...string) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", redisAddr(p.ports[host]))
 	if err != nil {
 		return err
@@ -139,19 +139,19 @@ func (p *pair) expect(ctx context.Context, host int, want string, request ...str
 
 const sharedKey = "session:4711"
 
-func (p *pair) share(ctx context.Context) (string, error) {
+func (p *redisPair) checkSharedKey(ctx context.Context) (string, error) {
 	err := errors.Join(p.expect(ctx, 0, "OK", "SET", sharedKey, "anna"), p.expect(ctx, 1, "anna", "GET", sharedKey))
 	return p.name(1) + " has " + sharedKey, err
 }
 
-func (p *pair) failOver(ctx context.Context) (string, error) {
+func (p *redisPair) failOver(ctx context.Context) (string, error) {
 	p.Procs[p.primary].Kill()
 	other := 1 - p.primary
 	err := errors.Join(p.expect(ctx, other, "OK", "SET", "meanwhile", "killed"), p.expect(ctx, other, "anna", "GET", sharedKey))
 	return p.name(other) + " has the key and takes writes", err
 }
 
-func (p *pair) cut(ctx context.Context) (string, error) {
+func (p *redisPair) pullCable(ctx context.Context) (string, error) {
 	p.Cable.Pull()
 	if err := p.expect(ctx, p.primary, "OK", "SET", "meanwhile", "cut"); err != nil {
 		return "", err
@@ -168,9 +168,9 @@ func (p *pair) cut(ctx context.Context) (string, error) {
 }
 
 // catchUp mends the cluster, and wants both hosts to have the value that was written during the fault.
-func (p *pair) catchUp(value string) action {
+func (p *redisPair) catchUp(value string) action {
 	return func(ctx context.Context) (string, error) {
-		if _, err := p.repair(ctx); err != nil {
+		if _, err := p.restoreAndWait(ctx); err != nil {
 			return "", err
 		}
 		err := errors.Join(p.expect(ctx, 0, value, "GET", "meanwhile"), p.expect(ctx, 1, value, "GET", "meanwhile"))

@@ -16,15 +16,15 @@ const (
 )
 
 // run keeps the pair busy, causes the faults that the user asks for, and reports the hosts' states until ctx ends.
-func (p *pair) run(ctx context.Context) error {
+func (p *redisPair) run(ctx context.Context) error {
 	url, stop, err := showShop(ctx, p.Procs, p.ports)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	p.invite(p.ports, "status", url)
+	p.printThingsToTry(p.ports, "status", url)
 	p.say(menu)
-	input, reported := lines(p.s.In), make([]string, len(p.Hosts))
+	input, reported := readLines(p.s.In), make([]string, len(p.Hosts))
 	tick := time.NewTicker(statusEvery)
 	defer tick.Stop()
 	for err == nil {
@@ -34,7 +34,7 @@ func (p *pair) run(ctx context.Context) error {
 			return nil
 		case line, open := <-input:
 			if open {
-				err = p.obey(strings.ToLower(strings.TrimSpace(line)))
+				err = p.handleInput(strings.ToLower(strings.TrimSpace(line)))
 			} else {
 				input = nil
 				p.say("The input has ended, so nothing can be typed. With --once the demo causes both faults itself.\n")
@@ -46,11 +46,11 @@ func (p *pair) run(ctx context.Context) error {
 	return err
 }
 
-// obey carries out a line of input. There is one fault at a time.
-func (p *pair) obey(line string) error {
+// handleInput carries out a line of input. There is one fault at a time.
+func (p *redisPair) handleInput(line string) error {
 	primary, other := p.primary, 1-p.primary
 	switch {
-	case p.Cable.Pulled() || p.ended() != "":
+	case p.Cable.Pulled() || p.describeExited() != "":
 		if err := p.restore(); err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (p *pair) obey(line string) error {
 }
 
 // reportChanges prints a line for each host whose state is not the reported one.
-func (p *pair) reportChanges(ctx context.Context, reported []string) {
+func (p *redisPair) reportChanges(ctx context.Context, reported []string) {
 	for host := range reported {
 		st, own, err := p.status(ctx, host)
 		state, summary := own.Role+", "+own.State, ": "+st.Summary

@@ -55,7 +55,7 @@ func failed(name, format string, args ...any) step {
 
 // prepareGroupware introduces the cluster of Open-Xchange.
 func (d *demo) prepareGroupware(firstPort int) (scenario, error) {
-	s := scenario{steps: []func(context.Context) step{d.form, d.update, d.session, d.kill, d.comeBack}}
+	s := scenario{steps: []func(context.Context) step{d.formMesh, d.update, d.session, d.kill, d.restartKilled}}
 	d.say("Two hosts on loopback, %s and %s, each with a groupware and an admindaemon\n", d.Hosts[0].Name, d.Hosts[1].Name)
 	d.say("that run the stock cache.ccf files of Open-Xchange:\n\n")
 	if d.once {
@@ -67,32 +67,32 @@ func (d *demo) prepareGroupware(firstPort int) (scenario, error) {
 	return s, err
 }
 
-// form starts the nodes and shows how the mesh forms.
-func (d *demo) form(ctx context.Context) step {
+// formMesh starts the nodes and shows how the mesh forms.
+func (d *demo) formMesh(ctx context.Context) step {
 	const name = "the mesh forms by itself"
 	for _, p := range d.Procs {
 		if err := p.Start(); err != nil {
 			return failed(name, "%v", err)
 		}
 	}
-	r, t, ok := d.complete(ctx)
+	r, t, ok := d.awaitComplete(ctx)
 	if !ok {
 		if !d.quiet {
 			inspect.Print(d.s.Out, r)
 		}
-		return failed(name, "after %s: %s, where %d links are expected%s", loopback.Round(t), r.Summary(), allLinks, d.ended())
+		return failed(name, "after %s: %s, where %d links are expected%s", loopback.Round(t), r.Summary(), allLinks, d.describeExited())
 	}
-	d.ready(ctx) // nodes that start together look for an earlier one for a second
+	d.awaitReady(ctx) // nodes that start together look for an earlier one for a second
 	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links, %d nodes, after %s", r.Present, r.Expected, r.Nodes, loopback.Round(t))}
 }
 
-// complete waits until the mesh has all links.
-func (d *demo) complete(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
+// awaitComplete waits until the mesh has all links.
+func (d *demo) awaitComplete(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
 	return d.await(ctx, d.linked)
 }
 
-// ready also waits until all nodes have the data of their peers.
-func (d *demo) ready(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
+// awaitReady also waits until all nodes have the data of their peers.
+func (d *demo) awaitReady(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
 	return d.await(ctx, func(r *inspect.Report) bool { return d.linked(r) && r.AllReady() })
 }
 
@@ -104,13 +104,13 @@ func (d *demo) linked(r *inspect.Report) bool {
 func (d *demo) await(ctx context.Context, reached func(*inspect.Report) bool) (r *inspect.Report, t time.Duration, ok bool) {
 	t, ok = loopback.Until(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
 		r = d.Report(ctx)
-		return d.ended() != "" || reached(r)
+		return d.describeExited() != "" || reached(r)
 	})
-	return r, t, ok && d.ended() == ""
+	return r, t, ok && d.describeExited() == ""
 }
 
-// ended lists the nodes that have ended by themselves.
-func (d *demo) ended() (text string) {
+// describeExited lists the nodes that have ended by themselves.
+func (d *demo) describeExited() (text string) {
 	for _, p := range d.Procs {
 		if !p.Running() {
 			text += "; " + p.Name() + " has ended, its log says why"
@@ -159,10 +159,10 @@ const sessions, sessionKey, signOn = "SessionCache", "4c1f09", "anna at oxgw01"
 func (d *demo) session(ctx context.Context) step {
 	const name = "a session is read on the other host"
 	from, to := d.Procs[0], d.Procs[2]
-	return d.travels(ctx, name, from, to, sessionKey, signOn)
+	return d.checkReplication(ctx, name, from, to, sessionKey, signOn)
 }
 
-func (d *demo) travels(ctx context.Context, name string, from, to *loopback.Proc, key, value string) step {
+func (d *demo) checkReplication(ctx context.Context, name string, from, to *loopback.Proc, key, value string) step {
 	if _, err := from.Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: key, Value: cache.Value{Bytes: value}}); err != nil {
 		return failed(name, "%v", err)
 	}
@@ -202,17 +202,17 @@ func (d *demo) kill(ctx context.Context) step {
 		r.Present, r.Expected, victim.Name(), loopback.Round(t))}
 }
 
-// comeBack starts the node again. The mesh becomes complete, and the node
+// restartKilled starts the node again. The mesh becomes complete, and the node
 // gets the sessions that it missed.
-func (d *demo) comeBack(ctx context.Context) step {
+func (d *demo) restartKilled(ctx context.Context) step {
 	const name = "its return heals everything"
 	p := d.Procs[2]
 	if err := p.Start(); err != nil {
 		return failed(name, "%v", err)
 	}
-	r, t, ok := d.complete(ctx)
+	r, t, ok := d.awaitComplete(ctx)
 	if !ok {
-		return failed(name, "after %s: %s%s", loopback.Round(t), r.Summary(), d.ended())
+		return failed(name, "after %s: %s%s", loopback.Round(t), r.Summary(), d.describeExited())
 	}
 	more, ok := loopback.Until(ctx, loopback.ReachTimeout, time.Millisecond, func() bool {
 		return p.Holds(ctx, sessions, sessionKey, signOn) && p.Holds(ctx, sessions, awayKey, "bert")

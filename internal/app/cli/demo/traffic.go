@@ -24,8 +24,8 @@ const (
 	users    = 40
 )
 
-// pace returns the pause between two visits. It swells and ebbs, so that the plots have a shape.
-func pace() time.Duration {
+// visitPause returns the pause between two visits. It swells and ebbs, so that the plots have a shape.
+func visitPause() time.Duration {
 	const period = 40 * time.Second
 	phase := 2 * math.Pi * float64(time.Now().UnixNano()%int64(period)) / float64(period)
 	return time.Duration((100 + 45*math.Sin(phase)) * float64(time.Millisecond))
@@ -48,7 +48,7 @@ func serveVisits(ctx context.Context, c *respclient.Conn) {
 	_, err := c.Do("CLIENT", "SETNAME", "shop")
 	for err == nil {
 		err = visit(c)
-		sleep.For(ctx, pace())
+		sleep.For(ctx, visitPause())
 	}
 }
 
@@ -99,6 +99,6 @@ func runGroupware(ctx context.Context, groupware, admindaemon *loopback.Proc) {
 		session := cache.Value{Bytes: user.Value.Bytes + " has opened " + strings.Repeat("a folder, ", rand.N(40)) + "the inbox"}
 		id := fmt.Sprintf("%s:%06x", groupware.Host.Name, number*410687) // as behind a load balancer with sticky sessions
 		front.Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: id, Value: session})
-		sleep.For(ctx, 3*pace())
+		sleep.For(ctx, 3*visitPause())
 	}
 }

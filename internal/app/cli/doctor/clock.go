@@ -20,7 +20,7 @@ func clocks(running []cache.Status) doctor.Check {
 		for _, p := range problems("clock", running...) {
 			f := doctor.OfProblem(p)
 			if !p.Elsewhere {
-				f.Run = setClock()
+				f.Run = setClockCommand()
 			}
 			all = append(all, f)
 		}
@@ -36,9 +36,9 @@ func clocks(running []cache.Status) doctor.Check {
 	}}
 }
 
-// setClock is the command that sets the clock of this machine, if it has a
+// setClockCommand is the command that sets the clock of this machine, if it has a
 // program for that.
-func setClock() []string {
+func setClockCommand() []string {
 	for _, c := range []struct{ program, command string }{{"chronyc", "chronyc makestep"}, {"timedatectl", "timedatectl set-ntp true"}} {
 		if _, err := exec.LookPath(c.program); err == nil {
 			return []string{c.command}

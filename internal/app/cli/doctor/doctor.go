@@ -44,8 +44,8 @@ type Cmd struct {
 	Parse preflight.Parser `kong:"-"`
 }
 
-// dialTime is the time for connecting to discovered members.
-const dialTime = 1500 * time.Millisecond
+// dialTimeout is the time for connecting to discovered members.
+const dialTimeout = 1500 * time.Millisecond
 
 func (*Cmd) Help() string {
 	return `Checks what a cluster needs from this host: interfaces, multicast routes and
@@ -83,7 +83,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	services := preflight.Configs(list)
-	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTime), Config: unseen,
+	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTimeout), Config: unseen,
 		Standalone: allStandalone(services), NoJava: !concernsJava(running, services)}
 	for _, f := range ccf.CheckHost(services...) {
 		if f.Severity != ccf.Note {
@@ -115,7 +115,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	if len(running) > 0 {
 		o.Checks = append(o.Checks, memory(running, sysinfo.RAM()))
-		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, sysinfo.SystemLookup))
+		o.Checks = append(o.Checks, clocks(running), regionSettingsMatch(running, services), peersMoved(running, services, sysinfo.SystemLookup))
 		o.Last = append(o.Last, links(running), exactRegions(running), c.health(running))
 	}
 	if len(o.Groups) > 0 {

@@ -37,7 +37,7 @@ func lineAt(p ccf.Pos) (string, bool) {
 func keyAt(p ccf.Pos, attribute string) string {
 	line, ok := lineAt(p)
 	key, _, eq := strings.Cut(strings.TrimSpace(line), "=")
-	if key = strings.TrimSpace(key); !ok || !eq || !strings.HasSuffix(key, "."+attribute) || !plainText(key) {
+	if key = strings.TrimSpace(key); !ok || !eq || !strings.HasSuffix(key, "."+attribute) || !isShellSafe(key) {
 		return ""
 	}
 	return key
@@ -64,7 +64,7 @@ func commentOut(a ccf.Auxiliary, attribute string) string {
 // behind another attribute of the auxiliary. It is "" if value or file are not
 // safe in a command.
 func setValue(a ccf.Auxiliary, attribute, value string) string {
-	if !plainText(value) {
+	if !isShellSafe(value) {
 		return ""
 	}
 	if p, ok := a.Lateral.Where[attribute]; ok {
@@ -86,15 +86,15 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 	return ""
 }
 
-// plainText reports whether a text has no special meaning for a shell and for
+// isShellSafe reports whether a text has no special meaning for a shell and for
 // sed.
-func plainText(text string) bool {
+func isShellSafe(text string) bool {
 	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(textfmt.PlainRunes, r) })
 }
 
-// joining is the command that moves the endpoints of a group to another
+// joinClusterCommand is the command that moves the endpoints of a group to another
 // cluster.
-func joining(services []ccf.Service, group, cluster string) string {
+func joinClusterCommand(services []ccf.Service, group, cluster string) string {
 	var all []string
 	for _, a := range endpoints(services) {
 		if a.Lateral.Group() != group {
@@ -115,7 +115,7 @@ func joining(services []ccf.Service, group, cluster string) string {
 func setBelow(declared string, where ccf.Pos, setting, value string) string {
 	line, ok := lineAt(where)
 	before, _, eq := strings.Cut(line, "=")
-	if !ok || !eq || strings.TrimSpace(before) != declared || !plainText(declared) || !plainText(value) {
+	if !ok || !eq || strings.TrimSpace(before) != declared || !isShellSafe(declared) || !isShellSafe(value) {
 		return ""
 	}
 	b, err := os.ReadFile(where.File)

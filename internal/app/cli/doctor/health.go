@@ -31,8 +31,8 @@ func findingsOf(check string, running ...cache.Status) (out []doctor.Finding) {
 	return out
 }
 
-// minLasting is for how many seconds a sampled condition must have lasted to be reported.
-const minLasting = 10
+// minConditionSeconds is for how many seconds a sampled condition must have lasted to be reported.
+const minConditionSeconds = 10
 
 // health reports the conditions that have no check of their own, among them the sampled ones of the whole cluster.
 func (c *Cmd) health(running []cache.Status) doctor.Check {
@@ -43,11 +43,11 @@ func (c *Cmd) health(running []cache.Status) doctor.Check {
 			client.Dashboard(ctx, "health", &h) // an older version has none
 			return h.Findings
 		})
-		return append(findingsOf("health", running...), lasting(slices.Concat(answers...))...)
+		return append(findingsOf("health", running...), persistentFindings(slices.Concat(answers...))...)
 	}}
 }
 
-func lasting(all []history.Finding) (out []doctor.Finding) {
+func persistentFindings(all []history.Finding) (out []doctor.Finding) {
 	for _, f := range all {
 		repeated := slices.ContainsFunc(out, func(o doctor.Finding) bool { return o.Code == f.Kind && o.About[0] == f.Subject })
 		if repeated || !relevant(&f) {
@@ -70,5 +70,5 @@ func relevant(f *history.Finding) bool {
 	if c.Find != nil || !c.ShownIn(health.InDoctor) { // what a status shows is listed already
 		return false
 	}
-	return f.Level > health.OK && (c.Harmful || f.Until-f.Since >= minLasting)
+	return f.Level > health.OK && (c.Harmful || f.Until-f.Since >= minConditionSeconds)
 }

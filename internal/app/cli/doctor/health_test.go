@@ -14,12 +14,12 @@ import (
 )
 
 func TestLasting(t *testing.T) {
-	slow := history.Finding{Kind: health.Slow, Topic: health.TopicSpeed, Subject: "a", Level: health.Warning, Saw: "a lags", Until: minLasting}
+	slow := history.Finding{Kind: health.Slow, Topic: health.TopicSpeed, Subject: "a", Level: health.Warning, Saw: "a lags", Until: minConditionSeconds}
 	brief, routine, link := slow, slow, slow
 	brief.Subject, brief.Until = "b", 1
 	routine.Subject, routine.Level = "c", health.OK
 	link.Subject, link.Kind, link.Topic = "d", health.Stalled, health.TopicMesh
-	if got := lasting([]history.Finding{brief, routine, link, slow, slow}); len(got) != 1 || got[0].About[0] != "a" || got[0].Saw != slow.Saw {
+	if got := persistentFindings([]history.Finding{brief, routine, link, slow, slow}); len(got) != 1 || got[0].About[0] != "a" || got[0].Saw != slow.Saw {
 		t.Errorf("%+v", got)
 	}
 }
@@ -27,7 +27,7 @@ func TestLasting(t *testing.T) {
 func TestOneCollisionIsReported(t *testing.T) {
 	once := history.Finding{Kind: "colliding", Topic: health.TopicLoss, Subject: "Jobs", Level: health.Failure,
 		Saw: "two nodes lock (\x1b[2Jjob:*)", Cause: "the present Mode is set at cache.ccf:7"}
-	got := lasting([]history.Finding{once})
+	got := persistentFindings([]history.Finding{once})
 	if len(got) != 1 || strings.Contains(got[0].Saw, "\x1b") || !slices.Equal(got[0].Details, []string{once.Cause}) {
 		t.Errorf("%+v", got)
 	}

@@ -52,7 +52,7 @@ func knownJava(running []cache.Status) (out []doctor.JavaNode) {
 				}
 				seen[key] = true
 				out = append(out, javaNode(n, e.Group))
-				linkedWith(&out[len(out)-1], st.Service, &e, n)
+				addLinkState(&out[len(out)-1], st.Service, &e, n)
 			}
 		}
 	}
@@ -70,15 +70,15 @@ func javaNode(n cache.JavaNode, group string) doctor.JavaNode {
 	return d
 }
 
-// linkedWith adds the links of a service with a node. JCS 1.3 has different ids
+// addLinkState adds the links of a service with a node. JCS 1.3 has different ids
 // in datagrams and on connections; there the host has to match.
-func linkedWith(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n cache.JavaNode) {
+func addLinkState(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n cache.JavaNode) {
 	d.Service = service
 	shared := false
 	for _, m := range e.Members {
 		if m.Source == "self" && m.Receive {
 			d.Wanted = true
-			d.Ours = ours(m.Addr, d.Source)
+			d.Ours = addressSeenBy(m.Addr, d.Source)
 		}
 	}
 	for _, l := range e.Links {
@@ -94,9 +94,9 @@ func linkedWith(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n c
 	d.Wanted = d.Wanted && (shared || e.ListenOnly && d.Down != "")
 }
 
-// ours is the address by which a node reaches an endpoint. If the endpoint
+// addressSeenBy is the address by which a node reaches an endpoint. If the endpoint
 // listens on all addresses, it is the source address of packets to that node.
-func ours(listens string, to netip.Addr) netip.AddrPort {
+func addressSeenBy(listens string, to netip.Addr) netip.AddrPort {
 	a, err := netip.ParseAddrPort(listens)
 	if err != nil || !a.Addr().IsUnspecified() {
 		return a
@@ -135,10 +135,10 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 		if err != nil {
 			continue // a finding about the files says so
 		}
-		d, err := discover(ctx, g, l, discovery.Config{Observe: true, Also: javaQuestion(a, &ser), Alien: func(from beacon.Source, b []byte) {
+		d, err := discover(ctx, g, l, discovery.Config{Observe: true, Also: javaDiscoveryRequest(a, &ser), Alien: func(from beacon.Source, b []byte) {
 			mu.Lock()
 			defer mu.Unlock()
-			javaPacket(found, l.Group(), from, b, &ser)
+			recordJavaAnnouncement(found, l.Group(), from, b, &ser)
 		}, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Cluster: "doctor", Endpoint: a.Name}})
 		if err != nil {
 			return nil, err
@@ -166,9 +166,9 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 	return out, err
 }
 
-// javaQuestion encodes REQUEST for the JCS generation of the ccf. Java nodes
+// javaDiscoveryRequest encodes REQUEST for the JCS generation of the ccf. Java nodes
 // only answer if it names a region, whichever that is.
-func javaQuestion(a ccf.Auxiliary, ser *jcs.Serializer) func(k discovery.Kind) (front, alone [][]byte) {
+func javaDiscoveryRequest(a ccf.Auxiliary, ser *jcs.Serializer) func(k discovery.Kind) (front, alone [][]byte) {
 	gens := map[string][]*jcs.Generation{"2": {jcs.JCS2}, "3": {jcs.JCS3}, "4": {jcs.JCS4}}[a.Generation]
 	if gens == nil {
 		gens = []*jcs.Generation{jcs.JCS133, jcs.JCS13}
@@ -188,8 +188,8 @@ func javaQuestion(a ccf.Auxiliary, ser *jcs.Serializer) func(k discovery.Kind) (
 	}
 }
 
-// javaPacket adds the sender of an announcement to the nodes.
-func javaPacket(found map[string]*doctor.JavaNode, group string, from beacon.Source, b []byte, ser *jcs.Serializer) {
+// recordJavaAnnouncement adds the sender of an announcement to the nodes.
+func recordJavaAnnouncement(found map[string]*doctor.JavaNode, group string, from beacon.Source, b []byte, ser *jcs.Serializer) {
 	p, _, err := jcs.DecodePacket(b, ser)
 	if err != nil || jcs.IsLateral(p.Requester) || p.Kind != jcs.Passive || len(found) >= maxJavaNodes {
 		return

@@ -33,7 +33,7 @@ func findNeighbours(running []cache.Status, services []ccf.Service, most time.Du
 	if len(running) > 0 {
 		return func(context.Context) ([]doctor.Neighbour, error) { return knownMembers(running, services), nil }
 	}
-	return func(ctx context.Context) ([]doctor.Neighbour, error) { return listen(ctx, services, most) }
+	return func(ctx context.Context) ([]doctor.Neighbour, error) { return discoverNeighbours(ctx, services, most) }
 }
 
 // knownMembers returns the members that running services have discovered by
@@ -51,7 +51,7 @@ func knownMembers(running []cache.Status, services []ccf.Service) (out []doctor.
 				out = append(out, doctor.Neighbour{Name: m.Host + " " + m.Service, Addr: addr, Group: e.Group, ThisHost: m.Host == st.Host, HeardFrom: linkedFrom(e, m.ID)})
 			}
 			for addr, cluster := range e.Others {
-				n := doctor.Neighbour{Group: e.Group, Cluster: cluster, Join: joining(services, e.Group, cluster)}
+				n := doctor.Neighbour{Group: e.Group, Cluster: cluster, Join: joinClusterCommand(services, e.Group, cluster)}
 				n.HeardFrom, _ = netip.ParseAddr(addr)
 				out = append(out, n)
 			}
@@ -72,16 +72,16 @@ func linkedFrom(e cache.EndpointStatus, id string) netip.Addr {
 }
 
 // All members have answered if one on another host has, and no new one did for
-// quietTime. leastTime is enough for two requests.
+// quietTime. minListenTime is enough for two requests.
 const (
-	leastTime = 400 * time.Millisecond
-	quietTime = 200 * time.Millisecond
+	minListenTime = 400 * time.Millisecond
+	quietTime     = 200 * time.Millisecond
 )
 
-// listen discovers the members of each group. Members answer the first request
+// discoverNeighbours discovers the members of each group. Members answer the first request
 // within 50 ms; three more follow within 1.5 s. It does not join: others do not
 // count an endpoint that does not receive.
-func listen(ctx context.Context, services []ccf.Service, most time.Duration) ([]doctor.Neighbour, error) {
+func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.Duration) ([]doctor.Neighbour, error) {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	g, ctx := errgroup.WithContext(ctx)
 	defer g.Wait()
@@ -161,7 +161,7 @@ func waitForAll(ctx context.Context, listeners []listener, self string) {
 			if n != known {
 				known, last = n, now
 			}
-			if !alone && now.Sub(begin) >= leastTime && now.Sub(last) >= quietTime {
+			if !alone && now.Sub(begin) >= minListenTime && now.Sub(last) >= quietTime {
 				return
 			}
 		}
@@ -204,7 +204,7 @@ func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor
 		out = append(out, n)
 	}
 	for addr, cluster := range x.Foreigners() {
-		out = append(out, doctor.Neighbour{Group: group, HeardFrom: addr.Unmap(), Cluster: cluster, Join: joining(services, group, cluster)})
+		out = append(out, doctor.Neighbour{Group: group, HeardFrom: addr.Unmap(), Cluster: cluster, Join: joinClusterCommand(services, group, cluster)})
 	}
 	x.refused.mu.Lock()
 	defer x.refused.mu.Unlock()

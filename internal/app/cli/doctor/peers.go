@@ -107,7 +107,7 @@ func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer strin
 	if err != nil || len(addrs) == 0 {
 		return nil // the check peer-names reports it
 	}
-	in := linkedAs(st, a.Name, peer)
+	in := linkAddressOf(st, a.Name, peer)
 	if !in.IsValid() {
 		return nil
 	}
@@ -126,9 +126,9 @@ func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer strin
 	return f
 }
 
-// linkedAs returns the remote address of the link with a peer that the
+// linkAddressOf returns the remote address of the link with a peer that the
 // configuration names; zero if there is none.
-func linkedAs(st cache.Status, endpoint, peer string) netip.Addr {
+func linkAddressOf(st cache.Status, endpoint, peer string) netip.Addr {
 	for _, e := range st.Endpoints {
 		if e.Endpoint != endpoint {
 			continue

@@ -17,8 +17,8 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// logRoom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
-const logRoom = 64 << 20
+// logHeadroom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
+const logHeadroom = 64 << 20
 
 // persistence checks the state directories of running services, and of those with known flags.
 func persistence(running []cache.Status, services ...preflight.Service) doctor.Check {
@@ -52,7 +52,7 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 			Why: "other users may be able to read or replace the data, sessions too", Run: []string{"chmod 700 " + textfmt.Quoted(p.Dir)},
 			Do: "find out what has changed the mode; the service resets it at each start"})
 	}
-	need := 2*p.Bytes + logRoom
+	need := 2*p.Bytes + logHeadroom
 	if free, known := freeBytes(p.Dir); known && free < uint64(need) {
 		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has %s free", service, p.Dir, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("the log and the next snapshot may need %s; on a full disk changes stay in memory only", console.Bytes(need)),

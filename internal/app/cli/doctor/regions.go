@@ -18,11 +18,11 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// regionsAlike checks that linked members have the same settings for the regions that they
+// regionSettingsMatch checks that linked members have the same settings for the regions that they
 // share, and that these take writes. Exact regions that refuse commands have their own check.
-func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
+func regionSettingsMatch(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
-		out := otherModes(running, services)
+		out := modeMismatches(running, services)
 		for _, p := range problems("regions", running...) {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, p.Region) })
 			switch {
@@ -65,9 +65,9 @@ func sharedRegions(running []cache.Status) (n int, remarks []string) {
 	return len(shared), health.Remarks(running...)
 }
 
-// otherModes finds the regions that are replicated on one side of a link and invalidated on the
+// modeMismatches finds the regions that are replicated on one side of a link and invalidated on the
 // other, for which there is a command.
-func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Finding) {
+func modeMismatches(running []cache.Status, services []ccf.Service) (out []doctor.Finding) {
 	for _, st := range running {
 		for _, e := range st.Endpoints {
 			for _, r := range st.Regions {
@@ -80,7 +80,7 @@ func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Fi
 					}
 				}
 				for _, mode := range slices.Sorted(maps.Keys(theirs)) {
-					out = append(out, unlike(st.Service, r.Region, r.Mode, mode, theirs[mode], services))
+					out = append(out, modeMismatchFinding(st.Service, r.Region, r.Mode, mode, theirs[mode], services))
 				}
 			}
 		}
@@ -88,9 +88,9 @@ func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Fi
 	return out
 }
 
-// unlike is the finding for one region. The command adopts the settings of the
+// modeMismatchFinding is the finding for one region. The command adopts the settings of the
 // others, although these may be the wrong ones.
-func unlike(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
+func modeMismatchFinding(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
 		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), mine, service, theirs, strings.Join(who, ", ")),
 		Why: "hosts treat it differently, so copies can be wrong",

@@ -27,7 +27,7 @@ func TestDoctorClocks(t *testing.T) {
 	}
 	ours := []cache.LinkStatus{link("h2", 400*time.Millisecond), link("h3", 410*time.Millisecond)} // it is this one
 	got = clocks([]cache.Status{{Host: "h1", Endpoints: []cache.EndpointStatus{{Links: ours}}}}).Run(t.Context())
-	if len(got) != 1 || got[0].Saw != "this host's clock differs from those of all 2 other hosts: that of h2 is 400ms ahead of it" || !slices.Equal(got[0].Run, setClock()) {
+	if len(got) != 1 || got[0].Saw != "this host's clock differs from those of all 2 other hosts: that of h2 is 400ms ahead of it" || !slices.Equal(got[0].Run, setClockCommand()) {
 		t.Errorf("found %+v", got)
 	}
 	st.Endpoints[0].Links = st.Endpoints[0].Links[:2]

@@ -43,7 +43,7 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 		}
 		for _, st := range running {
 			for _, e := range st.Endpoints {
-				if e.Security.Optional && !saysOptional(services, st.Service, e.Endpoint) {
+				if e.Security.Optional && !filesAllowUnauthenticated(services, st.Service, e.Endpoint) {
 					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s %s runs with AllowUnauthenticatedPeers=true, which its files do not have", st.Service, e.Endpoint),
 						Why: "anyone can join it without the secret", Do: "restart the service"})
 				}
@@ -57,8 +57,8 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 	}}
 }
 
-// saysOptional reports whether the files of a service allow peers without the secret.
-func saysOptional(services []ccf.Service, service, endpoint string) bool {
+// filesAllowUnauthenticated reports whether the files of a service allow peers without the secret.
+func filesAllowUnauthenticated(services []ccf.Service, service, endpoint string) bool {
 	return slices.ContainsFunc(services, func(v ccf.Service) bool {
 		a, _ := v.Config.Auxiliary(endpoint)
 		return v.Name == service && a.Lateral != nil && a.Lateral.AllowUnauthenticatedPeers

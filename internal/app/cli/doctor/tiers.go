@@ -42,7 +42,7 @@ func diskTier(running []cache.Status, services []preflight.Service) doctor.Check
 // its free space.
 func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 	d := a.Disk
-	dir := nearest(d.Path)
+	dir := nearestExistingDir(d.Path)
 	what := fmt.Sprintf("DiskPath of %s in %s, %s", a.Name, service, d.Path)
 	probe, err := os.CreateTemp(dir, ".lateral-doctor")
 	if err == nil {
@@ -69,8 +69,8 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 	return doctor.Finding{Saw: what + ": can be written"}
 }
 
-// nearest is the directory, or its closest parent that exists.
-func nearest(dir string) string {
+// nearestExistingDir is the directory, or its closest parent that exists.
+func nearestExistingDir(dir string) string {
 	for {
 		if i, err := os.Stat(dir); err == nil && i.IsDir() || filepath.Dir(dir) == dir {
 			return dir

@@ -33,7 +33,7 @@ func (c *Cable) Pull() {
 	defer c.mu.Unlock()
 	if c.plugged == nil {
 		c.plugged = make(chan struct{})
-		c.filter()
+		c.updateFilters()
 	}
 }
 
@@ -44,12 +44,12 @@ func (c *Cable) Plug() {
 	if c.plugged != nil {
 		close(c.plugged)
 		c.plugged = nil
-		c.filter()
+		c.updateFilters()
 	}
 }
 
-// filter makes the listeners ignore new connections while the cable is pulled. The caller holds mu.
-func (c *Cable) filter() {
+// updateFilters makes the listeners ignore new connections while the cable is pulled. The caller holds mu.
+func (c *Cable) updateFilters() {
 	for _, ln := range c.listeners {
 		dropSYN(ln, c.plugged != nil)
 	}
@@ -91,7 +91,7 @@ func (c *Cable) serve(ctx context.Context, public, private string) {
 	defer ln.Close()
 	c.mu.Lock()
 	c.listeners[public] = ln.(*net.TCPListener)
-	c.filter()
+	c.updateFilters()
 	c.mu.Unlock()
 	defer context.AfterFunc(ctx, func() { ln.Close() })()
 	for {
@@ -116,13 +116,13 @@ func (c *Cable) relay(ctx context.Context, from net.Conn, private string) error 
 	if err != nil {
 		return err
 	}
-	c.running.Go(func() { c.carry(ctx, from, to) })
-	c.carry(ctx, to, from)
+	c.running.Go(func() { c.copyTraffic(ctx, from, to) })
+	c.copyTraffic(ctx, to, from)
 	return nil
 }
 
-// carry copies one direction, and then closes its destination.
-func (c *Cable) carry(ctx context.Context, to, from net.Conn) {
+// copyTraffic copies one direction, and then closes its destination.
+func (c *Cable) copyTraffic(ctx context.Context, to, from net.Conn) {
 	defer to.Close()
 	buf := make([]byte, 32<<10)
 	for {

@@ -19,15 +19,15 @@ import (
 
 // A Host is a loopback address that stands for a host.
 type Host struct {
-	Name    string
-	Addr    string
-	shift   int // added to the ports of the stock files
-	Dir     string
-	Runtime string
+	Name       string
+	Addr       string
+	portOffset int // added to the ports of the stock files
+	Dir        string
+	Runtime    string
 }
 
-// endTime is the time that a service has to shut down before it is killed.
-const endTime = 4 * time.Second
+// shutdownTimeout is the time that a service has to shut down before it is killed.
+const shutdownTimeout = 4 * time.Second
 
 // A Proc is a service that runs as a process.
 type Proc struct {
@@ -111,7 +111,7 @@ func (p *Proc) wait() {
 	if p.Cmd == nil {
 		return
 	}
-	late := time.AfterFunc(endTime, func() { p.Cmd.Process.Kill() })
+	late := time.AfterFunc(shutdownTimeout, func() { p.Cmd.Process.Kill() })
 	<-p.ended
 	late.Stop()
 }

@@ -25,13 +25,13 @@ var stockPorts = []int{57461, 57462, 58849}
 
 // A Site is several hosts with the processes on them.
 type Site struct {
-	Dir     string
-	keep    bool
-	Cluster string
-	Hosts   []*Host
-	Procs   []*Proc      // of New, two for each host, groupware first
-	claim   net.Listener // occupies claimPort
-	notes   []string
+	Dir      string
+	keep     bool
+	Cluster  string
+	Hosts    []*Host
+	Procs    []*Proc      // of New, two for each host, groupware first
+	portLock net.Listener // occupies lockPort
+	notes    []string
 
 	Cable  *Cable             // only of NewPair
 	detach context.CancelFunc // ends it
@@ -80,12 +80,12 @@ func ShortTemp() string {
 func (s *Site) choosePorts() error {
 	if !assignable(s.Hosts[1].Addr) { // only Linux has all of 127.0.0.0/8
 		for i, h := range s.Hosts {
-			h.Addr, h.shift = "127.0.0.1", 10*i
+			h.Addr, h.portOffset = "127.0.0.1", 10*i
 		}
 		s.notes = append(s.notes, "this system has one loopback address: the hosts share it, with ports 10 apart")
 	}
 	for shift := 0; shift <= 6000; shift += 200 {
-		busy, err := s.claimPorts(shift)
+		busy, err := s.reservePorts(shift)
 		if err != nil {
 			if shift == 0 {
 				s.notes = append(s.notes, "the usual ports are not free here: "+busy)
@@ -93,7 +93,7 @@ func (s *Site) choosePorts() error {
 			continue
 		}
 		for _, h := range s.Hosts {
-			h.shift += shift
+			h.portOffset += shift
 		}
 		if shift > 0 {
 			s.notes = append(s.notes, fmt.Sprintf("ports are the usual ones plus %d", shift))
@@ -112,18 +112,18 @@ func assignable(addr string) bool {
 	return err == nil
 }
 
-// claimPort is occupied as long as a site uses the ports behind it. Without it
+// lockPort is occupied as long as a site uses the ports behind it. Without it
 // two sites that start at once could find the same ports free.
-const claimPort = 57460
+const lockPort = 57460
 
-// claimPorts occupies claimPort if all ports are free, else it returns the
+// reservePorts occupies lockPort if all ports are free, else it returns the
 // first one that is taken.
-func (s *Site) claimPorts(shift int) (busy string, err error) {
+func (s *Site) reservePorts(shift int) (busy string, err error) {
 	try := func(h *Host, port int) (net.Listener, error) {
-		busy = net.JoinHostPort(h.Addr, strconv.Itoa(port+h.shift+shift))
+		busy = net.JoinHostPort(h.Addr, strconv.Itoa(port+h.portOffset+shift))
 		return net.Listen("tcp", busy)
 	}
-	claim, err := try(s.Hosts[0], claimPort)
+	claim, err := try(s.Hosts[0], lockPort)
 	if err != nil {
 		return busy, err
 	}
@@ -137,7 +137,7 @@ func (s *Site) claimPorts(shift int) (busy string, err error) {
 			ln.Close()
 		}
 	}
-	s.claim = claim
+	s.portLock = claim
 	return "", nil
 }
 
@@ -155,7 +155,7 @@ func (s *Site) Write(h *Host, service string) error {
 			m := listenerPort.FindStringSubmatch(line)
 			port, _ := strconv.Atoi(m[3]) // digits
 			return fmt.Sprintf("%[1]sTcpListenerPort=%[2]d\n%[1]sTcpListenerHost=%[3]s\n%[1]sInterface=%[4]s\n%[1]sClusterName=%[5]s",
-				m[1], port+h.shift, h.Addr, LoopbackName(), s.Cluster)
+				m[1], port+h.portOffset, h.Addr, LoopbackName(), s.Cluster)
 		})
 		if err := os.WriteFile(filepath.Join(dir, filepath.Base(f.Name)), []byte(text), 0o600); err != nil {
 			return err
@@ -219,8 +219,8 @@ func (s *Site) Close() error {
 	for _, p := range s.Procs {
 		p.wait()
 	}
-	if s.claim != nil {
-		s.claim.Close()
+	if s.portLock != nil {
+		s.portLock.Close()
 	}
 	if s.keep {
 		fmt.Fprintln(os.Stderr, "files and logs are kept in", s.Dir)

@@ -24,7 +24,7 @@ const (
 	write    = 2
 )
 
-func (s start) user() string {
+func (s launchSpec) user() string {
 	if s.account == nil {
 		return "this user"
 	}
@@ -32,13 +32,13 @@ func (s start) user() string {
 }
 
 // sandboxed reports whether the settings of a unit restrict the service's view of the files.
-func (s start) sandboxed() bool { return s.unit != nil && s.unit.installed() }
+func (s launchSpec) sandboxed() bool { return s.unit != nil && s.unit.installed() }
 
-// elsewhere reports whether the files are those of another host, which has its own directories.
-func (s start) elsewhere() bool { return s.unit != nil && !s.unit.installed() }
+// forOtherHost reports whether the files are those of another host, which has its own directories.
+func (s launchSpec) forOtherHost() bool { return s.unit != nil && !s.unit.installed() }
 
-// unreachable returns the reason for which the service cannot get to a path, whatever the mode of the file itself.
-func (s start) unreachable(path string) error {
+// checkReachable returns the reason for which the service cannot get to a path, whatever the mode of the file itself.
+func (s launchSpec) checkReachable(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
@@ -63,8 +63,8 @@ func (s start) unreachable(path string) error {
 	return &console.Problem{Saw: fmt.Sprintf("%s: permission denied: %s may not enter %s", path, s.user(), closed), Do: do}
 }
 
-// unwritable returns the reason for which the service can neither write to a directory nor make it.
-func (s start) unwritable(dir string) error {
+// checkWritable returns the reason for which the service can neither write to a directory nor make it.
+func (s launchSpec) checkWritable(dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (s start) unwritable(dir string) error {
 			return nil // systemd makes it, and sets its owner
 		}
 	}
-	if err := s.unreachable(dir); err != nil {
+	if err := s.checkReachable(dir); err != nil {
 		return err
 	}
 	if err := access(existing, write|traverse); err != nil {
@@ -108,11 +108,11 @@ func isFile(path string) bool {
 }
 
 // checkSecrets opens the private files as the service does.
-func (s start) checkSecrets(v *Service, o *service.Options) {
+func (s launchSpec) checkSecrets(v *Service, o *service.Options) {
 	check := func(at ccf.Pos, open func() error, paths ...string) {
 		if err := s.openAll(open, paths); err != nil {
 			f := finding(at, err)
-			if s.elsewhere() && errors.Is(err, fs.ErrNotExist) {
+			if s.forOtherHost() && errors.Is(err, fs.ErrNotExist) {
 				f.Severity = ccf.Warning
 			}
 			v.Secrets = append(v.Secrets, f)
@@ -136,9 +136,9 @@ func (s start) checkSecrets(v *Service, o *service.Options) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-func (s start) openAll(open func() error, paths []string) error {
+func (s launchSpec) openAll(open func() error, paths []string) error {
 	for _, path := range paths {
-		if err := s.unreachable(path); err != nil {
+		if err := s.checkReachable(path); err != nil {
 			return err
 		}
 	}
@@ -146,14 +146,14 @@ func (s start) openAll(open func() error, paths []string) error {
 }
 
 // checkDirectories checks those that the service writes to.
-func (s start) checkDirectories(v *Service, o *service.Options, plan *service.Plan) {
-	if s.elsewhere() {
+func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *service.Plan) {
+	if s.forOtherHost() {
 		return
 	}
 	flags := ccf.Pos{File: s.origin}
 	dirs, err := o.PersistenceDirs(plan)
 	for _, dir := range dirs {
-		err = cmp.Or(err, s.unwritable(dir))
+		err = cmp.Or(err, s.checkWritable(dir))
 	}
 	if err != nil {
 		f := finding(flags, err)
@@ -164,7 +164,7 @@ func (s start) checkDirectories(v *Service, o *service.Options, plan *service.Pl
 		if l.Port != 0 {
 			continue
 		}
-		if err := s.unwritable(filepath.Dir(l.Host)); err != nil {
+		if err := s.checkWritable(filepath.Dir(l.Host)); err != nil {
 			f := finding(flags, err)
 			f.Why = "the service does not start without its " + l.String()
 			if s.sandboxed() {
@@ -177,7 +177,7 @@ func (s start) checkDirectories(v *Service, o *service.Options, plan *service.Pl
 		if a.Disk == nil || a.Disk.Path == "" {
 			continue
 		}
-		if err := s.unwritable(a.Disk.Path); err != nil {
+		if err := s.checkWritable(a.Disk.Path); err != nil {
 			f := finding(a.Where, err)
 			f.Severity, f.Why = ccf.Warning, "the regions that name "+a.Name+" stay in memory"
 			v.Disks = append(v.Disks, f)

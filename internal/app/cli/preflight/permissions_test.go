@@ -47,7 +47,7 @@ func TestPermissions(t *testing.T) {
 	}}
 	expect := func(want ...string) {
 		t.Helper()
-		v := finder.resolve(start{origin: "flags", account: nobody, env: map[string]string{"DISK": in("data/disk")}})
+		v := finder.resolve(launchSpec{origin: "flags", account: nobody, env: map[string]string{"DISK": in("data/disk")}})
 		found := v.Findings()
 		if len(found) != len(want) {
 			t.Fatalf("found %v and %v, want %q", found, ccf.CheckHost(v.Service), want)
@@ -72,7 +72,7 @@ func TestPermissions(t *testing.T) {
 // TestUnitsAgree: what is assumed here of the units is what the package has.
 func TestUnitsAgree(t *testing.T) {
 	t.Setenv("CONFIGURATION_DIRECTORY", "")
-	for file, u := range map[string]unit{"lateral.service": defaultUnit(), "lateral@.service": instanceUnit("%i")} {
+	for file, u := range map[string]systemdUnit{"lateral.service": defaultUnit(), "lateral@.service": instanceUnit("%i")} {
 		text, err := os.ReadFile("../../../../packaging/" + file)
 		if err != nil {
 			t.Fatal(err)

@@ -74,9 +74,9 @@ func (f Finder) Default() []Service {
 	_, err := os.Stat("cache.ccf")
 	_, isUnit := unitIn(".")
 	if f.packaged() && (err != nil || isUnit) {
-		return compare(f.units(packagedUnits()))
+		return addListenerConflicts(f.resolveUnits(packagedUnits()))
 	}
-	s := start{origin: "lateral run", env: Variables(os.Environ())}
+	s := launchSpec{origin: "lateral run", env: Variables(os.Environ())}
 	if f.Locator.RuntimeDir != "" {
 		s.args = []string{"--runtime-dir", f.Locator.RuntimeDir}
 	}
@@ -84,7 +84,7 @@ func (f Finder) Default() []Service {
 }
 
 // Packaged returns lateral.service as systemd would start it.
-func (f Finder) Packaged() Service { return f.unit(defaultUnit()) }
+func (f Finder) Packaged() Service { return f.resolveUnit(defaultUnit()) }
 
 // Named returns the services of files and directories, and of further sets of files.
 func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
@@ -95,9 +95,9 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 		standalone := ok && u.instance == "" && !hasFiles(path)
 		switch {
 		case standalone:
-			list = append(list, f.unit(u))
+			list = append(list, f.resolveUnit(u))
 		case !ok && HasRedisFile(path) && !hasRedisLines(path):
-			list = append(list, f.resolve(start{origin: path, env: Variables(os.Environ()), args: []string{"--config=" + path}}))
+			list = append(list, f.resolve(launchSpec{origin: path, env: Variables(os.Environ()), args: []string{"--config=" + path}}))
 		default:
 			others = append(others, path)
 		}
@@ -110,15 +110,15 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 		dir := filepath.Dir(set.Files[0])
 		u, ok := unitIn(dir)
 		if ok && len(set.Files) == len(ccffiles.In(dir)) && !slices.ContainsFunc(set.Files, hasRedisLines) {
-			list = append(list, f.unit(u))
+			list = append(list, f.resolveUnit(u))
 		} else {
-			list = append(list, f.files(set))
+			list = append(list, f.resolveFiles(set))
 		}
 	}
 	for _, set := range more {
-		list = append(list, f.files(set))
+		list = append(list, f.resolveFiles(set))
 	}
-	return compare(list), nil
+	return addListenerConflicts(list), nil
 }
 
 func hasFiles(dir string) bool {
@@ -131,7 +131,7 @@ func (f Finder) Stopped(running []Service) []Service {
 	if !f.packaged() {
 		return nil
 	}
-	return slices.DeleteFunc(f.units(enabledUnits()), func(s Service) bool {
+	return slices.DeleteFunc(f.resolveUnits(enabledUnits()), func(s Service) bool {
 		return slices.ContainsFunc(running, func(r Service) bool { return r.Name == s.Name })
 	})
 }
@@ -146,13 +146,13 @@ func hasRedisLines(path string) bool {
 	return is || err != nil
 }
 
-// server returns the service of files among which is a redis.conf, which stands for flags. With the package it is
+// resolveRedisConf returns the service of files among which is a redis.conf, which stands for flags. With the package it is
 // lateral.service as it would run with a copy of that file, so the service's user need not be able to read the original.
-func (f Finder) server(set ccffiles.Set) Service {
-	s := start{env: Variables(os.Environ())}
+func (f Finder) resolveRedisConf(set ccffiles.Set) Service {
+	s := launchSpec{env: Variables(os.Environ())}
 	forUnit := f.packaged() && len(set.Files) == 1
 	if forUnit {
-		s, _ = defaultUnit().start() // the findings are about the flags file, which was not named
+		s, _ = defaultUnit().launchSpec() // the findings are about the flags file, which was not named
 	}
 	s.origin = set.Files[slices.IndexFunc(set.Files, hasRedisLines)]
 	for _, path := range set.Files {
@@ -172,23 +172,23 @@ func (f Finder) server(set ccffiles.Set) Service {
 	return v
 }
 
-func (f Finder) files(set ccffiles.Set) Service {
+func (f Finder) resolveFiles(set ccffiles.Set) Service {
 	if slices.ContainsFunc(set.Files, hasRedisLines) {
-		return f.server(set)
+		return f.resolveRedisConf(set)
 	}
 	c, _ := f.Load(set.Files...) // its errors are among the findings of ccf.CheckHost
 	return Service{Service: ccf.Service{Name: set.Service, Config: c}, Files: set.Files}
 }
 
-func (f Finder) units(units []unit) (list []Service) {
+func (f Finder) resolveUnits(units []systemdUnit) (list []Service) {
 	for _, u := range units {
-		list = append(list, f.unit(u))
+		list = append(list, f.resolveUnit(u))
 	}
 	return list
 }
 
-func (f Finder) unit(u unit) Service {
-	s, found := u.start()
+func (f Finder) resolveUnit(u systemdUnit) Service {
+	s, found := u.launchSpec()
 	v := f.resolve(s)
 	v.FlagsFile, v.Account = s.origin, s.account
 	v.Flags = append(found, v.Flags...)
@@ -207,8 +207,8 @@ func (f Finder) unit(u unit) Service {
 	return v
 }
 
-// define adds the -D flags of the asking command.
-func (f Finder) define(o *service.Options) {
+// addDefines adds the -D flags of the asking command.
+func (f Finder) addDefines(o *service.Options) {
 	if o.Define == nil {
 		o.Define = map[string]string{}
 	}

@@ -20,20 +20,20 @@ import (
 // A service that runs is judged by the arguments, variables, directory and user of its process.
 
 // unitOf returns the unit of the package that runs a process, unless the operator has changed that unit.
-func unitOf(pid int) (unit, bool) {
+func unitOf(pid int) (systemdUnit, bool) {
 	group, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	u, ok := unitAt(string(group))
 	return u, ok && u.installed() && u.alteredBy() == ""
 }
 
-// startOf returns false if a process is no lateral run, or is another user's.
-func startOf(pid int) (start, bool) {
+// launchSpecOf returns false if a process is no lateral run, or is another user's.
+func launchSpecOf(pid int) (launchSpec, bool) {
 	proc := fmt.Sprintf("/proc/%d/", pid)
 	args, env := procList(proc+"cmdline"), procList(proc+"environ")
 	if len(args) < 2 || args[1] != "run" || len(env) == 0 {
-		return start{dir: proc + "cwd", env: Variables(os.Environ())}, false
+		return launchSpec{dir: proc + "cwd", env: Variables(os.Environ())}, false
 	}
-	return start{origin: "lateral run", args: args[2:], env: Variables(env), dir: proc + "cwd", account: accountOf(proc)}, true
+	return launchSpec{origin: "lateral run", args: args[2:], env: Variables(env), dir: proc + "cwd", account: accountOf(proc)}, true
 }
 
 // procList reads a file of /proc with strings that end in NUL. It returns none if that is not allowed.
@@ -56,10 +56,10 @@ func accountOf(proc string) *Account {
 	return lookupID(uid)
 }
 
-// startBehind is startOf for the process at a socket. One in another container has other files at the same paths.
-func startBehind(c *web.Client) (start, bool) {
+// launchSpecAtSocket is launchSpecOf for the process at a socket. One in another container has other files at the same paths.
+func launchSpecAtSocket(c *web.Client) (launchSpec, bool) {
 	pid, _ := sysinfo.Knock(c.Socket)
-	s, ok := startOf(pid)
+	s, ok := launchSpecOf(pid)
 	return s, ok && sameFile(fmt.Sprintf("/proc/%d/root", pid), "/")
 }
 
@@ -79,7 +79,7 @@ func (f Finder) OfHost() []Service {
 	var files []string
 	clients, _ := web.Discover(f.Locator.Dir()) // without the directory none runs
 	for _, c := range clients {
-		s, ok := startBehind(c)
+		s, ok := launchSpecAtSocket(c)
 		if !ok {
 			continue
 		}
@@ -95,18 +95,18 @@ func (f Finder) OfHost() []Service {
 	if len(list) == 0 || (isFile("cache.ccf") && !slices.ContainsFunc(files, isHere)) {
 		return f.Default()
 	}
-	return compare(list)
+	return addListenerConflicts(list)
 }
 
 // Behind returns the service at a socket, or without a socket the one that lateral run or the package would start.
 func (f Finder) Behind(c *web.Client) (Service, bool) {
 	if c != nil {
-		if s, ok := startBehind(c); ok {
+		if s, ok := launchSpecAtSocket(c); ok {
 			return f.resolve(s), true
 		}
 	}
 	if f.packaged() {
-		return f.unit(defaultUnit()), true
+		return f.resolveUnit(defaultUnit()), true
 	}
 	if c != nil {
 		return Service{}, false
@@ -118,9 +118,9 @@ func (f Finder) Behind(c *web.Client) (Service, bool) {
 // returned as it will start the next time.
 func (f Finder) Running(st *cache.Status, files []string) Service {
 	if u, ok := unitOf(st.PID); ok {
-		return f.unit(u)
+		return f.resolveUnit(u)
 	}
-	s, known := startOf(st.PID)
+	s, known := launchSpecOf(st.PID)
 	o := &service.Options{Service: st.Service, Config: files}
 	if given, err := f.Parse(s.args, s.env); known && err == nil {
 		o = given
@@ -131,15 +131,15 @@ func (f Finder) Running(st *cache.Status, files []string) Service {
 			}
 		}
 	}
-	f.define(o)
+	f.addDefines(o)
 	found := Service{Service: ccf.Service{Name: st.Service}, Files: files}
-	_ = s.enter(func() { // the errors of the files are among the findings of Config
+	_ = s.runAs(func() { // the errors of the files are among the findings of Config
 		if plan, _ := o.Resolve(); plan != nil {
 			found.Config = plan.Config
 		}
 	})
 	if found.Config == nil {
-		return f.files(ccffiles.Set{Service: st.Service, Files: files})
+		return f.resolveFiles(ccffiles.Set{Service: st.Service, Files: files})
 	}
 	return found
 }

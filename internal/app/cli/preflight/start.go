@@ -18,20 +18,20 @@ import (
 	"lateral/internal/app/service"
 )
 
-// A start is all that decides what lateral run does.
-type start struct {
+// A launchSpec is all that decides what lateral run does.
+type launchSpec struct {
 	origin  string // where the flags come from, for findings
 	args    []string
 	env     map[string]string
-	dir     string   // "" is the present working directory
-	account *Account // nil is the present user
-	unit    *unit    // nil unless systemd starts it
+	dir     string       // "" is the present working directory
+	account *Account     // nil is the present user
+	unit    *systemdUnit // nil unless systemd starts it
 
 	redisTexts map[string][]byte // see service.Options
 }
 
-// enter calls f with the environment, the working directory and the user of the service.
-func (s start) enter(f func()) error {
+// runAs calls f with the environment, the working directory and the user of the service.
+func (s launchSpec) runAs(f func()) error {
 	if s.dir != "" {
 		here, err := os.Open(".")
 		if err != nil {
@@ -56,13 +56,13 @@ func setEnvironment(all map[string]string) {
 }
 
 // resolve takes the steps of lateral run up to the opening of its sockets.
-func (f Finder) resolve(s start) Service {
+func (f Finder) resolve(s launchSpec) Service {
 	v := Service{Service: ccf.Service{Name: service.DefaultName, Config: &ccf.Config{}}, Complete: true}
 	if s.unit != nil {
 		v.Name = cmp.Or(s.unit.instance, v.Name)
 	}
 	var refusal error
-	err := s.enter(func() { refusal = f.inspect(s, &v) })
+	err := s.runAs(func() { refusal = f.inspect(s, &v) })
 	if err != nil {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: err.Error(),
 			Why: "the service is not checked", Do: "run this command from another directory, or as the service's user"})
@@ -73,15 +73,15 @@ func (f Finder) resolve(s start) Service {
 	v.Flags = append(v.Flags, s.findings(refusal)...)
 	if len(v.Files) == 0 && s.unit != nil && len(ccffiles.In(s.unit.dir)) > 0 { // wrong flags must not hide what is wrong in the files
 		v.Files = ccffiles.In(s.unit.dir)
-		_ = s.enter(func() { v.Config, _ = f.Load(v.Files...) }) // it has succeeded above
+		_ = s.runAs(func() { v.Config, _ = f.Load(v.Files...) }) // it has succeeded above
 	}
 	return v
 }
 
 // inspect fills in v. It returns the error with which the service would end, unless Config or a finding has it.
-func (f Finder) inspect(s start, v *Service) error {
+func (f Finder) inspect(s launchSpec, v *Service) error {
 	if s.unit != nil { // the service would take a closed directory for an empty one
-		if err := s.unreachable(s.unit.flagsPath()); err != nil {
+		if err := s.checkReachable(s.unit.flagsPath()); err != nil {
 			return err
 		}
 	}
@@ -89,7 +89,7 @@ func (f Finder) inspect(s start, v *Service) error {
 	if err != nil {
 		return err
 	}
-	f.define(o)
+	f.addDefines(o)
 	o.RedisFiles, o.RedisTexts = slices.Collect(maps.Keys(s.redisTexts)), s.redisTexts
 	plan, err := o.Resolve()
 	v.Name = cmp.Or(o.Service, v.Name)
@@ -115,7 +115,7 @@ func (f Finder) inspect(s start, v *Service) error {
 }
 
 // findings returns an error of the service as findings about its flags.
-func (s start) findings(err error) []ccf.Finding {
+func (s launchSpec) findings(err error) []ccf.Finding {
 	if list := (ccf.Errors)(nil); errors.As(err, &list) {
 		return list
 	}
@@ -169,8 +169,8 @@ func (l Listener) String() string {
 	return fmt.Sprintf("port %d", l.Port)
 }
 
-// compare adds a finding for each listener that an earlier service has too.
-func compare(list []Service) []Service {
+// addListenerConflicts adds a finding for each listener that an earlier service has too.
+func addListenerConflicts(list []Service) []Service {
 	for i := range list {
 		for _, earlier := range list[:i] {
 			for _, l := range list[i].Listeners {

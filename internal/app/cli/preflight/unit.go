@@ -29,24 +29,24 @@ const (
 	clientsDir  = "/run/lateral-clients"
 )
 
-// A unit is lateral.service or lateral@NAME.service.
-type unit struct {
+// A systemdUnit is lateral.service or lateral@NAME.service.
+type systemdUnit struct {
 	instance string // "" for lateral.service
 	dir      string // of its files
 }
 
-func defaultUnit() unit { return unit{dir: ccffiles.SystemDir()} }
+func defaultUnit() systemdUnit { return systemdUnit{dir: ccffiles.SystemDir()} }
 
-func instanceUnit(name string) unit { return unit{name, filepath.Join(packageDir, name)} }
+func instanceUnit(name string) systemdUnit { return systemdUnit{name, filepath.Join(packageDir, name)} }
 
 var unitName = regexp.MustCompile(`(?m)/lateral(?:@([^/\n]+))?\.service$`)
 
 // unitAt returns the unit that ends a path, such as that of a link or a control group.
-func unitAt(path string) (unit, bool) {
+func unitAt(path string) (systemdUnit, bool) {
 	m := unitName.FindStringSubmatch(path)
 	switch {
 	case m == nil:
-		return unit{}, false
+		return systemdUnit{}, false
 	case m[1] == "":
 		return defaultUnit(), true
 	}
@@ -55,33 +55,33 @@ func unitAt(path string) (unit, bool) {
 
 // unitIn returns the unit with the files of a directory. A directory elsewhere that has a flags file
 // counts too, so that a copy can be checked before it is deployed.
-func unitIn(dir string) (unit, bool) {
+func unitIn(dir string) (systemdUnit, bool) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
-		return unit{}, false
+		return systemdUnit{}, false
 	}
-	u := unit{filepath.Base(abs), abs}
+	u := systemdUnit{filepath.Base(abs), abs}
 	if abs == filepath.Clean(ccffiles.SystemDir()) {
 		u.instance = ""
 	}
 	return u, isFile(u.flagsPath()) || u.installed()
 }
 
-func (u unit) name() string {
+func (u systemdUnit) name() string {
 	if u.instance == "" {
 		return "lateral.service"
 	}
 	return "lateral@" + u.instance + ".service"
 }
 
-func (u unit) flagsPath() string { return filepath.Join(u.dir, flagsFile) }
+func (u systemdUnit) flagsPath() string { return filepath.Join(u.dir, flagsFile) }
 
-func (u unit) stateDir() string {
+func (u systemdUnit) stateDir() string {
 	return filepath.Join(stateRoot, cmp.Or(u.instance, service.DefaultName))
 }
 
 // installed reports whether this host has the package, and runs the unit from that very directory.
-func (u unit) installed() bool {
+func (u systemdUnit) installed() bool {
 	exists := func(dir string) bool {
 		_, err := os.Stat(dir + "/systemd/system/lateral@.service")
 		return err == nil
@@ -89,7 +89,7 @@ func (u unit) installed() bool {
 	return u.dir == filepath.Join(packageDir, u.instance) && (exists("/lib") || exists("/usr/lib"))
 }
 
-func enabledUnits() (list []unit) {
+func enabledUnits() (list []systemdUnit) {
 	links, _ := filepath.Glob("/etc/systemd/system/*.wants/lateral*") // the pattern is valid
 	for _, link := range links {
 		u, ok := unitAt(strings.Replace(link, ".socket", ".service", 1))
@@ -101,7 +101,7 @@ func enabledUnits() (list []unit) {
 }
 
 // packagedUnits returns the enabled units; without any, those that have files; or else the default one.
-func packagedUnits() []unit {
+func packagedUnits() []systemdUnit {
 	list := enabledUnits()
 	if len(list) > 0 {
 		return list
@@ -121,16 +121,16 @@ func packagedUnits() []unit {
 	return list
 }
 
-func (u unit) args() []string {
+func (u systemdUnit) args() []string {
 	if u.instance == "" {
 		return []string{"--runtime-dir", web.SystemDir}
 	}
 	return []string{"--service", u.instance, "--config", u.dir, "--runtime-dir", web.SystemDir}
 }
 
-// start returns what systemd would run, with findings about the flags file.
-func (u unit) start() (s start, found []ccf.Finding) {
-	s = start{origin: u.flagsPath(), unit: &u, env: map[string]string{"HOME": "/", "STATE_DIRECTORY": u.stateDir()}}
+// launchSpec returns what systemd would run, with findings about the flags file.
+func (u systemdUnit) launchSpec() (s launchSpec, found []ccf.Finding) {
+	s = launchSpec{origin: u.flagsPath(), unit: &u, env: map[string]string{"HOME": "/", "STATE_DIRECTORY": u.stateDir()}}
 	if u.installed() {
 		s.dir, s.account = "/", LookupAccount(packageUser)
 	}
@@ -152,11 +152,11 @@ func (u unit) start() (s start, found []ccf.Finding) {
 	return s, found
 }
 
-var altering = regexp.MustCompile(`(?m)^\s*(ExecStart|Environment\w*|\w*User|\w*Groups?|\w*Credential\w*|\w+Paths|\w+Directory|` +
+var overridePattern = regexp.MustCompile(`(?m)^\s*(ExecStart|Environment\w*|\w*User|\w*Groups?|\w*Credential\w*|\w+Paths|\w+Directory|` +
 	`ProtectHome|ProtectSystem|PrivateTmp)\s*=`)
 
 // alteredBy returns a file of the operator that changes the unit's command, user or view of the files; or "".
-func (u unit) alteredBy() string {
+func (u systemdUnit) alteredBy() string {
 	names := []string{u.name()}
 	if u.instance != "" {
 		names = append(names, "lateral@.service")
@@ -166,7 +166,7 @@ func (u unit) alteredBy() string {
 			path := filepath.Join(dir, name)
 			files, _ := filepath.Glob(path + ".d/*.conf")
 			for _, file := range append(files, path) {
-				if text, _ := os.ReadFile(file); altering.Match(text) {
+				if text, _ := os.ReadFile(file); overridePattern.Match(text) {
 					return file
 				}
 			}
@@ -176,12 +176,12 @@ func (u unit) alteredBy() string {
 }
 
 // hides reports whether ProtectHome= or PrivateTmp= keeps the service from seeing a path.
-func (unit) hides(path string) bool {
+func (systemdUnit) hides(path string) bool {
 	return within(path, "/home", "/root", "/run/user", "/tmp", "/var/tmp")
 }
 
 // writableDirs are those that systemd makes for the service. ProtectSystem= makes all others read-only.
-func (u unit) writableDirs() []string {
+func (u systemdUnit) writableDirs() []string {
 	return []string{u.stateDir(), cacheDir, web.SystemDir, clientsDir}
 }
 

@@ -31,11 +31,11 @@ type Bars struct {
 
 // Sizes are in pixels; the text is 12 high.
 const (
-	width    = 720
-	lineHigh = 22
-	labelEnd = 230
-	barEnd   = 600
-	top      = 44
+	width     = 720
+	rowHeight = 22
+	labelEnd  = 230
+	barEnd    = 600
+	top       = 44
 )
 
 const (
@@ -43,14 +43,14 @@ const (
 	ink, faint   = "#1c2530", "#5b6673"
 )
 
-// head begins a picture on a white ground, for pages that are dark.
-func head(b *strings.Builder, title string, height int) {
+// writeHeader begins a picture on a white ground, for pages that are dark.
+func writeHeader(b *strings.Builder, title string, height int) {
 	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" role="img" font-family="sans-serif" font-size="12">`+"\n", width, height, width, height)
 	fmt.Fprintf(b, "<title>%s</title>\n<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n", html.EscapeString(title))
-	text(b, 12, 22, "start", ink, `font-size="14" font-weight="bold"`, title)
+	writeText(b, 12, 22, "start", ink, `font-size="14" font-weight="bold"`, title)
 }
 
-func text(b *strings.Builder, x, y float64, anchor, fill, more, s string) {
+func writeText(b *strings.Builder, x, y float64, anchor, fill, more, s string) {
 	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s" %s>%s</text>`+"\n", x, y, anchor, fill, more, html.EscapeString(s))
 }
 
@@ -64,24 +64,24 @@ func (c *Bars) SVG() string {
 	if c.Log {
 		title += " (logarithmic)"
 	}
-	head(&b, title, top+lineHigh*len(c.Bars)+10)
+	writeHeader(&b, title, top+rowHeight*len(c.Bars)+10)
 	lo, hi := c.span()
 	for i, bar := range c.Bars {
-		y := float64(top + lineHigh*i)
+		y := float64(top + rowHeight*i)
 		fill := theirs
 		if bar.Ours {
 			fill = ours
 		}
-		text(&b, labelEnd-8, y+14, "end", ink, "", bar.Label)
+		writeText(&b, labelEnd-8, y+14, "end", ink, "", bar.Label)
 		w := c.length(bar.Value, lo, hi) * (barEnd - labelEnd)
 		if w > 0 {
-			fmt.Fprintf(&b, `<rect x="%d" y="%.1f" width="%.1f" height="%d" fill="%s"/>`+"\n", labelEnd, y+2, w, lineHigh-6, fill)
+			fmt.Fprintf(&b, `<rect x="%d" y="%.1f" width="%.1f" height="%d" fill="%s"/>`+"\n", labelEnd, y+2, w, rowHeight-6, fill)
 		}
 		note := bar.Note
 		if note == "" {
 			note = Number(bar.Value)
 		}
-		text(&b, labelEnd+w+6, y+14, "start", ink, "", note)
+		writeText(&b, labelEnd+w+6, y+14, "start", ink, "", note)
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
