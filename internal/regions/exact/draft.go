@@ -13,17 +13,17 @@ import (
 // in a map over the committed state, which does not change during a batch, and only a command that
 // walks over the keys makes a clone.
 type writeBuffer struct {
-	base    *state
-	shared  *sync.Mutex               // guards base if that is the committed state, else nil
-	changed map[string]*cache.Element // nil: removed
-	count   int
-	bytes   int64
-	last    uint64
+	base      *state
+	shared    *sync.Mutex               // guards base if that is the committed state, else nil
+	changed   map[string]*cache.Element // nil: removed
+	count     int
+	bytes     int64
+	lastStamp uint64
 }
 
 // newWriteBuffer is called with shared held, if there is one.
 func newWriteBuffer(base *state, shared *sync.Mutex) writeBuffer {
-	return writeBuffer{base: base, shared: shared, count: base.byHash.Len(), bytes: base.bytes, last: base.last}
+	return writeBuffer{base: base, shared: shared, count: base.byHash.Len(), bytes: base.bytes, lastStamp: base.lastStamp}
 }
 
 func (d *writeBuffer) get(key string) *cache.Element {
@@ -48,13 +48,13 @@ func (d *writeBuffer) replace(old, e *cache.Element) {
 		d.count--
 		return
 	}
-	if d.changed[e.Key], d.last = e, max(d.last, e.Stamp.Time, e.Attr.LifeFrom); old == nil {
+	if d.changed[e.Key], d.lastStamp = e, max(d.lastStamp, e.Stamp.Time, e.Attr.LifeFrom); old == nil {
 		d.count++
 	}
 }
 
-// whole returns a private state with all changes.
-func (d *writeBuffer) whole() *state {
+// materialize returns a private state with all changes.
+func (d *writeBuffer) materialize() *state {
 	if d.shared != nil {
 		d.shared.Lock()
 		d.base = d.base.clone()
@@ -63,13 +63,13 @@ func (d *writeBuffer) whole() *state {
 	for key, e := range d.changed {
 		d.base.set(key, e)
 	}
-	d.base.last, d.shared, d.changed = d.last, nil, nil
+	d.base.lastStamp, d.shared, d.changed = d.lastStamp, nil, nil
 	return d.base
 }
 
 // removeMany is state.remove.
 func (d *writeBuffer) removeMany(op cache.Op, name string) int {
-	n := d.whole().remove(op, name)
+	n := d.materialize().remove(op, name)
 	*d = newWriteBuffer(d.base, nil)
 	return n
 }

@@ -18,8 +18,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-func newMachine() machine {
-	return machine{New(Config{MaxObjects: -1, MaxBytes: 1 << 20, Attr: &cache.DefaultAttributes, Log: slog.New(slog.DiscardHandler),
+func newMachine() stateMachine {
+	return stateMachine{New(Config{MaxObjects: -1, MaxBytes: 1 << 20, Attr: &cache.DefaultAttributes, Log: slog.New(slog.DiscardHandler),
 		Check: func(cache.Command) error { return nil }, Notify: func(cache.Event) {}})}
 }
 
@@ -31,7 +31,7 @@ func whole(source consensus.Source) (b []byte) {
 }
 
 // load passes a snapshot on in a buffer that is overwritten, and returns the size of its largest piece.
-func (m machine) load(source consensus.Source) (largest int, err error) {
+func (m stateMachine) load(source consensus.Source) (largest int, err error) {
 	l := m.Load()
 	var b []byte
 	for more := true; more; {
@@ -48,12 +48,12 @@ func (m machine) load(source consensus.Source) (largest int, err error) {
 
 func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 	m, restored := newMachine(), newMachine()
-	b, list := m.Begin(1000).(batch), collection.Empty(collection.List)
+	b, list := m.Begin(1000).(txBatch), collection.Empty(collection.List)
 	for _, item := range []string{"a", "b"} {
 		edit := list.Edit()
 		edit.Push(collection.Tail, item)
 		b.Do(cache.Command{Op: cache.Put, Key: "list", Value: edit.Value()})
-		list = b.live("list").Value.Held.(*collection.Collection)
+		list = b.getLive("list").Value.Held.(*collection.Collection)
 	}
 	b.Do(cache.Command{Op: cache.Expire, Key: "list", Attr: &cache.Attributes{MaxLife: time.Second}})
 	if b.Atomically(func() { b.Do(cache.Command{Op: cache.RemoveAll}); panic("bug") }) == nil {
@@ -70,7 +70,7 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 	b.Do(cache.Command{Op: cache.Remove, Key: "lock"})
 	err := m.Apply(b.Effects())
 	_, loadErr := restored.load(m.Snapshot())
-	if err != nil || loadErr != nil || !bytes.Equal(whole(restored.Snapshot()), whole((&cursor{state: b.state.whole()}).appendPiece)) {
+	if err != nil || loadErr != nil || !bytes.Equal(whole(restored.Snapshot()), whole((&snapshotCursor{state: b.state.materialize()}).appendPiece)) {
 		t.Error("the states differ")
 	}
 	if restored.Due(2000) || !restored.Due(2001) || restored.state.get("list").Value.Held.(*collection.Collection).Len() != 2 {
@@ -80,7 +80,7 @@ func TestEffectsAndSnapshotsGiveTheLeadersState(t *testing.T) {
 
 func TestSnapshotComesInSmallPieces(t *testing.T) {
 	m, restored := newMachine(), newMachine()
-	b := m.Begin(1000).(batch)
+	b := m.Begin(1000).(txBatch)
 	for _, kind := range []collection.Kind{collection.List, collection.Set, collection.Hash} {
 		edit := collection.Empty(kind).Edit()
 		for i := range 4000 {
@@ -111,7 +111,7 @@ func TestSnapshotComesInSmallPieces(t *testing.T) {
 	if _, err := joined.load(func(b []byte) ([]byte, bool) { return append(b, want...), false }); err != nil {
 		t.Fatal(err)
 	}
-	for e := range b.state.whole().byHash.Scan {
+	for e := range b.state.materialize().byHash.Scan {
 		for _, got := range []*cache.Element{restored.state.get(e.key), joined.state.get(e.key)} {
 			if got == nil || got.Value.Encoded() != e.Value.Encoded() || got.Stamp != e.Stamp || got.Attr.Tags != e.Attr.Tags {
 				t.Fatalf("%s differs", e.key)
@@ -122,12 +122,12 @@ func TestSnapshotComesInSmallPieces(t *testing.T) {
 
 func TestReloadSharesUnchangedValues(t *testing.T) {
 	m := newMachine()
-	b := m.Begin(1000).(batch)
+	b := m.Begin(1000).(txBatch)
 	b.Do(cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "value"}})
 	err := m.Apply(b.Effects())
 	before := unsafe.StringData(m.state.get("k").Value.Bytes)
 	_, loadErr := m.load(m.Snapshot())
-	if err != nil || loadErr != nil || unsafe.StringData(m.state.get("k").Value.Bytes) != before || m.state.former != nil {
+	if err != nil || loadErr != nil || unsafe.StringData(m.state.get("k").Value.Bytes) != before || m.state.previous != nil {
 		t.Error("the value is held twice", err, loadErr)
 	}
 }
@@ -156,11 +156,11 @@ func TestBatchSeesWhatIsApplied(t *testing.T) {
 				text += fmt.Sprint(key, e.Value.Bytes, e.Stamp, e.Attr.MaxLife)
 			}
 		}
-		return fmt.Sprint(text, tx.Len(), tx.state.bytes, tx.state.last)
+		return fmt.Sprint(text, tx.Len(), tx.state.bytes, tx.state.lastStamp)
 	}
 	random, m := rand.New(rand.NewPCG(1, 2)), newMachine()
 	for now := int64(1000); now < 3000; now++ {
-		before, b := whole(m.Snapshot()), m.Begin(now).(batch)
+		before, b := whole(m.Snapshot()), m.Begin(now).(txBatch)
 		for range random.IntN(6) {
 			c := cache.Command{Key: keys[random.IntN(len(keys))], Value: cache.Value{Bytes: strings.Repeat("v", random.IntN(9))},
 				Attr: &cache.Attributes{MaxLife: time.Duration(1+random.IntN(9)) * time.Millisecond, MaxIdle: -1},
@@ -201,7 +201,7 @@ func FuzzMachine(f *testing.F) {
 		}
 		m.Apply(data)
 		m.Load().Add(data)
-		kinds.Split(data)
+		wireErrors.Split(data)
 		commandcodec.DecodeReply(string(data))
 	})
 }

@@ -19,7 +19,7 @@ import (
 // A region with extensions (package collection) is closed to members of earlier releases; see
 // consensus.Extensible.
 
-func membersOf(e *cache.Element) *collection.Collection {
+func collectionOf(e *cache.Element) *collection.Collection {
 	if e == nil || e.Value.Form != cache.FormCollection {
 		return nil
 	}
@@ -28,7 +28,7 @@ func membersOf(e *cache.Element) *collection.Collection {
 }
 
 func isExtended(e *cache.Element) bool {
-	c := membersOf(e)
+	c := collectionOf(e)
 	return c != nil && c.Extended()
 }
 
@@ -36,22 +36,22 @@ func isExtended(e *cache.Element) bool {
 func (s *state) indexExtensions(old, e *cache.Element) {
 	if isExtended(old) {
 		s.extended--
-		s.touched = true
-		s.byField.Delete(entry{order: uint64(membersOf(old).NextDeadline()), key: old.Key})
+		s.extendedTouched = true
+		s.byFieldExpiry.Delete(indexEntry{order: uint64(collectionOf(old).NextDeadline()), key: old.Key})
 	}
 	if !isExtended(e) {
 		return
 	}
 	s.extended++
-	s.touched = true
-	if at := membersOf(e).NextDeadline(); at != 0 {
-		s.byField.Set(entry{uint64(at), e.Key, e})
+	s.extendedTouched = true
+	if at := collectionOf(e).NextDeadline(); at != 0 {
+		s.byFieldExpiry.Set(indexEntry{uint64(at), e.Key, e})
 	}
 }
 
 // withoutExpired returns a hash less the fields that have expired at a time; nil if none is left.
 func withoutExpired(e *cache.Element, now int64) *cache.Element {
-	c := membersOf(e)
+	c := collectionOf(e)
 	if c.Over(now) {
 		return nil
 	}
@@ -73,16 +73,16 @@ func (tx *Tx) expireFields(e *cache.Element) *cache.Element {
 func (s *state) applyFieldsExpired(effect *cache.Element) (cache.Event, error) {
 	r := valuecodec.Reader{Rest: effect.Value.Bytes}
 	now, old := int64(r.Uvarint()), s.get(effect.Key)
-	if r.Bad != "" || membersOf(old) == nil {
+	if r.Bad != "" || collectionOf(old) == nil {
 		return cache.Event{}, errEncoding
 	}
 	next := withoutExpired(old, now)
 	s.set(old.Key, next)
-	s.expiredFields += uint64(membersOf(old).Len())
+	s.expiredFields += uint64(collectionOf(old).Len())
 	if next == nil {
 		return cache.Event{Kind: cache.Expired, Op: cache.Expire, Element: cache.Element{Key: old.Key, Stamp: old.Stamp}}, nil
 	}
-	s.expiredFields -= uint64(membersOf(next).Len())
+	s.expiredFields -= uint64(collectionOf(next).Len())
 	return cache.Event{Kind: cache.Written, Op: cache.Expire, Element: *next, Found: true, Origin: cache.FromLateral}, nil
 }
 
@@ -95,13 +95,13 @@ func (tx *Tx) checkExtension(e, old *cache.Element) error {
 		errors.ErrUnsupported, tx.r.Outdated())
 }
 
-func (m machine) Extended() (state, effects bool) {
+func (m stateMachine) Extended() (state, effects bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.extended > 0, m.state.touched
+	return m.state.extended > 0, m.state.extendedTouched
 }
 
-func (m machine) SetOutdated(name string) {
+func (m stateMachine) SetOutdated(name string) {
 	if name != m.Outdated() {
 		m.outdated.Store(new(name))
 	}
@@ -119,5 +119,5 @@ func (r *Region) Outdated() string {
 func (r *Region) FieldStats() (hashes int, expired uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.state.byField.Len(), r.state.expiredFields
+	return r.state.byFieldExpiry.Len(), r.state.expiredFields
 }

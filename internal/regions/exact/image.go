@@ -13,6 +13,6 @@ import (
 func (r *Region) Snapshot() iter.Seq[*cache.Element] {
 	s := r.clone()
 	return func(yield func(*cache.Element) bool) {
-		s.byHash.Scan(func(e entry) bool { return yield(e.Element) })
+		s.byHash.Scan(func(e indexEntry) bool { return yield(e.Element) })
 	}
 }

@@ -30,7 +30,7 @@ var errImportOver = errors.New("the region is in use, or another import has begu
 func (r *Region) InUse() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.state.last != 0 && r.state.get(importKey) == nil
+	return r.state.lastStamp != 0 && r.state.get(importKey) == nil
 }
 
 // Importing reports whether this member's copy holds an unfinished import.
@@ -78,7 +78,7 @@ func (tx *Tx) importPart(request string) error {
 	switch {
 	case r.Bad != "":
 		return commandcodec.ReadError(&r)
-	case first && (mark != nil || tx.state.last == 0):
+	case first && (mark != nil || tx.state.lastStamp == 0):
 		tx.logRemoval(cache.RemoveAll, "")
 		tx.state.removeMany(cache.RemoveAll, "")
 	case mark == nil || mark.Value.Bytes != attempt:

@@ -36,7 +36,7 @@ func TestImportAttempts(t *testing.T) {
 		if err := m.Apply(slices.Clone(b.Effects())); err != nil {
 			t.Fatal(err)
 		}
-		_, err := kinds.Split(reply)
+		_, err := wireErrors.Split(reply)
 		keys, _ := m.Local().Scan(0, 10)
 		keys = slices.DeleteFunc(keys, func(key string) bool { return key == importKey })
 		slices.Sort(keys)

@@ -11,10 +11,10 @@ import (
 	"lateral/internal/regions/exact/consensus"
 )
 
-// machine and batch are a Region and a Tx as package consensus uses them.
+// stateMachine and batch are a Region and a Tx as package consensus uses them.
 type (
-	machine struct{ *Region }
-	batch   struct{ *Tx }
+	stateMachine struct{ *Region }
+	txBatch      struct{ *Tx }
 )
 
 // scratchBytes is the room for the effects of a batch that needs no allocation.
@@ -23,17 +23,17 @@ const scratchBytes = 64 << 10
 // expireBytes bounds the effects of expiry at the start of a batch.
 const expireBytes = 64 << 10
 
-func (m machine) Begin(now int64) consensus.Batch {
+func (m stateMachine) Begin(now int64) consensus.Batch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	tx := &Tx{r: m.Region, state: newWriteBuffer(m.state, &m.mu), now: now, effects: m.scratch[:0]}
-	for e := range m.state.byEnd.Scan {
+	for e := range m.state.byExpiry.Scan {
 		if int64(e.order) > now || len(tx.effects) >= expireBytes {
 			break
 		}
 		tx.expire(e.Element)
 	}
-	for e := range m.state.byField.Scan {
+	for e := range m.state.byFieldExpiry.Scan {
 		if int64(e.order) > now || len(tx.effects) >= expireBytes {
 			break
 		}
@@ -41,26 +41,26 @@ func (m machine) Begin(now int64) consensus.Batch {
 			tx.expireFields(e.Element)
 		}
 	}
-	return batch{tx}
+	return txBatch{tx}
 }
 
-func (m machine) Due(now int64) bool {
+func (m stateMachine) Due(now int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if first, ok := m.state.byEnd.Min(); ok && int64(first.order) <= now {
+	if first, ok := m.state.byExpiry.Min(); ok && int64(first.order) <= now {
 		return true
 	}
-	first, ok := m.state.byField.Min()
+	first, ok := m.state.byFieldExpiry.Min()
 	return ok && int64(first.order) <= now
 }
 
-func (m machine) Apply(effects []byte) error {
+func (m stateMachine) Apply(effects []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.leads = m.Group.Status().Leader == m.name
 	before := m.state.weight
 	err := m.state.apply(borrow.String(effects), m.c.Attr, m.notifyLocked)
-	m.grown(m.state.weight - before)
+	m.reportGrowth(m.state.weight - before)
 	return err
 }
 
@@ -72,7 +72,7 @@ const (
 	requestImport = 4
 )
 
-func (machine) Slow(request []byte) bool {
+func (stateMachine) Slow(request []byte) bool {
 	return len(request) > 0 && request[len(request)-1]&requestSlow != 0
 }
 
@@ -86,7 +86,7 @@ func appendKind(request []byte, kind byte, slow bool) []byte {
 // ErrNoHandler means that nothing was done, and that Call would repeat the request.
 var ErrNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
 
-func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
+func (b txBatch) Execute(request []byte) (reply []byte, wrote bool) {
 	before, err := len(b.effects), errEncoding
 	switch last, handler := len(request)-1, b.r.handler.Load(); {
 	case last < 0:
@@ -99,10 +99,10 @@ func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
 	default:
 		reply, err = (*handler)(b.Tx, request[:last]), nil
 	}
-	return kinds.Join(reply, err), len(b.effects) > before
+	return wireErrors.Join(reply, err), len(b.effects) > before
 }
 
-func (b batch) command(request string) []byte {
+func (b txBatch) command(request string) []byte {
 	c, err := commandcodec.DecodeCommand(request)
 	var rep cache.Reply
 	if err == nil {
@@ -114,4 +114,4 @@ func (b batch) command(request string) []byte {
 	return commandcodec.EncodeReply(&rep)
 }
 
-func (b batch) Effects() []byte { return b.effects }
+func (b txBatch) Effects() []byte { return b.effects }

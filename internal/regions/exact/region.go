@@ -57,7 +57,7 @@ type Region struct {
 	handler      atomic.Pointer[Handler]
 	outdated     atomic.Pointer[string] // see Outdated
 	hits, misses atomic.Uint64
-	refused      atomic.Int64 // the bytes that the last write beyond MaxBytes needed
+	refusedBytes atomic.Int64 // the bytes that the last write beyond MaxBytes needed
 	scratch      []byte       // for the effects of the current batch
 
 	mu      sync.Mutex // guards the fields below
@@ -72,9 +72,9 @@ func New(c Config) *Region {
 	r := &Region{c: c, scratch: make([]byte, scratchBytes), state: newState(), waiters: map[string][]chan struct{}{}}
 	r.name = c.Group.Host + "/" + c.Group.Service
 	r.state.weigh = c.Weigh
-	c.Group.Machine = machine{r}
+	c.Group.Machine = stateMachine{r}
 	if c.Group.Disk != nil {
-		c.Group.Disk.State = stored{machine{r}}
+		c.Group.Disk.State = diskState{stateMachine{r}}
 	}
 	r.Group = consensus.New(c.Group, c.Transport, c.Log)
 	return r
@@ -154,7 +154,7 @@ func (r *Region) Submit(request []byte, slow bool, done func([]byte, error)) {
 // Result decodes a reply of the group.
 func (r *Region) Result(reply []byte, err error) ([]byte, error) {
 	if err == nil {
-		reply, err = kinds.Split(reply)
+		reply, err = wireErrors.Split(reply)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("region %s: %w", r.c.Name, err)
@@ -211,10 +211,10 @@ func (r *Region) notifyLocked(e cache.Event) {
 		r.stats.Received++
 	case e.Kind == cache.Written:
 		r.stats.Puts++
-		r.wrote(e.Element.Key)
+		r.reportWrite(e.Element.Key)
 	case e.Kind == cache.Removed:
 		r.stats.Removes++
-		r.wrote(e.Element.Key)
+		r.reportWrite(e.Element.Key)
 	}
 	r.c.Notify(e)
 	wake(r.waiters[e.Element.Key])
@@ -225,7 +225,7 @@ func (r *Region) notifyLocked(e cache.Event) {
 	}
 }
 
-func (r *Region) wrote(key string) {
+func (r *Region) reportWrite(key string) {
 	if r.c.Wrote != nil && key != "" {
 		r.c.Wrote(key)
 	}
@@ -237,7 +237,7 @@ func wake(waiters []chan struct{}) {
 	}
 }
 
-func (r *Region) grown(bytes int64) {
+func (r *Region) reportGrowth(bytes int64) {
 	if bytes != 0 && r.c.Grown != nil {
 		r.c.Grown(bytes)
 	}
@@ -254,7 +254,7 @@ func (r *Region) Memory() int64 {
 func (r *Region) Expiring() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.state.byEnd.Len()
+	return r.state.byExpiry.Len()
 }
 
 // Count adds to the counters of reads.
@@ -270,7 +270,7 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	st.Elements, st.Bytes, st.Stats, st.Exact = r.state.byHash.Len(), r.state.bytes, r.stats, new(r.Group.Status())
 	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
 	st.Mode, st.Policy, st.MaxObjects = coherence.Exact.String(), "none", r.c.MaxObjects
-	needed := min(r.refused.Load(), r.c.MaxBytes/4) // a region with room is not full because of one outsized write
+	needed := min(r.refusedBytes.Load(), r.c.MaxBytes/4) // a region with room is not full because of one outsized write
 	switch {
 	case r.c.MaxObjects >= 0 && st.Elements >= r.c.MaxObjects:
 		st.Full = fmt.Sprintf("it has %d keys (MaxObjects)", st.Elements)
@@ -279,5 +279,5 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	}
 }
 
-// kinds are the errors that keep their identity on the way. Wire numbers: only append.
-var kinds = commandcodec.Errors{ErrNoHandler, cache.ErrFull, cache.ErrTooLarge}
+// wireErrors are the errors that keep their identity on the way. Wire numbers: only append.
+var wireErrors = commandcodec.Errors{ErrNoHandler, cache.ErrFull, cache.ErrTooLarge}

@@ -13,27 +13,29 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A snapshot is state.last and then effects that build the state. A large collection, such as a
+// A snapshot is state.lastStamp and then effects that build the state. A large collection, such as a
 // job queue, takes several effects, so that no piece has to hold it.
 
-// A cursor is a position in a state that no longer changes.
-type cursor struct {
+// A snapshotCursor is a position in a state that no longer changes.
+type snapshotCursor struct {
 	state   *state
 	begun   bool
-	at      entry // the next element
-	member  int   // the position in it, if it is a collection
+	at      indexEntry // the next element
+	member  int        // the position in it, if it is a collection
 	scratch []byte
-	garbage pacer
+	garbage gcPacer
 }
 
-func (m machine) Snapshot() consensus.Source { return (&cursor{state: m.clone()}).appendPiece }
+func (m stateMachine) Snapshot() consensus.Source {
+	return (&snapshotCursor{state: m.clone()}).appendPiece
+}
 
-func (c *cursor) appendPiece(b []byte) (_ []byte, more bool) {
+func (c *snapshotCursor) appendPiece(b []byte) (_ []byte, more bool) {
 	start, end := len(b), len(b)+consensus.PieceBytes
 	if !c.begun {
-		b, c.begun = binary.AppendUvarint(b, c.state.last), true
+		b, c.begun = binary.AppendUvarint(b, c.state.lastStamp), true
 	}
-	c.state.byHash.Ascend(c.at, func(e entry) bool {
+	c.state.byHash.Ascend(c.at, func(e indexEntry) bool {
 		c.at, more = e, len(b) >= end
 		if !more {
 			b = c.appendElement(b, *e.Element, end-len(b))
@@ -46,7 +48,7 @@ func (c *cursor) appendPiece(b []byte) (_ []byte, more bool) {
 }
 
 // appendElement appends an element, or about room bytes of a collection.
-func (c *cursor) appendElement(b []byte, e cache.Element, room int) []byte {
+func (c *snapshotCursor) appendElement(b []byte, e cache.Element, maxBytes int) []byte {
 	held, ok := e.Value.Held.(*collection.Collection)
 	if !ok {
 		return appendEffect(b, effectPlain, cache.Put, e)
@@ -56,32 +58,32 @@ func (c *cursor) appendElement(b []byte, e cache.Element, room int) []byte {
 		kind = effectPlain
 	}
 	var slice *collection.Delta
-	slice, c.member = held.Slice(c.member, room)
+	slice, c.member = held.Slice(c.member, maxBytes)
 	c.scratch = slice.Append(c.scratch[:0])
 	e.Value = cache.Value{Bytes: borrow.String(c.scratch), Form: cache.FormCollection}
 	return appendEffect(b, kind, cache.Put, e)
 }
 
-// A loader builds the state that replaces that of a region.
-type loader struct {
+// A snapshotLoader builds the state that replaces that of a region.
+type snapshotLoader struct {
 	r       *Region
 	state   *state
 	begun   bool
-	garbage pacer
+	garbage gcPacer
 }
 
-func (m machine) Load() consensus.Loader {
+func (m stateMachine) Load() consensus.Loader {
 	s := newState()
-	s.former, s.weigh = m.clone(), m.c.Weigh
-	return &loader{r: m.Region, state: s}
+	s.previous, s.weigh = m.clone(), m.c.Weigh
+	return &snapshotLoader{r: m.Region, state: s}
 }
 
-func (l *loader) Add(pieces []byte) error {
+func (l *snapshotLoader) Add(pieces []byte) error {
 	l.garbage.add(len(pieces), l.state.bytes)
 	effects := borrow.String(pieces)
 	if !l.begun {
 		r := valuecodec.Reader{Rest: effects}
-		l.state.last = r.Uvarint64()
+		l.state.lastStamp = r.Uvarint64()
 		effects = r.Rest
 		l.begun = true
 	}
@@ -91,24 +93,24 @@ func (l *loader) Add(pieces []byte) error {
 	return l.r.c.Room(l.state.weight - l.r.Memory())
 }
 
-func (l *loader) Commit() {
-	l.state.former = nil
+func (l *snapshotLoader) Commit() {
+	l.state.previous = nil
 	l.r.mu.Lock()
 	defer l.r.mu.Unlock()
-	l.r.grown(l.state.weight - l.r.state.weight)
+	l.r.reportGrowth(l.state.weight - l.r.state.weight)
 	l.r.state = l.state
 	l.r.notifyLocked(cache.Event{Kind: cache.Missed})
 }
 
-// stored is a Region as its files use it. They leave no garbage behind, and so need no pacer.
-type stored struct{ m machine }
+// diskState is a Region as its files use it. They leave no garbage behind, and so need no pacer.
+type diskState struct{ m stateMachine }
 
-func (s stored) Snapshot() consensus.Source {
-	return (&cursor{state: s.m.clone(), garbage: pacer{off: true}}).appendPiece
+func (s diskState) Snapshot() consensus.Source {
+	return (&snapshotCursor{state: s.m.clone(), garbage: gcPacer{off: true}}).appendPiece
 }
 
-func (s stored) Load() consensus.Loader {
-	l := s.m.Load().(*loader)
+func (s diskState) Load() consensus.Loader {
+	l := s.m.Load().(*snapshotLoader)
 	l.garbage.off = true
 	return l
 }
@@ -116,15 +118,15 @@ func (s stored) Load() consensus.Loader {
 // elementOverhead is about what an element takes in a snapshot beside its key and value.
 const elementOverhead = 16
 
-func (s stored) Size() int64 {
+func (s diskState) Size() int64 {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	return s.m.state.bytes + elementOverhead*int64(s.m.state.byHash.Len())
 }
 
-// A pacer collects the garbage of a transfer early. A link leaves a copy of each frame behind, and
+// A gcPacer collects the garbage of a transfer early. A link leaves a copy of each frame behind, and
 // the runtime would let these grow to the size of the heap.
-type pacer struct {
+type gcPacer struct {
 	bytes int64
 	off   bool
 }
@@ -134,7 +136,7 @@ const minGarbage = 4 << 20
 
 // add counts transferred bytes, and starts a collection for each 32nd of the state, as a leaf is one more copy.
 // On a busy machine the transfer outruns a collection, so several times that may gather.
-func (p *pacer) add(bytes int, stateBytes int64) {
+func (p *gcPacer) add(bytes int, stateBytes int64) {
 	p.bytes += int64(bytes)
 	if !p.off && p.bytes >= max(minGarbage, stateBytes/32) {
 		p.bytes = 0

@@ -18,37 +18,37 @@ import (
 
 // A state is the elements of a region. Its trees are copied on write, so a clone costs O(1).
 type state struct {
-	byHash  *btree.BTreeG[entry]
-	byEnd   *btree.BTreeG[entry] // of the elements that expire
-	byField *btree.BTreeG[entry] // of the hashes with a field that expires, by the first
-	bytes   int64
-	weight  int64                      // an estimate of the heap that the elements take
-	weigh   func(*cache.Element) int64 // nil in a clone, which is not weighed
-	last    uint64                     // the largest Stamp.Time given out
-	former  *state                     // the state that this one is about to replace, or nil
+	byHash        *btree.BTreeG[indexEntry]
+	byExpiry      *btree.BTreeG[indexEntry] // of the elements that expire
+	byFieldExpiry *btree.BTreeG[indexEntry] // of the hashes with a field that expires, by the first
+	bytes         int64
+	weight        int64                      // an estimate of the heap that the elements take
+	weigh         func(*cache.Element) int64 // nil in a clone, which is not weighed
+	lastStamp     uint64                     // the largest Stamp.Time given out
+	previous      *state                     // the state that this one is about to replace, or nil
 
-	extended      int  // elements with an extension
-	touched       bool // one of them was written or removed by the last call of apply
-	expiredFields uint64
+	extended        int  // elements with an extension
+	extendedTouched bool // one of them was written or removed by the last call of apply
+	expiredFields   uint64
 }
 
-type entry struct {
+type indexEntry struct {
 	order uint64
 	key   string
 	*cache.Element
 }
 
 func newState() *state {
-	tree := func() *btree.BTreeG[entry] {
-		return btree.NewBTreeGOptions(func(a, b entry) bool { return a.order < b.order || a.order == b.order && a.key < b.key },
+	tree := func() *btree.BTreeG[indexEntry] {
+		return btree.NewBTreeGOptions(func(a, b indexEntry) bool { return a.order < b.order || a.order == b.order && a.key < b.key },
 			btree.Options{Degree: 16, NoLocks: true})
 	}
-	return &state{byHash: tree(), byEnd: tree(), byField: tree()}
+	return &state{byHash: tree(), byExpiry: tree(), byFieldExpiry: tree()}
 }
 
 // clone counts as a write to s.
 func (s *state) clone() *state {
-	return &state{byHash: s.byHash.Copy(), byEnd: s.byEnd.Copy(), byField: s.byField.Copy(), extended: s.extended, bytes: s.bytes, last: s.last}
+	return &state{byHash: s.byHash.Copy(), byExpiry: s.byExpiry.Copy(), byFieldExpiry: s.byFieldExpiry.Copy(), extended: s.extended, bytes: s.bytes, lastStamp: s.lastStamp}
 }
 
 // hashOf is also the cursor of a scan, whose lower 19 bits belong to the caller. It is the same on
@@ -57,7 +57,7 @@ func hashOf(key string) uint64 { return xxh3.HashString(key) >> 19 << 19 }
 
 // get returns an element, expired or not, or nil.
 func (s *state) get(key string) *cache.Element {
-	e, _ := s.byHash.Get(entry{order: hashOf(key), key: key})
+	e, _ := s.byHash.Get(indexEntry{order: hashOf(key), key: key})
 	return e.Element
 }
 
@@ -80,31 +80,31 @@ func (s *state) weightOf(e *cache.Element) int64 {
 
 // set stores an element, or with nil removes it, and reports whether there was one.
 func (s *state) set(key string, e *cache.Element) (found bool) {
-	old := entry{hashOf(key), key, e}
+	old := indexEntry{hashOf(key), key, e}
 	if e == nil {
 		old, found = s.byHash.Delete(old)
 	} else {
 		old, found = s.byHash.Set(old)
-		s.last = max(s.last, e.Stamp.Time, e.Attr.LifeFrom)
+		s.lastStamp = max(s.lastStamp, e.Stamp.Time, e.Attr.LifeFrom)
 	}
 	s.bytes += sizeOf(e) - sizeOf(old.Element)
 	s.weight += s.weightOf(e) - s.weightOf(old.Element)
-	if at, ok := endOf(old.Element); ok {
-		s.byEnd.Delete(at)
+	if at, ok := expiryEntry(old.Element); ok {
+		s.byExpiry.Delete(at)
 	}
-	if at, ok := endOf(e); ok {
-		s.byEnd.Set(at)
+	if at, ok := expiryEntry(e); ok {
+		s.byExpiry.Set(at)
 	}
 	s.indexExtensions(old.Element, e)
 	return found
 }
 
-func endOf(e *cache.Element) (entry, bool) {
+func expiryEntry(e *cache.Element) (indexEntry, bool) {
 	if e == nil {
-		return entry{}, false
+		return indexEntry{}, false
 	}
 	at, ok := e.Ends()
-	return entry{uint64(at), e.Key, e}, ok
+	return indexEntry{uint64(at), e.Key, e}, ok
 }
 
 // remove carries out any kind of removal, and counts the elements.
@@ -114,12 +114,12 @@ func (s *state) remove(op cache.Op, name string) (n int) {
 		n, s.bytes = s.byHash.Len(), 0
 		s.weight = 0
 		s.byHash.Clear()
-		s.byEnd.Clear()
-		s.byField.Clear()
+		s.byExpiry.Clear()
+		s.byFieldExpiry.Clear()
 		s.extended = 0
 	case op != cache.Remove || cache.IsPrefix(name):
 		for e := range s.byHash.Copy().Scan {
-			if covers(op, name, e.Element) {
+			if removalCovers(op, name, e.Element) {
 				s.set(e.key, nil)
 				n++
 			}
@@ -130,7 +130,7 @@ func (s *state) remove(op cache.Op, name string) (n int) {
 	return n
 }
 
-func covers(op cache.Op, name string, e *cache.Element) bool {
+func removalCovers(op cache.Op, name string, e *cache.Element) bool {
 	group, _, grouped := cache.SplitGroup(e.Key)
 	switch op {
 	case cache.RemoveTag:
@@ -147,7 +147,7 @@ func covers(op cache.Op, name string, e *cache.Element) bool {
 const (
 	effectPlain         = iota // a put of a whole value, or a removal
 	effectDelta                // a put whose value is merged into the collection
-	effectLife                 // a put that keeps the value
+	effectTTL                  // a put that keeps the value
 	effectTouch                // the same, without an event
 	effectExpired              // a removal
 	effectFieldsExpired        // a removal of the fields that are due at the time in its value; see extensions.go
@@ -174,21 +174,21 @@ func kindOf(tag uint64, op cache.Op) (uint64, error) {
 	return kind, nil
 }
 
-// writer is the Stamp.Node of all elements.
-const writer = 1
+// writerID is the Stamp.Node of all elements.
+const writerID = 1
 
 func appendEffect(b []byte, kind uint64, op cache.Op, e cache.Element) []byte {
 	e.Value = e.Value.Encoded()
-	return changelog.Append(b, &cache.Change{Op: op, Element: e}, effectVersion<<kindBits|kind, writer)
+	return changelog.Append(b, &cache.Change{Op: op, Element: e}, effectVersion<<kindBits|kind, writerID)
 }
 
 var errEncoding = errors.New("malformed data of an exact region")
 
 // apply replays effects. attr is shared by the elements that have equal attributes.
 func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.Event)) error {
-	s.touched = false
+	s.extendedTouched = false
 	for effects != "" {
-		c, tag, rest, err := changelog.Decode(effects, writer, attr)
+		c, tag, rest, err := changelog.Decode(effects, writerID, attr)
 		if err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.
 			}
 			event.Kind, event.Op, event.Element, event.Found = cache.Written, 0, e, s.set(e.Key, &e)
 		} else {
-			s.last = max(s.last, c.Element.Stamp.Time)
+			s.lastStamp = max(s.lastStamp, c.Element.Stamp.Time)
 			event.Element.State, event.Element.Value, event.Found = cache.Tombstone, cache.Value{}, s.remove(c.Op, c.Element.Key) > 0
 		}
 		if kind == effectExpired {
@@ -235,7 +235,7 @@ func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 		}
 	}
 	if e.Value.Form != cache.FormCollection {
-		return cache.Value{Bytes: s.keep(e.Key, e.Value.Bytes), Form: e.Value.Form}, nil
+		return cache.Value{Bytes: s.shareOrClone(e.Key, e.Value.Bytes), Form: e.Value.Form}, nil
 	}
 	delta, err := collection.Decode(e.Value.Bytes)
 	if err != nil {
@@ -248,11 +248,11 @@ func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 	return onto.Merge(delta, 0).Value(), nil
 }
 
-// keep returns the bytes of a value for storing. A member that fell behind has most of them
+// shareOrClone returns the bytes of a value for storing. A member that fell behind has most of them
 // already, and would otherwise hold them twice while it loads a snapshot.
-func (s *state) keep(key, value string) string {
-	if s.former != nil {
-		if e := s.former.get(key); e != nil && e.Value.Bytes == value {
+func (s *state) shareOrClone(key, value string) string {
+	if s.previous != nil {
+		if e := s.previous.get(key); e != nil && e.Value.Bytes == value {
 			return e.Value.Bytes
 		}
 	}

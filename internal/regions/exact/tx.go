@@ -15,14 +15,14 @@ import (
 // A Tx is a private view of a region at one time of the group's clock. On the leader its writes
 // become one log entry.
 type Tx struct {
-	r       *Region
-	state   writeBuffer
-	now     int64
-	effects []byte
-	local   bool  // it is never committed
-	begun   int   // length of effects when Atomically began
-	aborted error // see Abort
-	moving  bool  // see AllowMoves
+	r           *Region
+	state       writeBuffer
+	now         int64
+	effects     []byte
+	local       bool  // it is never committed
+	atomicStart int   // length of effects when Atomically began
+	aborted     error // see Abort
+	moving      bool  // see AllowMoves
 }
 
 // MaxWrite bounds a request, and what one command, transaction or script writes, in bytes.
@@ -49,19 +49,19 @@ func (tx *Tx) Abort(err error) error {
 // Atomically calls f and takes its writes back if it aborts or exceeds a limit. The same holds if
 // it panics: the request would be repeated, and stop one leader after the other.
 func (tx *Tx) Atomically(f func()) (err error) {
-	tx.begun, tx.aborted = len(tx.effects), nil
+	tx.atomicStart, tx.aborted = len(tx.effects), nil
 	tx.moving = false
 	defer func() {
 		if v := recover(); v != nil {
 			tx.r.c.Log.Error("command in an exact region failed", "error", v)
 			tx.Abort(fmt.Errorf("internal error: %v", v))
 		}
-		if err, tx.aborted = tx.aborted, nil; err != nil && len(tx.effects) > tx.begun && !tx.local {
+		if err, tx.aborted = tx.aborted, nil; err != nil && len(tx.effects) > tx.atomicStart && !tx.local {
 			before := tx.r.clone()
-			if err := before.apply(string(tx.effects[:tx.begun]), tx.r.c.Attr, nil); err != nil {
+			if err := before.apply(string(tx.effects[:tx.atomicStart]), tx.r.c.Attr, nil); err != nil {
 				panic(err)
 			}
-			tx.state, tx.effects = newWriteBuffer(before, nil), tx.effects[:tx.begun]
+			tx.state, tx.effects = newWriteBuffer(before, nil), tx.effects[:tx.atomicStart]
 		}
 	}()
 	f()
@@ -73,11 +73,11 @@ func (tx *Tx) Atomically(f func()) (err error) {
 const stampsPerMilli = 2048
 
 func (tx *Tx) stamp() cache.Stamp {
-	s := cache.Stamp{Time: max(tx.state.last+1, cache.StampAt(tx.now, 0).Time), Node: writer}
+	s := cache.Stamp{Time: max(tx.state.lastStamp+1, cache.StampAt(tx.now, 0).Time), Node: writerID}
 	if uint16(s.Time) >= stampsPerMilli {
-		s = cache.StampAt(s.UnixMilli()+1, writer)
+		s = cache.StampAt(s.UnixMilli()+1, writerID)
 	}
-	tx.state.last = s.Time
+	tx.state.lastStamp = s.Time
 	return s
 }
 
@@ -88,18 +88,18 @@ func (tx *Tx) expired(e *cache.Element) bool {
 	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, tx.now)
 }
 
-func (tx *Tx) lives(e *cache.Element) bool {
+func (tx *Tx) isLive(e *cache.Element) bool {
 	return !tx.expired(e) && !collection.Over(&e.Value, tx.now)
 }
 
-// live returns nil for a key that is absent or expired. A hash has no expired fields.
-func (tx *Tx) live(key string) *cache.Element {
+// getLive returns nil for a key that is absent or expired. A hash has no expired fields.
+func (tx *Tx) getLive(key string) *cache.Element {
 	e := tx.state.get(key)
 	if e != nil && tx.expired(e) {
 		tx.expire(e)
 		return nil
 	}
-	if c := membersOf(e); c != nil && c.Due(tx.now) {
+	if c := collectionOf(e); c != nil && c.Due(tx.now) {
 		return tx.expireFields(e)
 	}
 	return e
@@ -112,7 +112,7 @@ func (tx *Tx) expire(e *cache.Element) {
 
 // Get returns a live element and counts as an access to it.
 func (tx *Tx) Get(key string) (cache.Element, bool) {
-	e := tx.live(key)
+	e := tx.getLive(key)
 	if e == nil {
 		return cache.Element{}, false
 	}
@@ -133,12 +133,12 @@ func (tx *Tx) store(kind uint64, old *cache.Element, e cache.Element, sent cache
 
 // Scan returns about n keys from a cursor on, and the next cursor, 0 at the end.
 func (tx *Tx) Scan(from uint64, n int) (keys []string, next uint64) {
-	tx.state.whole().byHash.Ascend(entry{order: from}, func(e entry) bool {
+	tx.state.materialize().byHash.Ascend(indexEntry{order: from}, func(e indexEntry) bool {
 		if len(keys) >= max(n, 1) && e.order != from {
 			next = e.order
 			return false
 		}
-		if from = e.order; tx.lives(e.Element) {
+		if from = e.order; tx.isLive(e.Element) {
 			keys = append(keys, e.key)
 		}
 		return true
@@ -163,9 +163,9 @@ func (tx *Tx) Do(c cache.Command) (rep cache.Reply, err error) {
 		rep.Count = tx.state.removeMany(c.Op, c.Key)
 		rep.Found = rep.Count > 0
 	default:
-		rep, err = tx.write(&c, tx.live(c.Key))
+		rep, err = tx.write(&c, tx.getLive(c.Key))
 	}
-	if len(tx.effects)-tx.begun > MaxWrite {
+	if len(tx.effects)-tx.atomicStart > MaxWrite {
 		return rep, tx.Abort(errTooLarge)
 	}
 	return rep, err
@@ -181,7 +181,7 @@ func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err 
 		return rep, nil
 	}
 	attr := cmp.Or(c.Attr, tx.r.c.Attr)
-	if attr.LifeFrom > max(tx.state.last, cache.OwnLife) { // from another clock, which stamps must not follow
+	if attr.LifeFrom > max(tx.state.lastStamp, cache.OwnLife) { // from another clock, which stamps must not follow
 		attr = new(*attr)
 		attr.LifeFrom = 0
 	}
@@ -201,7 +201,7 @@ func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err 
 	case cache.Expire:
 		if rep.Found {
 			rep.Element.Attr = old.Attr.WithLife(&cache.Element{Attr: attr, Stamp: tx.stamp()})
-			tx.store(effectLife, old, rep.Element, cache.Value{})
+			tx.store(effectTTL, old, rep.Element, cache.Value{})
 		}
 	default:
 		return cache.Reply{}, fmt.Errorf("an exact region does not support %s", c.Op)
@@ -232,12 +232,12 @@ const (
 func (tx *Tx) AllowMoves(allow bool) { tx.moving = allow }
 
 func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
-	if held := membersOf(old); held != nil {
+	if held := collectionOf(old); held != nil {
 		e.Value = held.KeepingTTLs(e.Value)
 	}
 	var delta *collection.Delta
 	if e.Value.Form == cache.FormCollection {
-		if e.Value, delta, err = edited(&e, old); err != nil {
+		if e.Value, delta, err = applyEdit(&e, old); err != nil {
 			return err
 		}
 		if err := tx.checkExtension(&e, old); err != nil {
@@ -253,7 +253,7 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	case old == nil && c.MaxObjects >= 0 && int64(tx.Len()) >= int64(c.MaxObjects)+moreKeys:
 		return tx.Abort(fmt.Errorf("%w: it has %d keys (MaxObjects)", cache.ErrFull, c.MaxObjects))
 	case grows > 0 && tx.state.bytes+grows > c.MaxBytes+moreBytes:
-		tx.r.refused.Store(grows)
+		tx.r.refusedBytes.Store(grows)
 		return tx.Abort(fmt.Errorf("%w: it may hold %d bytes (MaxBytes)", cache.ErrFull, c.MaxBytes))
 	case delta != nil:
 		tx.store(effectDelta, old, e, delta.Value())
@@ -263,8 +263,8 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	return nil
 }
 
-// edited returns the result of a write to a collection, and its delta if it continues the old one.
-func edited(e, old *cache.Element) (cache.Value, *collection.Delta, error) {
+// applyEdit returns the result of a write to a collection, and its delta if it continues the old one.
+func applyEdit(e, old *cache.Element) (cache.Value, *collection.Delta, error) {
 	edit, ok := e.Value.Held.(*collection.Edit)
 	if !ok {
 		whole, err := collection.Of(e.Value, e.Stamp)
@@ -290,9 +290,9 @@ func (tx *Tx) matching(op cache.Op, pattern string) (rep cache.Reply, err error)
 	if err != nil {
 		return rep, err
 	}
-	for e := range tx.state.whole().byHash.Scan {
+	for e := range tx.state.materialize().byHash.Scan {
 		switch {
-		case !tx.lives(e.Element) || !matches(e.key):
+		case !tx.isLive(e.Element) || !matches(e.key):
 		case op == cache.Keys:
 			rep.Keys = append(rep.Keys, e.key)
 		default:

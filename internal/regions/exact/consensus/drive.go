@@ -18,7 +18,7 @@ import (
 // An event has one of its fields set.
 type event struct {
 	message *message
-	call    *call
+	call    *pendingRequest
 	run     func()
 }
 
@@ -39,7 +39,7 @@ func (g *Group) enqueue(size int, events ...event) error {
 	return g.err
 }
 
-func (g *Group) poke() { sleep.Wake(g.wake) }
+func (g *Group) wakeRun() { sleep.Wake(g.wake) }
 
 // Drive passes on what was submitted. It does not block, and may call the done of any request.
 func (g *Group) Drive() {
@@ -47,19 +47,19 @@ func (g *Group) Drive() {
 		g.mu.Lock()
 		idle := len(g.inbox) == 0
 		g.mu.Unlock()
-		if idle || !g.turn.TryLock() { // its holder looks at the inbox after the release
+		if idle || !g.stepMu.TryLock() { // its holder looks at the inbox after the release
 			return
 		}
 		finished := g.stepLocked(true, false)
-		if g.turn.Unlock(); !finished {
+		if g.stepMu.Unlock(); !finished {
 			break
 		}
 	}
-	g.poke()
+	g.wakeRun()
 }
 
-// takeLocked moves the inbox to events.
-func (g *Group) takeLocked(inline bool) bool {
+// takeInboxLocked moves the inbox to events.
+func (g *Group) takeInboxLocked(inline bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.err != nil || inline && (g.out.ctx == nil || g.pending > inlineBytes) {
@@ -79,7 +79,7 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 			g.stopLocked(err)
 		}
 	}()
-	if !g.takeLocked(inline) {
+	if !g.takeInboxLocked(inline) {
 		return false
 	}
 	m, conf := g.m, g.m.conf
@@ -99,10 +99,10 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 	if m.advance(); tick {
 		m.tick()
 		m.advance()
-		g.publish()
+		g.publishStatus()
 		g.busy.Store(new(m.busyMessages()))
 	} else if m.conf != conf { // WAIT counts the voters of the status
-		g.publish()
+		g.publishStatus()
 	}
 	if g.out.flush(); m.postponed && !inline {
 		m.quickOnly, m.postponed = false, false

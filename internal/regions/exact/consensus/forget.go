@@ -58,7 +58,7 @@ func (m *member) hasEnded(id uint64) bool {
 		return true
 	}
 	succeeds := func(p *peer) bool { return p.Ended == id && p.group == 0 }
-	return m.forgettable(id) && m.find(succeeds) != nil
+	return m.forgettable(id) && m.findPeer(succeeds) != nil
 }
 
 // survivesPartner reports whether this member is one of two voters and the other has ended. Every
@@ -71,18 +71,18 @@ func (m *member) survivesPartner() bool {
 	if len(voters) != 2 {
 		return false
 	}
-	if slices.ContainsFunc(m.unapplied(), m.mayBypass) {
+	if slices.ContainsFunc(m.unapplied(), m.mayExcludeSelf) {
 		return false
 	}
 	holdsOtherData := func(p *peer) bool {
 		return p.HasData && p.group != 0 && p.group != m.group && !slices.Contains(m.replaces, p.group)
 	}
 	_, err := m.recoverable()
-	return err == nil && m.rival() == nil && m.find(holdsOtherData) == nil
+	return err == nil && m.rivalPeer() == nil && m.findPeer(holdsOtherData) == nil
 }
 
-// mayBypass reports whether an entry, if it was committed, allows a majority without this member.
-func (m *member) mayBypass(e *pb.Entry) bool {
+// mayExcludeSelf reports whether an entry, if it was committed, allows a majority without this member.
+func (m *member) mayExcludeSelf(e *pb.Entry) bool {
 	if !isConfChange(e) {
 		return false
 	}

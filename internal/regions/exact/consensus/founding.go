@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// found starts the first group when enough processes are linked, none of them is in a group, and
+// tryFound starts the first group when enough processes are linked, none of them is in a group, and
 // all have announced the same set of ids. That set is the initial Raft configuration, and its hash
 // names the group. An id enters one group only, so of two attempts by the same processes at most
 // one gets a majority; the other is abandoned, as it has no data.
@@ -20,13 +20,13 @@ import (
 // Empty processes cannot see a group behind a partition. Therefore each waits for the members that
 // its predecessor knew (see remember), or else for Founders processes. A second group needs processes
 // that have no such record and know of no other, which no rule can tell from a new cluster. See also rival.
-func (m *member) found() {
+func (m *member) tryFound() {
 	ids, view := m.founders(), uint64(0)
 	if ids != nil {
 		view = xxh3.Hash(appendNumbers(nil, ids...)) | 1
 	}
-	if view != m.view {
-		m.view, m.viewSince = view, m.ticks
+	if view != m.foundingHash {
+		m.foundingHash, m.foundingHashSince = view, m.ticks
 	}
 	if view == 0 {
 		return
@@ -52,7 +52,7 @@ func (m *member) founders() (ids []uint64) {
 	if len(all) <= len(m.linked) {
 		return nil
 	}
-	if why, _ := m.obstacle(all); why != "" || m.failure != nil || m.leaving {
+	if why, _ := m.foundingObstacle(all); why != "" || m.failure != nil || m.leaving {
 		return nil
 	}
 	for _, p := range all {
@@ -61,8 +61,8 @@ func (m *member) founders() (ids []uint64) {
 	return ids
 }
 
-// obstacle says why some candidates may not found a group, "" if they may.
-func (m *member) obstacle(all []*peer) (why, advice string) {
+// foundingObstacle says why some candidates may not found a group, "" if they may.
+func (m *member) foundingObstacle(all []*peer) (why, advice string) {
 	need := m.Founders
 	for _, p := range all {
 		need = max(need, p.Founders)
@@ -92,11 +92,11 @@ func (m *member) obstacle(all []*peer) (why, advice string) {
 	return "", ""
 }
 
-// remember keeps Former up to date: the names of the group's other members, and of those that are
+// rememberMembers keeps Former up to date: the names of the group's other members, and of those that are
 // about to join. A name is dropped only while the group has a leader. So while a group exists, the
 // list of each former member names a current member, or a former one that left later. Founding needs
 // all processes that any founder lists, and hence a current member, which prevents it.
-func (m *member) remember() {
+func (m *member) rememberMembers() {
 	if m.raft == nil {
 		return
 	}

@@ -9,37 +9,37 @@ import "time"
 // the queue back until the clients that it has just answered have sent their next requests.
 
 const (
-	gatherTime  = 2 * time.Millisecond // the longest wait
-	gatherPause = 16                   // batches without a wait, after one that was in vain
-	minGathered = 4                    // requests, below which a wait saves too little
+	maxBatchDelay      = 2 * time.Millisecond // the longest wait
+	batchDelayPause    = 16                   // batches without a wait, after one that was in vain
+	minDelayedRequests = 4                    // requests, below which a wait saves too little
 )
 
-// A gathering is the wait for more requests.
-type gathering struct {
+// A batchDelay is the wait for more requests.
+type batchDelay struct {
 	want  int // 0: no wait
 	until time.Duration
 	pause int
 }
 
-// gather begins a wait, when some requests have been answered and others are queued.
-func (m *member) gather(g *gathering, answered, queued int) {
+// startBatchDelay begins a wait, when some requests have been answered and others are queued.
+func (m *member) startBatchDelay(g *batchDelay, answered, queued int) {
 	switch {
 	case m.store == nil, answered == 0:
 	case g.pause > 0:
 		g.pause--
-	case answered+queued >= minGathered:
-		g.want, g.until = queued+answered-answered/8, m.monotonic()+gatherTime
-		m.wakeAfter(gatherTime)
+	case answered+queued >= minDelayedRequests:
+		g.want, g.until = queued+answered-answered/8, m.monotonic()+maxBatchDelay
+		m.wakeAfter(maxBatchDelay)
 	}
 }
 
-// gathers reports whether a wait goes on.
-func (m *member) gathers(g *gathering, queued int) bool {
+// delaysBatch reports whether a wait goes on.
+func (m *member) delaysBatch(g *batchDelay, queued int) bool {
 	if queued < g.want {
 		if m.monotonic() < g.until {
 			return true
 		}
-		g.pause = gatherPause
+		g.pause = batchDelayPause
 	}
 	g.want = 0
 	return false

@@ -31,7 +31,7 @@ type Group struct {
 	closeLeft func()
 	done      chan struct{} // closed when the member has stopped
 
-	turn   sync.Mutex // guards the next four fields; taken before mu
+	stepMu sync.Mutex // guards the next four fields; taken before mu
 	m      *member
 	events []event // being handled
 	out    outbox
@@ -57,8 +57,8 @@ const (
 func New(c Config, t Transport, log *slog.Logger) *Group {
 	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
 	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
-	g.alarm = time.NewTimer(gatherTime)
-	g.m = newMember(c, environment{send: g.out.add, hurry: g.out.hurry, keepLog: keepLog, loggedReads: loggedReads,
+	g.alarm = time.NewTimer(maxBatchDelay)
+	g.m = newMember(c, environment{send: g.out.add, sendUrgent: g.out.sendUrgent, keepLog: keepLog, loggedReads: loggedReads,
 		offload: g.offload, wakeAfter: func(d time.Duration) { g.alarm.Reset(d) },
 		version: version, needs: needsVersion, rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		monotonic: func() time.Duration { return time.Since(g.started) }})
@@ -70,8 +70,8 @@ func New(c Config, t Transport, log *slog.Logger) *Group {
 
 // Open reads the files of the Disk, if there is one, into the Machine. Unless it fails, Close must follow.
 func (g *Group) Open() (err error) {
-	g.turn.Lock()
-	defer g.turn.Unlock()
+	g.stepMu.Lock()
+	defer g.stepMu.Unlock()
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("the files in %s contradict each other: %v", g.m.Disk.Dir, v)
@@ -88,8 +88,8 @@ func (g *Group) Open() (err error) {
 
 // Close writes what is queued for the disk, and closes the files. Run must have returned, if it was called.
 func (g *Group) Close() {
-	g.turn.Lock()
-	defer g.turn.Unlock()
+	g.stepMu.Lock()
+	defer g.stepMu.Unlock()
 	if err := g.m.closeStore(); err != nil {
 		g.log.Warn("exact region could not write its last changes, of which none was acknowledged", "error", err)
 	}
@@ -110,9 +110,9 @@ func (g *Group) Run(ctx context.Context) {
 	g.out.streams.Go(g.keepAlive)
 	ticker, held := time.NewTicker(tickInterval), time.NewTimer(holdTime)
 	defer ticker.Stop()
-	g.turn.Lock()
+	g.stepMu.Lock()
 	g.out.ctx, g.out.timer = ctx, held
-	g.turn.Unlock()
+	g.stepMu.Unlock()
 	for {
 		tick := false
 		select {
@@ -126,12 +126,12 @@ func (g *Group) Run(ctx context.Context) {
 		case <-g.wake:
 			runtime.Gosched() // clients that are about to add a request go first
 		}
-		g.turn.Lock()
+		g.stepMu.Lock()
 		if ctx.Err() != nil {
 			g.stopLocked(cache.ErrClosed)
 		}
 		g.stepLocked(false, tick)
-		g.turn.Unlock()
+		g.stepMu.Unlock()
 		g.Drive()
 	}
 }
@@ -168,8 +168,8 @@ func (m *member) busyMessages() (all []message) {
 	return all
 }
 
-// publish updates the status, and logs what has changed.
-func (g *Group) publish() {
+// publishStatus updates the status, and logs what has changed.
+func (g *Group) publishStatus() {
 	st := g.m.status()
 	g.unready.Store(new(g.m.unready()))
 	g.progress.Store(g.m.progress)
@@ -231,7 +231,7 @@ func (g *Group) Receive(from Addr, packet []byte) error {
 // Submit is Do without waiting. Drive must follow, once for any number of requests. done is called
 // once, by any goroutine, and must not block.
 func (g *Group) Submit(request []byte, done func(reply []byte, err error)) {
-	if err := g.enqueue(0, event{call: &call{request: request, done: done}}); err != nil {
+	if err := g.enqueue(0, event{call: &pendingRequest{request: request, done: done}}); err != nil {
 		done(nil, err)
 	}
 }
@@ -240,7 +240,7 @@ func (g *Group) Submit(request []byte, done func(reply []byte, err error)) {
 // Neither may be changed afterwards. Unless an error wraps cache.ErrInDoubt, nothing was done.
 func (g *Group) Do(ctx context.Context, request []byte) ([]byte, error) {
 	return g.await(ctx, func(done func([]byte, error)) event {
-		return event{call: &call{request: request, done: done, gone: ctx.Done()}}
+		return event{call: &pendingRequest{request: request, done: done, canceled: ctx.Done()}}
 	})
 }
 
@@ -258,7 +258,7 @@ func (g *Group) await(ctx context.Context, begin func(done func([]byte, error)) 
 	if err := g.enqueue(0, begin(func(reply []byte, err error) { answered <- result{reply, err} })); err != nil {
 		return nil, err
 	}
-	g.poke()
+	g.wakeRun()
 	select {
 	case r := <-answered:
 		return r.reply, r.err
@@ -290,7 +290,7 @@ func (g *Group) Recover(ctx context.Context, confirm bool) (risk string, err err
 // Prefer makes this member lead rather than one that has not called it.
 func (g *Group) Prefer() {
 	g.enqueue(0, event{run: func() { g.m.preferred = true }})
-	g.poke()
+	g.wakeRun()
 }
 
 // Forget says that the unreachable members with a name, host/service, have ended for good. It
@@ -314,7 +314,7 @@ func (g *Group) Forget(ctx context.Context, name string) ([]uint64, error) {
 // region ends with this member. An error wraps cache.ErrNotReplicated.
 func (g *Group) Leave() (last bool, err error) {
 	g.enqueue(0, event{run: g.m.leave})
-	g.poke()
+	g.wakeRun()
 	select {
 	case <-g.left:
 		return g.m.departure.last, g.m.departure.err

@@ -72,8 +72,8 @@ func (m *member) beginDeparture() {
 	}
 }
 
-// depart is called at each tick, after the beacon.
-func (m *member) depart() {
+// tickDeparture is called at each tick, after the beacon.
+func (m *member) tickDeparture() {
 	d := m.departure
 	if !m.leaving || d.done {
 		return
@@ -87,26 +87,26 @@ func (m *member) depart() {
 	switch {
 	case m.applied == 0 && m.failure == nil: // it has no copy, and is not promoted without one
 		d.done = true
-	case m.released():
+	case m.isReleased():
 		d.done = true
-	case m.claim != nil: // the group, if it works, does so without this member
+	case m.idClaim != nil: // the group, if it works, does so without this member
 		d.done = true
 	case !m.hasSuccessor():
 		d.last = m.isLast() || m.stopsTogether() || m.ticks-d.announcedAt > graceTicks
 		d.done = d.last
-	case !m.votes(m.id) && m.leader == 0 && m.otherCopy() != nil:
+	case !m.votes(m.id) && m.leader == 0 && m.otherDataHolder() != nil:
 		d.done = stalled > abandonTicks
 	case stalled > stallTicks:
 		d.done, d.err = true, m.handoverError()
 	}
 }
 
-// released reports whether the group goes on without this member.
-func (m *member) released() bool {
+// isReleased reports whether the group goes on without this member.
+func (m *member) isReleased() bool {
 	if m.raft == nil {
 		return false
 	}
-	_, last := m.last()
+	_, last := m.lastEntry()
 	return !m.inGroup(m.id) && last == m.applied || slices.ContainsFunc(m.peers, m.dismissedBy)
 }
 
@@ -115,7 +115,7 @@ func (m *member) dismissedBy(p *peer) bool {
 	if p.Leader != p.id || p.group != m.group || p.LastTerm < m.term {
 		return false
 	}
-	if m.speaks(p, versionStanding) {
+	if m.bothSupport(p, versionStanding) {
 		return slices.Contains(p.Released, m.id)
 	}
 	return p.heard-m.leaderHeard > quorumTicks // its beacons come without heartbeats
@@ -171,7 +171,7 @@ func (m *member) isLast() bool {
 	if m.unlinked != "" {
 		return false
 	}
-	return m.find(func(p *peer) bool { return !p.Witness && m.inGroup(p.id) }) == nil
+	return m.findPeer(func(p *peer) bool { return !p.Witness && m.inGroup(p.id) }) == nil
 }
 
 // stopsTogether reports whether all voters with a copy have a disk, and leave or are unreachable.
@@ -185,8 +185,8 @@ func (m *member) stopsTogether() bool {
 	})
 }
 
-func (m *member) otherCopy() *peer {
-	return m.find(func(p *peer) bool { return p.HasData && !p.Failed && (p.group == m.group || m.failure != nil) })
+func (m *member) otherDataHolder() *peer {
+	return m.findPeer(func(p *peer) bool { return p.HasData && !p.Failed && (p.group == m.group || m.failure != nil) })
 }
 
 // handoverAdvances reports whether the voters have changed or a successor has come closer.
@@ -207,19 +207,19 @@ func (m *member) handoverAdvances() (advances bool) {
 		}
 		s.received, s.gap = max(s.received, p.Received), min(s.gap, gap)
 	}
-	return advances || slices.ContainsFunc(m.transfers, func(t *transfer) bool {
+	return advances || slices.ContainsFunc(m.transfers, func(t *snapshotTransfer) bool {
 		return t.whole != nil && t.whole.delivery.Load() == deliveryPending
 	})
 }
 
 // handoverError says what the end of this member costs, or returns nil if that is nothing.
 func (m *member) handoverError() error {
-	if !m.hasData || m.based { // with files it comes back as it is
+	if !m.hasData || m.hasFiles { // with files it comes back as it is
 		return nil
 	}
-	why := cmp.Or(m.problem(), m.pending(), "its successor has disappeared")
+	why := cmp.Or(m.problem(), m.pendingMembers(), "its successor has disappeared")
 	switch {
-	case !m.Witness && m.otherCopy() == nil:
+	case !m.Witness && m.otherDataHolder() == nil:
 		return fmt.Errorf("%w: no reachable member has a complete copy: %s", cache.ErrNotReplicated, why)
 	case m.votes(m.id):
 		return fmt.Errorf("%w: this member's vote was not handed over, so the region may need a recovery: %s", cache.ErrNotReplicated, why)

@@ -12,12 +12,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// storage is the log. It makes snapshots on demand and keeps none.
-type storage struct {
+// memoryLog is the log. It makes snapshots on demand and keeps none.
+type memoryLog struct {
 	*raft.MemoryStorage
-	m        *member
-	segments []segment // of the applied entries, the oldest first
-	open     int       // bytes of the applied entries after the last segment
+	m         *member
+	segments  []segment // of the applied entries, the oldest first
+	openBytes int       // bytes of the applied entries after the last segment
 }
 
 // A segment is entries that are dropped together.
@@ -27,7 +27,7 @@ type segment struct {
 }
 
 // Snapshot returns the header only; see sendSnapshot.
-func (s *storage) Snapshot() (*pb.Snapshot, error) {
+func (s *memoryLog) Snapshot() (*pb.Snapshot, error) {
 	if s.m.Witness && s.m.clock != 0 { // before the first batch every state is empty
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
@@ -38,16 +38,16 @@ func (m *member) snapshotHeader() *pb.Snapshot {
 	return &pb.Snapshot{Metadata: &pb.SnapshotMetadata{Index: new(m.applied), Term: new(m.appliedTerm), ConfState: proto.CloneOf(m.conf)}}
 }
 
-// first returns the index of the oldest entry.
-func (m *member) first() (index uint64) {
+// firstIndex returns the index of the oldest entry.
+func (m *member) firstIndex() (index uint64) {
 	if m.raft != nil {
 		index, _ = m.log.FirstIndex()
 	}
 	return index
 }
 
-// last returns the term and the index of the last entry.
-func (m *member) last() (term, index uint64) {
+// lastEntry returns the term and the index of the last entry.
+func (m *member) lastEntry() (term, index uint64) {
 	if m.raft != nil {
 		index, _ = m.log.LastIndex()
 		term, _ = m.log.Term(index)
@@ -75,7 +75,7 @@ func (m *member) learnCommits() {
 func (m *member) unapplied() []*pb.Entry { return m.entriesAfter(m.applied) }
 
 func (m *member) entriesAfter(index uint64) []*pb.Entry {
-	_, last := m.last()
+	_, last := m.lastEntry()
 	if last == index {
 		return nil
 	}
@@ -103,7 +103,7 @@ const entryOverhead = 160
 
 func (m *member) apply(e *pb.Entry) error {
 	if e.GetTerm() > m.appliedTerm {
-		m.repeatSent()
+		m.retrySent()
 	}
 	if isConfChange(e) { // Raft may ask for a snapshot within this call, so conf and applied change after it
 		change := &pb.ConfChange{}
@@ -112,7 +112,7 @@ func (m *member) apply(e *pb.Entry) error {
 		m.reconcileDue = true
 	}
 	m.applied, m.appliedTerm = e.GetIndex(), e.GetTerm()
-	m.log.open += len(e.GetData()) + entryOverhead
+	m.log.openBytes += len(e.GetData()) + entryOverhead
 	if !m.current {
 		m.progress++
 	}
@@ -124,12 +124,12 @@ func (m *member) apply(e *pb.Entry) error {
 		return err
 	}
 	m.noteExtended()
-	m.answer(replies)
+	m.completeRequests(replies)
 	if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
 		m.requests.proposed = proposal{}
-		m.reply(own.reads)
+		m.sendReplies(own.reads)
 		m.reportCommitted(replies)
-		m.gather(&m.requests.all, own.size, len(m.requests.queue)+len(m.requests.unsent))
+		m.startBatchDelay(&m.requests.queueDelay, own.size, len(m.requests.queue)+len(m.requests.unsent))
 	} else if now > m.now() || !m.appliesLate(e) {
 		m.setClock(now)
 	}
@@ -166,12 +166,12 @@ const keepFactor = 64
 // compact drops old entries, except the last segment and those that a member still needs.
 func (m *member) compact() {
 	s := m.log
-	if s.open >= m.keepLog {
-		s.segments, s.open = append(s.segments, segment{m.applied, s.open}), 0
+	if s.openBytes >= m.keepLog {
+		s.segments, s.openBytes = append(s.segments, segment{m.applied, s.openBytes}), 0
 	}
 	for len(s.segments) > 1 {
 		oldest := s.segments[0]
-		if s.keptAfter(oldest) < keepFactor*m.keepLog && (m.keepsFor(oldest.last) || m.followerNeeds(oldest.last)) {
+		if s.keptAfter(oldest) < keepFactor*m.keepLog && (m.witnessKeepsLogFor(oldest.last) || m.followerNeeds(oldest.last)) {
 			return
 		}
 		must(s.Compact(oldest.last))
@@ -179,7 +179,7 @@ func (m *member) compact() {
 	}
 }
 
-func (s *storage) keptAfter(oldest segment) (bytes int) {
+func (s *memoryLog) keptAfter(oldest segment) (bytes int) {
 	for _, each := range s.segments {
 		bytes += each.bytes
 	}
@@ -192,7 +192,7 @@ func (m *member) followerNeeds(index uint64) (needs bool) {
 	if !m.leads() {
 		return false
 	}
-	first := m.first()
+	first := m.firstIndex()
 	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		has := p.Match
 		if p.State != tracker.StateReplicate {

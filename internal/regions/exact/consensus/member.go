@@ -92,10 +92,10 @@ type Config struct {
 
 // environment is what differs between Group and the simulator.
 type environment struct {
-	send      func(to Addr, m *message)
-	hurry     func() // sends what send has gathered, before the step ends
-	monotonic func() time.Duration
-	wakeAfter func(time.Duration) // has advance called, in place of an earlier such wish
+	send       func(to Addr, m *message)
+	sendUrgent func() // sends what send has gathered, before the step ends
+	monotonic  func() time.Duration
+	wakeAfter  func(time.Duration) // has advance called, in place of an earlier such wish
 	// offload runs work that waits for the disk, and then its result as an event of the member.
 	offload func(work func(context.Context) (then func()))
 	rand    *rand.Rand
@@ -138,45 +138,45 @@ type member struct {
 	linked    []Addr
 	unlinked  string
 	announced announcement
-	detours   []detour
-	requests  requests
+	detours   []relayRoute
+	requests  requestState
 
 	leaderNear    int    // tick until which a newcomer expects a leader
 	received      uint64 // parts of snapshots
 	progress      uint64 // grows while a member catches up, here or from here
 	transferCount uint64
 
-	store   *store   // nil without a disk
-	places  []string // of the process that last wrote to it
-	blocked string   // diskObstacle at the last tick
-	entered uint64   // the last id given to Enter
-	notices []notice // not logged yet
+	store   *diskStore // nil without a disk
+	places  []string   // of the process that last wrote to it
+	blocked string     // diskObstacle at the last tick
+	entered uint64     // the last id given to Enter
+	notices []notice   // not logged yet
 
-	replica
+	raftState
 }
 
-// replica is what a member loses with its id.
-type replica struct {
-	view      uint64 // see beacon.View
-	viewSince int
+// raftState is what a member loses with its id.
+type raftState struct {
+	foundingHash      uint64 // see beacon.View
+	foundingHashSince int
 
 	group     uint64
 	replaces  []uint64
 	raft      *raft.RawNode // nil outside a group
-	log       *storage
+	log       *memoryLog
 	conf      *pb.ConfState
 	hasData   bool // a batch has been in the log
 	written   bool // one with effects
 	founder   bool
 	failure   *failure // see recovery.go
 	forgotten []uint64 // see forget.go
-	arrival   arrival
-	transfers []*transfer // of the leader
+	arrival   incomingSnapshot
+	transfers []*snapshotTransfer // of the leader
 	lag
 	onDisk
 	memberRecords map[uint64]memberRecord // of the other members
 	resumed       bool                    // from the files of a predecessor
-	claim         *claim                  // nil once it holds its seat
+	idClaim       *idClaim                // nil once it holds its seat
 
 	leader, term         uint64
 	applied, appliedTerm uint64
@@ -228,7 +228,7 @@ func must(err error) {
 	}
 }
 
-var quiet = func() raft.Logger {
+var discardLogger = func() raft.Logger {
 	l := slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 	l.SetOutput(io.Discard) // skips formatting
 	return &raft.DefaultLogger{Logger: l}
@@ -236,8 +236,8 @@ var quiet = func() raft.Logger {
 
 // start enters a group. Without voters the member waits for the leader's snapshot.
 func (m *member) start(group uint64, voters []uint64) {
-	m.group, m.view, m.conf = group, 0, &pb.ConfState{Voters: voters}
-	m.log = &storage{MemoryStorage: raft.NewMemoryStorage(), m: m}
+	m.group, m.foundingHash, m.conf = group, 0, &pb.ConfState{Voters: voters}
+	m.log = &memoryLog{MemoryStorage: raft.NewMemoryStorage(), m: m}
 	if len(voters) > 0 {
 		m.applied, m.appliedTerm, m.term = 1, 1, 1
 		must(m.log.ApplySnapshot(m.snapshotHeader()))
@@ -247,13 +247,13 @@ func (m *member) start(group uint64, voters []uint64) {
 	m.startRaft()
 	if len(voters) > 0 && m.store != nil {
 		m.lastBatch = m.clock
-		m.rebase(true)
+		m.queueSnapshot(true)
 	}
 }
 
 func (m *member) startRaft() {
 	var err error
-	m.raft, err = raft.NewRawNode(&raft.Config{ID: m.id, Storage: m.log, Applied: m.applied, Logger: quiet,
+	m.raft, err = raft.NewRawNode(&raft.Config{ID: m.id, Storage: m.log, Applied: m.applied, Logger: discardLogger,
 		ElectionTick: quorumTicks, HeartbeatTick: 1, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
 		DisableProposalForwarding: true, MaxSizePerMsg: batchBytes, MaxInflightMsgs: 256, MaxInflightBytes: 1 << 20,
 		AsyncStorageWrites: m.store != nil})
@@ -267,7 +267,7 @@ func (m *member) tick() {
 	m.ticks++
 	m.linked, m.unlinked = m.Peers()
 	m.route()
-	m.tendStore()
+	m.tickStore()
 	if m.raft != nil {
 		m.guardRaftID()
 	}
@@ -275,46 +275,46 @@ func (m *member) tick() {
 	m.dropStaleArrival()
 	switch {
 	case m.raft == nil:
-		m.found()
-	case m.givesWay():
+		m.tryFound()
+	case m.yieldsToOtherGroup():
 		m.reset()
 	case m.leads():
 		m.raft.Tick()
 		m.postponeElection()
-		m.tendTransfers()
-		m.handOver()
-		m.escapeDisk()
+		m.tickTransfers()
+		m.transferFromWitness()
+		m.transferOnDiskProblem()
 		m.reconcileDue = true
-	case m.abandons(), m.outlived():
+	case m.shouldAbandonGroup(), m.witnessOutlivedGroup():
 		m.reset()
 	case m.survivesPartner():
 		m.notify(slog.LevelInfo, "exact region goes on without %s, which has ended; no acknowledged write is lost", m.missingVoters())
 		m.recover()
-	case m.claim != nil:
-		m.pressClaim()
+	case m.idClaim != nil:
+		m.tickClaim()
 	default:
-		m.elect()
+		m.tickElection()
 	}
 	m.blocked = m.diskObstacle()
 	m.measureLag()
 	m.beginDeparture()
 	m.announce()
-	m.depart()
-	m.remember()
+	m.tickDeparture()
+	m.rememberMembers()
 	m.recordID()
 	m.expireRequests()
 }
 
-// abandons reports whether this member gives up a group that has neither data nor a leader.
-func (m *member) abandons() bool {
+// shouldAbandonGroup reports whether this member gives up a group that has neither data nor a leader.
+func (m *member) shouldAbandonGroup() bool {
 	if m.hasData {
 		return false
 	}
 	return m.ticks-m.leaderHeard > abandonTicks
 }
 
-// elect is the election timer. That of package raft cannot be seeded, so only leaders tick it.
-func (m *member) elect() {
+// tickElection is the election timer. That of package raft cannot be seeded, so only leaders tick it.
+func (m *member) tickElection() {
 	if m.leader != 0 && m.ticks-m.leaderHeard >= leaderTicks {
 		m.raft.ForgetLeader()
 	}
@@ -333,14 +333,14 @@ func (m *member) postponeElection() {
 func (m *member) receive(msg *message) {
 	switch {
 	case msg.kind == kindAnnouncement:
-		m.hear(msg.from, msg.group, msg.announcement)
+		m.handleAnnouncement(msg.from, msg.group, msg.announcement)
 		p := m.peerAt(addrOf(msg.from))
 		p.direct, p.heardDirectly = true, m.ticks
 		return
 	case msg.kind == kindRelay:
 		m.receiveRelayed(msg)
 		return
-	case msg.to != m.id, m.claim != nil:
+	case msg.to != m.id, m.idClaim != nil:
 		return
 	}
 	from, holds := m.sender(msg)
@@ -363,7 +363,7 @@ func (m *member) dispatch(from uint64, msg *message) {
 	case kindRequests:
 		m.requests.queue = append(m.requests.queue, msg.items...)
 	case kindReplies:
-		m.answer(msg.items)
+		m.completeRequests(msg.items)
 	case kindCommitted:
 		m.noteCommitted(msg.items)
 	case kindPart:
@@ -394,7 +394,7 @@ func (m *member) receiveRaft(in *pb.Message) {
 	case pb.MsgApp, pb.MsgHeartbeat:
 		if in.GetTerm() >= m.term {
 			m.postponeElection()
-			m.requests.gathering = false
+			m.requests.awaitingAppend = false
 		}
 		if in.GetTerm() == m.requests.busyTerm {
 			m.requests.busyTerm = 0
@@ -425,7 +425,7 @@ func (m *member) advance() {
 	for {
 		m.handleReady()
 		m.forward()
-		if !m.lead() {
+		if !m.proposeNext() {
 			m.flush()
 			return
 		}
@@ -434,13 +434,13 @@ func (m *member) advance() {
 
 func (m *member) handleReady() {
 	for m.raft != nil && m.raft.HasReady() {
-		if err := m.handle(m.raft.Ready()); err != nil {
+		if err := m.processReady(m.raft.Ready()); err != nil {
 			m.fail(err)
 		}
 	}
 }
 
-func (m *member) handle(rd raft.Ready) error {
+func (m *member) processReady(rd raft.Ready) error {
 	if rd.SoftState != nil {
 		m.leader, m.leadsSince = rd.Lead, m.ticks
 	}
@@ -466,7 +466,7 @@ func (m *member) handle(rd raft.Ready) error {
 	}
 	if len(rd.Entries) > 0 { // peers work on while this member applies
 		m.forward()
-		m.hurry()
+		m.sendUrgent()
 	}
 	for _, e := range rd.CommittedEntries {
 		if err := m.apply(e); err != nil {

@@ -36,7 +36,7 @@ type message struct {
 	raft         *pb.Message
 	state        func([]byte) []byte // appends the data of raft's snapshot
 	items        []item
-	part         *part
+	part         *snapshotPart
 	inner        *message
 
 	// Not encoded.
@@ -46,8 +46,8 @@ type message struct {
 	delivery *atomic.Int32 // of a whole snapshot, which is streamed
 }
 
-// A part belongs to a snapshot. In a receipt its number is that of the part that is due.
-type part struct {
+// A snapshotPart belongs to a snapshot. In a receipt its number is that of the part that is due.
+type snapshotPart struct {
 	term, transfer, round, number, kind uint64
 	data                                []byte
 }
@@ -157,7 +157,7 @@ func decodeNested(b []byte, relayed bool) (*message, error) {
 	case kindRequests, kindReplies, kindBusy, kindCommitted:
 		m.items = r.items(nil)
 	case kindPart, kindReceipt:
-		m.part = &part{term: r.Uvarint64(), transfer: r.Uvarint64(), round: r.Uvarint64(), number: r.Uvarint64(), kind: r.Uvarint64()}
+		m.part = &snapshotPart{term: r.Uvarint64(), transfer: r.Uvarint64(), round: r.Uvarint64(), number: r.Uvarint64(), kind: r.Uvarint64()}
 		m.part.data = r.Rest
 	case kindRelay:
 		if relayed {

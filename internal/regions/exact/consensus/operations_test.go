@@ -84,7 +84,7 @@ func (o *operator) client(slot int) {
 // settle waits for what lateral mesh waits for.
 func (o *operator) settle() {
 	whole := func() bool {
-		return !slices.ContainsFunc(o.procs, func(p *process) bool { return p != nil && (!p.serves() || p.pending() != "") })
+		return !slices.ContainsFunc(o.procs, func(p *process) bool { return p != nil && (!p.serves() || p.pendingMembers() != "") })
 	}
 	if !o.until(maxWait, whole) {
 		o.fault("the group does not become whole by itself")

@@ -107,8 +107,8 @@ func (p *packet) encodeHeld() {
 	}
 }
 
-// hurry sends the urgent packets.
-func (o *outbox) hurry() {
+// sendUrgent sends the urgent packets.
+func (o *outbox) sendUrgent() {
 	for i := len(o.packets) - 1; i >= 0; i-- {
 		if o.packets[i].urgent {
 			o.send(i)
@@ -119,7 +119,7 @@ func (o *outbox) hurry() {
 // flush ends a step. The timer is set a little later than a held packet is due: under load another
 // step comes first and postpones it, so that no thread is woken.
 func (o *outbox) flush() {
-	if o.hurry(); len(o.packets) == 0 {
+	if o.sendUrgent(); len(o.packets) == 0 {
 		return
 	}
 	now := time.Now()

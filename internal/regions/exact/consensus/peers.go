@@ -13,7 +13,7 @@ import (
 
 // A announcement is what a member tells all linked peers, regularly and when its standing changes.
 type announcement struct {
-	standing
+	memberFlags
 	Version     int               `json:"version,omitempty"` // see version.go
 	Needs       int               `json:"needs,omitempty"`
 	Tick        int               `json:"tick"` // orders the beacons of a process
@@ -53,7 +53,7 @@ func (r *memberLists) equal(o *memberLists) bool {
 	return slices.Equal(r.Hears, o.Hears) && slices.Equal(r.Forgotten, o.Forgotten) && slices.Equal(r.Spare, o.Spare) && slices.Equal(r.Released, o.Released)
 }
 
-type standing struct {
+type memberFlags struct {
 	// View is the hash of the ids with which the member is ready to found a group, or 0.
 	View      uint64 `json:"view,omitempty"`
 	Leader    uint64 `json:"leader,omitempty"`
@@ -89,15 +89,15 @@ func (p *peer) name() string { return p.Host + "/" + p.Service }
 
 func (p *peer) addr() Addr { return addrOf(p.process) }
 
-func (m *member) standing() standing {
-	now := standing{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving,
+func (m *member) currentFlags() memberFlags {
+	now := memberFlags{Leader: m.executor(), Links: len(m.linked), HasData: m.hasData && !m.Witness, Preferred: m.preferred, Leaving: m.leaving,
 		Current: m.current, Ready: m.current && m.admitted, Written: m.written, Electing: m.electing(), Failed: m.failure != nil}
 	if m.store != nil {
-		now.Durable, now.Claiming = true, m.claim != nil
+		now.Durable, now.Claiming = true, m.idClaim != nil
 		now.Disk, now.DiskFails = m.diskProblem(), m.store.err != nil
 	}
-	if m.ticks-m.viewSince >= settleTicks {
-		now.View = m.view
+	if m.ticks-m.foundingHashSince >= settleTicks {
+		now.View = m.foundingHash
 	}
 	return now
 }
@@ -111,32 +111,32 @@ func (m *member) electing() bool {
 }
 
 func (m *member) announce() {
-	now, lists := m.standing(), memberLists{Hears: m.relayable(), Forgotten: m.forgotten}
-	lists.Accepts, lists.Refuses = m.verdicts()
+	now, lists := m.currentFlags(), memberLists{Hears: m.relayable(), Forgotten: m.forgotten}
+	lists.Accepts, lists.Refuses = m.claimVerdicts()
 	if m.leads() {
 		lists.Spare, lists.Released = m.spareLearners(), m.releasedPeers()
 	}
-	unchanged := now == m.announced.standing && lists.equal(&m.announced.memberLists)
+	unchanged := now == m.announced.memberFlags && lists.equal(&m.announced.memberLists)
 	if unchanged && m.ticks-m.announced.Tick < announcementTicks && m.peer(m.id) != nil {
 		return
 	}
-	b := &announcement{standing: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
+	b := &announcement{memberFlags: now, memberLists: lists, Version: m.version, Needs: m.needs, Tick: m.ticks, Host: m.Host, Service: m.Service,
 		Founders: m.Founders, Witness: m.Witness, Replaces: m.replaces,
-		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.first(), Received: m.received, Ended: m.Ended}
+		Applied: m.applied, AppliedTerm: m.appliedTerm, FirstIndex: m.firstIndex(), Received: m.received, Ended: m.Ended}
 	if m.store != nil {
 		b.Revision = m.store.durable
 	}
 	if m.id != m.process() {
 		b.RaftID = m.id
 	}
-	if b.LastTerm, b.LastIndex = m.last(); m.leads() {
+	if b.LastTerm, b.LastIndex = m.lastEntry(); m.leads() {
 		b.Lags = m.lags()
 	}
 	if m.raft == nil {
-		b.Obstacle, _ = m.obstacle(m.candidates())
+		b.Obstacle, _ = m.foundingObstacle(m.candidates())
 	}
 	m.announced = *b
-	m.hear(m.process(), m.group, b)
+	m.handleAnnouncement(m.process(), m.group, b)
 	msg := &message{kind: kindAnnouncement, from: m.process(), group: m.group, announcement: b}
 	for _, to := range m.linked {
 		m.send(to, msg)
@@ -160,7 +160,7 @@ func (m *member) lags() (lags map[uint64]uint64) {
 	return lags
 }
 
-func (m *member) hear(process, group uint64, b *announcement) {
+func (m *member) handleAnnouncement(process, group uint64, b *announcement) {
 	i, known := m.search(addrOf(process))
 	if !known {
 		m.peers = slices.Insert(m.peers, i, &peer{announcement: &announcement{Tick: math.MinInt}, process: process, met: m.ticks, behindSince: m.ticks})
@@ -215,8 +215,8 @@ func (m *member) reachable(p *peer) bool {
 	return m.heardWithin(p, reachTicks) && (p.id == m.id || m.hasRoute(p.addr()))
 }
 
-// find returns the first reachable other peer that matches, or nil.
-func (m *member) find(matches func(*peer) bool) *peer {
+// findPeer returns the first reachable other peer that matches, or nil.
+func (m *member) findPeer(matches func(*peer) bool) *peer {
 	for _, p := range m.peers {
 		if matches(p) && m.reachable(p) && p.id != m.id {
 			return p

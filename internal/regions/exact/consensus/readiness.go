@@ -69,7 +69,7 @@ func (m *member) promisesLeader(p *peer) bool {
 // isSpare reports whether the leader has no use for the vote of a learner.
 func (m *member) isSpare(id uint64) bool {
 	leader := m.peer(m.leader)
-	if m.speaks(leader, versionStanding) {
+	if m.bothSupport(leader, versionStanding) {
 		return slices.Contains(leader.Spare, id)
 	}
 	return m.inGroup(id) && !slices.Contains(m.chooseVoters(func(*peer) bool { return true }), id)
@@ -78,12 +78,12 @@ func (m *member) isSpare(id uint64) bool {
 // catchingUp reports whether the group works, and this member cannot use it yet.
 func (m *member) catchingUp() bool {
 	switch {
-	case m.serves(), m.rival() != nil, m.failure != nil, m.newerLeader() != nil, m.blocked != "":
+	case m.serves(), m.rivalPeer() != nil, m.failure != nil, m.newerLeader() != nil, m.blocked != "":
 		return false
 	case !m.admitted:
 		return m.executor() != 0 || m.ticks < m.leaderNear
 	}
-	return !m.caughtUp() && (m.executor() != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil)
+	return !m.caughtUp() && (m.executor() != 0 || m.findPeer(func(p *peer) bool { return p.Leader != 0 }) != nil)
 }
 
 // joining reports whether this member is about to found a group, or to catch up with one.
@@ -93,14 +93,14 @@ func (m *member) joining() bool {
 		return false
 	case m.catchingUp():
 		return true
-	case m.resumed && !m.admitted && !m.serves() && m.rival() == nil:
+	case m.resumed && !m.admitted && !m.serves() && m.rivalPeer() == nil:
 		return m.ticks <= startTicks
-	case m.applied > 1 || m.rival() != nil:
+	case m.applied > 1 || m.rivalPeer() != nil:
 		return false
 	case m.raft != nil:
 		return m.ticks-m.leaderHeard <= timeoutTicks
 	}
-	return m.view != 0 && m.ticks-m.viewSince <= settleTicks+timeoutTicks || m.ticks <= settleTicks
+	return m.foundingHash != 0 && m.ticks-m.foundingHashSince <= settleTicks+timeoutTicks || m.ticks <= settleTicks
 }
 
 // unready says why this member should not be given work, "" if it may. The lack of a majority is
@@ -123,7 +123,7 @@ func (m *member) expectsMembers() bool {
 		return false
 	}
 	unheard := slices.ContainsFunc(m.Former, func(name string) bool {
-		return m.find(func(p *peer) bool { return p.name() == name }) == nil
+		return m.findPeer(func(p *peer) bool { return p.name() == name }) == nil
 	})
 	return unheard || m.unlinked != "" || m.unknownLinks() > 0
 }
@@ -138,8 +138,8 @@ func (m *member) unknownLinks() (n int) {
 	return n
 }
 
-// pending names the members of a working group that lag or have yet to become voters, "" if there are none.
-func (m *member) pending() string {
+// pendingMembers names the members of a working group that lag or have yet to become voters, "" if there are none.
+func (m *member) pendingMembers() string {
 	if !m.serves() {
 		return ""
 	}
@@ -160,7 +160,7 @@ func (m *member) pending() string {
 }
 
 func (m *member) settled(p *peer) bool {
-	if m.speaks(p, versionStanding) {
+	if m.bothSupport(p, versionStanding) {
 		return p.Ready && m.inGroup(p.id)
 	}
 	return m.votes(p.id) || m.isSpare(p.id)

@@ -9,21 +9,21 @@ import (
 	"slices"
 )
 
-// rival returns a member of another working group. No request is accepted while there is one.
-func (m *member) rival() *peer {
-	return m.find(func(p *peer) bool {
+// rivalPeer returns a member of another working group. No request is accepted while there is one.
+func (m *member) rivalPeer() *peer {
+	return m.findPeer(func(p *peer) bool {
 		return p.group != m.group && m.group != 0 && p.Leader != 0 && !slices.Contains(m.replaces, p.group)
 	})
 }
 
-// givesWay reports whether this member gives up a group that has never written for another one:
+// yieldsToOtherGroup reports whether this member gives up a group that has never written for another one:
 // for any with data, and of two without for the one with the smaller id. No acknowledged write is
 // lost, as a majority has it in its log and stays.
-func (m *member) givesWay() bool {
+func (m *member) yieldsToOtherGroup() bool {
 	if m.written {
 		return false
 	}
-	other := m.find(func(p *peer) bool {
+	other := m.findPeer(func(p *peer) bool {
 		if p.group == 0 || p.group == m.group || p.Leaving || slices.Contains(m.replaces, p.group) {
 			return false
 		}
@@ -33,12 +33,12 @@ func (m *member) givesWay() bool {
 	if other == nil {
 		return false
 	}
-	return m.find(func(p *peer) bool { return p.group == m.group && m.holdsWrites(p) }) == nil
+	return m.findPeer(func(p *peer) bool { return p.group == m.group && m.holdsWrites(p) }) == nil
 }
 
 // holdsWrites reports whether a peer's copy may have been written to.
 func (m *member) holdsWrites(p *peer) bool {
-	return p.HasData && (p.Written || !m.speaks(p, versionStanding))
+	return p.HasData && (p.Written || !m.bothSupport(p, versionStanding))
 }
 
 // A failure is an entry or a snapshot that a member could not apply. The member leaves its group
@@ -50,7 +50,7 @@ type failure struct {
 
 func (m *member) fail(err error) {
 	clock, hasData := m.clock, m.hasData
-	m.renew()
+	m.renewIdentity()
 	m.clock, m.hasData, m.written = clock, hasData, hasData
 	m.failure = &failure{err, m.ticks}
 }
@@ -62,15 +62,15 @@ func (m *member) mayJoin() bool {
 
 // reset makes this a new, empty member.
 func (m *member) reset() {
-	m.renew()
+	m.renewIdentity()
 	m.Machine.Load().Commit()
 }
 
-func (m *member) renew() {
+func (m *member) renewIdentity() {
 	m.failSent("this member has left its group")
 	m.requests.queue, m.requests.proposed = nil, proposal{}
 	m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.process()+1))
-	m.replica = replica{served: m.served}
+	m.raftState = raftState{served: m.served}
 }
 
 // maxReplaces bounds the predecessors that a group remembers.
@@ -81,17 +81,17 @@ func (m *member) recoverable() (risk string, err error) {
 	if m.Witness {
 		return "", ErrWitness
 	}
-	if p := m.rival(); p != nil {
+	if p := m.rivalPeer(); p != nil {
 		return fmt.Sprintf("everything in the group of %s is lost, its locks too", p.name()), nil
 	}
-	if m.executor() != 0 || m.find(func(p *peer) bool { return p.Leader != 0 }) != nil {
+	if m.executor() != 0 || m.findPeer(func(p *peer) bool { return p.Leader != 0 }) != nil {
 		return "", errors.New("the group has a leader; there is nothing to recover")
 	}
 	if m.ticks-m.served <= timeoutTicks {
 		return "", errors.New("an election may be under way; try again in two seconds")
 	}
-	term, index := m.last()
-	if p := m.find(func(p *peer) bool {
+	term, index := m.lastEntry()
+	if p := m.findPeer(func(p *peer) bool {
 		if p.Failed && m.hasData {
 			return false
 		}
@@ -131,7 +131,7 @@ func (m *member) recover() {
 	}
 	end(m.group)
 	clock, hasData, written := m.clock, m.hasData, m.written
-	m.renew()
+	m.renewIdentity()
 	m.clock, m.hasData, m.written, m.replaces = clock, hasData, written, ended[max(0, len(ended)-maxReplaces):]
 	m.start(m.rand.Uint64()|1, []uint64{m.id})
 	m.raft.Campaign()

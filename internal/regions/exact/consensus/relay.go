@@ -8,8 +8,8 @@ import "slices"
 // reach. A message is relayed once at most, and takes one way only, so it is never duplicated.
 // Beacons also go the direct way, which shows when that works again.
 
-// A detour leads to a process through another.
-type detour struct{ to, via Addr }
+// A relayRoute leads to a process through another.
+type relayRoute struct{ to, via Addr }
 
 // hearsDirectly reports whether the beacons of a peer arrive without a relay.
 func (m *member) hearsDirectly(p *peer) bool {
@@ -19,7 +19,7 @@ func (m *member) hearsDirectly(p *peer) bool {
 // relayable returns the processes to which this member can pass messages on.
 func (m *member) relayable() (all []Addr) {
 	for _, p := range m.peers {
-		if m.speaks(p, versionRelay) && m.hearsDirectly(p) {
+		if m.bothSupport(p, versionRelay) && m.hearsDirectly(p) {
 			all = append(all, p.addr())
 		}
 	}
@@ -39,12 +39,12 @@ func (m *member) route() {
 
 func (m *member) routeThrough(suits func(*peer) bool) {
 	for _, via := range m.peers {
-		if !m.speaks(via, versionRelay) || !m.talksDirectly(via) || !suits(via) {
+		if !m.bothSupport(via, versionRelay) || !m.talksDirectly(via) || !suits(via) {
 			continue
 		}
 		for _, to := range via.Hears {
 			if m.needsDetour(to, via.addr()) {
-				m.detours = append(m.detours, detour{to, via.addr()})
+				m.detours = append(m.detours, relayRoute{to, via.addr()})
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (m *member) receiveRelayed(msg *message) {
 	case to != m.Addr:
 		m.sendThrough(to, to, msg.inner)
 	case msg.inner.kind == kindAnnouncement:
-		m.hear(msg.inner.from, msg.inner.group, msg.inner.announcement)
+		m.handleAnnouncement(msg.inner.from, msg.inner.group, msg.inner.announcement)
 	default:
 		m.receive(msg.inner)
 	}

@@ -11,33 +11,33 @@ import (
 	"lateral/cache"
 )
 
-// A call is a request at its origin.
-type call struct {
+// A pendingRequest is a request at its origin.
+type pendingRequest struct {
 	request   []byte
 	done      func(reply []byte, err error) // nil once it is answered
-	gone      <-chan struct{}               // closed if the caller no longer waits
+	canceled  <-chan struct{}               // closed if the caller no longer waits
 	deadline  int                           // tick
 	attempt   uint64
 	committed *item // its reply, if the leader has sent that ahead of the entry
 }
 
-type requests struct {
-	unsent, sent []*call // sent is ordered by attempt, and all of it is of appliedTerm
+type requestState struct {
+	unsent, sent []*pendingRequest // sent is ordered by attempt, and all of it is of appliedTerm
 	attempts     uint64
-	// gathering holds further requests back until the leader's next entry or heartbeat. They could
+	// awaitingAppend holds further requests back until the leader's next entry or heartbeat. They could
 	// not be executed before that entry is acknowledged, and share a packet with the acknowledgement.
-	gathering bool
-	moved     int       // the most requests that this step has sent, executed or applied at once
-	applied   []item    // the replies in the last entry
-	own       gathering // of a follower's unsent requests
-	busyTerm  uint64    // the term whose leader was executing a slow request when it was last heard
+	awaitingAppend bool
+	moved          int        // the most requests that this step has sent, executed or applied at once
+	applied        []item     // the replies in the last entry
+	unsentDelay    batchDelay // of a follower's unsent requests
+	busyTerm       uint64     // the term whose leader was executing a slow request when it was last heard
 
 	// Of the leader.
-	queue    []item
-	all      gathering // of the queue
-	proposed proposal
-	logged   []item   // room for the replies of a batch
-	reached  []uint64 // the members that have been sent the proposed entry
+	queue      []item
+	queueDelay batchDelay // of the queue
+	proposed   proposal
+	logged     []item   // room for the replies of a batch
+	reached    []uint64 // the members that have been sent the proposed entry
 }
 
 // A proposal is the batch that awaits its commit.
@@ -51,7 +51,7 @@ type proposal struct {
 // batchBytes is the size at which a batch takes no more requests.
 const batchBytes = 128 << 10
 
-func (m *member) submit(c *call) {
+func (m *member) submit(c *pendingRequest) {
 	if m.Witness {
 		c.finish(nil, ErrWitness)
 		return
@@ -64,17 +64,17 @@ func (m *member) submit(c *call) {
 	m.requests.unsent = append(m.requests.unsent, c)
 }
 
-func (c *call) finish(reply []byte, err error) {
+func (c *pendingRequest) finish(reply []byte, err error) {
 	if done := c.done; done != nil {
 		c.done, c.request = nil, nil
 		done(reply, err)
 	}
 }
 
-func (c *call) finished() bool { return c.done == nil }
+func (c *pendingRequest) finished() bool { return c.done == nil }
 
-// giveUp ends a request that was sent, with its reply if that is known.
-func (c *call) giveUp(err error) {
+// abandon ends a request that was sent, with its reply if that is known.
+func (c *pendingRequest) abandon(err error) {
 	if c.committed != nil {
 		c.finish(c.committed.data, nil)
 	} else {
@@ -94,7 +94,7 @@ func (m *member) connected() bool {
 	if m.appliedTerm != m.term {
 		return false
 	}
-	return m.rival() == nil
+	return m.rivalPeer() == nil
 }
 
 // forward sends requests to the leader, or refuses them if none is to be expected soon.
@@ -107,22 +107,22 @@ func (m *member) forward() {
 		return
 	}
 	m.served = m.ticks
-	if len(r.unsent) == 0 || !m.caughtUp() || r.gathering && len(r.sent) > 0 && !m.leads() {
+	if len(r.unsent) == 0 || !m.caughtUp() || r.awaitingAppend && len(r.sent) > 0 && !m.leads() {
 		return
 	}
-	if !m.leads() && m.gathers(&r.own, len(r.unsent)) {
+	if !m.leads() && m.delaysBatch(&r.unsentDelay, len(r.unsent)) {
 		return
 	}
 	// Without a disk, waiting for the next requests of clients that were just answered gains 10 to 20 % of throughput
 	// with 8 to 16 of them, and costs milliseconds when they do not come.
-	r.gathering, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
+	r.awaitingAppend, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
 	items, size := r.queue, 0
 	if !m.leads() {
 		items = make([]item, 0, len(r.unsent))
 	}
 	for i, c := range r.unsent {
 		select {
-		case <-c.gone:
+		case <-c.canceled:
 		default:
 			r.attempts++
 			c.attempt = r.attempts
@@ -156,7 +156,7 @@ func (m *member) refuse(n int) {
 
 func (m *member) expireRequests() {
 	r := &m.requests
-	if n, _ := slices.BinarySearchFunc(r.unsent, m.ticks, func(c *call, t int) int { return c.deadline - t }); n > 0 {
+	if n, _ := slices.BinarySearchFunc(r.unsent, m.ticks, func(c *pendingRequest, t int) int { return c.deadline - t }); n > 0 {
 		m.refuse(n)
 	}
 	if len(r.sent) > 0 && m.ticks-m.served > timeoutTicks {
@@ -164,39 +164,39 @@ func (m *member) expireRequests() {
 	}
 	for _, c := range r.sent {
 		if c.deadline < m.ticks || c.committed != nil && !m.caughtUp() {
-			c.giveUp(fmt.Errorf("%w: the leader did not answer within %v", cache.ErrInDoubt, requestTicks*tickInterval))
+			c.abandon(fmt.Errorf("%w: the leader did not answer within %v", cache.ErrInDoubt, requestTicks*tickInterval))
 		}
 	}
-	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
+	r.sent = slices.DeleteFunc(r.sent, (*pendingRequest).finished)
 }
 
 func (m *member) failSent(why string) {
 	for _, c := range m.requests.sent {
-		c.giveUp(fmt.Errorf("%w: %s", cache.ErrInDoubt, why))
+		c.abandon(fmt.Errorf("%w: %s", cache.ErrInDoubt, why))
 	}
 	m.requests.sent = nil
 }
 
 var errLeaderLost = fmt.Errorf("%w: the leader was lost during a long command, which may have been this one", cache.ErrNoMajority)
 
-// repeatSent is called when the term of the sent requests can have no more entries. A request that
+// retrySent is called when the term of the sent requests can have no more entries. A request that
 // may have ended the leader's process is not repeated, as it would end the next too.
-func (m *member) repeatSent() {
+func (m *member) retrySent() {
 	r := &m.requests
 	for _, c := range r.sent {
 		if r.busyTerm == m.appliedTerm && m.Machine.Slow(c.request) {
 			c.finish(nil, errLeaderLost)
 		}
 	}
-	r.unsent, r.sent = append(slices.DeleteFunc(r.sent, (*call).finished), r.unsent...), nil
+	r.unsent, r.sent = append(slices.DeleteFunc(r.sent, (*pendingRequest).finished), r.unsent...), nil
 }
 
 // sentCall returns the request that a reply is for, or nil.
-func (m *member) sentCall(reply *item) *call {
+func (m *member) sentCall(reply *item) *pendingRequest {
 	if reply.origin != m.id {
 		return nil
 	}
-	i, ok := slices.BinarySearchFunc(m.requests.sent, reply.attempt, func(c *call, n uint64) int { return cmp.Compare(c.attempt, n) })
+	i, ok := slices.BinarySearchFunc(m.requests.sent, reply.attempt, func(c *pendingRequest, n uint64) int { return cmp.Compare(c.attempt, n) })
 	if !ok {
 		return nil
 	}
@@ -208,7 +208,7 @@ func (m *member) sentCall(reply *item) *call {
 func (m *member) reportCommitted(replies []item) {
 	var late []item
 	for _, r := range replies {
-		if r.origin != m.id && !slices.Contains(m.requests.reached, r.origin) && m.speaks(m.peer(r.origin), versionCommitted) {
+		if r.origin != m.id && !slices.Contains(m.requests.reached, r.origin) && m.bothSupport(m.peer(r.origin), versionCommitted) {
 			late = append(late, r)
 		}
 	}
@@ -225,7 +225,7 @@ func (m *member) noteCommitted(replies []item) {
 	}
 }
 
-func (m *member) answer(replies []item) {
+func (m *member) completeRequests(replies []item) {
 	r := &m.requests
 	r.moved = max(r.moved, len(replies))
 	sent := len(r.sent)
@@ -234,14 +234,14 @@ func (m *member) answer(replies []item) {
 			c.finish(replies[i].data, nil)
 		}
 	}
-	r.sent = slices.DeleteFunc(r.sent, (*call).finished)
+	r.sent = slices.DeleteFunc(r.sent, (*pendingRequest).finished)
 	if !m.leads() {
-		m.gather(&r.own, sent-len(r.sent), len(r.unsent))
+		m.startBatchDelay(&r.unsentDelay, sent-len(r.sent), len(r.unsent))
 	}
 }
 
-// reply sends replies to their origins.
-func (m *member) reply(replies []item) { m.sendToOrigins(kindReplies, replies) }
+// sendReplies sends replies to their origins.
+func (m *member) sendReplies(replies []item) { m.sendToOrigins(kindReplies, replies) }
 
 func (m *member) sendToOrigins(kind uint64, replies []item) {
 	slices.SortFunc(replies, func(a, b item) int { return cmp.Compare(a.origin, b.origin) })
@@ -254,8 +254,8 @@ func (m *member) sendToOrigins(kind uint64, replies []item) {
 	}
 }
 
-// lead proposes the next entry, if there is one, and reports whether it has.
-func (m *member) lead() bool {
+// proposeNext proposes the next entry, if there is one, and reports whether it has.
+func (m *member) proposeNext() bool {
 	r := &m.requests
 	if !m.leads() {
 		r.queue = nil // the origins repeat them in the next term
@@ -263,7 +263,7 @@ func (m *member) lead() bool {
 	}
 	// A batch must see the effects of all earlier entries. Executing on uncommitted ones would allow
 	// two in flight, which is no faster on loopback.
-	_, last := m.last()
+	_, last := m.lastEntry()
 	pending := last != m.applied
 	if pending {
 		return false
@@ -284,7 +284,7 @@ func (m *member) lead() bool {
 	if len(r.queue) == 0 && !due {
 		return false
 	}
-	if m.gathers(&r.all, len(r.queue)) {
+	if m.delaysBatch(&r.queueDelay, len(r.queue)) {
 		return false
 	}
 	if m.quickOnly && slices.ContainsFunc(r.queue, func(q item) bool { return m.Machine.Slow(q.data) }) {
@@ -319,7 +319,7 @@ func (m *member) execute() {
 		}
 	}
 	n := len(reads) + len(logged)
-	r.proposed = proposal{m.term, m.applied + 1, n, reads, m.awaited(r.queue[:n]), m.deciding()}
+	r.proposed = proposal{m.term, m.applied + 1, n, reads, m.urgentReceivers(r.queue[:n]), m.decidingVoters()}
 	r.reached = r.reached[:0]
 	r.queue, r.moved = slices.Delete(r.queue, 0, n), max(r.moved, len(r.queue))
 	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(logged)+len(batch.Effects())), uint64(now))

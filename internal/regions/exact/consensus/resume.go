@@ -45,8 +45,8 @@ func (m *member) stored() Stored {
 	return m.Disk.State
 }
 
-// A note is what the files have beside Raft's state and that of the Machine.
-type note struct {
+// A diskNote is what the files have beside Raft's state and that of the Machine.
+type diskNote struct {
 	ID       uint64                  `json:"id"`
 	Group    uint64                  `json:"group"`
 	Replaces []uint64                `json:"replaces,omitempty"`
@@ -62,8 +62,8 @@ func (m *member) encodeNote() []byte {
 	if now := m.placesNow(); len(now) > 0 {
 		m.places = now
 	}
-	text, err := json.Marshal(note{ID: m.id, Group: m.group, Replaces: m.replaces, Witness: m.Witness, HasData: m.hasData,
-		Written: m.written, Released: m.left() && m.released(), Places: m.places, RaftIDs: m.memberRecords})
+	text, err := json.Marshal(diskNote{ID: m.id, Group: m.group, Replaces: m.replaces, Witness: m.Witness, HasData: m.hasData,
+		Written: m.written, Released: m.left() && m.isReleased(), Places: m.places, RaftIDs: m.memberRecords})
 	must(err)
 	return text
 }
@@ -86,11 +86,11 @@ func (m *member) open() error {
 	if err != nil {
 		return err
 	}
-	m.store = &store{files: files}
+	m.store = &diskStore{files: files}
 	if state == nil {
 		return nil
 	}
-	var n note
+	var n diskNote
 	if state.Note != nil {
 		err = json.Unmarshal(state.Note, &n)
 	}
@@ -114,17 +114,17 @@ func (m *member) open() error {
 	return nil
 }
 
-func (m *member) resume(n *note, state *raftlog.State) {
+func (m *member) resume(n *diskNote, state *raftlog.State) {
 	m.id, m.group, m.replaces = n.ID, n.Group, n.Replaces
 	m.hasData, m.written = n.HasData, n.Written
 	m.memberRecords, m.places = n.RaftIDs, n.Places
-	m.claim = &claim{released: n.Released}
-	m.resumed, m.based = true, true
+	m.idClaim = &idClaim{released: n.Released}
+	m.resumed, m.hasFiles = true, true
 	m.store.note, m.store.baseSize = state.Note, m.stored().Size()
 
 	m.conf, m.applied, m.appliedTerm = state.Snapshot.GetConfState(), state.Snapshot.GetIndex(), state.Snapshot.GetTerm()
 	m.term, m.hard = state.Term, &pb.HardState{Term: new(state.Term), Vote: new(state.Vote), Commit: new(max(state.Commit, m.applied))}
-	m.log = &storage{MemoryStorage: raft.NewMemoryStorage(), m: m}
+	m.log = &memoryLog{MemoryStorage: raft.NewMemoryStorage(), m: m}
 	prior := m.snapshotHeader()
 	prior.Metadata.Index, prior.Metadata.Term = new(state.PriorIndex), new(state.PriorTerm)
 	must(m.log.ApplySnapshot(prior))
@@ -132,7 +132,7 @@ func (m *member) resume(n *note, state *raftlog.State) {
 	must(m.log.SetHardState(m.hard))
 	m.noteEntries(state.Entries)
 	for _, e := range state.Entries[:m.applied-state.PriorIndex] {
-		m.log.open += len(e.GetData()) + entryOverhead
+		m.log.openBytes += len(e.GetData()) + entryOverhead
 	}
 
 	if state.Clock != 0 {

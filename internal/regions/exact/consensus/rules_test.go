@@ -73,13 +73,13 @@ func TestMajorityRestartsAndRecovery(t *testing.T) {
 // The first attempt only read, but the second may write.
 func TestLateReplyDoesNotAnswerTheNextAttempt(t *testing.T) {
 	w := counted(t, newWorld(1, 3, 3))
-	origin, c := w.procs[(w.leader().slot+1)%3], &call{done: func([]byte, error) {}}
+	origin, c := w.procs[(w.leader().slot+1)%3], &pendingRequest{done: func([]byte, error) {}}
 	origin.submit(c)
 	origin.forward()
 	late := item{origin: origin.id, attempt: c.attempt}
-	origin.repeatSent()
+	origin.retrySent()
 	origin.forward()
-	if origin.answer([]item{late}); c.finished() {
+	if origin.completeRequests([]item{late}); c.finished() {
 		t.Error("the late reply was accepted")
 	}
 }
@@ -106,14 +106,14 @@ func TestRecoveryKeepsWhatTheSurvivorReceived(t *testing.T) {
 		w := counted(t, newWorld(1, n, n))
 		l := w.leader()
 		other := w.procs[(l.slot+1)%n]
-		_, before := other.last()
+		_, before := other.lastEntry()
 		l.send = func(to Addr, m *message) {
 			if n == 2 || m.raft.GetCommit() <= before { // of two voters the append announces the commit
 				w.send(l, to, m)
 			}
 		}
 		w.submit(l, input{op: opIncr}, func(uint64, error) { clear(w.procs); w.procs[other.slot] = other })
-		for last := before; last == before; _, last = other.last() {
+		for last := before; last == before; _, last = other.lastEntry() {
 			w.run(time.Microsecond)
 		}
 		w.cut[l.slot][other.slot] = true // the commit is not announced
@@ -223,7 +223,7 @@ func TestCommitsSpreadWithoutALeader(t *testing.T) {
 	w := counted(t, newWorld(1, 5, 5))
 	l := w.leader()
 	told, untold := w.procs[(l.slot+1)%5], w.procs[(l.slot+2)%5]
-	_, before := untold.last()
+	_, before := untold.lastEntry()
 	w.submit(l, input{op: opIncr}, func(uint64, error) {})
 	l.send = func(to Addr, m *message) {
 		if to != untold.Addr || m.raft.GetCommit() <= before {
@@ -242,11 +242,11 @@ func TestLearnerWaitsForTheCommit(t *testing.T) {
 	w := counted(t, newWorld(1, 4, 4))
 	l := w.leader()
 	learner := w.procs[slices.IndexFunc(w.procs, func(p *process) bool { return !l.votes(p.id) })]
-	_, before := learner.last()
+	_, before := learner.lastEntry()
 	w.isolate(l.slot, learner.slot)
 	w.submit(learner, input{op: opIncr}, func(uint64, error) {})
 	w.run(2 * tickInterval)
-	if _, last := learner.last(); last != before+1 {
+	if _, last := learner.lastEntry(); last != before+1 {
 		t.Fatalf("the learner's log ends at entry %d, want %d", last, before+1)
 	}
 	if learner.applied != before {

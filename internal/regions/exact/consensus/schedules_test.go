@@ -241,7 +241,7 @@ func (w *world) noCopyReaches(witness *process) bool {
 	first, _ := witness.log.FirstIndex()
 	term, _ := witness.log.Term(first - 1)
 	return witness.hasData && !slices.ContainsFunc(w.procs, func(p *process) bool {
-		lastTerm, last := p.last()
+		lastTerm, last := p.lastEntry()
 		return !p.Witness && last+1 >= first && lastTerm >= term
 	})
 }
@@ -316,7 +316,7 @@ func TestSeedRepeats(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add((&message{kind: kindRequests, items: []item{{1, 2, 3, []byte("x")}}}).append(nil))
 	f.Add((&message{kind: kindAnnouncement, announcement: &announcement{Host: "h"}}).append(nil))
-	f.Add((&message{kind: kindRelay, inner: &message{kind: kindPart, part: &part{number: 7, data: []byte("x")}}}).append(nil))
+	f.Add((&message{kind: kindRelay, inner: &message{kind: kindPart, part: &snapshotPart{number: 7, data: []byte("x")}}}).append(nil))
 	f.Add([]byte{kindRaft, 1, 2, 3, 2, 8, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodePacket(nil, 0, b)

@@ -35,8 +35,8 @@ type memberRecord struct {
 	Revision uint64 `json:"revision,omitempty"`
 }
 
-// A claim is the state of a process that has resumed and does not hold its seat yet.
-type claim struct {
+// A idClaim is the state of a process that has resumed and does not hold its seat yet.
+type idClaim struct {
 	released bool   // see note
 	revision uint64 // that has to be durable, once the claim has succeeded
 	led      int    // ticks in which the group had a leader
@@ -58,33 +58,33 @@ func (m *member) addrFor(id uint64) Addr {
 	return addrOf(id)
 }
 
-// wants returns the seat that a peer holds or claims.
-func (p *peer) wants() uint64 { return cmp.Or(p.RaftID, p.process) }
+// wantedRaftID returns the seat that a peer holds or claims.
+func (p *peer) wantedRaftID() uint64 { return cmp.Or(p.RaftID, p.process) }
 
-func (p *peer) seated() bool { return p.id == p.wants() }
+func (p *peer) holdsRaftID() bool { return p.id == p.wantedRaftID() }
 
-// unseat gives a peer an id that no member has.
-func (p *peer) unseat() { p.id = uint64(p.addr()) << incarnationBits }
+// revokeRaftID gives a peer an id that no member has.
+func (p *peer) revokeRaftID() { p.id = uint64(p.addr()) << incarnationBits }
 
 func (m *member) hasOldFiles(p *peer) bool {
-	return p.Revision < m.memberRecords[p.wants()].Revision
+	return p.Revision < m.memberRecords[p.wantedRaftID()].Revision
 }
 
 // assignRaftID follows each beacon.
 func (m *member) assignRaftID(p *peer) {
-	id := p.wants()
+	id := p.wantedRaftID()
 	if p.addr() == m.Addr {
 		p.id = id
 		return
 	}
-	p.unseat()
+	p.revokeRaftID()
 	holder := m.peer(id)
 	taken := id == m.id || m.reachable(holder)
 	if taken || m.hasOldFiles(p) {
 		return
 	}
 	if holder != nil {
-		holder.unseat()
+		holder.revokeRaftID()
 		for _, t := range m.transfers {
 			t.failed = t.failed || t.to == id
 		}
@@ -102,21 +102,21 @@ func (m *member) assignRaftID(p *peer) {
 func (m *member) sender(msg *message) (id uint64, holds bool) {
 	p := m.peerAt(addrOf(msg.from))
 	if p != nil && p.process == msg.from {
-		id, holds = p.id, p.seated() && !p.Claiming
+		id, holds = p.id, p.holdsRaftID() && !p.Claiming
 	} else { // its beacon is under way
 		id, holds = msg.from, m.peer(msg.from) == nil
 	}
 	return id, holds && (msg.kind != kindRaft || msg.raft.GetFrom() == id)
 }
 
-// verdicts returns the processes of this group with claims that this member accepts, and those that it refuses for good.
-func (m *member) verdicts() (accepts, refuses []Addr) {
+// claimVerdicts returns the processes of this group with claims that this member accepts, and those that it refuses for good.
+func (m *member) claimVerdicts() (accepts, refuses []Addr) {
 	for _, p := range m.peers {
 		switch {
 		case p.group != m.group, p.addr() == m.Addr, !m.reachable(p):
 		case m.hasOldFiles(p):
 			refuses = append(refuses, p.addr())
-		case p.Claiming && p.seated():
+		case p.Claiming && p.holdsRaftID():
 			accepts = append(accepts, p.addr())
 		}
 	}
@@ -130,13 +130,13 @@ func (m *member) guardRaftID() {
 		return
 	}
 	refuses := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Refuses, m.Addr) }
-	leadsWithoutRaftIDs := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.speaks(p, versionRaftIDs) }
-	if twin := m.find(m.yieldsTo); twin != nil {
-		m.store.setAside = m.claim == nil
+	leadsWithoutRaftIDs := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.bothSupport(p, versionRaftIDs) }
+	if twin := m.findPeer(m.yieldsTo); twin != nil {
+		m.store.setAside = m.idClaim == nil
 		m.giveUpRaftID(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which runs too")
-	} else if p := m.find(refuses); p != nil && m.leader == 0 {
+	} else if p := m.findPeer(refuses); p != nil && m.leader == 0 {
 		m.giveUpRaftID(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: a copy, a backup, or cut short")
-	} else if m.resumed && m.find(leadsWithoutRaftIDs) != nil {
+	} else if m.resumed && m.findPeer(leadsWithoutRaftIDs) != nil {
 		m.giveUpRaftID(slog.LevelInfo, "the leader is of an earlier release")
 	}
 }
@@ -144,10 +144,10 @@ func (m *member) guardRaftID() {
 // yieldsTo reports whether another process has this member's seat, and the better right to it. Of
 // two that hold it, the one of the earlier generation is the original.
 func (m *member) yieldsTo(p *peer) bool {
-	if p.wants() != m.id {
+	if p.wantedRaftID() != m.id {
 		return false
 	}
-	claims, durable := m.claim != nil, m.store.durable
+	claims, durable := m.idClaim != nil, m.store.durable
 	order := cmp.Compare(bit(claims), bit(p.Claiming))
 	if claims {
 		order = cmp.Or(order, cmp.Compare(p.Revision, durable))
@@ -173,21 +173,21 @@ func (m *member) lacksAcknowledged(in *pb.Message) bool {
 	if !m.resumed || in.GetType() != pb.MsgHeartbeat {
 		return false
 	}
-	_, last := m.last()
+	_, last := m.lastEntry()
 	return in.GetCommit() > last
 }
 
-// pressClaim is called at each tick of a claim.
-func (m *member) pressClaim() {
-	c, s := m.claim, m.store
-	if m.find(func(p *peer) bool { return p.group == m.group && p.Leader != 0 }) != nil {
+// tickClaim is called at each tick of a claim.
+func (m *member) tickClaim() {
+	c, s := m.idClaim, m.store
+	if m.findPeer(func(p *peer) bool { return p.group == m.group && p.Leader != 0 }) != nil {
 		c.led++
 	}
-	successor := m.find(func(p *peer) bool { return p.group != m.group && p.Leader != 0 && m.holdsWrites(p) })
+	successor := m.findPeer(func(p *peer) bool { return p.group != m.group && p.Leader != 0 && m.holdsWrites(p) })
 	switch {
 	case c.revision != 0:
 		if s.durable >= c.revision {
-			m.claim = nil
+			m.idClaim = nil
 			m.requests.attempts = c.revision // the log may still bring replies to those of the predecessors
 			m.leaderHeard, m.campaignAt = m.ticks, m.ticks+2+m.rand.IntN(leaderTicks)
 		}
@@ -220,7 +220,7 @@ func (m *member) diagnoseClaim() (why, advice string) {
 		}
 	}
 	alone := slices.Equal(voters, []uint64{m.id})
-	undecided := m.find(func(p *peer) bool { return p.group == m.group && m.speaks(p, versionRaftIDs) && !accepts(p) })
+	undecided := m.findPeer(func(p *peer) bool { return p.group == m.group && m.bothSupport(p, versionRaftIDs) && !accepts(p) })
 	switch {
 	case undecided != nil:
 		return "this member has restarted, and waits for " + undecided.name() + " to accept it", cache.AdviceOther
@@ -230,7 +230,7 @@ func (m *member) diagnoseClaim() (why, advice string) {
 		return "this member has restarted, and looks for the others", cache.AdviceOther
 	case alone:
 		return "", ""
-	case m.find(accepts) == nil:
+	case m.findPeer(accepts) == nil:
 		return fmt.Sprintf("this member has restarted, and waits for %s, where later writes may be; "+
 			"if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
 	case unsure >= len(voters)/2 && !m.samePlace():
@@ -242,7 +242,7 @@ func (m *member) diagnoseClaim() (why, advice string) {
 
 // oldPeer returns a process that takes a seat for an address, and so cannot reach a resumed member.
 func (m *member) oldPeer() *peer {
-	return m.find(func(p *peer) bool { return !m.speaks(p, versionRaftIDs) && !p.Leaving })
+	return m.findPeer(func(p *peer) bool { return !m.bothSupport(p, versionRaftIDs) && !p.Leaving })
 }
 
 // shedRaftIDs is the leader's step towards a group that an old peer can join. It removes the other
@@ -255,10 +255,10 @@ func (m *member) shedRaftIDs() (due, stepped bool) {
 	if m.Witness || m.leaving || m.extended() { // with extended data the old peer stays outside anyway
 		return false, false
 	}
-	follows := func(p *peer) bool { return m.reachable(p) && m.speaks(p, versionRaftIDs) }
+	follows := func(p *peer) bool { return m.reachable(p) && m.bothSupport(p, versionRaftIDs) }
 	for _, id := range m.conf.GetVoters() {
 		if id != m.id && m.keepsMajorityWithout(id, follows) {
-			return true, m.change(pb.ConfChangeRemoveNode, id)
+			return true, m.proposeConfChange(pb.ConfChangeRemoveNode, id)
 		}
 	}
 	if len(m.conf.GetVoters()) > 1 {

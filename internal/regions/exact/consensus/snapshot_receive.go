@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// An arrival is the last transfer that a member has seen. The new state is built beside the
+// An incomingSnapshot is the last transfer that a member has seen. The new state is built beside the
 // present one, which Raft may still rely on if the transfer fails.
-type arrival struct {
+type incomingSnapshot struct {
 	term, transfer uint64
 	next           uint64 // the number of the part that is due
 	piece          []byte // the beginning of one that has several parts
@@ -25,14 +25,14 @@ type arrival struct {
 }
 
 // receivePart takes a part of a snapshot and answers it.
-func (m *member) receivePart(from uint64, p *part) {
+func (m *member) receivePart(from uint64, p *snapshotPart) {
 	a := &m.arrival
 	order := cmp.Or(cmp.Compare(p.term, a.term), cmp.Compare(p.transfer, a.transfer))
 	if order < 0 || p.term < m.term {
 		return
 	}
 	if order > 0 {
-		*a = arrival{term: p.term, transfer: p.transfer, loader: m.Machine.Load()}
+		*a = incomingSnapshot{term: p.term, transfer: p.transfer, loader: m.Machine.Load()}
 		m.current = false
 	}
 	a.heard = m.ticks
@@ -48,7 +48,7 @@ func (m *member) receivePart(from uint64, p *part) {
 			return
 		}
 	}
-	receipt := &part{term: p.term, transfer: p.transfer, round: p.round, number: a.next, kind: receiptTaken}
+	receipt := &snapshotPart{term: p.term, transfer: p.transfer, round: p.round, number: a.next, kind: receiptTaken}
 	if a.aborted {
 		receipt.kind = receiptAborted
 	} else if p.number > a.next {
@@ -57,7 +57,7 @@ func (m *member) receivePart(from uint64, p *part) {
 	m.post(from, &message{kind: kindReceipt, part: receipt})
 }
 
-func (m *member) takePart(p *part) error {
+func (m *member) takePart(p *snapshotPart) error {
 	a := &m.arrival
 	a.next++
 	m.received++
@@ -121,7 +121,7 @@ func (m *member) restore(s *pb.Snapshot) error {
 	m.applied, m.appliedTerm = meta.GetIndex(), meta.GetTerm()
 	m.conf = meta.GetConfState()
 	must(m.log.ApplySnapshot(m.snapshotHeader()))
-	m.log.segments, m.log.open = nil, 0
+	m.log.segments, m.log.openBytes = nil, 0
 	m.failSent("this member fell behind and was sent a snapshot")
 	return nil
 }

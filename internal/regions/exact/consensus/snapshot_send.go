@@ -27,8 +27,8 @@ const (
 	queueTime = 40 * time.Millisecond
 )
 
-// A transfer is a snapshot on its way to one member.
-type transfer struct {
+// A snapshotTransfer is a snapshot on its way to one member.
+type snapshotTransfer struct {
 	to, number uint64
 	header     *pb.Message // Raft's, without data
 	hasData    bool
@@ -71,9 +71,9 @@ const (
 
 // sendSnapshot starts the transfer that package raft has asked for.
 func (m *member) sendSnapshot(out *pb.Message) {
-	m.transfers = slices.DeleteFunc(m.transfers, func(t *transfer) bool { return t.to == out.GetTo() })
+	m.transfers = slices.DeleteFunc(m.transfers, func(t *snapshotTransfer) bool { return t.to == out.GetTo() })
 	m.transferCount++
-	t := &transfer{to: out.GetTo(), number: m.transferCount, header: out, hasData: m.clock != 0, written: m.written, window: minWindow}
+	t := &snapshotTransfer{to: out.GetTo(), number: m.transferCount, header: out, hasData: m.clock != 0, written: m.written, window: minWindow}
 	m.transfers = append(m.transfers, t)
 	p := m.peer(t.to)
 	// The state is captured only now, so it must still be the one that the header describes.
@@ -84,7 +84,7 @@ func (m *member) sendSnapshot(out *pb.Message) {
 	if !p.Witness {
 		t.source = m.Machine.Snapshot()
 	}
-	if m.speaks(p, versionParts) {
+	if m.bothSupport(p, versionParts) {
 		m.sendParts(t)
 	} else {
 		m.sendWhole(t)
@@ -92,7 +92,7 @@ func (m *member) sendSnapshot(out *pb.Message) {
 }
 
 // sendWhole leaves the encoding to the outbox, where it does not delay heartbeats.
-func (m *member) sendWhole(t *transfer) {
+func (m *member) sendWhole(t *snapshotTransfer) {
 	now, source := m.now(), t.source
 	t.source, t.whole = nil, &wholeSnapshot{}
 	encode := func(b []byte) []byte {
@@ -106,7 +106,7 @@ func (m *member) sendWhole(t *transfer) {
 }
 
 // sendParts fills the window.
-func (m *member) sendParts(t *transfer) {
+func (m *member) sendParts(t *snapshotTransfer) {
 	for len(t.flight) < t.window && !t.sealed {
 		t.flight = append(t.flight, m.nextPart(t))
 		m.sendPart(t, len(t.flight)-1)
@@ -114,7 +114,7 @@ func (m *member) sendParts(t *transfer) {
 	t.askAt = m.ticks + probeTicks
 }
 
-func (m *member) nextPart(t *transfer) sentPart {
+func (m *member) nextPart(t *snapshotTransfer) sentPart {
 	var b []byte
 	if n := len(t.spare); n > 0 {
 		b, t.spare = t.spare[n-1][:0], t.spare[:n-1]
@@ -143,19 +143,19 @@ func (m *member) nextPart(t *transfer) sentPart {
 	return sentPart{kind: kind, data: b}
 }
 
-func (m *member) sendPart(t *transfer, i int) {
+func (m *member) sendPart(t *snapshotTransfer, i int) {
 	s := &t.flight[i]
 	s.at = m.monotonic()
 	m.post(t.to, &message{kind: kindPart, part: t.part(s.kind, i, s.data)})
 }
 
-func (t *transfer) part(kind uint64, i int, data []byte) *part {
-	return &part{term: t.header.GetTerm(), transfer: t.number, round: t.round, number: t.acked + uint64(i), kind: kind, data: data}
+func (t *snapshotTransfer) part(kind uint64, i int, data []byte) *snapshotPart {
+	return &snapshotPart{term: t.header.GetTerm(), transfer: t.number, round: t.round, number: t.acked + uint64(i), kind: kind, data: data}
 }
 
 // receiveReceipt takes the receiver's answer to a part.
-func (m *member) receiveReceipt(from uint64, r *part) {
-	i := slices.IndexFunc(m.transfers, func(t *transfer) bool { return t.to == from && t.number == r.transfer })
+func (m *member) receiveReceipt(from uint64, r *snapshotPart) {
+	i := slices.IndexFunc(m.transfers, func(t *snapshotTransfer) bool { return t.to == from && t.number == r.transfer })
 	if i < 0 || m.transfers[i].failed {
 		return
 	}
@@ -185,7 +185,7 @@ func (m *member) receiveReceipt(from uint64, r *part) {
 }
 
 // adjustWindow keeps the link busy and its queue short.
-func (t *transfer) adjustWindow(took time.Duration) {
+func (t *snapshotTransfer) adjustWindow(took time.Duration) {
 	if t.quickest == 0 || took < t.quickest {
 		t.quickest = max(took, 1)
 	}
@@ -196,8 +196,8 @@ func (t *transfer) adjustWindow(took time.Duration) {
 	}
 }
 
-// tendTransfers is the leader's work on snapshots at each tick.
-func (m *member) tendTransfers() {
+// tickTransfers is the leader's work on snapshots at each tick.
+func (m *member) tickTransfers() {
 	if len(m.transfers) == 0 {
 		return
 	}
@@ -207,7 +207,7 @@ func (m *member) tendTransfers() {
 			pending = append(pending, id)
 		}
 	})
-	m.transfers = slices.DeleteFunc(m.transfers, func(t *transfer) bool { return !slices.Contains(pending, t.to) })
+	m.transfers = slices.DeleteFunc(m.transfers, func(t *snapshotTransfer) bool { return !slices.Contains(pending, t.to) })
 	for _, t := range m.transfers {
 		switch {
 		case t.failed, m.linkEnded(t.to), m.wholeIsLost(t):
@@ -218,7 +218,7 @@ func (m *member) tendTransfers() {
 			m.post(t.to, &message{kind: kindPart, part: t.part(partProbe, len(t.flight), nil)})
 		}
 	}
-	m.transfers = slices.DeleteFunc(m.transfers, func(t *transfer) bool { return t.failed })
+	m.transfers = slices.DeleteFunc(m.transfers, func(t *snapshotTransfer) bool { return t.failed })
 }
 
 // linkEnded reports whether a member has no link, and was not dialled again at once.
@@ -227,7 +227,7 @@ func (m *member) linkEnded(id uint64) bool {
 }
 
 // wholeIsLost reports whether a receiver of version 0, which sends no receipts, will not get its snapshot.
-func (m *member) wholeIsLost(t *transfer) bool {
+func (m *member) wholeIsLost(t *snapshotTransfer) bool {
 	if t.whole == nil {
 		return false
 	}

@@ -42,8 +42,8 @@ func TestBusyGroupSendsOneSnapshot(t *testing.T) {
 	w.start(2)
 	p := w.procs[2]
 	w.run(10 * time.Second)
-	if why := p.unready(); !strings.Contains(why, "receiving a copy") || !strings.Contains(w.leader().pending(), "h2/s2") {
-		t.Errorf("unready: %q; pending: %q", why, w.leader().pending())
+	if why := p.unready(); !strings.Contains(why, "receiving a copy") || !strings.Contains(w.leader().pendingMembers(), "h2/s2") {
+		t.Errorf("unready: %q; pending: %q", why, w.leader().pendingMembers())
 	}
 	if _, err := w.do(2, opIncr); !errors.Is(err, cache.ErrLoading) {
 		t.Errorf("a command during the copy: %v", err)

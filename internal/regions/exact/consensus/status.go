@@ -32,7 +32,7 @@ func (m *member) diagnose() (why, advice string) {
 	if m.blocked != "" {
 		return m.blocked, cache.AdviceOther
 	}
-	if p := m.rival(); p != nil && m.leader == 0 {
+	if p := m.rivalPeer(); p != nil && m.leader == 0 {
 		how := "restart this process"
 		if m.store != nil {
 			how += " without " + m.Disk.Dir
@@ -42,7 +42,7 @@ func (m *member) diagnose() (why, advice string) {
 	} else if p != nil {
 		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay", p.name()), cache.AdviceRecover
 	}
-	if m.claim != nil {
+	if m.idClaim != nil {
 		why, advice = m.diagnoseClaim()
 		return cmp.Or(why, "this member has restarted, and is taking its place in the group"), cmp.Or(advice, cache.AdviceOther)
 	}
@@ -55,10 +55,10 @@ func (m *member) diagnose() (why, advice string) {
 	if m.leader != 0 && !m.caughtUp() {
 		return "this member is catching up with the leader " + m.nameOf(m.leader), cache.AdviceOther
 	}
-	if p := m.find(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
+	if p := m.findPeer(func(p *peer) bool { return p.Leader != 0 }); p != nil || m.leader != 0 {
 		return "this member has not reached the leader or not caught up with it", cache.AdviceOther
 	}
-	if p := m.find(func(p *peer) bool { return p.Claiming && m.votes(p.id) }); p != nil && !m.electing() {
+	if p := m.findPeer(func(p *peer) bool { return p.Claiming && m.votes(p.id) }); p != nil && !m.electing() {
 		return fmt.Sprintf("%s has restarted and does not vote yet; its own status says why", p.name()), cache.AdviceOther
 	}
 	if voters := m.conf.GetVoters(); len(voters) > 0 {
@@ -67,18 +67,18 @@ func (m *member) diagnose() (why, advice string) {
 		}
 		return "a leader is being elected", cache.AdviceOther
 	}
-	switch p := m.find(func(p *peer) bool { return p.HasData }); {
+	switch p := m.findPeer(func(p *peer) bool { return p.HasData }); {
 	case m.catchingUp():
 		return "this member is joining a group and waits for its leader", cache.AdviceOther
 	case p != nil:
 		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name()), cache.AdviceRecover
-	case m.raft == nil && m.find(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
+	case m.raft == nil && m.findPeer(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
 		return "a witness knows of a group whose copies are unreachable; if their processes have ended, start them or recover the region", cache.AdviceRecover
 	}
-	if why, advice := m.obstacle(m.candidates()); why != "" {
+	if why, advice := m.foundingObstacle(m.candidates()); why != "" {
 		return why, advice
 	}
-	if p := m.find(func(p *peer) bool { return p.Obstacle != "" }); p != nil {
+	if p := m.findPeer(func(p *peer) bool { return p.Obstacle != "" }); p != nil {
 		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle), "" // the protocol carries no advice
 	}
 	return "the group is founded when all its processes are linked with each other", cache.AdviceOther
@@ -130,7 +130,7 @@ func (m *member) reachableVoters() (n int, byHost map[string]int) {
 }
 
 func (m *member) status() cache.ExactStatus {
-	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Joining: m.joining(), Pending: m.pending(), Members: m.memberStatus()}
+	st := cache.ExactStatus{Term: m.term, Applied: m.applied, Joining: m.joining(), Pending: m.pendingMembers(), Members: m.memberStatus()}
 	st.Problem, st.Advice = m.diagnose()
 	if m.group != 0 {
 		st.Group = cache.NodeID(m.group).String()
@@ -152,7 +152,7 @@ func (m *member) status() cache.ExactStatus {
 	if n, need := len(m.linked)+1, cmp.Or(m.Founders, minVoters); n > need && (m.Founders != 0 || m.Remember == nil) {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they restarted cut off from the others; Founders=%d rules that out, as does a state directory without Founders", need, n, n))
 	}
-	if p := m.find(func(p *peer) bool { return p.HasData && p.group != m.group }); p != nil && st.Problem == "" {
+	if p := m.findPeer(func(p *peer) bool { return p.HasData && p.group != m.group }); p != nil && st.Problem == "" {
 		how := "restart it"
 		if p.Durable {
 			how += " without its files of the region"
@@ -160,21 +160,21 @@ func (m *member) status() cache.ExactStatus {
 		st.Warnings = append(st.Warnings, p.name()+" has the data of another group, which has no leader; "+how+" to drop that")
 	}
 	m.describeDisks(&st)
-	if p := m.find(func(p *peer) bool { return p.Founders != m.Founders }); p != nil {
+	if p := m.findPeer(func(p *peer) bool { return p.Founders != m.Founders }); p != nil {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("Founders is %d here and %d at %s; the larger counts", m.Founders, p.Founders, p.name()))
 	}
 	return st
 }
 
 func (m *member) describeDisks(st *cache.ExactStatus) {
-	if p := m.find(func(p *peer) bool { return p.Disk != "" }); p != nil {
+	if p := m.findPeer(func(p *peer) bool { return p.Disk != "" }); p != nil {
 		st.Warnings = append(st.Warnings, fmt.Sprintf("%s falls behind, as %.500s", p.name(), p.Disk))
 	}
 	s := m.store
 	if s == nil {
 		return
 	}
-	if p := m.find(func(p *peer) bool { return !p.Durable && !p.Witness }); p != nil {
+	if p := m.findPeer(func(p *peer) bool { return !p.Durable && !p.Witness }); p != nil {
 		st.Warnings = append(st.Warnings, p.name()+" does not have Persist=true, so a stop of all members can lose writes or need a recovery")
 	}
 	snapshot, logs := s.files.Size()

@@ -28,8 +28,8 @@ const (
 	maxHeldMessages = 256 // for other members, per write; Raft repeats what is not answered
 )
 
-// A store is the way from a member to its files.
-type store struct {
+// A diskStore is the way from a member to its files.
+type diskStore struct {
 	files *raftlog.Log
 	queue []raftlog.Update // not durable yet, the oldest first
 	held  []heldMessages   // one for each of queue
@@ -62,7 +62,7 @@ type heldMessages struct {
 
 // onDisk is what a member knows of the files of its present id.
 type onDisk struct {
-	based     bool // there are some. A learner has none before its first snapshot.
+	hasFiles  bool // there are some. A learner has none before its first snapshot.
 	hard      *pb.HardState
 	lastBatch groupClock // according to the last batch in the log, applied or not
 }
@@ -85,8 +85,8 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 	}
 	switch {
 	case restored:
-		m.rebase(true)
-	case mustSync && m.based:
+		m.queueSnapshot(true)
+	case mustSync && m.hasFiles:
 		m.store.revision++
 		m.queueUpdate(raftlog.Update{Entries: rd.Entries})
 	}
@@ -104,12 +104,12 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 		}
 		return true
 	})
-	m.hold(dependent)
+	m.sendWhenDurable(dependent)
 	return applied
 }
 
-// hold delivers messages when all that is queued is durable.
-func (m *member) hold(messages []*pb.Message) {
+// sendWhenDurable delivers messages when all that is queued is durable.
+func (m *member) sendWhenDurable(messages []*pb.Message) {
 	s := m.store
 	i := len(s.held) - 1
 	if i < 0 || s.held[i].raft != m.raft {
@@ -142,19 +142,19 @@ func (m *member) queueUpdate(u raftlog.Update) {
 	s.queue, s.held = append(s.queue, u), append(s.held, heldMessages{raft: m.raft})
 }
 
-// rebase queues a snapshot of the applied state. Unless it replaces the files, it only compacts them.
-func (m *member) rebase(replaces bool) {
+// queueSnapshot queues a snapshot of the applied state. Unless it replaces the files, it only compacts them.
+func (m *member) queueSnapshot(replaces bool) {
 	s := m.store
 	base := &raftlog.Base{Source: m.stored().Snapshot(), Replaces: replaces, SetsAside: s.setAside}
 	base.Position = raftlog.Position{Snapshot: m.snapshotHeader().Metadata, PriorIndex: m.applied, PriorTerm: m.appliedTerm}
 	if m.Witness { // it may be the only member that has applied entries
-		base.PriorIndex = m.first() - 1
+		base.PriorIndex = m.firstIndex() - 1
 		base.PriorTerm, _ = m.log.Term(base.PriorIndex)
 	}
 	if replaces {
 		s.revision++
 	}
-	m.based, s.setAside = true, false
+	m.hasFiles, s.setAside = true, false
 	s.note, s.baseSize = m.encodeNote(), m.stored().Size()
 	m.queueUpdate(raftlog.Update{Note: s.note, Entries: m.entriesAfter(base.PriorIndex), Base: base})
 }
@@ -166,7 +166,7 @@ func (m *member) flush() {
 		return
 	}
 	if s.err != nil && slices.ContainsFunc(s.queue, replacesFiles) {
-		m.renewBase()
+		m.requeueSnapshot()
 	}
 	updates := slices.Clip(s.queue)
 	if len(updates) == 0 {
@@ -175,15 +175,15 @@ func (m *member) flush() {
 	s.writing, s.advancedAt = len(updates), m.ticks
 	m.offload(func(context.Context) func() {
 		n, compaction, err := s.files.Write(updates)
-		return func() { m.wrote(n, compaction, err) }
+		return func() { m.finishWrite(n, compaction, err) }
 	})
 }
 
 func replacesFiles(u raftlog.Update) bool { return u.Base != nil && u.Base.Replaces }
 
-// renewBase follows a failed write of a snapshot; its Source cannot be read again. A new one takes
+// requeueSnapshot follows a failed write of a snapshot; its Source cannot be read again. A new one takes
 // the place of all that is queued.
-func (m *member) renewBase() {
+func (m *member) requeueSnapshot() {
 	s := m.store
 	var waiting []*pb.Message
 	for i, u := range s.queue {
@@ -196,16 +196,16 @@ func (m *member) renewBase() {
 		}
 	}
 	s.queue, s.held = nil, nil
-	if !m.based { // the queue was that of an earlier id
+	if !m.hasFiles { // the queue was that of an earlier id
 		s.err, s.revision = nil, s.durable
 		return
 	}
-	m.rebase(true)
-	m.hold(waiting)
+	m.queueSnapshot(true)
+	m.sendWhenDurable(waiting)
 }
 
-// wrote ends a write.
-func (m *member) wrote(n int, compaction *raftlog.Compaction, err error) {
+// finishWrite ends a write.
+func (m *member) finishWrite(n int, compaction *raftlog.Compaction, err error) {
 	s := m.store
 	s.writing, s.err, s.slow = 0, err, m.ticks-s.advancedAt > slowTicks
 	if err != nil {
@@ -228,12 +228,12 @@ func (m *member) wrote(n int, compaction *raftlog.Compaction, err error) {
 	if compaction != nil {
 		m.offload(func(ctx context.Context) func() {
 			err := compaction.Run(ctx)
-			return func() { m.compacted(err) }
+			return func() { m.finishCompaction(err) }
 		})
 	}
 }
 
-func (m *member) compacted(err error) {
+func (m *member) finishCompaction(err error) {
 	s := m.store
 	s.compacting, s.compactErr = false, err
 	if err != nil {
@@ -241,8 +241,8 @@ func (m *member) compacted(err error) {
 	}
 }
 
-// tendStore is called at each tick, when Raft has no Ready.
-func (m *member) tendStore() {
+// tickStore is called at each tick, when Raft has no Ready.
+func (m *member) tickStore() {
 	s := m.store
 	if s == nil {
 		return
@@ -254,12 +254,12 @@ func (m *member) tendStore() {
 		s.slow = true
 	}
 	switch {
-	case !m.based, m.claim != nil, s.err != nil, len(s.queue) > s.writing && s.slow:
+	case !m.hasFiles, m.idClaim != nil, s.err != nil, len(s.queue) > s.writing && s.slow:
 	case m.compactionDue():
 		s.compacting = true
-		m.rebase(false)
+		m.queueSnapshot(false)
 	default:
-		m.seal()
+		m.sealLog()
 	}
 }
 
@@ -277,14 +277,14 @@ func (m *member) compactionDue() bool {
 		needed = int64(float64(snapshot) * float64(size) / float64(s.baseSize))
 	}
 	if m.Witness {
-		needed += int64(m.log.keptAfter(segment{}) + m.log.open)
+		needed += int64(m.log.keptAfter(segment{}) + m.log.openBytes)
 	}
 	return snapshot+logs > 2*needed+int64(m.keepLog)
 }
 
-// seal writes a changed note, and follows the last update of a busy time with one that may be
+// sealLog writes a changed note, and follows the last update of a busy time with one that may be
 // lost: damage to the last record cannot be told from a torn write.
-func (m *member) seal() {
+func (m *member) sealLog() {
 	s := m.store
 	var u raftlog.Update
 	if note := m.encodeNote(); !slices.Equal(note, s.note) {
@@ -308,8 +308,8 @@ func (m *member) closeStore() error {
 	if s.writing > 0 || s.err != nil || m.ticks == 0 {
 		return nil
 	}
-	if m.based && m.claim == nil {
-		m.seal()
+	if m.hasFiles && m.idClaim == nil {
+		m.sealLog()
 	}
 	for len(s.queue) > 0 {
 		n, _, err := s.files.Write(s.queue)
@@ -342,7 +342,7 @@ func (m *member) diskObstacle() string {
 	if m.store != nil && m.store.err != nil {
 		return "this member acknowledges nothing, as " + m.diskProblem() + advice
 	}
-	failing := m.find(func(p *peer) bool { return p.DiskFails && m.votes(p.id) })
+	failing := m.findPeer(func(p *peer) bool { return p.DiskFails && m.votes(p.id) })
 	if failing == nil || m.hasMajority(func(p *peer) bool { return !p.DiskFails }) {
 		return ""
 	}
@@ -360,9 +360,9 @@ func (m *member) hasMajority(matches func(*peer) bool) bool {
 	return up > len(m.conf.GetVoters())/2
 }
 
-// escapeDisk passes the leadership on while this member's disk holds up the group. A leader applies
+// transferOnDiskProblem passes the leadership on while this member's disk holds up the group. A leader applies
 // only what is on its own disk, and so never gets to review.
-func (m *member) escapeDisk() {
+func (m *member) transferOnDiskProblem() {
 	if m.diskProblem() == "" || m.ticks < m.transferAt {
 		return
 	}

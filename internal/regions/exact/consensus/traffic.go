@@ -94,11 +94,11 @@ func (m *message) extend(next *message) bool {
 	return true
 }
 
-// deciding returns the members of which each is a majority together with the leader. An entry is
+// decidingVoters returns the members of which each is a majority together with the leader. An entry is
 // committed once a majority has accepted it in its own term (Raft paper, 5.4.2), and a follower
 // reads the commit index only of an append that it accepts. So the append can announce the commit,
 // unless the leader's own copy has yet to reach a disk.
-func (m *member) deciding() []uint64 {
+func (m *member) decidingVoters() []uint64 {
 	if m.store != nil {
 		return nil
 	}
@@ -109,9 +109,9 @@ func (m *member) deciding() []uint64 {
 	return nil
 }
 
-// awaited returns the members that need the entry of some requests at once: their origins, and
+// urgentReceivers returns the members that need the entry of some requests at once: their origins, and
 // the voters that are furthest ahead, up to a majority.
-func (m *member) awaited(requests []item) []uint64 {
+func (m *member) urgentReceivers(requests []item) []uint64 {
 	ids, lacking := append(make([]uint64, 0, 4), m.id), len(m.conf.GetVoters())/2
 	for _, q := range requests {
 		if !slices.Contains(ids, q.origin) {

@@ -53,15 +53,15 @@ func (m *member) reportOutdated() {
 	}
 }
 
-// needed returns the oldest version that this member admits as leader.
-func (m *member) needed() int {
+// minPeerVersion returns the oldest version that this member admits as leader.
+func (m *member) minPeerVersion() int {
 	if m.logIsExtended() || m.extended() {
 		return max(m.needs, versionExtended)
 	}
 	return m.needs
 }
 
-func (m *member) logIsExtended() bool { return m.extendedAt != 0 && m.extendedAt >= m.first() }
+func (m *member) logIsExtended() bool { return m.extendedAt != 0 && m.extendedAt >= m.firstIndex() }
 
 // outdated returns the name of a member or a reachable process before versionExtended, or "".
 func (m *member) outdated() string {
@@ -79,15 +79,15 @@ func (m *member) dropExtendedLog() {
 		return
 	}
 	must(m.log.Compact(m.applied))
-	m.log.segments, m.log.open = nil, 0
+	m.log.segments, m.log.openBytes = nil, 0
 }
 
-// speaks reports whether both this member and a peer, which may be nil, have a version.
-func (m *member) speaks(p *peer, since int) bool {
+// bothSupport reports whether both this member and a peer, which may be nil, have a version.
+func (m *member) bothSupport(p *peer, since int) bool {
 	return p != nil && min(m.version, p.Version) >= since
 }
 
 // newerLeader returns a leader that writes entries of a later version than this member applies, or nil.
 func (m *member) newerLeader() *peer {
-	return m.find(func(p *peer) bool { return p.Leader == p.id && p.Needs > m.version })
+	return m.findPeer(func(p *peer) bool { return p.Leader == p.id && p.Needs > m.version })
 }

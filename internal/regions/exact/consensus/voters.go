@@ -33,16 +33,16 @@ func (m *member) reconcile() bool {
 	unwanted := slices.DeleteFunc(slices.Clone(m.conf.GetVoters()), func(id uint64) bool { return id == m.id || slices.Contains(wanted, id) })
 	promote := slices.IndexFunc(wanted, func(id uint64) bool { return !m.votes(id) })
 	for _, id := range unwanted {
-		if m.goesFirst(id, promote >= 0) && m.keepsMajorityWithout(id, m.reachable) {
-			return m.change(pb.ConfChangeRemoveNode, id)
+		if m.removeFirst(id, promote >= 0) && m.keepsMajorityWithout(id, m.reachable) {
+			return m.proposeConfChange(pb.ConfChangeRemoveNode, id)
 		}
 	}
 	if promote >= 0 {
-		return m.change(pb.ConfChangeAddNode, wanted[promote])
+		return m.proposeConfChange(pb.ConfChangeAddNode, wanted[promote])
 	}
 	for _, id := range unwanted {
 		if how, ok := m.retirement(id, wanted); ok {
-			return m.change(how, id)
+			return m.proposeConfChange(how, id)
 		}
 	}
 	return len(wanted) > 0 && m.passLeadership(wanted[0])
@@ -51,16 +51,16 @@ func (m *member) reconcile() bool {
 func (m *member) reconcileLearners() bool {
 	m.dropExtendedLog()
 	for _, p := range m.peers {
-		if !p.seated() || p.Claiming {
+		if !p.holdsRaftID() || p.Claiming {
 			continue
 		}
 		if !m.inGroup(p.id) && m.reachable(p) && m.eligible(p) {
-			return m.change(pb.ConfChangeAddLearnerNode, p.id)
+			return m.proposeConfChange(pb.ConfChangeAddLearnerNode, p.id)
 		}
 	}
 	for _, id := range m.conf.GetLearners() {
 		if p := m.peer(id); !m.heardWithin(p, dropTicks) || !m.eligible(p) {
-			return m.change(pb.ConfChangeRemoveNode, id)
+			return m.proposeConfChange(pb.ConfChangeRemoveNode, id)
 		}
 	}
 	return false
@@ -68,14 +68,14 @@ func (m *member) reconcileLearners() bool {
 
 // eligible reports whether a process may be a member.
 func (m *member) eligible(p *peer) bool {
-	if p.Leaving || p.Version < m.needed() || slices.Contains(m.forgotten, p.id) {
+	if p.Leaving || p.Version < m.minPeerVersion() || slices.Contains(m.forgotten, p.id) {
 		return false
 	}
 	return p.group == 0 || p.group == m.group
 }
 
-// goesFirst reports whether an unwanted voter is removed before any other change.
-func (m *member) goesFirst(id uint64, replaced bool) bool {
+// removeFirst reports whether an unwanted voter is removed before any other change.
+func (m *member) removeFirst(id uint64, replaced bool) bool {
 	p := m.peer(id)
 	if m.reachable(p) {
 		return p.Leaving && p.Witness && replaced // its successor may be a witness too
@@ -124,7 +124,7 @@ func (m *member) passLeadership(to uint64) bool {
 	return true
 }
 
-func (m *member) change(how pb.ConfChangeType, id uint64) bool {
+func (m *member) proposeConfChange(how pb.ConfChangeType, id uint64) bool {
 	return m.raft.ProposeConfChange(&pb.ConfChange{Type: &how, NodeId: &id}) == nil
 }
 
@@ -141,7 +141,7 @@ func (m *member) keepsMajorityWithout(voter uint64, counts func(*peer) bool) boo
 // keepsUp reports whether a member follows this leader closely.
 func (m *member) keepsUp(p *peer) bool {
 	lag := m.lags()[p.id]
-	if m.speaks(p, versionStanding) {
+	if m.bothSupport(p, versionStanding) {
 		return p.Current && lag < m.applied
 	}
 	return lag < min(maxLag, m.applied)
@@ -149,7 +149,7 @@ func (m *member) keepsUp(p *peer) bool {
 
 // staysBehind reports whether a voter has lagged for so long under this leader that it is replaced.
 func (m *member) staysBehind(p *peer) bool {
-	if !m.leads() || !m.speaks(p, versionStanding) || p.Current {
+	if !m.leads() || !m.bothSupport(p, versionStanding) || p.Current {
 		return false
 	}
 	return m.ticks-max(p.behindSince, m.leadsSince) > replaceTicks
@@ -221,12 +221,12 @@ func (m *member) mayStayVoter(p *peer) bool {
 
 // restarted reports whether another process has the name of an unreachable one.
 func (m *member) restarted(p *peer) bool {
-	return m.find(func(o *peer) bool { return o.Host == p.Host && o.Service == p.Service }) != nil
+	return m.findPeer(func(o *peer) bool { return o.Host == p.Host && o.Service == p.Service }) != nil
 }
 
-// succeeds reports whether a leader that has to pass the leadership on can choose a member. One
+// canSucceedLeader reports whether a leader that has to pass the leadership on can choose a member. One
 // that has just crashed counts as reachable for a while.
-func (m *member) succeeds(p *peer) bool {
+func (m *member) canSucceedLeader(p *peer) bool {
 	if p.Disk != "" {
 		return false
 	}
@@ -240,7 +240,7 @@ const rankVoter = 1
 
 // rank orders candidates for the leadership.
 func (m *member) rank(p *peer) (rank int) {
-	for _, has := range [...]bool{!p.Witness, m.reachable(p), m.succeeds(p), p.Preferred, p.id == m.leader, m.votes(p.id)} {
+	for _, has := range [...]bool{!p.Witness, m.reachable(p), m.canSucceedLeader(p), p.Preferred, p.id == m.leader, m.votes(p.id)} {
 		rank = rank<<1 | int(bit(has))
 	}
 	return rank

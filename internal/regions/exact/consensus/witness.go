@@ -42,10 +42,10 @@ func (m *member) executor() uint64 {
 	return m.leader
 }
 
-// handOver is for a leading witness that cannot commit, and so never gets to review: the majority
+// transferFromWitness is for a leading witness that cannot commit, and so never gets to review: the majority
 // may need a voter that only a member with a copy can send a snapshot.
-func (m *member) handOver() {
-	_, last := m.last()
+func (m *member) transferFromWitness() {
+	_, last := m.lastEntry()
 	if !m.Witness || last == m.applied || m.ticks < m.transferAt {
 		return
 	}
@@ -61,21 +61,21 @@ func (m *member) handOver() {
 	}
 }
 
-// keepsFor reports whether a witness has entries up to an index with which a voter can catch up.
-func (m *member) keepsFor(index uint64) bool {
+// witnessKeepsLogFor reports whether a witness has entries up to an index with which a voter can catch up.
+func (m *member) witnessKeepsLogFor(index uint64) bool {
 	return m.Witness && slices.ContainsFunc(m.peers, func(p *peer) bool {
-		return !p.Witness && m.votes(p.id) && p.LastIndex < index && p.LastIndex+1 >= m.first()
+		return !p.Witness && m.votes(p.id) && p.LastIndex < index && p.LastIndex+1 >= m.firstIndex()
 	})
 }
 
 // witnessAhead returns a reachable witness that has entries which this member lacks, or nil.
 func (m *member) witnessAhead() *peer {
-	_, last := m.last()
-	return m.find(func(p *peer) bool { return p.Witness && p.group == m.group && p.LastIndex > last })
+	_, last := m.lastEntry()
+	return m.findPeer(func(p *peer) bool { return p.Witness && p.group == m.group && p.LastIndex > last })
 }
 
-// outlived reports whether all other members have restarted around a witness, so that no copy is left.
-func (m *member) outlived() bool {
+// witnessOutlivedGroup reports whether all other members have restarted around a witness, so that no copy is left.
+func (m *member) witnessOutlivedGroup() bool {
 	return m.Witness && m.ticks-m.leaderHeard > abandonTicks && !slices.ContainsFunc(m.peers, func(p *peer) bool {
 		hasCopy := !p.Witness && (p.group == m.group || m.inGroup(p.id))
 		return hasCopy && (m.reachable(p) || !m.restarted(p))

@@ -163,7 +163,7 @@ func (w *world) start(slot int) {
 			}
 			return linked, ""
 		}}, environment{version: version - w.versions[slot], rand: w.rand, keepLog: w.keepLog, loggedReads: loggedReads * w.rand.IntN(2), monotonic: func() time.Duration { return w.now - born },
-		send: func(to Addr, m *message) { w.send(p, to, m) }, hurry: func() {}})
+		send: func(to Addr, m *message) { w.send(p, to, m) }, sendUrgent: func() {}})
 	w.procs[slot], w.addrs[slot], w.silent[slot] = p, p.Addr, 0
 	w.equip(p)
 	var tick func()
@@ -289,7 +289,7 @@ func (w *world) submit(p *process, in input, then func(uint64, error)) {
 	in.id = uint64(i + 1)
 	w.history = append(w.history, porcupine.Operation{Input: in, Call: int64(w.now), Return: math.MaxInt64})
 	w.on(p, 1, func() {
-		p.submit(&call{request: appendNumbers(nil, in.op, in.id), done: func(reply []byte, err error) {
+		p.submit(&pendingRequest{request: appendNumbers(nil, in.op, in.id), done: func(reply []byte, err error) {
 			out := newReader(reply).Uvarint64()
 			if err == nil {
 				w.history[i].Output, w.history[i].Return = out, int64(w.now)
