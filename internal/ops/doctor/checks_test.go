@@ -29,15 +29,15 @@ func gateway() machine {
 			{Name: "eth0", Index: 3, Up: true, Running: true, Multicast: true, MTU: 1500, Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.2.11/24")}},
 			{Name: "eth1", Index: 4, Up: true, Running: true, Multicast: true, Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.9.11/24")}},
 		},
-		owners: func(string, netip.Addr, uint16) ([]sysinfo.Process, error) { return nil, sysinfo.ErrFree },
-		loop:   func(context.Context, netip.AddrPort, string) error { return nil },
-		share:  func(netip.AddrPort) error { return nil },
-		files:  func() (uint64, uint64, error) { return 1024, 65536, nil },
-		dial:   func(context.Context, string) (int, error) { return 1500, nil },
+		owners:     func(string, netip.Addr, uint16) ([]sysinfo.Process, error) { return nil, sysinfo.ErrFree },
+		loop:       func(context.Context, netip.AddrPort, string) error { return nil },
+		bindShared: func(netip.AddrPort) error { return nil },
+		fileLimit:  func() (uint64, uint64, error) { return 1024, 65536, nil },
+		dial:       func(context.Context, string) (int, error) { return 1500, nil },
 		lookup: func(context.Context, string) ([]netip.Addr, error) {
 			return []netip.Addr{netip.MustParseAddr("10.0.2.12")}, nil
 		},
-		disk: func(string) (disk, error) { return disk{free: 1 << 40, mount: "/"}, nil },
+		disk: func(string) (diskInfo, error) { return diskInfo{free: 1 << 40, mount: "/"}, nil },
 		identity: func(context.Context) (sysinfo.Identity, error) {
 			return sysinfo.Identity{Hostname: "oxgw01", Addrs: []netip.Addr{netip.MustParseAddr("10.0.2.11")}}, nil
 		},
@@ -82,7 +82,7 @@ var page = Options{
 
 func examine(t *testing.T, o Options, m machine) Report {
 	t.Helper()
-	return runAll(t.Context(), builtin(o, m))
+	return runAll(t.Context(), buildChecks(o, m))
 }
 
 // expect fails the test unless a finding of the check has the severity and all
@@ -266,13 +266,13 @@ func TestInterfaceTrouble(t *testing.T) {
 
 func TestLikely(t *testing.T) {
 	m := gateway()
-	s := &scene{machine: m}
-	if got := s.likely(netip.Addr{}); got != "eth0" {
+	s := &hostChecker{machine: m}
+	if got := s.likelyInterface(netip.Addr{}); got != "eth0" {
 		t.Errorf("with a default route: %s", got)
 	}
 	s.machine = m.withRoutes()
 	s.ifs[2].Running = false
-	if got := s.likely(netip.Addr{}); got != "eth1" {
+	if got := s.likelyInterface(netip.Addr{}); got != "eth1" {
 		t.Errorf("without one: %s", got)
 	}
 }
@@ -298,7 +298,7 @@ func TestPorts(t *testing.T) {
 	expect(t, examine(t, page, answer(errors.New("no /proc"))), "listener-ports", Warning, "no /proc")
 	o.Ports = []Port{{Addr: netip.MustParseAddr("10.0.7.7"), Port: 1, At: "f:1"}}
 	expect(t, examine(t, o, m), "listener-ports", Failure, "10.0.7.7 is not an address of this machine", "f:1")
-	m.share = func(netip.AddrPort) error { return errors.New("address already in use") }
+	m.bindShared = func(netip.AddrPort) error { return errors.New("address already in use") }
 	expect(t, examine(t, page, answer(sysinfo.ErrHidden)), "udp-port", Failure, "6780 can't be bound", "another user", "as root", "SO_REUSEADDR")
 }
 
@@ -356,7 +356,7 @@ func TestNeighbours(t *testing.T) {
 
 func TestFilesAndConfig(t *testing.T) {
 	m := gateway()
-	m.files = func() (uint64, uint64, error) { return 64, 256, nil }
+	m.fileLimit = func() (uint64, uint64, error) { return 64, 256, nil }
 	o := page
 	o.Config = []Finding{{Severity: Warning, Saw: "cache.ccf:7: unknown key", Why: "w", Do: "d"}}
 	o.Checks = []Check{says("clock", nil, Finding{Saw: "in step"})}

@@ -31,12 +31,12 @@ const (
 // by several services of a host, are taken together.
 func Cluster(surveys []cache.Survey) Report {
 	var all []Finding
-	for _, s := range merged(surveys) {
+	for _, s := range mergeSurveys(surveys) {
 		g := newGroupView(s)
-		all = append(all, slices.Concat(g.members(), g.multicast(), g.tcp(), g.mtus(), g.ways(), g.clocks(), g.regions())...)
+		all = append(all, slices.Concat(g.memberFindings(), g.multicastFindings(), g.tcpFindings(), g.mtuFindings(), g.pathMTUFindings(), g.clockFindings(), g.regionFindings())...)
 	}
 	r := newReport([]Check{{Name: checkMembers}, {Name: checkMulticast}, {Name: checkTCP}, {Name: checkMTU}, {Name: checkClocks}, {Name: checkRegions}}, all)
-	r.Surveys, r.Nouns = merged(surveys), nounsOf(surveys...)
+	r.Surveys, r.Nouns = mergeSurveys(surveys), nounsOf(surveys...)
 	return r
 }
 
@@ -53,9 +53,9 @@ func nounsOf(surveys ...cache.Survey) textfmt.Nouns {
 	return health.NounsOf(all)
 }
 
-// merged brings surveys of one group together: the word of a member itself is
+// mergeSurveys brings surveys of one group together: the word of a member itself is
 // taken before that it could not be asked.
-func merged(surveys []cache.Survey) (out []cache.Survey) {
+func mergeSurveys(surveys []cache.Survey) (out []cache.Survey) {
 	for _, s := range surveys {
 		i := slices.IndexFunc(out, func(o cache.Survey) bool { return o.Cluster == s.Cluster && o.Group == s.Group })
 		if i < 0 {
@@ -84,49 +84,49 @@ func merged(surveys []cache.Survey) (out []cache.Survey) {
 // A groupView answers questions about one survey.
 type groupView struct {
 	cache.Survey
-	where string // for the ends of texts
-	nouns textfmt.Nouns
+	description string // for the ends of texts
+	nouns       textfmt.Nouns
 }
 
 func newGroupView(s cache.Survey) *groupView {
-	g := &groupView{Survey: s, where: s.Group, nouns: nounsOf(s)}
+	g := &groupView{Survey: s, description: s.Group, nouns: nounsOf(s)}
 	if s.Group == "" {
-		g.where = "listed peers"
+		g.description = "listed peers"
 	}
 	if s.Cluster != "" && s.Cluster != "default" {
-		g.where += " of cluster " + s.Cluster
+		g.description += " of cluster " + s.Cluster
 	}
 	return g
 }
 
-// label is how people know a member.
-func label(m *cache.Surveyed) string {
+// memberLabel is how people know a member.
+func memberLabel(m *cache.Surveyed) string {
 	if m.Service == "" {
 		return m.Addr
 	}
 	return textfmt.Host(m.Host + "/" + m.Service)
 }
 
-// hears tells on which interfaces b heard a; ok is false where it is not known. A member that
+// heardOn tells on which interfaces b heard a; ok is false where it is not known. A member that
 // was not asked answers what it hears: if none heard it, it may have heard none.
-func (g *groupView) hears(b, a *cache.Surveyed) (on []string, ok bool) {
+func (g *groupView) heardOn(b, a *cache.Surveyed) (on []string, ok bool) {
 	for _, h := range b.Heard {
 		if h.ID == a.ID && !slices.Contains(on, h.Interface) {
 			on = append(on, h.Interface)
 		}
 	}
-	return on, b.Asked != "" && len(b.Interfaces) > 0 && a.ID != "" && (a.Asked != "" || g.heard(a))
+	return on, b.Asked != "" && len(b.Interfaces) > 0 && a.ID != "" && (a.Asked != "" || g.heardByOtherHost(a))
 }
 
-// heard reports whether a node on another host heard a member.
-func (g *groupView) heard(m *cache.Surveyed) bool {
+// heardByOtherHost reports whether a node on another host heard a member.
+func (g *groupView) heardByOtherHost(m *cache.Surveyed) bool {
 	return slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
 		return o.Host != m.Host && slices.ContainsFunc(o.Heard, func(h cache.SurveyedPacket) bool { return h.ID == m.ID })
 	})
 }
 
-// reaches tells how the dials from a to b went: nil is that none was made.
-func reaches(a, b *cache.Surveyed) (up, down *cache.SurveyedDial) {
+// dialResults tells how the dials from a to b went: nil is that none was made.
+func dialResults(a, b *cache.Surveyed) (up, down *cache.SurveyedDial) {
 	for i := range a.Reached {
 		d := &a.Reached[i]
 		if b.ID != "" && d.ID != b.ID || b.ID == "" && d.Addr != b.Addr {
@@ -181,27 +181,27 @@ func (g *groupView) portOf(m *cache.Surveyed) string {
 	return port
 }
 
-// ended reports whether a member's service does not run, though its host does: a node was
+// serviceStopped reports whether a member's service does not run, though its host does: a node was
 // refused. What else is lost to and from it follows from that.
-func (g *groupView) ended(m *cache.Surveyed) bool {
+func (g *groupView) serviceStopped(m *cache.Surveyed) bool {
 	return m.Asked == "" && slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
-		_, down := reaches(&o, m)
+		_, down := dialResults(&o, m)
 		return down != nil && down.How == cache.DialRefused
 	})
 }
 
-// follows has a finding that is about a member whose service has ended follow from that.
-func (g *groupView) follows(f Finding, about ...*cache.Surveyed) Finding {
+// hideIfStopped has a finding that is about a member whose service has ended follow from that.
+func (g *groupView) hideIfStopped(f Finding, about ...*cache.Surveyed) Finding {
 	for _, m := range about {
-		if g.ended(m) {
+		if g.serviceStopped(m) {
 			f.Because = checkMembers
 		}
 	}
 	return f
 }
 
-// members tells which members were asked, and which could not be.
-func (g *groupView) members() (all []Finding) {
+// memberFindings tells which members were asked, and which could not be.
+func (g *groupView) memberFindings() (all []Finding) {
 	asked := 0
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -209,21 +209,21 @@ func (g *groupView) members() (all []Finding) {
 			asked++
 			for _, x := range m.Interfaces {
 				if x.Reason != "" {
-					all = append(all, Finding{Check: checkMembers, Severity: Warning, Saw: fmt.Sprintf("%s on %s: %s", label(m), x.Name, x.Reason),
+					all = append(all, Finding{Check: checkMembers, Severity: Warning, Saw: fmt.Sprintf("%s on %s: %s", memberLabel(m), x.Name, x.Reason),
 						Code: codeNoMulticast, Why: "it cannot send or receive announcements there", Do: "on " + m.Host + ": lateral doctor"})
 				}
 			}
 			continue
 		}
-		f := Finding{Check: checkMembers, Severity: Failure, Saw: fmt.Sprintf("%s could not be asked: %s", label(m), m.Why),
+		f := Finding{Check: checkMembers, Severity: Failure, Saw: fmt.Sprintf("%s could not be asked: %s", memberLabel(m), m.Why),
 			Why: "its own results are missing; the table shows those of the other hosts",
 			Do:  "on " + cmp.Or(m.Host, m.Addr) + ": lateral doctor, and check that the service runs"}
-		if g.narrowed(m) {
+		if g.losesLargePackets(m) {
 			f.Because = checkMTU
 		}
 		all = append(all, f)
 	}
-	first := Finding{Check: checkMembers, Saw: fmt.Sprintf("%s: %d of %s asked", g.where, asked, textfmt.Count(len(g.Members), g.nouns.Member()))}
+	first := Finding{Check: checkMembers, Saw: fmt.Sprintf("%s: %d of %s asked", g.description, asked, textfmt.Count(len(g.Members), g.nouns.Member()))}
 	if len(g.Members) == 1 {
 		first.Severity, first.Why = Warning, "if there are others, none of them was found"
 		first.Do = "run lateral doctor here and on the other hosts"
@@ -234,8 +234,8 @@ func (g *groupView) members() (all []Finding) {
 // codeNoMulticast marks an interface of a member that cannot take part in discovery.
 const codeNoMulticast = "no-multicast"
 
-// regions compares what members think of their common regions.
-func (g *groupView) regions() (all []Finding) {
+// regionFindings compares what members think of their common regions.
+func (g *groupView) regionFindings() (all []Finding) {
 	modes := map[string]map[string][]string{} // region → mode → members
 	asked := 0
 	for i := range g.Members {
@@ -247,7 +247,7 @@ func (g *groupView) regions() (all []Finding) {
 			if modes[name] == nil {
 				modes[name] = map[string][]string{}
 			}
-			modes[name][mode] = append(modes[name][mode], label(m))
+			modes[name][mode] = append(modes[name][mode], memberLabel(m))
 		}
 	}
 	names := slices.Sorted(maps.Keys(modes))
@@ -263,7 +263,7 @@ func (g *groupView) regions() (all []Finding) {
 			slices.Sort(words)
 			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("%s is %s", textfmt.Region(name), strings.Join(words, ", and ")), About: []string{name},
 				Why: "hosts treat it differently, so copies can be wrong",
-				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the hosts that differ: " + fewest(modes[name])})
+				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the hosts that differ: " + minorityMembers(modes[name])})
 		}
 		if holders == asked {
 			everywhere++
@@ -278,8 +278,8 @@ func (g *groupView) regions() (all []Finding) {
 	return all
 }
 
-// fewest are the members that have made of a region what the fewest have.
-func fewest(modes map[string][]string) string {
+// minorityMembers are the members that have made of a region what the fewest have.
+func minorityMembers(modes map[string][]string) string {
 	var few []string
 	for _, mode := range slices.Sorted(maps.Keys(modes)) {
 		if who := modes[mode]; few == nil || len(who) < len(few) {

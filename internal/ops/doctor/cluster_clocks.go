@@ -12,24 +12,24 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// clockOff is a difference of clocks that is worth a word: half of what
+// clockSkewWarning is a difference of clocks that is worth a word: half of what
 // MaxClockSkew allows by default.
-const clockOff = 250 * time.Millisecond
+const clockSkewWarning = 250 * time.Millisecond
 
 // clockNoise is what cannot be told from the time that packets take.
 const clockNoise = 10 * time.Millisecond
 
-// most is how many clocks have to agree before one is called wrong.
-const most = 2
+// minOtherClocks is how many clocks have to agree before one is called wrong.
+const minOtherClocks = 2
 
-// clocks compares the clocks of linked members. Where one is off by those of all others, it is
+// clockFindings compares the clocks of linked members. Where one is off by those of all others, it is
 // that one; of two it is not known which.
-func (g *groupView) clocks() (all []Finding) {
+func (g *groupView) clockFindings() (all []Finding) {
 	wrong := map[*cache.Surveyed]bool{}
 	told := map[string]bool{} // by host: its services have one clock
 	for i := range g.Members {
 		m := &g.Members[i]
-		if by, others := g.offBy(m); by.Abs() > clockOff && others >= most {
+		if by, others := g.clockOffset(m); by.Abs() > clockSkewWarning && others >= minOtherClocks {
 			wrong[m] = true
 			if !told[m.Host] {
 				told[m.Host] = true
@@ -48,7 +48,7 @@ func (g *groupView) clocks() (all []Finding) {
 			}
 			known++
 			worst = max(worst, d.Abs())
-			if d > clockOff && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] { // the other way round it is said by b
+			if d > clockSkewWarning && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] { // the other way round it is said by b
 				told[a.Host+" "+b.Host] = true
 				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, health.AheadOf(d), a.Host), "the one that is wrong"))
 			}
@@ -66,9 +66,9 @@ func clockFinding(saw, host string) Finding {
 		Do:  fmt.Sprintf("on %s, set it by NTP with one of:\n    chronyc makestep\n    timedatectl set-ntp true\nand check that it stays in sync: chronyc tracking, or timedatectl timesync-status", host)}
 }
 
-// offBy is how far a member's clock is ahead of those of other hosts, by the
+// clockOffset is how far a member's clock is ahead of those of other hosts, by the
 // middle one of their words and its own, and of how many that is known.
-func (g *groupView) offBy(m *cache.Surveyed) (time.Duration, int) {
+func (g *groupView) clockOffset(m *cache.Surveyed) (time.Duration, int) {
 	by := map[string]time.Duration{} // other host → ahead of it
 	for i := range g.Members {
 		o := &g.Members[i]

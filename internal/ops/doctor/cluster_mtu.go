@@ -10,18 +10,18 @@ import (
 	"lateral/cache"
 )
 
-// A port is a member's interface by which others hear it.
-type port struct {
+// A hostInterface is a member's interface by which others hear it.
+type hostInterface struct {
 	host, name string
 	mtu        int
 }
 
-// mtus compares the MTUs of interfaces that are in one network: those by which
+// mtuFindings compares the MTUs of interfaces that are in one network: those by which
 // members of different hosts hear each other by multicast.
-func (g *groupView) mtus() (all []Finding) {
-	var ports []port
+func (g *groupView) mtuFindings() (all []Finding) {
+	var ports []hostInterface
 	note := func(m *cache.Surveyed, x cache.SurveyedInterface) {
-		if p := (port{m.Host, x.Name, x.MTU}); x.MTU > 0 && !slices.Contains(ports, p) {
+		if p := (hostInterface{m.Host, x.Name, x.MTU}); x.MTU > 0 && !slices.Contains(ports, p) {
 			ports = append(ports, p)
 		}
 	}
@@ -46,7 +46,7 @@ func (g *groupView) mtus() (all []Finding) {
 		if p.mtu == usual {
 			continue
 		}
-		saw := fmt.Sprintf("%s of %s has an MTU of %d, others in %s have %d", p.name, p.host, p.mtu, g.where, usual)
+		saw := fmt.Sprintf("%s of %s has an MTU of %d, others in %s have %d", p.name, p.host, p.mtu, g.description, usual)
 		f := Finding{Check: checkMTU, Severity: Warning, Saw: saw,
 			Why: "hosts of one network need the same MTU: larger packets are dropped silently, so links come up and then stall",
 			Do:  fmt.Sprintf("on %s, or give all hosts and switches of this network the other one:\n    ip link set dev %s mtu %d\nlateral doctor there says how to make it permanent", p.host, p.name, usual)}
@@ -59,7 +59,7 @@ func (g *groupView) mtus() (all []Finding) {
 }
 
 // usualMTU is the one that most have; of two the smaller, which all can take.
-func usualMTU(ports []port) int {
+func usualMTU(ports []hostInterface) int {
 	count := map[int]int{}
 	for _, p := range ports {
 		count[p.mtu]++

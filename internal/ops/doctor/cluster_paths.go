@@ -15,33 +15,33 @@ import (
 // maxPairs bounds the findings about single pairs: a broken network has many.
 const maxPairs = 12
 
-// A way is from one member to another, on different hosts.
-type way struct {
+// A multicastPath is from one member to another, on different hosts.
+type multicastPath struct {
 	from, to *cache.Surveyed
 	lost     bool
 }
 
-// multicast judges which members hear each other. What is lost from all, or to one, has its
+// multicastFindings judges which members hear each other. What is lost from all, or to one, has its
 // cause there; what is lost between two has it on the way.
-func (g *groupView) multicast() []Finding {
+func (g *groupView) multicastFindings() []Finding {
 	if g.Group == "" {
 		return nil
 	}
-	var far []way
+	var far []multicastPath
 	var all []Finding
 	lost := 0
 	for i := range g.Members {
 		for j := range g.Members {
 			a, b := &g.Members[i], &g.Members[j]
-			on, known := g.hears(b, a)
+			on, known := g.heardOn(b, a)
 			switch {
 			case i == j || !known:
 			case a.Host == b.Host && len(on) == 0:
-				all = append(all, Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s on the same host", label(b), label(a)),
+				all = append(all, Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s on the same host", memberLabel(b), memberLabel(a)),
 					Why: "services of one host find each other by the same packets as others do; one drops them, or they use different interfaces",
 					Do:  "on " + b.Host + ": lateral doctor; check that both have the same Interface"})
 			case a.Host != b.Host:
-				far = append(far, way{a, b, len(on) == 0})
+				far = append(far, multicastPath{a, b, len(on) == 0})
 				if len(on) == 0 {
 					lost++
 				}
@@ -49,20 +49,20 @@ func (g *groupView) multicast() []Finding {
 		}
 	}
 	if lost > 0 && lost == len(far) && len(far) > 1 {
-		return append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: "no host hears another by multicast in " + g.where,
+		return append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: "no host hears another by multicast in " + g.description,
 			Why: "hosts find each other only where they are listed, or were known before",
 			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist hosts in TcpServers or DnsPeers in its place"})
 	}
 	said := map[*cache.Surveyed]bool{}
 	if len(far) > 2 {
-		all = append(all, g.mute(far, said)...)
-		all = append(all, g.deaf(far, said)...)
+		all = append(all, g.unheardMembers(far, said)...)
+		all = append(all, g.deafMembers(far, said)...)
 	}
 	n := 0
 	for _, p := range far {
 		if p.lost && !said[p.from] && !said[p.to] {
 			if n++; n <= maxPairs {
-				all = append(all, g.unheard(p, far))
+				all = append(all, g.lostPathFinding(p, far))
 			}
 		}
 	}
@@ -70,51 +70,51 @@ func (g *groupView) multicast() []Finding {
 		all = append(all, Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%d more pairs do not hear each other, see the table", n-maxPairs), Why: "as above", Do: "as above"})
 	}
 	if lost == 0 && len(far) > 0 {
-		all = append(all, Finding{Check: checkMulticast, Saw: fmt.Sprintf("every host hears every other in %s", g.where)})
+		all = append(all, Finding{Check: checkMulticast, Saw: fmt.Sprintf("every host hears every other in %s", g.description)})
 	}
 	return all
 }
 
-// mute are members that no node on another host hears.
-func (g *groupView) mute(far []way, said map[*cache.Surveyed]bool) (all []Finding) {
+// unheardMembers are members that no node on another host hears.
+func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		a := &g.Members[i]
-		heard := slices.ContainsFunc(far, func(p way) bool { return p.from == a && !p.lost })
-		if heard || !slices.ContainsFunc(far, func(p way) bool { return p.from == a }) {
+		heard := slices.ContainsFunc(far, func(p multicastPath) bool { return p.from == a && !p.lost })
+		if heard || !slices.ContainsFunc(far, func(p multicastPath) bool { return p.from == a }) {
 			continue
 		}
 		said[a] = true
-		all = append(all, g.follows(Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("no other host hears %s", label(a)),
+		all = append(all, g.hideIfStopped(Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("no other host hears %s", memberLabel(a)),
 			Why: "its packets do not leave " + a.Host + ": no route, another interface, or its own packet filter; else its switch port drops them",
 			Do:  "on " + a.Host + ": lateral doctor"}, a))
 	}
 	return all
 }
 
-// deaf are members that hear no node on another host.
-func (g *groupView) deaf(far []way, said map[*cache.Surveyed]bool) (all []Finding) {
+// deafMembers are members that hear no node on another host.
+func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		b := &g.Members[i]
-		hears := slices.ContainsFunc(far, func(p way) bool { return p.to == b && !p.lost })
-		others := slices.ContainsFunc(far, func(p way) bool { return p.to == b && !said[p.from] })
+		hears := slices.ContainsFunc(far, func(p multicastPath) bool { return p.to == b && !p.lost })
+		others := slices.ContainsFunc(far, func(p multicastPath) bool { return p.to == b && !said[p.from] })
 		if hears || !others {
 			continue
 		}
 		if said[b] {
-			all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: label(b) + " hears no other host either",
+			all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: memberLabel(b) + " hears no other host either",
 				Why: "it uses another interface or network than the others, or its link is broken", Do: "on " + b.Host + ": lateral doctor"})
 			continue
 		}
 		said[b] = true
-		all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("%s hears no other host", label(b)),
+		all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("%s hears no other host", memberLabel(b)),
 			Why: "packets come to " + b.Host + " and are dropped there (packet filter, rp_filter), or its switch port does not get them (IGMP snooping)",
 			Do:  "on " + b.Host + ": lateral doctor"})
 	}
 	return all
 }
 
-// unheard is the finding about one direction of one pair.
-func (g *groupView) unheard(p way, far []way) Finding {
+// lostPathFinding is the finding about one direction of one pair.
+func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Finding {
 	back := "the other direction is not known"
 	for _, q := range far {
 		if q.from == p.to && q.to == p.from {
@@ -128,18 +128,18 @@ func (g *groupView) unheard(p way, far []way) Finding {
 	if len(far) < 3 { // there are no others
 		why = "something between the two drops"
 	}
-	f := Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s by multicast; %s", label(p.to), label(p.from), back),
+	f := Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s by multicast; %s", memberLabel(p.to), memberLabel(p.from), back),
 		Why: why + " packets in that direction: most often a packet filter on " + p.to.Host,
 		Do:  fmt.Sprintf("on %s: lateral doctor; see what drops UDP from there: nft list ruleset; iptables -S", p.to.Host)}
 	if addr, err := netip.ParseAddr(g.addrOf(p.from)); err == nil {
 		group := netip.MustParseAddrPort(g.Group)
-		f.Do += fmt.Sprintf("\nor let it in:\n    %s -I INPUT -s %s -p udp --dport %d -j ACCEPT", tables(addr), addr.WithZone(""), group.Port())
+		f.Do += fmt.Sprintf("\nor let it in:\n    %s -I INPUT -s %s -p udp --dport %d -j ACCEPT", iptablesProgram(addr), addr.WithZone(""), group.Port())
 	}
-	return g.follows(f, p.from)
+	return g.hideIfStopped(f, p.from)
 }
 
-// tcp judges which members can connect to each other. One direction is enough for a link.
-func (g *groupView) tcp() []Finding {
+// tcpFindings judges which members can connect to each other. One direction is enough for a link.
+func (g *groupView) tcpFindings() []Finding {
 	var all []Finding
 	dialled, failed := 0, 0
 	for i := range g.Members {
@@ -148,7 +148,7 @@ func (g *groupView) tcp() []Finding {
 			if i == j || a.Asked == "" {
 				continue
 			}
-			up, down := reaches(a, b)
+			up, down := dialResults(a, b)
 			if up != nil || down != nil {
 				dialled++
 			}
@@ -159,7 +159,7 @@ func (g *groupView) tcp() []Finding {
 			if failed > maxPairs {
 				continue
 			}
-			all = append(all, g.undialled(a, b, up, down))
+			all = append(all, g.failedDialFinding(a, b, up, down))
 		}
 	}
 	switch {
@@ -171,15 +171,15 @@ func (g *groupView) tcp() []Finding {
 	return all
 }
 
-// undialled is the finding about one direction between two members.
-func (g *groupView) undialled(a, b *cache.Surveyed, other, d *cache.SurveyedDial) Finding {
-	f := Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%s can't connect to %s at %s: %s", label(a), label(b), d.Addr, d.Why)}
+// failedDialFinding is the finding about one direction between two members.
+func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.SurveyedDial) Finding {
+	f := Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%s can't connect to %s at %s: %s", memberLabel(a), memberLabel(b), d.Addr, d.Why)}
 	if other != nil {
 		f.Why = fmt.Sprintf("it can at %s, so there is a link; but the announced address is unusable", other.Addr)
 		f.Do = "on " + b.Host + ": name the interface that peers are to use (attribute Interface), or AdvertiseHost"
 		return f
 	}
-	back, backDown := reaches(b, a)
+	back, backDown := dialResults(b, a)
 	switch {
 	case linked(a, b) && back != nil:
 		f.Saw += "; the other direction works"
@@ -193,27 +193,27 @@ func (g *groupView) undialled(a, b *cache.Surveyed, other, d *cache.SurveyedDial
 	if backDown != nil {
 		f.Saw += "; nor the other way round"
 	}
-	f.Do = g.letIn(a, b, d)
-	_, knowAB := g.hears(b, a)
-	_, knowBA := g.hears(a, b)
+	f.Do = g.dialRemedy(a, b, d)
+	_, knowAB := g.heardOn(b, a)
+	_, knowBA := g.heardOn(a, b)
 	if ab, ba := g.hearsAtAll(b, a), g.hearsAtAll(a, b); backDown != nil && knowAB && knowBA && ab != ba {
-		lost := label(a)
+		lost := memberLabel(a)
 		if ab {
-			lost = label(b)
+			lost = memberLabel(b)
 		}
 		f.Why += fmt.Sprintf(". Only the multicast from %s is lost between them: a connection needs both directions, so look for what drops its packets", lost)
 	}
-	return g.follows(f, b)
+	return g.hideIfStopped(f, b)
 }
 
 // hearsAtAll reports whether b heard a.
 func (g *groupView) hearsAtAll(b, a *cache.Surveyed) bool {
-	on, _ := g.hears(b, a)
+	on, _ := g.heardOn(b, a)
 	return len(on) > 0
 }
 
-// letIn says what to do about a connection from a to b that failed.
-func (g *groupView) letIn(a, b *cache.Surveyed, d *cache.SurveyedDial) string {
+// dialRemedy says what to do about a connection from a to b that failed.
+func (g *groupView) dialRemedy(a, b *cache.Surveyed, d *cache.SurveyedDial) string {
 	switch d.How {
 	case cache.DialRefused:
 		return fmt.Sprintf("nothing listens at %s, or a packet filter on %s refuses: there, lateral doctor, and check that the service runs", d.Addr, b.Host)
@@ -223,7 +223,7 @@ func (g *groupView) letIn(a, b *cache.Surveyed, d *cache.SurveyedDial) string {
 	text := fmt.Sprintf("on %s: lateral doctor; see what drops TCP from there: nft list ruleset; iptables -S", b.Host)
 	from, err := netip.ParseAddr(strings.Trim(g.addrOf(a), "[]"))
 	if port := g.portOf(b); err == nil && port != "" {
-		text += fmt.Sprintf("\nor let it in:\n    %s -I INPUT -s %s -p tcp --dport %s -j ACCEPT", tables(from), from.WithZone(""), port)
+		text += fmt.Sprintf("\nor let it in:\n    %s -I INPUT -s %s -p tcp --dport %s -j ACCEPT", iptablesProgram(from), from.WithZone(""), port)
 	}
 	return text
 }

@@ -19,26 +19,26 @@ func WriteTable(w io.Writer, surveys []cache.Survey) error {
 	b := bufio.NewWriter(w)
 	for _, s := range surveys {
 		g := newGroupView(s)
-		fmt.Fprintf(b, "%s\n\n", tidy(g.where))
-		g.list(b)
+		fmt.Fprintf(b, "%s\n\n", oneLine(g.description))
+		g.writeMembers(b)
 		if len(g.Members) < 2 {
 			continue
 		}
 		if g.Group != "" {
-			g.matrix(b, "multicast: interface on which packets from row arrive at column", g.heardCell)
+			g.writeMatrix(b, "multicast: interface on which packets from row arrive at column", g.heardCell)
 		}
-		g.matrix(b, "TCP: connection from row to column", g.dialCell)
-		g.matrix(b, "packets: largest size in bytes from row to column (≤: larger ones are lost)", g.sizeCell)
-		g.matrix(b, "clocks: how far column is ahead of row", g.clockCell)
+		g.writeMatrix(b, "TCP: connection from row to column", g.dialCell)
+		g.writeMatrix(b, "packets: largest size in bytes from row to column (≤: larger ones are lost)", g.sizeCell)
+		g.writeMatrix(b, "clocks: how far column is ahead of row", g.clockCell)
 	}
 	return b.Flush()
 }
 
-// list prints the members.
-func (g *groupView) list(b *bufio.Writer) {
+// writeMembers prints the members.
+func (g *groupView) writeMembers(b *bufio.Writer) {
 	width := 0
 	for i := range g.Members {
-		width = max(width, utf8.RuneCountInString(tidy(label(&g.Members[i]))))
+		width = max(width, utf8.RuneCountInString(oneLine(memberLabel(&g.Members[i]))))
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -53,20 +53,20 @@ func (g *groupView) list(b *bufio.Writer) {
 		case m.Asked != "self" && m.Asked != "link":
 			note = "asked by way of " + textfmt.Host(m.Asked)
 		}
-		fmt.Fprintln(b, strings.TrimRight(fmt.Sprintf("%3d  %s%s  %s  %s", i+1, tidy(label(m)), strings.Repeat(" ", width-utf8.RuneCountInString(tidy(label(m)))), tidy(addr), tidy(note)), " "))
+		fmt.Fprintln(b, strings.TrimRight(fmt.Sprintf("%3d  %s%s  %s  %s", i+1, oneLine(memberLabel(m)), strings.Repeat(" ", width-utf8.RuneCountInString(oneLine(memberLabel(m)))), oneLine(addr), oneLine(note)), " "))
 	}
 	fmt.Fprintln(b)
 }
 
-// matrix prints a cell for each pair.
-func (g *groupView) matrix(b *bufio.Writer, title string, cell func(row, column *cache.Surveyed) string) {
+// writeMatrix prints a cell for each pair.
+func (g *groupView) writeMatrix(b *bufio.Writer, title string, cell func(row, column *cache.Surveyed) string) {
 	cells := make([][]string, len(g.Members))
 	width := 3
 	for i := range g.Members {
 		for j := range g.Members {
 			c := "·"
 			if i != j {
-				c = tidy(cell(&g.Members[i], &g.Members[j]))
+				c = oneLine(cell(&g.Members[i], &g.Members[j]))
 			}
 			cells[i] = append(cells[i], c)
 			width = max(width, utf8.RuneCountInString(c))
@@ -88,7 +88,7 @@ func (g *groupView) matrix(b *bufio.Writer, title string, cell func(row, column 
 }
 
 func (g *groupView) heardCell(from, to *cache.Surveyed) string {
-	on, known := g.hears(to, from)
+	on, known := g.heardOn(to, from)
 	switch {
 	case len(on) > 0:
 		return strings.Join(on, ",")
@@ -99,7 +99,7 @@ func (g *groupView) heardCell(from, to *cache.Surveyed) string {
 }
 
 func (g *groupView) dialCell(from, to *cache.Surveyed) string {
-	up, down := reaches(from, to)
+	up, down := dialResults(from, to)
 	switch {
 	case up != nil && down != nil:
 		return "part"
@@ -113,5 +113,5 @@ func (g *groupView) dialCell(from, to *cache.Surveyed) string {
 	return "?"
 }
 
-// tidy makes a text fit for one line of a terminal.
-func tidy(text string) string { return strings.ReplaceAll(indent(text, ""), "\n", " ") }
+// oneLine makes a text fit for one line of a terminal.
+func oneLine(text string) string { return strings.ReplaceAll(indent(text, ""), "\n", " ") }

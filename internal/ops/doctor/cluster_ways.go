@@ -12,23 +12,23 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A stretch is what lies between two hosts, by name in order, on which packets
+// A lossyPath is what lies between two hosts, by name in order, on which packets
 // are lost that both ends take.
-type stretch struct {
+type lossyPath struct {
 	a, b       string
 	fits, lost int  // bytes: the least of both ways
-	there      bool // from a to b
-	back       bool // from b to a
+	aToB       bool // from a to b
+	bToA       bool // from b to a
 }
 
-// ways tells where packets are lost that both ends have the size for. Hosts
+// pathMTUFindings tells where packets are lost that both ends have the size for. Hosts
 // whose own MTUs differ agree on the smaller one by TCP: of these mtus speaks.
-func (g *groupView) ways() (all []Finding) {
-	bad, tried, ways, full := map[[2]string]*stretch{}, map[[2]string]bool{}, 0, 0
+func (g *groupView) pathMTUFindings() (all []Finding) {
+	bad, tried, ways, full := map[[2]string]*lossyPath{}, map[[2]string]bool{}, 0, 0
 	for i := range g.Members {
 		for j := range g.Members {
 			from, to := &g.Members[i], &g.Members[j]
-			up, _ := reaches(from, to)
+			up, _ := dialResults(from, to)
 			if from.Host == to.Host || up == nil || up.Fits == 0 {
 				continue
 			}
@@ -40,11 +40,11 @@ func (g *groupView) ways() (all []Finding) {
 			}
 			s := bad[pair]
 			if s == nil {
-				s = &stretch{a: pair[0], b: pair[1], fits: up.Fits, lost: up.Lost}
+				s = &lossyPath{a: pair[0], b: pair[1], fits: up.Fits, lost: up.Lost}
 				bad[pair] = s
 			}
 			s.fits, s.lost = min(s.fits, up.Fits), min(s.lost, up.Lost)
-			s.there, s.back = s.there || from.Host == s.a, s.back || from.Host == s.b
+			s.aToB, s.bToA = s.aToB || from.Host == s.a, s.bToA || from.Host == s.b
 		}
 	}
 	if len(bad) == 0 {
@@ -53,37 +53,37 @@ func (g *groupView) ways() (all []Finding) {
 		}
 		return all
 	}
-	list := slices.SortedFunc(maps.Values(bad), func(x, y *stretch) int { return strings.Compare(x.a+"\x00"+x.b, y.a+"\x00"+y.b) })
-	if where := common(list, len(tried)); where != "" {
-		return append(all, g.narrow(where, list))
+	list := slices.SortedFunc(maps.Values(bad), func(x, y *lossyPath) int { return strings.Compare(x.a+"\x00"+x.b, y.a+"\x00"+y.b) })
+	if where := describeCommonCause(list, len(tried)); where != "" {
+		return append(all, g.pathMTUFinding(where, list))
 	}
 	for i, s := range list {
 		if i == maxPairs {
 			return append(all, Finding{Check: checkMTU, Severity: Warning, Saw: fmt.Sprintf("between %d more pairs of hosts large packets are lost, see the table", len(list)-i), Why: "as above", Do: "as above"})
 		}
-		all = append(all, g.narrow(s.String(), list[i:i+1]))
+		all = append(all, g.pathMTUFinding(s.String(), list[i:i+1]))
 	}
 	return all
 }
 
-func (s *stretch) String() string {
+func (s *lossyPath) String() string {
 	switch {
-	case s.there && s.back:
+	case s.aToB && s.bToA:
 		return "between " + s.a + " and " + s.b
-	case s.there:
+	case s.aToB:
 		return "from " + s.a + " to " + s.b
 	}
 	return "from " + s.b + " to " + s.a
 }
 
-// common says what several stretches have in common: a host that is an end of
+// describeCommonCause says what several stretches have in common: a host that is an end of
 // all of them, or that there are no others; "" if nothing.
-func common(list []*stretch, tried int) string {
+func describeCommonCause(list []*lossyPath, tried int) string {
 	if len(list) < 2 {
 		return ""
 	}
 	for _, h := range []string{list[0].a, list[0].b} {
-		if !slices.ContainsFunc(list, func(s *stretch) bool { return s.a != h && s.b != h }) {
+		if !slices.ContainsFunc(list, func(s *lossyPath) bool { return s.a != h && s.b != h }) {
 			return "between " + h + " and all others"
 		}
 	}
@@ -93,34 +93,34 @@ func common(list []*stretch, tried int) string {
 	return ""
 }
 
-// narrow is the finding about some stretches.
-func (g *groupView) narrow(where string, list []*stretch) Finding {
+// pathMTUFinding is the finding about some stretches.
+func (g *groupView) pathMTUFinding(where string, list []*lossyPath) Finding {
 	s := *list[0]
 	for _, x := range list {
 		s.fits, s.lost = min(s.fits, x.fits), min(s.lost, x.lost)
 	}
 	return Finding{Check: checkMTU, Severity: Warning,
 		Saw: fmt.Sprintf("%s packets of %d bytes arrive, and none of %d or more, though both ends allow them", where, s.fits, s.lost),
-		Why: whyLost,
-		Do: "raise the MTU of the switch or tunnel, or set the smaller one on each host of this network:\n" + g.lower(s.fits) +
+		Why: whyPathMTU,
+		Do: "raise the MTU of the switch or tunnel, or set the smaller one on each host of this network:\n" + g.lowerMTUCommands(s.fits) +
 			"lateral doctor there, as root, says how to make it permanent"}
 }
 
-// narrowed reports whether packets to a member are lost, as its answers may be.
-func (g *groupView) narrowed(m *cache.Surveyed) bool {
+// losesLargePackets reports whether packets to a member are lost, as its answers may be.
+func (g *groupView) losesLargePackets(m *cache.Surveyed) bool {
 	return slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
-		up, _ := reaches(&o, m)
+		up, _ := dialResults(&o, m)
 		return up != nil && up.Lost > 0
 	})
 }
 
-// lower are the lines that give hosts a smaller MTU: one where the interface
+// lowerMTUCommands are the lines that give hosts a smaller MTU: one where the interface
 // has the same name on all.
-func (g *groupView) lower(mtu int) string {
+func (g *groupView) lowerMTUCommands(mtu int) string {
 	devs := map[string]string{} // by host
 	for i := range g.Members {
 		m := &g.Members[i]
-		if d := g.device(m); d != "" {
+		if d := g.dialInterface(m); d != "" {
 			devs[m.Host] = d
 		}
 	}
@@ -139,8 +139,8 @@ func (g *groupView) lower(mtu int) string {
 	return b.String()
 }
 
-// device is the interface that a member dials others from; "" if not known.
-func (g *groupView) device(m *cache.Surveyed) string {
+// dialInterface is the interface that a member dials others from; "" if not known.
+func (g *groupView) dialInterface(m *cache.Surveyed) string {
 	for _, d := range m.Reached {
 		for _, x := range m.Interfaces {
 			if d.Fits > 0 && x.Addr == d.Local {
@@ -153,7 +153,7 @@ func (g *groupView) device(m *cache.Surveyed) string {
 
 // sizeCell is how large packets are that get from the row's to the column's.
 func (g *groupView) sizeCell(from, to *cache.Surveyed) string {
-	up, _ := reaches(from, to)
+	up, _ := dialResults(from, to)
 	switch {
 	case up == nil || up.Fits == 0:
 		return "?"

@@ -11,7 +11,7 @@ import (
 )
 
 // diskAt asks about the file system that a path is on, or would be.
-func diskAt(path string) (d disk, err error) {
+func diskAt(path string) (d diskInfo, err error) {
 	path, err = filepath.Abs(path)
 	if err != nil {
 		return d, err
@@ -27,7 +27,7 @@ func diskAt(path string) (d disk, err error) {
 		return d, fmt.Errorf("file system of %s: %w", path, err)
 	}
 	unit := uint64(st.Bsize)
-	return disk{free: st.Bavail * unit, size: st.Blocks * unit, files: st.Ffree, countsFiles: st.Files > 0,
+	return diskInfo{free: st.Bavail * unit, size: st.Blocks * unit, freeInodes: st.Ffree, countsInodes: st.Files > 0,
 		readOnly: st.Flags&unix.ST_RDONLY != 0, inMemory: st.Type == unix.TMPFS_MAGIC, mount: mountOf(path)}, nil
 }
 

@@ -4,4 +4,4 @@
 
 package doctor
 
-func diskAt(string) (disk, error) { return disk{}, errNoDisk }
+func diskAt(string) (diskInfo, error) { return diskInfo{}, errNoDisk }

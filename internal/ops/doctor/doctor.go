@@ -63,8 +63,8 @@ type Neighbour struct {
 	Fix     string // what to do about that; may be empty
 }
 
-// member reports whether it is believed.
-func (n Neighbour) member() bool { return n.Cluster == "" && n.Refused == "" }
+// isMember reports whether it is believed.
+func (n Neighbour) isMember() bool { return n.Cluster == "" && n.Refused == "" }
 
 // Options say what to check. The zero Options check the host alone.
 type Options struct {
@@ -106,7 +106,7 @@ func Run(ctx context.Context, o Options) Report {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return runAll(ctx, builtin(o, look(ctx)))
+	return runAll(ctx, buildChecks(o, realMachine(ctx)))
 }
 
 // runAll runs the checks at once and puts their findings in order.
@@ -118,7 +118,7 @@ func runAll(ctx context.Context, checks []Check) Report {
 	}
 	var all []Finding
 	for i, c := range checks {
-		for _, f := range await(ctx, results[i]) {
+		for _, f := range awaitFindings(ctx, results[i]) {
 			f.Check = c.Name
 			all = append(all, f)
 		}
@@ -126,17 +126,17 @@ func runAll(ctx context.Context, checks []Check) Report {
 	return newReport(checks, all)
 }
 
-// grace is what a check gets after its deadline to say what it saw until then.
-const grace = 250 * time.Millisecond
+// deadlineGrace is what a check gets after its deadline to say what it saw until then.
+const deadlineGrace = 250 * time.Millisecond
 
-// await returns a check's findings, or that there are none in time.
-func await(ctx context.Context, result <-chan []Finding) []Finding {
+// awaitFindings returns a check's findings, or that there are none in time.
+func awaitFindings(ctx context.Context, result <-chan []Finding) []Finding {
 	select {
 	case f := <-result:
 		return f
 	case <-ctx.Done():
 	}
-	late := time.NewTimer(grace)
+	late := time.NewTimer(deadlineGrace)
 	defer late.Stop()
 	select {
 	case f := <-result:
@@ -151,50 +151,50 @@ func await(ctx context.Context, result <-chan []Finding) []Finding {
 	}
 }
 
-// builtin returns the checks that the options ask for.
-func builtin(o Options, m machine) []Check {
-	s := &scene{Options: o, machine: m, heard: &ear{done: make(chan struct{})}}
+// buildChecks returns the checks that the options ask for.
+func buildChecks(o Options, m machine) []Check {
+	s := &hostChecker{Options: o, machine: m, heard: &heardNeighbours{done: make(chan struct{})}}
 	var checks []Check
 	if !o.Standalone {
-		checks = append(checks, Check{Name: "interfaces", Run: s.interfaces})
+		checks = append(checks, Check{Name: "interfaces", Run: s.checkInterfaces})
 	}
 	if len(o.Groups) > 0 {
 		checks = append(checks,
-			Check{Name: "multicast-route", DependsOn: []string{"interfaces"}, Run: s.routes},
-			Check{Name: "multicast-loop", DependsOn: []string{"interfaces", "multicast-route"}, Run: s.loops},
-			Check{Name: "interfaces-alike", DependsOn: []string{"interfaces", "multicast-route"}, Run: s.together},
-			Check{Name: "rp-filter", DependsOn: []string{"interfaces"}, Run: s.reverse},
-			Check{Name: "memberships", DependsOn: []string{"interfaces", "multicast-route"}, Run: s.memberships},
-			Check{Name: "snooping", DependsOn: []string{"interfaces"}, Run: s.snooping})
+			Check{Name: "multicast-route", DependsOn: []string{"interfaces"}, Run: s.checkRoutes},
+			Check{Name: "multicast-loop", DependsOn: []string{"interfaces", "multicast-route"}, Run: s.checkMulticastLoops},
+			Check{Name: "interfaces-alike", DependsOn: []string{"interfaces", "multicast-route"}, Run: s.checkSharedInterfaces},
+			Check{Name: "rp-filter", DependsOn: []string{"interfaces"}, Run: s.checkRPFilter},
+			Check{Name: "memberships", DependsOn: []string{"interfaces", "multicast-route"}, Run: s.checkMemberships},
+			Check{Name: "snooping", DependsOn: []string{"interfaces"}, Run: s.checkSnooping})
 	}
 	if len(o.Ports) > 0 {
-		checks = append(checks, Check{Name: "listener-ports", Run: s.ports})
+		checks = append(checks, Check{Name: "listener-ports", Run: s.checkPorts})
 	}
 	if slices.ContainsFunc(o.Ports, func(p Port) bool { return !p.ForClients }) {
-		checks = append(checks, Check{Name: "packet-filter", Run: s.inbound})
+		checks = append(checks, Check{Name: "packet-filter", Run: s.checkPacketFilter})
 	}
 	if len(o.Groups) > 0 {
-		checks = append(checks, Check{Name: "udp-port", Run: s.shared})
+		checks = append(checks, Check{Name: "udp-port", Run: s.checkUDPPorts})
 	}
 	checks = append(checks, o.Checks...)
 	if o.Neighbours != nil {
-		checks = append(checks, Check{Name: "neighbours", DependsOn: []string{"multicast-route", "multicast-loop", "udp-port", "rp-filter", "security"}, Run: s.neighbours})
+		checks = append(checks, Check{Name: "neighbours", DependsOn: []string{"multicast-route", "multicast-loop", "udp-port", "rp-filter", "security"}, Run: s.checkNeighbours})
 	} else {
 		close(s.heard.done)
 	}
 	if len(o.Peers) > 0 {
-		checks = append(checks, Check{Name: "peer-names", Run: s.peerNames})
+		checks = append(checks, Check{Name: "peer-names", Run: s.checkPeerNames})
 	}
 	if o.Neighbours != nil || len(o.Peers) > 0 {
-		checks = append(checks, Check{Name: "peers", DependsOn: []string{"interfaces", "peer-names"}, Run: s.reach})
+		checks = append(checks, Check{Name: "peers", DependsOn: []string{"interfaces", "peer-names"}, Run: s.checkPeers})
 	}
 	checks = append(checks, o.Last...)
 	if !o.NoJava {
-		checks = append(checks, Check{Name: "hostname", DependsOn: []string{"interfaces"}, Run: s.hostname})
+		checks = append(checks, Check{Name: "hostname", DependsOn: []string{"interfaces"}, Run: s.checkHostname})
 	}
-	checks = append(checks, Check{Name: "file-limit", Run: s.files})
+	checks = append(checks, Check{Name: "file-limit", Run: s.checkFileLimits})
 	if len(o.Places) > 0 {
-		checks = append(checks, Check{Name: "disk-space", Run: s.disks})
+		checks = append(checks, Check{Name: "disk-space", Run: s.checkDiskSpace})
 	}
 	if len(o.Config) > 0 {
 		checks = append(checks, Check{Name: "config", Run: func(context.Context) []Finding { return o.Config }})

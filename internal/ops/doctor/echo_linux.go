@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// echoWait is how long answers may take: a host of one network takes a
+// pingTimeout is how long answers may take: a host of one network takes a
 // millisecond, a busy one some more.
-const echoWait = 400 * time.Millisecond
+const pingTimeout = 400 * time.Millisecond
 
-// echoes sends packets of some sizes in bytes, that no router on the way may cut up, and
+// pingSizes sends packets of some sizes in bytes, that no router on the way may cut up, and
 // returns which were answered (ICMP echo, RFC 792; IPv4). It needs root.
-func echoes(ctx context.Context, to netip.Addr, sizes []int) (answered []int, err error) {
+func pingSizes(ctx context.Context, to netip.Addr, sizes []int) (answered []int, err error) {
 	c, err := net.ListenPacket("ip4:icmp", "0.0.0.0")
 	if err != nil {
 		return nil, err
@@ -42,10 +42,10 @@ func echoes(ctx context.Context, to netip.Addr, sizes []int) (answered []int, er
 	id := uint16(os.Getpid() ^ int(time.Now().UnixNano()))
 	for range 2 { // one may be lost by itself
 		for i, size := range sizes {
-			c.WriteTo(question(id, uint16(i), size), &net.IPAddr{IP: to.AsSlice()}) // what is too large here is not answered either
+			c.WriteTo(echoRequest(id, uint16(i), size), &net.IPAddr{IP: to.AsSlice()}) // what is too large here is not answered either
 		}
 	}
-	late := time.Now().Add(echoWait)
+	late := time.Now().Add(pingTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(late) {
 		late = d
 	}
@@ -67,8 +67,8 @@ func echoes(ctx context.Context, to netip.Addr, sizes []int) (answered []int, er
 	return answered, nil
 }
 
-// question is an echo request that makes an IPv4 packet of size bytes.
-func question(id, seq uint16, size int) []byte {
+// echoRequest is an echo request that makes an IPv4 packet of size bytes.
+func echoRequest(id, seq uint16, size int) []byte {
 	b := make([]byte, max(size-20, 8))
 	b[0] = 8
 	binary.BigEndian.PutUint16(b[4:], id)

@@ -10,4 +10,4 @@ import (
 	"net/netip"
 )
 
-func echoes(context.Context, netip.Addr, []int) ([]int, error) { return nil, errors.ErrUnsupported }
+func pingSizes(context.Context, netip.Addr, []int) ([]int, error) { return nil, errors.ErrUnsupported }

@@ -16,8 +16,8 @@ func OfProblem(p health.Problem) Finding {
 		Saw: p.LocalText, Why: p.Why, Do: p.Remedy, Details: p.Details, About: p.About}
 }
 
-// ofFault returns the finding for a fault that a member reports.
-func ofFault(fault cache.Fault, member string) Finding {
+// faultFinding returns the finding for a fault that a member reports.
+func faultFinding(fault cache.Fault, member string) Finding {
 	f := OfProblem(health.Lookup(fault.Kind).Describe(health.Problem{Text: fault.Text, Subject: cmp.Or(fault.Region, member)}))
 	f.Severity = max(f.Severity, Warning) // a newer member may know more conditions
 	return f
@@ -30,7 +30,7 @@ func (g *groupView) addFaults(all []Finding) []Finding {
 	for i := range g.Members {
 		m := &g.Members[i]
 		for _, fault := range m.Faults {
-			f := ofFault(fault, m.Host+"/"+m.Service)
+			f := faultFinding(fault, m.Host+"/"+m.Service)
 			f.Check = checkRegions
 			if fault.Kind == cache.FaultSettings {
 				fault.Text = ""

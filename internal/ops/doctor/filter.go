@@ -14,18 +14,18 @@ import (
 	"strings"
 )
 
-// filters are the packet filters of this machine that drop something.
-type filters struct {
-	manager string  // "firewalld" or "ufw", which write the rules of the others
-	chains  []chain // of nftables, that may drop
-	tables  bool    // iptables that are not nftables underneath, or are all that is there
-	ruleset string  // what nft -j list ruleset prints
-	list    string  // what iptables -S prints
-	unseen  bool    // only root sees either
+// packetFilters are the packet filters of this machine that drop something.
+type packetFilters struct {
+	manager       string     // "firewalld" or "ufw", which write the rules of the others
+	chains        []nftChain // of nftables, that may drop
+	iptablesDrops bool       // iptables that are not nftables underneath, or are all that is there
+	nftRuleset    string     // what nft -j list ruleset prints
+	iptablesList  string     // what iptables -S prints
+	unreadable    bool       // only root sees either
 }
 
-// A chain is one of nftables' that packets go through first.
-type chain struct {
+// A nftChain is one of nftables' that packets go through first.
+type nftChain struct {
 	Family string `json:"family"`
 	Table  string `json:"table"`
 	Name   string `json:"name"`
@@ -36,13 +36,13 @@ type chain struct {
 
 // findFilters looks at what could drop packets. False means that only root
 // would see it.
-func findFilters(ctx context.Context, root string) (filters, bool) {
-	var f filters
+func findFilters(ctx context.Context, root string) (packetFilters, bool) {
+	var f packetFilters
 	at := func(path string) string { return filepath.Join(root, path) }
-	rules, errNft := output(ctx, "nft", "-j", "list", "ruleset")
-	list, errTables := output(ctx, "iptables", "-S")
-	f.ruleset, f.list = rules, list
-	f.unseen = errNft != nil && errTables != nil && !(errors.Is(errNft, exec.ErrNotFound) && errors.Is(errTables, exec.ErrNotFound))
+	rules, errNft := commandOutput(ctx, "nft", "-j", "list", "ruleset")
+	list, errTables := commandOutput(ctx, "iptables", "-S")
+	f.nftRuleset, f.iptablesList = rules, list
+	f.unreadable = errNft != nil && errTables != nil && !(errors.Is(errNft, exec.ErrNotFound) && errors.Is(errTables, exec.ErrNotFound))
 	if _, err := os.Stat(at("run/firewalld.pid")); err == nil {
 		f.manager = "firewalld"
 		return f, true
@@ -51,23 +51,23 @@ func findFilters(ctx context.Context, root string) (filters, bool) {
 		f.manager = "ufw"
 		return f, true
 	}
-	f.chains = dropping(rules)
+	f.chains = droppingChains(rules)
 	// iptables that write into nftables show there too, as "ip filter INPUT".
-	f.tables = errTables == nil && (strings.Contains(list, "-j DROP") || strings.Contains(list, "-j REJECT") || strings.Contains(list, "PUT DROP"))
-	return f, !f.unseen
+	f.iptablesDrops = errTables == nil && (strings.Contains(list, "-j DROP") || strings.Contains(list, "-j REJECT") || strings.Contains(list, "PUT DROP"))
+	return f, !f.unreadable
 }
 
-// bars reports whether something may drop what comes in (input) or leaves
+// mayBlock reports whether something may drop what comes in (input) or leaves
 // (output).
-func (f filters) bars(hook string) bool {
+func (f packetFilters) mayBlock(hook string) bool {
 	name := strings.ToUpper(hook)
-	tables := f.tables && (strings.Contains(f.list, "-A "+name+" ") || strings.Contains(f.list, "-P "+name+" DROP"))
-	return f.manager != "" || tables || slices.ContainsFunc(f.chains, func(c chain) bool { return c.Hook == hook })
+	tables := f.iptablesDrops && (strings.Contains(f.iptablesList, "-A "+name+" ") || strings.Contains(f.iptablesList, "-P "+name+" DROP"))
+	return f.manager != "" || tables || slices.ContainsFunc(f.chains, func(c nftChain) bool { return c.Hook == hook })
 }
 
-// dropping returns the base chains of a ruleset, as nft -j lists it, in whose
+// droppingChains returns the base chains of a ruleset, as nft -j lists it, in whose
 // table something is dropped.
-func dropping(ruleset string) (out []chain) {
+func droppingChains(ruleset string) (out []nftChain) {
 	objects := nftObjects(ruleset)
 	drops := map[string]bool{}
 	for _, n := range objects {
@@ -83,9 +83,9 @@ func dropping(ruleset string) (out []chain) {
 	return out
 }
 
-// A traffic is what a packet filter is to let through, and no more than that: a port that is
+// A allowRule is what a packet filter is to let through, and no more than that: a port that is
 // opened to members stays closed to all others.
-type traffic struct {
+type allowRule struct {
 	dev   string       // the interface; "" is any
 	from  netip.Prefix // the source; zero is any
 	to    netip.Addr   // a group or a member; zero is any address of this host
@@ -94,9 +94,9 @@ type traffic struct {
 	out   bool // what leaves, not what comes in
 }
 
-// open returns the commands that let it through, in the words of the packet
+// allowCommands returns the commands that let it through, in the words of the packet
 // filters that this machine has.
-func (f filters) open(t traffic) (commands []string) {
+func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 	switch f.manager {
 	case "firewalld":
 		if t.out {
@@ -106,7 +106,7 @@ func (f filters) open(t traffic) (commands []string) {
 		if t.dev != "" {
 			zone = fmt.Sprintf("--zone=\"$(firewall-cmd --get-zone-of-interface=%s)\" ", t.dev)
 		}
-		return []string{fmt.Sprintf("firewall-cmd %s--add-rich-rule='%s'", zone, t.rich()), fmt.Sprintf("firewall-cmd --permanent %s--add-rich-rule='%s'", zone, t.rich())}
+		return []string{fmt.Sprintf("firewall-cmd %s--add-rich-rule='%s'", zone, t.firewalldRule()), fmt.Sprintf("firewall-cmd --permanent %s--add-rich-rule='%s'", zone, t.firewalldRule())}
 	case "ufw":
 		words := []string{"ufw allow", map[bool]string{false: "in", true: "out"}[t.out]}
 		if t.dev != "" {
@@ -122,41 +122,41 @@ func (f filters) open(t traffic) (commands []string) {
 		return []string{strings.Join(append(words, fmt.Sprintf("to %s port %d proto %s", to, t.port, t.proto)), " ")}
 	}
 	for _, c := range f.chains {
-		ofTables := f.tables && c.Table == "filter" && c.Name == strings.ToUpper(t.hook()) // iptables that are nftables underneath
-		if c.Hook == t.hook() && t.within(c.Family) && !ofTables {
-			commands = append(commands, t.nft(c))
+		ofTables := f.iptablesDrops && c.Table == "filter" && c.Name == strings.ToUpper(t.hook()) // iptables that are nftables underneath
+		if c.Hook == t.hook() && t.matchesFamily(c.Family) && !ofTables {
+			commands = append(commands, t.nftCommand(c))
 		}
 	}
-	if f.tables || len(commands) == 0 {
-		commands = append(commands, t.iptables())
+	if f.iptablesDrops || len(commands) == 0 {
+		commands = append(commands, t.iptablesCommand())
 	}
 	return commands
 }
 
-func (t traffic) hook() string {
+func (t allowRule) hook() string {
 	if t.out {
 		return "output"
 	}
 	return "input"
 }
 
-func (t traffic) six() bool { return t.to.Is6() || t.from.Addr().Is6() }
+func (t allowRule) isIPv6() bool { return t.to.Is6() || t.from.Addr().Is6() }
 
-// within reports whether chains of a family see such packets.
-func (t traffic) within(family string) bool {
+// matchesFamily reports whether chains of a family see such packets.
+func (t allowRule) matchesFamily(family string) bool {
 	switch {
 	case family == "inet":
 		return true
-	case t.six():
+	case t.isIPv6():
 		return family == "ip6"
 	}
 	return family == "ip"
 }
 
-// rich is a rule in firewalld's language.
-func (t traffic) rich() string {
+// firewalldRule is a rule in firewalld's language.
+func (t allowRule) firewalldRule() string {
 	family := "ipv4"
-	if t.six() {
+	if t.isIPv6() {
 		family = "ipv6"
 	}
 	words := []string{fmt.Sprintf(`rule family="%s"`, family)}
@@ -169,13 +169,13 @@ func (t traffic) rich() string {
 	return strings.Join(append(words, fmt.Sprintf(`port port="%d" protocol="%s" accept`, t.port, t.proto)), " ")
 }
 
-func (t traffic) nft(c chain) string {
+func (t allowRule) nftCommand(c nftChain) string {
 	words := []string{"nft insert rule", c.Family, c.Table, c.Name}
 	if t.dev != "" {
 		words = append(words, map[bool]string{false: "iifname", true: "oifname"}[t.out], t.dev)
 	}
 	ip := "ip"
-	if t.six() {
+	if t.isIPv6() {
 		ip = "ip6"
 	}
 	if t.from.IsValid() {
@@ -187,10 +187,10 @@ func (t traffic) nft(c chain) string {
 	return strings.Join(append(words, t.proto, "dport", fmt.Sprint(t.port), "accept"), " ")
 }
 
-func (t traffic) iptables() string {
-	words := []string{tables(t.to), "-I", strings.ToUpper(t.hook())}
+func (t allowRule) iptablesCommand() string {
+	words := []string{iptablesProgram(t.to), "-I", strings.ToUpper(t.hook())}
 	if t.from.IsValid() {
-		words[0] = tables(t.from.Addr())
+		words[0] = iptablesProgram(t.from.Addr())
 	}
 	if t.dev != "" {
 		words = append(words, map[bool]string{false: "-i", true: "-o"}[t.out], t.dev)
@@ -204,8 +204,8 @@ func (t traffic) iptables() string {
 	return strings.Join(append(words, "-p", t.proto, "--dport", fmt.Sprint(t.port), "-j ACCEPT"), " ")
 }
 
-// tables is the program that keeps the packet filter of an address family.
-func tables(g netip.Addr) string {
+// iptablesProgram is the program that keeps the packet filter of an address family.
+func iptablesProgram(g netip.Addr) string {
 	if g.Is6() {
 		return "ip6tables"
 	}

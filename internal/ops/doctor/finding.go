@@ -98,7 +98,7 @@ func (r Report) Hidden() int {
 
 // newReport hides the consequences among the findings and counts the rest.
 func newReport(checks []Check, findings []Finding) Report {
-	above := causes(checks)
+	above := transitiveDependencies(checks)
 	r := Report{Findings: findings}
 	for i := range findings {
 		f := &findings[i]
@@ -106,7 +106,7 @@ func newReport(checks []Check, findings []Finding) Report {
 			continue
 		}
 		for _, c := range findings {
-			if c.Severity >= f.Severity && above[f.Check][c.Check] && touches(c.About, f.About) {
+			if c.Severity >= f.Severity && above[f.Check][c.Check] && sharesSubject(c.About, f.About) {
 				f.Because = c.Check
 				break
 			}
@@ -120,17 +120,17 @@ func newReport(checks []Check, findings []Finding) Report {
 	return r
 }
 
-// touches reports whether two findings are about the same thing.
-func touches(cause, consequence []string) bool {
+// sharesSubject reports whether two findings are about the same thing.
+func sharesSubject(cause, consequence []string) bool {
 	if len(cause) == 0 || len(consequence) == 0 {
 		return true
 	}
 	return slices.ContainsFunc(cause, func(a string) bool { return slices.Contains(consequence, a) })
 }
 
-// causes returns, for every check, all those it depends on, however far. Only
+// transitiveDependencies returns, for every check, all those it depends on, however far. Only
 // checks before it in the list count, so that no two can blame each other.
-func causes(checks []Check) map[string]map[string]bool {
+func transitiveDependencies(checks []Check) map[string]map[string]bool {
 	all := map[string]map[string]bool{}
 	for _, c := range checks {
 		seen := map[string]bool{}

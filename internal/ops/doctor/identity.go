@@ -11,8 +11,8 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// hostname checks where this machine's own name leads.
-func (s *scene) hostname(ctx context.Context) []Finding {
+// checkHostname checks where this machine's own name leads.
+func (s *hostChecker) checkHostname(ctx context.Context) []Finding {
 	id, err := s.identity(ctx)
 	f := Finding{Severity: Warning, About: []string{id.Hostname}}
 	const javas = "Lateral announces the source address of its packets, but JCS and other software announce the address of the hostname"
@@ -25,27 +25,27 @@ func (s *scene) hostname(ctx context.Context) []Finding {
 		f.Why = javas
 		s.hostsRemedy(&f, id)
 	case id.Loopback():
-		f.Saw = fmt.Sprintf("the hostname %s resolves to %s only%s", id.Hostname, inRow(id.Addrs), lines(id))
+		f.Saw = fmt.Sprintf("the hostname %s resolves to %s only%s", id.Hostname, commaList(id.Addrs), hostsFileLines(id))
 		f.Why = javas + ": other hosts would dial themselves"
 		s.hostsRemedy(&f, id)
-	case s.foreign(id):
-		f.Saw = fmt.Sprintf("the hostname %s resolves to %s, which this machine does not have", id.Hostname, inRow(id.Addrs))
+	case s.resolvesElsewhere(id):
+		f.Saw = fmt.Sprintf("the hostname %s resolves to %s, which this machine does not have", id.Hostname, commaList(id.Addrs))
 		f.Why = javas
-		for _, name := range s.candidates() { // whose it may have been
-			if i, ok := s.find(name); ok && !s.addressed(i) {
+		for _, name := range s.interfacesToCheck() { // whose it may have been
+			if i, ok := s.findInterface(name); ok && !s.hasNeededAddrs(i) {
 				f.About = append(f.About, name)
 			}
 		}
 		s.hostsRemedy(&f, id)
 	default:
 		f.Severity = Ok
-		f.Saw = fmt.Sprintf("%s resolves to %s", id.Hostname, inRow(id.Addrs))
+		f.Saw = fmt.Sprintf("%s resolves to %s", id.Hostname, commaList(id.Addrs))
 	}
 	return []Finding{f}
 }
 
-// foreign reports whether none of the name's addresses is on an interface.
-func (s *scene) foreign(id sysinfo.Identity) bool {
+// resolvesElsewhere reports whether none of the name's addresses is on an interface.
+func (s *hostChecker) resolvesElsewhere(id sysinfo.Identity) bool {
 	return s.ifsErr == nil && !slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool {
 		return !i.Loopback && slices.ContainsFunc(id.Addrs, i.Has)
 	})
@@ -54,21 +54,21 @@ func (s *scene) foreign(id sysinfo.Identity) bool {
 // hostsRemedy names the line of /etc/hosts to write, and the one to replace.
 // Its commands write into the file: in containers it is a mount, in whose place
 // no other file can be put.
-func (s *scene) hostsRemedy(f *Finding, id sysinfo.Identity) {
+func (s *hostChecker) hostsRemedy(f *Finding, id sysinfo.Identity) {
 	addr := "ADDRESS"
-	if i, ok := s.find(s.main()); ok && len(i.Addrs) > 0 {
+	if i, ok := s.findInterface(s.mainInterface()); ok && len(i.Addrs) > 0 {
 		if addr = i.Addrs[0].Addr().String(); i.Addr4().IsValid() {
 			addr = i.Addr4().String()
 		}
 	}
-	safe := addr != "ADDRESS" && plainName(id.Hostname)
+	safe := addr != "ADDRESS" && isShellSafe(id.Hostname)
 	for _, l := range id.Hosts {
-		if i, _ := s.find(s.main()); !l.Addr.IsLoopback() && i.Has(l.Addr) {
+		if i, _ := s.findInterface(s.mainInterface()); !l.Addr.IsLoopback() && i.Has(l.Addr) {
 			continue
 		}
 		names := strings.Join(l.Names, " ")
 		f.Do = fmt.Sprintf("replace line %d of %s (%s %s) by:\n    %s %s", l.Line, l.File, l.Addr, names, addr, names)
-		if safe && !slices.ContainsFunc(l.Names, func(n string) bool { return !plainName(n) || n == "localhost" }) {
+		if safe && !slices.ContainsFunc(l.Names, func(n string) bool { return !isShellSafe(n) || n == "localhost" }) {
 			f.Run = []string{fmt.Sprintf(`text=$(sed '%ds/.*/%s %s/' %s) && printf '%%s\n' "$text" >%s`, l.Line, addr, names, l.File, l.File)}
 		}
 		return
@@ -79,24 +79,24 @@ func (s *scene) hostsRemedy(f *Finding, id sysinfo.Identity) {
 	}
 }
 
-// plainName reports whether a name can stand in a command as it is.
-func plainName(name string) bool {
+// isShellSafe reports whether a name can stand in a command as it is.
+func isShellSafe(name string) bool {
 	return name != "" && !strings.ContainsFunc(name, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_')
 	})
 }
 
-// lines prints which lines of /etc/hosts name the host.
-func lines(id sysinfo.Identity) string {
+// hostsFileLines prints which lines of /etc/hosts name the host.
+func hostsFileLines(id sysinfo.Identity) string {
 	var all []string
 	for _, l := range id.Hosts {
 		all = append(all, fmt.Sprintf("%s:%d", l.File, l.Line))
 	}
-	return at(strings.Join(all, ", "))
+	return inParens(strings.Join(all, ", "))
 }
 
-// inRow prints addresses or processes: "3706/java, 3582/java".
-func inRow[T fmt.Stringer](all []T) string {
+// commaList prints addresses or processes: "3706/java, 3582/java".
+func commaList[T fmt.Stringer](all []T) string {
 	var words []string
 	for _, one := range all {
 		words = append(words, one.String())

@@ -71,7 +71,7 @@ func (j JCS) Checks() []Check {
 	var failed error
 	with := func(look func([]JavaNode) []Finding) func(context.Context) []Finding {
 		return func(ctx context.Context) []Finding {
-			once.Do(func() { nodes, failed = j.Heard(ctx); nodes = living(nodes) })
+			once.Do(func() { nodes, failed = j.Heard(ctx); nodes = withoutRestarted(nodes) })
 			if failed != nil || len(nodes) == 0 {
 				return nil // neighbours says why no node can be heard
 			}
@@ -80,16 +80,16 @@ func (j JCS) Checks() []Check {
 	}
 	after := []string{"multicast-loop", "udp-port"}
 	return []Check{
-		{Name: "jcs-nodes", DependsOn: after, Run: with(j.nodes)},
-		{Name: "jcs-address", DependsOn: after, Run: with(j.addresses)},
-		{Name: "jcs-listener", DependsOn: after, Run: with(j.listeners)},
-		{Name: "jcs-regions", DependsOn: after, Run: with(j.regions)},
+		{Name: "jcs-nodes", DependsOn: after, Run: with(j.checkNodes)},
+		{Name: "jcs-address", DependsOn: after, Run: with(j.checkAddresses)},
+		{Name: "jcs-listener", DependsOn: after, Run: with(j.checkListeners)},
+		{Name: "jcs-regions", DependsOn: after, Run: with(j.checkRegionSets)},
 	}
 }
 
-// living leaves out nodes whose process was started anew: its successor
+// withoutRestarted leaves out nodes whose process was started anew: its successor
 // announces the same place, and was first heard when they had fallen silent.
-func living(nodes []JavaNode) []JavaNode {
+func withoutRestarted(nodes []JavaNode) []JavaNode {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n JavaNode) bool {
 		return slices.ContainsFunc(nodes, func(o JavaNode) bool {
 			return o.ID != n.ID && o.Source == n.Source && o.Port == n.Port && o.Generation == n.Generation && o.Group == n.Group && !o.First.Before(n.Last)
@@ -104,22 +104,22 @@ func (n *JavaNode) name() string {
 
 func (n *JavaNode) about() []string { return []string{fmt.Sprintf("%s:%d", n.Source, n.Port), n.Group} }
 
-// old reports whether a node speaks JCS 1.3, where others dial the host that is
+// isJCS13 reports whether a node speaks JCS 1.3, where others dial the host that is
 // written into its datagrams.
-func (n *JavaNode) old() bool { return n.Generation == "jcs-1.3" }
+func (n *JavaNode) isJCS13() bool { return n.Generation == "jcs-1.3" }
 
-// nodes lists them, and names those that do not write to a service that waits
+// checkNodes lists them, and names those that do not write to a service that waits
 // for them.
-func (j JCS) nodes(nodes []JavaNode) []Finding {
+func (j JCS) checkNodes(nodes []JavaNode) []Finding {
 	f := Finding{Saw: fmt.Sprintf("heard %s; JCS has no versions (the last write to arrive wins), no acknowledgements and no authentication", textfmt.Count(len(nodes), "Java node"))}
 	all := []Finding{}
 	for _, n := range nodes {
-		line := fmt.Sprintf("%s port %d, %s, regions %s", n.Source, n.Port, n.Generation, list(n.Regions))
+		line := fmt.Sprintf("%s port %d, %s, regions %s", n.Source, n.Port, n.Generation, shortList(n.Regions))
 		if n.Service != "" {
 			line += fmt.Sprintf("; %s: %s", n.Service, n.direction())
 		}
 		f.Details = append(f.Details, line)
-		if !n.Wanted || n.In || n.Last.Sub(n.First) < quiet {
+		if !n.Wanted || n.In || n.Last.Sub(n.First) < javaDialDelay {
 			continue
 		}
 		w := Finding{Severity: Warning, About: n.about(),
@@ -139,8 +139,8 @@ func (j JCS) nodes(nodes []JavaNode) []Finding {
 	return append([]Finding{f}, all...)
 }
 
-// quiet is within what time a Java node that has heard of a node dials it.
-const quiet = 5 * time.Second
+// javaDialDelay is within what time a Java node that has heard of a node dials it.
+const javaDialDelay = 5 * time.Second
 
 // direction says which side writes to the other.
 func (n *JavaNode) direction() string {
@@ -155,7 +155,7 @@ func (n *JavaNode) direction() string {
 	return cmp.Or(n.Down, "no connection")
 }
 
-func list(words []string) string {
+func shortList(words []string) string {
 	const most = 12
 	if len(words) > most {
 		return strings.Join(words[:most], ", ") + fmt.Sprintf(" and %d more", len(words)-most)
@@ -163,16 +163,16 @@ func list(words []string) string {
 	return cmp.Or(strings.Join(words, ", "), "none yet")
 }
 
-// addresses finds nodes of JCS 1.3 that have others dial the wrong host. Later
+// checkAddresses finds nodes of JCS 1.3 that have others dial the wrong host. Later
 // generations are dialled at the source of their datagrams, whatever they say.
-func (j JCS) addresses(nodes []JavaNode) []Finding {
+func (j JCS) checkAddresses(nodes []JavaNode) []Finding {
 	var all []Finding
 	good := 0
 	for _, n := range nodes {
 		a, err := netip.ParseAddr(n.Host)
 		a = a.Unmap()
 		switch {
-		case !n.old() || err != nil || a == n.Source:
+		case !n.isJCS13() || err != nil || a == n.Source:
 			good++
 		case a.IsLoopback() && !n.Source.IsLoopback():
 			f := Finding{Severity: Failure, About: n.about(),
@@ -197,9 +197,9 @@ func (j JCS) addresses(nodes []JavaNode) []Finding {
 	return all
 }
 
-// regions finds nodes of one generation, in one group, that have not the same
+// checkRegionSets finds nodes of one generation, in one group, that have not the same
 // regions.
-func (j JCS) regions(nodes []JavaNode) []Finding {
+func (j JCS) checkRegionSets(nodes []JavaNode) []Finding {
 	var all []Finding
 	groups := map[string][]JavaNode{}
 	for _, n := range nodes {
@@ -225,7 +225,7 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 				"Where it is needed, declare it, with the node's lateral auxiliary in place of AUX, and restart the Java process:"}
 		for _, r := range slices.Sorted(maps.Keys(have)) {
 			if len(have[r]) < len(of) {
-				f.Details = append(f.Details, fmt.Sprintf("region %s: on %s; not on %s", r, list(have[r]), list(without(of, have[r]))))
+				f.Details = append(f.Details, fmt.Sprintf("region %s: on %s; not on %s", r, shortList(have[r]), shortList(nodesNotIn(of, have[r]))))
 				if len(f.Details) <= maxDeclared {
 					f.Do += fmt.Sprintf("\n    jcs.region.%s=AUX", indent(r, ""))
 				}
@@ -233,7 +233,7 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 		}
 		if n := len(f.Details); n > 0 {
 			f.Saw = fmt.Sprintf("%d of %d regions are missing on some of the %d Java nodes of %s", n, len(have), len(of), key)
-			f.Details = clip(f.Details)
+			f.Details = clipLines(f.Details)
 			all = append(all, f)
 		}
 	}
@@ -246,8 +246,8 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 // maxDeclared bounds the lines that are printed to be copied.
 const maxDeclared = 8
 
-// without returns the nodes that are not among the names.
-func without(nodes []JavaNode, names []string) (out []string) {
+// nodesNotIn returns the nodes that are not among the names.
+func nodesNotIn(nodes []JavaNode, names []string) (out []string) {
 	for _, n := range nodes {
 		if name := fmt.Sprintf("%s:%d", n.Source, n.Port); !slices.Contains(names, name) {
 			out = append(out, name)
@@ -256,8 +256,8 @@ func without(nodes []JavaNode, names []string) (out []string) {
 	return out
 }
 
-// clip bounds what is printed.
-func clip(lines []string) []string {
+// clipLines bounds what is printed.
+func clipLines(lines []string) []string {
 	const most = 20
 	if len(lines) > most {
 		return append(lines[:most:most], fmt.Sprintf("and %d more", len(lines)-most))

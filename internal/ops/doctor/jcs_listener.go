@@ -18,15 +18,15 @@ import (
 // port nevertheless: what others write to it ends with the process that has the port (JCS
 // LateralTCPListener.init logs the error and returns).
 
-// listeners finds nodes that are deaf.
-func (j JCS) listeners(nodes []JavaNode) []Finding {
-	out, told := twice(nodes)
+// checkListeners finds nodes that are deaf.
+func (j JCS) checkListeners(nodes []JavaNode) []Finding {
+	out, told := duplicateListeners(nodes)
 	fine := 0
 	for _, n := range nodes {
 		if told[n.Dialled] {
 			continue
 		}
-		f := j.listener(n)
+		f := j.checkListener(n)
 		switch {
 		case f.Severity != Ok:
 			told[n.Dialled] = true
@@ -41,10 +41,10 @@ func (j JCS) listeners(nodes []JavaNode) []Finding {
 	return out
 }
 
-// twice finds two living processes that say that they listen at one place. A
+// duplicateListeners finds two living processes that say that they listen at one place. A
 // process that started anew has another id, too, but its former self is silent.
 // done has the places that the findings are about.
-func twice(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
+func duplicateListeners(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
 	done = map[netip.AddrPort]bool{}
 	for i, n := range nodes {
 		if !n.Dialled.IsValid() || done[n.Dialled] {
@@ -52,7 +52,7 @@ func twice(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
 		}
 		rivals := []JavaNode{n}
 		for _, o := range nodes[i+1:] {
-			if o.Dialled == n.Dialled && o.ID != n.ID && o.Generation == n.Generation && overlap(n, o) {
+			if o.Dialled == n.Dialled && o.ID != n.ID && o.Generation == n.Generation && heardConcurrently(n, o) {
 				rivals = append(rivals, o)
 			}
 		}
@@ -66,20 +66,20 @@ func twice(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
 			Do: fmt.Sprintf("on %s: ss -ltnp 'sport = :%d' shows which process has the port\ngive the others a TcpListenerPort of their own in their cache.ccf, and restart them",
 				n.Dialled.Addr(), n.Dialled.Port())}
 		for _, r := range rivals {
-			f.Details = append(f.Details, fmt.Sprintf("%s, id %s, regions %s, last heard %s", r.Generation, r.ID, list(r.Regions), r.Last.Format(time.TimeOnly)))
+			f.Details = append(f.Details, fmt.Sprintf("%s, id %s, regions %s, last heard %s", r.Generation, r.ID, shortList(r.Regions), r.Last.Format(time.TimeOnly)))
 		}
 		out = append(out, f)
 	}
 	return out, done
 }
 
-// overlap reports whether both were heard after the other had been.
-func overlap(a, b JavaNode) bool { return a.Last.After(b.First) && b.Last.After(a.First) }
+// heardConcurrently reports whether both were heard after the other had been.
+func heardConcurrently(a, b JavaNode) bool { return a.Last.After(b.First) && b.Last.After(a.First) }
 
-// listener looks at one node: on this host at the process that holds the port, elsewhere at
+// checkListener looks at one node: on this host at the process that holds the port, elsewhere at
 // what became of a service's attempts to dial it. A Finding without a text is that nothing is
 // known.
-func (j JCS) listener(n JavaNode) Finding {
+func (j JCS) checkListener(n JavaNode) Finding {
 	if !n.Dialled.IsValid() {
 		return Finding{}
 	}
@@ -112,8 +112,8 @@ func (j JCS) listener(n JavaNode) Finding {
 		return Finding{Saw: "it listens"} // or only root sees more
 	}
 	return Finding{Severity: Failure, About: n.about(),
-		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), inRow(owners), group.Port()),
+		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), commaList(owners), group.Port()),
 		Why: "its port was taken when it started: JCS keeps running without a listener, and changes meant for it go to that process",
 		Do: "give the Java process another TcpListenerPort, and restart the Java process; or, if what holds the port is not needed, stop that before" +
-			ended(stop(owners, func(path string) string { text, _ := smallFile(path); return text }))}
+			asTextLines(stopCommands(owners, func(path string) string { text, _ := readSmallFile(path); return text }))}
 }

@@ -10,21 +10,21 @@ import (
 	"strings"
 )
 
-// keepRoute says how a route survives a restart of the network.
-func (s *scene) keepRoute(net netip.Prefix, dev string) string {
+// persistRoute says how a route survives a restart of the network.
+func (s *hostChecker) persistRoute(net netip.Prefix, dev string) string {
 	switch s.tools.network {
 	case netManager:
 		family, route := "ipv4", net.String()
 		if net.Addr().Is6() {
 			family, route = "ipv6", fmt.Sprintf(`"%s table=255"`, net) // 255 is local
 		}
-		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s +%s.routes %s", connection(dev), family, route)
+		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s +%s.routes %s", nmConnection(dev), family, route)
 	case networkd:
 		how := "Scope=link"
 		if net.Addr().Is6() { // where the kernel has its own, which come first
 			how = "Table=local"
 		}
-		return s.keepInNetworkd(dev, "multicast.conf", fmt.Sprintf("[Route]\n    Destination=%s\n    %s", net, how))
+		return s.persistInNetworkd(dev, "multicast.conf", fmt.Sprintf("[Route]\n    Destination=%s\n    %s", net, how))
 	}
 	if net.Addr().Is6() {
 		return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet6 …\":\n    post-up ip -6 route add %s dev %s table local", dev, net, dev)
@@ -36,15 +36,15 @@ func (s *scene) keepRoute(net netip.Prefix, dev string) string {
 	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up route add %s dev %s", dev, to, dev)
 }
 
-// connection is what NetworkManager calls the settings of an interface.
-func connection(dev string) string {
+// nmConnection is what NetworkManager calls the settings of an interface.
+func nmConnection(dev string) string {
 	return fmt.Sprintf(`"$(nmcli -g GENERAL.CONNECTION device show %s)"`, dev)
 }
 
-// keepInNetworkd names the file that adds to what networkd knows of an
+// persistInNetworkd names the file that adds to what networkd knows of an
 // interface, and what to write into it.
-func (s *scene) keepInNetworkd(dev, name, text string) string {
-	i, _ := s.find(dev)
+func (s *hostChecker) persistInNetworkd(dev, name, text string) string {
+	i, _ := s.findInterface(dev)
 	file := ""
 	if s.tools.file != nil {
 		file = s.tools.file(i.Index)
@@ -55,28 +55,28 @@ func (s *scene) keepInNetworkd(dev, name, text string) string {
 	return fmt.Sprintf("to make it permanent, with systemd-networkd, in /etc/systemd/network/%s.d/%s:\n    %s", filepath.Base(file), name, text)
 }
 
-// keepMulticast says how the multicast flag stays on.
-func (s *scene) keepMulticast(dev string) string {
+// persistMulticastFlag says how the multicast flag stays on.
+func (s *hostChecker) persistMulticastFlag(dev string) string {
 	const who = "find out what switched it off, as it is on by default; "
 	switch s.tools.network {
 	case networkd:
-		return who + s.keepInNetworkd(dev, "flag.conf", "[Link]\n    Multicast=yes")
+		return who + s.persistInNetworkd(dev, "flag.conf", "[Link]\n    Multicast=yes")
 	case netManager:
 		return who + fmt.Sprintf("NetworkManager leaves it alone; to set it at each start, an executable file\n/etc/NetworkManager/dispatcher.d/50-multicast with:\n    #!/bin/sh\n    ip link set dev %s multicast on", dev)
 	}
 	return who + fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up ip link set dev %s multicast on", dev, dev)
 }
 
-// keepMTU says how an MTU stays.
-func (s *scene) keepMTU(dev string, mtu int) string {
+// persistMTU says how an MTU stays.
+func (s *hostChecker) persistMTU(dev string, mtu int) string {
 	if s.setMTU(dev, mtu) == nil {
 		return fmt.Sprintf("find what makes packets so small; an interface with an MTU of %d loses its IPv6 addresses", mtu)
 	}
 	switch s.tools.network {
 	case netManager:
-		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s 802-3-ethernet.mtu %d", connection(dev), mtu)
+		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s 802-3-ethernet.mtu %d", nmConnection(dev), mtu)
 	case networkd:
-		return s.keepInNetworkd(dev, "mtu.conf", fmt.Sprintf("[Link]\n    MTUBytes=%d", mtu))
+		return s.persistInNetworkd(dev, "mtu.conf", fmt.Sprintf("[Link]\n    MTUBytes=%d", mtu))
 	}
 	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    mtu %d", dev, mtu)
 }
@@ -84,13 +84,13 @@ func (s *scene) keepMTU(dev string, mtu int) string {
 // sysctlFile is read at start by every system that has /etc/sysctl.d.
 const sysctlFile = "/etc/sysctl.d/60-lateral.conf"
 
-// keepSysctl says how a kernel setting stays.
-func keepSysctl(name, value string) string {
+// persistSysctl says how a kernel setting stays.
+func persistSysctl(name, value string) string {
 	return fmt.Sprintf("to make it permanent, in %s:\n    %s = %s", sysctlFile, name, value)
 }
 
-// keep says how what opens a packet filter stays.
-func (f filters) keep(commands []string) string {
+// persistRules says how what opens a packet filter stays.
+func (f packetFilters) persistRules(commands []string) string {
 	nft := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, "nft ") })
 	switch {
 	case f.manager == "firewalld":

@@ -58,9 +58,9 @@ func onHost(t *testing.T, script string) string {
 }
 
 // keepers are a host's remedies that outlive a restart, by what keeps its network.
-func keepers(network string) *scene {
-	s := &scene{machine: gateway()}
-	s.tools = tools{network: network, file: func(int) string { return "/etc/systemd/network/10-lan.network" }}
+func keepers(network string) *hostChecker {
+	s := &hostChecker{machine: gateway()}
+	s.tools = systemTools{network: network, file: func(int) string { return "/etc/systemd/network/10-lan.network" }}
 	return s
 }
 
@@ -95,22 +95,22 @@ var four, six = netip.MustParsePrefix("224.0.0.0/8"), netip.MustParsePrefix("ff0
 func TestKeptByIfupdown(t *testing.T) {
 	t.Parallel()
 	s := keepers(ifupdown)
-	text := "iface eth0 inet static\naddress 10.1.0.1/24\n" + copied(s.keepRoute(four, "eth0")) + copied(s.keepMulticast("eth0")) + copied(s.keepMTU("eth0", 1400)) +
-		"iface eth0 inet6 manual\n" + copied(s.keepRoute(six, "eth0")) +
-		"iface br0 inet manual\npre-up ip link add br0 type bridge\n" + copied(s.keepQuerier("br0"))
-	out := onHost(t, write("/etc/network/interfaces", text)+"ip link set eth0 multicast off\n"+s.bringUp("eth0")+"\nifup br0\n"+
+	text := "iface eth0 inet static\naddress 10.1.0.1/24\n" + copied(s.persistRoute(four, "eth0")) + copied(s.persistMulticastFlag("eth0")) + copied(s.persistMTU("eth0", 1400)) +
+		"iface eth0 inet6 manual\n" + copied(s.persistRoute(six, "eth0")) +
+		"iface br0 inet manual\npre-up ip link add br0 type bridge\n" + copied(s.persistQuerier("br0"))
+	out := onHost(t, write("/etc/network/interfaces", text)+"ip link set eth0 multicast off\n"+s.bringUpCommand("eth0")+"\nifup br0\n"+
 		"ip route; ip -6 route show table local; ip link show eth0; ip -d link show br0\n")
 	wants(t, out, "224.0.0.0/8 dev eth0 scope link", "multicast ff00::/8 dev eth0", "BROADCAST,MULTICAST,UP", "mtu 1400", "mcast_querier 1")
 }
 
 // TestKeptByNetworkd: systemd-networkd knows the keys, and does what they are
-// for. Its bringUp, networkctl up, asks the system's bus and is not tried.
+// for. Its bringUpCommand, networkctl up, asks the system's bus and is not tried.
 func TestKeptByNetworkd(t *testing.T) {
 	t.Parallel()
 	s := keepers(networkd)
 	script := write("/etc/systemd/network/10-lan.network", "[Match]\nName=eth0\n[Network]\nAddress=10.1.0.1/24\n") +
-		write("/etc/systemd/network/br0.netdev", "[NetDev]\nName=br0\nKind=bridge\n"+copied(s.keepQuerier("br0")))
-	for _, remedy := range []string{s.keepRoute(four, "eth0"), s.keepMulticast("eth0"), s.keepMTU("eth0", 1400)} {
+		write("/etc/systemd/network/br0.netdev", "[NetDev]\nName=br0\nKind=bridge\n"+copied(s.persistQuerier("br0")))
+	for _, remedy := range []string{s.persistRoute(four, "eth0"), s.persistMulticastFlag("eth0"), s.persistMTU("eth0", 1400)} {
 		_, after, _ := strings.Cut(remedy, "with systemd-networkd, in ")
 		file, _, ok := strings.Cut(after, ":\n")
 		if !ok {
@@ -118,7 +118,7 @@ func TestKeptByNetworkd(t *testing.T) {
 		}
 		script += write(file, copied(remedy))
 	}
-	script += write("/tmp/six", copied(s.keepRoute(six, "eth0"))) + "cat /tmp/six >>/etc/systemd/network/10-lan.network\nrm /tmp/six\n"
+	script += write("/tmp/six", copied(s.persistRoute(six, "eth0"))) + "cat /tmp/six >>/etc/systemd/network/10-lan.network\nrm /tmp/six\n"
 	script += `
 mkdir -p /run/systemd/netif/links /run/systemd/netif/leases /run/systemd/netif/lldp
 chown -R systemd-network: /run/systemd/netif
@@ -140,25 +140,25 @@ kill $!
 // TestKeptByNetworkManager: nmcli takes the settings. That is the parser and
 // the check of values. Which connection an interface has only a NetworkManager
 // that runs can say, so that part of the command is left out; for the same
-// reason its bringUp, nmcli device connect, is not tried.
+// reason its bringUpCommand, nmcli device connect, is not tried.
 func TestKeptByNetworkManager(t *testing.T) {
 	t.Parallel()
 	s := keepers(netManager)
 	const lan = "[connection]\nid=lan\nuuid=8e7b1a5e-0000-4000-8000-000000000001\ntype=ethernet\ninterface-name=eth0\n"
 	const bridge = "[connection]\nid=br\nuuid=8e7b1a5e-0000-4000-8000-000000000002\ntype=bridge\ninterface-name=br0\n[bridge]\n"
 	for _, c := range []struct{ remedy, dev, file, want string }{
-		{s.keepRoute(four, "eth0"), "eth0", lan, "route1=224.0.0.0/8"},
-		{s.keepRoute(six, "eth0"), "eth0", lan, "route1=ff00::/8\nroute1_options=table=255"},
-		{s.keepMTU("eth0", 1400), "eth0", lan, "mtu=1400"},
-		{s.keepQuerier("br0"), "br0", bridge, "multicast-querier=true"},
+		{s.persistRoute(four, "eth0"), "eth0", lan, "route1=224.0.0.0/8"},
+		{s.persistRoute(six, "eth0"), "eth0", lan, "route1=ff00::/8\nroute1_options=table=255"},
+		{s.persistMTU("eth0", 1400), "eth0", lan, "mtu=1400"},
+		{s.persistQuerier("br0"), "br0", bridge, "multicast-querier=true"},
 	} {
-		command := strings.Replace(copied(c.remedy), "nmcli connection modify "+connection(c.dev), "nmcli --offline connection modify", 1)
+		command := strings.Replace(copied(c.remedy), "nmcli connection modify "+nmConnection(c.dev), "nmcli --offline connection modify", 1)
 		if !strings.HasPrefix(command, "nmcli --offline ") {
 			t.Fatalf("no command in %q", c.remedy)
 		}
 		wants(t, onHost(t, write("/tmp/before", c.file)+strings.TrimSpace(command)+" </tmp/before; rm /tmp/before\n"), c.want)
 	}
-	script := copied(s.keepMulticast("eth0"))
+	script := copied(s.persistMulticastFlag("eth0"))
 	wants(t, onHost(t, write("/etc/NetworkManager/dispatcher.d/50-multicast", script)+"chmod 755 /etc/NetworkManager/dispatcher.d/50-multicast\n"+
 		"ip link set eth0 multicast off\n/etc/NetworkManager/dispatcher.d/50-multicast eth0 up\nip link show eth0\n"), "BROADCAST,MULTICAST")
 }
@@ -168,16 +168,16 @@ func TestKeptByNetworkManager(t *testing.T) {
 // all that it does is.
 func TestOpenedByFirewalld(t *testing.T) {
 	t.Parallel()
-	f := filters{manager: "firewalld"}
-	open := func(tr traffic) (script string) {
-		for _, c := range f.open(tr) {
+	f := packetFilters{manager: "firewalld"}
+	open := func(tr allowRule) (script string) {
+		for _, c := range f.allowCommands(tr) {
 			script += strings.ReplaceAll(strings.ReplaceAll(c, "firewall-cmd", "firewall-offline-cmd"), "--permanent ", "") + "\n"
 		}
 		return script
 	}
 	// An interface that is in no zone by name is in the default one.
-	out := onHost(t, open(traffic{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780})+
-		"firewall-offline-cmd --zone=internal --add-interface=eth0\n"+open(traffic{dev: "eth0", from: netip.MustParsePrefix("10.0.2.0/24"), proto: "tcp", port: 57462})+
+	out := onHost(t, open(allowRule{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780})+
+		"firewall-offline-cmd --zone=internal --add-interface=eth0\n"+open(allowRule{dev: "eth0", from: netip.MustParsePrefix("10.0.2.0/24"), proto: "tcp", port: 57462})+
 		"echo public: $(firewall-offline-cmd --zone=public --list-rich-rules), internal: $(firewall-offline-cmd --zone=internal --list-rich-rules)\n")
 	wants(t, out, `destination address="224.0.0.1" port port="6780" protocol="udp" accept, internal: `, `source address="10.0.2.0/24" port port="57462" protocol="tcp" accept`)
 }
@@ -185,11 +185,11 @@ func TestOpenedByFirewalld(t *testing.T) {
 // TestOpenedByUfw: ufw runs, and lets through what the commands say.
 func TestOpenedByUfw(t *testing.T) {
 	t.Parallel()
-	f := filters{manager: "ufw"}
+	f := packetFilters{manager: "ufw"}
 	script := "mkdir -p /etc/ufw\ncp /usr/share/ufw/*.rules /usr/share/ufw/ufw.conf /etc/ufw/\ncp /usr/share/ufw/iptables/*.rules /etc/ufw/\nufw --force enable\n" // as its package does
-	for _, tr := range []traffic{{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}, {proto: "tcp", port: 57462},
+	for _, tr := range []allowRule{{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}, {proto: "tcp", port: 57462},
 		{dev: "eth0", to: netip.MustParseAddr("ff02::1%eth0"), proto: "udp", port: 6781, out: true}} {
-		script += strings.Join(f.open(tr), "\n") + "\n"
+		script += strings.Join(f.allowCommands(tr), "\n") + "\n"
 	}
 	out := onHost(t, script+"iptables -S; ip6tables -S; ufw --force disable\n")
 	wants(t, out, "-A ufw-user-input -d 224.0.0.1/32 -i eth0 -p udp -m udp --dport 6780 -j ACCEPT", "-A ufw-user-input -p tcp -m tcp --dport 57462 -j ACCEPT",
@@ -200,17 +200,17 @@ func TestOpenedByUfw(t *testing.T) {
 // rule that was inserted in a file, sysctl the line, and systemd the unit.
 func TestKeptByTheSystem(t *testing.T) {
 	t.Parallel()
-	rules := traffic{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}
-	save := copied((filters{}).keep([]string{rules.iptables()}))
-	rule, ok := strings.CutPrefix(rules.nft(chain{Family: "inet", Table: "fw", Name: "in"}), "nft insert rule inet fw in ")
+	rules := allowRule{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}
+	save := copied((packetFilters{}).persistRules([]string{rules.iptablesCommand()}))
+	rule, ok := strings.CutPrefix(rules.nftCommand(nftChain{Family: "inet", Table: "fw", Name: "in"}), "nft insert rule inet fw in ")
 	if !ok {
-		t.Fatal(rules.nft(chain{}))
+		t.Fatal(rules.nftCommand(nftChain{}))
 	}
 	ruleset := "table inet fw {\nchain in {\ntype filter hook input priority 0; policy accept;\n" + rule + "\nudp dport 6780 drop\n}\n}\n"
-	limits := (&scene{machine: machine{files: func() (uint64, uint64, error) { return 256, 256, nil }}}).files(t.Context())[0]
-	out := onHost(t, "mkdir -p /etc/iptables\n"+rules.iptables()+"\n"+save+"iptables-restore --test </etc/iptables/rules.v4\nip6tables-restore --test </etc/iptables/rules.v6\ncat /etc/iptables/rules.v4\n"+
+	limits := (&hostChecker{machine: machine{fileLimit: func() (uint64, uint64, error) { return 256, 256, nil }}}).checkFileLimits(t.Context())[0]
+	out := onHost(t, "mkdir -p /etc/iptables\n"+rules.iptablesCommand()+"\n"+save+"iptables-restore --test </etc/iptables/rules.v4\nip6tables-restore --test </etc/iptables/rules.v6\ncat /etc/iptables/rules.v4\n"+
 		write("/etc/nftables.conf", ruleset)+"nft -c -f /etc/nftables.conf\n"+
-		write(sysctlFile, copied(keepSysctl("net.ipv4.conf.eth0.rp_filter", "2")))+"sysctl -p "+sysctlFile+"; cat /proc/sys/net/ipv4/conf/eth0/rp_filter\n"+
+		write(sysctlFile, copied(persistSysctl("net.ipv4.conf.eth0.rp_filter", "2")))+"sysctl -p "+sysctlFile+"; cat /proc/sys/net/ipv4/conf/eth0/rp_filter\n"+
 		write("/etc/systemd/system/web.service", "[Service]\nExecStart=/bin/true\n")+write("/etc/systemd/system/web.service.d/files.conf", copied(limits.Do))+
 		"systemd-analyze verify /etc/systemd/system/web.service\n")
 	wants(t, out, "--dport 6780 -j ACCEPT", "net.ipv4.conf.eth0.rp_filter = 2", "\n2\n")

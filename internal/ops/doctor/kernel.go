@@ -11,28 +11,28 @@ import (
 	"strings"
 )
 
-// reverse checks that the kernel does not throw away what members send, as a
+// checkRPFilter checks that the kernel does not throw away what members send, as a
 // source address that it would answer by another way (net.ipv4.conf.*.rp_filter
 // = 1, RFC 3704 strict mode). Two interfaces in one network are such a case.
-func (s *scene) reverse(context.Context) []Finding {
+func (s *hostChecker) checkRPFilter(context.Context) []Finding {
 	var all []Finding
 	done := map[string]bool{}
-	for _, g := range s.groups() {
-		for _, dev := range s.used(g) {
-			i, ok := s.find(dev)
+	for _, g := range s.groupAddrs() {
+		for _, dev := range s.usedInterfaces(g) {
+			i, ok := s.findInterface(dev)
 			if !ok || i.Loopback || !g.Is4() || done[dev] {
 				continue
 			}
 			done[dev] = true
-			all = append(all, s.reverseOn(dev, i.Addrs))
+			all = append(all, s.checkRPFilterOn(dev, i.Addrs))
 		}
 	}
 	return all
 }
 
-func (s *scene) reverseOn(dev string, own []netip.Prefix) Finding {
-	name, here := s.kernel("ipv4", dev, "rp_filter")
-	_, everywhere := s.kernel("ipv4", "all", "rp_filter")
+func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
+	name, here := s.interfaceSysctl("ipv4", dev, "rp_filter")
+	_, everywhere := s.interfaceSysctl("ipv4", "all", "rp_filter")
 	f := Finding{About: []string{dev}, Saw: fmt.Sprintf("%s has no strict reverse path filter (rp_filter %s)", dev, max(here, everywhere))}
 	if max(here, everywhere) != "1" { // the kernel takes the larger of the two, and 2 is loose
 		return f
@@ -53,14 +53,14 @@ func (s *scene) reverseOn(dev string, own []netip.Prefix) Finding {
 		return Finding{Severity: Failure, About: []string{dev}, Run: []string{"sysctl -w " + name + "=2"},
 			Saw: fmt.Sprintf("packets from %s are dropped when they arrive on %s: the route back uses %s, and rp_filter is 1", p.Masked(), dev, rt.Interface),
 			Why: "no peer is discovered, though packets arrive (tcpdump shows them)",
-			Do:  "better still, connect only one interface to each network\n" + keepSysctl(name, "2")}
+			Do:  "better still, connect only one interface to each network\n" + persistSysctl(name, "2")}
 	}
 	return f
 }
 
-// together checks that services of this host that share a group use the same
+// checkSharedInterfaces checks that services of this host that share a group use the same
 // interfaces: a datagram comes back on the interface that it left by only.
-func (s *scene) together(context.Context) []Finding {
+func (s *hostChecker) checkSharedInterfaces(context.Context) []Finding {
 	var all []Finding
 	for i, a := range s.Groups {
 		for _, b := range s.Groups[:i] {
@@ -68,17 +68,17 @@ func (s *scene) together(context.Context) []Finding {
 				continue
 			}
 			a, b := a, b
-			if slices.Contains(s.usedBy(a), s.main()) {
+			if slices.Contains(s.interfacesOf(a), s.mainInterface()) {
 				a, b = b, a // a node that uses what others most likely do is right
 			}
-			da, db := s.usedBy(a), s.usedBy(b)
+			da, db := s.interfacesOf(a), s.interfacesOf(b)
 			if len(da) == 0 || len(db) == 0 || slices.ContainsFunc(da, func(d string) bool { return slices.Contains(db, d) }) {
 				continue
 			}
 			f := Finding{Severity: Warning, About: []string{a.Addr.Addr().String()},
 				Saw: fmt.Sprintf("%s uses %s for %s, and %s of this host %s", a.Service, strings.Join(da, ", "), a.Addr, b.Service, strings.Join(db, ", ")),
 				Why: "they don't hear each other: what is sent on an interface comes back on that one only",
-				Do:  "give both the same Interface, or name both: Interface=" + strings.Join(distinct(slices.Concat(db, da)), ",") + at(a.At)}
+				Do:  "give both the same Interface, or name both: Interface=" + strings.Join(distinct(slices.Concat(db, da)), ",") + inParens(a.At)}
 			if a.Set != nil && len(db) == 1 {
 				if c := a.Set("Interface", db[0]); c != "" {
 					f.Run = []string{c}
@@ -90,9 +90,9 @@ func (s *scene) together(context.Context) []Finding {
 	return all
 }
 
-// usedBy are the interfaces that one configured group uses.
-func (s *scene) usedBy(g Group) []string {
-	if names := s.expand(g.Interfaces, g.Addr.Addr()); len(names) > 0 {
+// interfacesOf are the interfaces that one configured group uses.
+func (s *hostChecker) interfacesOf(g Group) []string {
+	if names := s.expandWildcard(g.Interfaces, g.Addr.Addr()); len(names) > 0 {
 		return distinct(names)
 	}
 	if rt, err := s.route(g.Addr.Addr()); err == nil && rt.Interface != "" {
@@ -101,24 +101,24 @@ func (s *scene) usedBy(g Group) []string {
 	return nil
 }
 
-// memberships checks that the groups are joined where services run, and what
+// checkMemberships checks that the groups are joined where services run, and what
 // the kernel says to the switches (IGMP).
-func (s *scene) memberships(context.Context) []Finding {
+func (s *hostChecker) checkMemberships(context.Context) []Finding {
 	if s.joinErr != nil {
 		return []Finding{{Severity: Warning, Saw: s.joinErr.Error(), Why: "so it is not known which groups this host has joined", Do: "check with: ip maddr show"}}
 	}
 	var all []Finding
-	for _, g := range s.groups() {
+	for _, g := range s.groupAddrs() {
 		if !g.IsMulticast() {
 			continue
 		}
-		used := s.used(g)
-		f, tooMany := s.tooMany(g, used)
+		used := s.usedInterfaces(g)
+		f, tooMany := s.checkMembershipLimit(g, used)
 		if tooMany {
 			all = append(all, f)
 		}
 		for _, dev := range used {
-			if _, ok := s.find(dev); !ok {
+			if _, ok := s.findInterface(dev); !ok {
 				continue
 			}
 			users := 0
@@ -128,17 +128,17 @@ func (s *scene) memberships(context.Context) []Finding {
 				}
 			}
 			if users > 0 || !tooMany {
-				all = append(all, s.membership(g, dev, users))
+				all = append(all, s.checkMembership(g, dev, users))
 			}
 		}
 	}
 	return all
 }
 
-// tooMany tells of a group that is to be joined on more interfaces than a socket can.
-func (s *scene) tooMany(g netip.Addr, used []string) (f Finding, is bool) {
+// checkMembershipLimit tells of a group that is to be joined on more interfaces than a socket can.
+func (s *hostChecker) checkMembershipLimit(g netip.Addr, used []string) (f Finding, is bool) {
 	const name = "net.ipv4.igmp_max_memberships"
-	most, err := strconv.Atoi(s.says("/proc/sys/net/ipv4/igmp_max_memberships"))
+	most, err := strconv.Atoi(s.readSystemFile("/proc/sys/net/ipv4/igmp_max_memberships"))
 	if err != nil || !g.Is4() || len(used) <= most {
 		return f, false
 	}
@@ -147,23 +147,23 @@ func (s *scene) tooMany(g netip.Addr, used []string) (f Finding, is bool) {
 		Saw: fmt.Sprintf("%s is to be joined on %d interfaces, and a socket can join on %d (%s)", g, len(used), most, name),
 		Why: fmt.Sprintf("peers are not heard on %d of %s", len(used)-most, strings.Join(used, ", ")),
 		Run: []string{"sysctl -w " + name + "=" + more},
-		Do:  "or set Interface to those that lead to peers, in place of *\n" + keepSysctl(name, more)}, true
+		Do:  "or set Interface to those that lead to peers, in place of *\n" + persistSysctl(name, more)}, true
 }
 
-func (s *scene) membership(g netip.Addr, dev string, users int) Finding {
+func (s *hostChecker) checkMembership(g netip.Addr, dev string, users int) Finding {
 	f := Finding{About: []string{g.String(), dev}}
-	name, forced := s.kernel("ipv4", dev, "force_igmp_version")
-	_, everywhere := s.kernel("ipv4", "all", "force_igmp_version")
+	name, forced := s.interfaceSysctl("ipv4", dev, "force_igmp_version")
+	_, everywhere := s.interfaceSysctl("ipv4", "all", "force_igmp_version")
 	if everywhere == "1" && forced != "1" {
 		name, forced = strings.Replace(name, dev, "all", 1), everywhere
 	}
 	switch {
-	case g.Is4() && forced == "1" && !linkNet.Contains(g):
+	case g.Is4() && forced == "1" && !linkLocalMulticastNet.Contains(g):
 		f.Severity = Warning
 		f.Saw = fmt.Sprintf("%s reports its groups by IGMP version 1 only (%s)", dev, name)
 		f.Why = "switches that snoop expect version 2 or 3, and may leave this host out of " + g.String()
 		f.Run = []string{"sysctl -w " + name + "=0"}
-		f.Do = keepSysctl(name, "0")
+		f.Do = persistSysctl(name, "0")
 	case users == 0 && len(s.OwnPIDs) > 0 && s.running(g):
 		f.Severity = Failure
 		f.Saw = fmt.Sprintf("a service runs, but no socket has joined %s on %s", g, dev)
@@ -174,18 +174,18 @@ func (s *scene) membership(g netip.Addr, dev string, users int) Finding {
 	default:
 		f.Saw = fmt.Sprintf("%s is joined on %s", g, dev)
 	}
-	if g.Is4() && linkNet.Contains(g) {
+	if g.Is4() && linkLocalMulticastNet.Contains(g) {
 		f.Details = append(f.Details, "switches pass "+g.String()+" on to all ports, regardless of membership (RFC 4541, section 2.1.2)")
-	} else if q := s.querier(dev); q != "" && g.Is4() {
+	} else if q := s.describeQuerier(dev); q != "" && g.Is4() {
 		f.Details = append(f.Details, q)
 	}
 	return f
 }
 
-// querier says what the kernel knows of a router or switch that asks for
+// describeQuerier says what the kernel knows of a router or switch that asks for
 // groups: without one, switches that snoop forget them.
-func (s *scene) querier(dev string) string {
-	for line := range strings.Lines(s.says("/proc/net/igmp")) {
+func (s *hostChecker) describeQuerier(dev string) string {
+	for line := range strings.Lines(s.readSystemFile("/proc/net/igmp")) {
 		f := strings.Fields(line) // "2  eth0 : 2 V2"
 		if len(f) < 3 || strings.TrimSuffix(f[1], ":") != dev {
 			continue
@@ -197,39 +197,39 @@ func (s *scene) querier(dev string) string {
 	return fmt.Sprintf("%s uses IGMP version 3; whether the network has a querier is not known", dev)
 }
 
-// snooping checks bridges of this host, such as those of virtual machines and containers: one
+// checkSnooping checks bridges of this host, such as those of virtual machines and containers: one
 // that snoops without a querier forgets the groups.
-func (s *scene) snooping(context.Context) []Finding {
+func (s *hostChecker) checkSnooping(context.Context) []Finding {
 	var all []Finding
-	for _, g := range s.groups() {
-		if g.Is4() && linkNet.Contains(g) || !g.IsMulticast() {
+	for _, g := range s.groupAddrs() {
+		if g.Is4() && linkLocalMulticastNet.Contains(g) || !g.IsMulticast() {
 			continue // never pruned
 		}
-		for _, dev := range s.used(g) {
+		for _, dev := range s.usedInterfaces(g) {
 			bridge := dev
-			if b := s.pointsTo("/sys/class/net/" + dev + "/master"); b != "" {
+			if b := s.linkTargetName("/sys/class/net/" + dev + "/master"); b != "" {
 				bridge = b
 			}
 			at := "/sys/class/net/" + bridge + "/bridge/"
 			switch {
-			case s.says(at+"multicast_snooping") != "1":
-			case s.says(at+"multicast_querier") == "1":
+			case s.readSystemFile(at+"multicast_snooping") != "1":
+			case s.readSystemFile(at+"multicast_querier") == "1":
 				all = append(all, Finding{About: []string{g.String(), dev}, Saw: fmt.Sprintf("bridge %s snoops, and is a querier", bridge)})
 			default:
 				all = append(all, Finding{Severity: Warning, About: []string{g.String(), dev},
 					Saw: fmt.Sprintf("bridge %s snoops (multicast_snooping 1) and is not a querier (multicast_querier 0)", bridge),
 					Why: fmt.Sprintf("without another querier in its network, it stops forwarding %s after about four minutes", g),
-					Run: []string{"ip link set dev " + bridge + " type bridge mcast_querier 1"}, Do: s.keepQuerier(bridge)})
+					Run: []string{"ip link set dev " + bridge + " type bridge mcast_querier 1"}, Do: s.persistQuerier(bridge)})
 			}
 		}
 	}
 	return all
 }
 
-func (s *scene) keepQuerier(bridge string) string {
+func (s *hostChecker) persistQuerier(bridge string) string {
 	switch s.tools.network {
 	case netManager:
-		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s bridge.multicast-querier yes", connection(bridge))
+		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s bridge.multicast-querier yes", nmConnection(bridge))
 	case networkd:
 		return fmt.Sprintf("to make it permanent, with systemd-networkd, in the .netdev file of %s:\n    [Bridge]\n    MulticastQuerier=yes", bridge)
 	}

@@ -12,7 +12,7 @@ import (
 
 // withFiles gives the machine these files of the system.
 func (m machine) withFiles(files map[string]string) machine {
-	m.text = func(path string) (string, bool) { t, ok := files[path]; return t, ok }
+	m.readFile = func(path string) (string, bool) { t, ok := files[path]; return t, ok }
 	return m
 }
 
@@ -54,7 +54,7 @@ func TestMemberships(t *testing.T) {
 	expect(t, examine(t, o, m), "memberships", Ok, "not joined on eth0 yet")
 	o.OwnPIDs = []int{7}
 	o.Groups[0].Running = true
-	m.filesOf = func(int) (uint64, error) { return 65536, nil }
+	m.fileLimitOf = func(int) (uint64, error) { return 65536, nil }
 	expect(t, examine(t, o, m), "memberships", Failure, "no socket has joined 239.1.2.3 on eth0")
 	m.joined = []sysinfo.Membership{{Interface: "eth1", Group: netip.MustParseAddr("239.1.2.3"), Users: 1}}
 	expect(t, examine(t, o, m), "memberships", Failure, "no socket has joined")
@@ -78,16 +78,16 @@ func TestKeep(t *testing.T) {
 		{networkd, "Multicast=yes", "10-lan.network.d/mtu.conf:\n    [Link]\n    MTUBytes=1500", "MulticastQuerier=yes", "networkctl up eth0"},
 		{netManager, "/etc/NetworkManager/dispatcher.d/50-multicast", "802-3-ethernet.mtu 1500", "bridge.multicast-querier yes", "nmcli device connect eth0"},
 	} {
-		s := &scene{machine: gateway()}
-		s.tools = tools{network: c.tool, file: func(int) string { return "/etc/systemd/network/10-lan.network" }}
-		for got, want := range map[string]string{s.keepMulticast("eth0"): c.multicast, s.keepMTU("eth0", 1500): c.mtu, s.keepQuerier("eth0"): c.querier, s.bringUp("eth0"): c.ups} {
+		s := &hostChecker{machine: gateway()}
+		s.tools = systemTools{network: c.tool, file: func(int) string { return "/etc/systemd/network/10-lan.network" }}
+		for got, want := range map[string]string{s.persistMulticastFlag("eth0"): c.multicast, s.persistMTU("eth0", 1500): c.mtu, s.persistQuerier("eth0"): c.querier, s.bringUpCommand("eth0"): c.ups} {
 			if !strings.Contains(got, want) {
 				t.Errorf("%s: %q has no %q", c.tool, got, want)
 			}
 		}
 	}
 	for manager, want := range map[string]string{"firewalld": "--permanent", "ufw": "ufw keeps it", "": "iptables-save"} {
-		if got := (filters{manager: manager}).keep([]string{"x"}); !strings.Contains(got, want) {
+		if got := (packetFilters{manager: manager}).persistRules([]string{"x"}); !strings.Contains(got, want) {
 			t.Errorf("%s: %q", manager, got)
 		}
 	}

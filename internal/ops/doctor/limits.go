@@ -16,18 +16,18 @@ const enoughFiles = 1024
 
 const whyFiles = "every link and client needs one; below %d a large cluster or a busy service runs out"
 
-// files checks how many sockets services may open: those that run, else one
+// checkFileLimits checks how many sockets services may open: those that run, else one
 // started from here. The Go runtime raises the soft limit to the hard one, so
 // the hard one counts.
-func (s *scene) files(context.Context) []Finding {
-	if len(s.OwnPIDs) > 0 && s.filesOf != nil {
+func (s *hostChecker) checkFileLimits(context.Context) []Finding {
+	if len(s.OwnPIDs) > 0 && s.fileLimitOf != nil {
 		var all []Finding
 		for _, pid := range s.OwnPIDs {
-			all = append(all, s.filesOfOne(pid)...)
+			all = append(all, s.checkProcessFileLimit(pid)...)
 		}
 		return all
 	}
-	_, hard, err := s.machine.files()
+	_, hard, err := s.machine.fileLimit()
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
@@ -41,8 +41,8 @@ func (s *scene) files(context.Context) []Finding {
 	return []Finding{{Saw: fmt.Sprintf("a process may open %d files", hard)}}
 }
 
-func (s *scene) filesOfOne(pid int) []Finding {
-	hard, err := s.filesOf(pid)
+func (s *hostChecker) checkProcessFileLimit(pid int) []Finding {
+	hard, err := s.fileLimitOf(pid)
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
@@ -68,8 +68,8 @@ type Place struct {
 // enoughInodes is what a service makes there, and some more.
 const enoughInodes = 16
 
-// disks checks that there is room where services write.
-func (s *scene) disks(context.Context) []Finding {
+// checkDiskSpace checks that there is room where services write.
+func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 	var all []Finding
 	for _, p := range s.Places {
 		d, err := s.disk(p.Path)
@@ -86,11 +86,11 @@ func (s *scene) disks(context.Context) []Finding {
 			f.Severity, f.Saw = Failure, what+" is read-only"
 			f.Why, f.Do = "nothing can be written there", "find out why it was mounted so (dmesg shows errors of the disk), or name another directory"
 			f.Run = []string{"mount -o remount,rw " + d.mount}
-		case d.free < p.Need, d.countsFiles && d.files < enoughInodes:
+		case d.free < p.Need, d.countsInodes && d.freeInodes < enoughInodes:
 			f.Severity = Failure
 			f.Saw = fmt.Sprintf("%s has %s free", what, bytesText(d.free))
 			if d.free >= p.Need {
-				f.Saw = fmt.Sprintf("%s has room for %d files", what, d.files)
+				f.Saw = fmt.Sprintf("%s has room for %d files", what, d.freeInodes)
 			}
 			f.Why = "services cannot start without free space, and files there may be truncated"
 			f.Do = "see what fills it: du -xah " + d.mount + " | sort -h | tail"

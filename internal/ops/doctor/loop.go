@@ -21,31 +21,31 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// loopWait is how long a datagram may take from this host to itself: it is
+// loopTimeout is how long a datagram may take from this host to itself: it is
 // delivered while it is being sent, unless something drops it.
-const loopWait = 500 * time.Millisecond
+const loopTimeout = 500 * time.Millisecond
 
-// tentative is how long a new IPv6 address can't be used, while the kernel asks whether
+// tentativeAddrWait is how long a new IPv6 address can't be used, while the kernel asks whether
 // another node has it (RFC 4862, section 5.4), and a bit.
-const tentative = 2 * time.Second
+const tentativeAddrWait = 2 * time.Second
 
-// loops checks that a datagram to each group comes back on each interface
+// checkMulticastLoops checks that a datagram to each group comes back on each interface
 // that would be used, and on no other.
-func (s *scene) loops(ctx context.Context) []Finding {
+func (s *hostChecker) checkMulticastLoops(ctx context.Context) []Finding {
 	var all []Finding
 	var each sync.WaitGroup
 	var mu sync.Mutex // guards all
-	for _, g := range s.groups() {
+	for _, g := range s.groupAddrs() {
 		if !g.IsMulticast() {
 			continue
 		}
-		for _, n := range s.used(g) {
+		for _, n := range s.usedInterfaces(g) {
 			mu.Lock()
 			i := len(all)
 			all = append(all, Finding{})
 			mu.Unlock()
 			each.Go(func() {
-				f := s.loopOn(ctx, g, n)
+				f := s.checkMulticastLoop(ctx, g, n)
 				mu.Lock()
 				defer mu.Unlock()
 				all[i] = f
@@ -56,18 +56,18 @@ func (s *scene) loops(ctx context.Context) []Finding {
 	return all
 }
 
-// loopOn checks one group on one interface: first on a port that bothers
+// checkMulticastLoop checks one group on one interface: first on a port that bothers
 // nobody. Where that is lost, a packet filter may know discovery's port and
 // drop the rest, so that one is tried too; services of this host then get one
 // datagram that says nothing to them.
-func (s *scene) loopOn(ctx context.Context, g netip.Addr, dev string) Finding {
+func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev string) Finding {
 	f := Finding{About: []string{g.String(), dev}}
-	if i, ok := s.find(dev); ok && i.Loopback && g.Is6() {
+	if i, ok := s.findInterface(dev); ok && i.Loopback && g.Is6() {
 		f.Saw = fmt.Sprintf("%s on %s is not tried: Linux carries no IPv6 multicast there", g, dev)
 		return f
 	}
 	err := s.loop(ctx, netip.AddrPortFrom(g, 0), dev)
-	for start := time.Now(); g.Is6() && errors.Is(err, syscall.EADDRNOTAVAIL) && time.Since(start) < tentative; {
+	for start := time.Now(); g.Is6() && errors.Is(err, syscall.EADDRNOTAVAIL) && time.Since(start) < tentativeAddrWait; {
 		sleep.For(ctx, 100*time.Millisecond)
 		err = s.loop(ctx, netip.AddrPortFrom(g, 0), dev)
 	}
@@ -83,7 +83,7 @@ func (s *scene) loopOn(ctx context.Context, g netip.Addr, dev string) Finding {
 			continue
 		}
 		through = through && s.loop(ctx, o.Addr, dev) == nil
-		f.Run = append(f.Run, filters.open(traffic{dev: dev, to: g, proto: "udp", port: o.Addr.Port(), out: barred})...)
+		f.Run = append(f.Run, filters.allowCommands(allowRule{dev: dev, to: g, proto: "udp", port: o.Addr.Port(), out: barred})...)
 	}
 	if through {
 		return Finding{About: f.About, Saw: fmt.Sprintf("%s on %s: a datagram to discovery's port came back; a packet filter drops other ports", g, dev)}
@@ -91,7 +91,7 @@ func (s *scene) loopOn(ctx context.Context, g netip.Addr, dev string) Finding {
 	f.Severity = Failure
 	f.Saw = fmt.Sprintf("%s on %s: %v", g, dev, err)
 	f.Why = "local services find each other this way, and the same rule drops packets from other hosts"
-	f.Do = "that allows discovery until the packet filter is reloaded; " + filters.keep(f.Run)
+	f.Do = "that allows discovery until the packet filter is reloaded; " + filters.persistRules(f.Run)
 	if !all {
 		f.Do += "\nas root, lateral doctor reads the rules and prints matching commands"
 	}
@@ -105,18 +105,18 @@ func (s *scene) loopOn(ctx context.Context, g netip.Addr, dev string) Finding {
 // errLost means that nothing came back.
 var errLost = errors.New("a datagram sent there did not come back")
 
-// A wire is what the two address families have in common here.
-type wire struct {
-	join  func(*net.Interface, net.Addr) error
-	out   func(*net.Interface) error
-	loop  func(bool) error
-	reach func(int) error // hops
+// A multicastSocket is what the two address families have in common here.
+type multicastSocket struct {
+	join         func(*net.Interface, net.Addr) error
+	setInterface func(*net.Interface) error
+	setLoopback  func(bool) error
+	setTTL       func(int) error // hops
 }
 
-// loopback joins the group on the interface, sends itself a datagram and waits for it. Port 0
+// probeMulticastLoop joins the group on the interface, sends itself a datagram and waits for it. Port 0
 // is any that is free; another one is shared with the process that has it. The TTL is 0, so
 // nothing leaves this host.
-func loopback(ctx context.Context, group netip.AddrPort, dev string) error {
+func probeMulticastLoop(ctx context.Context, group netip.AddrPort, dev string) error {
 	ifi, err := net.InterfaceByName(dev)
 	if err != nil {
 		return fmt.Errorf("%s: %w", dev, err)
@@ -135,35 +135,35 @@ func loopback(ctx context.Context, group netip.AddrPort, dev string) error {
 	}
 	defer c.Close()
 	to := &net.UDPAddr{IP: group.Addr().WithZone("").AsSlice(), Port: c.LocalAddr().(*net.UDPAddr).Port}
-	var w wire
+	var w multicastSocket
 	if group.Addr().Is6() {
 		p := ipv6.NewPacketConn(c)
-		w = wire{p.JoinGroup, p.SetMulticastInterface, p.SetMulticastLoopback, p.SetMulticastHopLimit}
+		w = multicastSocket{p.JoinGroup, p.SetMulticastInterface, p.SetMulticastLoopback, p.SetMulticastHopLimit}
 		to.Zone = dev
 	} else {
 		p := ipv4.NewPacketConn(c)
-		w = wire{p.JoinGroup, p.SetMulticastInterface, p.SetMulticastLoopback, p.SetMulticastTTL}
+		w = multicastSocket{p.JoinGroup, p.SetMulticastInterface, p.SetMulticastLoopback, p.SetMulticastTTL}
 	}
-	if err := errors.Join(w.reach(0), w.out(ifi), w.loop(true)); err != nil {
+	if err := errors.Join(w.setTTL(0), w.setInterface(ifi), w.setLoopback(true)); err != nil {
 		return fmt.Errorf("can't set the socket up: %w", err)
 	}
 	if err := w.join(ifi, &net.UDPAddr{IP: to.IP}); err != nil {
 		return fmt.Errorf("can't join: %w", err)
 	}
-	return echo(ctx, c, to, loopWait)
+	return sendAndAwait(ctx, c, to, loopTimeout)
 }
 
-// echo sends a random word and reads until it comes back.
-func echo(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait time.Duration) error {
+// sendAndAwait sends a random word and reads until it comes back.
+func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait time.Duration) error {
 	word := []byte(rand.Text())
 	now := time.Now()
-	if err := errors.Join(c.SetReadDeadline(now.Add(wait)), c.SetWriteDeadline(now.Add(max(wait, loopWait)))); err != nil {
+	if err := errors.Join(c.SetReadDeadline(now.Add(wait)), c.SetWriteDeadline(now.Add(max(wait, loopTimeout)))); err != nil {
 		return err
 	}
 	stop := context.AfterFunc(ctx, func() { c.SetReadDeadline(time.Now()) })
 	defer stop()
 	if _, err := c.WriteTo(word, to); err != nil {
-		return fmt.Errorf("can't send: %w", cause(err))
+		return fmt.Errorf("can't send: %w", rootCause(err))
 	}
 	buf := make([]byte, len(word)+1)
 	for {

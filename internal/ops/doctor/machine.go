@@ -14,42 +14,42 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// maxSmall bounds what is read of a file of the system: one number, or a
+// maxSmallFile bounds what is read of a file of the system: one number, or a
 // few lines.
-const maxSmall = 4 << 10
+const maxSmallFile = 4 << 10
 
-// smallFile returns what a small file of the system says.
-func smallFile(path string) (string, bool) {
+// readSmallFile returns what a small file of the system says.
+func readSmallFile(path string) (string, bool) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", false
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxSmall))
+	b, err := io.ReadAll(io.LimitReader(f, maxSmallFile))
 	return strings.TrimRight(string(b), "\n"), err == nil
 }
 
-// says returns what a file of the system says; "" if nothing is known.
-func (s *scene) says(path string) string {
-	if s.text == nil {
+// readSystemFile returns what a file of the system says; "" if nothing is known.
+func (s *hostChecker) readSystemFile(path string) string {
+	if s.readFile == nil {
 		return ""
 	}
-	text, _ := s.text(path)
+	text, _ := s.readFile(path)
 	return text
 }
 
-// there reports whether a file of the system is there and can be read.
-func (s *scene) there(path string) bool {
-	if s.text == nil {
+// isReadable reports whether a file of the system is there and can be read.
+func (s *hostChecker) isReadable(path string) bool {
+	if s.readFile == nil {
 		return false
 	}
-	_, ok := s.text(path)
+	_, ok := s.readFile(path)
 	return ok
 }
 
-// pointsTo returns the last word of where a symbolic link of the system points.
-func (s *scene) pointsTo(path string) string {
-	if s.text == nil {
+// linkTargetName returns the last word of where a symbolic link of the system points.
+func (s *hostChecker) linkTargetName(path string) string {
+	if s.readFile == nil {
 		return ""
 	}
 	to, err := os.Readlink(path)
@@ -59,26 +59,26 @@ func (s *scene) pointsTo(path string) string {
 	return filepath.Base(to)
 }
 
-// kernel returns a setting of an interface, such as
+// interfaceSysctl returns a setting of an interface, such as
 // net.ipv4.conf.eth0.rp_filter, in the words of sysctl: a name with dots in it
 // is written with slashes throughout.
-func (s *scene) kernel(family, dev, key string) (name, value string) {
+func (s *hostChecker) interfaceSysctl(family, dev, key string) (name, value string) {
 	path := "net/" + family + "/conf/" + dev + "/" + key
 	name = path
 	if !strings.Contains(dev, ".") {
 		name = strings.ReplaceAll(path, "/", ".")
 	}
-	return name, s.says("/proc/sys/" + path)
+	return name, s.readSystemFile("/proc/sys/" + path)
 }
 
-// A disk is the file system that a path is on.
-type disk struct {
-	free, size  uint64 // bytes
-	files       uint64 // that can still be made
-	countsFiles bool
-	readOnly    bool
-	inMemory    bool   // tmpfs
-	mount       string // where it is mounted
+// A diskInfo is the file system that a path is on.
+type diskInfo struct {
+	free, size   uint64 // bytes
+	freeInodes   uint64 // that can still be made
+	countsInodes bool
+	readOnly     bool
+	inMemory     bool   // tmpfs
+	mount        string // where it is mounted
 }
 
 var errNoDisk = errors.New("it is not known on this system how full a disk is")

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// neighbours asks the function that was lent for the other nodes.
-func (s *scene) neighbours(ctx context.Context) []Finding {
+// checkNeighbours asks the function that was lent for the other nodes.
+func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 	defer close(s.heard.done)
 	heard, err := s.Neighbours(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -23,7 +23,7 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 	far, near := 0, 0
 	for _, n := range heard {
 		switch {
-		case !n.member():
+		case !n.isMember():
 			continue
 		case n.ThisHost:
 			near++
@@ -33,18 +33,18 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 		s.heard.all = append(s.heard.all, n)
 		if !n.ThisHost && n.Addr.Addr().IsLoopback() {
 			all = append(all, Finding{Severity: Warning, About: []string{n.Name},
-				Saw: fmt.Sprintf("%s announces %s, a loopback address%s", n.Name, n.Addr, from(n)),
+				Saw: fmt.Sprintf("%s announces %s, a loopback address%s", n.Name, n.Addr, describeSource(n)),
 				Why: "peers that dial it reach themselves; JCS 1.3 announces it when the hostname resolves to 127.x",
 				Do:  "on that host, correct AdvertiseHost; of a Java node, let the name of its host resolve to its network address in /etc/hosts"})
 		}
 	}
 	f := Finding{Saw: fmt.Sprintf("heard %s on other hosts and %d on this one", textfmt.Count(far, "peer"), near)}
 	for _, n := range s.heard.all {
-		f.Details = append(f.Details, fmt.Sprintf("%s %s%s", n.Name, n.Addr, from(n)))
+		f.Details = append(f.Details, fmt.Sprintf("%s %s%s", n.Name, n.Addr, describeSource(n)))
 	}
-	refused := s.refused(heard)
+	refused := s.rejectedFindings(heard)
 	if far == 0 {
-		s.lonely(&f, heard, near)
+		s.explainNoNeighbours(&f, heard, near)
 		if len(refused) > 0 {
 			f.Because = "neighbours" // a node that is refused below was heard
 		}
@@ -54,8 +54,8 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 
 const listenLonger = "\nMembers with another secret or cluster name do not answer; to wait for their announcements: lateral doctor --listen 15s"
 
-// lonely returns the finding that no node on another host was heard.
-func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
+// explainNoNeighbours returns the finding that no node on another host was heard.
+func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near int) {
 	f.Severity = Warning
 	f.Saw = fmt.Sprintf("no peer on another host was heard (%d on this one)", near)
 	f.Why = "if there are others, their packets don't arrive here"
@@ -63,7 +63,7 @@ func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
 	if how := s.inContainer(); how != "" && !slices.ContainsFunc(heard, func(n Neighbour) bool { return n.Cluster != "" }) {
 		f.Saw += "; this is a container (" + how + ") in a network of its own"
 		f.Why = "multicast does not leave a container's bridge"
-		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name in place of multicast (attribute DnsPeers)" + s.byName() + listenLonger
+		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name in place of multicast (attribute DnsPeers)" + s.dnsPeersRemedy() + listenLonger
 	}
 	var clusters []string
 	for _, n := range heard {
@@ -88,9 +88,9 @@ func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
 	}
 }
 
-// byName are the lines that have services find one member, and by it all
+// dnsPeersRemedy are the lines that have services find one member, and by it all
 // others, by its name; "" where their files cannot be changed so.
-func (s *scene) byName() string {
+func (s *hostChecker) dnsPeersRemedy() string {
 	text := ":"
 	for _, g := range s.Groups {
 		i := slices.IndexFunc(s.Ports, func(p Port) bool { return p.Service == g.Service })
@@ -108,8 +108,8 @@ func (s *scene) byName() string {
 	return text + "\nwith the name or address of another peer in place of MEMBER."
 }
 
-// refused are the findings about nodes that are heard and not believed.
-func (s *scene) refused(heard []Neighbour) (all []Finding) {
+// rejectedFindings are the findings about nodes that are heard and not believed.
+func (s *hostChecker) rejectedFindings(heard []Neighbour) (all []Finding) {
 	for _, n := range heard {
 		if n.Refused == "" {
 			continue
@@ -131,13 +131,13 @@ var containerMarks = []struct{ path, how string }{
 
 // inContainer says which software made this container, where its network is
 // one of its own: no interface of it is a real one. "" if it is none.
-func (s *scene) inContainer() string {
+func (s *hostChecker) inContainer() string {
 	for _, m := range containerMarks {
-		if !s.there(m.path) {
+		if !s.isReadable(m.path) {
 			continue
 		}
 		for _, i := range s.ifs {
-			if s.there("/sys/class/net/"+i.Name+"/device/uevent") || madeUp(i.Name) {
+			if s.isReadable("/sys/class/net/"+i.Name+"/device/uevent") || isVirtualInterface(i.Name) {
 				return "" // the host's own network
 			}
 		}
@@ -146,8 +146,8 @@ func (s *scene) inContainer() string {
 	return ""
 }
 
-// from prints where a neighbour's packet came from.
-func from(n Neighbour) string {
+// describeSource prints where a neighbour's packet came from.
+func describeSource(n Neighbour) string {
 	text := ""
 	if n.HeardFrom.IsValid() && n.HeardFrom != n.Addr.Addr() {
 		text += " from " + n.HeardFrom.String()

@@ -94,9 +94,9 @@ func run(t *testing.T, groups ...string) Report {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	m := look(ctx)
+	m := realMachine(ctx)
 	m.identity = gateway().identity
-	r := runAll(ctx, builtin(o, m))
+	r := runAll(ctx, buildChecks(o, m))
 	var b strings.Builder
 	if err := r.Write(&b, false); err != nil {
 		t.Error(err)
@@ -215,7 +215,7 @@ func TestLoopStaysHome(t *testing.T) {
 	}
 	tap := listenOn(t, "v1")
 	for _, g := range []string{"224.0.0.1:0", "228.5.6.7:0", "224.0.0.1:6780", "[ff02::1]:0", "[ff02::1]:6780"} {
-		if err := loopback(t.Context(), netip.MustParseAddrPort(g), "v0"); err != nil {
+		if err := probeMulticastLoop(t.Context(), netip.MustParseAddrPort(g), "v0"); err != nil {
 			t.Errorf("%s: %v", g, err)
 		}
 	}
@@ -284,15 +284,15 @@ func TestEchoLost(t *testing.T) {
 		all[i] = c
 	}
 	deaf := all[1].LocalAddr().(*net.UDPAddr)
-	if err := echo(t.Context(), all[0], deaf, time.Millisecond); !errors.Is(err, errLost) {
+	if err := sendAndAwait(t.Context(), all[0], deaf, time.Millisecond); !errors.Is(err, errLost) {
 		t.Errorf("got %v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := echo(ctx, all[0], deaf, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
+	if err := sendAndAwait(ctx, all[0], deaf, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("at the check's deadline: %v", err)
 	}
-	if err := loopback(t.Context(), netip.MustParseAddrPort("224.0.0.1:0"), "no-such-if"); err == nil {
+	if err := probeMulticastLoop(t.Context(), netip.MustParseAddrPort("224.0.0.1:0"), "no-such-if"); err == nil {
 		t.Error("there is a loop on an interface that is not there")
 	}
 }

@@ -14,18 +14,18 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// ports checks that every listener's port is free or already ours.
-func (s *scene) ports(context.Context) []Finding {
+// checkPorts checks that every listener's port is free or already ours.
+func (s *hostChecker) checkPorts(context.Context) []Finding {
 	var all []Finding
 	for _, p := range s.Ports {
-		all = append(all, s.port(p))
+		all = append(all, s.checkPort(p))
 	}
 	return all
 }
 
-// port checks one. It asks which process holds the port and does not try to bind it: a service
+// checkPort checks one. It asks which process holds the port and does not try to bind it: a service
 // that starts at this moment would be refused.
-func (s *scene) port(p Port) Finding {
+func (s *hostChecker) checkPort(p Port) Finding {
 	f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}}
 	what := fmt.Sprintf("TCP port %d", p.Port)
 	if p.Service != "" {
@@ -34,7 +34,7 @@ func (s *scene) port(p Port) Finding {
 	if a := p.Addr; a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() && s.ifsErr == nil &&
 		!slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool { return i.Has(a) }) {
 		f.Severity = Failure
-		f.Saw = fmt.Sprintf("%s: %s is not an address of this machine%s", what, a, at(p.At))
+		f.Saw = fmt.Sprintf("%s: %s is not an address of this machine%s", what, a, inParens(p.At))
 		f.Why = "a service can't listen on it and refuses to start"
 		f.Do = "correct the address, or leave it out to listen on all"
 		if p.Free != "" {
@@ -56,27 +56,29 @@ func (s *scene) port(p Port) Finding {
 		f.Why = "so it is not known whether it is free"
 		f.Do = "check with: ss -ltnp"
 	case len(others) == 0 && len(owners) > 0:
-		f.Saw = fmt.Sprintf("%s is held by our own %s", what, inRow(owners))
+		f.Saw = fmt.Sprintf("%s is held by our own %s", what, commaList(owners))
 	default:
 		f.Severity = Failure
 		f.Why = "the service can't listen there and refuses to start"
-		f.Do = "stop what holds it, or give one of the two another port" + at(p.At)
+		f.Do = "stop what holds it, or give one of the two another port" + inParens(p.At)
 		if len(others) > 0 {
-			f.Saw = fmt.Sprintf("%s is taken by %s%s", what, inRow(others), at(p.At))
-			f.Do = "give one of the two another port" + at(p.At) + "; or, if it is not needed, stop it" + ended(s.stop(others))
+			f.Saw = fmt.Sprintf("%s is taken by %s%s", what, commaList(others), inParens(p.At))
+			f.Do = "give one of the two another port" + inParens(p.At) + "; or, if it is not needed, stop it" + asTextLines(s.stopCommands(others))
 			break
 		}
-		f.Saw = fmt.Sprintf("%s is taken by a process of another user%s", what, at(p.At))
+		f.Saw = fmt.Sprintf("%s is taken by a process of another user%s", what, inParens(p.At))
 		f.Do += "\nas root, lateral doctor tells which process it is"
 	}
 	return f
 }
 
-// stop returns the commands that end processes: by their systemd unit where
+// stopCommands returns the commands that end processes: by their systemd unit where
 // they have one, or it would start them again.
-func (s *scene) stop(all []sysinfo.Process) []string { return stop(all, s.says) }
+func (s *hostChecker) stopCommands(all []sysinfo.Process) []string {
+	return stopCommands(all, s.readSystemFile)
+}
 
-func stop(all []sysinfo.Process, says func(path string) string) (commands []string) {
+func stopCommands(all []sysinfo.Process, says func(path string) string) (commands []string) {
 	for _, p := range all {
 		c := fmt.Sprintf("kill %d", p.PID)
 		for line := range strings.Lines(says(fmt.Sprintf("/proc/%d/cgroup", p.PID))) {
@@ -92,18 +94,18 @@ func stop(all []sysinfo.Process, says func(path string) string) (commands []stri
 	return commands
 }
 
-// ended are the commands that end processes as lines of a text: whether others need what
+// asTextLines are the commands that end processes as lines of a text: whether others need what
 // they do is not known here.
-func ended(commands []string) string {
+func asTextLines(commands []string) string {
 	if len(commands) == 0 {
 		return ""
 	}
 	return ":\n    " + strings.Join(commands, "\n    ")
 }
 
-// shared checks that discovery's UDP ports can be shared, as several services
+// checkUDPPorts checks that discovery's UDP ports can be shared, as several services
 // of one host must.
-func (s *scene) shared(context.Context) []Finding {
+func (s *hostChecker) checkUDPPorts(context.Context) []Finding {
 	var all []Finding
 	var seen []netip.AddrPort
 	for _, g := range s.Groups {
@@ -111,32 +113,32 @@ func (s *scene) shared(context.Context) []Finding {
 			continue
 		}
 		seen = append(seen, g.Addr)
-		all = append(all, s.shareOne(g))
+		all = append(all, s.checkUDPPort(g))
 	}
 	return all
 }
 
-// shareOne checks one group's port.
-func (s *scene) shareOne(g Group) Finding {
+// checkUDPPort checks one group's port.
+func (s *hostChecker) checkUDPPort(g Group) Finding {
 	port := g.Addr.Port()
 	f := Finding{About: []string{g.Addr.Addr().String(), fmt.Sprintf("udp/%d", port)}}
 	owners, ownErr := s.owners("udp", netip.Addr{}, port)
 	who := "not in use yet"
 	if len(owners) > 0 {
-		who = "used by " + inRow(owners)
+		who = "used by " + commaList(owners)
 	} else if errors.Is(ownErr, sysinfo.ErrHidden) {
 		who = "used by a process of another user"
 	}
-	err := s.share(g.Addr)
+	err := s.bindShared(g.Addr)
 	if err == nil {
 		f.Saw = fmt.Sprintf("UDP port %d can be shared, %s", port, who)
 		return f
 	}
 	f.Severity = Failure
-	f.Saw = fmt.Sprintf("UDP port %d can't be bound beside the others (%s): %v%s", port, who, err, at(g.At))
+	f.Saw = fmt.Sprintf("UDP port %d can't be bound beside the others (%s): %v%s", port, who, err, inParens(g.At))
 	f.Why = "all services of this host use this port for discovery, but its holder does not share it (SO_REUSEADDR)"
 	f.Do = "choose another UdpDiscoveryPort on all hosts; or, if what holds it is not needed, stop it" +
-		ended(s.stop(slices.DeleteFunc(slices.Clone(owners), func(o sysinfo.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) })))
+		asTextLines(s.stopCommands(slices.DeleteFunc(slices.Clone(owners), func(o sysinfo.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) })))
 	if errors.Is(ownErr, sysinfo.ErrHidden) {
 		f.Do += "\nas root, lateral doctor tells which process it is"
 	}

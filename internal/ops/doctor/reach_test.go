@@ -78,20 +78,22 @@ func TestPeersBarred(t *testing.T) {
 	o.Peers = []Peer{{Host: "10.0.2.13", Port: 57462}}
 	m := gateway()
 	m.dial = func(context.Context, string) (int, error) { return 0, failing(syscall.EPERM) }
-	m.tools.filters = func() (filters, bool) { return filters{tables: true, list: "-A OUTPUT -p tcp -j DROP"}, true }
+	m.tools.filters = func() (packetFilters, bool) {
+		return packetFilters{iptablesDrops: true, iptablesList: "-A OUTPUT -p tcp -j DROP"}, true
+	}
 	expect(t, examine(t, o, m), "peers", Warning, "iptables -I OUTPUT -d 10.0.2.13 -p tcp --dport 57462 -j ACCEPT")
-	m.tools.filters = func() (filters, bool) {
-		return filters{tables: true, list: "-P OUTPUT ACCEPT\n-A INPUT -p udp -j DROP"}, true
+	m.tools.filters = func() (packetFilters, bool) {
+		return packetFilters{iptablesDrops: true, iptablesList: "-P OUTPUT ACCEPT\n-A INPUT -p udp -j DROP"}, true
 	}
 	for _, f := range examine(t, o, m).Findings {
 		if f.Check == "peers" && len(f.Run) > 0 {
 			t.Errorf("a filter that drops nothing that leaves: %q", f.Run)
 		}
 	}
-	m.tools.filters = func() (filters, bool) { return filters{}, false }
+	m.tools.filters = func() (packetFilters, bool) { return packetFilters{}, false }
 	r := examine(t, o, m)
 	expect(t, r, "packet-filter", Ok, "as root")
-	m.tools.filters = func() (filters, bool) { return filters{manager: "firewalld", unseen: true}, true }
+	m.tools.filters = func() (packetFilters, bool) { return packetFilters{manager: "firewalld", unreadable: true}, true }
 	expect(t, examine(t, o, m), "packet-filter", Ok, "as root")
 	for _, f := range r.Findings {
 		if f.Check == "peers" && len(f.Run) > 0 {
@@ -154,22 +156,22 @@ func TestPeerNames(t *testing.T) {
 
 func TestDisks(t *testing.T) {
 	for _, c := range []struct {
-		d     disk
+		d     diskInfo
 		err   error
 		want  Severity
 		texts []string
 	}{
-		{disk{free: 5 << 20, size: 1 << 30, mount: "/run"}, nil, Ok, []string{"/run/lateral (sockets) on /run has 5120 KiB free"}},
-		{disk{free: 1000, size: 1 << 20, mount: "/run", inMemory: true}, nil, Failure, []string{"has 1000 B free", "mount -o remount,size=18M /run", "du -xah /run"}},
-		{disk{free: 1000, size: 1 << 20, mount: "/"}, nil, Failure, []string{"du -xah /"}},
-		{disk{free: 1 << 40, countsFiles: true, files: 3, mount: "/run", inMemory: true}, nil, Failure, []string{"has room for 3 files", "nr_inodes"}},
-		{disk{free: 1 << 40, readOnly: true, mount: "/"}, nil, Failure, []string{"is read-only", "mount -o remount,rw /"}},
-		{disk{}, fs.ErrPermission, Warning, []string{"df -h /run/lateral"}},
+		{diskInfo{free: 5 << 20, size: 1 << 30, mount: "/run"}, nil, Ok, []string{"/run/lateral (sockets) on /run has 5120 KiB free"}},
+		{diskInfo{free: 1000, size: 1 << 20, mount: "/run", inMemory: true}, nil, Failure, []string{"has 1000 B free", "mount -o remount,size=18M /run", "du -xah /run"}},
+		{diskInfo{free: 1000, size: 1 << 20, mount: "/"}, nil, Failure, []string{"du -xah /"}},
+		{diskInfo{free: 1 << 40, countsInodes: true, freeInodes: 3, mount: "/run", inMemory: true}, nil, Failure, []string{"has room for 3 files", "nr_inodes"}},
+		{diskInfo{free: 1 << 40, readOnly: true, mount: "/"}, nil, Failure, []string{"is read-only", "mount -o remount,rw /"}},
+		{diskInfo{}, fs.ErrPermission, Warning, []string{"df -h /run/lateral"}},
 	} {
 		o := page
 		o.Places = []Place{{Path: "/run/lateral", For: "sockets", Need: 1 << 20}}
 		m := gateway()
-		m.disk = func(string) (disk, error) { return c.d, c.err }
+		m.disk = func(string) (diskInfo, error) { return c.d, c.err }
 		expect(t, examine(t, o, m), "disk-space", c.want, c.texts...)
 	}
 }
@@ -188,7 +190,7 @@ func TestFilesOfServices(t *testing.T) {
 		{0, fs.ErrPermission, Ok, []string{"as root"}},
 	} {
 		m := gateway()
-		m.filesOf = func(int) (uint64, error) { return c.hard, c.err }
+		m.fileLimitOf = func(int) (uint64, error) { return c.hard, c.err }
 		expect(t, examine(t, o, m), "file-limit", c.want, c.texts...)
 	}
 }

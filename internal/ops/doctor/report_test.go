@@ -81,7 +81,7 @@ func TestLateCheck(t *testing.T) {
 		if want := []string{"deaf warning", "fast ok", "just ok"}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		if took := time.Since(begin); took != time.Second+grace {
+		if took := time.Since(begin); took != time.Second+deadlineGrace {
 			t.Errorf("took %v", took)
 		}
 	})

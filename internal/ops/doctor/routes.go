@@ -15,44 +15,44 @@ import (
 // routeHeader is the head line of route -n.
 const routeHeader = "Destination     Gateway         Genmask         Flags Metric Ref    Use Iface"
 
-// pageNet is the network of the route that operators are told to add for
-// 224.0.0.1; allNet covers every IPv4 group.
+// usualMulticastNet is the network of the route that operators are told to add for
+// 224.0.0.1; allMulticastNet covers every IPv4 group.
 var (
-	pageNet = netip.MustParsePrefix("224.0.0.0/8")
-	allNet  = netip.MustParsePrefix("224.0.0.0/4")
-	sixNet  = netip.MustParsePrefix("ff00::/8")
-	// linkNet is never forwarded by a router, whatever the TTL (RFC 5771 section 4).
-	linkNet = netip.MustParsePrefix("224.0.0.0/24")
+	usualMulticastNet = netip.MustParsePrefix("224.0.0.0/8")
+	allMulticastNet   = netip.MustParsePrefix("224.0.0.0/4")
+	ipv6MulticastNet  = netip.MustParsePrefix("ff00::/8")
+	// linkLocalMulticastNet is never forwarded by a router, whatever the TTL (RFC 5771 section 4).
+	linkLocalMulticastNet = netip.MustParsePrefix("224.0.0.0/24")
 )
 
-// routes checks, for each group, where the kernel would send its packets.
-func (s *scene) routes(context.Context) []Finding {
+// checkRoutes checks, for each group, where the kernel would send its packets.
+func (s *hostChecker) checkRoutes(context.Context) []Finding {
 	var all []Finding
-	for _, g := range s.groups() {
+	for _, g := range s.groupAddrs() {
 		if !g.IsMulticast() {
 			all = append(all, Finding{Severity: Failure, About: []string{g.String()},
-				Saw: fmt.Sprintf("%s is not a multicast address%s", g, at(s.places(g))),
+				Saw: fmt.Sprintf("%s is not a multicast address%s", g, inParens(s.configLocations(g))),
 				Why: "discovery needs a group that several hosts can join",
 				Do:  "choose one of 224.0.0.0/4, such as 224.0.0.1 (one segment) or 239.1.2.3"})
 			continue
 		}
-		for _, n := range s.named(g) {
-			all = append(all, s.routeNamed(g, n))
+		for _, n := range s.configuredInterfaces(g) {
+			all = append(all, s.checkConfiguredRoute(g, n))
 		}
-		if s.routed(g) {
-			all = append(all, s.routeOf(g))
+		if s.usesKernelRoute(g) {
+			all = append(all, s.checkKernelRoute(g))
 		}
 	}
 	return all
 }
 
-// routeOf checks a group for which the kernel chooses the interface.
-func (s *scene) routeOf(g netip.Addr) Finding {
+// checkKernelRoute checks a group for which the kernel chooses the interface.
+func (s *hostChecker) checkKernelRoute(g netip.Addr) Finding {
 	rt, err := s.route(g)
 	f := Finding{About: []string{g.String()}}
 	switch {
 	case errors.Is(err, sysinfo.ErrNoRoute):
-		return s.missing(g)
+		return s.missingRouteFinding(g)
 	case err != nil:
 		f.Severity, f.Saw = Warning, err.Error()
 		f.Why = "so it is not known where discovery's packets go"
@@ -60,39 +60,39 @@ func (s *scene) routeOf(g netip.Addr) Finding {
 		return f
 	}
 	f.About = append(f.About, rt.Interface)
-	f.Saw = fmt.Sprintf("%s leaves by %s from %s: %s", g, rt.Interface, s.source(g, rt), rt)
-	f.Details = s.rows(g)
-	i, _ := s.find(rt.Interface)
+	f.Saw = fmt.Sprintf("%s leaves by %s from %s: %s", g, rt.Interface, s.sourceAddr(g, rt), rt)
+	f.Details = s.routeTableLines(g)
+	i, _ := s.findInterface(rt.Interface)
 	switch {
 	case i.Loopback:
 		f.Severity = Warning
 		f.Why = "only services of this host find each other this way"
-		f.Run, f.Do = s.lead(g, s.device(g))
+		f.Run, f.Do = s.routeRemedy(g, s.likelyOrPlaceholder(g))
 		f.Do = "if there are no other hosts, name the interface in the configuration: attribute Interface=lo\n" + f.Do
-	case madeUp(rt.Interface) && s.main() != rt.Interface && !madeUp(s.main()) && s.main() != "":
+	case isVirtualInterface(rt.Interface) && s.mainInterface() != rt.Interface && !isVirtualInterface(s.mainInterface()) && s.mainInterface() != "":
 		f.Severity = Warning
 		f.Saw += ", which looks like a network of containers or a VPN on this host"
 		f.Why = "peers on other hosts are not in it"
-		f.Run, f.Do = s.lead(g, s.main())
+		f.Run, f.Do = s.routeRemedy(g, s.mainInterface())
 		f.Do += fmt.Sprintf("\nor, if it is meant, name it in the configuration: attribute Interface=%s", rt.Interface)
 	case rt.LinkDown:
 		f.Severity = Warning
 		f.Why = "that interface has no carrier"
 		f.Do = "look at its cable, or at the route if another interface was meant"
-	case linkNet.Contains(g) && s.ttl(g) > 1:
+	case linkLocalMulticastNet.Contains(g) && s.ttl(g) > 1:
 		f.Severity = Warning
 		f.Saw += fmt.Sprintf("; UdpTTL is %d, but routers never forward %s (RFC 5771, section 4)", s.ttl(g), g)
 		f.Why = "peers behind a router are not found, though the setting looks as if they were"
-		f.Run = s.set(g, "UdpTTL", "1")
+		f.Run = s.setCommands(g, "UdpTTL", "1")
 		f.Do = "if all hosts are on one network segment; else choose a group such as 239.1.2.3 on all hosts, or list hosts in TcpServers"
-	case linkNet.Contains(g):
+	case linkLocalMulticastNet.Contains(g):
 		f.Details = append(f.Details, fmt.Sprintf("%s never crosses a router: all hosts must be on the network segment of %s", g, rt.Interface))
 	}
 	return f
 }
 
 // ttl is how far packets to a group may go.
-func (s *scene) ttl(group netip.Addr) int {
+func (s *hostChecker) ttl(group netip.Addr) int {
 	most := 0
 	for _, g := range s.Groups {
 		if g.Addr.Addr() == group {
@@ -102,8 +102,8 @@ func (s *scene) ttl(group netip.Addr) int {
 	return most
 }
 
-// set are the commands that give an attribute of a group's configuration a value.
-func (s *scene) set(group netip.Addr, key, value string) (commands []string) {
+// setCommands are the commands that give an attribute of a group's configuration a value.
+func (s *hostChecker) setCommands(group netip.Addr, key, value string) (commands []string) {
 	for _, g := range s.Groups {
 		if g.Addr.Addr() != group || g.Set == nil {
 			continue
@@ -115,42 +115,42 @@ func (s *scene) set(group netip.Addr, key, value string) (commands []string) {
 	return commands
 }
 
-// routeNamed checks a group for an interface that the configuration names:
+// checkConfiguredRoute checks a group for an interface that the configuration names:
 // Lateral then needs no route, but others on this host do.
-func (s *scene) routeNamed(g netip.Addr, dev string) Finding {
+func (s *hostChecker) checkConfiguredRoute(g netip.Addr, dev string) Finding {
 	f := Finding{About: []string{g.String(), dev}}
 	via, err := s.routeVia(g, dev)
 	if err != nil {
 		f.Severity = Failure
 		f.Saw = fmt.Sprintf("the kernel sends nothing to %s through %s: %v", g, dev, err)
 		f.Why = "discovery can't announce this host there"
-		f.Do = "bring the interface up and give it an address; or name another one" + at(s.places(g))
+		f.Do = "bring the interface up and give it an address; or name another one" + inParens(s.configLocations(g))
 		return f
 	}
-	f.Saw = fmt.Sprintf("%s leaves by %s from %s, as configured", g, dev, s.source(g, via))
-	f.Details = s.rows(g)
+	f.Saw = fmt.Sprintf("%s leaves by %s from %s, as configured", g, dev, s.sourceAddr(g, via))
+	f.Details = s.routeTableLines(g)
 	rt, err := s.route(g)
 	switch {
 	case errors.Is(err, sysinfo.ErrNoRoute):
-		f.Details = append(f.Details, fmt.Sprintf("there is no route for %s; none is needed here, but a Java (JCS) node on this host needs: %s", g, addRoute(s.net(g), dev)))
+		f.Details = append(f.Details, fmt.Sprintf("there is no route for %s; none is needed here, but a Java (JCS) node on this host needs: %s", g, addRoute(s.routePrefix(g), dev)))
 	case err == nil && rt.Interface != dev:
 		f.Details = append(f.Details, fmt.Sprintf("the kernel's own choice is %s; a Java (JCS) node on this host sends there", rt))
 	}
 	return f
 }
 
-// missing is the finding that no route covers the group, with its remedy.
-func (s *scene) missing(g netip.Addr) Finding {
-	dev := s.device(g)
-	f := Finding{Severity: Failure, About: []string{g.String(), dev}, Details: s.rows(g)}
-	f.Saw = fmt.Sprintf("there is no route for %s%s", g, at(s.places(g)))
+// missingRouteFinding is the finding that no route covers the group, with its remedy.
+func (s *hostChecker) missingRouteFinding(g netip.Addr) Finding {
+	dev := s.likelyOrPlaceholder(g)
+	f := Finding{Severity: Failure, About: []string{g.String(), dev}, Details: s.routeTableLines(g)}
+	f.Saw = fmt.Sprintf("there is no route for %s%s", g, inParens(s.configLocations(g)))
 	f.Why = "announcements do not leave this host, so other hosts cannot find it"
-	if s.onlySix(g) {
-		f.Why, f.Run = "IPv4 packets need an IPv4 address, which no interface of this host has: a route would not help", s.set(g, "UdpDiscoveryAddr", sixGroup.String())
-		f.Do = fmt.Sprintf("give all hosts of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", sixGroup)
+	if s.needsMissingIPv4(g) {
+		f.Why, f.Run = "IPv4 packets need an IPv4 address, which no interface of this host has: a route would not help", s.setCommands(g, "UdpDiscoveryAddr", suggestedIPv6Group.String())
+		f.Do = fmt.Sprintf("give all hosts of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", suggestedIPv6Group)
 		return f
 	}
-	f.Run, f.Do = s.lead(g, dev)
+	f.Run, f.Do = s.routeRemedy(g, dev)
 	for _, r := range s.table {
 		if r.Prefix.Addr().Is4() != g.Is4() {
 			continue
@@ -166,11 +166,11 @@ func (s *scene) missing(g netip.Addr) Finding {
 	return f
 }
 
-// sixGroup is proposed where hosts have no IPv4 address.
-var sixGroup = netip.MustParseAddr("ff02::4:77")
+// suggestedIPv6Group is proposed where hosts have no IPv4 address.
+var suggestedIPv6Group = netip.MustParseAddr("ff02::4:77")
 
-// onlySix reports whether a group is of IPv4 and this host has only IPv6 addresses.
-func (s *scene) onlySix(g netip.Addr) bool {
+// needsMissingIPv4 reports whether a group is of IPv4 and this host has only IPv6 addresses.
+func (s *hostChecker) needsMissingIPv4(g netip.Addr) bool {
 	six := false
 	for _, i := range s.ifs {
 		if i.Loopback {
@@ -184,23 +184,23 @@ func (s *scene) onlySix(g netip.Addr) bool {
 	return six && g.Is4()
 }
 
-// lead are the commands that have a group's packets leave by an interface, and how that
+// routeRemedy are the commands that have a group's packets leave by an interface, and how that
 // is kept. They add a route that is narrower than those that match now, and so counts for
 // multicast alone. None is replaced or removed: what matches may be the default route, or a VPN's.
-func (s *scene) lead(g netip.Addr, dev string) (run []string, keep string) {
-	if p := s.narrower(g); p.IsValid() {
-		if i, ok := s.find(dev); ok && !i.Up { // and the way by the VPN hides that
+func (s *hostChecker) routeRemedy(g netip.Addr, dev string) (run []string, keep string) {
+	if p := s.narrowerPrefix(g); p.IsValid() {
+		if i, ok := s.findInterface(dev); ok && !i.Up { // and the way by the VPN hides that
 			run = append(run, "ip link set dev "+dev+" up")
 		}
-		return append(run, addRoute(p, dev)), s.keepRoute(p, dev)
+		return append(run, addRoute(p, dev)), s.persistRoute(p, dev)
 	}
-	return s.set(g, "Interface", dev), fmt.Sprintf("the route for this address alone may serve other programs: name the interface in the configuration, attribute Interface=%s", dev)
+	return s.setCommands(g, "Interface", dev), fmt.Sprintf("the route for this address alone may serve other programs: name the interface in the configuration, attribute Interface=%s", dev)
 }
 
-// narrower is the network of a route that would count for a group beside those that there
+// narrowerPrefix is the network of a route that would count for a group beside those that there
 // are: the usual one, or the group alone. None if the table has that already.
-func (s *scene) narrower(g netip.Addr) netip.Prefix {
-	for _, p := range []netip.Prefix{s.net(g), netip.PrefixFrom(g.WithZone(""), g.BitLen())} {
+func (s *hostChecker) narrowerPrefix(g netip.Addr) netip.Prefix {
+	for _, p := range []netip.Prefix{s.routePrefix(g), netip.PrefixFrom(g.WithZone(""), g.BitLen())} {
 		if !slices.ContainsFunc(s.table, func(r sysinfo.Route) bool { return r.Prefix.Bits() >= p.Bits() && r.Prefix.Contains(g.WithZone("")) }) {
 			return p
 		}
@@ -216,31 +216,31 @@ func addRoute(p netip.Prefix, dev string) string {
 	return fmt.Sprintf("ip route add %s dev %s", p, dev)
 }
 
-// net returns the network to add a route for: the well-known /8 where it
+// routePrefix returns the network to add a route for: the well-known /8 where it
 // covers all IPv4 groups of the configuration, else all of multicast.
-func (s *scene) net(g netip.Addr) netip.Prefix {
+func (s *hostChecker) routePrefix(g netip.Addr) netip.Prefix {
 	if g.Is6() {
-		return sixNet
+		return ipv6MulticastNet
 	}
-	for _, o := range append(s.groups(), g) {
-		if o.Is4() && !pageNet.Contains(o) {
-			return allNet
+	for _, o := range append(s.groupAddrs(), g) {
+		if o.Is4() && !usualMulticastNet.Contains(o) {
+			return allMulticastNet
 		}
 	}
-	return pageNet
+	return usualMulticastNet
 }
 
-// device returns the likely interface, or a word in its place.
-func (s *scene) device(g netip.Addr) string {
-	if d := s.likely(g); d != "" {
+// likelyOrPlaceholder returns the likely interface, or a word in its place.
+func (s *hostChecker) likelyOrPlaceholder(g netip.Addr) string {
+	if d := s.likelyInterface(g); d != "" {
 		return d
 	}
 	return "INTERFACE"
 }
 
-// rows prints the multicast routes of the group's family: for IPv4 with the
+// routeTableLines prints the multicast routes of the group's family: for IPv4 with the
 // very rows of route -n.
-func (s *scene) rows(g netip.Addr) []string {
+func (s *hostChecker) routeTableLines(g netip.Addr) []string {
 	var all []string
 	for _, r := range s.table {
 		if r.Prefix.Addr().Is4() == g.Is4() {

@@ -19,19 +19,19 @@ const (
 	ifupdown   = "ifupdown"
 )
 
-// tools are what this machine's network and packet filter are configured with.
+// systemTools are what this machine's network and packet filter are configured with.
 // Remedies are in their words. The zero tools are those of the page: ifupdown
 // and iptables.
-type tools struct {
-	network string                 // one of those above; "" is not known
-	file    func(int) string       // networkd's .network file of an interface by its index; "" is none
-	filters func() (filters, bool) // false: only root sees them all
+type systemTools struct {
+	network string                       // one of those above; "" is not known
+	file    func(int) string             // networkd's .network file of an interface by its index; "" is none
+	filters func() (packetFilters, bool) // false: only root sees them all
 }
 
 // findTools looks around below root, "/" but for tests.
-func findTools(ctx context.Context, root string) tools {
+func findTools(ctx context.Context, root string) systemTools {
 	there := func(path string) bool { _, err := os.Stat(filepath.Join(root, path)); return err == nil }
-	t := tools{file: func(index int) string {
+	t := systemTools{file: func(index int) string {
 		text, _ := os.ReadFile(filepath.Join(root, "run/systemd/netif/links", fmt.Sprint(index)))
 		return networkFile(string(text))
 	}}
@@ -43,7 +43,7 @@ func findTools(ctx context.Context, root string) tools {
 	case there("etc/network/interfaces"):
 		t.network = ifupdown
 	}
-	t.filters = func() (filters, bool) { return findFilters(ctx, root) }
+	t.filters = func() (packetFilters, bool) { return findFilters(ctx, root) }
 	return t
 }
 
@@ -57,9 +57,9 @@ func networkFile(state string) string {
 	return ""
 }
 
-// output runs a program that only looks, and returns what it prints; "" where
+// commandOutput runs a program that only looks, and returns what it prints; "" where
 // it is not there or refuses.
-func output(ctx context.Context, name string, args ...string) (string, error) {
+func commandOutput(ctx context.Context, name string, args ...string) (string, error) {
 	path, err := exec.LookPath(name)
 	if err != nil {
 		return "", err

@@ -56,37 +56,37 @@ const ruleset = `{"nftables": [{"metainfo": {"version": "1.0.6"}},
 
 // The commands that open a packet filter are in its own words.
 func TestOpen(t *testing.T) {
-	group := traffic{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}
-	six := traffic{dev: "eth0", to: netip.MustParseAddr("ff02::1%eth0"), proto: "udp", port: 6780, out: true}
-	tcp := traffic{proto: "tcp", port: 57462}
-	member := traffic{dev: "eth0", from: netip.MustParsePrefix("10.0.2.0/24"), proto: "tcp", port: 57462}
-	out := traffic{to: netip.MustParseAddr("10.0.2.13"), proto: "tcp", port: 57462, out: true}
-	chains := dropping(ruleset)
+	group := allowRule{dev: "eth0", to: netip.MustParseAddr("224.0.0.1"), proto: "udp", port: 6780}
+	six := allowRule{dev: "eth0", to: netip.MustParseAddr("ff02::1%eth0"), proto: "udp", port: 6780, out: true}
+	tcp := allowRule{proto: "tcp", port: 57462}
+	member := allowRule{dev: "eth0", from: netip.MustParsePrefix("10.0.2.0/24"), proto: "tcp", port: 57462}
+	out := allowRule{to: netip.MustParseAddr("10.0.2.13"), proto: "tcp", port: 57462, out: true}
+	chains := droppingChains(ruleset)
 	if len(chains) != 2 || chains[0].Table != "fw" || chains[1].Table != "filter" {
 		t.Fatalf("chains that may drop: %+v", chains)
 	}
 	for _, c := range []struct {
-		f    filters
-		t    traffic
+		f    packetFilters
+		t    allowRule
 		want []string
 	}{
-		{filters{}, group, []string{"iptables -I INPUT -i eth0 -d 224.0.0.1 -p udp --dport 6780 -j ACCEPT"}},
-		{filters{}, six, []string{"ip6tables -I OUTPUT -o eth0 -d ff02::1 -p udp --dport 6780 -j ACCEPT"}},
-		{filters{tables: true}, tcp, []string{"iptables -I INPUT -p tcp --dport 57462 -j ACCEPT"}},
-		{filters{chains: chains[:1]}, group, []string{"nft insert rule inet fw in iifname eth0 ip daddr 224.0.0.1 udp dport 6780 accept"}},
-		{filters{chains: chains, tables: true}, group, []string{"nft insert rule inet fw in iifname eth0 ip daddr 224.0.0.1 udp dport 6780 accept",
+		{packetFilters{}, group, []string{"iptables -I INPUT -i eth0 -d 224.0.0.1 -p udp --dport 6780 -j ACCEPT"}},
+		{packetFilters{}, six, []string{"ip6tables -I OUTPUT -o eth0 -d ff02::1 -p udp --dport 6780 -j ACCEPT"}},
+		{packetFilters{iptablesDrops: true}, tcp, []string{"iptables -I INPUT -p tcp --dport 57462 -j ACCEPT"}},
+		{packetFilters{chains: chains[:1]}, group, []string{"nft insert rule inet fw in iifname eth0 ip daddr 224.0.0.1 udp dport 6780 accept"}},
+		{packetFilters{chains: chains, iptablesDrops: true}, group, []string{"nft insert rule inet fw in iifname eth0 ip daddr 224.0.0.1 udp dport 6780 accept",
 			"iptables -I INPUT -i eth0 -d 224.0.0.1 -p udp --dport 6780 -j ACCEPT"}},
-		{filters{manager: "ufw"}, group, []string{"ufw allow in on eth0 to 224.0.0.1 port 6780 proto udp"}},
-		{filters{manager: "ufw"}, tcp, []string{"ufw allow in to any port 57462 proto tcp"}},
-		{filters{manager: "ufw"}, member, []string{"ufw allow in on eth0 from 10.0.2.0/24 to any port 57462 proto tcp"}},
-		{filters{manager: "ufw"}, out, []string{"ufw allow out to 10.0.2.13 port 57462 proto tcp"}},
-		{filters{manager: "firewalld"}, out, nil},
-		{filters{}, member, []string{"iptables -I INPUT -i eth0 -s 10.0.2.0/24 -p tcp --dport 57462 -j ACCEPT"}},
-		{filters{chains: chains[:1]}, member, []string{"nft insert rule inet fw in iifname eth0 ip saddr 10.0.2.0/24 tcp dport 57462 accept"}},
-		{filters{manager: "firewalld"}, group, []string{`firewall-cmd --zone="$(firewall-cmd --get-zone-of-interface=eth0)" --add-rich-rule='rule family="ipv4" destination address="224.0.0.1" port port="6780" protocol="udp" accept'`,
+		{packetFilters{manager: "ufw"}, group, []string{"ufw allow in on eth0 to 224.0.0.1 port 6780 proto udp"}},
+		{packetFilters{manager: "ufw"}, tcp, []string{"ufw allow in to any port 57462 proto tcp"}},
+		{packetFilters{manager: "ufw"}, member, []string{"ufw allow in on eth0 from 10.0.2.0/24 to any port 57462 proto tcp"}},
+		{packetFilters{manager: "ufw"}, out, []string{"ufw allow out to 10.0.2.13 port 57462 proto tcp"}},
+		{packetFilters{manager: "firewalld"}, out, nil},
+		{packetFilters{}, member, []string{"iptables -I INPUT -i eth0 -s 10.0.2.0/24 -p tcp --dport 57462 -j ACCEPT"}},
+		{packetFilters{chains: chains[:1]}, member, []string{"nft insert rule inet fw in iifname eth0 ip saddr 10.0.2.0/24 tcp dport 57462 accept"}},
+		{packetFilters{manager: "firewalld"}, group, []string{`firewall-cmd --zone="$(firewall-cmd --get-zone-of-interface=eth0)" --add-rich-rule='rule family="ipv4" destination address="224.0.0.1" port port="6780" protocol="udp" accept'`,
 			`firewall-cmd --permanent --zone="$(firewall-cmd --get-zone-of-interface=eth0)" --add-rich-rule='rule family="ipv4" destination address="224.0.0.1" port port="6780" protocol="udp" accept'`}},
 	} {
-		if got := c.f.open(c.t); !slices.Equal(got, c.want) {
+		if got := c.f.allowCommands(c.t); !slices.Equal(got, c.want) {
 			t.Errorf("%+v\n got %q\nwant %q", c.t, got, c.want)
 		}
 	}

@@ -12,42 +12,42 @@ import (
 // rules. Where a rule asks for something that is not known here, such as the
 // source, nothing is claimed.
 
-// A verdict is what becomes of a packet, as far as it can be told.
-type verdict int
+// A filterVerdict is what becomes of a packet, as far as it can be told.
+type filterVerdict int
 
 const (
-	unsure  verdict = iota // a rule decides by what is not known here
-	passes                 // accepted
-	dropped                // dropped or rejected
-	falls                  // no rule of the chain decides
-	mayDrop                // dropped, or no rule decides
+	verdictUnknown     filterVerdict = iota // a rule decides by what is not known here
+	verdictAccept                           // accepted
+	verdictDrop                             // verdictDrop or rejected
+	verdictFallThrough                      // no rule of the chain decides
+	verdictMayDrop                          // dropped, or no rule decides
 )
 
-// An answer is whether a rule is about a packet.
-type answer int
+// An ruleMatch is whether a rule is about a packet.
+type ruleMatch int
 
 const (
-	no answer = iota
-	maybe
-	yes
+	matchNo ruleMatch = iota
+	matchMaybe
+	matchYes
 )
 
-// A knock is the first packet of a connection to this host.
-type knock struct {
+// A probePacket is the first packet of a connection to this host.
+type probePacket struct {
 	dev   string // it comes in by; "" is not known
 	proto string // tcp, udp
 	port  uint16
 }
 
-// A rule is one of a chain: what it asks of a packet, and what it does then.
-type rule struct {
-	asks func(k knock) answer
-	does string // accept, drop, return, "" for nothing, else the chain to jump to
-	last bool   // and not to come back from (goto)
+// A filterRule is one of a chain: what it asks of a packet, and what it does then.
+type filterRule struct {
+	matches func(k probePacket) ruleMatch
+	action  string // accept, drop, return, "" for nothing, else the chain to jump to
+	isGoto  bool   // and not to come back from (goto)
 }
 
-// A rules is one table: chains by name.
-type rules map[string][]rule
+// A ruleTable is one table: chains by name.
+type ruleTable map[string][]filterRule
 
 // maxJumps bounds how deep chains call each other, and maxRules how many rules
 // are looked at in all.
@@ -56,89 +56,89 @@ const (
 	maxRules = 100_000
 )
 
-// judge follows a packet through a chain; policy is what becomes of it at the end.
-func (t rules) judge(chain, policy string, k knock) verdict {
+// evaluate follows a packet through a chain; policy is what becomes of it at the end.
+func (t ruleTable) evaluate(chain, policy string, k probePacket) filterVerdict {
 	left := maxRules
-	v := t.follow(chain, k, 0, &left)
+	v := t.walkChain(chain, k, 0, &left)
 	switch {
-	case policy == "drop" && (v == falls || v == mayDrop):
-		return dropped
-	case v == falls:
-		return passes
-	case v == mayDrop:
-		return unsure
+	case policy == "drop" && (v == verdictFallThrough || v == verdictMayDrop):
+		return verdictDrop
+	case v == verdictFallThrough:
+		return verdictAccept
+	case v == verdictMayDrop:
+		return verdictUnknown
 	}
 	return v
 }
 
-func (t rules) follow(chain string, k knock, depth int, left *int) verdict {
+func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) filterVerdict {
 	if depth > maxJumps {
-		return unsure
+		return verdictUnknown
 	}
-	var perhaps []verdict // of rules that may have decided before
-	final := func(v verdict) verdict {
-		if slices.ContainsFunc(perhaps, func(p verdict) bool { return p != v }) {
-			return unsure
+	var perhaps []filterVerdict // of rules that may have decided before
+	final := func(v filterVerdict) filterVerdict {
+		if slices.ContainsFunc(perhaps, func(p filterVerdict) bool { return p != v }) {
+			return verdictUnknown
 		}
 		return v
 	}
 	for _, r := range t[chain] {
 		if *left--; *left < 0 {
-			return unsure
+			return verdictUnknown
 		}
-		a := r.asks(k)
-		if a == no || r.does == "" {
+		a := r.matches(k)
+		if a == matchNo || r.action == "" {
 			continue
 		}
-		v := falls
-		switch r.does {
+		v := verdictFallThrough
+		switch r.action {
 		case "accept":
-			v = passes
+			v = verdictAccept
 		case "drop":
-			v = dropped
+			v = verdictDrop
 		case "return":
 		default:
-			v = t.follow(r.does, k, depth+1, left)
-			if v == falls && !r.last {
+			v = t.walkChain(r.action, k, depth+1, left)
+			if v == verdictFallThrough && !r.isGoto {
 				continue
 			}
-			if v == mayDrop {
-				return unsure
+			if v == verdictMayDrop {
+				return verdictUnknown
 			}
 		}
-		if v == unsure {
-			return unsure
+		if v == verdictUnknown {
+			return verdictUnknown
 		}
-		if a == yes {
+		if a == matchYes {
 			return final(v)
 		}
 		perhaps = append(perhaps, v)
 	}
-	if slices.Contains(perhaps, passes) || slices.Contains(perhaps, falls) {
-		return unsure
+	if slices.Contains(perhaps, verdictAccept) || slices.Contains(perhaps, verdictFallThrough) {
+		return verdictUnknown
 	}
 	if len(perhaps) > 0 {
-		return mayDrop
+		return verdictMayDrop
 	}
-	return falls
+	return verdictFallThrough
 }
 
 // require adds a question that a packet must meet as well.
-func (r *rule) require(q func(knock) answer) {
-	before := r.asks
-	r.asks = func(k knock) answer { return min(before(k), q(k)) }
+func (r *filterRule) require(q func(probePacket) ruleMatch) {
+	before := r.matches
+	r.matches = func(k probePacket) ruleMatch { return min(before(k), q(k)) }
 }
 
-func known(ok bool) answer {
+func matchIf(ok bool) ruleMatch {
 	if ok {
-		return yes
+		return matchYes
 	}
-	return no
+	return matchNo
 }
 
 // iptablesRules reads what iptables -S prints, and the policy of INPUT.
-func iptablesRules(text string) (t rules, policy string) {
-	t, policy = rules{}, "accept"
+func iptablesRules(text string) (t ruleTable, policy string) {
+	t, policy = ruleTable{}, "accept"
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)
 		switch {
@@ -152,8 +152,8 @@ func iptablesRules(text string) (t rules, policy string) {
 }
 
 // iptablesRule reads the words behind -A CHAIN.
-func iptablesRule(f []string) rule {
-	r := rule{asks: func(knock) answer { return yes }}
+func iptablesRule(f []string) filterRule {
+	r := filterRule{matches: func(probePacket) ruleMatch { return matchYes }}
 	for i := 0; i < len(f); i++ {
 		value := ""
 		if i+1 < len(f) {
@@ -161,19 +161,19 @@ func iptablesRule(f []string) rule {
 		}
 		switch f[i] {
 		case "-i":
-			r.require(func(k knock) answer { return onDevice(k, value) })
+			r.require(func(k probePacket) ruleMatch { return matchInterface(k, value) })
 		case "-p":
-			r.require(func(k knock) answer { return known(value == k.proto || value == "all") })
+			r.require(func(k probePacket) ruleMatch { return matchIf(value == k.proto || value == "all") })
 		case "--dport", "--dports":
-			r.require(func(k knock) answer { return known(portIn(k.port, value)) })
+			r.require(func(k probePacket) ruleMatch { return matchIf(portIn(k.port, value)) })
 		case "--tcp-flags": // FIN,SYN,RST,ACK SYN
 			if i+2 < len(f) {
 				syn := f[i+2] == "SYN"
-				r.require(func(knock) answer { return known(syn) })
+				r.require(func(probePacket) ruleMatch { return matchIf(syn) })
 			}
 			i++
 		case "--ctstate", "--state":
-			r.require(func(knock) answer { return known(slices.Contains(strings.Split(value, ","), "NEW")) })
+			r.require(func(probePacket) ruleMatch { return matchIf(slices.Contains(strings.Split(value, ","), "NEW")) })
 		case "-m", "--comment", "--reject-with", "--log-prefix", "--log-level":
 			if f[i] == "--comment" || f[i] == "--log-prefix" { // quoted texts have several words
 				for strings.HasPrefix(value, `"`) && i+2 < len(f) && !strings.HasSuffix(f[i+1], `"`) {
@@ -181,13 +181,13 @@ func iptablesRule(f []string) rule {
 				}
 			}
 		case "-j", "-g":
-			r.last = f[i] == "-g"
-			r.does = map[string]string{"ACCEPT": "accept", "DROP": "drop", "REJECT": "drop", "RETURN": "return", "LOG": "", "NFLOG": ""}[value]
+			r.isGoto = f[i] == "-g"
+			r.action = map[string]string{"ACCEPT": "accept", "DROP": "drop", "REJECT": "drop", "RETURN": "return", "LOG": "", "NFLOG": ""}[value]
 			if _, builtin := map[string]bool{"ACCEPT": true, "DROP": true, "REJECT": true, "RETURN": true, "LOG": true, "NFLOG": true}[value]; !builtin {
-				r.does = value
+				r.action = value
 			}
 		default:
-			r.require(func(knock) answer { return maybe })
+			r.require(func(probePacket) ruleMatch { return matchMaybe })
 			continue // its value, if any, is one more word that is not known
 		}
 		i++
@@ -195,15 +195,15 @@ func iptablesRule(f []string) rule {
 	return r
 }
 
-func onDevice(k knock, name string) answer {
+func matchInterface(k probePacket, name string) ruleMatch {
 	prefix, wild := strings.CutSuffix(name, "+")
 	switch {
 	case k.dev == "" && name != "lo":
-		return maybe
+		return matchMaybe
 	case wild:
-		return known(strings.HasPrefix(k.dev, prefix))
+		return matchIf(strings.HasPrefix(k.dev, prefix))
 	}
-	return known(k.dev == name)
+	return matchIf(k.dev == name)
 }
 
 // portIn reads 57462, 57460:57470, or several of these with commas.

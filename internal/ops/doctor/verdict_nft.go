@@ -10,13 +10,13 @@ import (
 
 // nftTable is one table of nft -j list ruleset.
 type nftTable struct {
-	base []chain // those that packets come to first
-	all  rules
+	base []nftChain // those that packets come to first
+	all  ruleTable
 }
 
 // An nftObject is a chain or a rule of nft -j list ruleset.
 type nftObject struct {
-	Chain *chain
+	Chain *nftChain
 	Rule  *struct {
 		Family, Table, Chain string
 		Expr                 []map[string]json.RawMessage
@@ -37,7 +37,7 @@ func nftRules(ruleset string) map[string]*nftTable {
 	tables := map[string]*nftTable{}
 	at := func(name string) *nftTable {
 		if tables[name] == nil {
-			tables[name] = &nftTable{all: rules{}}
+			tables[name] = &nftTable{all: ruleTable{}}
 		}
 		return tables[name]
 	}
@@ -48,28 +48,28 @@ func nftRules(ruleset string) map[string]*nftTable {
 			t.base = append(t.base, *n.Chain)
 		case n.Rule != nil:
 			t := at(n.Rule.Family + " " + n.Rule.Table)
-			t.all[n.Rule.Chain] = append(t.all[n.Rule.Chain], nftForms(n.Rule.Expr)...)
+			t.all[n.Rule.Chain] = append(t.all[n.Rule.Chain], expandNftRule(n.Rule.Expr)...)
 		}
 	}
 	return tables
 }
 
-// nftForms reads one rule. A verdict map whose elements are listed is a rule for
+// expandNftRule reads one rule. A verdict map whose elements are listed is a rule for
 // each; of a named one nothing is known.
-func nftForms(exprs []map[string]json.RawMessage) (out []rule) {
+func expandNftRule(exprs []map[string]json.RawMessage) (out []filterRule) {
 	var m struct {
 		Key  json.RawMessage
 		Data struct{ Set [][2]json.RawMessage }
 	}
 	at := slices.IndexFunc(exprs, func(e map[string]json.RawMessage) bool { return e["vmap"] != nil })
 	if at < 0 || json.Unmarshal(exprs[at]["vmap"], &m) != nil || len(m.Data.Set) == 0 {
-		return []rule{nftRule(exprs)}
+		return []filterRule{nftRule(exprs)}
 	}
 	for _, element := range m.Data.Set[:min(len(m.Data.Set), maxRules)] {
 		match, err := json.Marshal(map[string]any{"op": "==", "left": m.Key, "right": element[0]})
 		var does map[string]json.RawMessage
 		if err != nil || json.Unmarshal(element[1], &does) != nil {
-			return []rule{nftRule(exprs)}
+			return []filterRule{nftRule(exprs)}
 		}
 		one := slices.Concat(exprs[:at], []map[string]json.RawMessage{{"match": match}}, exprs[at+1:], []map[string]json.RawMessage{does})
 		out = append(out, nftRule(one))
@@ -81,22 +81,22 @@ func nftForms(exprs []map[string]json.RawMessage) (out []rule) {
 var transports = []string{"tcp", "udp", "udplite", "sctp", "dccp", "icmp", "icmpv6", "igmp", "esp", "ah", "comp"}
 
 // nftRule reads the expressions of one rule.
-func nftRule(exprs []map[string]json.RawMessage) rule {
-	r := rule{asks: func(knock) answer { return yes }}
+func nftRule(exprs []map[string]json.RawMessage) filterRule {
+	r := filterRule{matches: func(probePacket) ruleMatch { return matchYes }}
 	for _, e := range exprs {
 		for name, value := range e {
 			switch name {
 			case "accept", "drop", "return":
-				r.does = name
+				r.action = name
 			case "reject":
-				r.does = "drop"
+				r.action = "drop"
 			case "jump", "goto":
 				var to struct{ Target string }
 				_ = json.Unmarshal(value, &to) // no target is no chain
-				r.does, r.last = to.Target, name == "goto"
+				r.action, r.isGoto = to.Target, name == "goto"
 			case "counter", "log", "comment":
 			default:
-				q := func(knock) answer { return maybe }
+				q := func(probePacket) ruleMatch { return matchMaybe }
 				if name == "match" {
 					q = nftMatch(value)
 				}
@@ -105,7 +105,7 @@ func nftRule(exprs []map[string]json.RawMessage) rule {
 		}
 	}
 	if hasExpr(exprs, "vmap") {
-		r.does = "accept" // or whatever the map says: not known
+		r.action = "accept" // or whatever the map says: not known
 	}
 	return r
 }
@@ -115,7 +115,7 @@ func hasExpr(exprs []map[string]json.RawMessage, name string) bool {
 }
 
 // nftMatch reads one comparison.
-func nftMatch(text json.RawMessage) func(k knock) answer {
+func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 	var m struct {
 		Op   string
 		Left struct {
@@ -125,7 +125,7 @@ func nftMatch(text json.RawMessage) func(k knock) answer {
 		}
 		Right json.RawMessage
 	}
-	unknown := func(knock) answer { return maybe }
+	unknown := func(probePacket) ruleMatch { return matchMaybe }
 	// A named set, a network, an element with a time: what is in it is not known.
 	for _, form := range []string{`"@`, `"elem"`, `"prefix"`} {
 		if bytes.Contains(text, []byte(form)) {
@@ -135,44 +135,44 @@ func nftMatch(text json.RawMessage) func(k knock) answer {
 	if json.Unmarshal(text, &m) != nil || m.Op != "==" && m.Op != "in" && m.Op != "!=" {
 		return unknown
 	}
-	not := func(a answer) answer {
-		if m.Op == "!=" && a != maybe {
-			return yes - a
+	not := func(a ruleMatch) ruleMatch {
+		if m.Op == "!=" && a != matchMaybe {
+			return matchYes - a
 		}
 		return a
 	}
 	switch {
 	case m.Left.Meta.Key == "iifname" || m.Left.Meta.Key == "iif":
-		return func(k knock) answer {
+		return func(k probePacket) ruleMatch {
 			if k.dev == "" {
-				return maybe
+				return matchMaybe
 			}
-			return not(known(nftHas(m.Right, k.dev, -1)))
+			return not(matchIf(nftContains(m.Right, k.dev, -1)))
 		}
 	case m.Left.Meta.Key == "l4proto":
-		return func(k knock) answer { return not(known(nftHas(m.Right, k.proto, -1))) }
+		return func(k probePacket) ruleMatch { return not(matchIf(nftContains(m.Right, k.proto, -1))) }
 	case m.Left.CT.Key == "state":
-		return func(knock) answer { return not(known(nftHas(m.Right, "new", -1))) }
+		return func(probePacket) ruleMatch { return not(matchIf(nftContains(m.Right, "new", -1))) }
 	case m.Left.Payload.Field == "dport" && m.Left.Payload.Protocol != "th":
-		return func(k knock) answer {
+		return func(k probePacket) ruleMatch {
 			if m.Left.Payload.Protocol != k.proto {
-				return no
+				return matchNo
 			}
-			return not(known(nftHas(m.Right, "", int(k.port))))
+			return not(matchIf(nftContains(m.Right, "", int(k.port))))
 		}
 	case m.Left.Payload.Field == "dport":
-		return func(k knock) answer { return not(known(nftHas(m.Right, "", int(k.port)))) }
+		return func(k probePacket) ruleMatch { return not(matchIf(nftContains(m.Right, "", int(k.port)))) }
 	case slices.Contains(transports, m.Left.Payload.Protocol):
-		return func(k knock) answer { return min(maybe, known(m.Left.Payload.Protocol == k.proto)) }
+		return func(k probePacket) ruleMatch { return min(matchMaybe, matchIf(m.Left.Payload.Protocol == k.proto)) }
 	case m.Left.Payload.Field == "protocol" || m.Left.Payload.Field == "nexthdr": // of IPv4 alone, of IPv6 alone
-		return func(k knock) answer { return min(maybe, not(known(nftHas(m.Right, k.proto, -1)))) }
+		return func(k probePacket) ruleMatch { return min(matchMaybe, not(matchIf(nftContains(m.Right, k.proto, -1)))) }
 	}
 	return unknown
 }
 
-// nftHas reports whether the right side of a comparison is, or has in it, a
+// nftContains reports whether the right side of a comparison is, or has in it, a
 // word or a number (-1 is none).
-func nftHas(right json.RawMessage, word string, number int) bool {
+func nftContains(right json.RawMessage, word string, number int) bool {
 	var one string
 	var n int
 	var list []json.RawMessage
@@ -189,5 +189,5 @@ func nftHas(right json.RawMessage, word string, number int) bool {
 	default:
 		list = form.Set
 	}
-	return slices.ContainsFunc(list, func(item json.RawMessage) bool { return nftHas(item, word, number) })
+	return slices.ContainsFunc(list, func(item json.RawMessage) bool { return nftContains(item, word, number) })
 }

@@ -11,31 +11,31 @@ import (
 func TestIptablesVerdict(t *testing.T) {
 	for _, c := range []struct {
 		rules string
-		want  verdict
+		want  filterVerdict
 	}{
-		{"", passes},
-		{"-P INPUT DROP", dropped},
-		{"-P INPUT DROP\n-A INPUT -i lo -j ACCEPT\n-A INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT\n-A INPUT -p icmp -j ACCEPT\n-A INPUT -p tcp -m tcp --dport 22 -j ACCEPT", dropped},
-		{"-P INPUT DROP\n-A INPUT -p tcp -m tcp --dport 57460:57470 -j ACCEPT", passes},
-		{"-P INPUT DROP\n-A INPUT -p tcp -m multiport --dports 22,57462 -j ACCEPT", passes},
-		{"-P INPUT DROP\n-A INPUT -s 10.0.0.0/8 -j ACCEPT", unsure},
-		{"-P INPUT DROP\n-A INPUT -s 10.0.0.0/8 -j DROP", dropped},
-		{"-P INPUT DROP\n-A INPUT -i eth+ -j ACCEPT", passes},
-		{"-A INPUT -s 10.0.0.0/8 -j DROP", unsure},
-		{"-A INPUT ! -s 10.0.0.0/8 -p udp -j DROP", passes},
-		{"-A INPUT -s 10.0.0.0/8 -j ACCEPT\n-A INPUT -p tcp -j REJECT --reject-with tcp-reset", unsure},
-		{"-A INPUT -p tcp -m tcp --dport 57462 --tcp-flags FIN,SYN,RST,ACK SYN -j DROP", dropped},
-		{"-A INPUT -p tcp -m state --state NEW -j LOG --log-prefix \"a b\"\n-A INPUT -p tcp -m comment --comment \"no more of that\" -j DROP", dropped},
-		{"-N more\n-A INPUT -j more\n-A INPUT -j DROP\n-A more -p tcp -m tcp --dport 57462 -j ACCEPT", passes},
-		{"-N more\n-A INPUT -j more\n-A INPUT -j DROP\n-A more -p tcp -m tcp --dport 57462 -j RETURN\n-A more -j ACCEPT", dropped},
-		{"-N more\n-A INPUT -g more\n-A INPUT -j DROP\n-A more -p udp -j ACCEPT", passes},
-		{"-N a\n-A INPUT -j a\n-A a -j a", unsure},
-		{"-A INPUT -j a\n" + strings.Repeat("-A a -j a\n", 100), unsure},
-		{"-A INPUT -m physdev --physdev-in eth0 -j DROP", unsure},
-		{"-A INPUT -i", passes},
+		{"", verdictAccept},
+		{"-P INPUT DROP", verdictDrop},
+		{"-P INPUT DROP\n-A INPUT -i lo -j ACCEPT\n-A INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT\n-A INPUT -p icmp -j ACCEPT\n-A INPUT -p tcp -m tcp --dport 22 -j ACCEPT", verdictDrop},
+		{"-P INPUT DROP\n-A INPUT -p tcp -m tcp --dport 57460:57470 -j ACCEPT", verdictAccept},
+		{"-P INPUT DROP\n-A INPUT -p tcp -m multiport --dports 22,57462 -j ACCEPT", verdictAccept},
+		{"-P INPUT DROP\n-A INPUT -s 10.0.0.0/8 -j ACCEPT", verdictUnknown},
+		{"-P INPUT DROP\n-A INPUT -s 10.0.0.0/8 -j DROP", verdictDrop},
+		{"-P INPUT DROP\n-A INPUT -i eth+ -j ACCEPT", verdictAccept},
+		{"-A INPUT -s 10.0.0.0/8 -j DROP", verdictUnknown},
+		{"-A INPUT ! -s 10.0.0.0/8 -p udp -j DROP", verdictAccept},
+		{"-A INPUT -s 10.0.0.0/8 -j ACCEPT\n-A INPUT -p tcp -j REJECT --reject-with tcp-reset", verdictUnknown},
+		{"-A INPUT -p tcp -m tcp --dport 57462 --tcp-flags FIN,SYN,RST,ACK SYN -j DROP", verdictDrop},
+		{"-A INPUT -p tcp -m state --state NEW -j LOG --log-prefix \"a b\"\n-A INPUT -p tcp -m comment --comment \"no more of that\" -j DROP", verdictDrop},
+		{"-N more\n-A INPUT -j more\n-A INPUT -j DROP\n-A more -p tcp -m tcp --dport 57462 -j ACCEPT", verdictAccept},
+		{"-N more\n-A INPUT -j more\n-A INPUT -j DROP\n-A more -p tcp -m tcp --dport 57462 -j RETURN\n-A more -j ACCEPT", verdictDrop},
+		{"-N more\n-A INPUT -g more\n-A INPUT -j DROP\n-A more -p udp -j ACCEPT", verdictAccept},
+		{"-N a\n-A INPUT -j a\n-A a -j a", verdictUnknown},
+		{"-A INPUT -j a\n" + strings.Repeat("-A a -j a\n", 100), verdictUnknown},
+		{"-A INPUT -m physdev --physdev-in eth0 -j DROP", verdictUnknown},
+		{"-A INPUT -i", verdictAccept},
 	} {
 		rules, policy := iptablesRules(c.rules)
-		if got := rules.judge("INPUT", policy, knock{dev: "eth0", proto: "tcp", port: 57462}); got != c.want {
+		if got := rules.evaluate("INPUT", policy, probePacket{dev: "eth0", proto: "tcp", port: 57462}); got != c.want {
 			t.Errorf("%q: %d, want %d", c.rules, got, c.want)
 		}
 	}
@@ -78,13 +78,13 @@ func TestNftVerdict(t *testing.T) {
 		{"map of pairs", rule("in", `{"vmap": {"key": {"concat": []}, "data": {"set": [[{"concat": []}, {"accept": null}]]}}}`), false},
 		{"no JSON", `, {"rule": {"family": "inet", "table": "fw", "chain": "in", "expr": [{"match": 3}, {"accept": null}]}}`, false},
 	} {
-		f := filters{ruleset: head + c.rules + "]}"}
-		where, got := f.judged(knock{dev: "eth0", proto: "tcp", port: 57462})
-		if (got == dropped) != c.out || got == passes != (where == "") {
+		f := packetFilters{nftRuleset: head + c.rules + "]}"}
+		where, got := f.evaluate(probePacket{dev: "eth0", proto: "tcp", port: 57462})
+		if (got == verdictDrop) != c.out || got == verdictAccept != (where == "") {
 			t.Errorf("%s: %d by %q, want kept out: %v", c.name, got, where, c.out)
 		}
 	}
-	if where, v := (filters{ruleset: "{"}).judged(knock{}); v != passes || where != "" {
+	if where, v := (packetFilters{nftRuleset: "{"}).evaluate(probePacket{}); v != verdictAccept || where != "" {
 		t.Error("half a ruleset keeps somebody out")
 	}
 }
@@ -94,6 +94,6 @@ func FuzzVerdict(f *testing.F) {
 	f.Add("-P INPUT DROP\n-A INPUT -i eth0 ! -p tcp --dport 1:2,3 -j more\n-A more -g INPUT", ruleset)
 	f.Add("-A INPUT --tcp-flags\n-A INPUT -m", `{"nftables": [{"rule": {"expr": [{"match": {"op": "in", "right": {"range": [1]}}}]}}]}`)
 	f.Fuzz(func(t *testing.T, list, nft string) {
-		filters{list: list, ruleset: nft}.judged(knock{dev: "eth0", proto: "tcp", port: 1})
+		packetFilters{iptablesList: list, nftRuleset: nft}.evaluate(probePacket{dev: "eth0", proto: "tcp", port: 1})
 	})
 }

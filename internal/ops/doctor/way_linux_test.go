@@ -20,13 +20,13 @@ func TestLostOnTheWay(t *testing.T) {
 	t.Parallel()
 	l := lab.New(t, lab.Options{})
 	a, b := l.Hosts[0], l.Hosts[1]
-	d := door{whose: "oxgw02 web", addr: b.Addr.String() + ":57462"}
+	d := dialTarget{name: "oxgw02 web", addr: b.Addr.String() + ":57462"}
 	look := func() (f *Finding) {
 		a.Do(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
-			s := &scene{machine: machine{echoes: echoes}}
-			f = s.onTheWay(ctx, d, b.Addr, "eth0", 1500)
+			s := &hostChecker{machine: machine{pingSizes: pingSizes}}
+			f = s.checkPathMTU(ctx, d, b.Addr, "eth0", 1500)
 		})
 		return f
 	}
@@ -40,8 +40,8 @@ func TestLostOnTheWay(t *testing.T) {
 	}
 	a.Run("sh", "-c", f.Run[0]) // as printed
 	a.Do(func() {
-		s := &scene{machine: machine{echoes: echoes}}
-		if f := s.onTheWay(t.Context(), d, b.Addr, "eth0", 1400); f != nil {
+		s := &hostChecker{machine: machine{pingSizes: pingSizes}}
+		if f := s.checkPathMTU(t.Context(), d, b.Addr, "eth0", 1400); f != nil {
 			t.Errorf("mended, and %+v", f)
 		}
 	})
@@ -53,14 +53,14 @@ func TestLostOnTheWay(t *testing.T) {
 
 // TestFitsTheWay: a member's own MTU is told first; the way is asked where both agree.
 func TestFitsTheWay(t *testing.T) {
-	s := &scene{machine: gateway()}
+	s := &hostChecker{machine: gateway()}
 	s.ifs = []sysinfo.Interface{{Name: "eth0", Index: 2, Up: true, Running: true, MTU: 1500}}
 	s.route = func(netip.Addr) (sysinfo.Route, error) { return sysinfo.Route{Interface: "eth0"}, nil }
-	s.echoes = func(_ context.Context, _ netip.Addr, sizes []int) ([]int, error) {
+	s.pingSizes = func(_ context.Context, _ netip.Addr, sizes []int) ([]int, error) {
 		return slices.DeleteFunc(slices.Clone(sizes), func(n int) bool { return n > 1450 }), nil
 	}
 	for packet, want := range map[int]string{1500: "answers packets of 1450 bytes (ICMP echo) and none of 1500", 1400: "accepts packets of 1400 bytes", 0: "accepts TCP connections"} {
-		if f := s.fits(t.Context(), door{addr: "10.1.0.2:57462", whose: "x"}, packet); !strings.Contains(f.Saw, want) {
+		if f := s.checkPeerMTU(t.Context(), dialTarget{addr: "10.1.0.2:57462", name: "x"}, packet); !strings.Contains(f.Saw, want) {
 			t.Errorf("packets of %d: %+v", packet, f)
 		}
 	}
