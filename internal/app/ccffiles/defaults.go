@@ -12,13 +12,15 @@ import (
 	"strings"
 )
 
-// SystemDir is where the packaged service and the image have their files, unless systemd names another directory.
+// SystemDir returns the configuration directory of the packaged service and the container image. It
+// is /etc/lateral, unless systemd sets CONFIGURATION_DIRECTORY.
 func SystemDir() string {
 	ofSystemd, _, _ := strings.Cut(os.Getenv("CONFIGURATION_DIRECTORY"), ":")
 	return cmp.Or(ofSystemd, "/etc/lateral")
 }
 
-// UserDir is ~/.config/lateral, or "" for a user without a home directory.
+// UserDir returns the user's configuration directory, normally ~/.config/lateral. It returns "" if
+// the user has no home directory.
 func UserDir() string {
 	if base := os.Getenv("XDG_CONFIG_HOME"); filepath.IsAbs(base) {
 		return filepath.Join(base, "lateral")
@@ -30,8 +32,9 @@ func UserDir() string {
 	return filepath.Join(home, ".config", "lateral")
 }
 
-// Default returns the files of a service for which none are named: ./cache.ccf, else those of
-// UserDir, else those of SystemDir. A directory that this user may not enter is another user's.
+// Default returns the files that a service reads if none are given: ./cache.ccf, otherwise the
+// files in UserDir, otherwise the files in SystemDir. A directory that this user may not enter is
+// assumed to belong to another user, and is skipped.
 func Default() ([]string, error) {
 	_, err := os.Lstat(mainFile)
 	if err == nil {
@@ -44,7 +47,7 @@ func Default() ([]string, error) {
 	return Installed(), nil
 }
 
-// Installed returns the files that Default finds from a directory without a cache.ccf.
+// Installed returns the ccf files in UserDir, or in SystemDir if UserDir has none.
 func Installed() []string {
 	if files := In(UserDir()); len(files) > 0 {
 		return files

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ccffiles finds the cache.ccf files of services among files and
-// directories that are named on a command line.
+// Package ccffiles locates the configuration files (*.ccf) of services, either in the default
+// directories or from the files and directories given on a command line.
 package ccffiles
 
 import (
@@ -15,10 +15,10 @@ import (
 	"lateral/internal/app/console"
 )
 
-// mainFile is the file that has jcs.default. A service reads it first.
+// mainFile is the file that defines jcs.default. A service reads it first.
 const mainFile = "cache.ccf"
 
-// Expand replaces each directory by its *.ccf files.
+// Expand returns paths with each directory replaced by its *.ccf files.
 func Expand(paths []string) ([]string, error) {
 	var out []string
 	for _, p := range paths {
@@ -41,7 +41,7 @@ func Expand(paths []string) ([]string, error) {
 
 // In returns the *.ccf files of a directory, cache.ccf first.
 func In(dir string) []string {
-	entries, _ := os.ReadDir(dir) // the caller reports a directory without files
+	entries, _ := os.ReadDir(dir) // an unreadable directory counts as empty
 	var files []string
 	for _, e := range entries {
 		if !e.IsDir() && strings.HasSuffix(e.Name(), ".ccf") && !strings.HasPrefix(e.Name(), ".") {
@@ -52,7 +52,7 @@ func In(dir string) []string {
 	return files
 }
 
-// compareFiles orders the files of a directory.
+// compareFiles sorts cache.ccf first, and the other files by name.
 func compareFiles(a, b string) int {
 	switch x, y := filepath.Base(a) == mainFile, filepath.Base(b) == mainFile; {
 	case x && !y:
@@ -63,15 +63,15 @@ func compareFiles(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// A Set is the files of one service.
+// A Set holds the configuration files of one service.
 type Set struct {
 	Service string
 	Files   []string
 }
 
-// Sets groups files by service. A directory with ccf files is one service, a
-// directory of such directories is several, and a file belongs to the service
-// of its directory.
+// Sets groups the files in paths by service. A directory with ccf files is one service, and so is
+// each of its subdirectories with ccf files. A single file belongs to the service of its directory.
+// Services are named after their directories.
 func Sets(paths []string) ([]Set, error) {
 	var out []Set
 	add := func(name string, files ...string) {
@@ -103,6 +103,7 @@ func Sets(paths []string) ([]Set, error) {
 		for _, d := range subs {
 			if sub := In(filepath.Join(p, d.Name())); d.IsDir() && len(sub) > 0 {
 				add(d.Name(), sub...)
+				// Setting files only records that something was found, for the check below.
 				files = sub
 			}
 		}
@@ -110,6 +111,8 @@ func Sets(paths []string) ([]Set, error) {
 			return nil, &console.Problem{Saw: "neither " + p + " nor a directory in it has a *.ccf file", Do: "name the files, or a directory such as /opt/open-xchange/etc"}
 		}
 	}
+	// Within a directory, cache.ccf comes first. Files from different directories keep the given
+	// order.
 	for _, s := range out {
 		slices.SortStableFunc(s.Files, func(a, b string) int {
 			if filepath.Dir(a) != filepath.Dir(b) {
@@ -129,7 +132,7 @@ func dirName(dir string) string {
 	return filepath.Base(abs)
 }
 
-// Named parses arguments of the form NAME=FILE,FILE.
+// Named parses --service arguments of the form NAME=FILE,FILE.
 func Named(args []string) ([]Set, error) {
 	var out []Set
 	for _, a := range args {
@@ -146,18 +149,18 @@ func Named(args []string) ([]Set, error) {
 	return out, nil
 }
 
-// Properties is the flag that stands for Java's system properties.
+// Properties declares the -D flag, which takes the place of Java's system properties.
 type Properties struct {
 	Define map[string]string `short:"D" mapsep:"none" placeholder:"NAME=VALUE" help:"Define a variable of the ccf, or override a jcs.* key, as java -D does. May be repeated."`
 }
 
-// Load reads the files of one service.
+// Load reads the files of one service, and applies the -D overrides.
 func (p Properties) Load(files ...string) (*ccf.Config, error) {
 	return ccf.Options{Overrides: p.Define}.Load(files...)
 }
 
-// Position is the place in a file that sets an attribute of an auxiliary, or
-// that declares the auxiliary if none does.
+// Position returns the file position where an attribute of an auxiliary is set. If the attribute is
+// not set, it returns where the auxiliary is declared.
 func Position(a ccf.Auxiliary, key string) ccf.Pos {
 	if p, ok := a.Lateral.Where[key]; ok {
 		return p
@@ -165,12 +168,13 @@ func Position(a ccf.Auxiliary, key string) ccf.Pos {
 	return a.Where
 }
 
-// Endpoints returns the auxiliaries of a configuration that are for peers.
+// Endpoints returns the lateral auxiliaries of a configuration, each of which configures a port for
+// peers.
 func Endpoints(c *ccf.Config) []ccf.Auxiliary {
 	return slices.DeleteFunc(slices.Clone(c.Auxiliaries), func(a ccf.Auxiliary) bool { return a.Lateral == nil })
 }
 
-// Linking returns the endpoints that are not standalone.
+// Linking returns the endpoints that connect to peers, that is, all that are not standalone.
 func Linking(c *ccf.Config) []ccf.Auxiliary {
 	return slices.DeleteFunc(Endpoints(c), func(a ccf.Auxiliary) bool { return a.Lateral.Standalone })
 }

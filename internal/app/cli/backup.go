@@ -65,6 +65,7 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.File == "-" && s.Out.Terminal {
 		return &console.Problem{Saw: "standard output is a terminal", Do: "name a file, or redirect the output"}
 	}
+	// A backup can take long, so the connection has no timeout. Cancelling ctx closes it instead.
 	raw, err := c.DialRESP(ctx)
 	if err != nil {
 		return err
@@ -83,6 +84,7 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	c.recordLastBackup(ctx, result)
+	// If the backup itself went to standard output, the summary must go to standard error.
 	out := s.Out
 	if c.File == "-" {
 		out = s.Err
@@ -98,7 +100,8 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// backUpOnService has the service write the file, where lateral restore finds it.
+// backUpOnService asks the service to write the backup next to its regular backups, where lateral
+// restore finds it.
 func (c *backupCmd) backUpOnService(ctx context.Context, conn *respclient.Conn, s *console.Streams) error {
 	if c.For != "" || c.DropFieldLifetimes || c.PrefixDB != 0 {
 		return &console.Problem{Saw: "--for, --drop-field-lifetimes and --prefix-db need a file", Do: "name one"}
@@ -121,7 +124,8 @@ func (c *backupCmd) backUpOnService(ctx context.Context, conn *respclient.Conn, 
 	return nil
 }
 
-// recordLastBackup makes a file the last backup in the service's status. The file is good even if that fails.
+// recordLastBackup tells the service about a backup that this command has written, so that the
+// status shows it as the last backup. Errors are ignored, because the backup is valid anyway.
 func (c *backupCmd) recordLastBackup(ctx context.Context, r backupResult) {
 	raw, err := c.DialRESP(ctx)
 	if err != nil {
@@ -136,6 +140,8 @@ func (c *backupCmd) recordLastBackup(ctx context.Context, r backupResult) {
 	archiveclient.Ask(conn, archive.Request{Action: archive.Note, Record: made})
 }
 
+// downloadBackup requests a backup from the service and writes it to c.File. The service replies
+// with a JSON summary, and then streams the RDB file on the same connection.
 func (c *backupCmd) downloadBackup(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {
 	options, _ := json.Marshal(backup.Options{Version: backupVersions[c.For], DropFieldLifetimes: c.DropFieldLifetimes, PrefixDatabase: c.PrefixDB})
 	reply, err := conn.Do("LATERAL.BACKUP", string(options))
@@ -161,7 +167,8 @@ func (c *backupCmd) downloadBackup(conn *respclient.Conn, s *console.Streams) (r
 	return r, err
 }
 
-// replaceFile is backup.WriteFile, which must not take the place of a device or a pipe.
+// replaceFile atomically replaces the file at path with the output of write. It refuses to replace
+// anything but a regular file, such as a device or a pipe.
 func replaceFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return &console.Problem{Saw: path + " is not a regular file", Do: "name a file, or - for standard output"}
@@ -171,14 +178,17 @@ func replaceFile(path string, write func(io.Writer) error) error {
 	if !ok || failed.Op != "open" {
 		return err
 	}
-	dir := filepath.Dir(path) // the error names a temporary file in it
+	// The error mentions a temporary file that the user does not know, so report the directory
+	// instead.
+	dir := filepath.Dir(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return &console.Problem{Saw: "no backup: there is no directory " + dir, Do: "make it, or name a file elsewhere", Err: err}
 	}
 	return &console.Problem{Saw: fmt.Sprintf("no backup: directory %s: %v", dir, failed.Err), Do: "name a file elsewhere", Err: err}
 }
 
-// copyAndVerify copies a file, and decodes it on the way: a backup that does not load is found out now.
+// copyAndVerify copies an RDB file and decodes it along the way, so that a corrupt backup is
+// detected when it is written and not when it is needed.
 func (r *backupResult) copyAndVerify(to io.Writer, from io.Reader, meter *progressMeter) error {
 	copied := &stickyErrorWriter{Writer: to}
 	file := rdb.NewReader(io.TeeReader(from, copied))
@@ -198,7 +208,8 @@ func (r *backupResult) copyAndVerify(to io.Writer, from io.Reader, meter *progre
 	}
 }
 
-// A stickyErrorWriter keeps its first error, which a reader that has got enough bytes would drop.
+// A stickyErrorWriter remembers its first write error. It is used behind an io.TeeReader, whose
+// reader may drop the error once it has received enough bytes.
 type stickyErrorWriter struct {
 	io.Writer
 	err error
@@ -211,7 +222,7 @@ func (w *stickyErrorWriter) Write(b []byte) (n int, err error) {
 	return n, w.err
 }
 
-// A progressMeter is a Progress that does not flood a log.
+// A progressMeter is a console.Progress with a rate limit, so that it does not flood a log.
 type progressMeter struct {
 	console.Progress
 	lastShown time.Time
@@ -221,7 +232,7 @@ func newProgressMeter(s *console.Screen) *progressMeter {
 	return &progressMeter{Progress: console.Progress{Screen: s}, lastShown: time.Now()}
 }
 
-// due reports whether it is time for another line.
+// due reports whether it is time for the next progress update, and if so starts a new interval.
 func (m *progressMeter) due() bool {
 	interval := 5 * time.Second
 	if m.Terminal {
@@ -234,7 +245,7 @@ func (m *progressMeter) due() bool {
 	return true
 }
 
-// printPermanent prints a line that stays.
+// printPermanent prints a line that later progress updates do not overwrite.
 func (m *progressMeter) printPermanent(text string) {
 	m.End()
 	m.Progress = console.Progress{Screen: m.Screen}

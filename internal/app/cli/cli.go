@@ -1,11 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli is the command line of lateral: a file for each command, with its
-// help and examples, or for several commands on one topic. Commands ask running
-// services by their sockets (internal/ops/inspect) and print with internal/app/console.
+// Package cli implements the lateral command line. Each file holds one command, or a few related
+// commands, with the help text and examples. A command is a struct whose exported fields the kong
+// parser turns into flags and arguments. Commands query running services over their unix sockets
+// (internal/ops/inspect), and print with internal/app/console.
 //
-// The exit status of a command is 0 for yes, 1 for no (a mesh is incomplete, a
-// key is missing, there are warnings), and 2 if it could not be carried out.
+// The exit status is 0 for success, 1 for a negative result (a mesh is incomplete, a key is
+// missing, there are warnings), and 2 if the command could not be carried out.
+//
+// Suggested reading order:
+//
+//   - cli.go: the list of commands, and Main.
+//   - status.go: a typical command that queries the local services.
+//   - runflags.go: how lateral run accepts redis-server flags and environment variables.
+//   - member.go: the cluster files of a host, which invite, join and leave edit.
+//   - member_change.go: how those edits are checked, applied and rolled back.
 package cli
 
 import (
@@ -27,12 +36,14 @@ import (
 	"lateral/internal/app/service"
 )
 
-// A command has no subcommands. Its fields hold its flags and arguments when Run is called.
+// A command is a leaf of the command tree. The parser has stored the flags and arguments in its
+// fields by the time Run is called.
 type command interface {
 	Run(context.Context, *console.Streams) error
 }
 
-// commands is the command line. The order is that of the help.
+// commands is the root of the command tree. The help lists the commands in the order of these
+// fields.
 type commands struct {
 	Run    runCmd    `cmd:"" group:"start" help:"Run the server of this host, in the foreground."`
 	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
@@ -85,8 +96,8 @@ type commands struct {
 	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
 }
 
-// newParser returns the parser of the command line, from which help, manual
-// page and completion are made, too.
+// newParser returns the command line parser. The help, the manual page and shell completion are
+// also generated from its model.
 func newParser(cli *commands) *kong.Kong {
 	parser := kong.Must(cli, kong.Name("lateral"), kong.Description(description), commandGroups, kong.Help(helpPrinter(false)),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}))
@@ -105,7 +116,8 @@ var commandGroups = kong.Groups{
 	"start": "Start and stop:", "watch": "Watch a cluster:", "data": "Read, write and move data:", "operate": "Configure and repair:", "other": "Other:",
 }
 
-// everydayCommands are all that a cluster of Redis databases needs. A problem names any other that mends it.
+// everydayCommands are the commands in the short help, which suffice to operate a cluster of Redis
+// databases. When another command is needed to fix a problem, the problem's message mentions it.
 var everydayCommands = []string{"run", "invite", "join", "leave", "start", "stop", "status", "dashboard", "backup", "restore", "import", "config", "remove"}
 
 // printShortHelp lists the everydayCommands.
@@ -121,17 +133,20 @@ func printShortHelp(s *console.Screen, parser *kong.Kong) {
 	s.Printf("\n\"lateral <command> --help\" explains a command, and \"lateral help --all\" lists all of them.\n")
 }
 
-// Main carries out the command line of this process and returns its exit
-// status. now is the clock of lateral run; nil is that of the machine.
+// Main runs the command in os.Args and returns the exit status. now is the clock for lateral run;
+// nil means the system clock.
 func Main(now func() time.Time) int {
 	service.CoarsenHeapProfile()
 	var cli commands
 	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
-	if err := service.EmptyStore(); err != nil { // before the flags are read, which may be wrong
+	// Take over the sockets that a previous process left with systemd. This happens before the
+	// flags are parsed, because invalid flags end the process early.
+	if err := service.EmptyStore(); err != nil {
 		s.Err.Printf("systemd still holds the sockets of the last process: %v\n", err)
 	}
 	parser, args := newParser(&cli), os.Args[1:]
+	// The help is abbreviated by default. --all selects the full command list, or all flags of run.
 	switch strings.Join(normalize(args), " ") {
 	case "":
 		printShortHelp(s.Out, parser)
@@ -143,7 +158,7 @@ func Main(now func() time.Time) int {
 		args = []string{"--help"}
 	case "run --all --help", "run --help --all", "--all run --help":
 		args = []string{"run", "--help"}
-		_ = kong.Help(helpPrinter(true)).Apply(parser) // it only stores the function
+		_ = kong.Help(helpPrinter(true)).Apply(parser) // cannot fail: it only stores the printer
 	}
 	line, err := parseLine(parser, args, preflight.Variables(os.Environ()))
 	if err != nil {
@@ -151,6 +166,7 @@ func Main(now func() time.Time) int {
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	// Call Run directly instead of through kong, for the reason given at parse.
 	err = line.Selected().Target.Addr().Interface().(command).Run(ctx, &s)
 	stop()
 	return s.Finish(err)

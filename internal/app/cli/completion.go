@@ -36,11 +36,13 @@ func (c *completionCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
-// completionScripts pass the words typed so far to lateral complete, so no script
-// contains a copy of the command table. Each line of the answer is a candidate,
-// a tab and its meaning; the line ":files" asks the shell for file names.
-// A generator of static scripts such as king would need a shell command in a tag
-// for every value that running services supply, such as the names of regions.
+// completionScripts holds the completion script for each shell. A script passes the words typed so
+// far to lateral complete, so no script contains a copy of the command table. Each output line of
+// lateral complete is a candidate, a tab and a description; the line ":files" asks the shell to
+// complete file names.
+//
+// A generator of static scripts, such as king, would need a shell command in a struct tag for every
+// value that comes from running services, such as region names.
 var completionScripts = map[string]string{
 	// bash splits --flag=value into three words, and replaces only the last one by a
 	// candidate; lateral complete takes that into account.
@@ -96,14 +98,13 @@ complete -c lateral -f -a '(__lateral_complete)'
 `,
 }
 
-// completeCmd is called by the scripts. The help does not list it.
+// completeCmd is the hidden command that the completion scripts call.
 type completeCmd struct {
 	Words []string `arg:"" optional:""`
 	inspect.Locator
 }
 
-// completionTimeout bounds requests to services while a user waits for the
-// completion.
+// completionTimeout limits requests to services, because a user is waiting for the completion.
 const completionTimeout = time.Second
 
 func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -118,7 +119,8 @@ func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// localNames returns the names of the services and regions of this host.
+// localNames returns the names of the services running on this host and of their regions. It
+// honours a --runtime-dir among the words typed so far.
 func (c *completeCmd) localNames(ctx context.Context, words []string) (services, regions []string) {
 	p := c.Locator
 	for i, w := range words {
@@ -145,25 +147,28 @@ func (c *completeCmd) localNames(ctx context.Context, words []string) (services,
 	return services, slices.Compact(regions)
 }
 
-// formatCandidate is a candidate with its meaning, as scripts read it.
+// formatCandidate formats a candidate and its description as one line for the completion scripts.
 func formatCandidate(word, meaning string) string {
 	return fmt.Sprintf("%s\t%s", word, strings.ReplaceAll(meaning, "\n", " "))
 }
 
-// partialLine is an incomplete command line: the words behind the program's name. The
-// last one, which may be empty, is to be completed.
+// A partialLine is a command line that is being completed. words holds the words after the program
+// name. The last word, which may be empty, is the word to complete.
 type partialLine struct {
 	node       *kong.Node // the command parsed so far
 	words      []string
 	localNames func() (services, regions []string)
 
-	flag *kong.Flag // its value comes next
-	args int        // number of arguments so far
+	flag *kong.Flag // flag whose value comes next, or nil
+	args int        // positional arguments seen so far
 }
 
-// candidates returns the answer to a script; see scripts.
+// candidates returns the possible completions of the last word, in the format described at
+// completionScripts.
 func (t *partialLine) candidates() []string {
 	last := t.words[len(t.words)-1]
+	// Parse the finished words to find out which command, flag or argument the last word belongs
+	// to.
 	for _, w := range t.words[:len(t.words)-1] {
 		if !t.consumeWord(w) {
 			return nil
@@ -172,7 +177,7 @@ func (t *partialLine) candidates() []string {
 	name, value, assigned := strings.Cut(last, "=")
 	switch {
 	case t.flag != nil:
-		return t.valueCandidates(t.flag.Value, "", strings.TrimPrefix(last, "=")) // bash: "=" is a word
+		return t.valueCandidates(t.flag.Value, "", strings.TrimPrefix(last, "=")) // bash passes "=" as a separate word
 	case strings.HasPrefix(last, "--") && assigned:
 		if f := t.findFlag(name); f != nil && !f.IsBool() {
 			return t.valueCandidates(f.Value, name+"=", value)
@@ -185,6 +190,8 @@ func (t *partialLine) candidates() []string {
 	case len(t.node.Positional) == 0:
 		return nil
 	}
+	// Beyond the last positional argument there are candidates only if that argument can be
+	// repeated.
 	i := min(t.args, len(t.node.Positional)-1)
 	if p := t.node.Positional[i]; i == t.args || p.IsCumulative() {
 		return t.valueCandidates(p, "", last)
@@ -192,10 +199,12 @@ func (t *partialLine) candidates() []string {
 	return nil
 }
 
-// consumeWord parses a complete word, and reports whether it is valid.
+// consumeWord advances the parse state past a finished word, and reports whether the word is valid.
 func (t *partialLine) consumeWord(w string) bool {
 	switch {
 	case t.flag != nil:
+		// bash passes the "=" of --flag=value as a separate word, and the value is then still to
+		// come.
 		if w != "=" {
 			t.flag = nil
 		}
@@ -222,7 +231,7 @@ func (t *partialLine) consumeWord(w string) bool {
 	return true
 }
 
-// availableFlags returns the flags of the command and of its parents.
+// availableFlags returns the flags of the current command and of its parents.
 func (t *partialLine) availableFlags() (out []*kong.Flag) {
 	for _, group := range t.node.AllFlags(true) {
 		out = append(out, group...)
@@ -239,6 +248,8 @@ func (t *partialLine) findFlag(name string) *kong.Flag {
 	return nil
 }
 
+// flagCandidates returns the flags that begin with start, except for flags that were already given
+// and cannot be repeated.
 func (t *partialLine) flagCandidates(start string) (out []string) {
 	for _, f := range t.availableFlags() {
 		name := "--" + f.Name
@@ -263,8 +274,8 @@ func (t *partialLine) commandCandidates(start string) (out []string) {
 	return out
 }
 
-// valueCandidates returns the possible values of a flag or an argument, as far as they
-// are known: words of a list, files, services or regions.
+// valueCandidates returns the known values of a flag or argument that begin with start: enum
+// values, file names, services or regions. Each candidate is prefixed with before.
 func (t *partialLine) valueCandidates(v *kong.Value, before, start string) (out []string) {
 	var list []string
 	kind := v.Name
@@ -276,7 +287,9 @@ func (t *partialLine) valueCandidates(v *kong.Value, before, start string) (out 
 		list = v.EnumSlice()
 	case kind == "file":
 		return []string{":files"}
-	case kind == "service" && v.Flag.PlaceHolder == "NAME" && t.node.Name != "run": // a new service needs a new name
+	// Existing service names are not offered for lateral run, because a new service needs a new
+	// name.
+	case kind == "service" && v.Flag.PlaceHolder == "NAME" && t.node.Name != "run":
 		list, _ = t.localNames()
 	case kind == "region", kind == "database":
 		_, list = t.localNames()

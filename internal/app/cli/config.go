@@ -36,14 +36,15 @@ func (*configCmd) Help() string {
   lateral config reference`
 }
 
-// hostFiles are arguments that name the files of all services of a host.
+// hostFiles holds the arguments that select the configuration files of a host's services.
 type hostFiles struct {
 	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services. Default: the services of the package, else those that run, else what lateral run would use."`
 	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, if they are in several directories."`
 	ccffiles.Properties
 }
 
-// services returns those that are named, or else those that would run on this host.
+// services returns the services selected by the arguments. Without arguments it returns the
+// services that run or would run on this host.
 func (h *hostFiles) services() ([]preflight.Service, error) {
 	finder := preflight.Finder{Parse: RunOptions, Properties: h.Properties}
 	if len(h.Paths)+len(h.Service) == 0 {
@@ -75,7 +76,7 @@ Examples:
   lateral config check --service web=a.ccf,b.ccf --service admin=c.ccf --json`
 }
 
-// A lintReport is the JSON of lateral config check.
+// A lintReport is the result of lateral config check, and its JSON output.
 type lintReport struct {
 	Services []lintService `json:"services"`
 	Findings []ccf.Finding `json:"findings"`
@@ -107,6 +108,8 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
+// lintServices checks each service by itself and against the other services, and counts the
+// findings by severity.
 func lintServices(list []preflight.Service) lintReport {
 	l := lintReport{Services: []lintService{}, Findings: []ccf.Finding{}}
 	for _, s := range list {
@@ -130,8 +133,9 @@ func lintServices(list []preflight.Service) lintReport {
 	return l
 }
 
-// checkSecrets reads the cluster secrets of services of which only the files are known. An
-// unreadable one is only a warning: the check may run on another host, or as another user.
+// checkSecrets verifies the cluster secret files of services whose flags are unknown; package
+// preflight checks the other services. A missing or unreadable file is only a warning, because the
+// check may run on another host or as another user.
 func checkSecrets(services []preflight.Service) (list []ccf.Finding) {
 	seen := map[string]bool{"": true}
 	for _, v := range services {
@@ -201,6 +205,8 @@ Examples:
 }
 
 func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
+	// A configuration may come with an error. What could be read is printed first, and the error is
+	// returned last.
 	cfg, err := c.configuration(ctx, s)
 	if cfg == nil {
 		return err
@@ -217,6 +223,8 @@ func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
 		}
 		return err
 	}
+	// Users of Redis databases do not need the jcs.* keys, so hide them unless files or --all were
+	// given.
 	if len(c.Paths) == 0 && !c.All && service.NounsOf(cfg) == textfmt.Redis {
 		list = slices.DeleteFunc(list, func(e ccf.Setting) bool { return strings.HasPrefix(e.Key, "jcs.") })
 	}

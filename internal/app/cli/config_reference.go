@@ -43,12 +43,15 @@ func (c *referenceCmd) Run(_ context.Context, s *console.Streams) error {
 //go:embed config_reference.txt
 var referenceHeader string
 
-// referenceMarkdown is the reference as docs/jcs/configuration.md.
+// referenceMarkdown renders the reference of configuration keys as the page
+// docs/jcs/configuration.md.
 func referenceMarkdown(list []ccf.KeyDoc) string {
 	var scopes []string
 	used, ignored := map[string][]ccf.KeyDoc{}, map[string][]string{}
+	// Group the keys by scope, and separate the supported keys from the ignored keys.
 	for _, k := range list {
-		if k.Scope == "Indexed disk" || k.Scope == "Block disk" { // their keys have one prefix
+		// Both disk caches use the same key prefix, so they share a table.
+		if k.Scope == "Indexed disk" || k.Scope == "Block disk" {
 			k.Scope = "Disk"
 		}
 		if !slices.Contains(scopes, k.Scope) {
@@ -65,6 +68,8 @@ func referenceMarkdown(list []ccf.KeyDoc) string {
 	}
 	var b strings.Builder
 	b.WriteString(referenceHeader)
+	// Write a table for each scope with supported keys. The ignored keys of those scopes are listed
+	// together at the end.
 	var names []string
 	for _, scope := range scopes {
 		if len(used[scope]) > 0 {
@@ -78,7 +83,7 @@ func referenceMarkdown(list []ccf.KeyDoc) string {
 	return b.String()
 }
 
-// writeKeys writes the table of one scope.
+// writeKeys writes the heading and the Markdown table for the keys of one scope.
 func writeKeys(b *strings.Builder, keys []ccf.KeyDoc) {
 	fmt.Fprintf(b, "\n## %s\n\n", keys[0].Scope)
 	prefix := strings.TrimSuffix(keys[0].Key, keys[0].Name)
@@ -98,8 +103,8 @@ func writeKeys(b *strings.Builder, keys []ccf.KeyDoc) {
 	}
 }
 
-// describeKey is the description of a key with its values and its names in other
-// generations of JCS.
+// describeKey returns the description of a key, followed by its allowed values and its names in
+// other JCS generations.
 func describeKey(k ccf.KeyDoc) string {
 	text := k.Doc
 	if len(k.Words) > 0 && !strings.Contains(text, k.Words[0]) {

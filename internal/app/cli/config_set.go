@@ -21,7 +21,8 @@ type runningService struct {
 	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
 }
 
-// sendConfig sends LATERAL.CONFIG, and returns the settings in force after it.
+// sendConfig sends LATERAL.CONFIG with the given arguments, and returns the settings in effect
+// afterwards.
 func (r *runningService) sendConfig(ctx context.Context, words ...string) (settings map[string]cache.Setting, err error) {
 	raw, err := (&inspect.Selector{Locator: r.Locator, Service: r.Service}).DialRESP(ctx)
 	if err != nil {
@@ -41,6 +42,7 @@ func (r *runningService) sendConfig(ctx context.Context, words ...string) (setti
 	return settings, err
 }
 
+// change sets or unsets a setting, depending on verb, and prints the value in effect afterwards.
 func (r *runningService) change(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
 	settings, err := r.sendConfig(ctx, append([]string{verb, name}, value...)...)
 	if err != nil {
@@ -87,7 +89,8 @@ func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
 	return err
 }
 
-// value prompts twice for a password on a terminal, because a hidden typing error would lock the applications out.
+// value returns the new value, reading it from standard input if the argument is "-". On a terminal
+// a password must be typed twice, because an unseen typo would lock the applications out.
 func (c *setCmd) value(ctx context.Context, s *console.Streams) (string, error) {
 	if c.Value != "-" {
 		return c.Value, nil

@@ -18,7 +18,8 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// configuration returns that of the named files, else that of the running service, else that of the next start.
+// configuration returns the configuration to show. It comes from the files given as arguments,
+// otherwise from the running service, and otherwise from the service that would start next.
 func (c *showCmd) configuration(ctx context.Context, s *console.Streams) (*ccf.Config, error) {
 	finder := preflight.Finder{Parse: RunOptions, Properties: c.Properties, Locator: c.Locator}
 	if len(c.Paths) > 0 {
@@ -37,15 +38,20 @@ func (c *showCmd) configuration(ctx context.Context, s *console.Streams) (*ccf.C
 	if err != nil {
 		return nil, err
 	}
+	// The ccf keys are read from the service's files. The Redis-style settings can change at run
+	// time, so they are requested from the service itself.
 	cfg := finder.Running(&st, st.Files).Config
 	cfg.Directives = nil
 	if _, err := os.Stat(inspect.RESPSocket(c.Dir(), st.Service)); err != nil {
-		return cfg, nil // it serves no Redis clients
+		return cfg, nil // the service has no Redis socket
 	}
 	cfg.Directives, err = c.sendConfig(ctx, "show")
 	return cfg, err
 }
 
+// nextStartConfig returns the configuration that the selected service would start with, including
+// the stored cluster settings. If the files have errors, it returns both the configuration and the
+// errors.
 func (c *showCmd) nextStartConfig(services []preflight.Service) (*ccf.Config, error) {
 	services = slices.DeleteFunc(services, func(v preflight.Service) bool { return c.Service != "" && v.Name != c.Service })
 	if len(services) != 1 {
@@ -77,7 +83,7 @@ func (c *showCmd) configFromFiles() (*ccf.Config, error) {
 	return c.Load(files...)
 }
 
-// settingsOf returns those with Redis's names, and then the keys of the ccf.
+// settingsOf lists the Redis-style settings sorted by name, followed by the ccf keys.
 func settingsOf(cfg *ccf.Config) (list []ccf.Setting) {
 	for _, name := range slices.Sorted(maps.Keys(cfg.Directives)) {
 		list = append(list, ccf.Setting{Key: name, Value: cfg.Directives[name].Value, Source: cfg.Directives[name].Where})

@@ -41,7 +41,8 @@ Examples:
   lateral dashboard --service groupware --write`
 }
 
-// dashboardPort is the usual port. A fixed one lets an ssh tunnel be opened before the command runs.
+// dashboardPort is the default port. A fixed port lets the user open an ssh tunnel before running
+// the command.
 const dashboardPort = 7480
 
 func (c *dashboardCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -53,6 +54,7 @@ func (c *dashboardCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	// Prefer the service with the default name, and fall back to the first service.
 	shown := max(slices.IndexFunc(running, func(c *web.Client) bool { return c.Service == "lateral" }), 0)
 	relay := web.Relay{Dir: c.Dir(), Service: running[shown].Service, Token: rand.Text(), Writes: c.Write}
 	c.printAddress(s.Out, relay, ln.Addr().(*net.TCPAddr).Port, slices.Delete(running, shown, shown+1))
@@ -90,6 +92,6 @@ func (c *dashboardCmd) printAddress(s *console.Screen, relay web.Relay, port int
 	if len(others) > 0 {
 		s.Printf("For the keys and clients of another node of this host, add --service: %s\n", inspect.Names(others))
 	}
-	host, _ := os.Hostname() // it is only an example
+	host, _ := os.Hostname() // only used in an example command
 	s.Printf("From another machine, first run: ssh -N -L %[1]d:127.0.0.1:%[1]d %[2]s\n", port, cmp.Or(host, "HOST"))
 }

@@ -40,7 +40,7 @@ Examples:
   lateral forget 3aecd3ef91dad6d3 --json`
 }
 
-// A unreachablePeer is an unreachable member as a service of this host sees it.
+// An unreachablePeer is a peer that does not respond, with the local service that reported it.
 type unreachablePeer struct {
 	Service string `json:"service"`
 	cache.SilentMember
@@ -55,8 +55,8 @@ func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(c.Member != "" || len(list) == 0))
 }
 
-// listOrForget sends the request to every service. It is no error if one does not know
-// the member and another does.
+// listOrForget asks each selected service to list its unreachable peers, or to forget c.Member if
+// that is set. An unknown peer is an error only if no service knows it.
 func (c *forgetCmd) listOrForget(ctx context.Context) ([]unreachablePeer, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {
@@ -100,6 +100,8 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		t.Head[4] = "forgotten"
 	}
 	for _, x := range list {
+		// The last column shows the effect of the peer's absence, or the result of forgetting the
+		// peer.
 		text := "tombstones are kept"
 		switch {
 		case x.Listed && c.Member != "":
@@ -116,7 +118,8 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		t.Add(x.Service, x.Endpoint, textfmt.Host(x.Name), x.ID, text)
 	}
 	hasOwnNames := func(x unreachablePeer) bool { return textfmt.Host(x.Name) == x.Name }
-	if !slices.ContainsFunc(list, hasOwnNames) { // all have the default endpoint
+	// Hide the endpoint column if all peers use the default endpoint.
+	if !slices.ContainsFunc(list, hasOwnNames) {
 		t.Drop(1)
 	}
 	out.Table("", t)

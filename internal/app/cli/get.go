@@ -62,7 +62,8 @@ func (c *getCmd) Run(ctx context.Context, s *console.Streams) error {
 
 func printTree(s *console.Screen, v cache.Value) error {
 	tree := strings.TrimSuffix(jcs.Tree(v), "\n")
-	if s.Terminal && v.Form == cache.FormJava { // its line breaks are ours
+	// The line breaks in the tree of a Java value come from the formatter, so they are not escaped.
+	if s.Terminal && v.Form == cache.FormJava {
 		tree = console.EscapeLines(tree)
 	} else {
 		tree = s.Text(tree)
@@ -71,11 +72,12 @@ func printTree(s *console.Screen, v cache.Value) error {
 	return err
 }
 
-// printValue prints the value of a reply: as text if it has one, unless raw
-// bytes are wanted.
+// printValue prints the value in a reply, as text if possible and as the stored bytes if raw is
+// set. It returns console.No if the key was not found.
 func printValue(o *inspect.Selector, s *console.Streams, rep *cache.Reply, raw bool) error {
 	if !rep.Found {
-		if s.Out.Terminal && !o.JSON { // a user at a terminal does not see the exit status
+		// A user at a terminal does not see the exit status, and needs a message.
+		if s.Out.Terminal && !o.JSON {
 			s.Err.Printf("%s\n", s.Err.Paint(console.Faint, "not there"))
 		}
 		return console.No
@@ -87,7 +89,8 @@ func printValue(o *inspect.Selector, s *console.Streams, rep *cache.Reply, raw b
 			e.Text, _ = jcs.Text(rep.Element.Value)
 		}
 		if isCollection(rep.Element.Value) {
-			e.Type, e.Text, _ = membersText(&rep.Element) // its bytes are there in any case
+			// A decoding error can be ignored, because the JSON contains the raw bytes anyway.
+			e.Type, e.Text, _ = membersText(&rep.Element)
 		}
 		return s.Out.JSON(e)
 	}
@@ -95,6 +98,7 @@ func printValue(o *inspect.Selector, s *console.Streams, rep *cache.Reply, raw b
 	if err != nil {
 		return err
 	}
+	// Add a final newline only on a terminal, so that a program receives the exact value.
 	if s.Out.Terminal && !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
@@ -128,8 +132,7 @@ func origin(local bool) cache.Origin {
 	return cache.Application
 }
 
-// keyOf returns the key that a command names by its flag --group and its
-// argument.
+// keyOf builds a cache key from the key argument and the --group flag.
 func keyOf(text, group string) string {
 	if group != "" {
 		return cache.GroupKey(group, text)

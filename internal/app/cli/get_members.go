@@ -16,15 +16,17 @@ func isCollection(v cache.Value) bool {
 	return v.Form == cache.FormHash || v.Form == cache.FormCollection
 }
 
-// membersText returns a line for each member of a collection, with tabs between its parts. Control
-// characters are escaped on every output, or they could be taken for those.
+// membersText formats a collection with one line per member and tabs between a member's parts.
+// Control characters are escaped even if the output is not a terminal, because they could be
+// mistaken for these separators.
 func membersText(e *cache.Element) (kind, text string, err error) {
 	c, err := collection.Of(e.Value, e.Stamp)
 	if err != nil {
 		return "", "", fmt.Errorf("the collection cannot be read, --raw prints its bytes: %w", err)
 	}
 	first := 0
-	if c.Kind() == collection.Stream { // its entries follow its own state
+	// A stream stores its metadata before its entries. Skip the metadata.
+	if c.Kind() == collection.Stream {
 		first = c.Len() - c.Entries()
 	}
 	var b strings.Builder

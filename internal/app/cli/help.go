@@ -8,7 +8,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// flagAliases are flags of run that do what the guide does in another way.
+// flagAliases lists the flags of lateral run that duplicate another feature, each with the
+// alternative that the guide recommends.
 var flagAliases = []struct{ flag, usual string }{
 	{"resp", "--port, --bind and --unixsocket"},
 	{"resp-password-file", "lateral config set requirepass"},
@@ -24,11 +25,12 @@ var flagAliases = []struct{ flag, usual string }{
 	{"log-format", "--log"},
 }
 
-// rareFlags are flags of run that a cluster of Redis databases does not need.
+// rareFlags lists the flags of lateral run that a cluster of Redis databases does not need.
 var rareFlags = []string{"define", "busy-poll", "ready-nodes", "resp-map", "ephemeral", "image-defaults"}
 
-// helpPrinter returns a printer that leaves flagAliases and rareFlags out of the help of run, unless all is set.
-// They are hidden only here, so the manual page and the completion have them.
+// helpPrinter returns a help printer that omits flagAliases and rareFlags from the help of lateral
+// run, unless all is set. The flags are hidden only while the help is printed, so the manual page
+// and shell completion still include them.
 func helpPrinter(all bool) kong.HelpPrinter {
 	return func(options kong.HelpOptions, c *kong.Context) error {
 		command := c.Selected()

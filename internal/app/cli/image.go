@@ -7,15 +7,18 @@ import (
 	"lateral/internal/app/console"
 )
 
-// imageService is the name of a container's node if files are mounted for it.
+// imageService is the service name that the container image uses if configuration files are
+// mounted.
 const imageService = "web"
 
 const unreachableNote = `Only this container or pod can reach the Redis port. For other clients, start it with
   -e LATERAL_BIND=0.0.0.0 -e LATERAL_REQUIREPASS=PASSWORD -p 6379:6379
 `
 
-// useMountedFiles makes the choice for which the image has no shell. Mounted files say all that the node
-// does, as with --service and --config. Without any it is a Redis server.
+// useMountedFiles configures the service from the files mounted in the container, as if --service
+// and --config had been given. It does nothing if there are no such files, or if a file, a service
+// name or an invitation was given. The image has no shell, so an entrypoint script cannot make this
+// choice.
 func (c *runCmd) useMountedFiles() {
 	dir := ccffiles.SystemDir()
 	if c.File+c.Service+c.Join == "" && len(c.Config) == 0 && len(ccffiles.In(dir)) > 0 {
@@ -23,6 +26,8 @@ func (c *runCmd) useMountedFiles() {
 	}
 }
 
+// applyImageDefaults implements --image-defaults. Without configuration files the container is a
+// plain Redis server, and a hint is printed if that server may be unreachable from outside.
 func (c *runCmd) applyImageDefaults(stderr *console.Screen) {
 	c.useMountedFiles()
 	if c.File != "" || len(c.Config) > 0 {

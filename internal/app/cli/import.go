@@ -66,7 +66,9 @@ Examples:
 }
 
 func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
-	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
+	// The first signal starts a graceful stop. Restore the default handlers then, so that a second
+	// signal exits at once.
+	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) })
 	view := &importView{progressMeter: newProgressMeter(s.Err)}
 	result, err := c.run(ctx, s, view)
 	view.End()
@@ -84,6 +86,8 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 		s.Out.Printf(", and %s after them", console.Count(result.Commands, "write"))
 	}
 	s.Out.Printf("\n")
+	// A recent write suggests that applications still use the source, and would lose their later
+	// writes.
 	if since := time.Since(result.LastWrite); since < 5*time.Second {
 		s.Err.Printf("note: the source was written to %v ago; what it takes from now on is not copied\n", since.Round(100*time.Millisecond))
 	}
@@ -101,6 +105,7 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	if isAddress(c.Source) {
 		c.Source = "redis://" + c.Source
 	}
+	// The source is a running server, a Lateral data directory, or an RDB file.
 	var file *os.File
 	var server *importer.Source
 	switch {
@@ -115,6 +120,7 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		defer file.Close()
 		err = checkIsRDB(file, c.Source)
 	}
+	// Connect to the local service only after the source has been accepted.
 	if err == nil {
 		config.Target, err = c.DialRESP(ctx)
 	}
@@ -129,7 +135,8 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	return importer.Follow(ctx, config, server)
 }
 
-// openSourceFile returns the source as a file that can be read twice.
+// openSourceFile opens the source as a file that can be read twice. Standard input and pipes are
+// first copied to a temporary file.
 func (c *importCmd) openSourceFile(in io.Reader) (*os.File, error) {
 	if c.Source != "-" {
 		f, err := os.Open(c.Source)
@@ -149,14 +156,16 @@ func (c *importCmd) openSourceFile(in io.Reader) (*os.File, error) {
 	return spool(c.TempDir, in)
 }
 
-// export returns the databases of a data directory as an RDB file.
+// export converts the data directory c.Source to a temporary RDB file.
 func (c *importCmd) export(ctx context.Context, note func(string)) (*os.File, error) {
 	return importer.Spool(c.TempDir, "lateral-import", func(to io.Writer) error {
 		return exportDirectory(ctx, &c.Selector, service.Export{Dir: c.Source, TempDir: c.TempDir}, to, note)
 	})
 }
 
-// exportDirectory takes the mapping of databases from the running services.
+// exportDirectory writes the databases in the data directory x.Dir as an RDB file. It takes the
+// mapping of databases to regions from the running services, and refuses a directory that one of
+// them is using.
 func exportDirectory(ctx context.Context, services *inspect.Selector, x service.Export, to io.Writer, note func(string)) error {
 	running, err := services.Services(services.Service)
 	if err != nil {
@@ -178,7 +187,7 @@ func exportDirectory(ctx context.Context, services *inspect.Selector, x service.
 	return err
 }
 
-// isAddress reports whether a source is HOST:PORT, and no file.
+// isAddress reports whether source has the form HOST:PORT and is not an existing file.
 func isAddress(source string) bool {
 	_, port, _ := net.SplitHostPort(source)
 	_, malformed := strconv.ParseUint(port, 10, 16)
@@ -186,10 +195,12 @@ func isAddress(source string) bool {
 	return malformed == nil && !strings.Contains(source, "/") && err != nil
 }
 
+// parseSourceURL returns the address, credentials and TLS settings of the server to import from.
 func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) {
 	const form = "write redis://[USER@]HOST[:PORT], or rediss:// for TLS"
 	u, err := url.Parse(c.Source)
-	if err != nil || u.Hostname() == "" { // the error would show a password
+	// Do not report the parse error, because it quotes the URL, which may contain a password.
+	if err != nil || u.Hostname() == "" {
 		return nil, &console.Problem{Saw: "the source is not a valid URL", Do: form}
 	}
 	database := strings.Trim(u.Path, "/")
@@ -200,6 +211,7 @@ func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) 
 		note("all databases are copied, not only database " + database)
 	}
 	from := &importer.Source{Address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), User: u.User.Username()}
+	// --password-file takes precedence over the URL, and the URL over REDISCLI_AUTH.
 	inURL, _ := u.User.Password()
 	from.Password = cmp.Or(inURL, os.Getenv("REDISCLI_AUTH"))
 	if c.PasswordFile != "" {
@@ -219,7 +231,8 @@ func (c *importCmd) parseSourceURL(note func(string)) (*importer.Source, error) 
 	return from, err
 }
 
-// readPasswordFile takes a pipe and a file that others can read too, since the password is that of another server.
+// readPasswordFile reads the password of the source server. Because this is not one of Lateral's
+// own secrets, the file may be a pipe or be readable by other users.
 func readPasswordFile(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -252,6 +265,8 @@ func (c *importCmd) tlsConfig() (*tls.Config, error) {
 	return config, nil
 }
 
+// importProblem adds the consequence and a remedy to an import error. changed is whether the
+// cluster's data was already modified.
 func importProblem(err error, changed bool) error {
 	if p, ok := errors.AsType[*console.Problem](err); ok {
 		return p

@@ -12,12 +12,14 @@ import (
 	"lateral/internal/app/console"
 )
 
-// What lateral import says about a source that is no RDB file.
+// This file explains to the user why the source of an import or restore is not an RDB file, and
+// what to do instead.
 
 const appendOnlyRemedy = "start redis-server --appendonly yes in a copy of Redis's directory, and run lateral import redis://HOST:PORT --once; " +
 	"or SAVE there, and import that dump.rdb"
 
-// A line of a manifest is pairs of words, and any line of either file may be a comment.
+// These patterns recognize the manifest of a Redis append-only file and the append-only file
+// itself. A manifest line consists of key-value pairs, and both files may contain comment lines.
 var (
 	manifestLine = regexp.MustCompile(`(?i)\bfile\s+\S.*\bseq\s+\d`)
 	firstCommand = regexp.MustCompile(`\A(#.*\n)*\*\d|\A#TS:`)
@@ -27,16 +29,20 @@ func isAppendOnlyName(name string) bool {
 	return strings.HasSuffix(name, ".aof") || strings.HasSuffix(name, ".manifest")
 }
 
+// directoryProblem returns the error for an import source that is a directory but not a Lateral
+// data directory.
 func directoryProblem(dir *os.File) error {
 	names, _ := dir.Readdirnames(0)
-	if slices.ContainsFunc(names, isAppendOnlyName) || slices.Contains(names, "appendonlydir") { // a dump.rdb beside it may be old
+	// Do not suggest the dump.rdb if there is an append-only file, because the dump may be
+	// outdated.
+	if slices.ContainsFunc(names, isAppendOnlyName) || slices.Contains(names, "appendonlydir") {
 		return &console.Problem{Saw: dir.Name() + " is a directory with an append-only file, not an RDB file",
 			Why: "nothing was changed", Do: appendOnlyRemedy}
 	}
 	return &console.Problem{Saw: dir.Name() + " is a directory, not an RDB file", Do: "name the dump.rdb in it"}
 }
 
-// checkIsRDB refuses a file that is no RDB file at all.
+// checkIsRDB returns an error unless the file starts with an RDB signature.
 func checkIsRDB(f io.ReaderAt, name string) error {
 	start := make([]byte, 4<<10)
 	n, err := f.ReadAt(start, 0)
@@ -50,6 +56,7 @@ func checkIsRDB(f io.ReaderAt, name string) error {
 	if name == "-" {
 		name = "standard input"
 	}
+	// Guess what kind of file it is instead, to give a useful remedy.
 	because, do := "it does not begin as an RDB file does", "name a file that SAVE or lateral backup has written, or a running server: redis://HOST:PORT"
 	switch {
 	case strings.HasPrefix(text, "\x1f\x8b"):

@@ -63,7 +63,8 @@ func (c *initCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
-// createFile writes a file that does not exist yet. It leaves no partial file.
+// createFile writes a new file, and fails if the file exists. If the write fails, the partial file
+// is removed.
 func createFile(path, text string) error {
 	// #nosec G301 -- the service may run as another user
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -82,7 +83,7 @@ func createFile(path, text string) error {
 
 var plainWord = regexp.MustCompile(`^[\w./:@,+%-]+$`)
 
-// shellWord quotes a text for a command that the user may paste.
+// shellWord quotes s if necessary, for use in a shell command that the user may paste.
 func shellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s

@@ -65,10 +65,14 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	// A server that was started with --join is in a cluster already, so no files need to be
+	// written.
 	if invited {
 		printInvitation(s, m, v)
 		return nil
 	}
+	// On the first invite this writes the cluster's name and secret and restarts the server. Later
+	// invites find nothing to write.
 	runs, err := m.apply(ctx, s, func() error {
 		changed, err := m.addClusterSettings(v, nil)
 		if changed {
@@ -80,6 +84,7 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	// A reinstalled host must rejoin its old cluster, and not invite hosts to a new one.
 	if runs && isReinstalled(ctx, s, m) {
 		return console.No
 	}
@@ -87,12 +92,15 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
+// printNew implements --print: it prints an invitation to a new cluster, and writes no files.
 func (c *inviteCmd) printNew(ctx context.Context, s *console.Streams) error {
 	addresses, err := c.addresses(cmp.Or(c.MeshPort, invitation.DefaultPort), "")
 	if err != nil {
 		return err
 	}
-	m, err := c.openMember(ctx) // it may fail, since any machine can make an invitation
+	// The local files are read only for a hint. An error is ignored, because any machine can create
+	// an invitation.
+	m, err := c.openMember(ctx)
 	if err == nil && (m.clusterName() != "" || hasSecret(&m.status)) {
 		s.Err.Printf("This invitation is for a new cluster. To add a host to this host's cluster, leave out --print.\n")
 	}
@@ -100,7 +108,8 @@ func (c *inviteCmd) printNew(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
-// useInvitedEndpoint reports whether the server has its cluster from --join, and then takes that in place of the files'.
+// useInvitedEndpoint reports whether the server gets its cluster from --join or LATERAL_JOIN. If
+// so, it replaces m.endpoint, which came from the files, with the server's endpoint.
 func (m *localMember) useInvitedEndpoint() bool {
 	if m.explicitConfig && m.node == nil {
 		return false
@@ -122,7 +131,8 @@ func printInvitation(s *console.Streams, m *localMember, v invitation.Invitation
 		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same settings.\n", m.path)
 	}
 	s.Err.Printf("Allow TCP port %d between the hosts. Then paste this on each other host; it has the cluster's secret:\n\n", m.port())
-	if m.packaged { // sudo logs its arguments
+	// sudo logs its arguments, so pass the secret on standard input.
+	if m.packaged {
 		s.Out.Printf("echo %s | sudo lateral join -\n", shellWord(v.Text()))
 	} else {
 		s.Out.Printf("lateral join %s\n", shellWord(v.Text()))
@@ -132,7 +142,8 @@ func printInvitation(s *console.Streams, m *localMember, v invitation.Invitation
 // foundingTimeout is how long invite waits for a node to found its cluster.
 const foundingTimeout = 10 * time.Second
 
-// isReinstalled reports whether the node does not begin its cluster because of an earlier one, and says so.
+// isReinstalled reports whether the node refuses to found a cluster because an existing cluster is
+// missing a host at this address. If so, it prints the problem.
 func isReinstalled(ctx context.Context, s *console.Streams, m *localMember) bool {
 	st, _ := m.awaitStatus(ctx, foundingTimeout, func(st *cache.Status) bool { return st.Order == nil || st.Order.View > 0 || st.Order.Obstacle != "" })
 	if obstacleOf(st) != cache.ObstacleReinstalled {
@@ -143,7 +154,8 @@ func isReinstalled(ctx context.Context, s *console.Streams, m *localMember) bool
 	return true
 }
 
-// invitationOf returns the invitation to the cluster of a host, with a new name and secret where it has none.
+// invitationOf returns the invitation to this host's cluster. It generates a name and a secret if
+// the host has none yet.
 func (c *inviteCmd) invitationOf(m *localMember) (v invitation.Invitation, err error) {
 	own, err := c.ownAddresses(m)
 	if err != nil {
@@ -169,8 +181,9 @@ func (c *inviteCmd) ownAddresses(m *localMember) ([]string, error) {
 	return c.addresses(m.port(), cmp.Or(l.AdvertiseHost, boundHost(l.TcpListenerHost)))
 }
 
-// withPermanentHosts adds an address of each other host that is not ephemeral, so that the invitation outlasts this one.
-// Without a list of hosts, those of the host's own invitation stand in.
+// withPermanentHosts returns own plus one address of every other host that is not ephemeral, so
+// that the invitation still works when this host is gone. If the node reports no host list, the
+// addresses from this host's own invitation are used instead.
 func (m *localMember) withPermanentHosts(own []string) []string {
 	others := m.endpoint.Lateral.InvitedBy
 	if o := m.status.Order; o != nil && len(o.Hosts) > 0 {
@@ -183,7 +196,8 @@ func (m *localMember) withPermanentHosts(own []string) []string {
 	}
 	list := slices.Clone(own)
 	for _, address := range others {
-		_, unfit := invitation.Addresses([]string{address}, 0) // as a link-local one is
+		// Skip addresses that an invitation cannot contain, such as link-local addresses.
+		_, unfit := invitation.Addresses([]string{address}, 0)
 		if unfit == nil && !slices.Contains(list, address) {
 			list = append(list, address)
 		}
@@ -191,7 +205,7 @@ func (m *localMember) withPermanentHosts(own []string) []string {
 	return list[:min(len(list), invitation.MaxAddresses)]
 }
 
-// boundHost returns "" for all addresses.
+// boundHost returns the listener's host, or "" if the listener binds all addresses.
 func boundHost(listener string) string {
 	if ip, err := netip.ParseAddr(listener); err == nil && ip.IsUnspecified() {
 		return ""
@@ -199,6 +213,8 @@ func boundHost(listener string) string {
 	return listener
 }
 
+// addresses returns the addresses to put in the invitation: from --address, otherwise the
+// configured address, otherwise the addresses of the network interfaces.
 func (c *inviteCmd) addresses(port int, configured string) ([]string, error) {
 	named := c.Address
 	if len(named) == 0 && configured != "" {
@@ -211,7 +227,8 @@ func (c *inviteCmd) addresses(port int, configured string) ([]string, error) {
 		}
 		return list, nil
 	}
-	if c.Print { // the cluster may run anywhere
+	// With --print the cluster may run on other machines, so this machine's addresses are not used.
+	if c.Print {
 		return nil, nil
 	}
 	interfaces, err := sysinfo.Interfaces()

@@ -82,8 +82,9 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	return awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
 }
 
-// needsNoPeer reports whether join has done its part although the node has no link. Some host of a new cluster
-// must be the first, and a repeated join must not fail because the others are off.
+// needsNoPeer reports whether join can succeed although the node has no link to a peer. One host of
+// a new cluster has to be the first, and a repeated join must not fail because the other hosts are
+// down. named is whether the invitation lists this host.
 func needsNoPeer(st *cache.Status, named bool) bool {
 	if st.Order == nil {
 		return named && st.Node != ""
@@ -92,7 +93,8 @@ func needsNoPeer(st *cache.Status, named bool) bool {
 	return serves || st.Order.Obstacle == cache.ObstacleFounding
 }
 
-// writeClusterFiles makes the files those of the invitation's cluster. answered says that a host of it is known to run.
+// writeClusterFiles updates the host's files so that it belongs to the invitation's cluster.
+// answered reports whether another host of that cluster is known to be running.
 func (c *joinCmd) writeClusterFiles(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	k, err := m.relationTo(v)
 	if err != nil {
@@ -102,6 +104,8 @@ func (c *joinCmd) writeClusterFiles(ctx context.Context, m *localMember, v invit
 		c.keepRole(m)
 	}
 	switch {
+	// A host without a cluster joins, a host with nothing to lose starts over, and a host of this
+	// cluster updates its files. A host of another cluster is refused.
 	case k == inNoCluster:
 		return c.join(ctx, m, v, v.Peers())
 	case c.mayMove(ctx, m, v, k):
@@ -120,6 +124,8 @@ func (c *joinCmd) writeClusterFiles(ctx context.Context, m *localMember, v invit
 	return false, m.otherClusterProblem(v, k)
 }
 
+// readInvitation reads the invitation from the argument, from LATERAL_JOIN or from standard input,
+// in that order of preference.
 func (c *joinCmd) readInvitation(ctx context.Context, s *console.Streams) (invitation.Invitation, error) {
 	argument := cmp.Or(c.Invitation, os.Getenv("LATERAL_JOIN"), "-")
 	if argument != "-" {
@@ -135,11 +141,14 @@ func (c *joinCmd) readInvitation(ctx context.Context, s *console.Streams) (invit
 	return invitation.Parse(line)
 }
 
-// join writes the files. They keep all addresses, because any host may be gone when this one starts without its data.
+// join writes the files for a host that is new to the cluster. The files list all addresses of the
+// invitation, because any one host may be gone when this host later starts without its data.
 func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
 	m.meshPort = cmp.Or(m.meshPort, v.Port())
 	answering, unreached := m.withoutOwnAddresses(v).Reach(ctx)
-	// Some host must be the first to get a corrected invitation, while the others still have the wrong one.
+	// A refusal normally means that the invitation is wrong. It is expected when a wrong invitation
+	// is being replaced, because one host has to get the corrected invitation while the others
+	// still use the old one.
 	isCorrection := m.clusterRemoved && !c.Light && (m.isListedIn(v) || isUnfounded(&m.status))
 	if errors.Is(unreached, invitation.ErrRefused) && !isCorrection {
 		return false, &console.Problem{Saw: unreached.Error(), Why: "the invitation is mistyped or outdated, or the clocks differ; nothing was changed", Err: unreached,
@@ -150,10 +159,13 @@ func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitat
 	}
 	settings := append(peers, c.role().Settings()...)
 	if len(answering) == 0 {
-		// The first invitation of a cluster names only its first host. Given to that host after
-		// a reinstallation, it must not begin the cluster again while the others are off.
+		// No host answered, so require two hosts to found the cluster. A cluster's first invitation
+		// lists only its first host. If that host is reinstalled and given the invitation, it must
+		// not found the cluster again while the others are down.
 		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: "2"})
 	}
+	// Read the stored settings before the files change, to tell the user which settings a light
+	// host loses.
 	before, _ := m.server()
 	if _, err := m.addClusterSettings(v, settings); err != nil {
 		return false, err
@@ -178,8 +190,8 @@ func (c *joinCmd) role() invitation.Role {
 
 func (c *joinCmd) hasRoleFlag() bool { return c.Witness || c.Light || c.Ephemeral || c.Full }
 
-// keepRole makes a command without a role ask for the present one. The line that lateral invite prints
-// has no role, and is pasted on hosts of every kind.
+// keepRole sets the role flags to the host's current role if none was given. The line that lateral
+// invite prints has no role flag, and is pasted on hosts of every role.
 func (c *joinCmd) keepRole(m *localMember) {
 	if c.hasRoleFlag() {
 		return
@@ -191,8 +203,8 @@ func (c *joinCmd) keepRole(m *localMember) {
 	}
 }
 
-// roleChange returns the keys of roles that the files lack, and those that are to go. A line that the operator has
-// written goes only with --full.
+// roleChange compares the requested role with the files, and returns the settings to add and the
+// keys to remove. A role that the operator wrote by hand is removed only with --full.
 func (c *joinCmd) roleChange(m *localMember) (added []invitation.Setting, removed []string) {
 	l, wanted := m.endpoint.Lateral, c.role().Settings()
 	present := invitation.Role{Witness: l.Witness, Light: l.Light, Ephemeral: l.Ephemeral}.Settings()
@@ -204,6 +216,8 @@ func (c *joinCmd) roleChange(m *localMember) (added []invitation.Setting, remove
 	return slices.DeleteFunc(wanted, func(s invitation.Setting) bool { return slices.Contains(present, s) }), removed
 }
 
+// checkDirection refuses to join a host that has keys to an empty cluster, unless --force is given.
+// The user most likely meant to join the other way round.
 func (c *joinCmd) checkDirection(ctx context.Context, m *localMember, v invitation.Invitation, answering []string) error {
 	if c.Force {
 		return nil
@@ -211,10 +225,13 @@ func (c *joinCmd) checkDirection(ctx context.Context, m *localMember, v invitati
 	return service.CheckJoin(ctx, v, answering, func() int { return m.storedKeyCount(ctx) }, "--force")
 }
 
-// update is join for a host whose files name the cluster already.
+// update handles a join on a host whose files already belong to the cluster. It updates the peer
+// addresses and the role, and makes a removed host rejoin.
 func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	settings, removed := c.roleChange(m)
 	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeyCount(ctx) > 0
+	// A host that rejoins as a new host can take any role. Otherwise a role can only be added, and
+	// only while the server is stopped and no keys would be lost.
 	switch {
 	case needsReset(&m.status):
 	case len(removed) > 0:
@@ -226,7 +243,9 @@ func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invit
 			Do: "run lateral leave, and then this command again"}
 	}
 	var answering []string
-	if len(peersOf(&m.status)) == 0 { // a node that has a link learns all addresses by it
+	// A node that has a link learns all addresses over it, so probe the invitation's addresses only
+	// if there is no link.
+	if len(peersOf(&m.status)) == 0 {
 		answering, _ = m.withoutOwnAddresses(v).Reach(ctx)
 	}
 	if slices.ContainsFunc(answering, func(address string) bool { return !slices.Contains(m.endpoint.Lateral.InvitedBy, address) }) {
@@ -257,7 +276,8 @@ func (m *localMember) reportRemovedRoles(keys []string) {
 	}
 }
 
-// peerSettings returns those of an invitation, with the names that the operator has added to DnsPeers.
+// peerSettings returns the invitation's peer settings, plus the names that the operator has added
+// to DnsPeers.
 func (m *localMember) peerSettings(v invitation.Invitation) []invitation.Setting {
 	l, settings := m.endpoint.Lateral, v.Peers()
 	for _, name := range l.DnsPeers {
@@ -272,18 +292,21 @@ func (m *localMember) peerSettings(v invitation.Invitation) []invitation.Setting
 	return settings
 }
 
+// isListedIn reports whether the invitation contains an address of this host.
 func (m *localMember) isListedIn(v invitation.Invitation) bool {
 	return len(m.withoutOwnAddresses(v).Addresses) < len(v.Addresses)
 }
 
-// withoutOwnAddresses returns an invitation without the addresses that lateral invite would print for this host.
+// withoutOwnAddresses returns a copy of the invitation without the addresses that lateral invite
+// would print for this host.
 func (m *localMember) withoutOwnAddresses(v invitation.Invitation) invitation.Invitation {
 	own, _ := new(inviteCmd).ownAddresses(m)
 	v.Addresses = slices.DeleteFunc(slices.Clone(v.Addresses), func(address string) bool { return slices.Contains(own, address) })
 	return v
 }
 
-// needsReset reports whether a node can be a part of its cluster again only as a new host.
+// needsReset reports whether the node can return to its cluster only as a new host, because it was
+// removed or its data is unrelated to the cluster's.
 func needsReset(st *cache.Status) bool {
 	return obstacleOf(st) == cache.ObstacleRemoved || obstacleOf(st) == cache.ObstacleUnrelated
 }
@@ -297,7 +320,8 @@ func (m *localMember) rejoinAsNew() {
 	m.change.reset, m.change.rejoin = true, true
 }
 
-// rejoin needs no file, so it also serves a container.
+// rejoin implements --again: it resets the running node so that it joins its cluster as a new host.
+// It needs no configuration file, so it also works in a container.
 func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	if c.hasRoleFlag() {
 		return &console.Problem{Saw: "--again keeps the role of the host", Do: "for another role, give the invitation in its place"}

@@ -16,16 +16,18 @@ import (
 	"lateral/secret"
 )
 
-// What join does on a host with another name, secret or role in its files than it asks for. Either of the two
-// clusters may be the one with the data, so no message here advises discarding this host's keys.
+// This file handles a join on a host whose files have a different cluster name, secret or role than
+// the join requests. Either cluster may be the one that holds the data, so no message here advises
+// discarding this host's keys.
 
-// A clusterRelation is how the files of a host relate to an invitation.
+// A clusterRelation describes how the cluster in a host's files relates to the cluster of an
+// invitation.
 type clusterRelation int
 
 const (
 	inNoCluster clusterRelation = iota
 	inSameCluster
-	withOtherSecret // and the same name
+	withOtherSecret // same cluster name, different secret
 	inOtherCluster
 )
 
@@ -46,18 +48,20 @@ func (m *localMember) relationTo(v invitation.Invitation) (clusterRelation, erro
 	return inNoCluster, nil
 }
 
-// isAlone reports whether the running node is all that is known of its cluster.
+// isAlone reports whether the running node knows of no other host in its cluster.
 func (m *localMember) isAlone() bool {
 	return m.status.Order != nil && len(m.status.Order.Hosts) <= 1 && len(peersOf(&m.status)) == 0
 }
 
-// isUnfounded reports whether a node waits for a cluster of which it has no data.
+// isUnfounded reports whether the node is waiting to found or enter a cluster, and has never had a
+// view of that cluster.
 func isUnfounded(st *cache.Status) bool {
 	waits := []string{cache.ObstacleFounding, cache.ObstacleUnadmitted, cache.ObstacleNoState, cache.ObstacleReinstalled}
 	return slices.Contains(waits, obstacleOf(st)) && st.Order.View == 0
 }
 
-// hasNothingToLose reports whether the host has neither keys nor a place in a cluster that works.
+// hasNothingToLose reports whether the host has no keys and is not a member of a working cluster. A
+// light host without links counts as such, because it only caches keys.
 func (m *localMember) hasNothingToLose(ctx context.Context) bool {
 	switch {
 	case m.endpoint.Lateral.Light && len(peersOf(&m.status)) == 0:
@@ -65,14 +69,18 @@ func (m *localMember) hasNothingToLose(ctx context.Context) bool {
 	case m.node != nil:
 		return isUnfounded(&m.status) && m.keyCount() == 0
 	}
-	grant, _ := os.ReadFile(invitation.GrantFile(m.path)) // the first start spends it
+	// The server is not running, so check its files. The first start consumes the grant file, so a
+	// grant that is still there shows that the server has not started since invite or join.
+	grant, _ := os.ReadFile(invitation.GrantFile(m.path))
 	dir := m.defaultDataDir()
 	isNew := len(grant) > 0 || (dir != "" && service.HasStayedAlone(dir, m.clusterName()))
 	return isNew && m.storedKeyCount(ctx) == 0
 }
 
-// mayMove reports whether the host differs from what join asks for, and can start anew without a loss that the
-// operator has not accepted. The keys of a reinstalled host count as the keys of a standalone one, which checkDirection protects.
+// mayMove reports whether the host should discard its cluster settings and join as a new host. That
+// requires that the settings differ from the request, and that nothing is lost without the
+// operator's consent. The keys of a reinstalled host are treated like those of a standalone host:
+// checkDirection protects them.
 func (c *joinCmd) mayMove(ctx context.Context, m *localMember, v invitation.Invitation, k clusterRelation) bool {
 	if k != inSameCluster {
 		return m.hasNothingToLose(ctx) || (m.isAlone() && (c.Force || m.keyCount() == 0 || obstacleOf(&m.status) == cache.ObstacleReinstalled))
@@ -82,13 +90,16 @@ func (c *joinCmd) mayMove(ctx context.Context, m *localMember, v invitation.Invi
 	otherRole := len(added)+len(removed) > 0
 	otherHosts := !slices.Equal(slices.Sorted(slices.Values(l.InvitedBy)), slices.Sorted(slices.Values(v.Addresses)))
 	otherPort := c.MeshPort != 0 && c.MeshPort != l.TcpListenerPort && (m.writtenByJoin("TcpListenerPort") || !m.hasSetting("TcpListenerPort"))
-	if otherRole && l.Light && m.writtenByJoin("Light") { // no list has it, so it need not leave
+	// A light host is not in the cluster's host list, so it can change its role without leaving
+	// first.
+	if otherRole && l.Light && m.writtenByJoin("Light") {
 		return true
 	}
 	return m.writtenByJoin("InvitedBy") && (otherRole || otherHosts || otherPort) && m.hasNothingToLose(ctx)
 }
 
-// move replaces all that an earlier invite or join has written. The operator's own lines stay.
+// move replaces all settings that an earlier invite or join has written, and joins as a new host.
+// Lines that the operator wrote are kept.
 func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	peers := m.peerSettings(v)
 	_, removed := c.roleChange(m)
@@ -98,7 +109,8 @@ func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitat
 	if m.writtenByJoin("TcpListenerPort") && (portOfInvitation || c.MeshPort != 0) {
 		keys = append(keys, "TcpListenerPort")
 	}
-	for _, s := range c.role().Settings() { // it is written again, among the new lines
+	// Remove the requested role too. join writes it again among the new lines.
+	for _, s := range c.role().Settings() {
 		keys = append(keys, s.Key)
 	}
 	if err := m.removeClusterSettings("", keys); err != nil {
@@ -109,7 +121,9 @@ func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitat
 	return c.join(ctx, m, v, peers)
 }
 
-// adoptSecret is for a host that has missed a change of its cluster's secret. It keeps its data.
+// adoptSecret writes the invitation's secret on a host that has missed a change of its cluster's
+// secret. The host keeps its data. Another host must answer and have keys, which shows that the
+// secret does not come from a reinstalled host.
 func (c *joinCmd) adoptSecret(ctx context.Context, m *localMember, v invitation.Invitation) error {
 	if l := m.endpoint.Lateral; l.ClusterSecret != "" {
 		return &console.Problem{Saw: l.Where["ClusterSecret"].String() + " has the secret of this host", Do: "put the new one there, and restart the server"}
@@ -122,7 +136,8 @@ func (c *joinCmd) adoptSecret(ctx context.Context, m *localMember, v invitation.
 	return m.writeSecret(v)
 }
 
-// writeSecret needs no restart, because the server reloads the file.
+// writeSecret replaces the secret file with the invitation's secret. No restart is needed, because
+// the server reloads the file.
 func (m *localMember) writeSecret(v invitation.Invitation) error {
 	if err := m.change.saveOriginal(m.secretPath()); err != nil {
 		return err
@@ -134,10 +149,13 @@ func (m *localMember) writeSecret(v invitation.Invitation) error {
 	return nil
 }
 
-// renewSecretFile writes the secret of a finished rotation to cluster.secret, so that the host can link after the loss
-// of its state directory. The service cannot do so itself, since it may not write to its configuration.
+// renewSecretFile writes the secret of a finished rotation to cluster.secret, so that the host can
+// still connect after losing its state directory. The service cannot do this itself, because it is
+// not allowed to write to its configuration.
 func (m *localMember) renewSecretFile(v invitation.Invitation) error {
-	if !m.writtenByJoin("ClusterSecretFile") { // a file of the operator may serve other clusters too
+	// Do not touch a secret file that the operator configured, because other clusters may use it
+	// too.
+	if !m.writtenByJoin("ClusterSecretFile") {
 		return nil
 	}
 	configured, err := m.configuredSecrets()
@@ -153,6 +171,8 @@ func (m *localMember) renewSecretFile(v invitation.Invitation) error {
 
 const keepDataAdvice = "to keep the data of this host, run lateral invite here, and paste that line on the other host"
 
+// otherClusterProblem returns the error for a join that is refused because the host has a different
+// cluster name or secret.
 func (m *localMember) otherClusterProblem(v invitation.Invitation, k clusterRelation) error {
 	p := &console.Problem{Saw: "this host has the name or secret of another cluster, " + cmp.Or(m.clusterName(), "in "+m.secretPath()),
 		Why: "the invitation may come from a host that was set up again; nothing was changed",

@@ -16,14 +16,17 @@ import (
 // linkTimeout is how long join waits for the first link.
 const linkTimeout = 10 * time.Second
 
-// awaitPeers fails unless the node gets a link, or needs none. If a host has answered, the link is
-// waited for in both cases.
+// awaitPeers waits for the node to link with a peer, and prints the outcome of the join. It returns
+// console.No if there is no link and needsNone reports false. If answered is set, another host is
+// known to be running, so awaitPeers waits for the link even if none is required.
 func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, answered bool, needsNone func(*cache.Status) bool) error {
 	st := new(cache.Status)
 	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
 		st = now
 		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
 	})
+	// A link does not yet mean that the node was admitted. Wait for that too, to report what
+	// happened to the host's settings.
 	if len(peersOf(st)) > 0 && isEntering(st) {
 		st = m.awaitEntry(ctx, st)
 	}
@@ -47,12 +50,15 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, answere
 	return nil
 }
 
-// isEntering reports whether a node lacks the list of hosts, or does not know yet what becomes of its settings.
+// isEntering reports whether the node is still entering its cluster: it has no view yet, or it is
+// undecided whether its settings will be kept.
 func isEntering(st *cache.Status) bool {
 	return st.Order != nil && (st.Order.View == 0 || (st.Order.Brought != nil && st.Order.Brought.Pending))
 }
 
-// awaitEntry returns the status of a linked node once it has entered its cluster, or evidently waits for further hosts.
+// awaitEntry waits until a linked node has entered its cluster, and returns its status. It returns
+// earlier if the node reports an obstacle for longer than obstacleTimeout, such as waiting for more
+// hosts.
 func (m *localMember) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status {
 	unhindered := time.Now()
 	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
@@ -67,6 +73,8 @@ func (m *localMember) awaitEntry(ctx context.Context, st *cache.Status) *cache.S
 	return st
 }
 
+// printSettingsOutcome tells the user what happens to the settings that the host had before it
+// joined.
 func printSettingsOutcome(s *console.Streams, b *cache.BroughtSettings) {
 	if b.Pending {
 		s.Err.Printf("A new cluster takes this host's settings: %s. If it gets other values, the log says so.\n", console.Escape(strings.Join(b.Names, ", ")))
@@ -80,6 +88,7 @@ func printSettingsOutcome(s *console.Streams, b *cache.BroughtSettings) {
 	}
 }
 
+// obstacleOf returns the code of the reason why the node cannot serve its databases, or "".
 func obstacleOf(st *cache.Status) string {
 	if st.Order == nil {
 		return ""

@@ -57,6 +57,7 @@ If the cluster is running, keep its data this way (docs/jcs/security.md):
 `
 
 func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
+	// Without a flag, create a new file. The flags work on an existing file.
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
 		if errors.Is(err, fs.ErrExist) {
@@ -70,13 +71,15 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 		return chownToServiceUser(c.File)
 	}
 	user := secret.Me()
-	if user == 0 { // the file belongs to the user of the services, and stays with that user
+	// The file belongs to the service's user and keeps that owner, so root accepts any owner.
+	if user == 0 {
 		user = secret.Owner
 	}
 	list, err := user.Read(c.File)
 	if err != nil {
 		return err
 	}
+	// The first secret in the file is the active one, and the last is the newest.
 	last := len(list) - 1
 	switch {
 	case c.Show:
@@ -106,7 +109,8 @@ func absolute(path string) string {
 	return abs
 }
 
-// chownToServiceUser makes the user of the packaged services the owner of a file that root has made in their directory.
+// chownToServiceUser hands a file that root has created in the package's configuration directory to
+// the user of the packaged services. It does nothing for other files.
 func chownToServiceUser(path string) error {
 	owner := preflight.OwnerFor(absolute(path))
 	if owner == nil || os.Geteuid() != 0 {
@@ -118,8 +122,8 @@ func chownToServiceUser(path string) error {
 	return nil
 }
 
-// printSecrets prints the fingerprints of secrets. The first one is sent to
-// peers.
+// printSecrets prints the fingerprint of each secret. The first secret is the active one, which the
+// node uses to authenticate to its peers.
 func printSecrets(s *console.Screen, file string, list []secret.Secret) {
 	for i, k := range list {
 		role := "sends"

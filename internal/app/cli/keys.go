@@ -64,6 +64,7 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	// Filter by --group, and collect the keys in both the JSON form and the text form.
 	shown := []web.Key{}
 	var lines []string
 	for _, k := range rep.Keys {
@@ -108,14 +109,15 @@ func (c *keysCmd) listJavaRemovals(ctx context.Context, s *console.Streams) erro
 	return s.Out.Result(c.JSON, list, func() { s.Out.Table("", t) })
 }
 
-// keyHolders is the JSON of lateral keys --java.
+// keyHolders is the JSON output of lateral keys --java.
 type keyHolders struct {
 	Region string         `json:"region"`
 	Keys   []web.Key      `json:"keys"` // held by the service itself
 	Java   []web.JavaHeld `json:"java"`
 }
 
-// listWithJavaNodes prints the keys of this service and of Java nodes.
+// listWithJavaNodes implements --java: it prints the keys held by this service and by the Java
+// nodes that share the region.
 func (c *keysCmd) listWithJavaNodes(ctx context.Context, s *console.Streams) error {
 	node, region, err := c.Pick(ctx, c.Region)
 	if err != nil {
@@ -139,12 +141,14 @@ func (c *keysCmd) listWithJavaNodes(ctx context.Context, s *console.Streams) err
 		all.Keys = append(all.Keys, web.KeyOf(k))
 	}
 	err = s.Out.Result(c.JSON, all, func() { printHolders(s.Out, client.Service, &all, c.Values) })
+	// The list is incomplete if a Java node did not answer.
 	if err == nil && slices.ContainsFunc(java, func(h web.JavaHeld) bool { return h.Error != "" }) {
 		err = console.Exit(2)
 	}
 	return err
 }
 
+// printHolders prints a table of keys with the nodes that hold each key.
 func printHolders(s *console.Screen, service string, all *keyHolders, values bool) {
 	held := map[string][]string{}
 	for _, k := range all.Keys {
@@ -166,6 +170,7 @@ func printHolders(s *console.Screen, service string, all *keyHolders, values boo
 	if values {
 		t.Head = append(t.Head, "value")
 	}
+	// Print one row per key, or with --values one row per key and node.
 	for _, k := range slices.Sorted(maps.Keys(held)) {
 		if !values {
 			t.Add(k, strings.Join(held[k], ", "))
@@ -193,7 +198,7 @@ func keyLine(k web.Key) string {
 	return console.Printable(k.Key)
 }
 
-// valuePreview is a value in one short line.
+// valuePreview returns the first line of a value's text, cut to 60 characters.
 func valuePreview(e web.Element) string {
 	v, err := e.Content()
 	if err != nil {

@@ -51,6 +51,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	if inspect.AllStandalone([]cache.Status{node.Status}) {
 		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop ends its server"}
 	}
+	// Refuse to leave if data would be lost. The last host is exempt, because it keeps its data.
 	last := len(node.Status.Order.Hosts) == 1 && node.Status.Order.IsPrimary
 	if !last && hasOnlyCopy(node.Status.Order) {
 		return &console.Problem{Saw: "no other host in reach has the latest writes", Why: "they would leave with this one; nothing was changed",
@@ -61,11 +62,14 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
 			Do:  "start its other hosts, and wait until lateral status shows them; to leave all the same, add --force"}
 	}
+	// Prepare the new files in memory first, to know before leaving whether they can be changed.
 	files, unfit := c.standaloneFiles(node)
 	if last && unfit != nil {
 		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}
 	}
-	c.Force = c.Force && unfit == nil // else nothing would keep the host out
+	// --force works only if the files can be changed. Otherwise nothing would keep the host out of
+	// the cluster.
+	c.Force = c.Force && unfit == nil
 	if !last {
 		if err := c.leave(ctx, s, node); err != nil {
 			return err
@@ -78,11 +82,13 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	return removeClusterFilesAndStop(ctx, s, files, last)
 }
 
+// hasOnlyCopy reports whether this host is the primary and has no in-sync replica.
 func hasOnlyCopy(st *cache.OrderStatus) bool {
 	return st.IsPrimary && !slices.ContainsFunc(st.Hosts, func(h cache.HostStatus) bool { return h.State == cache.HostCurrent && !h.Primary && !h.Witness })
 }
 
-// exactRegionNeeding returns an exact region that would not go on after the node has stopped, or "".
+// exactRegionNeeding returns the name of an exact region that could not keep serving without this
+// node, or "".
 func exactRegionNeeding(st *cache.Status) string {
 	inherits := func(m cache.ExactMember) bool {
 		return m.Name != st.Host+"/"+st.Service && m.Reachable && !m.Witness && m.Role != "outside"
@@ -96,6 +102,7 @@ func exactRegionNeeding(st *cache.Status) string {
 	return ""
 }
 
+// leave asks the cluster to remove this host. With --force, a refusal only prints a hint.
 func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.Answer) error {
 	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
@@ -114,7 +121,8 @@ func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.A
 	return nil
 }
 
-// standaloneFiles returns the files of a node as they are after it has left, or why they cannot be made so.
+// standaloneFiles returns the node's files with the cluster settings removed in memory. The error
+// explains why the files cannot be changed.
 func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 	if len(node.Status.Files) == 0 {
 		return nil, errors.New("its cluster is named by a flag or a variable")
@@ -124,6 +132,7 @@ func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 		return nil, err
 	}
 	flags := memberFlags{Config: files[0], Locator: c.Locator}
+	// Open the file only to check that this user may write to it.
 	f, err := os.OpenFile(flags.Config, os.O_WRONLY, 0)
 	if err != nil {
 		return nil, fmt.Errorf("its file cannot be changed: %w", err)
@@ -140,7 +149,9 @@ func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 	return m, m.makeStandalone()
 }
 
-// removeClusterFilesAndStop writes the files of a host that has left, and stops its node.
+// removeClusterFilesAndStop writes the standalone cache.ccf of a host that has left, deletes its
+// secrets, and stops its server. Unless the host was the last one, its node is reset first, so that
+// it does not serve the cluster's data again.
 func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *localMember, last bool) error {
 	if !last {
 		if err := m.node.Reset(ctx, false); err != nil {
@@ -167,7 +178,7 @@ func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *local
 	if name := m.unitName(ctx); name != "" {
 		unit, socket := name+".service", name+".socket"
 		s.Err.Printf("Stopping %s and %s; they stay off after a reboot.\n", unit, socket)
-		// The socket comes first, or a client would start the service again.
+		// Stop the socket unit first, or a connecting client would start the service again.
 		return errors.Join(systemctl(ctx, socket, "disable", "stop"), systemctl(ctx, unit, "disable", "stop"))
 	}
 	return stop(ctx, s, inspect.Answer{Client: m.node, Status: m.status})

@@ -29,7 +29,7 @@ Examples:
   lateral loglevel warn --service groupware`
 }
 
-// A serviceLogLevel is the log level of a service.
+// A serviceLogLevel is the log level of one service, as printed by --json.
 type serviceLogLevel struct {
 	Service string `json:"service"`
 	web.LogLevel

@@ -33,8 +33,8 @@ func (c *manCmd) Run(_ context.Context, s *console.Streams) error {
 	return nil
 }
 
-// manualDate is the date of the manual: SOURCE_DATE_EPOCH in reproducible builds,
-// else today. See https://reproducible-builds.org/specs/source-date-epoch/
+// manualDate returns the date of the manual page: SOURCE_DATE_EPOCH in reproducible builds,
+// otherwise today. See https://reproducible-builds.org/specs/source-date-epoch/
 func manualDate() time.Time {
 	if n, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil {
 		return time.Unix(n, 0).UTC()
@@ -42,9 +42,9 @@ func manualDate() time.Time {
 	return time.Now().UTC()
 }
 
-// manPage is a manual page in the macros of man(7). The generators for kong do not
-// serve: mango-kong omits the help of arguments, and king takes descriptions from
-// struct tags of its own, so the texts of --help would be written twice.
+// A manPage builds a manual page with the macros of man(7). The existing generators for kong are
+// unsuitable: mango-kong omits the help of arguments, and king takes descriptions from its own
+// struct tags, so the --help texts would have to be written twice.
 type manPage struct{ strings.Builder }
 
 func manual(m *kong.Application, date time.Time) string {
@@ -110,7 +110,8 @@ func (p *manPage) command(c *kong.Node) {
 	p.terms(list)
 }
 
-// paragraphs writes text. Indented lines are not filled.
+// paragraphs writes text as paragraphs. Indented paragraphs, such as examples, keep their line
+// breaks.
 func (p *manPage) paragraphs(text string) {
 	for i, part := range strings.Split(text, "\n\n") {
 		if i > 0 {
@@ -159,7 +160,7 @@ func (p *manPage) macro(name string, args ...string) {
 	p.WriteString("\n")
 }
 
-// roff escapes a text so that it contains neither requests nor escapes.
+// roff escapes s so that roff prints it literally.
 func roff(s string) string {
 	s = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "…", "...", "–", `\(en`).Replace(s)
 	if strings.HasPrefix(s, ".") {

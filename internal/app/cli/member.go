@@ -27,27 +27,33 @@ import (
 	"lateral/web"
 )
 
-// memberFlags are those that invite and join have in common.
+// memberFlags holds the flags shared by lateral invite and lateral join.
 type memberFlags struct {
 	Config   string `placeholder:"FILE" help:"The cache.ccf to write or extend, or its directory; default the one that lateral run takes."`
 	MeshPort int    `placeholder:"PORT" help:"The TCP port of this host for its peers; default 7462."`
 	inspect.Locator
 }
 
-// A localMember is the files by which this host belongs to a cluster, and the node that uses them.
+// A localMember describes this host as a member of a cluster: its configuration files and, if one
+// is running, the node that uses them. invite, join, leave and start work on a localMember.
 type localMember struct {
 	inspect.Locator
-	path           string       // the cache.ccf, which may not exist yet
-	sources        []ccf.Source // its text first
-	endpoint       ccf.Auxiliary
-	customized     bool // it has settings that the file of lateral join would lack
-	impliesMode    bool // it has short keys only, which apply beside full ones only with a Mode
-	packaged       bool // it is that of lateral.service
-	explicitConfig bool // --config has chosen it
-	meshPort       int  // 0: that of the file
-	clusterRemoved bool // its cluster has been taken out, so the file of secrets is outdated
+	path     string       // the cache.ccf, which may not exist yet
+	sources  []ccf.Source // file contents; sources[0] belongs to path
+	endpoint ccf.Auxiliary
+	// customized is set if the files have settings that a file written by lateral join would lack.
+	customized bool
+	// impliesMode is set if the file uses only short keys and no explicit Mode. Once fully
+	// qualified keys are added, the short keys apply only if Mode is written out.
+	impliesMode    bool
+	packaged       bool // path belongs to the packaged lateral.service
+	explicitConfig bool // path was chosen with --config
+	meshPort       int  // from --mesh-port; 0 keeps the file's port
+	// clusterRemoved is set once the cluster settings have been removed from sources. The secret
+	// file is then outdated.
+	clusterRemoved bool
 
-	node   *web.Client // nil if none runs
+	node   *web.Client // nil if no node is running
 	status cache.Status
 
 	change pendingChange
@@ -56,13 +62,15 @@ type localMember struct {
 const memberConfig = `# "lateral config reference" lists all keys. Give all hosts the same regions and limits.
 ` + invitation.Regions
 
-// clusterComment stands directly above ClusterName. By it, doctor knows that the first host needs no multicast.
+// clusterComment is written directly above ClusterName. lateral doctor looks for it to recognize
+// the first host of a cluster, which needs no multicast.
 const clusterComment = invitation.EnteredComment + "\n"
 
 const grantText = "The next start of the server may begin a new cluster. It then removes or empties this file.\n"
 
 const secretFile = "cluster.secret"
 
+// openMember reads this host's configuration files, and finds the running node that uses them.
 func (f *memberFlags) openMember(ctx context.Context) (*localMember, error) {
 	if f.MeshPort < 0 || f.MeshPort > 65535 {
 		return nil, &console.Problem{Saw: fmt.Sprint("--mesh-port ", f.MeshPort), Do: "choose a port from 1 to 65535"}
@@ -83,6 +91,7 @@ func (f *memberFlags) openMember(ctx context.Context) (*localMember, error) {
 	return m, nil
 }
 
+// readMember reads and parses the files. A missing file is treated as if it contained memberConfig.
 func (f *memberFlags) readMember(files []string) (*localMember, error) {
 	m := &localMember{Locator: f.Locator, explicitConfig: f.Config != "", meshPort: f.MeshPort}
 	m.path = files[0]
@@ -104,7 +113,8 @@ func (f *memberFlags) readMember(files []string) (*localMember, error) {
 	return m, m.undoLeave()
 }
 
-// files returns those that the node reads, or the one that it will read.
+// files returns the configuration files that the node reads. If there are none yet, it returns the
+// path of the cache.ccf to create.
 func (f *memberFlags) files() ([]string, error) {
 	dir := f.Config
 	switch {
@@ -126,7 +136,8 @@ func (f *memberFlags) files() ([]string, error) {
 	return []string{filepath.Join(dir, "cache.ccf")}, nil
 }
 
-// isFileName goes by the suffix for a path that does not exist yet.
+// isFileName reports whether path is a file and not a directory. A path that does not exist yet
+// counts as a file if it ends in .ccf.
 func isFileName(path string) bool {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -147,7 +158,8 @@ func hasOwnSettings(text string) bool {
 	return false
 }
 
-// parse finds the only endpoint of the files.
+// parse parses m.sources and sets m.endpoint. It fails unless there is exactly one endpoint, and
+// that endpoint uses no certificates.
 func (m *localMember) parse() error {
 	c, err := ccf.Parse(m.sources...)
 	if err != nil {
@@ -167,8 +179,10 @@ func (m *localMember) parse() error {
 	return nil
 }
 
+// hasSetting reports whether the files set the given attribute of the endpoint explicitly.
 func (m *localMember) hasSetting(key string) bool { return m.endpoint.Lateral.Where[key] != ccf.Pos{} }
 
+// port returns the TCP port for peers. A port set in the files takes precedence over --mesh-port.
 func (m *localMember) port() int {
 	if m.hasSetting("TcpListenerPort") || m.meshPort == 0 {
 		return m.endpoint.Lateral.TcpListenerPort
@@ -182,7 +196,8 @@ func (f *memberFlags) noteIgnoredPort(m *localMember) {
 	}
 }
 
-// clusterName is "" as long as the files have neither a name nor a secret.
+// clusterName returns the name of the cluster in the files, or "" if they have neither a name nor a
+// secret.
 func (m *localMember) clusterName() string {
 	l := m.endpoint.Lateral
 	if l.Secured() {
@@ -195,7 +210,8 @@ func (m *localMember) secretPath() string {
 	return cmp.Or(m.endpoint.Lateral.ClusterSecretFile, filepath.Join(filepath.Dir(m.path), secretFile))
 }
 
-// secrets returns those in force, the one for invitations first. After a rotation they are not those of the files.
+// secrets returns the cluster secrets in effect, starting with the secret to put in invitations.
+// After a rotation these differ from the secrets in the configuration.
 func (m *localMember) secrets() ([]secret.Secret, error) {
 	configured, err := m.configuredSecrets()
 	switch {
@@ -216,7 +232,8 @@ func (m *localMember) secrets() ([]secret.Secret, error) {
 	return secret.Parse([]byte(strings.Join(inForce.Valid, "\n")))
 }
 
-// configuredSecrets returns none if their file does not exist.
+// configuredSecrets returns the secrets in the configuration, ignoring rotations. A missing secret
+// file is not an error.
 func (m *localMember) configuredSecrets() ([]secret.Secret, error) {
 	if m.clusterRemoved {
 		return nil, nil
@@ -231,11 +248,14 @@ func (m *localMember) configuredSecrets() ([]secret.Secret, error) {
 	return list, err
 }
 
-// addClusterSettings adds what the files lack for the cluster of an invitation. No line of them is changed.
-// If the cluster is new to the files, the next start gets the right to found it.
+// addClusterSettings appends the settings that the files lack for the invitation's cluster, and
+// writes the secret if there is none. Existing lines are not changed. If the cluster is new to the
+// files, it also writes the grant file, which allows the next start to found the cluster.
 func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
 	entered := strings.Contains(m.text(), invitation.EnteredComment)
 	l := m.endpoint.Lateral
+	// Refuse if the files have no secret but the running server is linked with peers, because the
+	// new settings would be overridden or would disconnect it.
 	neverSecured := !l.Secured() && !m.clusterRemoved
 	if neverSecured && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
 		return false, &console.Problem{Saw: "the server has its cluster from its flags or variables, and not from " + m.path,
@@ -251,6 +271,7 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	if !l.Secured() {
 		peers = append([]invitation.Setting{{Key: "ClusterName", Value: v.Cluster}, {Key: "ClusterSecretFile", Value: secretFile}}, peers...)
 	}
+	// Append only the keys that the files do not set yet.
 	lines := ""
 	for _, s := range peers {
 		if !m.hasSetting(s.Key) {
@@ -269,7 +290,7 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	if l := m.endpoint.Lateral; l.Standalone {
 		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the server would take no peer", Do: "remove that line"}
 	}
-	// cache.ccf comes last, so that it relies on no file that is not there.
+	// Write cache.ccf last, so that it never refers to a file that does not exist yet.
 	isNew := len(secrets) == 0 || (lines != "" && !entered)
 	if isNew {
 		err = m.writeForServer(invitation.GrantFile(m.path), grantText)
@@ -286,7 +307,8 @@ func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invita
 	return lines != "" || len(secrets) == 0, nil
 }
 
-// writeForServer makes a private file of the user that runs the server.
+// writeForServer writes a private file. For the packaged service, the file is handed to the user
+// lateral.
 func (m *localMember) writeForServer(path, text string) error {
 	// #nosec G301 -- the service may run as another user
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -317,8 +339,8 @@ func (m *localMember) writeConfig() error {
 	return writeConfig(m.path, m.sources[0].Data)
 }
 
-// writeConfig keeps the owner, mode and links of a file that exists. A new one is readable whatever the umask is,
-// as the service may run as another user.
+// writeConfig overwrites a file in place, which preserves its owner, mode and links. A new file is
+// made world-readable regardless of the umask, because the service may run as another user.
 func writeConfig(path string, text []byte) error {
 	_, missing := os.Stat(path)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)

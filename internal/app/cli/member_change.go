@@ -22,37 +22,43 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// invite, join and start share one procedure. A command writes the files of its goal, and apply does the rest:
+// invite, join and start share one procedure. The command writes the files that it wants, and apply
+// does the rest, in this order:
 //
-//  1. It checks that the server can start with them, while the old process still serves.
-//  2. It restarts the server.
-//  3. It enables the unit, but only once that runs. A unit that keeps trying would take the port of a Redis that pauses.
+//   - It checks that the server can start with the new files, while the old process is still
+//     serving.
+//   - It restarts the server.
+//   - It enables the systemd unit, but only once the unit is running. An enabled unit that keeps
+//     retrying would grab the port of a Redis server as soon as that server is briefly down.
 //
-// If a step fails, the files are put back, and the unit is running or stopped as it was before.
+// If a step fails, the files are restored, and the unit is left running or stopped as it was
+// before.
 
-// A pendingChange is what a command has done to the files of a host, and what must follow from that.
+// A pendingChange records which files a command has modified, and what the server must do to pick
+// up the modifications.
 type pendingChange struct {
 	originals []originalFile
-	messages  []string // they are printed when the check has passed
-	restart   bool     // the server reads the changed files only when it starts
-	reset     bool     // the server starts as a new host
-	rejoin    bool     // after the reset it still dials the hosts that it has known
+	messages  []string // printed once the start check has passed
+	restart   bool     // a file changed that the server reads only at startup
+	reset     bool     // the server must start as a new host
+	rejoin    bool     // after the reset, still dial the known hosts
 }
 
-// An originalFile is a file as it was before the change.
+// An originalFile holds the content of a file before the change, for rolling back.
 type originalFile struct {
 	path    string
 	content []byte
 	existed bool
 }
 
+// isEmpty reports whether the change needs neither a restart nor a reset.
 func (c *pendingChange) isEmpty() bool { return !c.restart && !c.reset }
 
 func (c *pendingChange) addMessage(format string, args ...any) {
 	c.messages = append(c.messages, fmt.Sprintf(format, args...))
 }
 
-// saveOriginal must precede each write of a file.
+// saveOriginal records the current content of a file for undo. It must be called before each write.
 func (c *pendingChange) saveOriginal(path string) error {
 	content, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -62,7 +68,7 @@ func (c *pendingChange) saveOriginal(path string) error {
 	return nil
 }
 
-// undo puts the files back, and says which ones it cannot.
+// undo restores the original files, and prints an error for each file that it cannot restore.
 func (c *pendingChange) undo(s *console.Streams) {
 	for _, o := range slices.Backward(c.originals) {
 		if err := o.restore(); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -82,9 +88,12 @@ func (o originalFile) restore() error {
 	return writeConfig(o.path, o.content)
 }
 
-// apply calls write, and has the local server run with the result. If it cannot start a server, it says how to.
+// apply calls write to modify the files, and then starts or restarts the local server with them.
+// runs reports whether the server uses the files afterwards. If apply cannot start the server
+// itself, it prints the command that does.
 func (m *localMember) apply(ctx context.Context, s *console.Streams, write func() error) (runs bool, err error) {
 	err = write()
+	// A running server that has a secret needs no restart if nothing has changed.
 	upToDate := m.node != nil && m.change.isEmpty() && hasSecret(&m.status)
 	if err == nil && !upToDate {
 		err = m.checkStart()
@@ -96,6 +105,7 @@ func (m *localMember) apply(ctx context.Context, s *console.Streams, write func(
 		m.change.undo(s)
 		return false, err
 	}
+	// The messages were held back until here, because a rollback would have made them untrue.
 	for _, message := range m.change.messages {
 		s.Err.Printf("%s\n", message)
 	}
@@ -111,18 +121,24 @@ func (m *localMember) apply(ctx context.Context, s *console.Streams, write func(
 	return m.activateProcess(ctx, s)
 }
 
+// activateUnit starts or restarts lateral.service, and enables it. If the start fails, it restores
+// the files, and restarts the old server if one was running.
 func (m *localMember) activateUnit(ctx context.Context, s *console.Streams) error {
 	ran := m.node != nil
 	verb, message := "restart", "Restarting"
-	if !ran && m.change.isEmpty() { // it may be reading its files
+	// No node answers and nothing has changed. The server may still be loading its data, so do not
+	// interrupt it with a restart.
+	if !ran && m.change.isEmpty() {
 		verb, message = "start", "Starting"
 	}
 	s.Err.Printf("%s %s.\n", message, packagedUnit)
 	err := m.startUnit(ctx, verb)
-	if err == nil || ctx.Err() != nil { // after Ctrl-C, systemd goes on with the start
+	// systemd continues the start after Ctrl-C, so enable the unit in that case too.
+	if err == nil || ctx.Err() != nil {
 		return cmp.Or(systemctl(context.WithoutCancel(ctx), packagedUnit, "enable"), ctx.Err())
 	}
-	_ = systemctl(ctx, packagedUnit, "stop", "reset-failed") // the second fails for a unit that systemd has unloaded
+	// The error is ignored, because reset-failed fails for a unit that systemd has unloaded.
+	_ = systemctl(ctx, packagedUnit, "stop", "reset-failed")
 	m.change.undo(s)
 	outcome := "The files are as they were, and the server is stopped."
 	if ran {
@@ -130,13 +146,15 @@ func (m *localMember) activateUnit(ctx context.Context, s *console.Streams) erro
 		if again == nil {
 			outcome = "The server runs with its old files again. If it has set keys aside, lateral restore lists them."
 		} else {
-			_ = systemctl(ctx, packagedUnit, "stop") // the first error is the one to report
+			_ = systemctl(ctx, packagedUnit, "stop") // the first error is reported instead
 		}
 	}
 	s.Err.Printf("%s\n", outcome)
 	return err
 }
 
+// activateProcess restarts a server that does not run as lateral.service, and restores the files if
+// that fails.
 func (m *localMember) activateProcess(ctx context.Context, s *console.Streams) (restarted bool, err error) {
 	restarted, err = m.restartInPlace(ctx)
 	switch {
@@ -152,7 +170,8 @@ func (m *localMember) activateProcess(ctx context.Context, s *console.Streams) (
 	return restarted, err
 }
 
-// server returns the local server as it would start now. It reports false if the flags of that start are unknown.
+// server returns the local service as it would start with the current files. It reports false if
+// the flags of that start are unknown.
 func (m *localMember) server() (preflight.Service, bool) {
 	finder := preflight.Finder{Parse: RunOptions, Locator: m.Locator}
 	switch {
@@ -164,7 +183,9 @@ func (m *localMember) server() (preflight.Service, bool) {
 	return finder.Behind(m.node)
 }
 
-// checkStart returns what would keep the server from starting, if this command is the one to start it.
+// checkStart returns an error if the server could not start with the current files, because of a
+// configuration error or a port in use. It checks nothing if this command is not going to start the
+// server.
 func (m *localMember) checkStart() error {
 	if m.node == nil && !m.underSystemd() {
 		return nil
@@ -183,7 +204,9 @@ func (m *localMember) checkStart() error {
 			return portTakenProblem(l.TcpListenerPort, "stop that program, or choose another port with --mesh-port")
 		}
 	}
-	if server.Account == nil { // a process keeps its flags, and a unit that the operator has altered may have others
+	// Check the client ports only for the unmodified packaged unit. A process that restarts in
+	// place keeps its flags, and a unit that the operator has modified may use other flags.
+	if server.Account == nil {
 		return nil
 	}
 	for _, l := range server.Listeners {
@@ -207,14 +230,17 @@ func listensOn(st *cache.Status, port int) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return strings.HasSuffix(e.Listen, fmt.Sprint(":", port)) })
 }
 
-// isPortTaken reports whether another program than the server listens at a port. systemd may hold it for the server.
+// isPortTaken reports whether a program other than the server listens on a port. A socket that
+// systemd holds for the server does not count.
 func (m *localMember) isPortTaken(address string, port int) bool {
 	ip, _ := netip.ParseAddr(address) // the zero value stands for any address
 	owners, err := sysinfo.OwnersOf("tcp", ip, uint16(port))
 	isOwn := func(p sysinfo.Process) bool {
 		return p.PID == m.status.PID || (m.underSystemd() && (p.PID == 1 || isOfPackagedUnit(p.PID)))
 	}
-	hidden := errors.Is(err, sysinfo.ErrHidden) && !m.underSystemd() // even root may be denied a look at the unit's process
+	// A hidden owner counts as another program, except under systemd, where even root may be unable
+	// to inspect the unit's process.
+	hidden := errors.Is(err, sysinfo.ErrHidden) && !m.underSystemd()
 	return (len(owners) > 0 || hidden) && !slices.ContainsFunc(owners, isOwn)
 }
 

@@ -13,17 +13,19 @@ import (
 	"lateral/internal/cluster/invitation"
 )
 
-// Changes of the lines in a member's cache.ccf. They are made in memory.
+// This file edits the text of a localMember's cache.ccf. The edits are made in memory, and
+// writeConfig saves them.
 
 const leftComment = invitation.LeftComment + "\n"
 
-// invitationKeys say which cluster a host belongs to.
+// invitationKeys are the keys that determine which cluster a host belongs to.
 var invitationKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers"}
 
 // clusterKeys have no meaning outside a cluster.
 var clusterKeys = slices.Concat(invitationKeys, []string{"TcpServers", "Witness", "Light", "Ephemeral", "FoundingHosts"})
 
-// writtenByJoin reports whether a key stands below the comment of invite and join, and so counts as written by them.
+// writtenByJoin reports whether a key was written by invite or join. That is assumed for every key
+// below the comment that those commands insert.
 func (m *localMember) writtenByJoin(key string) bool {
 	above, _, found := strings.Cut(m.text(), invitation.EnteredComment)
 	at := m.endpoint.Lateral.Where[key]
@@ -36,13 +38,15 @@ func (m *localMember) settingLine(key, value string) string {
 
 var lineEnd = regexp.MustCompile(`\r\n?|\n`)
 
-// text returns the file with a line feed for each of the line ends that the parser counts.
+// text returns the content of the cache.ccf as UTF-8, with all line endings converted to "\n", so
+// that line numbers match the parser's.
 func (m *localMember) text() string {
 	text, _ := textfmt.Decode(m.sources[0].Data)
 	return lineEnd.ReplaceAllString(string(text), "\n")
 }
 
-// textWithout returns the text without the lines of some keys of the endpoint.
+// textWithout returns the text without the lines that set the given endpoint keys, including their
+// continuation lines.
 func (m *localMember) textWithout(keys ...string) string {
 	lines := slices.Collect(strings.Lines(m.text()))
 	for _, key := range keys {
@@ -56,7 +60,8 @@ func (m *localMember) textWithout(keys ...string) string {
 	return strings.Join(lines, "")
 }
 
-// setText makes the file of a text and further lines with full keys. The file keeps its kind of line end.
+// setText sets the content of the cache.ccf to text followed by lines, and parses the result. lines
+// must use fully qualified keys. The file keeps its style of line ending.
 func (m *localMember) setText(text, lines string) error {
 	if m.impliesMode {
 		lines = "\nMode=ordered\n" + lines
@@ -68,6 +73,7 @@ func (m *localMember) setText(text, lines string) error {
 	return m.parse()
 }
 
+// makeStandalone replaces the cluster settings with Standalone=true, for lateral leave.
 func (m *localMember) makeStandalone() error {
 	keys := []string{"Standalone"}
 	if m.endpoint.Lateral.UdpDiscoveryEnabled {
@@ -76,7 +82,8 @@ func (m *localMember) makeStandalone() error {
 	return m.removeClusterSettings("\n"+leftComment+m.settingLine("Standalone", "true"), slices.Concat(clusterKeys, keys))
 }
 
-// removeClusterSettings puts lines in the place of some keys, among which are the invitationKeys.
+// removeClusterSettings removes keys, which must include invitationKeys, and appends lines. It
+// fails if another file still sets the cluster's name or secret.
 func (m *localMember) removeClusterSettings(lines string, keys []string) error {
 	text := strings.ReplaceAll(m.textWithout(keys...), clusterComment, "")
 	if err := m.setText(text, lines); err != nil {
@@ -97,7 +104,7 @@ func (m *localMember) undoLeave() error {
 	return m.setText(strings.ReplaceAll(m.textWithout("Standalone"), leftComment, ""), "")
 }
 
-// replaceSettings gives keys other values, and removes further keys.
+// replaceSettings writes settings in place of their current lines, and deletes the keys in removed.
 func (m *localMember) replaceSettings(settings []invitation.Setting, removed []string) error {
 	keys := slices.Clone(removed)
 	lines := ""

@@ -31,7 +31,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// packageInstalled reports whether the files of SystemDir are those of the package's unit.
+// packageInstalled reports whether the package's lateral.service is installed and reads its files
+// from ccffiles.SystemDir.
 func packageInstalled() bool {
 	hasUnit := func(dir string) bool { return exists(filepath.Join(dir, packagedUnit)) }
 	return ccffiles.SystemDir() == "/etc/lateral" && slices.ContainsFunc([]string{"/usr/lib/systemd/system", "/lib/systemd/system"}, hasUnit)
@@ -41,7 +42,8 @@ func isPackaged(file string) bool {
 	return packageInstalled() && filepath.Dir(file) == ccffiles.SystemDir()
 }
 
-// findNode looks for the running node that has the files, or that has none and would take them.
+// findNode sets m.node and m.status to the running node that uses m.path. A node without any files
+// also matches if it would read m.path at its next start.
 func (m *localMember) findNode(ctx context.Context) {
 	running, _ := web.Discover(m.Dir())
 	for _, a := range inspect.Ask(ctx, running) {
@@ -53,7 +55,7 @@ func (m *localMember) findNode(ctx context.Context) {
 	}
 }
 
-// filesOf returns the files of a node by paths that do not depend on its working directory.
+// filesOf returns the absolute paths of a node's configuration files.
 func filesOf(node inspect.Answer) (files []string, err error) {
 	pid, err := processOf(node)
 	if err != nil {
@@ -78,7 +80,8 @@ func sameFile(a, b string) bool {
 	return err == nil && err2 == nil && os.SameFile(first, second)
 }
 
-// keyCount counts those of the node, as it was before the files were changed.
+// keyCount returns the number of keys that the node held when m.status was fetched, before the
+// files were changed.
 func (m *localMember) keyCount() (n int) {
 	for _, r := range m.status.Regions {
 		n += r.Elements
@@ -86,7 +89,8 @@ func (m *localMember) keyCount() (n int) {
 	return n
 }
 
-// storedKeyCount is keys, or without a node the number in the files that lateral run would read by default.
+// storedKeyCount returns the number of keys on this host. If no node is running, it counts the keys
+// in the default data directory.
 func (m *localMember) storedKeyCount(ctx context.Context) int {
 	if dir := m.defaultDataDir(); m.node == nil && dir != "" {
 		return service.StoredKeys(ctx, dir)
@@ -109,7 +113,8 @@ func (m *localMember) defaultDataDir() string {
 
 func (m *localMember) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
 
-// unitName returns that of the packaged unit which runs the node, without its suffix, or "".
+// unitName returns the name, without ".service", of the packaged systemd unit that runs the node,
+// or "" if there is none.
 func (m *localMember) unitName(ctx context.Context) string {
 	if m.underSystemd() {
 		return strings.TrimSuffix(packagedUnit, ".service")
@@ -118,7 +123,8 @@ func (m *localMember) unitName(ctx context.Context) string {
 		return ""
 	}
 	instance := "lateral@" + m.status.Service
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", instance).Output() // it fails for all states but one
+	// The error is ignored, because is-active also fails for a unit that is still activating.
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", instance).Output()
 	if !slices.Contains([]string{"active", "activating", "reloading"}, strings.TrimSpace(string(state))) {
 		return ""
 	}
@@ -136,20 +142,26 @@ func hasSecret(st *cache.Status) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Secrets) > 0 })
 }
 
-// obstacleTimeout is how long a node that has started may need to find the other hosts.
+// obstacleTimeout is how long a newly started node gets to find the other hosts. If it reports an
+// obstacle for longer, commands stop waiting for it.
 const obstacleTimeout = 3 * time.Second
 
-// readyTimeout is how long a command waits for a node that runs to become ready.
+// readyTimeout is how long a command waits for a running node to become ready.
 const readyTimeout = 30 * time.Second
 
-// startUnit returns when the node is ready, or runs and waits for other hosts. systemctl alone would wait along with it.
+// startUnit runs systemctl with verb, which is start or restart. It returns when the node is ready,
+// or when the node is running but waits for other hosts. systemctl by itself would block for as
+// long as the node waits.
 func (m *localMember) startUnit(ctx context.Context, verb string) error {
-	restartCtx, cancel := context.WithCancel(ctx) // its end leaves the job of systemd running
+	// Cancelling ends only the systemctl process. The job in systemd keeps running.
+	restartCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	restarted := make(chan error, 1)
 	go func() { restarted <- systemctl(restartCtx, packagedUnit, verb) }()
 	poll := time.NewTicker(200 * time.Millisecond)
 	defer poll.Stop()
+	// Poll the new node while systemctl blocks. absent is the last time at which no new node
+	// answered, and unhindered is the last time at which no obstacle was reported.
 	old := m.status.Node
 	absent, unhindered := time.Now(), time.Now()
 	for time.Since(unhindered) < obstacleTimeout && time.Since(absent) < readyTimeout {
@@ -170,7 +182,7 @@ func (m *localMember) startUnit(ctx context.Context, verb string) error {
 	return nil
 }
 
-// currentStatus is empty while no node answers.
+// currentStatus returns the node's status, or the zero value if no node answers.
 func (m *localMember) currentStatus(ctx context.Context) (st cache.Status) {
 	if m.node == nil {
 		m.findNode(ctx)
@@ -196,15 +208,17 @@ func systemctl(ctx context.Context, unit string, verbs ...string) error {
 const (
 	// reloadTimeout is how long a node may take to begin its restart.
 	reloadTimeout = 5 * time.Second
-	// restartTimeout is how long it may then take to write its data, and to read it again.
+	// restartTimeout is how long a restarting node may take to save its data and load it again.
 	restartTimeout = 5 * time.Minute
 )
 
-// restartInPlace sends SIGHUP, at which a node takes up a new cluster, or a new place in its own.
+// restartInPlace sends SIGHUP, which makes a node restart if its cluster or its place in the
+// cluster has changed, and waits for the restart. It returns false without an error if the node's
+// process is not visible or the node does not begin to restart.
 func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err error) {
 	pid, err := processOf(inspect.Answer{Client: m.node, Status: m.status})
 	if err != nil {
-		return false, nil // it runs in a container
+		return false, nil // the node runs in another container
 	}
 	process, err := os.FindProcess(pid)
 	if err != nil {
@@ -214,10 +228,12 @@ func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err e
 	if err := process.Signal(syscall.SIGHUP); err != nil {
 		return false, fmt.Errorf("service %s, pid %d: %w", m.status.Service, pid, err)
 	}
+	// A restarted node has a new node ID. First wait briefly for the restart to begin.
 	_, began := m.awaitStatus(ctx, reloadTimeout, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
 	if !began {
 		return false, nil
 	}
+	// Then wait much longer for the new node to answer, unless the process exits.
 	ended := func() bool { return process.Signal(syscall.Signal(0)) != nil || isZombie(pid) }
 	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
 	st, _ := m.awaitStatus(ctx, restartTimeout, func(st *cache.Status) bool { return runs(st) || ended() })
@@ -228,7 +244,8 @@ func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err e
 	return true, nil
 }
 
-// awaitStatus asks the node for its status until that is as wanted. The status is empty while it does not answer.
+// awaitStatus polls the node's status until wanted accepts it, and reports false on timeout. While
+// the node does not answer, wanted gets a zero status.
 func (m *localMember) awaitStatus(ctx context.Context, maxWait time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()

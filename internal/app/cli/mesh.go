@@ -36,8 +36,7 @@ Examples:
   lateral mesh --json | jq '.missing'`
 }
 
-// meshPoll is the time between two requests of --wait. A mesh is usually
-// complete within a second.
+// meshPoll is the polling interval of --wait. A mesh is usually complete within a second.
 const meshPoll = 50 * time.Millisecond
 
 func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -50,7 +49,8 @@ func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(c.passes(r)))
 }
 
-// ask leaves the other hosts alone while this one knows that the mesh is incomplete.
+// ask surveys the mesh once, and reports whether it passes. The health check involves the other
+// hosts, so it is skipped while the local services know that the mesh is incomplete.
 func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err error) {
 	r, err = surveyAll(ctx, &c.Locator, c.Service, c.Nodes)
 	if err != nil {
@@ -72,15 +72,16 @@ func (c *meshCmd) passes(r *inspect.Report) bool {
 	return r.Healthy
 }
 
-// surveyAll asks the services of this host, or the one with a name, once.
+// surveyAll asks the local services, or only the named service, about the mesh. wanted is the
+// minimum number of nodes.
 func surveyAll(ctx context.Context, p *inspect.Locator, service string, wanted int) (*inspect.Report, error) {
 	return surveyUntilStable(func() ([]*web.Client, error) { return p.Services(service) },
 		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, wanted) })
 }
 
-// surveyUntilStable asks the services that list returns. If others have started
-// meanwhile, it asks all again: a new service may know of links that are
-// missing.
+// surveyUntilStable surveys the services that list returns. If the mesh looks complete but the set
+// of services has changed meanwhile, it repeats the survey, because a new service may know of
+// missing links.
 func surveyUntilStable(list func() ([]*web.Client, error), ask func([]*web.Client) *inspect.Report) (*inspect.Report, error) {
 	cs, err := list()
 	for err == nil {

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// warnOpenHTTP names the ports of all hosts that bypass the password which has just been set.
+// warnOpenHTTP warns about HTTP ports on any host that give access without the password which has
+// just been set.
 func (r *runningService) warnOpenHTTP(ctx context.Context, s *console.Streams) {
 	problems, err := r.problems(ctx)
 	if err != nil {

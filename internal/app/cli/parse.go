@@ -12,12 +12,13 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// parse fills in the commands of a parser from the arguments, or prints help and exits. The context
-// is returned with an error too, and says how far parsing came.
+// parse parses args into the parser's command structs, or prints the help and exits. The context is
+// returned even with an error, and shows how far parsing got.
 //
-// It takes the steps of Kong.Parse one by one. Kong.Parse, Context.Validate and Context.Run look
-// methods up by variable names, and a program that calls one of them keeps every exported method of
-// every dependency: 12 MB here. So commands have no hooks, and validate checks the tags that they use.
+// parse performs the steps of Kong.Parse itself. Kong.Parse, Context.Validate and Context.Run look
+// up methods by non-constant names, which makes the linker keep every exported method of every
+// dependency: 12 MB in this program. Commands therefore cannot use kong's hooks, and validate
+// checks the struct tags that they use.
 func parse(parser *kong.Kong, args []string) (*kong.Context, error) {
 	c, err := kong.Trace(parser, args)
 	if err != nil {
@@ -45,7 +46,8 @@ func parse(parser *kong.Kong, args []string) (*kong.Context, error) {
 	return c, validate(c)
 }
 
-// validate returns the first violation of the tags enum, arg, cmd and xor.
+// validate checks the parsed line against the struct tags enum, arg, cmd and xor, and returns the
+// first violation.
 func validate(c *kong.Context) error {
 	selected := cmp.Or(c.Selected(), c.Model.Node)
 	return cmp.Or(checkEnums(selected), checkArguments(selected), checkSubcommand(selected), checkExclusive(c.Flags()))
@@ -77,7 +79,7 @@ func checkArguments(command *kong.Node) error {
 	return fmt.Errorf("expected %q", strings.Join(missing, " "))
 }
 
-// maxListedCommands is how many commands an error names.
+// maxListedCommands is the number of commands that an error message lists.
 const maxListedCommands = 5
 
 func checkSubcommand(command *kong.Node) error {
@@ -91,7 +93,7 @@ func checkSubcommand(command *kong.Node) error {
 	return fmt.Errorf("expected one of %s", strings.Join(names, ", "))
 }
 
-// subcommands returns the names of those that help shows.
+// subcommands returns the names of a command's subcommands, except hidden ones.
 func subcommands(command *kong.Node) (names []string) {
 	for _, child := range command.Children {
 		if !child.Hidden {
@@ -102,7 +104,7 @@ func subcommands(command *kong.Node) (names []string) {
 }
 
 func checkExclusive(flags []*kong.Flag) error {
-	given := map[string]string{} // the name of a flag, by its group
+	given := map[string]string{} // xor group → flag that was given
 	for _, f := range flags {
 		if !f.Set {
 			continue

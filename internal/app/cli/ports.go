@@ -36,9 +36,9 @@ Examples:
 // A portUse is a port that a service listens on.
 type portUse struct {
 	Service  string `json:"service"`
-	Endpoint string `json:"endpoint"` // redis, http or metrics for clients
+	Endpoint string `json:"endpoint"` // endpoint name; for client ports redis, http or metrics
 	Protocol string `json:"protocol"` // tcp, udp
-	Address  string `json:"address"`  // of the listener, "*" for all; or of the multicast group
+	Address  string `json:"address"`  // listen address ("*" for all) or multicast group
 	Port     int    `json:"port"`
 	Use      string `json:"use"`
 	At       string `json:"at"` // file and line
@@ -52,6 +52,7 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 		return err
 	}
 	uses, errs := []portUse{}, ccf.Errors(nil)
+	// Collect the client ports and the peer ports of each service.
 	for _, v := range list {
 		for _, f := range slices.Concat(ccf.CheckHost(v.Service), v.Flags) {
 			if f.Severity == ccf.Error {
@@ -68,7 +69,7 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 		}
 	}
 	if len(errs) > 0 {
-		return errs // ports of a file with errors may be wrong
+		return errs // the ports of an invalid file may be wrong
 	}
 	if c.JSON {
 		return s.Out.JSON(uses)
@@ -78,7 +79,9 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, u.Port, u.Use, u.At)
 	}
 	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.NounsOf(v.Config) == textfmt.JCS }) {
-		t.Head[1] = "listener" // scripts count the columns, so it stays
+		// Redis users do not know endpoints. Rename the column but keep it, because scripts count
+		// the columns.
+		t.Head[1] = "listener"
 		for i, u := range uses {
 			if clientUses[u.Endpoint] == "" {
 				t.Rows[i][1].Text = "cluster"

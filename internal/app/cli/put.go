@@ -67,7 +67,8 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "--tag: " + err.Error(), Do: "use at most 16 tags of 1 to 255 bytes", Err: err}
 	}
 	if c.MaxLife > 0 || c.MaxIdle > 0 || tags != "" {
-		cmd.Attr = &cache.Attributes{MaxLife: c.MaxLife, MaxIdle: c.MaxIdle, Tags: tags} // 0: the region's own
+		// a zero duration selects the region's default
+		cmd.Attr = &cache.Attributes{MaxLife: c.MaxLife, MaxIdle: c.MaxIdle, Tags: tags}
 	}
 	if cmd.Acks, err = parseAcks(c.Acks); err != nil {
 		return err
@@ -108,6 +109,7 @@ func (c *putCmd) value(s *console.Streams) (string, error) {
 	if s.Interactive() {
 		s.Err.Printf("reading the value from the terminal; end it with Ctrl-D\n")
 	}
+	// Read one byte more than the limit, to detect a value that is too large.
 	b, err := io.ReadAll(io.LimitReader(s.In, cache.MaxValue+1))
 	if err != nil {
 		return "", fmt.Errorf("the value on standard input: %w", err)
@@ -119,11 +121,12 @@ func (c *putCmd) value(s *console.Streams) (string, error) {
 	return string(b), nil
 }
 
-// javaValue parses the text of a value of a Java type.
+// javaValue converts text to a serialized Java value of the type kind.
 func javaValue(kind, text string) (cache.Value, error) {
 	switch kind {
 	case "string", "bytes":
-	case "char": // may itself be white space
+	// A char may itself be white space, so only line endings are trimmed.
+	case "char":
 		if line := strings.TrimRight(text, "\r\n"); line != "" {
 			text = line
 		}

@@ -37,15 +37,15 @@ Examples:
   lateral ready --json | jq '.[].reasons'`
 }
 
-// readiness is the JSON of lateral ready for a service.
+// readiness is the JSON output of lateral ready for one service.
 type readiness struct {
 	Service string         `json:"service"`
 	Ready   bool           `json:"ready"`
-	Serves  bool           `json:"serves,omitempty"` // it is not ready, but the primary answers its clients
+	Serves  bool           `json:"serves,omitempty"` // not ready, but serves clients through the primary
 	Reasons []cache.Reason `json:"reasons,omitempty"`
-	Notes   []string       `json:"notes,omitempty"` // faults that do not make it unready
-	Disk    []string       `json:"disk,omitempty"`  // likewise, of the regions with Persist
-	Error   string         `json:"error,omitempty"` // why it did not answer
+	Notes   []string       `json:"notes,omitempty"` // faults that do not affect readiness
+	Disk    []string       `json:"disk,omitempty"`  // warnings about persisted regions
+	Error   string         `json:"error,omitempty"` // why the service did not answer
 }
 
 func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -55,7 +55,8 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 			break
 		}
 		sleep.For(ctx, meshPoll)
-		list, err = c.queryReadiness(context.WithoutCancel(ctx)) // the end of the time must not interrupt it
+		// Do not let a cancellation interrupt the query, so that the last result is still valid.
+		list, err = c.queryReadiness(context.WithoutCancel(ctx))
 	}
 	if err != nil {
 		return err
@@ -64,7 +65,8 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(c.allPass(list, nil)))
 }
 
-// queryReadiness asks each service once.
+// queryReadiness asks each selected service once for its readiness, or for its liveness with
+// --live.
 func (c *readyCmd) queryReadiness(ctx context.Context) ([]readiness, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {

@@ -72,7 +72,9 @@ Examples:
 }
 
 func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
-	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
+	// The first signal starts a graceful stop. Restore the default handlers then, so that a second
+	// signal exits at once.
+	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) })
 	if err := c.checkFlags(); err != nil {
 		return err
 	}
@@ -95,6 +97,8 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Name == "" {
 		return c.list(s, entries, notes)
 	}
+	// The name is either a local file, or a prefix of a restore point's name. Refuse to guess if it
+	// is ambiguous.
 	matches := archiveclient.Match(entries, c.Name)
 	info, err := os.Stat(c.Name)
 	isFile := err == nil && info.Mode().IsRegular() && c.changesData()
@@ -113,7 +117,9 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	case c.Delete:
 		return c.delete(s, client, &matches[0])
 	}
-	if c.Name != matches[0].Name { // the one that was meant may be missing from the list
+	// Only a prefix matched. Print the notes of the listing, because the restore point that the
+	// user meant may be missing from the list.
+	if c.Name != matches[0].Name {
 		for _, text := range notes {
 			view.note(text)
 		}
@@ -121,7 +127,8 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	return c.restorePoint(ctx, s, view, client, &matches[0])
 }
 
-// fileProblem takes the error of os.Stat.
+// fileProblem returns the error for a path that cannot be restored from. err is the result of
+// os.Stat.
 func fileProblem(path string, err error) error {
 	if err == nil {
 		return &console.Problem{Saw: path + " is not a regular file", Do: "name an RDB file; lateral import loads a data directory"}
@@ -130,6 +137,8 @@ func fileProblem(path string, err error) error {
 		Do: "name an RDB file that this user can read, or what lateral restore lists"}
 }
 
+// changesData reports whether the command loads data into the cluster, as opposed to --delete and
+// --to.
 func (c *restoreCmd) changesData() bool { return !c.Delete && c.To == "" }
 
 func (c *restoreCmd) checkFlags() error {
@@ -185,6 +194,8 @@ func (c *restoreCmd) checkPoint(e *archiveclient.Entry) error {
 	return nil
 }
 
+// restorePoint fetches a listed restore point, and loads it into the cluster or writes it to the
+// file of --to.
 func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view *importView, client *archiveclient.Client, e *archiveclient.Entry) error {
 	if err := c.checkPoint(e); err != nil {
 		return err
@@ -199,7 +210,9 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 	}
 	defer file.Close()
 	if c.changesData() {
-		debug.FreeOSMemory() // the service needs it for the same keys, perhaps within one container's limit
+		// Return memory to the OS. The service needs it to load the same keys, and may share a
+		// container's memory limit with this command.
+		debug.FreeOSMemory()
 		c.Name = e.Name
 		return c.load(ctx, s, view, file, e.Policy(), e.Regions())
 	}
@@ -214,7 +227,8 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 	return c.report(s, e, "wrote "+e.Name+" to "+c.To+loadAdvice(e))
 }
 
-// loadAdvice is for a file with a part of the data, because the restore of a file replaces all databases.
+// loadAdvice returns a hint with the flags needed to restore the exported file of e, or "" if e has
+// all data. Without those flags, restoring a partial file would remove all other keys.
 func loadAdvice(e *archiveclient.Entry) string {
 	var flags string
 	for _, index := range e.Databases {
@@ -229,6 +243,7 @@ func loadAdvice(e *archiveclient.Entry) string {
 	return "; restore it with" + flags + ", or all other keys are removed"
 }
 
+// openProblem adds a remedy to an error from fetching a restore point.
 func openProblem(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
@@ -257,12 +272,16 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 		return err
 	}
 	policy := importer.Flush
-	if strings.HasPrefix(filepath.Base(c.Name), string(archive.Partition)+"-") { // the status names such files
+	// lateral status shows the paths of partition files, so users may pass one here. Such a file
+	// has only the keys changed during the partition, and must be merged.
+	if strings.HasPrefix(filepath.Base(c.Name), string(archive.Partition)+"-") {
 		policy = importer.Merge
 	}
 	return c.load(ctx, s, view, file, policy, nil)
 }
 
+// load imports an RDB file into the cluster and prints the result. policy decides what happens to
+// the existing keys, unless --merge or --replace overrides it.
 func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importView, file *os.File, policy importer.Policy, regions []string) error {
 	if c.Merge {
 		policy = importer.Merge

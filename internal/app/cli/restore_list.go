@@ -66,7 +66,7 @@ func databasesText(databases []int) string {
 	return cmp.Or(strings.Join(numbers, ","), "all")
 }
 
-// roundedDuration rounds to one unit.
+// roundedDuration formats a duration in a single unit, such as 90s, 5m or 3d.
 func roundedDuration(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:

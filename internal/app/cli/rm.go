@@ -33,7 +33,8 @@ Examples:
 func (c *clearCmd) Run(ctx context.Context, s *console.Streams) error {
 	cmd := cache.Command{Op: cache.RemoveAll, Region: c.Region, Origin: origin(c.Local)}
 	if c.Tag != nil {
-		if err := cache.CheckTag(*c.Tag); err != nil { // an empty tag must not clear the region
+		// Reject an empty tag, which must not be taken as a request to clear the whole region.
+		if err := cache.CheckTag(*c.Tag); err != nil {
 			return &console.Problem{Saw: "--tag: " + err.Error(), Do: "name the tag", Err: err}
 		}
 		cmd.Op, cmd.Key = cache.RemoveTag, *c.Tag
@@ -84,7 +85,7 @@ func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
 	return remove(&c.Selector, ctx, s, cmd)
 }
 
-// remove carries out a removal and prints the number of removed elements.
+// remove sends a removal command, and prints the number of elements removed.
 func remove(o *inspect.Selector, ctx context.Context, s *console.Streams, cmd cache.Command) error {
 	done, err := inspect.Send(ctx, o, cmd, (*web.Client).Change)
 	if err != nil {
@@ -104,7 +105,8 @@ func remove(o *inspect.Selector, ctx context.Context, s *console.Streams, cmd ca
 	return cmp.Or(err, console.NoUnless(done.Unmatched == ""))
 }
 
-// warnAboutJavaNodes says why Java nodes may keep the value that a change was meant to invalidate.
+// warnAboutJavaNodes prints a warning if Java nodes may keep a value that the change should have
+// invalidated.
 func warnAboutJavaNodes(s *console.Screen, done *web.Done) {
 	if done.Unmatched != "" {
 		s.Printf("%s\n", s.Paint(console.Red, "the removal cannot match in Java: "+console.Escape(done.Unmatched)))

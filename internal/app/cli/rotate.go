@@ -53,6 +53,8 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	// Wait until the rotation has finished. Keep the last known state in case the server stops
+	// answering.
 	var r *cache.Rotation
 	(&localMember{node: node.Client}).awaitStatus(ctx, max(c.Wait, time.Second), func(st *cache.Status) bool {
 		r = cmp.Or(rotationOf(st), r)
@@ -74,7 +76,8 @@ func rotationOf(st *cache.Status) *cache.Rotation {
 	return nil
 }
 
-// printRotation leaves standard output to the invitation, for scripts.
+// printRotation prints the state of a rotation to standard error. Only the invitation goes to
+// standard output, so that scripts can capture it.
 func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 	if r.Pending {
 		s.Err.Printf("The old secret is still valid, because %s.\nThe rotation ends by itself when all hosts have the new one; lateral status shows that.\n",
@@ -82,7 +85,8 @@ func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 	} else {
 		s.Err.Printf("The old secret has ended, and so have all earlier invitations.\n")
 	}
-	if len(r.Reached) > 0 { // a server of 173fc03f does not name them
+	// A server of release 173fc03f does not report these hosts.
+	if len(r.Reached) > 0 {
 		s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
 	}
 	s.Err.Printf("A light host that is off is not waited for. It must join with the new invitation, and so must a host that loses its state directory.\n")

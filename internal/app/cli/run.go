@@ -49,6 +49,7 @@ func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {
 		c.applyImageDefaults(s.Err)
 	}
 	err := service.Run(ctx, &c.Options, s.Err)
+	// The service has already printed a Reported error, so only the exit status remains to be set.
 	if r := (service.Reported{}); !errors.As(err, &r) {
 		return err
 	}

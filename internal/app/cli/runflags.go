@@ -20,7 +20,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// RunOptions returns the options that lateral run gets from arguments and an environment. It reads no file.
+// RunOptions returns the options that lateral run would derive from the given arguments and
+// environment. It does not read any configuration file.
 func RunOptions(args []string, env map[string]string) (*service.Options, error) {
 	var cli commands
 	parser := newParser(&cli)
@@ -41,7 +42,8 @@ func RunOptions(args []string, env map[string]string) (*service.Options, error) 
 	return &o, nil
 }
 
-// parseLine is parse with the spellings of other programs, and with variables for the flags that are not given.
+// parseLine parses a command line. It also accepts the spellings of other programs, including
+// redis-server flags, and takes the flags that are not given from the LATERAL_* variables in env.
 func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.Context, error) {
 	args = normalize(args)
 	var directives []string
@@ -52,6 +54,8 @@ func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.C
 	if err != nil {
 		return line, err
 	}
+	// origins records the flag or variable that set each option. Flags are entered first, because
+	// they override variables.
 	origins := map[string]string{}
 	for _, name := range directives {
 		origins[name] = "--" + name
@@ -69,9 +73,12 @@ func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.C
 		return line, err
 	}
 	if isRun {
+		// The last line of a directive wins, so the lines from variables go before the lines from
+		// flags.
 		run.RedisLine = append(directiveVariables(line.Selected(), origins, env), run.RedisLine...)
 		run.Origins, run.UnusedVariables = origins, unusedVariables(line.Selected(), origins, env)
 	}
+	// Check the enums again, because variables may have set further values.
 	return line, checkEnums(line.Selected())
 }
 
@@ -87,8 +94,9 @@ func flagNamed(command *kong.Node, name string) *kong.Flag {
 	return nil
 }
 
-// redisFlags rewrites the flags of redis-server, which take the words up to the next flag. It returns the names of
-// those that have become a --redis-line.
+// redisFlags rewrites redis-server flags, whose values extend to the next flag, into a form that
+// kong can parse. For example, --save 60 1 becomes --redis-line=save "60" "1". directives lists the
+// flags that were turned into a --redis-line.
 func redisFlags(run *kong.Node, args []string) (out, directives []string) {
 	for len(args) > 0 && args[0] != "--" {
 		word := splitFlag(args[0])
@@ -115,14 +123,17 @@ func redisFlags(run *kong.Node, args []string) (out, directives []string) {
 			out, directives = append(out, "--redis-line="+line), append(directives, name)
 		case len(values) == 0:
 			out = append(out, "--"+name)
-		default: // joined, a value may begin with a dash, and no error quotes it
+		// Attach the value with "=", so that it may begin with a dash, and kong does not quote it
+		// in an error as an unexpected argument.
+		default:
 			out = append(out, "--"+name+"="+strings.Join(values, " "))
 		}
 	}
 	return append(out, args...), directives
 }
 
-// splitFlag rewrites an argument that has both a flag of redis-server and its values, with blanks between them.
+// splitFlag rewrites a single argument that holds both a redis-server flag and its values, such as
+// "--port 6380". Other arguments are returned unchanged.
 func splitFlag(argument string) string {
 	text, isFlag := strings.CutPrefix(argument, "--")
 	name, _, joined := strings.Cut(text, " ")
@@ -135,7 +146,7 @@ func splitFlag(argument string) string {
 	return "--redis-line=" + text
 }
 
-// countValues returns how many of the words after a flag of redis-server are its values.
+// countValues returns how many of the words after a redis-server flag are the flag's values.
 func countValues(name string, words []string) (n int) {
 	for n < len(words) && !strings.HasPrefix(words[n], "--") {
 		further := redisconf.TakesSeveral(name) && words[n] != "-D" && !looksLikeFile(words[n])
@@ -149,18 +160,21 @@ func countValues(name string, words []string) (n int) {
 
 var fileName = regexp.MustCompile(`^[^>#~&]*(/|\.(conf|ccf)$)|^-[A-Z]`)
 
-// looksLikeFile reports whether a word is the argument of run, or a short flag.
+// looksLikeFile reports whether a word looks like the file argument of lateral run or a short flag,
+// and so ends a list of values.
 func looksLikeFile(word string) bool {
 	_, err := netip.ParseAddr(strings.TrimPrefix(word, "-"))
 	return err != nil && fileName.MatchString(word)
 }
 
+// variableOf returns the environment variable for a flag, such as LATERAL_STATE_DIR for state-dir.
 func variableOf(flag string) string {
 	return "LATERAL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// declareVariables gives a variable to each flag of run, and to --service where it selects a running service. Kong itself
-// reads only the variables of tags, and always those of this process.
+// declareVariables assigns an environment variable to each flag of lateral run, and to --service in
+// commands where it selects a running service. applyVariables reads the values, because kong reads
+// only variables declared in struct tags, and only from this process's environment.
 func declareVariables(parser *kong.Kong) {
 	for _, command := range parser.Model.Leaves(true) {
 		for _, f := range command.Flags {
@@ -176,19 +190,22 @@ func declareVariables(parser *kong.Kong) {
 	}
 }
 
-// declareSettings gives the flags of settings their help, and lists those that redisFlags turns into a --redis-line. It
-// follows declareVariables.
+// declareSettings adds the settings of package setting to the help of lateral run. It must be
+// called after declareVariables.
 func declareSettings(run *kong.Node) {
 	line := flagNamed(run, "redis-line")
 	ofCluster := &kong.Group{Key: "cluster", Title: "Settings of the cluster, usually changed with lateral config set:"}
 	for _, row := range setting.All() {
 		f := flagNamed(run, row.Name)
+		// A setting without a struct field gets a flag only for the help. redisFlags turns that
+		// flag into a --redis-line before parsing.
 		if f == nil {
 			f = &kong.Flag{Value: new(*line.Value), Group: line.Group}
 			f.Name, f.Flag = row.Name, f
 			run.Flags = append(run.Flags, f)
 		}
-		if f.Group.Key != line.Group.Key { // it has a syntax of its own
+		// A flag in another help group has its own syntax, and keeps its own help text.
+		if f.Group.Key != line.Group.Key {
 			continue
 		}
 		if row.Scope == setting.Cluster {
@@ -204,25 +221,31 @@ func declareSettings(run *kong.Node) {
 	}
 }
 
-// isRedisLineFlag reports whether the flag of a directive stands for a --redis-line, and has no field of its own.
+// isRedisLineFlag reports whether the flag for a directive has no struct field, and must be passed
+// as a --redis-line. Only flags with a field have Envs set.
 func isRedisLineFlag(run *kong.Node, directive string) bool {
 	f := flagNamed(run, directive)
 	return f == nil || len(f.Envs) == 0
 }
 
-// equivalentFlags are flags that set one thing, so that any of them overrides the variables of the others.
+// equivalentFlags lists groups of flags that set the same thing. Giving any flag of a group
+// overrides the variables of the whole group.
 var equivalentFlags = [][]string{
 	{"requirepass", "resp-password-file"}, {"dir", "state-dir"}, {"loglevel", "log-level"}, {"log-format", "log"},
 	{"maxclients", "resp-max-clients"}, {"timeout", "resp-idle"}, {"resp", "port"}, {"resp", "bind"}, {"save", "persist"},
 }
 
-// separators split the variable of a flag that may be repeated.
+// separators holds, for each repeatable flag, the characters that separate the values in its
+// variable.
 var separators = map[string]string{"config": ",", "resp": ", \n", "http": ", \n", "define": " \n", "redis-line": "\n"}
 
-// linkAddress is what Kubernetes and Docker put into NAME_PORT for a service or a linked container of that name.
+// linkAddress matches values such as tcp://10.0.0.1:6379. Kubernetes and Docker put these into
+// NAME_PORT for a service or linked container called NAME, so LATERAL_PORT may not come from the
+// user.
 var linkAddress = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 
-// variableValue returns the value of a flag's variable; "" if a flag overrides it.
+// variableValue returns the value of a flag's environment variable. It returns "" if a flag
+// overrides the variable, or if Kubernetes or Docker injected the value.
 func variableValue(flag string, origins, env map[string]string) string {
 	isFlag := func(name string) bool { return strings.HasPrefix(origins[name], "--") }
 	overrides := func(group []string) bool { return slices.Contains(group, flag) && slices.ContainsFunc(group, isFlag) }
@@ -234,6 +257,8 @@ func variableValue(flag string, origins, env map[string]string) string {
 	return value
 }
 
+// applyVariables sets flags from their variables in env, and records each variable that it uses in
+// origins.
 func applyVariables(flags []*kong.Flag, origins, env map[string]string) error {
 	for _, f := range flags {
 		if len(f.Envs) == 0 {
@@ -254,12 +279,13 @@ func applyVariables(flags []*kong.Flag, origins, env map[string]string) error {
 	return nil
 }
 
-// hasVariable is false of directives whose variables programs may have for their own ends.
+// hasVariable reports whether a directive can be set by a variable. It is false for names such as
+// LATERAL_USER, which applications may use for their own purposes.
 func hasVariable(directive string) bool {
 	return !slices.Contains([]string{"user", "include", "timeout"}, directive)
 }
 
-// directiveVariables returns the lines of variables such as LATERAL_APPENDONLY.
+// directiveVariables converts variables such as LATERAL_APPENDONLY into redis.conf lines.
 func directiveVariables(run *kong.Node, origins, env map[string]string) (lines []string) {
 	for _, name := range slices.Concat(redisconf.Names(), databaseDirectives(env)) {
 		if !hasVariable(name) || !isRedisLineFlag(run, name) {
@@ -269,7 +295,8 @@ func directiveVariables(run *kong.Node, origins, env map[string]string) (lines [
 		if value == "" {
 			continue
 		}
-		if value == `""` { // an empty variable counts as unset
+		// An empty variable counts as unset, so an empty value is written as two quotes.
+		if value == `""` {
 			value = ""
 		}
 		lines = append(lines, name+" "+redisconf.Quote(value))

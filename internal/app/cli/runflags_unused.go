@@ -16,12 +16,14 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// flagForVariable is the inverse of variableOf. It reports false for the variables of other programs.
+// flagForVariable returns the flag name for a LATERAL_* variable. It reports false for other
+// variables.
 func flagForVariable(variable string) (flag string, ok bool) {
 	return strings.CutPrefix(strings.ToLower(strings.ReplaceAll(variable, "_", "-")), "lateral-")
 }
 
-// databaseDirectives returns the settings of single databases that have a variable, such as maxmemory-db1.
+// databaseDirectives returns the per-database settings, such as maxmemory-db1, that env has a
+// variable for.
 func databaseDirectives(env map[string]string) (names []string) {
 	for _, variable := range slices.Sorted(maps.Keys(env)) {
 		name, ok := flagForVariable(variable)
@@ -32,14 +34,17 @@ func databaseDirectives(env map[string]string) (names []string) {
 	return names
 }
 
-// serviceLink matches what Kubernetes sets for a Service with a name that begins with lateral, and Docker for such a link.
+// serviceLink matches the variables that Kubernetes injects for a Service, and Docker for a link.
+// They look like Lateral's variables if the name of the Service or link begins with lateral.
 var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(ADDR|PORT|PROTO))?$|_ENV_`)
 
-// readElsewhere are the variables of the systemd units and of the other commands.
+// readElsewhere lists, by flag name, the variables that the systemd units and other commands read.
+// They are not reported as unused.
 var readElsewhere = []string{"flags", "runtime-dir"}
 
-// unusedVariables returns a finding for each variable that looks like Lateral's and has no effect. None is an error,
-// because the variable may belong to the application or to another release. None shows a value, which may be a password.
+// unusedVariables returns a finding for each LATERAL_* variable that has no effect. The findings
+// are not errors, because the variable may belong to the application or to another release. They
+// never show the value, which may be a password.
 func unusedVariables(run *kong.Node, origins, env map[string]string) (list []ccf.Finding) {
 	used := slices.Collect(maps.Values(origins))
 	for _, name := range slices.Sorted(maps.Keys(env)) {
@@ -52,6 +57,8 @@ func unusedVariables(run *kong.Node, origins, env map[string]string) (list []ccf
 	return list
 }
 
+// unusedVariableFinding explains why a variable has no effect, and suggests the variable that was
+// probably meant.
 func unusedVariableFinding(run *kong.Node, name, flag string) ccf.Finding {
 	f := ccf.Finding{File: name, Code: ccf.CodeUnknownVariable, Severity: ccf.Warning, Saw: "Lateral has no such variable", Why: "it has no effect",
 		Do: "correct or remove it; lateral run --help lists the variables"}

@@ -17,15 +17,17 @@ import (
 	"lateral/internal/transfer/importer"
 )
 
-// Where lateral import and lateral restore keep data until it is loaded.
+// lateral import and lateral restore keep data in temporary spool files until it is loaded.
 
-// spoolDir returns the directory of --temp-dir if that is given, and "" for the system's. In most containers the
-// system's is small and counts as their memory, so there the state directory of a running service takes its place.
+// spoolDir returns the directory for spool files: given (--temp-dir) if it is set, and normally ""
+// for the system's temporary directory. In most containers that directory is small and counts
+// towards the memory limit. If it is in memory, the state directory of a running service is used
+// instead.
 func spoolDir(ctx context.Context, given string, services *inspect.Selector) (dir string) {
 	if given != "" || !sysinfo.InMemory(os.TempDir()) {
 		return given
 	}
-	running, _ := services.Services(services.Service) // the connection that follows reports an error
+	running, _ := services.Services(services.Service) // an error is reported later, when connecting
 	for _, a := range inspect.Ask(ctx, running) {
 		if p := a.Status.Persistence; p != nil && len(service.DataFiles(p.Dir)) > 0 {
 			dir = filepath.Dir(p.Dir)
@@ -34,7 +36,8 @@ func spoolDir(ctx context.Context, given string, services *inspect.Selector) (di
 	return dir
 }
 
-// spool copies a stream into a file, because a source is checked whole before it is loaded.
+// spool copies a stream into a temporary file, because the whole source is checked before it is
+// loaded.
 func spool(dir string, in io.Reader) (*os.File, error) {
 	if f, isFile := in.(*os.File); isFile && term.IsTerminal(int(f.Fd())) {
 		return nil, &console.Problem{Saw: "standard input is a terminal", Do: "name a file, or redirect the input; kubectl exec needs -i without -t"}

@@ -38,6 +38,7 @@ func (*startCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	m.findNode(ctx)
 	var err error
+	// A server that is running already only needs to be enabled.
 	if m.node == nil {
 		_, err = m.apply(ctx, s, func() error { return nil })
 	} else {

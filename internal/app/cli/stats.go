@@ -47,6 +47,7 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 		if h.Err != nil {
 			return h.Err
 		}
+		// With a region argument, show only that region, and skip the services that lack it.
 		if c.Region != "" {
 			region, known := inspect.RegionOf(&h.Status, c.Region)
 			h.Status.Regions = slices.DeleteFunc(h.Status.Regions, func(r cache.RegionStatus) bool { return r.Region != region })
@@ -98,7 +99,8 @@ func printSection(s *console.Screen, heading string, t *console.Table) {
 	}
 }
 
-// printRegions prints the sizes and counters of regions. Those of replication are left out while all are zero.
+// printRegions prints the sizes and counters of the regions. The replication columns are omitted if
+// all their counters are zero.
 func printRegions(s *console.Screen, st *cache.Status) {
 	const ownColumns = 10
 	t := &console.Table{Right: map[int]bool{}, Head: []string{s.Nouns.Region(), "mode", s.Nouns.Element() + "s", "bytes", "hits", "misses",
@@ -129,7 +131,7 @@ func printRegions(s *console.Screen, st *cache.Status) {
 	}
 }
 
-// printEndpoint prints one port of a node with its peers.
+// printEndpoint prints an endpoint, which is a node's port for peers, and a table of its links.
 func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if e.Standalone {
 		s.Printf("\n  %s\n", inspect.StandaloneText)
@@ -144,7 +146,9 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if len(t.Rows) > 0 {
 		s.Table("    ", t)
 	}
-	if s.Nouns == textfmt.JCS { // databases wait for no member
+	// This line shows the slowest peer that cache regions wait for. It does not apply to Redis
+	// databases.
+	if s.Nouns == textfmt.JCS {
 		s.Printf("    %s\n", inspect.StableText(e.Stable))
 	}
 	s.Printf("    recent changes, kept for peers that reconnect: %s of %s\n", console.Bytes(int64(e.Log.Bytes)), console.Bytes(int64(e.Log.Limit)))
@@ -157,7 +161,8 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	printLosses(s, e, now)
 }
 
-// printMemory prints the use of the memory limit, unless the service is of a version that has none.
+// printMemory prints how much of the memory limit is in use. It prints nothing for a service whose
+// version has no memory limit.
 func printMemory(s *console.Screen, m *cache.MemoryStatus) {
 	if m.Policy == "" {
 		return
@@ -172,7 +177,7 @@ func printMemory(s *console.Screen, m *cache.MemoryStatus) {
 	}
 }
 
-// printPersistence prints the state of the files of regions with Persist, if there are any.
+// printPersistence prints the state of a node's data files. p is nil if the node persists nothing.
 func printPersistence(s *console.Screen, p *cache.PersistenceStatus, now time.Time) {
 	if p == nil {
 		return
@@ -204,18 +209,18 @@ func printDisks(s *console.Screen, regions []cache.RegionStatus) {
 	printSection(s, "Disk tiers", t)
 }
 
-// lossNames explain each kind of loss.
+// lossNames holds the legend for each kind of change that could not be exchanged with Java nodes.
 var lossNames = map[string]string{
 	cache.LossUntold:  "not sent: stored where it was written, but not on these Java nodes",
 	cache.LossRefused: "rejected: stored on the Java node that wrote it, but not here",
 	cache.LossClass:   "class: relayed by the bridge; Java nodes without a class of this name cannot read it",
 }
 
-// maxLosses bounds the losses of each kind that are printed. The JSON has all.
+// maxLosses limits the rows printed for each kind of loss. The JSON output is not limited.
 const maxLosses = 20
 
-// printLosses prints what a bridge has relayed, and what was not replicated
-// between Java nodes and others.
+// printLosses prints the changes that a bridge has relayed between JCS generations, and the changes
+// that could not be exchanged with Java nodes.
 func printLosses(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if len(e.Relayed) > 0 {
 		var ways []string
@@ -241,6 +246,7 @@ func printLosses(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if more > 0 {
 		s.Printf("      and %d more: --json\n", more)
 	}
+	// Print the legend only for the kinds that appear in the table.
 	for _, kind := range []string{cache.LossUntold, cache.LossRefused, cache.LossClass} {
 		if shown[kind] > 0 {
 			s.Printf("      %s\n", lossNames[kind])
@@ -248,7 +254,7 @@ func printLosses(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	}
 }
 
-// printObserved prints what an endpoint with ListenOnly has received.
+// printObserved prints the traffic that an observer, an endpoint with ListenOnly, has received.
 func printObserved(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	o := e.Observed
 	if o == nil {
@@ -271,6 +277,8 @@ func printObserved(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	} else {
 		s.Table("    ", t)
 	}
+	// A key is "crossed" if Java nodes wrote different values to it concurrently, so that their
+	// copies probably differ.
 	c := console.Green
 	if o.Crossed > 0 {
 		c = console.Red

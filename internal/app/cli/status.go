@@ -49,7 +49,8 @@ func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(r.Status.Healthy))
 }
 
-// awaitReport asks until a report is good or the time is over, shows the progress, and returns the last report.
+// awaitReport calls ask until it returns a good report or wait has elapsed, and returns the last
+// report. It shows progress meanwhile. If wait is zero, ask is called once.
 func awaitReport(ctx context.Context, s *console.Streams, wait time.Duration,
 	ask func(context.Context) (r *inspect.Report, good bool, err error), progress func(*inspect.Report) string,
 ) (*inspect.Report, error) {
@@ -61,6 +62,7 @@ func awaitReport(ctx context.Context, s *console.Streams, wait time.Duration,
 		switch {
 		case wait <= 0:
 			return r, err
+		// The service may be about to start, so keep waiting.
 		case errors.Is(err, inspect.ErrNoService):
 			p.Say("no service runs yet")
 		case err != nil:

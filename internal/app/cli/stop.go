@@ -49,6 +49,8 @@ func (c *stopCmd) Run(ctx context.Context, s *console.Streams) error {
 	return stop(ctx, s, inspect.Ask(ctx, running)[0])
 }
 
+// stop sends SIGTERM to a service and waits for it to exit. It refuses to stop a service that
+// systemd manages.
 func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error {
 	client := answer.Client
 	pid, err := processOf(answer)
@@ -63,7 +65,9 @@ func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error 
 		return err
 	}
 	defer process.Release()
-	if !answer.Status.Stopping { // a second signal would end it without a hand-over
+	// Do not signal a service that is already stopping. A second signal would make it exit without
+	// handing over its data.
+	if !answer.Status.Stopping {
 		err = process.Signal(syscall.SIGTERM)
 	}
 	if err != nil {
@@ -76,10 +80,12 @@ func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error 
 	return nil
 }
 
-// processOf returns the pid of a service as this process sees it. In a container the service has another one.
+// processOf returns the PID of a service in this process's PID namespace. A service in a container
+// reports a different PID in its status.
 func processOf(answer inspect.Answer) (int, error) {
 	pid := answer.Status.PID
-	if runtime.GOOS == "linux" { // only there the kernel tells
+	// On Linux, ask the kernel for the PID behind the socket.
+	if runtime.GOOS == "linux" {
 		pid, _ = sysinfo.Knock(answer.Client.Socket)
 	}
 	if pid <= 0 {
@@ -89,8 +95,9 @@ func processOf(answer inspect.Answer) (int, error) {
 	return pid, nil
 }
 
-// systemctlStop returns the command that stops a process which is the main one of a unit, or "". Any other process may be in
-// the group of a unit too, such as that of a terminal or of cron.
+// systemctlStop returns the systemctl command that stops the process, or "" if the process is not
+// the main process of a systemd unit. Being in a unit's cgroup is not enough, because so is any
+// process started from a terminal or by cron.
 func systemctlStop(proc fs.FS, pid int) string {
 	id := strconv.Itoa(pid)
 	groups, _ := fs.ReadFile(proc, id+"/cgroup")
@@ -98,7 +105,9 @@ func systemctlStop(proc fs.FS, pid int) string {
 	isMain := slices.Contains(strings.Split(string(environment), "\x00"), "SYSTEMD_EXEC_PID="+id)
 	for group := range strings.Lines(string(groups)) {
 		unit := path.Base(strings.TrimSpace(group))
-		ours := unit == "lateral.service" || strings.HasPrefix(unit, "lateral@") // systemd has the variable since version 248
+		// systemd sets SYSTEMD_EXEC_PID only since version 248, so Lateral's own units are also
+		// recognized by name.
+		ours := unit == "lateral.service" || strings.HasPrefix(unit, "lateral@")
 		switch {
 		case !strings.HasSuffix(unit, ".service"), !isMain && !ours:
 		case strings.Contains(group, "/user@"):
@@ -131,7 +140,7 @@ func awaitExit(ctx context.Context, process *os.Process, name string, s *console
 	return nil
 }
 
-// isZombie reports whether a process has ended, and its parent has not collected it yet.
+// isZombie reports whether a process has exited but its parent has not reaped it yet.
 func isZombie(pid int) bool {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	return strings.Contains(string(status), "\nState:\tZ") && strings.Contains(string(status), "\nThreads:\t1\n")

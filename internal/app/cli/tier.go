@@ -73,6 +73,8 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
 	report, err := askTier(conn, request)
+	// Turning the tier on or off continues in the background, so poll until it has finished. Keep
+	// the warning from the first reply.
 	if err == nil && request.Action != backing.Show {
 		warning := report.Warning
 		report, err = awaitStage(ctx, conn, s, report)
@@ -103,6 +105,7 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
+// request validates the flags and builds the LATERAL.TIER request from them.
 func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Request, err error) {
 	switch {
 	case c.Action == "on" && len(c.Servers) == 0:
@@ -129,6 +132,7 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 	if err := c.readFiles(server); err != nil {
 		return r, err
 	}
+	// Read the passwords last, so that the user is not prompted if a flag is invalid.
 	server.Password, err = readTierPassword(ctx, s, c.PasswordFile, "Valkey's password")
 	if err == nil {
 		server.SentinelPassword, err = readTierPassword(ctx, s, c.SentinelPasswordFile, "The Sentinels' password")
@@ -146,6 +150,8 @@ func readTierPassword(ctx context.Context, s *console.Streams, file, prompt stri
 	return secret.ReadPassword(file)
 }
 
+// readFiles stores the content of the CA file in server. The client certificate and key are passed
+// as absolute paths, which every host reads itself.
 func (c *tierCmd) readFiles(server *backing.Server) (err error) {
 	if c.CAFile != "" {
 		pem, err := os.ReadFile(c.CAFile)
@@ -165,7 +171,7 @@ func (c *tierCmd) readFiles(server *backing.Server) (err error) {
 }
 
 func askTier(conn *respclient.Conn, r backing.Request) (report backing.Report, err error) {
-	request, _ := json.Marshal(r) // it has only texts and numbers
+	request, _ := json.Marshal(r) // cannot fail: only strings and numbers
 	reply, err := conn.Do("LATERAL.TIER", string(request))
 	if respclient.Is(err, "ERR unknown command") {
 		return report, &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}

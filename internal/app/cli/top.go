@@ -41,19 +41,19 @@ Examples:
   lateral top -n 5 --interval 10s >> top.log`
 }
 
-// minTopInterval bounds the load that top causes.
+// minTopInterval is the shortest refresh interval. It limits the load that lateral top causes.
 const minTopInterval = 50 * time.Millisecond
 
-// topView shows the status of services repeatedly.
+// A topView samples the status of the local services repeatedly, and displays it.
 type topView struct {
-	sortColumn  topColumn // rows are sorted by it
+	sortColumn  topColumn
 	fetchSample func(context.Context) (*topSample, error)
-	n           int // number of texts that plain prints
+	n           int // number of reports that runPlain prints
 
 	out  *console.Screen
-	size func() (width, height int) // of the terminal
+	size func() (width, height int) // returns the terminal size
 	tick <-chan time.Time
-	keys <-chan byte // nil if there are none
+	keys <-chan byte // key presses; nil without a keyboard
 }
 
 func (c *topCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -77,14 +77,15 @@ func (c *topCmd) Run(ctx context.Context, s *console.Streams) error {
 	return t.runInteractive(ctx)
 }
 
-// fetchSample asks the services once.
+// fetchSample queries the local services once.
 func (c *topCmd) fetchSample(ctx context.Context) (*topSample, error) {
 	cs, err := c.Services(c.Service)
 	if err != nil {
 		return nil, err
 	}
 	l := &topSample{}
-	var best *web.Client // the service that reaches the most members
+	// The cluster overview is requested from the service with the most links.
+	var best *web.Client
 	most := -1
 	for _, h := range inspect.Ask(ctx, cs) {
 		if h.Err != nil {
@@ -105,8 +106,9 @@ func (c *topCmd) fetchSample(ctx context.Context) (*topSample, error) {
 	return l, nil
 }
 
-// runPlain prints a text for each interval.
+// runPlain prints one report per interval, without terminal control sequences.
 func (t *topView) runPlain(ctx context.Context) error {
+	// Rates need two samples, so the first sample is not printed.
 	before, err := t.fetchSample(ctx)
 	if err != nil {
 		return err
@@ -131,9 +133,9 @@ func (t *topView) runPlain(ctx context.Context) error {
 	return nil
 }
 
-// Control sequences of the terminal. A frame is written at once and overwrites the
-// last one line by line. Nothing is cleared before, so nothing flickers. The
-// alternate screen keeps what was on the terminal before.
+// Terminal control sequences. Each frame is written at once and overwrites the previous frame line
+// by line. The screen is not cleared first, which avoids flicker. The alternate screen preserves
+// the terminal's previous content.
 const (
 	enterAltScreen = "\x1b[?1049h\x1b[?25l" // alternate screen, no cursor
 	leaveAltScreen = "\x1b[?25h\x1b[?1049l"
@@ -143,7 +145,7 @@ const (
 	newline        = eraseToLineEnd + "\r\n" // the terminal is in raw mode
 )
 
-// runInteractive refreshes one screen until the user ends it.
+// runInteractive redraws the screen at each interval and key press, until the user quits.
 func (t *topView) runInteractive(ctx context.Context) error {
 	now, err := t.fetchSample(ctx)
 	if err != nil {
@@ -170,28 +172,28 @@ func (t *topView) runInteractive(ctx context.Context) error {
 		case <-t.tick:
 			next, err := t.fetchSample(ctx)
 			if err != nil {
-				next = &topSample{} // services may start again
+				next = &topSample{} // keep running: the services may come back
 			}
 			before, now = now, next
 		}
 	}
 }
 
-// ctrlC is read as a key, as the terminal is in raw mode.
+// ctrlC is the byte for Ctrl-C. In raw mode it arrives as a key press and not as a signal.
 const ctrlC = 3
 
-// paint draws a frame over the last one.
+// paint draws a frame over the previous frame.
 func (t *topView) paint(now, before *topSample) {
 	width, height := t.size()
-	// The last column stays free: eraseToLineEnd would erase a character there.
+	// Leave the last column empty, because eraseToLineEnd would erase a character there.
 	f := topFrame{sortColumn: t.sortColumn, colours: t.out.Colours, width: max(width-1, 1), height: height, keys: t.keys != nil}
 	text := f.draw(now, before)
 	t.out.Printf("%s%s%s", cursorHome, bytes.ReplaceAll(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"), []byte(newline)), eraseToLineEnd+eraseBelow)
 }
 
-// rawKeys switches a terminal to raw mode, so that each key is read at once and
-// not shown. The goroutine that reads cannot be interrupted: it ends with the
-// program.
+// rawKeys switches the terminal to raw mode, so that key presses are delivered immediately and not
+// echoed. keys is nil if in is not a terminal. The reading goroutine cannot be interrupted, and
+// runs until the program exits.
 func rawKeys(in io.Reader) (keys <-chan byte, restore func()) {
 	f, ok := in.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

@@ -17,14 +17,15 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// maxDisputes bounds the disputed keys that are named for each endpoint.
+// maxDisputes limits the conflicting keys that are listed per endpoint.
 const maxDisputes = 5
 
-// disputeRanks are ranks of columns; see column.rank.
+// disputeRanks is the order in which a narrow window drops the columns of the disputes table; see
+// topColumn.rank.
 var disputeRanks = []int{3, 0, 0, 1, 2}
 
-// disputes lists the keys to which Java nodes gave different values, the last
-// written first. An endpoint with ListenOnly finds them.
+// disputes returns a table of the keys to which Java nodes wrote conflicting values, most recent
+// first. Only endpoints with ListenOnly detect such keys.
 func (f *topFrame) disputes(now *topSample) *console.Table {
 	t := &console.Table{Head: []string{"node", "region", "disputed key", "Java nodes, last writer first", "apart"}, Right: map[int]bool{4: true}}
 	for _, n := range now.nodes {
@@ -53,16 +54,18 @@ func disputeWriters(d *cache.Dispute) string {
 	return strings.Join(who, ", ")
 }
 
-// A topFrame draws a look.
+// A topFrame renders a topSample as one screen of text.
 type topFrame struct {
 	sortColumn    topColumn
 	colours       bool
 	width, height int // of the window; 0 for no limit
-	keys          bool
-	nouns         textfmt.Nouns
+	// keys is whether to show the help line for the keyboard.
+	keys  bool
+	nouns textfmt.Nouns
 }
 
-// draw returns the lines of a look that fit into the window.
+// draw renders the sample now, cropped to the window. before is the previous sample, which is
+// needed for rates, and may be nil.
 func (f *topFrame) draw(now, before *topSample) []byte {
 	var b bytes.Buffer
 	f.nouns = health.NounsOf(now.nodes...)
@@ -88,7 +91,7 @@ func (f *topFrame) draw(now, before *topSample) []byte {
 	return f.crop(s, b.Bytes())
 }
 
-// summary prints the state of services and mesh in a line.
+// summary prints one line with the state of the local services and the mesh.
 func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	var at time.Time
 	var unready []string
@@ -112,6 +115,7 @@ func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	if now.mesh.Complete && inspect.AllStandalone(now.nodes) {
 		text = head + "standalone"
 	}
+	// Append the problems. The worst problem determines the colour of the line.
 	if len(now.unresponsive) > 0 {
 		text += ", not answering: " + strings.Join(now.unresponsive, ", ")
 	}
@@ -146,7 +150,7 @@ func (f *topFrame) persistence(s *console.Screen, now *topSample) {
 	}
 }
 
-// redisHeads has the heads that differ for databases, by the name of the column.
+// redisHeads maps column names to the headings that are shown for Redis databases.
 var redisHeads = map[string]string{"service": "service", "region": "database", "elements": "keys"}
 
 func (f *topFrame) regions(s *console.Screen, rows []topRow) {
@@ -159,6 +163,7 @@ func (f *topFrame) regions(s *console.Screen, rows []topRow) {
 		}
 		t.Head = append(t.Head, head)
 		t.Right[i] = c.right
+		// The sort column gets rank 0, so that a narrow window never drops it.
 		rank := c.rank
 		if c.name == f.sortColumn.name {
 			rank = 0
@@ -182,7 +187,8 @@ func (f *topFrame) regions(s *console.Screen, rows []topRow) {
 	s.Table("", f.fit(t, ranks))
 }
 
-// linkRanks are ranks of columns; see column.rank.
+// linkRanks is the order in which a narrow window drops the columns of the links table; see
+// topColumn.rank.
 var linkRanks = []int{2, 0, 0, 3, 1, 4}
 
 func (f *topFrame) links(now *topSample) *console.Table {
@@ -208,8 +214,8 @@ func skewText(l cache.LinkStatus) string {
 	return l.Skew.Round(time.Millisecond).String()
 }
 
-// fit removes columns until the table is no wider than the window. Then it
-// shortens texts.
+// fit makes a table fit the window's width. It drops columns, highest rank first. If only columns
+// of rank 0 remain, it shortens the widest column.
 func (f *topFrame) fit(t *console.Table, ranks []int) *console.Table {
 	if f.width <= 0 {
 		return t
@@ -236,8 +242,7 @@ func (f *topFrame) truncate(text string) string {
 	return console.Shorten(text, max(f.width, 1))
 }
 
-// crop removes the lines that do not fit into the window, and prints their
-// number.
+// crop removes the lines that do not fit the window's height, and appends a line with their count.
 func (f *topFrame) crop(s *console.Screen, text []byte) []byte {
 	lines := bytes.SplitAfter(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if f.height <= 1 || len(lines) <= f.height {
@@ -247,7 +252,8 @@ func (f *topFrame) crop(s *console.Screen, text []byte) []byte {
 	return append(bytes.Join(lines[:f.height-1], nil), s.Paint(console.Faint, more)+"\n"...)
 }
 
-// keyHelp marks in the name of each column the key that sorts by it.
+// keyHelp returns the help line for the keyboard, with each sort key in brackets, such as
+// "[r]egion".
 func keyHelp() string {
 	var b strings.Builder
 	b.WriteString("sort:")

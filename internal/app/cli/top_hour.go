@@ -17,7 +17,8 @@ import (
 	"lateral/web"
 )
 
-// An clusterOverview is the dashboard's overview: the state of the cluster and its last hour.
+// A clusterOverview holds the data of the dashboard's overview page: the cluster's health, and a
+// timeline of the last hour.
 type clusterOverview struct {
 	health   history.Health
 	timeline history.Timeline
@@ -36,7 +37,8 @@ func linkCount(st *cache.Status) (n int) {
 	return n
 }
 
-// refreshed asks a service. The timeline is kept until it has a new point. h may be nil.
+// refreshed fetches a new overview from a service. It reuses the timeline of h until the next data
+// point is due. h may be nil.
 func (h *clusterOverview) refreshed(ctx context.Context, c *web.Client) *clusterOverview {
 	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
 	defer cancel()
@@ -58,10 +60,12 @@ var levelCells = map[health.Level]console.Cell{
 	health.Failure: {Text: "✗ ", Color: console.Red},
 }
 
-// printOverview prints the four answers with their plots, then the worst finding and the latest events.
+// printOverview prints the dashboard's tiles (mesh, agreement, loss and speed) with a sparkline
+// each, followed by the worst finding and the latest events.
 func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	h := now.overview
-	if h == nil || f.height > 0 && f.height < 20 { // a low window is left to the regions
+	// A short window needs all its lines for the regions.
+	if h == nil || f.height > 0 && f.height < 20 {
 		return
 	}
 	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.truncate(console.Printable(text)))) }
@@ -102,7 +106,8 @@ func (l *topSample) summary() health.Summary {
 	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes)}
 }
 
-// sparkline draws the maximum of a chart's lines. A dot is a time without data.
+// sparkline draws a chart as a row of bar characters. Each cell shows the maximum of all the
+// chart's lines in its time span, or a dot if there is no data.
 func sparkline(c *history.Chart, cells int) (plot string, peak float32) {
 	values := slices.Repeat([]float32{history.NoData}, cells)
 	for _, l := range c.Lines {

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/app/console"
 )
 
-// A topSample is the status of the services at one time.
+// A topSample is the status of the local services at one moment.
 type topSample struct {
 	nodes        []cache.Status
 	unresponsive []string // services that did not answer
@@ -21,14 +21,16 @@ type topSample struct {
 	overview     *clusterOverview // nil if no service answered
 }
 
-// A topRow is a region of a service with its rates per second.
+// A topRow is one region of one service in the table of lateral top.
 type topRow struct {
-	service                                      string
-	now                                          cache.RegionStatus
-	gets, hits, puts, removes, evicted, received float64 // hits is a part of gets; NaN stands for unknown
+	service string
+	now     cache.RegionStatus
+	// These are rates per second, except for hits, which is the fraction of gets that hit. NaN
+	// means unknown.
+	gets, hits, puts, removes, evicted, received float64
 }
 
-// rowsOf computes the rates between two looks.
+// rowsOf returns a row for each region in now, with the rates since the sample before.
 func rowsOf(now, before *topSample) (rows []topRow) {
 	for _, n := range now.nodes {
 		was := previousStatus(before, n)
@@ -43,8 +45,8 @@ func rowsOf(now, before *topSample) (rows []topRow) {
 	return rows
 }
 
-// previousStatus returns the previous status of a node; an empty one if the service
-// was restarted since.
+// previousStatus returns the status of node n in the sample before, or an empty status if the
+// service has restarted since.
 func previousStatus(before *topSample, n cache.Status) cache.Status {
 	if before != nil {
 		for _, o := range before.nodes {
@@ -56,6 +58,7 @@ func previousStatus(before *topSample, n cache.Status) cache.Status {
 	return cache.Status{}
 }
 
+// computeRates sets the rates from the counters was, which were sampled d earlier.
 func (r *topRow) computeRates(was *cache.Stats, d time.Duration) {
 	if d <= 0 {
 		return
@@ -70,17 +73,17 @@ func (r *topRow) computeRates(was *cache.Stats, d time.Duration) {
 	}
 }
 
-// A topColumn of the table of regions.
+// A topColumn describes a column of the table of regions.
 type topColumn struct {
 	name string // value of --sort
 	head string
-	key  byte // sorts by this column; 0 for none
-	// rank is the order in which columns are removed if the window is narrow: the
-	// largest first, 0 never.
+	key  byte // key press that sorts by this column, or 0
+	// rank decides which columns a narrow window drops: the highest rank goes first, and rank 0 is
+	// never dropped.
 	rank  int
 	right bool
 	text  func(*topRow) string
-	value func(*topRow) float64 // for sorting, the largest first; nil sorts by name
+	value func(*topRow) float64 // sort key, descending; nil sorts by region name
 }
 
 var columns = []topColumn{
@@ -112,8 +115,7 @@ func columnForKey(key byte) (topColumn, bool) {
 	return columns[i], true
 }
 
-// sortRows sorts rows by the column, the largest value first and unknown ones
-// last.
+// sortRows sorts rows by this column in descending order, with unknown values last.
 func (c *topColumn) sortRows(rows []topRow) {
 	slices.SortStableFunc(rows, func(a, b topRow) int {
 		by := 0
@@ -140,7 +142,7 @@ func percentText(x float64) string {
 	if math.IsNaN(x) {
 		return ""
 	}
-	return fmt.Sprintf("%.0f%%", math.Floor(100*x)) // 100% is all
+	return fmt.Sprintf("%.0f%%", math.Floor(100*x)) // round down, so that 100% means no misses
 }
 
 func staleText(r *cache.RegionStatus) string {

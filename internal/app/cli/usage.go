@@ -32,8 +32,8 @@ func normalize(args []string) []string {
 	return args
 }
 
-// foreignSynonyms are names that other programs use, with ours. They are suggested
-// where our name is valid.
+// foreignSynonyms maps commands and flags of other programs to Lateral's equivalents. An equivalent
+// is suggested only if it is valid for the current command.
 var foreignSynonyms = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
 	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
@@ -47,9 +47,11 @@ var (
 	unexpected = regexp.MustCompile(`^(unknown flag|unexpected argument) ([^ ,]+)`)
 )
 
-// usageProblem adds a remedy to an error in the command line.
+// usageProblem converts a command line error from kong into a Problem with a remedy.
 func usageProblem(line *kong.Context, err error) error {
 	command, text := "lateral", err.Error()
+	// For an unknown flag or argument, cut off the rest of kong's message. A suggestion is appended
+	// below.
 	text = unexpected.FindString(text)
 	if text == "" {
 		text = err.Error()
@@ -68,6 +70,8 @@ func usageProblem(line *kong.Context, err error) error {
 			text += ", did you mean " + w + "?"
 		}
 	}
+	// Replace the generic remedy for common mistakes: redis-server arguments without "run", a
+	// negative number taken for a flag, and a duration without a unit.
 	do := command + " --help shows usage and examples"
 	if m := unexpected.FindStringSubmatch(err.Error()); m != nil && line.Selected() == nil && isServerArgument(m[2]) {
 		text, do = m[2]+" needs a command", "write lateral run before it"
@@ -84,7 +88,8 @@ func usageProblem(line *kong.Context, err error) error {
 	return &console.Problem{Saw: text, Do: do, Err: err}
 }
 
-// isServerArgument reports whether redis-server would take a word as its first argument.
+// isServerArgument reports whether word looks like an argument for lateral run: a redis-server flag
+// or a configuration file.
 func isServerArgument(word string) bool {
 	name, isFlag := strings.CutPrefix(word, "--")
 	return (isFlag && redisconf.Known(name)) || strings.HasSuffix(word, ".conf") || strings.HasSuffix(word, ".ccf")
@@ -92,14 +97,14 @@ func isServerArgument(word string) bool {
 
 var microsecondDefault = regexp.MustCompile(`default \d+us\b`)
 
-// inMicroseconds reports whether the help of a flag gives its default in that unit.
+// inMicroseconds reports whether the help of a flag states its default in microseconds.
 func inMicroseconds(line *kong.Context, flag string) bool {
 	return slices.ContainsFunc(line.Flags(), func(f *kong.Flag) bool {
 		return "--"+f.Name == flag && microsecondDefault.MatchString(f.Help)
 	})
 }
 
-// validWords lists the flags and commands that are valid where parsing has failed.
+// validWords lists the flags and subcommands that are valid at the point where parsing failed.
 func validWords(c *kong.Context) (list []string) {
 	for _, f := range c.Flags() {
 		if !f.Hidden {
@@ -109,8 +114,7 @@ func validWords(c *kong.Context) (list []string) {
 	return append(list, subcommands(cmp.Or(c.Selected(), c.Model.Node))...)
 }
 
-// suggest returns the valid word that was probably meant, or "". A single
-// letter stands for the flag that begins with it.
+// suggest returns the word in known that the user probably meant, or "".
 func suggest(word string, known []string) string {
 	for _, w := range foreignSynonyms[word] {
 		for _, k := range known {
@@ -119,6 +123,7 @@ func suggest(word string, known []string) string {
 			}
 		}
 	}
+	// Compare flags only with flags, and commands only with commands.
 	flag := strings.HasPrefix(word, "-")
 	var alike, begin []string
 	for _, k := range known {
@@ -130,6 +135,7 @@ func suggest(word string, known []string) string {
 		}
 	}
 	near := ccf.Nearest(strings.TrimLeft(word, "-"), alike)
+	// A single letter, such as -w, is taken to mean the only flag that begins with that letter.
 	if len(begin) == 1 {
 		near = begin[0]
 	}

@@ -68,8 +68,8 @@ func (c *verifyCmd) Run(ctx context.Context, s *console.Streams) error {
 	return console.Exit(2)
 }
 
-// clients returns the service that has the region, or all services if no region
-// is named.
+// clients returns a client for the service that has the region, or for all selected services if no
+// region was given.
 func (c *verifyCmd) clients(ctx context.Context) ([]*web.Client, error) {
 	if c.Region == "" {
 		return c.Services(c.Service)
@@ -91,11 +91,13 @@ func printVerification(s *console.Screen, v *cache.Verification) {
 	}
 }
 
+// printVerdict prints the result of comparing the replicas of one region.
 func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if r.Observed {
 		printDisputes(s, r)
 		return
 	}
+	// A member with a Why did not take part in the comparison.
 	asked := 0
 	for _, m := range r.Members {
 		if m.Why == "" {
@@ -130,6 +132,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if len(r.Differences) == 0 {
 		return
 	}
+	// Print a row for each key and member. The key appears only in its first row.
 	t := &console.Table{Head: []string{"key", nouns.Node(), "holds", "version", "writer"}}
 	for _, d := range r.Differences {
 		key := d.String()
@@ -151,6 +154,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	for _, setting := range r.Settings {
 		s.Hint("why", setting)
 	}
+	// Different settings would undo a repair, so do not recommend one yet.
 	if len(r.Settings) > 0 {
 		s.Hint("do", "give all hosts the same settings and restart those that changed; a repair does not last before that")
 		return
@@ -166,13 +170,15 @@ func writerText(h cache.Holding, nouns textfmt.Nouns) string {
 	return nouns.Node() + " " + strings.TrimLeft(h.Stamp.Node.String(), "0")
 }
 
-// crossedMeans and inTurnMeans say in words what an observer has found.
+// crossedMeans and inTurnMeans are the legend for the two kinds of conflict that an observer
+// reports.
 const (
 	crossedMeans = "crossed: concurrent writes. JCS keeps the last to arrive, so each node probably holds the other's value until the key is written again"
 	inTurnMeans  = "in-turn: sequential writes. Both hold the later value if it was delivered, which an observer cannot check"
 )
 
-// printDisputes prints the keys to which Java nodes gave different values.
+// printDisputes prints an observer's result for one region: the keys to which Java nodes wrote
+// different values.
 func printDisputes(s *console.Screen, r *cache.RegionVerdict) {
 	found := s.Paint(console.Green, "0 keys crossed")
 	if r.Total > 0 {
@@ -188,6 +194,7 @@ func printDisputes(s *console.Screen, r *cache.RegionVerdict) {
 	if len(r.Disputes) == 0 {
 		return
 	}
+	// Print a row for each write. The key's own columns appear only in its first row.
 	t := &console.Table{Head: []string{"key", "kind", "apart", "node", "value (hash)", "said at"}}
 	for _, d := range r.Disputes {
 		key, kind, gap := d.String(), d.Kind, d.Gap.Round(time.Millisecond).String()

@@ -8,14 +8,14 @@ import (
 	"io"
 )
 
-// Streams are the standard input and outputs of a command.
+// Streams holds the standard input, output and error of a command.
 type Streams struct {
 	In       io.Reader
 	Out, Err *Screen
 }
 
-// Finish prints the error with which a command ended, if there is one, and
-// returns the exit status.
+// Finish prints the error that a command returned, if any, and returns the exit status for the
+// process. An ExitStatus error is not printed.
 func (s *Streams) Finish(err error) int {
 	if err == nil {
 		return 0
@@ -27,17 +27,17 @@ func (s *Streams) Finish(err error) int {
 	return 2
 }
 
-// An ExitStatus is an error that only sets the exit status: the command has
-// printed all there is to say.
+// An ExitStatus is an error that only sets the exit status. A command returns it after it has
+// printed its own output.
 type ExitStatus int
 
 func (a ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(a)) }
 
-// No is the exit status of a command that was carried out and whose answer is
-// no: a mesh is incomplete, a key is missing.
+// No is the exit status of a command that ran correctly but has a negative result, such as an
+// incomplete mesh or a missing key.
 const No ExitStatus = 1
 
-// Exit returns an exit status as an error; nil for 0.
+// Exit returns status as an ExitStatus error, or nil if status is 0.
 func Exit(status int) error {
 	if status == 0 {
 		return nil
@@ -45,7 +45,7 @@ func Exit(status int) error {
 	return ExitStatus(status)
 }
 
-// NoUnless returns nil for the answer yes, and otherwise No.
+// NoUnless returns nil if yes is true, and No otherwise.
 func NoUnless(yes bool) error {
 	if yes {
 		return nil

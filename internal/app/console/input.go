@@ -21,7 +21,8 @@ func (s *Streams) Interactive() bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// ReadSecret reads a line of standard input as a password file is read. A terminal gets the prompt, and shows no input.
+// ReadSecret reads one line from standard input, with the surrounding white space removed. On a
+// terminal it prints the prompt, and does not echo the input.
 func (s *Streams) ReadSecret(ctx context.Context, prompt string) (word string, err error) {
 	if s.Interactive() {
 		word, err = s.readWithoutEcho(ctx, prompt)
@@ -40,16 +41,20 @@ func (s *Streams) readWithoutEcho(ctx context.Context, prompt string) (string, e
 	if err != nil {
 		return "", err
 	}
-	defer term.Restore(fd, state) // after Ctrl-C the read below goes on, and would leave the echo off
+	// Restore the terminal here too. After Ctrl-C, ReadPassword is still blocked and would leave
+	// the echo off.
+	defer term.Restore(fd, state)
 	defer s.Err.Printf("\n")
 	return s.ask(ctx, prompt, func() ([]byte, error) { return term.ReadPassword(fd) })
 }
 
-// ReadLine asks for a line on a terminal.
+// ReadLine prints the prompt, and reads one line from the terminal.
 func (s *Streams) ReadLine(ctx context.Context, prompt string) (string, error) {
 	return s.ask(ctx, prompt, func() ([]byte, error) { return bufio.NewReader(s.In).ReadBytes('\n') })
 }
 
+// ask prints the prompt and returns the line from read. A terminal read cannot be interrupted, so
+// it runs in a goroutine that is abandoned if ctx is cancelled.
 func (s *Streams) ask(ctx context.Context, prompt string, read func() ([]byte, error)) (string, error) {
 	s.Err.Printf("%s: ", prompt)
 	var line []byte

@@ -11,8 +11,8 @@ import (
 	"lateral/web"
 )
 
-// A Problem is an error in three texts: what was seen, why it matters, what to
-// do.
+// A Problem is an error for the user. Saw is what was observed, Why is its consequence or
+// explanation, and Do is the remedy.
 type Problem struct {
 	Saw, Why, Do string
 	Err          error // the cause; may be nil
@@ -34,8 +34,8 @@ func (s *Screen) Problem(err error) {
 	s.Hint("do", p.Do)
 }
 
-// ProblemOf returns the three texts of an error. An error without them is all
-// in Saw.
+// ProblemOf converts any error to a Problem. For a plain error, Saw holds the message, and Why and
+// Do are empty.
 func ProblemOf(err error) *Problem {
 	p := &Problem{}
 	if f := (*web.Failure)(nil); !errors.As(err, &p) && errors.As(err, &f) {
@@ -46,8 +46,8 @@ func ProblemOf(err error) *Problem {
 	return p
 }
 
-// Problems is ProblemOf for errors that may hold several, as those of ccf files
-// do.
+// Problems converts an error to a list of Problems: one per finding for a ccf.Errors, and a single
+// Problem for any other error.
 func Problems(err error) (list []*Problem) {
 	found := ccf.Errors(nil)
 	if !errors.As(err, &found) {
@@ -59,7 +59,8 @@ func Problems(err error) (list []*Problem) {
 	return list
 }
 
-// Hint prints a text of several lines behind its name.
+// Hint prints text after a short label such as "why" or "do", with further lines indented to match.
+// It prints nothing if text is empty.
 func (s *Screen) Hint(name, text string) {
 	if text == "" {
 		return
@@ -72,7 +73,7 @@ func (s *Screen) Hint(name, text string) {
 	}
 }
 
-// Findings prints the findings about ccf files.
+// Findings prints findings about configuration files, each with its position, severity and remedy.
 func (s *Screen) Findings(list []ccf.Finding) {
 	for _, f := range list {
 		place := f.File

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package console writes for people at a terminal and for programs that read
-// the output: tables, colours, JSON, progress, and errors that name a remedy.
+// Package console formats the output of commands, for users at a terminal and for programs. It
+// provides tables, colours, JSON, progress lines, prompts, and errors that include a remedy.
 package console
 
 import (
@@ -17,15 +17,17 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Screen is an output. Only a terminal gets colours and lines that are
-// overwritten.
+// A Screen is an output stream of a command. Colours and overwritten lines are used only on a
+// terminal.
 type Screen struct {
 	io.Writer
 	Terminal bool
 	Colours  bool
-	Width    int // columns; 0 if it is no terminal
+	Width    int // in columns; 0 if not a terminal
 
-	Nouns textfmt.Nouns // of the services that a command reports on
+	// Nouns selects the Redis or the JCS vocabulary, to suit the services that the command reports
+	// on.
+	Nouns textfmt.Nouns
 }
 
 // NewScreen returns a Screen for standard output or standard error.
@@ -34,12 +36,12 @@ func NewScreen(f *os.File) *Screen {
 	if s.Terminal {
 		s.Width, _, _ = term.GetSize(int(f.Fd()))
 	}
-	// https://no-color.org: any value but the empty one.
+	// Any non-empty NO_COLOR disables colours; see https://no-color.org.
 	s.Colours = s.Terminal && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
 	return s
 }
 
-// A Color is a parameter of Select Graphic Rendition (ECMA-48).
+// A Color is an ANSI colour or style code (Select Graphic Rendition in ECMA-48).
 type Color int
 
 const (
@@ -51,7 +53,7 @@ const (
 	Yellow Color = 33
 )
 
-// Paint returns the text in a colour if the screen has colours.
+// Paint wraps text in the escape codes for c, if the screen uses colours.
 func (s *Screen) Paint(c Color, text string) string {
 	if !s.Colours || c == Plain || text == "" {
 		return text
@@ -59,12 +61,13 @@ func (s *Screen) Paint(c Color, text string) string {
 	return fmt.Sprintf("\x1b[%dm%s\x1b[0m", c, text)
 }
 
-// Printf prints as fmt.Printf does.
+// Printf writes formatted text to the screen, and ignores write errors.
 func (s *Screen) Printf(format string, args ...any) {
 	fmt.Fprintf(s, format, args...)
 }
 
-// Text returns a text of clients as it may be printed: escaped for a terminal, and unchanged for a program.
+// Text prepares untrusted text, such as a key, for printing. On a terminal control characters are
+// escaped; other outputs get the text unchanged.
 func (s *Screen) Text(text string) string {
 	if s.Terminal {
 		return Escape(text)
@@ -72,7 +75,7 @@ func (s *Screen) Text(text string) string {
 	return text
 }
 
-// JSON prints a value for programs.
+// JSON prints v as indented JSON.
 func (s *Screen) JSON(v any) error {
 	var b strings.Builder
 	enc := json.NewEncoder(&b)
@@ -89,7 +92,7 @@ func (s *Screen) JSON(v any) error {
 	return err
 }
 
-// Result prints what a command has found: as JSON, or else by calling printText.
+// Result prints a command's result: v as JSON if asJSON is set, and otherwise by calling printText.
 func (s *Screen) Result(asJSON bool, v any, printText func()) error {
 	if asJSON {
 		return s.JSON(v)
@@ -98,7 +101,8 @@ func (s *Screen) Result(asJSON bool, v any, printText func()) error {
 	return nil
 }
 
-// escapeJSON escapes the control characters that JSON allows in strings, which are those beyond ASCII.
+// escapeJSON escapes the terminal control characters that the JSON encoder leaves in strings, such
+// as the C1 controls.
 func escapeJSON(text string) string {
 	var b strings.Builder
 	for _, r := range text {
@@ -111,14 +115,14 @@ func escapeJSON(text string) string {
 	return b.String()
 }
 
-// Progress shows a state that changes: on a terminal in one line that is
-// overwritten, elsewhere in a new line for each change.
+// Progress shows a changing status message. On a terminal it overwrites a single line, and on other
+// outputs it prints a new line for each change.
 type Progress struct {
 	*Screen
 	last string
 }
 
-// Say shows the state.
+// Say shows text as the current status, unless it is unchanged.
 func (p *Progress) Say(text string) {
 	if text == p.last {
 		return

@@ -9,22 +9,22 @@ import (
 	"unicode/utf8"
 )
 
-// A Table is rows with aligned columns. The colour of a cell does not count for
-// its width.
+// A Table holds rows to be printed with aligned columns. Colour codes do not count towards the
+// width of a cell.
 type Table struct {
-	Head  []string // may be left out
+	Head  []string // column headings; optional
 	Rows  [][]Cell
-	Right map[int]bool // columns of numbers
+	Right map[int]bool // indexes of right-aligned columns
 }
 
-// A Cell is a text in a colour.
+// A Cell is the text of a table cell, with its colour.
 type Cell struct {
 	Text  string
 	Color Color
 }
 
-// Add appends a row of Cells and of values, which are printed as fmt.Print
-// does. Control characters are escaped.
+// Add appends a row. Each argument is a Cell, or any other value, which is formatted with
+// fmt.Sprint. Control characters are escaped, and empty cells are shown as "-".
 func (t *Table) Add(cells ...any) {
 	row := make([]Cell, len(cells))
 	for i, c := range cells {
@@ -51,6 +51,7 @@ func (t *Table) columns() int {
 
 // Table prints a table with an indent before each row.
 func (s *Screen) Table(indent string, t *Table) {
+	// Each column is as wide as its widest cell or heading.
 	widths := make([]int, t.columns())
 	measure := func(i int, text string) { widths[i] = max(widths[i], utf8.RuneCountInString(text)) }
 	head := make([]Cell, len(t.Head))
@@ -67,6 +68,7 @@ func (s *Screen) Table(indent string, t *Table) {
 	if len(head) > 0 {
 		rows = append([][]Cell{head}, rows...)
 	}
+	// Pad outside the colour codes, and leave no trailing spaces.
 	for _, row := range rows {
 		var b strings.Builder
 		b.WriteString(indent)
@@ -88,7 +90,7 @@ func (s *Screen) Table(indent string, t *Table) {
 	}
 }
 
-// Width is the width of the widest row.
+// Width returns the printed width of the table in characters. The table must have headings.
 func (t *Table) Width() int {
 	sum := 0
 	for i := range t.Head {
@@ -105,7 +107,7 @@ func (t *Table) columnWidth(i int) int {
 	return w
 }
 
-// Drop removes a column.
+// Drop removes column i.
 func (t *Table) Drop(i int) {
 	right := map[int]bool{}
 	for j, on := range t.Right {
@@ -122,8 +124,7 @@ func (t *Table) Drop(i int) {
 	}
 }
 
-// Narrow shortens the widest column by a number of characters. One character is
-// left of it at least.
+// Narrow shortens the widest column by over characters, but leaves it at least one character wide.
 func (t *Table) Narrow(over int) {
 	widest := 0
 	for i := range t.Head {

@@ -10,10 +10,10 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Count is textfmt.Count.
+// Count formats a number with a noun, such as "1 key" or "2 keys".
 func Count(n int, thing string) string { return textfmt.Count(n, thing) }
 
-// Bytes is textfmt.Bytes.
+// Bytes formats a size with a unit, such as "1.5 MiB".
 func Bytes(n int64) string { return textfmt.Bytes(n) }
 
 // OrDash returns the text, or a dash if it is empty.
@@ -24,8 +24,8 @@ func OrDash(s string) string {
 	return s
 }
 
-// Printable replaces control characters in names that come from elsewhere: they
-// could move the cursor of the terminal.
+// Printable replaces the unprintable characters in an untrusted name with U+FFFD, so that the name
+// cannot control the terminal.
 func Printable(name string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -35,10 +35,11 @@ func Printable(name string) string {
 	}, name)
 }
 
-// Escape is textfmt.Escape.
+// Escape replaces terminal control characters and invalid UTF-8 with Go escapes such as \x1b.
 func Escape(text string) string { return textfmt.Escape(text) }
 
-// EscapeLines is Escape for a text of ours that has several lines, and may quote clients.
+// EscapeLines escapes control characters but keeps line breaks. It is for Lateral's own multi-line
+// messages, which may quote untrusted text.
 func EscapeLines(text string) string {
 	lines := strings.Split(text, "\n")
 	for i := range lines {
@@ -47,8 +48,8 @@ func EscapeLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// Shorten cuts a text to a number of characters. The last one is an ellipsis if
-// something was cut.
+// Shorten truncates text to room characters. If anything is cut off, the last character is an
+// ellipsis.
 func Shorten(text string, room int) string {
 	if utf8.RuneCountInString(text) <= room {
 		return text

@@ -15,23 +15,26 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// The directives are the rows of package setting, and the others of Redis 6 to 8 and of Valkey 9.
+// The known directives are the settings in package setting, plus the remaining directives of Redis
+// 6 to 8 and Valkey 9, which are listed here.
 var (
-	// singleValued have one value, which decides whether they are refused or reported.
+	// singleValued lists directives with one value, which decides whether the line is accepted,
+	// refused or reported as unused.
 	singleValued = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
 		enable-module-command enable-protected-configs include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
 		tls-session-cache-size tls-session-cache-timeout tls-session-caching`)
 
-	// multiValued may have more than one value.
+	// multiValued lists directives that may have more than one value.
 	multiValued = strings.Fields(`latency-tracking-info-percentiles loadmodule oom-score-adj-values
 		rdma-bind rename-command replicaof save sentinel shutdown-on-sigint shutdown-on-sigterm slaveof user`)
 
-	// processDirectives say how the process runs and logs.
+	// processDirectives control how the Redis process runs and logs.
 	processDirectives = strings.Fields(`daemonize logfile pidfile supervised syslog-enabled`)
 
-	// tuningDirectives and the families concern parts of Redis that a service does not have.
+	// tuningDirectives, and all directives that start with one of ignoredPrefixes, concern parts of
+	// Redis that Lateral does not have.
 	tuningDirectives = strings.Fields(`active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
 		availability-zone bgsave-cpulist bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist
 		client-query-buffer-limit disable-thp dual-channel-replication-enabled dynamic-hz extended-redis-compatibility
@@ -49,7 +52,8 @@ var (
 	nonSettings = slices.Concat(singleValued, multiValued, processDirectives, tuningDirectives)
 )
 
-// Names returns the known directives, but for those of single databases and the families of those without effect.
+// Names returns the names of the known directives. It omits per-database settings, and directives
+// that are known only by their prefix.
 func Names() (names []string) {
 	for _, row := range setting.All() {
 		if !row.PerDatabase() {
@@ -79,21 +83,24 @@ func ignoredPrefixOf(name string) string {
 	return ""
 }
 
-// choices are the values of the examined directives that take one of a few words.
+// choices holds the allowed values of the singleValued directives that are enumerations.
 var choices = map[string]string{
 	"sanitize-dump-payload": "yes no clients", "cluster-enabled": "yes no", "daemonize": "yes no",
 	"enable-debug-command": "yes no local", "enable-module-command": "yes no local", "enable-protected-configs": "yes no local",
 	"tls-cluster": "yes no", "tls-replication": "yes no", "tls-session-caching": "yes no",
 }
 
-// set checks the value of a setting and stores it.
+// set validates and stores the value of a directive that package setting defines.
 func (r *reader) set(row *setting.Setting, l Line) error {
 	text := strings.Join(l.Args, " ")
-	if row == setting.TrackedKeys && isUnlimited(text) { // the table always has a limit
+	// The tracking table always has a limit, so a request for none, or for more than the maximum,
+	// has no effect.
+	if row == setting.TrackedKeys && isUnlimited(text) {
 		return errUnused
 	}
 	value, err := row.Parse(text, r.Get(row))
-	asInRedis := !row.Type.Integer || value.Text == text // it takes neither a plus nor leading zeros
+	// Redis accepts neither a plus sign nor leading zeros in an integer.
+	asInRedis := !row.Type.Integer || value.Text == text
 	switch {
 	case row.Type.Wanted != "" && (err != nil || !asInRedis):
 		return fmt.Errorf("%.40q is not %s", text, row.Type.Wanted)
@@ -103,6 +110,7 @@ func (r *reader) set(row *setting.Setting, l Line) error {
 		r.Bind, err = addresses(l.Args)
 	case row == setting.Dir:
 		r.Dir = r.path(l, text)
+		// As in Redis, later relative paths in files are resolved against dir.
 		if !l.isFlag() {
 			r.base = r.Dir
 		}
@@ -119,7 +127,8 @@ func isUnlimited(trackedKeys string) bool {
 	return err == nil && (n == 0 || n > setting.MaxTrackedKeys)
 }
 
-// applyNonSetting applies a directive that is no setting. What finish reads from the last line is only checked.
+// applyNonSetting applies a directive that package setting does not define. Some directives are
+// only validated here, because finish later reads their last line.
 func (r *reader) applyNonSetting(l Line) (err error) {
 	value := l.Args[0]
 	if allowed := strings.Fields(choices[l.Name]); len(allowed) > 0 {
@@ -161,7 +170,7 @@ func (r *reader) applyNonSetting(l Line) (err error) {
 	return err
 }
 
-// savePoints reports whether the arguments of save turn snapshots on.
+// savePoints validates the arguments of save, and reports whether they turn snapshots on.
 func savePoints(args []string) (bool, error) {
 	if len(args) == 1 && args[0] == "" {
 		return false, nil
@@ -178,9 +187,10 @@ func savePoints(args []string) (bool, error) {
 
 var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
+// addresses parses the arguments of bind.
 func addresses(args []string) (list []Address, err error) {
 	if len(args) == 1 && args[0] == "" {
-		return nil, nil // no TCP
+		return nil, nil // bind "" means no TCP listener
 	}
 	for _, arg := range args {
 		host, optional := strings.CutPrefix(arg, "-")

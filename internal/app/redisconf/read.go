@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package redisconf reads a redis.conf or valkey.conf, and the flags of redis-server, which are such lines too.
+// Package redisconf reads a redis.conf or valkey.conf. It also reads redis-server flags, which are
+// configuration lines in another form.
 //
-// The syntax is that of Redis: a line is a comment if it begins with #, and otherwise a directive in any case with its
-// arguments, which are quoted as in an inline request. The last line of a directive counts. include reads other files
-// in its place, and dir is the base of the relative paths in files.
+// The syntax is the same as in Redis. A line that begins with # is a comment. Any other line is a
+// case-insensitive directive followed by its arguments, which are quoted as in an inline request.
+// If a directive is repeated, the last line wins. include inserts other files, and dir is the base
+// for relative paths in files.
 //
-// Each directive has one of three outcomes. It has an equivalent and counts; it has none and is named in a finding; or it
-// is an error. A directive that restricts access is never of the second kind, and neither is an unknown one, which may
-// be a misspelled restriction. No finding quotes a password.
+// Each directive is either applied, reported in a finding as having no effect, or rejected with an
+// error. A directive that restricts access is never just reported. Neither is an unknown directive,
+// because it may be a misspelled restriction. Findings never quote a password.
 package redisconf
 
 import (
@@ -28,28 +30,28 @@ import (
 )
 
 const (
-	maxFileSize = 4 << 20 // the commented file that Redis ships has 120 KB
+	maxFileSize = 4 << 20 // in bytes; the commented redis.conf of Redis has 120 KB
 	maxFiles    = 256     // bounds the work if files include each other many times
-	maxErrors   = 20      // more errors mean that it is another kind of file
+	maxErrors   = 20      // more errors suggest that the file is no redis.conf
 )
 
 // A Line is a directive with its arguments.
 type Line struct {
-	Pos  ccf.Pos // of a flag: its name as File, and no Line
+	Pos  ccf.Pos // for a flag, File is the flag's name and Line is 0
 	Name string  // in lower case
 	Args []string
 }
 
 func (l Line) isFlag() bool { return l.Pos.Line == 0 }
 
-// A reader collects the lines of files and flags.
+// A reader accumulates Settings from the lines of files and flags.
 type reader struct {
 	Settings
 	read   func(path string) ([]byte, error)
 	glob   func(pattern string) ([]string, error)
-	open   []string // the files that are being read, outermost first
+	open   []string // stack of files being read, to detect include cycles
 	files  int
-	base   string // the directory of relative paths in files; "" is the working directory
+	base   string // base for relative paths in files; "" is the working directory
 	unused []Line
 	errs   ccf.Errors
 
@@ -57,8 +59,8 @@ type reader struct {
 	userLines []Line
 }
 
-// Load reads files, and then the lines of flags, which take precedence. texts stand in for the files of their names.
-// The error is a ccf.Errors.
+// Load reads the files and then the flags, so flags take precedence. If texts has an entry for a
+// path, that content is used instead of reading the file. A returned error is a ccf.Errors.
 func Load(files []string, flags []Line, texts map[string][]byte) (*Settings, error) {
 	r := &reader{glob: filepath.Glob, read: func(path string) ([]byte, error) {
 		if text, given := texts[path]; given {
@@ -86,7 +88,8 @@ func (r *reader) load(files []string, flags []Line) (*Settings, error) {
 	return &r.Settings, nil
 }
 
-// ReadFile returns the text of a file, unless that is too large or could block.
+// ReadFile returns the content of a configuration file. It refuses a file that is too large, or
+// that is not a regular file and so could block.
 func ReadFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -107,7 +110,8 @@ func ReadFile(path string) ([]byte, error) {
 	return data, err
 }
 
-// readLines passes each line of a file to use.
+// readLines parses a file, and calls use for each directive. Syntax errors are recorded in r, and
+// do not stop the reading.
 func (r *reader) readLines(path string, use func(Line)) error {
 	r.files++
 	if slices.Contains(r.open, filepath.Clean(path)) {
@@ -137,7 +141,8 @@ func (r *reader) readLines(path string, use func(Line)) error {
 	return nil
 }
 
-// lineEnds include those that Redis does not know: behind one of them a directive would be a part of a comment.
+// lineEnds normalizes line endings, including some that Redis does not recognize. Otherwise a
+// directive that appears on its own line in an editor could be ignored as part of a comment.
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u2028", "\n", "\u2029", "\n", "\u0085", "\n")
 
 func textLines(data []byte) []string {
@@ -151,7 +156,7 @@ func textLines(data []byte) []string {
 
 func isComment(line string) bool { return line == "" || line[0] == '#' }
 
-// ParseLine splits a line that is no comment.
+// ParseLine splits a line into its directive and arguments. The line must not be a comment.
 func ParseLine(at ccf.Pos, text string) (Line, error) {
 	l := Line{Pos: at, Name: nameOf(text)}
 	if strings.ContainsFunc(text, isInvisible) {
@@ -173,7 +178,8 @@ func ParseLine(at ccf.Pos, text string) (Line, error) {
 	return l, nil
 }
 
-// nameOf returns the directive that a line begins with, and nothing of its value even if the line is malformed.
+// nameOf returns the directive at the start of a line, in lower case. Even for a malformed line it
+// returns no part of the value, which may be a password.
 func nameOf(text string) string {
 	text = strings.TrimLeft(text, " \t\"'")
 	end := strings.IndexFunc(text, func(c rune) bool {
@@ -193,7 +199,7 @@ func hasCurlyQuotes(word string) bool {
 	return strings.IndexAny(word, "“„‘") == 0
 }
 
-// Quote returns a word as it is written in a line.
+// Quote quotes and escapes a word for use as an argument in a redis.conf line.
 func Quote(word string) string {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -226,8 +232,8 @@ func (r *reader) include(l Line) error {
 	return nil
 }
 
-// matches is glob(3), which leaves hidden files out. A directory that cannot be listed is an error: its files may have
-// a password.
+// matches expands an include pattern like glob(3), which omits hidden files. A directory that
+// cannot be listed is an error, because one of its files may set a password.
 func (r *reader) matches(pattern string) ([]string, error) {
 	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, os.ErrPermission) {
 		return nil, err
@@ -240,7 +246,8 @@ func (r *reader) matches(pattern string) ([]string, error) {
 	return found, err
 }
 
-// path returns where a path of a line is. Redis changes its working directory to dir.
+// path resolves a path that appears in line l. Relative paths in files are resolved against dir,
+// because Redis changes its working directory to dir.
 func (r *reader) path(l Line, path string) string {
 	unchanged := path == "" || filepath.IsAbs(path)
 	if unchanged || l.isFlag() || r.base == "" {
@@ -249,12 +256,14 @@ func (r *reader) path(l Line, path string) string {
 	return filepath.Join(r.base, path)
 }
 
-// Recognize reports whether a file is a redis.conf: it has a directive, and no key of a cache.ccf. A file that
-// has such keys and restricts access with a directive is an error, since neither reader would apply all of it.
+// Recognize reports whether a file is a redis.conf, that is, whether it has a Redis directive and
+// no cache.ccf key. A file with both ccf keys and a directive that restricts access is an error,
+// because neither parser would apply all of it.
 func Recognize(path string) (bool, error) {
 	data, err := ReadFile(path)
 	if err != nil {
-		return false, nil // the reader of ccf files reports it, and also takes pipes
+		// Leave the file to the ccf parser, which reports the error and can also read pipes.
+		return false, nil
 	}
 	return recognize(path, data)
 }
@@ -271,6 +280,8 @@ func recognize(path string, data []byte) (bool, error) {
 		switch {
 		case strings.HasPrefix(name, "jcs."), strings.HasPrefix(name, "lateral."):
 			keys++
+		// A security directive counts even if it is written with "=", unless the file uses the name
+		// as a ${variable}.
 		case slices.Contains(securityDirectives, name) && !bytes.Contains(bytes.ToLower(data), []byte("${"+name+"}")):
 			directives++
 			restriction = Line{Pos: ccf.Pos{File: path, Line: i + 1}, Name: name}
@@ -282,13 +293,15 @@ func recognize(path string, data []byte) (bool, error) {
 		return false, ccf.Errors{finding(ccf.Error, restriction, errorWithRemedy("a line of a redis.conf among the keys of a cache.ccf",
 			"move it to a file of its own, and give --config for each file"))}
 	}
+	// A file with nothing but comments is recognized by its name.
 	if settings == 0 {
 		return slices.Contains([]string{"redis.conf", "valkey.conf"}, strings.ToLower(filepath.Base(path))), nil
 	}
 	return keys == 0 && directives > 0, nil
 }
 
-// securityDirectives are the restrictions that are no keys of a ccf even with =, unless it uses them as variables.
+// securityDirectives lists the access restrictions that mark a file as a redis.conf even if they
+// are written as NAME=VALUE, unless the file uses the name as a ccf variable.
 var securityDirectives = []string{"requirepass", "aclfile", "rename-command", "protected-mode", "tls-port", "tls-auth-clients", "unixsocketperm"}
 
 // isAssignment reports whether a line is NAME=VALUE or NAME: VALUE, as in a ccf.

@@ -14,10 +14,10 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// A Password is the SHA-256 of one, which is all that a file may have of it.
+// A Password is the SHA-256 hash of a password. A configuration file may contain only the hash.
 type Password = [sha256.Size]byte
 
-// TLS are the settings of tls-port. All are zero if that is.
+// TLS holds the settings for the TLS port. All fields are zero if tls-port is 0.
 type TLS struct {
 	Port              int
 	CertFile, KeyFile string
@@ -34,7 +34,8 @@ var clientAuth = map[string]tls.ClientAuthType{
 	"yes": tls.RequireAndVerifyClientCert, "optional": tls.VerifyClientCertIfGiven, "no": tls.NoClientCert,
 }
 
-// finishTLS reads the lines about TLS. Without tls-port Redis applies none of them to clients either.
+// finishTLS derives r.TLS from the tls-* directives. As in Redis, they do not apply to clients
+// without tls-port.
 func (r *reader) finishTLS() {
 	r.TLS.Port = int(r.Get(setting.TLSPort).Number)
 	if r.TLS.Port == 0 {
@@ -56,6 +57,7 @@ func (r *reader) finishTLS() {
 			"set tls-ca-cert-file or tls-auth-clients no, beside tls-cert-file and tls-key-file"))
 	}
 	r.chooseVersion()
+	// Reject the security settings that cannot be honoured, rather than silently ignoring them.
 	for _, name := range []string{"tls-ciphers", "tls-ciphersuites"} {
 		if r.lastValue(name) != "" {
 			r.fail(r.last[name], errorWithRemedy("ciphers cannot be chosen; all have forward secrecy", `remove it; tls-protocols "TLSv1.3" leaves the newest`))

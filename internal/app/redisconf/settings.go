@@ -19,9 +19,10 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// Settings are what the lines mean for a service. A field without a line is zero.
+// Settings holds the result of reading redis.conf files and flags. Most fields are zero if their
+// directive is absent.
 type Settings struct {
-	setting.Values // with paths that do not depend on dir, and without the password
+	setting.Values // paths are resolved against dir; the password is redacted
 
 	Bind       []Address
 	UnixSocket string
@@ -34,47 +35,48 @@ type Settings struct {
 
 	Dir        string
 	Snapshot   string   // the path of Redis's RDB file
-	AOF        []string // the paths of its manifest, and of the one append-only file of Redis 6
+	AOF        []string // paths of Redis's AOF manifest, and of Redis 6's single AOF
 	AppendOnly bool
-	Persist    bool // a line asks for snapshots or an append-only file
-	Volatile   bool // the lines turn both off
+	Persist    bool // snapshots or the append-only file are on
+	Volatile   bool // save turns snapshots off, and the append-only file is off
 	MaxMemory  int64
 
 	Unprotected bool // protected-mode no
 
-	Files    []string      // that were read
+	Files    []string      // files that were read, including included files
 	Findings []ccf.Finding // warnings and notes
 
-	last       map[string]Line // by directive
+	last       map[string]Line // last line of each directive
 	directives map[string]cache.Setting
 }
 
 // An Address is an argument of bind.
 type Address struct {
 	Host     string // * is 0.0.0.0, and ::* is ::
-	Optional bool   // it is left out if this host lacks it
+	Optional bool   // written with "-": skipped if this host lacks the address
 }
 
 func defaults() Settings {
 	return Settings{Values: setting.NewValues(), last: map[string]Line{}, directives: map[string]cache.Setting{}}
 }
 
-// Has reports whether a file or a flag has a directive.
+// Has reports whether a directive was given, in a file or as a flag.
 func (s *Settings) Has(name string) bool { return s.last[name].Name != "" }
 
-// HasFlag reports whether a flag has a directive.
+// HasFlag reports whether the effective value of a directive comes from a flag.
 func (s *Settings) HasFlag(name string) bool { return s.Has(name) && s.last[name].isFlag() }
 
-// Where returns the place of the line that counts for a directive.
+// Where returns the position of a directive's last line, which is the line in effect.
 func (s *Settings) Where(name string) ccf.Pos { return s.last[name].Pos }
 
-// Redacted stands for a secret.
+// Redacted is shown in place of a secret.
 const Redacted = "(redacted)"
 
-// Directives returns the values that apply, with their places.
+// Directives returns the effective value of each setting that was given, with its position.
 func (s *Settings) Directives() map[string]cache.Setting { return maps.Clone(s.directives) }
 
-// Differences returns the directives that have other values in old, or that only one of the two has.
+// Differences returns the names of the directives that differ between s and old, including those
+// that only one of them has.
 func (s *Settings) Differences(old *Settings) (changed []string) {
 	all := maps.Clone(s.last)
 	maps.Copy(all, old.last)
@@ -86,7 +88,7 @@ func (s *Settings) Differences(old *Settings) (changed []string) {
 	return changed
 }
 
-// Finding returns a finding at the line that counts for a directive.
+// Finding returns a finding located at the last line of the named directive.
 func (s *Settings) Finding(severity ccf.Severity, name, saw, why, do string) ccf.Finding {
 	return finding(severity, s.last[name], &console.Problem{Saw: saw, Why: why, Do: do})
 }
@@ -102,17 +104,20 @@ func finding(severity ccf.Severity, l Line, err error) ccf.Finding {
 
 func errorWithRemedy(saw, do string) error { return &console.Problem{Saw: saw, Do: do} }
 
+// fail records an error for a line, unless maxErrors has been reached.
 func (r *reader) fail(l Line, err error) {
 	if len(r.errs) < maxErrors {
 		r.errs = append(r.errs, finding(ccf.Error, l, err))
 	}
 }
 
-// errUnused is the result of a directive that has no effect here.
+// errUnused marks a valid Redis directive that has no effect in Lateral.
 var errUnused = errors.New("no equivalent")
 
-// apply carries out a line.
+// apply validates one line and applies its directive. Errors and unused directives are collected in
+// r.
 func (r *reader) apply(l Line) {
+	// Translate old directive names to their current names.
 	l.Name = setting.CurrentName(l.Name)
 	if l.Name == "slaveof" {
 		l.Name = "replicaof"
@@ -121,7 +126,8 @@ func (r *reader) apply(l Line) {
 		r.fail(l, unknown(l.Name))
 		return
 	}
-	if TakesSeveral(l.Name) && len(l.Args) == 1 { // Redis splits it too
+	// Like Redis, split a single quoted argument into words, as in save "60 1".
+	if TakesSeveral(l.Name) && len(l.Args) == 1 {
 		l.Args = splitOnce(l.Args[0])
 	}
 	err := checkArity(l)
@@ -167,7 +173,7 @@ func unknown(name string) error {
 	return p
 }
 
-// lastValue returns the last value of a directive, or "".
+// lastValue returns the first argument of a directive's last line, or "".
 func (r *reader) lastValue(name string) string {
 	if args := r.last[name].Args; len(args) > 0 {
 		return args[0]
@@ -177,7 +183,8 @@ func (r *reader) lastValue(name string) string {
 
 func (r *reader) is(name, value string) bool { return strings.EqualFold(r.lastValue(name), value) }
 
-// finish decides what depends on several lines.
+// finish derives the settings that depend on several directives, and adds the final findings. It
+// runs after all lines have been applied.
 func (r *reader) finish() {
 	for _, row := range setting.All() {
 		if row.Type.Path {
@@ -199,7 +206,8 @@ func (r *reader) finish() {
 	r.reportUnused()
 }
 
-// refuseRoles refuses the lines after which clients expect another kind of server.
+// refuseRoles rejects the directives that ask for a different kind of server: a replica, a Redis
+// Cluster node, or a daemon.
 func (r *reader) refuseRoles() {
 	if r.Has("replicaof") && !r.is("replicaof", "no") {
 		r.fail(r.last["replicaof"], &console.Problem{Saw: "there are no replicas", Why: "every host takes writes, and holds all data",
@@ -209,16 +217,20 @@ func (r *reader) refuseRoles() {
 		r.fail(r.last["cluster-enabled"], errorWithRemedy("this is no Redis Cluster: every host answers for every key",
 			"remove it, add hosts with lateral invite, and connect without cluster mode"))
 	}
-	if r.is("daemonize", "yes") && r.HasFlag("daemonize") { // a script would wait for ever
+	// Refuse only the flag, because a script that passes it would wait forever for the command to
+	// return.
+	if r.is("daemonize", "yes") && r.HasFlag("daemonize") {
 		r.fail(r.last["daemonize"], errorWithRemedy("lateral run stays in the foreground",
 			"start it with systemctl start lateral, or end the command with &; lateral stop stops it"))
 	}
 }
 
-// maxDatabases leaves some of the regions that a node can have.
+// maxDatabases limits the number of databases. Each database is a region, and the limit leaves some
+// of a node's regions for other uses.
 const maxDatabases = 4000
 
-// reportDifferences names the lines that promise something about data which does not hold here.
+// reportDifferences adds findings for the database and memory settings that behave differently than
+// in Redis, and clamps their values.
 func (r *reader) reportDifferences() {
 	warn := func(name, saw, do string) { r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, saw, "", do)) }
 	databases := int(r.Get(setting.Databases).Number)
@@ -240,7 +252,7 @@ func (r *reader) reportDifferences() {
 	}
 }
 
-// reportUnused names the directives without effect in one finding.
+// reportUnused adds a single note that lists all directives without effect.
 func (r *reader) reportUnused() {
 	if len(r.unused) == 0 {
 		return
@@ -259,7 +271,8 @@ func (r *reader) reportUnused() {
 	r.Findings = append(r.Findings, f)
 }
 
-// abbreviate writes the names of one family as repl-*.
+// abbreviate replaces several names that share one of the ignoredPrefixes with a single pattern,
+// such as repl-*.
 func abbreviate(names []string) (short []string) {
 	count := map[string]int{}
 	for _, name := range names {

@@ -12,13 +12,14 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// user keeps a line for finishUsers, since acl-pubsub-default may follow it.
+// user saves a user line for finishUsers. The line cannot be parsed yet, because acl-pubsub-default
+// may come later and affects its meaning.
 func (r *reader) user(l Line) error {
 	r.userLines = append(r.userLines, l)
 	return nil
 }
 
-// finishUsers reads the users, and chooses the password.
+// finishUsers parses the ACL file and the user lines, and determines the default user's password.
 func (r *reader) finishUsers() {
 	r.Users, r.UsersFile = acl.Users{}, r.Get(setting.UsersFile).Text
 	parser := acl.Parser{Catalog: resp.Catalog(), AllChannels: r.Get(setting.ChannelDefault).Text == "allchannels"}
@@ -49,7 +50,9 @@ func (r *reader) readUsersFile(parser acl.Parser) error {
 	return nil
 }
 
-// choosePassword lets the stricter line count, where Redis lets a user without a password override requirepass.
+// choosePassword sets r.Password from requirepass or from the ACL rules of the default user. In
+// Redis, a default user without a password overrides requirepass; here the stricter setting wins.
+// Two different passwords are an error, unless requirepass is a flag.
 func (r *reader) choosePassword() {
 	var declared []Password
 	if u := r.Users[acl.Default]; u != nil && len(u.Passwords) > 0 {

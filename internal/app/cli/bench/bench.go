@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bench measures a cluster: throughput, propagation, recovery, and what
-// a failure loses.
+// Package bench implements lateral bench. It measures a cluster's throughput, its propagation
+// delay, its recovery time, and the writes lost in a crash.
 package bench
 
 import (
@@ -22,14 +22,18 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	if err := c.check(); err != nil {
 		return err
 	}
-	var page *os.File // created first, so that no measurement is lost if that fails
+	// Create the HTML file first, so that a bad path is noticed before the measurements and not
+	// after them.
+	var page *os.File
 	if c.HTML != "" {
 		if page, err = os.Create(c.HTML); err != nil {
 			return &console.Problem{Saw: "--html: " + err.Error(), Do: "name a file in an existing directory", Err: err}
 		}
 		defer func() { err = errors.Join(err, page.Close()) }()
 	}
-	runtime.LockOSThread() // the kernel kills child processes when the thread that started them ends
+	// The kernel kills the child processes when the thread that started them exits, so stay on this
+	// thread.
+	runtime.LockOSThread()
 	b := &measurement{Cmd: c, p: &console.Progress{Screen: s.Err}}
 	b.cluster, err = c.openCluster(ctx)
 	if err != nil {
@@ -53,7 +57,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	return cmp.Or(err, console.NoUnless(b.report.OK))
 }
 
-// runParts runs the parts until ctx ends.
+// runParts runs the selected parts of the benchmark, and records in the report why a selected part
+// could not run. If ctx is cancelled, it keeps the results so far and returns nil.
 func (b *measurement) runParts(ctx context.Context) error {
 	defer b.p.End()
 	runs := map[string]func(context.Context) error{"throughput": b.throughput, "propagation": b.propagation, "recovery": b.recovery, "failover": b.failover}
@@ -81,8 +86,8 @@ func (b *measurement) runParts(ctx context.Context) error {
 	return nil
 }
 
-// describeMachine describes the hardware and its load: results mean nothing without
-// them.
+// describeMachine describes the hardware and its load, without which the results cannot be
+// interpreted.
 func describeMachine() string {
 	cpu := "?"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {

@@ -21,19 +21,20 @@ import (
 	"lateral/web"
 )
 
-// A cluster is the services that are measured. All have the region, and writes
-// go to the first.
+// A cluster is the set of services being measured. All members have the region, and writes go to
+// members[0].
 type cluster struct {
-	region  string
-	mode    coherence.Mode
-	prefix  string // of all keys; it ends in ':', so that one removal covers all
+	region string
+	mode   coherence.Mode
+	// prefix starts every benchmark key. It ends in ':', so that a single prefix removal deletes
+	// all the keys.
+	prefix  string
 	members []*web.Client
-	procs   []*loopback.Proc // of the members, if they were started here
+	procs   []*loopback.Proc // the members' processes, if bench started them
 	dir     string
 }
 
-// setupTimeout bounds each phase that is not measured: start, preparation,
-// cleanup.
+// setupTimeout limits each phase that is not measured, such as startup and cleanup.
 const setupTimeout = 30 * time.Second
 
 func (c *Cmd) openCluster(ctx context.Context) (*cluster, error) {
@@ -43,7 +44,7 @@ func (c *Cmd) openCluster(ctx context.Context) (*cluster, error) {
 	return c.startCluster(ctx)
 }
 
-// attachToRunning finds the services of this host that have the region.
+// attachToRunning returns a cluster of the running local services that have the region of --region.
 func (c *Cmd) attachToRunning(ctx context.Context) (*cluster, error) {
 	cs, err := c.Services("")
 	if err != nil {
@@ -60,7 +61,8 @@ func (c *Cmd) attachToRunning(ctx context.Context) (*cluster, error) {
 			}
 			b.mode = coherence.Mode(r.Mode)
 			b.members = append(b.members, h.Client)
-			if h.Client.Service == c.Service { // writes go to the first
+			// Move the service of --service to the front, because writes go to the first member.
+			if h.Client.Service == c.Service {
 				last := len(b.members) - 1
 				b.members[0], b.members[last] = b.members[last], b.members[0]
 			}
@@ -75,13 +77,14 @@ func (c *Cmd) attachToRunning(ctx context.Context) (*cluster, error) {
 	return b, nil
 }
 
-// startCluster starts a cluster with a name of its own, so that no other service joins
-// it.
+// startCluster starts a temporary cluster on loopback. The cluster has a unique name, so that no
+// other service joins it.
 func (c *Cmd) startCluster(ctx context.Context) (b *cluster, err error) {
 	b = &cluster{region: "Bench", mode: coherence.Replicate, prefix: "bench:"}
 	if b.dir, err = os.MkdirTemp(loopback.ShortTemp(), "lateral-bench-"); err != nil {
 		return nil, err
 	}
+	// An error return sets b to nil, so the cleanup needs its own reference.
 	made := b
 	defer func() {
 		if err != nil {
@@ -110,8 +113,8 @@ func (c *Cmd) startCluster(ctx context.Context) (b *cluster, err error) {
 	return b, b.awaitComplete(ctx)
 }
 
-// clusterFile is the cache.ccf of a service. The region has room for the keys
-// of all parts.
+// clusterFile returns the cache.ccf for one benchmark service. MaxObjects is large enough for the
+// keys of all parts.
 func clusterFile(cluster string, port, room int) string {
 	const a = "jcs.auxiliary.LTCP.attributes"
 	return fmt.Sprintf(`jcs.default=
@@ -129,8 +132,8 @@ jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFa
 `, max(room, 100_000)+1_000_000, a, loopback.LoopbackName(), cluster, port)
 }
 
-// freePorts finds unused ports. They are fixed, so a service that was killed
-// comes back with its address.
+// freePorts finds n unused TCP ports. The services use fixed ports, so that a killed service
+// restarts at the same address.
 func freePorts(n int) (ports []int, err error) {
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -143,7 +146,7 @@ func freePorts(n int) (ports []int, err error) {
 	return ports, nil
 }
 
-// awaitComplete waits until the mesh is complete.
+// awaitComplete waits until all members are linked and ready. It fails early if a process exits.
 func (b *cluster) awaitComplete(ctx context.Context) error {
 	var r *inspect.Report
 	t, ok := loopback.Until(ctx, setupTimeout, 5*time.Millisecond, func() bool {
@@ -162,7 +165,8 @@ func (b *cluster) awaitComplete(ctx context.Context) error {
 	return nil
 }
 
-// describeExited describes a process that has ended by itself, or returns "".
+// describeExited returns the name and log tail of a process that has exited, or "" if all are
+// running.
 func (b *cluster) describeExited() string {
 	for _, p := range b.procs {
 		if p.Cmd != nil && !p.Running() {
@@ -177,8 +181,8 @@ func (b *cluster) key(kind string, i int) string {
 	return b.prefix + kind + strconv.Itoa(i)
 }
 
-// put stores a value at a member. In a region that invalidates it is an update,
-// which removes the value elsewhere.
+// put stores a value on a member. In an invalidated region it sends an update, which removes the
+// key on the other members.
 func (b *cluster) put(ctx context.Context, at *web.Client, key, value string, acks cache.Acks) error {
 	op := cache.Put
 	if b.mode.Invalidated() {
@@ -188,19 +192,20 @@ func (b *cluster) put(ctx context.Context, at *web.Client, key, value string, ac
 	return err
 }
 
-// putLocal stores a value in the memory of one member, for later invalidation.
+// putLocal stores a value on one member only, so that a later update has something to invalidate.
 func (b *cluster) putLocal(ctx context.Context, at *web.Client, key, value string) error {
 	_, err := at.Do(ctx, cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: b.region, Key: key, Value: cache.Value{Bytes: value}})
 	return err
 }
 
-// getLocal returns the value in the memory of a member, or "".
+// getLocal returns a member's own value for a key, or "", without asking its peers.
 func (b *cluster) getLocal(ctx context.Context, at *web.Client, key string) (string, error) {
 	rep, err := at.Do(ctx, cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: b.region, Key: key})
 	return rep.Element.Value.Bytes, err
 }
 
-// arrived reports whether a put has reached a member.
+// arrived reports whether a put has reached a member. In an invalidated region that means that the
+// old value is gone.
 func (b *cluster) arrived(ctx context.Context, at *web.Client, key, value string) (bool, error) {
 	is, err := b.getLocal(ctx, at, key)
 	if b.mode.Invalidated() {
@@ -209,8 +214,8 @@ func (b *cluster) arrived(ctx context.Context, at *web.Client, key, value string
 	return is == value, err
 }
 
-// close removes the keys from running services, or ends the processes that were
-// started.
+// close removes the benchmark's keys from services that were already running, or kills the
+// processes that bench started.
 func (b *cluster) close() error {
 	if len(b.procs) == 0 && len(b.members) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
@@ -223,7 +228,7 @@ func (b *cluster) close() error {
 	}
 	for _, p := range b.procs {
 		if p.Running() {
-			p.Kill() // a shutdown would take time to hand elements over
+			p.Kill() // a clean shutdown would spend time on a handover
 		}
 	}
 	for _, m := range b.members {
@@ -232,7 +237,7 @@ func (b *cluster) close() error {
 	return os.RemoveAll(b.dir)
 }
 
-// padded fills a value up to its size.
+// padded returns head followed by filler, to make a value of size bytes.
 func padded(head string, size int) string {
 	return head + " " + strings.Repeat("x", max(0, size-len(head)-1))
 }

@@ -16,6 +16,8 @@ import (
 	"lateral/web"
 )
 
+// recovery fills the region, kills the last service, and measures how long the restarted service
+// takes to catch up.
 func (b *measurement) recovery(ctx context.Context) error {
 	c, writer := b.cluster, b.cluster.members[0]
 	victim, peer := c.procs[len(c.procs)-1], c.members[len(c.members)-1]
@@ -41,6 +43,7 @@ func (b *measurement) recovery(ctx context.Context) error {
 		return errors.Join(ctx.Err(), fmt.Errorf("%s still has a link with %s, which was killed %s ago", writer.Service, victim.Service, loopback.Round(time.Since(began))))
 	}
 	run.Noticed = time.Since(began).Seconds()
+	// Keep writing while the service is down, so that it also has missed writes to fetch.
 	for away := time.Now().Add(min(b.Duration/2, 2*time.Second)); time.Now().Before(away); time.Sleep(time.Second / time.Duration(b.Rate)) {
 		if err := put(); err != nil {
 			return err
@@ -56,7 +59,8 @@ func (b *measurement) recovery(ctx context.Context) error {
 	}
 	run.Complete = time.Since(began).Seconds()
 	whole, _ := loopback.Until(ctx, setupTimeout, time.Millisecond, func() bool { return c.digest(ctx, peer) == c.digest(ctx, writer) })
-	for i := range run.Elements { // the digest is computed by the service; clients see the elements
+	// Equal digests are only the services' own claim. Also read every element, as a client would.
+	for i := range run.Elements {
 		ok, err := c.arrived(ctx, peer, c.key("r", i), padded(strconv.Itoa(i), b.Size))
 		if err != nil {
 			return err
@@ -75,7 +79,8 @@ func (b *measurement) recovery(ctx context.Context) error {
 	return nil
 }
 
-// digest is the digest of the region in a service.
+// digest returns a service's digest of the region's content, or the error text if the request
+// fails.
 func (b *cluster) digest(ctx context.Context, at *web.Client) string {
 	st, err := at.Status(ctx)
 	if err != nil {
@@ -89,8 +94,8 @@ func (b *cluster) digest(ctx context.Context, at *web.Client) string {
 	return ""
 }
 
-// linkedTo reports whether a service has a link with another. It is true if the
-// service does not answer.
+// linkedTo reports whether the service at has a link to the named service. It returns true if at
+// does not answer.
 func linkedTo(ctx context.Context, at *web.Client, service string) bool {
 	st, err := at.Status(ctx)
 	if err != nil {
@@ -106,6 +111,8 @@ func linkedTo(ctx context.Context, at *web.Client, service string) bool {
 	return false
 }
 
+// failover counts the writes lost in a crash, first with one required peer acknowledgement and then
+// with none.
 func (b *measurement) failover(ctx context.Context) error {
 	for i, acks := range []cache.Acks{1, cache.NoAcks} {
 		run, err := b.failOnce(ctx, "f"+strconv.Itoa(i)+"-", acks)
@@ -118,8 +125,8 @@ func (b *measurement) failover(ctx context.Context) error {
 	return nil
 }
 
-// failOnce kills the first service while it is written to, looks at the others
-// for the puts that it had acknowledged, and starts it again.
+// failOnce kills the first service during writes, counts the acknowledged puts that no other
+// service has, and restarts the service.
 func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks) (run failoverRun, err error) {
 	c, victim, writer := b.cluster, b.cluster.procs[0], b.cluster.members[0]
 	run.Acks, run.MustBeNone = acks.String(), acks != cache.NoAcks
@@ -128,7 +135,7 @@ func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks
 	var wg sync.WaitGroup
 	for w := range b.Writers {
 		wg.Go(func() {
-			// Puts fail when the service is killed.
+			// Each writer runs until the kill makes its put fail.
 			for c.put(ctx, writer, c.key(kind+strconv.Itoa(w)+"-", done[w]), padded(strconv.Itoa(done[w]), b.Size), acks) == nil {
 				done[w]++
 			}
@@ -143,6 +150,7 @@ func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks
 	if ctx.Err() != nil {
 		return run, ctx.Err()
 	}
+	// Every acknowledged put should be on at least one surviving service.
 	for w, n := range done {
 		run.Acknowledged += n
 		for i := range n {
@@ -165,7 +173,7 @@ func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks
 	return run, c.awaitComplete(ctx)
 }
 
-// survives reports whether any other service holds the value.
+// survives reports whether any service other than the first holds the value.
 func (b *cluster) survives(ctx context.Context, key, value string) (bool, error) {
 	for _, m := range b.members[1:] {
 		is, err := b.getLocal(ctx, m, key)

@@ -19,7 +19,7 @@ import (
 	"lateral/web"
 )
 
-// A measurement is a run of the command.
+// A measurement is one run of lateral bench.
 type measurement struct {
 	*Cmd
 	cluster *cluster
@@ -27,10 +27,10 @@ type measurement struct {
 	report  report
 }
 
-// progressInterval is the time between two lines of progress.
+// progressInterval is the time between two progress updates.
 const progressInterval = 100 * time.Millisecond
 
-// showProgress shows progress on a terminal.
+// showProgress shows a progress message, but only on a terminal.
 func (b *measurement) showProgress(format string, args ...any) {
 	if b.p.Terminal {
 		b.p.Say(fmt.Sprintf(format, args...))
@@ -39,14 +39,16 @@ func (b *measurement) showProgress(format string, args ...any) {
 
 type lastPut struct{ key, value string }
 
-// rateSlices is the number of points in the plot of a rate.
+// rateSlices is the number of time slices in the throughput plot.
 const rateSlices = 50
 
+// throughput writes as fast as possible for b.Duration, and then checks that the puts have reached
+// all other services.
 func (b *measurement) throughput(ctx context.Context) error {
 	c, writer := b.cluster, b.cluster.members[0]
 	run := &throughputRun{SliceTime: b.Duration.Seconds() / rateSlices}
 	counts := make([]atomic.Int64, rateSlices)
-	last := make([]map[string]string, b.Writers) // of each writer: keys with their last values
+	last := make([]map[string]string, b.Writers) // per writer: key → last value written
 	final := make([]lastPut, b.Writers)
 	began := time.Now()
 	end, cancel := context.WithDeadline(ctx, began.Add(b.Duration))
@@ -58,7 +60,7 @@ func (b *measurement) throughput(ctx context.Context) error {
 		last[w] = map[string]string{}
 		wg.Go(func() {
 			for i := w; end.Err() == nil; i += b.Writers {
-				// A key has one writer: of two values the later put is the last.
+				// Each key has only one writer, so it is clear which of its values is the last.
 				key, value := c.key("t", i%b.Writers+b.Writers*((i/b.Writers)%max(1, b.Keys/b.Writers))), padded(strconv.Itoa(i), b.Size)
 				if err := c.put(ctx, writer, key, value, cache.NoAcks); err != nil {
 					errs[w] = err
@@ -75,7 +77,7 @@ func (b *measurement) throughput(ctx context.Context) error {
 		b.showProgress("throughput: %d puts in %s of %s", puts.Load(), loopback.Round(time.Since(began)), b.Duration)
 	})
 	wg.Wait()
-	final = slices.DeleteFunc(final, func(p lastPut) bool { return p.key == "" }) // writers without a put
+	final = slices.DeleteFunc(final, func(p lastPut) bool { return p.key == "" }) // drop writers that made no put
 	run.Puts, run.Seconds = int(puts.Load()), time.Since(began).Seconds()
 	run.Rate = float64(run.Puts) / run.Seconds
 	for i := range counts {
@@ -85,7 +87,7 @@ func (b *measurement) throughput(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	// Changes of a service arrive in order, so the last put of each writer is enough.
+	// A service's changes arrive in order, so it is enough to wait for each writer's last put.
 	giveUp := time.Now().Add(setupTimeout)
 	for _, peer := range b.cluster.members[1:] {
 		for w := range final {
@@ -105,7 +107,8 @@ func (b *measurement) throughput(ctx context.Context) error {
 	return nil
 }
 
-// compare looks for the last value of every key at each other service.
+// compare checks that the last value of every key has reached all other services, and counts the
+// misses in run.Lost.
 func (b *measurement) compare(ctx context.Context, run *throughputRun, last []map[string]string) error {
 	var lost, seen atomic.Int64
 	errs := make([]error, len(last))
@@ -139,8 +142,8 @@ func (b *measurement) compare(ctx context.Context, run *throughputRun, last []ma
 	return errors.Join(errs...)
 }
 
-// awaitArrival polls a member until a put has reached it. It returns false if that has
-// not happened by the time giveUp.
+// awaitArrival polls a member until a put has reached it. It returns false if that has not happened
+// by the deadline giveUp.
 func (b *measurement) awaitArrival(ctx context.Context, at *web.Client, key, value string, giveUp time.Time) (bool, error) {
 	for {
 		ok, err := b.cluster.arrived(ctx, at, key, value)
@@ -151,6 +154,8 @@ func (b *measurement) awaitArrival(ctx context.Context, at *web.Client, key, val
 	}
 }
 
+// propagation writes at a steady rate, and measures how long each put takes to reach the other
+// services.
 func (b *measurement) propagation(ctx context.Context) error {
 	c, writer, peers := b.cluster, b.cluster.members[0], b.cluster.members[1:]
 	run := &propagationRun{Rate: b.Rate, Peers: len(peers)}
@@ -161,6 +166,8 @@ func (b *measurement) propagation(ctx context.Context) error {
 	next := time.Now()
 	for i := 0; time.Now().Before(until); i++ {
 		key, value := c.key("p", i%b.Keys), padded("p"+strconv.Itoa(i), b.Size)
+		// In an invalidated region a put shows only as the removal of an old value, so give each
+		// peer one first.
 		if c.mode.Invalidated() {
 			for _, p := range peers {
 				if err := c.putLocal(ctx, p, key, "old"); err != nil {
@@ -169,7 +176,8 @@ func (b *measurement) propagation(ctx context.Context) error {
 			}
 		}
 		next = next.Add(time.Second / time.Duration(b.Rate))
-		time.Sleep(time.Until(next)) // a late put does not shorten the pause before the next
+		// Follow a fixed schedule, so that the time a put takes does not lower the rate.
+		time.Sleep(time.Until(next))
 		seen, returned, err := b.timeOnePut(ctx, writer, peers, key, value)
 		if err != nil {
 			return err
@@ -187,8 +195,8 @@ func (b *measurement) propagation(ctx context.Context) error {
 	return nil
 }
 
-// timeOnePut puts once. It returns the times after which each other service had the
-// value, in ascending order, and the duration of the put.
+// timeOnePut performs one put. seen holds, in ascending order, the time that the put took to reach
+// each peer; peers that timed out are omitted. returned is the duration of the put itself.
 func (b *measurement) timeOnePut(ctx context.Context, writer *web.Client, peers []*web.Client, key, value string) (seen []time.Duration, returned time.Duration, err error) {
 	began := time.Now()
 	at, errs := make([]time.Duration, len(peers)), make([]error, len(peers))

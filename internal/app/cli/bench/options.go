@@ -12,6 +12,7 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
+// Cmd is the command lateral bench. Its fields are the flags.
 type Cmd struct {
 	Part     []string      `arg:"" optional:"" help:"throughput, propagation, recovery, failover; default all that are possible."`
 	Region   string        `placeholder:"REGION" help:"Measure this region of the running local services instead of starting a cluster."`
@@ -51,8 +52,8 @@ Examples:
   lateral bench --json | jq .failover`
 }
 
-// parts are in the order in which they run. Those that kill a service come
-// last.
+// parts lists the parts of the benchmark in the order in which they run. The parts that kill a
+// service come last.
 var parts = []string{"throughput", "propagation", "recovery", "failover"}
 
 func (c *Cmd) check() error {

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// A report has the results. A part that did not run is nil.
+// A report holds the results of a benchmark, and is the JSON output. The field for a part that did
+// not run is nil.
 type report struct {
 	Machine     string          `json:"machine"`
 	Began       time.Time       `json:"began"`
@@ -34,57 +35,58 @@ type report struct {
 	Left        []string        `json:"left_out,omitempty"` // parts that did not run, with the reason
 }
 
-// A throughputRun measures the puts of several writers.
+// A throughputRun is the result of the throughput part.
 type throughputRun struct {
 	Puts      int       `json:"puts"`
 	Seconds   float64   `json:"seconds"`
 	Rate      float64   `json:"puts_per_second"`
-	Arrived   float64   `json:"arrived_per_second"`    // until every service held them; 0 if one did not
-	Behind    float64   `json:"behind_seconds"`        // between the last put and that time
-	Keys      int       `json:"keys_written"`          // compared afterwards at each other service
-	Lost      int       `json:"keys_without_last_put"` // of these, at any service
+	Arrived   float64   `json:"arrived_per_second"`    // rate until all services had the puts; 0 if any were lost
+	Behind    float64   `json:"behind_seconds"`        // from the last put until all services had it
+	Keys      int       `json:"keys_written"`          // distinct keys, checked on every other service
+	Lost      int       `json:"keys_without_last_put"` // keys whose last value some service lacked
 	PerSlice  []float64 `json:"puts_per_second_by_slice"`
 	SliceTime float64   `json:"slice_seconds"`
 }
 
-// A propagationRun measures the time until a put has reached the other
-// services.
+// A propagationRun is the result of the propagation part: the time that a put takes to reach the
+// other services.
 type propagationRun struct {
 	Rate  int         `json:"puts_per_second"`
 	Peers int         `json:"peers"`
-	Put   percentiles `json:"put"`           // until the put had returned
-	First percentiles `json:"first_service"` // until one other service had it
-	All   percentiles `json:"all_services"`  // until all other services had it
-	Late  int         `json:"never_seen"`    // puts that had not reached a service after 5 s
+	Put   percentiles `json:"put"`           // until the put returned
+	First percentiles `json:"first_service"` // until the first peer had the put
+	All   percentiles `json:"all_services"`  // until all peers had the put
+	Late  int         `json:"never_seen"`    // puts that some peer still lacked after 5 s
 }
 
-// A recoveryRun measures how a service recovers from a kill.
+// A recoveryRun is the result of the recovery part: how a killed service catches up after its
+// restart.
 type recoveryRun struct {
-	Elements int     `json:"elements"`         // put before the kill and until the restart
-	Noticed  float64 `json:"noticed_seconds"`  // from the kill until the writer has no link with it
+	Elements int     `json:"elements"`         // written before the restart
+	Noticed  float64 `json:"noticed_seconds"`  // from the kill until the writer dropped the link
 	Complete float64 `json:"complete_seconds"` // from the restart until the mesh is complete
-	Whole    float64 `json:"whole_seconds"`    // from the restart until it held all elements; 0 if it did not
-	Missing  int     `json:"missing"`          // elements that it did not get
+	Whole    float64 `json:"whole_seconds"`    // from the restart until all elements were back; 0 if some were not
+	Missing  int     `json:"missing"`          // elements that the restarted service lacked
 }
 
-// A failoverRun counts the puts that are lost with the service that had
-// acknowledged them.
+// A failoverRun counts the acknowledged puts that were lost when the service that acknowledged them
+// was killed.
 type failoverRun struct {
 	Acks         string  `json:"acks"` // how many peers must hold a put before it returns
 	Acknowledged int     `json:"acknowledged"`
-	Lost         int     `json:"lost"`         // acknowledged, and on no other service
-	Rate         float64 `json:"per_second"`   // acknowledged before the kill
-	MustBeNone   bool    `json:"must_be_none"` // a loss is a fault, as peers had acknowledged
+	Lost         int     `json:"lost"`         // acknowledged, but on no other service
+	Rate         float64 `json:"per_second"`   // acknowledged puts per second before the kill
+	MustBeNone   bool    `json:"must_be_none"` // peers acknowledged too, so any loss is a failure
 }
 
-// percentiles are of durations in milliseconds.
+// percentiles summarizes N durations, in milliseconds.
 type percentiles struct {
 	N    int       `json:"n"`
 	P50  float64   `json:"p50_ms"`
 	P90  float64   `json:"p90_ms"`
 	P99  float64   `json:"p99_ms"`
 	Max  float64   `json:"max_ms"`
-	Line []float64 `json:"percents_ms"` // 0th to 100th
+	Line []float64 `json:"percents_ms"` // every percentile from 0 to 100
 }
 
 func percentilesOf(ds []time.Duration) (p percentiles) {
@@ -100,10 +102,10 @@ func percentilesOf(ds []time.Duration) (p percentiles) {
 	return p
 }
 
-// A resultRow is a result in words, for text and HTML.
+// A resultRow is one line of the results table, in both the text and the HTML report.
 type resultRow struct{ part, what, is string }
 
-// rows lists all results.
+// rows formats all results as table rows.
 func (r *report) rows() (rows []resultRow) {
 	add := func(part, what, format string, args ...any) {
 		rows = append(rows, resultRow{part, what, fmt.Sprintf(format, args...)})
@@ -161,7 +163,7 @@ func (r *report) headerLines() []string {
 		fmt.Sprintf("cluster: %s: %s; region %s (%s), values of %d bytes, %d keys, %d writers at %s", whose, strings.Join(r.Services, ", "), r.Region, r.Mode, r.Size, r.Keys, r.Writers, r.Services[0])}
 }
 
-// printReport prints a report for people.
+// printReport prints the report as text.
 func printReport(s *console.Screen, r *report) {
 	for _, line := range r.headerLines() {
 		s.Printf("%s\n", s.Paint(console.Faint, line))
@@ -186,7 +188,7 @@ func printReport(s *console.Screen, r *report) {
 	}
 }
 
-// htmlPage is the report as one HTML file without scripts and external resources.
+// htmlPage renders the report as a single HTML file without scripts or external resources.
 func (r *report) htmlPage() string {
 	var b strings.Builder
 	b.WriteString(`<!doctype html>
@@ -217,6 +219,7 @@ table{border-collapse:collapse;width:100%}td,th{padding:.3rem .6rem;border-botto
 	return b.String()
 }
 
+// plots returns an SVG chart for each part that ran.
 func (r *report) plots() (out []string) {
 	if t := r.Throughput; t != nil {
 		c := plot.Lines{Title: "Puts per second while it was measured", X: "s", Y: "puts/s", Series: []plot.Series{{Name: "returned at " + r.Services[0]}}}

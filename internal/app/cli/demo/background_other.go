@@ -4,5 +4,5 @@
 
 package demo
 
-// allowBackground has nothing to do without job control.
+// allowBackground does nothing on systems without job control.
 func allowBackground() {}

@@ -9,5 +9,6 @@ import (
 	"syscall"
 )
 
-// allowBackground makes a read of the terminal fail in a background job, which it would otherwise stop.
+// allowBackground lets the demo run as a background job. With SIGTTIN ignored, a read from the
+// terminal fails instead of suspending the process.
 func allowBackground() { signal.Ignore(syscall.SIGTTIN) }

@@ -17,8 +17,9 @@ import (
 // dashboardAddr is the address of the dashboard. If it is taken, another port is used.
 const dashboardAddr = "127.0.0.1:57480"
 
-// serveDashboard serves the dashboard of the first of two nodes that runs to browsers of this machine.
-// It needs no token, as it shows only what the Redis ports give to every user.
+// serveDashboard serves the dashboard on a loopback port. It shows the first node, or the second
+// node while the first is down. No token is needed, because the dashboard shows only what every
+// local user can read from the Redis ports.
 func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error) {
 	ln, err := net.Listen("tcp", dashboardAddr)
 	if err != nil {
@@ -47,7 +48,8 @@ func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error)
 	return "http://" + ln.Addr().String() + "/", func() { s.Close(); <-ended }, nil
 }
 
-// showShop serves the dashboard, and runs the shop's clients on the ports, until stop is called.
+// showShop serves the dashboard, and runs a simulated shop client against each Redis port, until
+// stop is called. more holds further clients to run.
 func showShop(ctx context.Context, nodes []*loopback.Proc, ports []int, more ...func(context.Context)) (url string, stop func(), err error) {
 	url, stopDashboard, err := serveDashboard(nodes)
 	if err != nil {

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package demo runs two hosts on loopback, shows what they do, and then keeps them busy for the user to
-// try. They are Open-Xchange's (steps.go, live.go), or one Redis (pair.go, pair_live.go).
+// Package demo implements lateral demo. It runs two hosts on loopback, takes them through a series
+// of steps, and then keeps them under light load for the user to try out.
+//
+// There are two scenarios: Open-Xchange's JCS cluster (steps.go, live.go), and two hosts that act
+// as one Redis server (pair.go, pair_live.go).
 package demo
 
 import (
@@ -14,6 +17,7 @@ import (
 	"lateral/internal/app/console"
 )
 
+// Cmd is the command lateral demo. Its fields are the flags.
 type Cmd struct {
 	Redis bool   `help:"Show two hosts that are one Redis, with a host to kill and a cable to pull."`
 	Once  bool   `help:"Exit after the last step; exit status 0 only if every step succeeded."`
@@ -45,7 +49,9 @@ Examples:
 }
 
 func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
-	runtime.LockOSThread() // the kernel kills child processes when the thread that started them ends
+	// The kernel kills the child processes when the thread that started them exits, so stay on this
+	// thread.
+	runtime.LockOSThread()
 	site, err := c.newSite()
 	if err != nil {
 		return err
@@ -65,6 +71,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	if show.live == nil {
 		return d.finish(ctx)
 	}
+	// Start the interactive part only if all steps have succeeded.
 	switch {
 	case ctx.Err() != nil:
 		return nil
@@ -75,7 +82,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	return show.live(ctx)
 }
 
-// firstPeerPort is below the ports of outgoing connections, one of which could take that of a killed node.
+// firstPeerPort is the first port tried for peer links. It is below the ephemeral port range, so
+// that an outgoing connection cannot take the port of a killed node.
 const firstPeerPort = 17462
 
 func (c *Cmd) newSite() (*loopback.Site, error) {
@@ -89,13 +97,13 @@ func (c *Cmd) newSite() (*loopback.Site, error) {
 	return loopback.NewPair(c.Keep, ports[0])
 }
 
-// A scenario is what a demo shows.
+// A scenario is the script of a demo.
 type scenario struct {
 	steps []func(context.Context) step
-	live  func(context.Context) error // what follows them; nil with --once
+	live  func(context.Context) error // interactive part after the steps; nil with --once
 }
 
-// finish reports whether all steps have succeeded.
+// finish prints the overall result, and returns console.No if a step has failed.
 func (d *demo) finish(ctx context.Context) error {
 	if d.quiet {
 		d.report.Mesh = d.Report(ctx)
@@ -111,7 +119,8 @@ func (d *demo) finish(ctx context.Context) error {
 	return nil
 }
 
-// runSteps takes steps up to the first that fails; the next would fail for the same reason.
+// runSteps runs the steps in order. It stops at the first failure, because the following steps
+// would fail for the same reason.
 func (d *demo) runSteps(ctx context.Context, steps []func(context.Context) step) {
 	for _, take := range steps {
 		got := take(ctx)
@@ -140,7 +149,7 @@ func (d *demo) printLogs() {
 	}
 }
 
-// printThingsToTry prints what there is to try.
+// printThingsToTry prints example commands and the dashboard's URL.
 func (d *demo) printThingsToTry(ports []int, command, url string) {
 	d.say("\nThe cluster keeps running, with light traffic, until Ctrl-C. Try it from another terminal:\n\n")
 	commands := [][2]string{

@@ -20,23 +20,26 @@ import (
 const (
 	// portsTried bounds the search for the two Redis ports.
 	portsTried = 100
-	// downTime is how long killed nodes stay away if there is no input on which Enter could arrive.
+	// downTime is how long killed nodes stay down if standard input is closed, so that the user
+	// cannot press Enter.
 	downTime = 20 * time.Second
 	// checkEvery is the time between two checks for nodes that were killed from outside.
 	checkEvery = 200 * time.Millisecond
 )
 
-// liveDemo is the part of the demo after the steps, in which the user tries the cluster.
+// liveDemo is the interactive part of the Open-Xchange demo, in which the user tries out the
+// cluster.
 type liveDemo struct {
 	*demo
-	groupware []*loopback.Proc // of each host
-	ports     []int            // their Redis ports
-	enter     <-chan string    // nil after the end of the input
+	groupware []*loopback.Proc // the groupware node of each host
+	ports     []int            // Redis port of each groupware node
+	enter     <-chan string    // input lines; nil after the end of the input
 	down      []*loopback.Proc // the nodes that were last reported as down
 	downSince time.Time
 }
 
-// newLive gives each groupware a Redis port, so it must run before they start.
+// newLive prepares the interactive part. It assigns a Redis port to each groupware node, so it must
+// be called before the nodes start.
 func newLive(d *demo, firstPort int) (*liveDemo, error) {
 	l := &liveDemo{demo: d, groupware: []*loopback.Proc{d.Procs[0], d.Procs[2]}}
 	var err error
@@ -62,7 +65,8 @@ func redisAddr(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 // freePorts returns up to n ports from first on that are free on loopback.
 func freePorts(first, n int) (free []int) {
 	for port := max(first, 1); port <= min(first+portsTried, math.MaxUint16) && len(free) < n; port++ {
-		// BSD lets a listener on loopback take the clients of a server that listens on all addresses.
+		// Try to connect first. On BSD, listening on loopback succeeds even if a server listens on
+		// all addresses, and would take that server's clients.
 		if conn, err := net.DialTimeout("tcp", redisAddr(port), time.Second); err == nil {
 			conn.Close()
 			continue
@@ -75,8 +79,8 @@ func freePorts(first, n int) (free []int) {
 	return free
 }
 
-// readLines has each line of the input, and is closed at its end. The goroutine that
-// reads cannot be interrupted: it ends with the program.
+// readLines returns a channel that delivers the lines of in, and is closed at the end of the input.
+// The reading goroutine cannot be interrupted, and may run until the program exits.
 func readLines(in io.Reader) <-chan string {
 	allowBackground()
 	each := make(chan string)
@@ -89,7 +93,8 @@ func readLines(in io.Reader) <-chan string {
 	return each
 }
 
-// run keeps the cluster busy, and kills and restarts nodes, until ctx ends.
+// run generates traffic, and kills or restarts a host whenever the user presses Enter, until ctx is
+// cancelled.
 func (l *liveDemo) run(ctx context.Context) error {
 	var users []func(context.Context)
 	for i, p := range l.groupware {
@@ -123,7 +128,8 @@ func (l *liveDemo) run(ctx context.Context) error {
 	return err
 }
 
-// dropInput discards a line that was typed before its prompt, and notices the end of the input.
+// dropInput discards a line that was typed before the prompt appeared, and detects the end of the
+// input.
 func (l *liveDemo) dropInput() {
 	select {
 	case _, open := <-l.enter:
@@ -134,7 +140,7 @@ func (l *liveDemo) dropInput() {
 	}
 }
 
-// victims are the nodes of the host that Enter kills.
+// victims returns the nodes of the second host, which Enter kills.
 func (l *liveDemo) victims() []*loopback.Proc { return l.Procs[2:] }
 
 func (l *liveDemo) offerKill() {
@@ -153,7 +159,7 @@ func (l *liveDemo) stopped() []*loopback.Proc {
 	return slices.DeleteFunc(slices.Clone(l.Procs), (*loopback.Proc).Running)
 }
 
-// toggle restarts the nodes that are down, or kills a host if all run.
+// toggle restarts the nodes that are down, or kills the second host if all nodes are running.
 func (l *liveDemo) toggle(ctx context.Context) error {
 	if len(l.stopped()) > 0 {
 		return l.restart(ctx)
@@ -164,7 +170,8 @@ func (l *liveDemo) toggle(ctx context.Context) error {
 	return l.check(ctx)
 }
 
-// check reports nodes that have ended, and restarts them in time if the user cannot.
+// check reports nodes that have exited. If there is no input to press Enter on, it restarts them
+// after downTime.
 func (l *liveDemo) check(ctx context.Context) error {
 	if down := l.stopped(); !slices.Equal(down, l.down) {
 		l.down, l.downSince = down, time.Now()

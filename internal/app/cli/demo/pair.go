@@ -15,13 +15,15 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A redisPair is the demo of two hosts that are one Redis. A host is an index of Procs.
+// A redisPair is the demo of two hosts that act as one Redis server. Its methods identify a host by
+// its index in Procs.
 type redisPair struct {
 	*demo
 	ports   []int // for Redis clients
-	primary int   // the host that has last reported this role
+	primary int   // the host that last reported being the primary
 }
 
+// preparePair returns the scenario of lateral demo --redis.
 func (d *demo) preparePair(firstPort int) (scenario, error) {
 	ports, err := assignPorts(d.Procs, firstPort)
 	if err != nil {
@@ -39,6 +41,7 @@ func (d *demo) preparePair(firstPort int) (scenario, error) {
 	if !d.once {
 		return scenario{steps, p.run}, nil
 	}
+	// With --once the user cannot cause the faults, so they become further steps.
 	return scenario{steps: append(steps,
 		timed("the primary is killed", p.failOver),
 		timed("it returns", p.catchUp("killed")),
@@ -47,9 +50,10 @@ func (d *demo) preparePair(firstPort int) (scenario, error) {
 	)}, nil
 }
 
-// An action returns what it has observed.
+// An action is the body of a step. It returns a description of what it observed.
 type action func(context.Context) (saw string, err error)
 
+// timed turns an action into a step that reports how long the action took.
 func timed(name string, act action) func(context.Context) step {
 	return func(ctx context.Context) step {
 		began := time.Now()
@@ -64,7 +68,8 @@ func timed(name string, act action) func(context.Context) step {
 
 func (p *redisPair) name(host int) string { return p.Hosts[host].Name }
 
-// status returns a host's view of the cluster, and its own row in that. It notes the primary.
+// status returns the cluster status as a host sees it, and that host's own entry. It updates
+// p.primary if the host is the primary.
 func (p *redisPair) status(ctx context.Context, host int) (health.Status, health.Host, error) {
 	ctx, cancel := context.WithTimeout(ctx, loopback.ReachTimeout)
 	defer cancel()
@@ -81,7 +86,7 @@ func (p *redisPair) status(ctx context.Context, host int) (health.Status, health
 	return st, st.Hosts[i], err
 }
 
-// restore plugs the cable in, and starts the hosts that do not run.
+// restore plugs the cable in, and starts the hosts that are not running.
 func (p *redisPair) restore() error {
 	p.Cable.Plug()
 	for _, node := range p.Procs {
@@ -95,7 +100,8 @@ func (p *redisPair) restore() error {
 	return nil
 }
 
-// restoreAndWait also waits until both hosts are ready.
+// restoreAndWait plugs the cable in, starts the hosts that are down, and waits until both hosts are
+// ready.
 func (p *redisPair) restoreAndWait(ctx context.Context) (string, error) {
 	err := p.restore()
 	if err != nil {
@@ -108,7 +114,7 @@ func (p *redisPair) restoreAndWait(ctx context.Context) (string, error) {
 	return p.name(p.primary) + " is the primary", err
 }
 
-// checkReady returns an error unless a host sees both as ready.
+// checkReady returns an error unless the given host reports both hosts as ready.
 func (p *redisPair) checkReady(ctx context.Context, host int) error {
 	st, _, err := p.status(ctx, host)
 	if err != nil {
@@ -167,7 +173,8 @@ func (p *redisPair) pullCable(ctx context.Context) (string, error) {
 	return p.name(p.primary) + " takes writes, and " + p.name(other) + " waits", nil
 }
 
-// catchUp mends the cluster, and wants both hosts to have the value that was written during the fault.
+// catchUp returns an action that ends the fault, and checks that both hosts have the value that was
+// written during the fault.
 func (p *redisPair) catchUp(value string) action {
 	return func(ctx context.Context) (string, error) {
 		if _, err := p.restoreAndWait(ctx); err != nil {

@@ -15,7 +15,8 @@ const (
 	statusEvery = 500 * time.Millisecond
 )
 
-// run keeps the pair busy, causes the faults that the user asks for, and reports the hosts' states until ctx ends.
+// run generates traffic, causes the faults that the user asks for, and reports the hosts' states,
+// until ctx is cancelled.
 func (p *redisPair) run(ctx context.Context) error {
 	url, stop, err := showShop(ctx, p.Procs, p.ports)
 	if err != nil {
@@ -46,7 +47,8 @@ func (p *redisPair) run(ctx context.Context) error {
 	return err
 }
 
-// handleInput carries out a line of input. There is one fault at a time.
+// handleInput acts on a line of input. While a fault is active, any line ends the fault, so there
+// is only one fault at a time.
 func (p *redisPair) handleInput(line string) error {
 	primary, other := p.primary, 1-p.primary
 	switch {
@@ -70,7 +72,8 @@ func (p *redisPair) handleInput(line string) error {
 	return nil
 }
 
-// reportChanges prints a line for each host whose state is not the reported one.
+// reportChanges prints a line for each host whose state has changed. reported holds the last
+// printed state of each host.
 func (p *redisPair) reportChanges(ctx context.Context, reported []string) {
 	for host := range reported {
 		st, own, err := p.status(ctx, host)
@@ -78,10 +81,12 @@ func (p *redisPair) reportChanges(ctx context.Context, reported []string) {
 		switch {
 		case !p.Procs[host].Running():
 			state, summary = "down", ""
-		case err != nil: // it is starting
+		case err != nil: // the host is still starting
 			continue
 		}
-		now := fmt.Sprint(state, st.Healthy) // the summary may count seconds
+		// Leave the summary out of the comparison, because it may contain a running count of
+		// seconds.
+		now := fmt.Sprint(state, st.Healthy)
 		if now != reported[host] {
 			reported[host] = now
 			p.say("  %s %s %s (%s)%s\n", time.Now().Format(time.TimeOnly), p.mark(st.Healthy), p.name(host), state, summary)

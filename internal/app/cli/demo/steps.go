@@ -15,27 +15,27 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// A step is an event that the demo shows.
+// A step is the result of one step of the demo.
 type step struct {
 	Step    string  `json:"step"`
 	OK      bool    `json:"ok"`
-	Seconds float64 `json:"seconds"` // until it was observed, or timed out
+	Seconds float64 `json:"seconds"` // until the expected result was observed
 	Saw     string  `json:"saw"`
 }
 
-// report is the JSON of lateral demo.
+// report is the JSON output of lateral demo.
 type report struct {
 	OK    bool            `json:"ok"`
 	Steps []step          `json:"steps"`
-	Mesh  *inspect.Report `json:"mesh"` // at the end
+	Mesh  *inspect.Report `json:"mesh"` // state of the mesh after the last step
 }
 
-// A demo is a cluster with the steps that were shown.
+// A demo is a running loopback cluster, with the results of the steps so far.
 type demo struct {
 	*loopback.Site
 	s      *console.Streams
-	quiet  bool // JSON
-	once   bool // it ends after the steps, and prints more of them
+	quiet  bool // --json: print no text
+	once   bool // --once: exit after the steps, and print more detail
 	report report
 }
 
@@ -53,7 +53,7 @@ func failed(name, format string, args ...any) step {
 	return step{Step: name, Saw: fmt.Sprintf(format, args...)}
 }
 
-// prepareGroupware introduces the cluster of Open-Xchange.
+// prepareGroupware prints an introduction, and returns the Open-Xchange scenario.
 func (d *demo) prepareGroupware(firstPort int) (scenario, error) {
 	s := scenario{steps: []func(context.Context) step{d.formMesh, d.update, d.session, d.kill, d.restartKilled}}
 	d.say("Two hosts on loopback, %s and %s, each with a groupware and an admindaemon\n", d.Hosts[0].Name, d.Hosts[1].Name)
@@ -67,7 +67,7 @@ func (d *demo) prepareGroupware(firstPort int) (scenario, error) {
 	return s, err
 }
 
-// formMesh starts the nodes and shows how the mesh forms.
+// formMesh is the step that starts the nodes and waits for the mesh to form.
 func (d *demo) formMesh(ctx context.Context) step {
 	const name = "the mesh forms by itself"
 	for _, p := range d.Procs {
@@ -82,7 +82,9 @@ func (d *demo) formMesh(ctx context.Context) step {
 		}
 		return failed(name, "after %s: %s, where %d links are expected%s", loopback.Round(t), r.Summary(), allLinks, d.describeExited())
 	}
-	d.awaitReady(ctx) // nodes that start together look for an earlier one for a second
+	// Nodes that start together spend a second looking for an older node. Wait for that before the
+	// next step.
+	d.awaitReady(ctx)
 	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links, %d nodes, after %s", r.Present, r.Expected, r.Nodes, loopback.Round(t))}
 }
 
@@ -91,7 +93,7 @@ func (d *demo) awaitComplete(ctx context.Context) (r *inspect.Report, t time.Dur
 	return d.await(ctx, d.linked)
 }
 
-// awaitReady also waits until all nodes have the data of their peers.
+// awaitReady waits until the mesh has all links and all nodes have loaded their peers' data.
 func (d *demo) awaitReady(ctx context.Context) (r *inspect.Report, t time.Duration, ok bool) {
 	return d.await(ctx, func(r *inspect.Report) bool { return d.linked(r) && r.AllReady() })
 }
@@ -100,7 +102,7 @@ func (d *demo) linked(r *inspect.Report) bool {
 	return r.Complete && r.Expected == allLinks && len(r.Services) == len(d.Procs)
 }
 
-// await waits for a state of the mesh. It fails at once if a node has ended.
+// await polls the mesh until reached accepts the report. It fails immediately if a node has exited.
 func (d *demo) await(ctx context.Context, reached func(*inspect.Report) bool) (r *inspect.Report, t time.Duration, ok bool) {
 	t, ok = loopback.Until(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
 		r = d.Report(ctx)
@@ -109,7 +111,7 @@ func (d *demo) await(ctx context.Context, reached func(*inspect.Report) bool) (r
 	return r, t, ok && d.describeExited() == ""
 }
 
-// describeExited lists the nodes that have ended by themselves.
+// describeExited returns a message that lists the nodes that are not running, or "" if all are.
 func (d *demo) describeExited() (text string) {
 	for _, p := range d.Procs {
 		if !p.Running() {
@@ -119,10 +121,11 @@ func (d *demo) describeExited() (text string) {
 	return text
 }
 
-// update changes a value that all four nodes hold. The other three drop
-// theirs.
+// update is the step that changes a value which all four nodes hold, and checks that the other
+// three nodes drop their copies.
 func (d *demo) update(ctx context.Context) step {
 	const name, region, key = "an update invalidates the others", "User", "424242:3"
+	// In an invalidated region a plain put stays local, so each node needs its own put.
 	for _, p := range d.Procs {
 		if _, err := p.Do(ctx, cache.Command{Op: cache.Put, Region: region, Key: key, Value: cache.Value{Bytes: "v1"}}); err != nil {
 			return failed(name, "put of v1 on %s: %v", p.Name(), err)
@@ -133,7 +136,7 @@ func (d *demo) update(ctx context.Context) step {
 			return failed(name, "%s does not hold v1, though a plain put should not affect peers", p.Name())
 		}
 	}
-	writer := d.Procs[1] // an admindaemon changes users
+	writer := d.Procs[1] // in Open-Xchange, the admindaemon changes users
 	if _, err := writer.Do(ctx, cache.Command{Op: cache.Update, Region: region, Key: key, Value: cache.Value{Bytes: "v2"}}); err != nil {
 		return failed(name, "%v", err)
 	}
@@ -155,7 +158,7 @@ func (d *demo) update(ctx context.Context) step {
 
 const sessions, sessionKey, signOn = "SessionCache", "4c1f09", "anna at oxgw01"
 
-// session puts a session on one host and reads it on the other.
+// session is the step that puts a session on one host and reads it on the other host.
 func (d *demo) session(ctx context.Context) step {
 	const name = "a session is read on the other host"
 	from, to := d.Procs[0], d.Procs[2]
@@ -175,7 +178,8 @@ func (d *demo) checkReplication(ctx context.Context, name string, from, to *loop
 
 const awayKey = "77ab12"
 
-// kill ends a node with kill -9. The others report the missing links.
+// kill is the step that kills a node with SIGKILL, and checks that the other nodes report its four
+// links as missing.
 func (d *demo) kill(ctx context.Context) step {
 	const name = "kill -9 is noticed"
 	victim := d.Procs[2]
@@ -194,7 +198,8 @@ func (d *demo) kill(ctx context.Context) step {
 	if !ok {
 		return failed(name, "after %s: %s, %d missing, where 4 are expected with reasons", loopback.Round(t), r.Summary(), len(r.Missing))
 	}
-	// The others go on meanwhile.
+	// The other nodes keep serving. Write a session that the killed node must fetch when it
+	// returns.
 	if _, err := d.Procs[0].Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: awayKey, Value: cache.Value{Bytes: "bert"}}); err != nil {
 		return failed(name, "put while it is away: %v", err)
 	}
@@ -202,8 +207,8 @@ func (d *demo) kill(ctx context.Context) step {
 		r.Present, r.Expected, victim.Name(), loopback.Round(t))}
 }
 
-// restartKilled starts the node again. The mesh becomes complete, and the node
-// gets the sessions that it missed.
+// restartKilled is the step that restarts the killed node, and checks that the mesh becomes
+// complete and that the node gets all sessions back.
 func (d *demo) restartKilled(ctx context.Context) step {
 	const name = "its return heals everything"
 	p := d.Procs[2]

@@ -24,14 +24,16 @@ const (
 	users    = 40
 )
 
-// visitPause returns the pause between two visits. It swells and ebbs, so that the plots have a shape.
+// visitPause returns the pause between two visits. The pause follows a sine wave, so that the
+// dashboard's plots are not flat.
 func visitPause() time.Duration {
 	const period = 40 * time.Second
 	phase := 2 * math.Pi * float64(time.Now().UnixNano()%int64(period)) / float64(period)
 	return time.Duration((100 + 45*math.Sin(phase)) * float64(time.Millisecond))
 }
 
-// runShop is the Redis client of a small web shop. It reconnects until ctx ends, as its node may be killed.
+// runShop simulates the Redis client of a small web shop until ctx is cancelled. It reconnects
+// after errors, because its node may be killed.
 func runShop(ctx context.Context, addr string) {
 	for ctx.Err() == nil {
 		if conn, err := net.DialTimeout("tcp", addr, time.Second); err == nil {
@@ -41,7 +43,8 @@ func runShop(ctx context.Context, addr string) {
 	}
 }
 
-// serveVisits uses a connection until it fails or ctx ends, and closes it.
+// serveVisits simulates visits on a connection until the connection fails or ctx is cancelled, and
+// then closes it.
 func serveVisits(ctx context.Context, c *respclient.Conn) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, c.Close)()
@@ -52,7 +55,8 @@ func serveVisits(ctx context.Context, c *respclient.Conn) {
 	}
 }
 
-// visit reads a product through the cache, and keeps a session, a cart and two counters.
+// visit simulates one page view. It reads a product through the cache, and updates the session and
+// a visit counter. One visit in ten also updates a cart and the bestseller list.
 func visit(c *respclient.Conn) error {
 	visitor := fmt.Sprintf("%06x", rand.N(visitors)*54787)
 	number := min(rand.N(products), rand.N(products)) // the first products are the popular ones
@@ -77,8 +81,9 @@ func visit(c *respclient.Conn) error {
 	return err
 }
 
-// runGroupware does what Open-Xchange does on a host until ctx ends: the groupware keeps sessions and
-// caches users, and the admindaemon changes users. Errors are ignored, as the nodes may be killed.
+// runGroupware simulates Open-Xchange on one host until ctx is cancelled: the groupware stores
+// sessions and caches users, and the admindaemon changes users. Errors are ignored, because the
+// nodes may be killed.
 func runGroupware(ctx context.Context, groupware, admindaemon *loopback.Proc) {
 	front, admin := groupware.Client(), admindaemon.Client()
 	defer front.Close()
@@ -97,7 +102,9 @@ func runGroupware(ctx context.Context, groupware, admindaemon *loopback.Proc) {
 			admin.Do(ctx, user)
 		}
 		session := cache.Value{Bytes: user.Value.Bytes + " has opened " + strings.Repeat("a folder, ", rand.N(40)) + "the inbox"}
-		id := fmt.Sprintf("%s:%06x", groupware.Host.Name, number*410687) // as behind a load balancer with sticky sessions
+		// Each host writes only its own sessions, as it would behind a load balancer with sticky
+		// sessions.
+		id := fmt.Sprintf("%s:%06x", groupware.Host.Name, number*410687)
 		front.Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: id, Value: session})
 		sleep.For(ctx, 3*visitPause())
 	}

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// clocks reports wrong clocks, with the command that sets this host's.
+// clocks returns the check for clock skew between hosts. If this host's clock is wrong, the finding
+// includes a command that corrects it.
 func clocks(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "clock", Run: func(context.Context) (all []doctor.Finding) {
 		for _, p := range problems("clock", running...) {
@@ -36,8 +37,8 @@ func clocks(running []cache.Status) doctor.Check {
 	}}
 }
 
-// setClockCommand is the command that sets the clock of this machine, if it has a
-// program for that.
+// setClockCommand returns a command that synchronizes this machine's clock, or nil if neither
+// chronyc nor timedatectl is installed.
 func setClockCommand() []string {
 	for _, c := range []struct{ program, command string }{{"chronyc", "chronyc makestep"}, {"timedatectl", "timedatectl set-ntp true"}} {
 		if _, err := exec.LookPath(c.program); err == nil {

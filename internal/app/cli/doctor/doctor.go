@@ -1,8 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package doctor is the command lateral doctor. It tells internal/ops/doctor what
-// the files and the running services of this host need, and adds the checks for
-// which services are asked or members are discovered.
+// Package doctor implements the command lateral doctor. The generic host checks are in
+// internal/ops/doctor. This package derives their input from the configuration files and the
+// running services, and adds the checks that need to query services or discover peers.
+//
+// Suggested reading order:
+//
+//   - doctor.go: the command, which assembles all checks.
+//   - services.go: which services are checked.
+//   - health.go: how the problems of running services become findings.
+//   - neighbours.go: discovery of other hosts by multicast.
+//   - edit.go: the sed commands that findings offer as fixes.
 package doctor
 
 import (
@@ -32,6 +40,7 @@ import (
 	"lateral/web"
 )
 
+// Cmd is the command lateral doctor. Its fields are the flags.
 type Cmd struct {
 	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the running services and those of the package, else what lateral run would use."`
 	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently."`
@@ -44,7 +53,7 @@ type Cmd struct {
 	Parse preflight.Parser `kong:"-"`
 }
 
-// dialTimeout is the time for connecting to discovered members.
+// dialTimeout is the time allowed for connecting to discovered peers, in addition to --listen.
 const dialTimeout = 1500 * time.Millisecond
 
 func (*Cmd) Help() string {
@@ -83,6 +92,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	services := preflight.Configs(list)
+	// First collect what the configuration requires of this host: ports, peers, multicast groups
+	// and directories.
 	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTimeout), Config: unseen,
 		Standalone: allStandalone(services), NoJava: !concernsJava(running, services)}
 	for _, f := range ccf.CheckHost(services...) {
@@ -108,6 +119,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	o.Places = append(o.Places, doctor.Place{Path: dir, For: "sockets of services", Need: 1 << 20})
+	// Then add this package's own checks. Some of them need a running service.
 	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(running, list),
 		remoteTier(running, services), persistence(running, list...))
 	if len(running) == 0 && len(c.Config) == 0 {
@@ -131,7 +143,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.Exit(r.ExitCode))
 }
 
-// survey has the members of the running services' groups test each other.
+// survey implements --cluster: it asks each local service to have all nodes of its cluster test
+// their connectivity to each other.
 func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	cs, err := c.Services("")
 	if err != nil {
@@ -155,6 +168,7 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	}
 	r := doctor.Cluster(surveys)
 	running := c.running(parent)
+	// Multicast failures do not matter to hosts that find each other by address.
 	if list, _, _ := c.services(running); len(list) > 0 && !needMulticast(list) {
 		r = r.WithoutMulticast()
 	}
@@ -166,16 +180,17 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.Exit(r.ExitCode))
 }
 
-// running returns the status of the services of this host that answer.
+// running returns the status of each local service that answers.
 func (c *Cmd) running(ctx context.Context) []cache.Status {
 	cs, err := c.Services("")
 	if err != nil {
-		return nil // that no service runs is no fault of the host
+		return nil // it is not a fault if no service is running
 	}
 	return inspect.Statuses(inspect.Ask(ctx, cs))
 }
 
-// fileFinding makes a finding of the doctor of one about a ccf file.
+// fileFinding converts a finding about a ccf file to a doctor finding, and attaches a command that
+// fixes the file if there is one.
 func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
 	d := doctor.Finding{Severity: doctor.Warning, Saw: ccf.Pos{File: f.File, Line: f.Line}.String() + ": ", Why: f.Why, Do: f.Do}
 	if f.Key != "" {
@@ -186,6 +201,7 @@ func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
 		d.Severity = doctor.Failure
 	}
 	for _, v := range services {
+		// A region whose IsLateral differs between services is fixed by inverting the attribute.
 		for _, r := range v.Config.Regions {
 			if f.Key == "jcs.region."+r.Name && r.Where == (ccf.Pos{File: f.File, Line: f.Line}) && f.Code == ccf.CodeLateralDiffers {
 				if c := setBelow(f.Key, r.Where, "elementattributes.IsLateral", fmt.Sprint(!r.Attr.Lateral)); c != "" {
@@ -193,6 +209,8 @@ func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
 				}
 			}
 		}
+		// A warning about TcpServers on an endpoint that also uses multicast is fixed by commenting
+		// the line out.
 		for _, a := range v.Config.Auxiliaries {
 			if a.Lateral == nil || !a.Lateral.UdpDiscoveryEnabled || len(a.Lateral.TcpServers) == 0 {
 				continue
@@ -207,13 +225,14 @@ func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
 	return d
 }
 
-// addAuxiliary adds what an auxiliary needs of the host: peers, a discovery
-// group, a port.
+// addAuxiliary adds to o what an endpoint needs from the host: reachable peers, a multicast group,
+// and a listening port.
 func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []cache.Status) {
 	l := a.Lateral
 	runs := slices.ContainsFunc(running, func(st cache.Status) bool { return st.Service == service })
 	lists := [][]string{l.TcpServers, l.DnsPeers}
-	if !hasLinks(running, service) { // the inviting host is needed for the first link only
+	// The inviting hosts are needed only to establish the first link.
+	if !hasLinks(running, service) {
 		lists = append(lists, l.InvitedBy)
 	}
 	for i, list := range lists {
@@ -221,7 +240,7 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 			name, port, err := net.SplitHostPort(p)
 			n, errPort := strconv.ParseUint(port, 10, 16)
 			if err != nil || errPort != nil {
-				continue // the name of an SRV record
+				continue // an SRV record name, which has no port
 			}
 			at := ccffiles.Position(a, []string{"TcpServers", "DnsPeers", "InvitedBy"}[i])
 			o.Peers = append(o.Peers, doctor.Peer{Host: name, Port: uint16(n), At: at.String(), Service: service})
@@ -239,9 +258,9 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 	}
 }
 
-// runningFiles returns the files of running services. A service may have been
-// started with relative names in a directory that is not readable: that is a
-// finding, as its files are not checked.
+// runningFiles returns the absolute paths of each running service's files. If a service was started
+// with relative paths and its working directory is not accessible, its files cannot be checked, and
+// unseen gets a warning.
 func runningFiles(running []cache.Status) (out []ccffiles.Set, unseen []doctor.Finding) {
 	for _, st := range running {
 		files := slices.Clone(st.Files)

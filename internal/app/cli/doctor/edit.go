@@ -12,11 +12,12 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Remedies in ccf files are commands, too. There is none for a line that continues
-// in the next one or that has changed: users have to edit it.
+// This file builds the sed commands that findings offer as fixes for ccf files. No command is
+// offered for a line that has a continuation, or that has changed since it was parsed. The user has
+// to edit such a line by hand.
 
-// lineAt returns a line of a file, counted from 1. It is not ok if the line
-// continues in the next or does not exist.
+// lineAt returns the line at a file position. It reports false if the line does not exist or
+// continues on the next line.
 func lineAt(p ccf.Pos) (string, bool) {
 	f, err := os.Open(p.File)
 	if err != nil || p.Line < 1 {
@@ -32,8 +33,8 @@ func lineAt(p ccf.Pos) (string, bool) {
 	return "", false
 }
 
-// keyAt returns the key that a line sets, as it is written there, or "" if no
-// command should change the line.
+// keyAt returns the full key that the line at p sets, spelled as in the file. It returns "" if the
+// line does not set attribute or cannot be edited safely.
 func keyAt(p ccf.Pos, attribute string) string {
 	line, ok := lineAt(p)
 	key, _, eq := strings.Cut(strings.TrimSpace(line), "=")
@@ -43,11 +44,11 @@ func keyAt(p ccf.Pos, attribute string) string {
 	return key
 }
 
-// keyPattern finds a line by its key. Its number may have changed by a previous
-// command.
+// keyPattern returns a sed pattern that matches the line which sets key. Line numbers are not used,
+// because an earlier command may have shifted them.
 func keyPattern(key string) string { return `^ *` + strings.ReplaceAll(key, ".", `\.`) + ` *=` }
 
-// commentOut is the command that comments an attribute out.
+// commentOut returns a command that comments out an attribute, or "" if that is not possible.
 func commentOut(a ccf.Auxiliary, attribute string) string {
 	p, ok := a.Lateral.Where[attribute]
 	if !ok {
@@ -60,9 +61,9 @@ func commentOut(a ccf.Auxiliary, attribute string) string {
 	return fmt.Sprintf("sed -i 's/%s/#&/' %s", keyPattern(key), textfmt.Quoted(p.File))
 }
 
-// setValue is the command that sets an attribute, in its line or in a new one
-// behind another attribute of the auxiliary. It is "" if value or file are not
-// safe in a command.
+// setValue returns a command that sets an attribute of an endpoint. The command changes the
+// existing line, or adds a line after another attribute of the endpoint. The result is "" if the
+// value or the line cannot be handled safely.
 func setValue(a ccf.Auxiliary, attribute, value string) string {
 	if !isShellSafe(value) {
 		return ""
@@ -86,14 +87,13 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 	return ""
 }
 
-// isShellSafe reports whether a text has no special meaning for a shell and for
-// sed.
+// isShellSafe reports whether text is non-empty and can be put into a sed command without quoting.
 func isShellSafe(text string) bool {
 	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(textfmt.PlainRunes, r) })
 }
 
-// joinClusterCommand is the command that moves the endpoints of a group to another
-// cluster.
+// joinClusterCommand returns a command that sets ClusterName on all endpoints in a multicast group,
+// or "" if any of them cannot be edited.
 func joinClusterCommand(services []ccf.Service, group, cluster string) string {
 	var all []string
 	for _, a := range endpoints(services) {
@@ -109,9 +109,9 @@ func joinClusterCommand(services []ccf.Service, group, cluster string) string {
 	return strings.Join(all, " && ")
 }
 
-// setBelow is the command that sets a key below a declared one
-// (elementattributes.IsLateral below jcs.region.User), in the file with the
-// declaration. It is "" if value or file are not safe in a command.
+// setBelow returns a command that sets a subkey of the key declared at where, such as
+// elementattributes.IsLateral for jcs.region.User. The command edits the file with the declaration.
+// The result is "" if the value or the line cannot be handled safely.
 func setBelow(declared string, where ccf.Pos, setting, value string) string {
 	line, ok := lineAt(where)
 	before, _, eq := strings.Cut(line, "=")

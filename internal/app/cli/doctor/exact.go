@@ -11,7 +11,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// exactRegions reports the groups of running exact regions.
+// exactRegions returns the check that reports the state of each exact region's Raft group.
 func exactRegions(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "exact", Run: func(context.Context) (out []doctor.Finding) {
 		all := problems("exact", running...)

@@ -16,7 +16,7 @@ import (
 	"lateral/web"
 )
 
-// problems returns those that a check lists.
+// problems returns the health problems of the running services that belong to the named check.
 func problems(check string, running ...cache.Status) []health.Problem {
 	return health.Of(running...).Select(func(c *health.Condition) bool {
 		return c.ShownIn(health.InDoctor) && cmp.Or(c.Check, "health") == check
@@ -31,22 +31,25 @@ func findingsOf(check string, running ...cache.Status) (out []doctor.Finding) {
 	return out
 }
 
-// minConditionSeconds is for how many seconds a sampled condition must have lasted to be reported.
+// minConditionSeconds is how long a sampled condition must have lasted to be reported.
 const minConditionSeconds = 10
 
-// health reports the conditions that have no check of their own, among them the sampled ones of the whole cluster.
+// health returns the check for the health conditions that belong to no other check. It includes the
+// conditions that the history sampler has recorded for the whole cluster.
 func (c *Cmd) health(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "health", Run: func(ctx context.Context) []doctor.Finding {
 		cs, _ := c.Services("") // other checks report services that do not answer
 		answers := inspect.Each(ctx, cs, inspect.MembersTimeout, func(ctx context.Context, client *web.Client) []history.Finding {
 			var h history.Health
-			client.Dashboard(ctx, "health", &h) // an older version has none
+			client.Dashboard(ctx, "health", &h) // an older version lacks this API and reports nothing
 			return h.Findings
 		})
 		return append(findingsOf("health", running...), persistentFindings(slices.Concat(answers...))...)
 	}}
 }
 
+// persistentFindings converts the relevant findings of the history sampler to doctor findings,
+// without duplicates.
 func persistentFindings(all []history.Finding) (out []doctor.Finding) {
 	for _, f := range all {
 		repeated := slices.ContainsFunc(out, func(o doctor.Finding) bool { return o.Code == f.Kind && o.About[0] == f.Subject })
@@ -54,7 +57,9 @@ func persistentFindings(all []history.Finding) (out []doctor.Finding) {
 			continue
 		}
 		c := health.Lookup(f.Kind)
-		level := max(c.LevelIn(health.InDoctor), health.Warning) // a newer service may know more conditions
+		// Use at least Warning, because a newer service may report a condition that this version
+		// does not know.
+		level := max(c.LevelIn(health.InDoctor), health.Warning)
 		found := doctor.Finding{Code: f.Kind, Severity: doctor.Severity(level), Saw: console.Printable(f.Saw), Why: f.Why, Do: console.Printable(f.Do),
 			About: []string{f.Subject}}
 		if c.Harmful {
@@ -65,9 +70,12 @@ func persistentFindings(all []history.Finding) (out []doctor.Finding) {
 	return out
 }
 
+// relevant reports whether a sampled finding should be shown: it is harmful, or has lasted long
+// enough.
 func relevant(f *history.Finding) bool {
 	c := health.Lookup(f.Kind)
-	if c.Find != nil || !c.ShownIn(health.InDoctor) { // what a status shows is listed already
+	// A condition with a Find function is derived from the status, and so is listed already.
+	if c.Find != nil || !c.ShownIn(health.InDoctor) {
 		return false
 	}
 	return f.Level > health.OK && (c.Harmful || f.Until-f.Since >= minConditionSeconds)

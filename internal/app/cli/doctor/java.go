@@ -24,8 +24,8 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// javaNodes finds Java nodes: in the status of running services, or by
-// discovery if none runs.
+// javaNodes returns the source of Java nodes for the JCS checks: the status of the running
+// services, or multicast discovery if none is running.
 func javaNodes(running []cache.Status, services []ccf.Service) doctor.JCS {
 	if len(running) > 0 {
 		return doctor.JCS{Heard: func(context.Context) ([]doctor.JavaNode, error) { return knownJava(running), nil }}
@@ -33,14 +33,13 @@ func javaNodes(running []cache.Status, services []ccf.Service) doctor.JCS {
 	return doctor.JCS{Heard: func(ctx context.Context) ([]doctor.JavaNode, error) { return listenForJava(ctx, services) }}
 }
 
-// wantMembers reports whether any service expects other members. One with
-// ListenOnly does not.
+// wantMembers reports whether any endpoint expects peers. An endpoint with ListenOnly does not.
 func wantMembers(services []ccf.Service) bool {
 	return slices.ContainsFunc(endpoints(services), func(a ccf.Auxiliary) bool { return !a.Lateral.ListenOnly })
 }
 
-// knownJava returns the Java nodes that running services have discovered, each
-// as the first service reports it.
+// knownJava returns the Java nodes that the running services have discovered. If several services
+// know a node, the first report is used.
 func knownJava(running []cache.Status) (out []doctor.JavaNode) {
 	seen := map[string]bool{}
 	for _, st := range running {
@@ -70,8 +69,7 @@ func javaNode(n cache.JavaNode, group string) doctor.JavaNode {
 	return d
 }
 
-// addLinkState adds the links of a service with a node. JCS 1.3 has different ids
-// in datagrams and on connections; there the host has to match.
+// addLinkState records in d whether an endpoint and a Java node are connected in each direction.
 func addLinkState(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n cache.JavaNode) {
 	d.Service = service
 	shared := false
@@ -86,16 +84,20 @@ func addLinkState(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n
 		case l.Protocol == "mesh":
 		case l.Direction == "out" && l.Remote == n.Addr:
 			d.Out, shared = true, shared || len(l.Regions) > 0
+		// JCS 1.3 uses different IDs in datagrams and on connections, so its links are matched by
+		// host.
 		case l.Direction == "in" && l.Protocol == n.Generation && (l.PeerID == n.ID || n.Generation == "jcs-1.3" && l.To.Host == n.Source):
 			d.In = true
 		}
 	}
 	d.Down = e.JavaDown[n.Addr]
+	// Expect the Java node to connect only if it shares a region with the endpoint, or if an
+	// observer fails to reach it.
 	d.Wanted = d.Wanted && (shared || e.ListenOnly && d.Down != "")
 }
 
-// addressSeenBy is the address by which a node reaches an endpoint. If the endpoint
-// listens on all addresses, it is the source address of packets to that node.
+// addressSeenBy returns the address at which the node to reaches an endpoint. If the endpoint
+// listens on all addresses, this is the source address of packets sent to that node.
 func addressSeenBy(listens string, to netip.Addr) netip.AddrPort {
 	a, err := netip.ParseAddrPort(listens)
 	if err != nil || !a.Addr().IsUnspecified() {
@@ -108,15 +110,15 @@ func addressSeenBy(listens string, to netip.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(r.Source, a.Port())
 }
 
-// Java nodes answer within milliseconds. They are asked repeatedly, which shows
+// Java nodes answer within milliseconds. The request is repeated until javaTimeout, which shows
 // whether two nodes that announce the same port are both alive.
 const (
 	javaTimeout        = 1500 * time.Millisecond
-	firstAnswerTimeout = 500 * time.Millisecond // without an answer until then there is no Java node
+	firstAnswerTimeout = 500 * time.Millisecond // with no answer by then, assume no Java nodes
 )
 
-// listenForJava discovers the Java nodes of each group, as an observer without
-// regions does. It does not join.
+// listenForJava discovers the Java nodes in each multicast group. It acts as an observer without
+// regions, and does not join the cluster.
 func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, javaTimeout)
 	g, ctx := errgroup.WithContext(ctx)
@@ -125,6 +127,8 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 	var mu sync.Mutex // guards found
 	found := map[string]*doctor.JavaNode{}
 	done := map[string]bool{}
+	// Start one discoverer per multicast group and JCS generation. Skip endpoints that would not
+	// accept Java nodes.
 	for _, a := range endpoints(services) {
 		l := a.Lateral
 		if l.Group() == "" || (l.Secured() && !l.AllowUnauthenticatedJCS) || done[l.Group()+" "+a.Generation] {
@@ -133,7 +137,7 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 		done[l.Group()+" "+a.Generation] = true
 		ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
 		if err != nil {
-			continue // a finding about the files says so
+			continue // the check of the files reports this error
 		}
 		d, err := discover(ctx, g, l, discovery.Config{Observe: true, Also: javaDiscoveryRequest(a, &ser), Alien: func(from beacon.Source, b []byte) {
 			mu.Lock()
@@ -144,10 +148,11 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 			return nil, err
 		}
 		g.Go(func() error {
-			sleep.Every(ctx, javaTimeout/5, d.Solicit) // nodes that answer twice are alive
+			sleep.Every(ctx, javaTimeout/5, d.Solicit) // repeat, to see which nodes are alive
 			return nil
 		})
 	}
+	// Stop early if no Java node has answered.
 	early := time.AfterFunc(firstAnswerTimeout, func() {
 		mu.Lock()
 		defer mu.Unlock()
@@ -166,8 +171,8 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 	return out, err
 }
 
-// javaDiscoveryRequest encodes REQUEST for the JCS generation of the ccf. Java nodes
-// only answer if it names a region, whichever that is.
+// javaDiscoveryRequest returns a function that encodes the discovery REQUEST for the endpoint's JCS
+// generation. Java nodes answer only a request that lists a region, but any region name will do.
 func javaDiscoveryRequest(a ccf.Auxiliary, ser *jcs.Serializer) func(k discovery.Kind) (front, alone [][]byte) {
 	gens := map[string][]*jcs.Generation{"2": {jcs.JCS2}, "3": {jcs.JCS3}, "4": {jcs.JCS4}}[a.Generation]
 	if gens == nil {
@@ -188,7 +193,7 @@ func javaDiscoveryRequest(a ccf.Auxiliary, ser *jcs.Serializer) func(k discovery
 	}
 }
 
-// recordJavaAnnouncement adds the sender of an announcement to the nodes.
+// recordJavaAnnouncement adds the sender of a JCS announcement to found. Other packets are ignored.
 func recordJavaAnnouncement(found map[string]*doctor.JavaNode, group string, from beacon.Source, b []byte, ser *jcs.Serializer) {
 	p, _, err := jcs.DecodePacket(b, ser)
 	if err != nil || jcs.IsLateral(p.Requester) || p.Kind != jcs.Passive || len(found) >= maxJavaNodes {
@@ -201,6 +206,8 @@ func recordJavaAnnouncement(found map[string]*doctor.JavaNode, group string, fro
 		found[key] = n
 	}
 	n.Generation, n.Source, n.Host, n.Port, n.Regions, n.Last = p.Gen.Family, from.Addr.Addr().Unmap(), p.Host, p.Port, slices.Sorted(slices.Values(p.Regions)), time.Now()
+	// Peers dial a JCS 1.3 node at its announced host, and later generations at the packet's source
+	// address.
 	at := n.Source
 	if h, err := netip.ParseAddr(p.Host); err == nil && p.Gen.Family == jcs.JCS13.Family {
 		at = h.Unmap()
@@ -208,5 +215,5 @@ func recordJavaAnnouncement(found map[string]*doctor.JavaNode, group string, fro
 	n.Dialled = netip.AddrPortFrom(at, uint16(p.Port))
 }
 
-// maxJavaNodes bounds the memory that unauthenticated senders can take.
+// maxJavaNodes limits the memory that unauthenticated senders can make the doctor use.
 const maxJavaNodes = 512

@@ -12,14 +12,14 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// memory reports how full the running services are, and whether their limits fit into the RAM, of
-// which 0 is unknown.
+// memory returns the check of the running services' memory use, and of whether their limits fit
+// into the host's RAM. ram is in bytes, or 0 if unknown.
 func memory(running []cache.Status, ram int64) doctor.Check {
 	return doctor.Check{Name: "memory", Run: func(context.Context) (out []doctor.Finding) {
 		var limits int64
 		for i := range running {
 			m := &running[i].Memory
-			if m.Policy == "" { // a version that knows no limit
+			if m.Policy == "" { // an older version without a memory limit
 				continue
 			}
 			limits += m.Limit
@@ -30,7 +30,8 @@ func memory(running []cache.Status, ram int64) doctor.Check {
 			out = append(out, found...)
 		}
 		if ram > 0 && limits > ram {
-			// Several services with the default limit are usual, and most stay far below it.
+			// This is only a note. Several services with the default limit are common, and most
+			// stay far below it.
 			out = append(out, doctor.Finding{Saw: fmt.Sprintf("the limits of all services add up to %s, and the host has %s: "+
 				"set --maxmemory if all of them may fill up", console.Bytes(limits), console.Bytes(ram))})
 		}

@@ -27,8 +27,8 @@ import (
 	"lateral/secret"
 )
 
-// findNeighbours finds other members: in the status of running services, or by
-// discovery if none runs.
+// findNeighbours returns a function that lists the other nodes on the network. It uses the status
+// of the running services, or multicast discovery for up to most if none is running.
 func findNeighbours(running []cache.Status, services []ccf.Service, most time.Duration) func(context.Context) ([]doctor.Neighbour, error) {
 	if len(running) > 0 {
 		return func(context.Context) ([]doctor.Neighbour, error) { return knownMembers(running, services), nil }
@@ -60,8 +60,8 @@ func knownMembers(running []cache.Status, services []ccf.Service) (out []doctor.
 	return out
 }
 
-// linkedFrom is the remote address of the link with a member; zero if there is
-// none.
+// linkedFrom returns the remote address of the link to the member with the given ID, or the zero
+// Addr if there is no link.
 func linkedFrom(e cache.EndpointStatus, id string) netip.Addr {
 	for _, l := range e.Links {
 		if a, err := netip.ParseAddrPort(l.Remote); err == nil && l.PeerID == id {
@@ -71,16 +71,16 @@ func linkedFrom(e cache.EndpointStatus, id string) netip.Addr {
 	return netip.Addr{}
 }
 
-// All members have answered if one on another host has, and no new one did for
-// quietTime. minListenTime is enough for two requests.
+// Discovery is considered finished once a member on another host has answered, and no new member
+// has appeared for quietTime. It lasts at least minListenTime, which is enough for two requests.
 const (
 	minListenTime = 400 * time.Millisecond
 	quietTime     = 200 * time.Millisecond
 )
 
-// discoverNeighbours discovers the members of each group. Members answer the first request
-// within 50 ms; three more follow within 1.5 s. It does not join: others do not
-// count an endpoint that does not receive.
+// discoverNeighbours discovers the members of each multicast group. Members answer the first
+// request within 50 ms, and three more requests follow within 1.5 s. The doctor does not join the
+// cluster, because members ignore an endpoint that accepts no connections.
 func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.Duration) ([]doctor.Neighbour, error) {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	g, ctx := errgroup.WithContext(ctx)
@@ -89,6 +89,7 @@ func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.D
 	name, _ := os.Hostname() // "" matches no host
 	var listeners []listener
 	done := map[string]bool{}
+	// Start one discoverer for each combination of group, cluster and interfaces.
 	for _, a := range endpoints(services) {
 		l := a.Lateral
 		key := fmt.Sprint(l.Group(), l.ClusterName, l.Interface)
@@ -98,7 +99,9 @@ func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.D
 		done[key] = true
 		ring, err := ringOf(l)
 		if err != nil {
-			return nil, err // members would refuse a request without it, and report an unauthenticated peer
+			// Do not continue without the secret. Members would refuse the request, and report an
+			// unauthenticated peer.
+			return nil, err
 		}
 		if ring != nil {
 			ring.Override(func(configured []secret.Secret) []secret.Secret {
@@ -118,7 +121,7 @@ func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.D
 	var out []doctor.Neighbour
 	for _, x := range listeners {
 		for _, n := range x.neighbours(name, services) {
-			if !slices.Contains(out, n) { // two listeners may find the same
+			if !slices.Contains(out, n) { // two listeners may find the same neighbour
 				out = append(out, n)
 			}
 		}
@@ -126,7 +129,7 @@ func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.D
 	return out, g.Wait()
 }
 
-// ringOf opens the cluster secret of an endpoint; nil if it has none.
+// ringOf loads the cluster secrets of an endpoint. It returns nil if the endpoint has none.
 func ringOf(l *ccf.Lateral) (*secret.Ring, error) {
 	if l.ClusterSecret != "" {
 		list, err := secret.Parse([]byte(l.ClusterSecret))
@@ -141,7 +144,8 @@ func ringOf(l *ccf.Lateral) (*secret.Ring, error) {
 	return fileUser(preflight.Service{}, nil).OpenRing(l.ClusterSecretFile, nil)
 }
 
-// waitForAll returns when all members have probably answered, or when ctx ends.
+// waitForAll returns when all members have probably answered, or when ctx is done. self is this
+// host's name.
 func waitForAll(ctx context.Context, listeners []listener, self string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -168,20 +172,20 @@ func waitForAll(ctx context.Context, listeners []listener, self string) {
 	}
 }
 
-// A listener discovers the members of one cluster in one group.
+// A listener discovers the members of one cluster in one multicast group.
 type listener struct {
 	*discovery.Discoverer
 	l       *ccf.Lateral
 	refused *refusals
 }
 
-// refusals are the unauthenticated peers, with the reason.
+// refusals records the addresses that failed authentication, each with the reason.
 type refusals struct {
 	mu  sync.Mutex // guards why
 	why map[netip.Addr]string
 }
 
-// maxRefusals bounds the memory that unauthenticated peers can take.
+// maxRefusals limits the memory that unauthenticated senders can make the doctor use.
 const maxRefusals = 64
 
 func (r *refusals) add(addr netip.Addr, why error) {
@@ -192,8 +196,8 @@ func (r *refusals) add(addr netip.Addr, why error) {
 	}
 }
 
-// neighbours returns the members, the members of other clusters in the group,
-// and unauthenticated peers.
+// neighbours returns everything that the listener has heard: members of its cluster, members of
+// other clusters in the same group, and senders that failed authentication.
 func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor.Neighbour) {
 	group := x.l.Group()
 	for _, m := range x.Members() {
@@ -221,10 +225,11 @@ func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor
 	return out
 }
 
-// discover joins the multicast group as a service with these settings does, and runs a discoverer there until ctx ends.
+// discover joins the multicast group with an endpoint's settings, and runs a discoverer in g until
+// ctx is done.
 func discover(ctx context.Context, g *errgroup.Group, l *ccf.Lateral, c discovery.Config) (*discovery.Discoverer, error) {
 	quiet := slog.New(slog.DiscardHandler)
-	source, _ := netip.ParseAddr(l.TcpListenerHost) // invalid for the address of the interface
+	source, _ := netip.ParseAddr(l.TcpListenerHost) // the zero Addr selects the interface's address
 	conn, err := beacon.Open(beacon.Config{Group: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)), Interfaces: l.Interface,
 		Source: source, TTL: l.UdpTTL, Log: quiet, RouteTo: func(group netip.Addr) (string, error) {
 			r, err := sysinfo.RouteTo(group)

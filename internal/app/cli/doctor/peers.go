@@ -17,12 +17,12 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// advertisedAddresses checks the addresses that peers are to dial.
+// advertisedAddresses returns the check of AdvertiseHost, the address that peers are told to dial.
 func advertisedAddresses(services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "advertised", Run: func(ctx context.Context) (out []doctor.Finding) {
 		ifs, err := sysinfo.Interfaces()
 		if err != nil {
-			return nil // the check of interfaces reports it
+			return nil // the interfaces check reports this error
 		}
 		for _, a := range endpoints(services) {
 			if a.Lateral.AdvertiseHost != "" {
@@ -33,6 +33,8 @@ func advertisedAddresses(services []ccf.Service) doctor.Check {
 	}}
 }
 
+// checkAdvertised warns if an endpoint's AdvertiseHost does not resolve, or resolves only to
+// loopback addresses.
 func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []sysinfo.Interface) doctor.Finding {
 	name := a.Lateral.AdvertiseHost
 	place := ccffiles.Position(a, "AdvertiseHost")
@@ -53,19 +55,21 @@ func checkAdvertised(ctx context.Context, a ccf.Auxiliary, ifs []sysinfo.Interfa
 	switch {
 	case err != nil:
 		f.Saw += ", which does not resolve on this host"
-	case own, listens.IsLoopback(): // a cluster on loopback alone
+	// A listener on loopback means that the whole cluster runs on this machine, so any address is
+	// accepted.
+	case own, listens.IsLoopback():
 		return doctor.Finding{About: f.About, Saw: f.Saw + ", an address of this host"}
 	case !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() }):
 		f.Saw += ", which is loopback (" + strings.Join(texts, ", ") + ")"
 	default:
+		// An address of another machine is not a warning, because it is correct behind NAT.
 		return doctor.Finding{About: f.About, Saw: f.Saw + " (" + strings.Join(texts, ", ") + "), which this machine does not have: correct only behind NAT"}
 	}
 	return f
 }
 
-// peersMoved checks the names of peers in the files. A service looks a name up
-// when it dials. If the name gets another address later, an existing link stays
-// with the old one.
+// peersMoved returns the check for host names in TcpServers whose address has changed. A service
+// resolves a name only when it dials, so an existing link stays connected to the old address.
 func peersMoved(running []cache.Status, services []ccf.Service, lookup sysinfo.Lookup) doctor.Check {
 	return doctor.Check{Name: "peer-address-changed", Run: func(ctx context.Context) (out []doctor.Finding) {
 		fine := 0
@@ -96,8 +100,9 @@ func peersMoved(running []cache.Status, services []ccf.Service, lookup sysinfo.L
 	}}
 }
 
-// peerMoved compares the address of a peer's name with that of the link. It
-// returns nil if there is no link, or if the file has an address and no name.
+// peerMoved compares the current addresses of a peer's name with the remote address of its link. It
+// returns nil if there is no link, if the name does not resolve, or if the peer is configured by IP
+// address.
 func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer string, lookup sysinfo.Lookup) *doctor.Finding {
 	name, _, err := net.SplitHostPort(peer)
 	if _, number := netip.ParseAddr(name); err != nil || number == nil {
@@ -105,7 +110,7 @@ func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer strin
 	}
 	addrs, err := lookup(ctx, name)
 	if err != nil || len(addrs) == 0 {
-		return nil // the check peer-names reports it
+		return nil // the peer-names check reports this error
 	}
 	in := linkAddressOf(st, a.Name, peer)
 	if !in.IsValid() {
@@ -126,8 +131,8 @@ func peerMoved(ctx context.Context, st cache.Status, a ccf.Auxiliary, peer strin
 	return f
 }
 
-// linkAddressOf returns the remote address of the link with a peer that the
-// configuration names; zero if there is none.
+// linkAddressOf returns the remote address of the link to a configured peer, or the zero Addr if
+// there is no link.
 func linkAddressOf(st cache.Status, endpoint, peer string) netip.Addr {
 	for _, e := range st.Endpoints {
 		if e.Endpoint != endpoint {

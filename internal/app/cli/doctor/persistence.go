@@ -17,10 +17,12 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// logHeadroom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
+// logHeadroom is how many bytes the log of a busy service grows beyond the size of its data before
+// a snapshot replaces the log.
 const logHeadroom = 64 << 20
 
-// persistence checks the state directories of running services, and of those with known flags.
+// persistence returns the check of the state directories, for the running services and for the
+// services whose flags are known.
 func persistence(running []cache.Status, services ...preflight.Service) doctor.Check {
 	return doctor.Check{Name: "persistence", Run: func(context.Context) (out []doctor.Finding) {
 		for _, v := range services {
@@ -41,7 +43,8 @@ func persistence(running []cache.Status, services ...preflight.Service) doctor.C
 	}}
 }
 
-// directoryFindings are about the mode and the free space of the directory, if this user can see it.
+// directoryFindings checks the permissions and the free space of a service's data directory. It
+// finds nothing if this user cannot access the directory.
 func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor.Finding) {
 	info, err := os.Stat(p.Dir)
 	if err != nil {
@@ -61,7 +64,7 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 	return out
 }
 
-// freeBytes is the disk space that is free for users other than root.
+// freeBytes returns the disk space available to users other than root.
 func freeBytes(dir string) (n uint64, known bool) {
 	free, err := vfs.OS{}.Free(dir)
 	return uint64(free), err == nil && free != vfs.Unlimited

@@ -18,13 +18,16 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// regionSettingsMatch checks that linked members have the same settings for the regions that they
-// share, and that these take writes. Exact regions that refuse commands have their own check.
+// regionSettingsMatch returns the check that linked members have the same settings for their shared
+// regions, and that those regions accept writes. Exact regions that refuse commands are covered by
+// exactRegions.
 func regionSettingsMatch(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
 		out := modeMismatches(running, services)
 		for _, p := range problems("regions", running...) {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, p.Region) })
+			// Skip a problem that another problem explains, and merge a mode problem into the
+			// existing finding for its region.
 			switch {
 			case p.Because != "":
 			case p.Key == health.ModeKey && i >= 0 && !p.Elsewhere:
@@ -46,8 +49,8 @@ func regionSettingsMatch(running []cache.Status, services []ccf.Service) doctor.
 	}}
 }
 
-// sharedRegions counts the regions that linked peers have too, and lists the differences that
-// change no answer.
+// sharedRegions returns the number of regions shared with linked peers, and remarks on differences
+// in their settings that do not affect what clients read.
 func sharedRegions(running []cache.Status) (n int, remarks []string) {
 	shared := map[string]bool{}
 	for _, st := range running {
@@ -65,8 +68,9 @@ func sharedRegions(running []cache.Status) (n int, remarks []string) {
 	return len(shared), health.Remarks(running...)
 }
 
-// modeMismatches finds the regions that are replicated on one side of a link and invalidated on the
-// other, for which there is a command.
+// modeMismatches returns a finding for each region whose mode differs between the two sides of a
+// link, such as replicated and invalidated. These get findings of their own, because a command may
+// fix them.
 func modeMismatches(running []cache.Status, services []ccf.Service) (out []doctor.Finding) {
 	for _, st := range running {
 		for _, e := range st.Endpoints {
@@ -88,8 +92,9 @@ func modeMismatches(running []cache.Status, services []ccf.Service) (out []docto
 	return out
 }
 
-// modeMismatchFinding is the finding for one region. The command adopts the settings of the
-// others, although these may be the wrong ones.
+// modeMismatchFinding returns the finding for a region whose mode is mine here and theirs on the
+// listed peers. The suggested command adopts the peers' setting, even though the peers may be the
+// side that is wrong.
 func modeMismatchFinding(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
 		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), mine, service, theirs, strings.Join(who, ", ")),

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// noService says what was checked because no service answers and no files
-// are named. It is no fault of the host if none runs.
+// noService returns a check that only explains what was examined, for the case that no service
+// answers and --config is not given. It is not a fault if no service is running.
 func noService(why error, checked []preflight.Service) doctor.Check {
 	var names []string
 	for _, v := range checked {
@@ -28,8 +28,8 @@ func noService(why error, checked []preflight.Service) doctor.Check {
 	}}
 }
 
-// links checks that the mesh is complete. It comes last, so that causes such as
-// an unreachable member or a wrong clock are reported first.
+// links returns the check that the mesh is complete. It runs last, so that causes such as an
+// unreachable peer or a wrong clock are reported first.
 func links(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "links", DependsOn: []string{"interfaces", "multicast-route", "multicast-loop", "rp-filter", "packet-filter", "security", "clock", "peers"},
 		Run: func(context.Context) []doctor.Finding {

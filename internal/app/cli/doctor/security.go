@@ -21,8 +21,8 @@ import (
 	"lateral/secret"
 )
 
-// security checks the secrets and certificates of the services, and reports the
-// peers that they refused.
+// security returns the check of the services' secrets and certificates. It also reports the peers
+// that the services have refused.
 func security(running []cache.Status, list []preflight.Service) doctor.Check {
 	services := preflight.Configs(list)
 	return doctor.Check{Name: "security", Run: func(context.Context) (out []doctor.Finding) {
@@ -41,6 +41,8 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 				out = append(out, *f)
 			}
 		}
+		// A service keeps accepting unauthenticated peers until it restarts, even if the setting
+		// was removed from its files.
 		for _, st := range running {
 			for _, e := range st.Endpoints {
 				if e.Security.Optional && !filesAllowUnauthenticated(services, st.Service, e.Endpoint) {
@@ -57,7 +59,8 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 	}}
 }
 
-// filesAllowUnauthenticated reports whether the files of a service allow peers without the secret.
+// filesAllowUnauthenticated reports whether the files of a service set AllowUnauthenticatedPeers
+// for an endpoint.
 func filesAllowUnauthenticated(services []ccf.Service, service, endpoint string) bool {
 	return slices.ContainsFunc(services, func(v ccf.Service) bool {
 		a, _ := v.Config.Auxiliary(endpoint)
@@ -65,9 +68,8 @@ func filesAllowUnauthenticated(services []ccf.Service, service, endpoint string)
 	})
 }
 
-// makePrivate is the command that removes the access of others to a file of
-// secrets, if that is why it is refused. It does not change the owner, as the
-// right one is not known here.
+// makePrivate returns a chmod command if err shows that a secret file was rejected because other
+// users can access it. It offers no chown, because the correct owner is not known here.
 func makePrivate(path string, err error) []string {
 	if st, statErr := os.Stat(path); statErr == nil && errors.Is(err, secret.ErrLoose) && st.Mode().Perm()&0o077 != 0 {
 		return []string{"chmod 600 " + textfmt.Quoted(path)}
@@ -75,9 +77,9 @@ func makePrivate(path string, err error) []string {
 	return nil
 }
 
-// fileUser is the user for whom the files of a service must be readable and
-// private: that of its unit or its process. If it does not run, it is the present user, or
-// the owner of each file if that is root.
+// fileUser returns the user for whom a service's secret files must be readable and private. This is
+// the user of the service's unit or running process, and otherwise the current user. If the current
+// user is root, each file is checked against its own owner.
 func fileUser(v preflight.Service, running []cache.Status) secret.User {
 	if v.Account != nil {
 		return secret.User(v.Account.UID)
@@ -93,8 +95,8 @@ func fileUser(v preflight.Service, running []cache.Status) secret.User {
 	return secret.Owner
 }
 
-// checkEndpoint checks the files of one endpoint. It returns nil if they are
-// fine.
+// checkEndpoint checks the secret, the certificate and the authentication settings of an endpoint.
+// It returns the first problem, or nil.
 func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	l := a.Lateral
 	at := ccffiles.Position(a, "ClusterSecretFile").String() + ": "
@@ -119,6 +121,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 			Why: "anyone who reaches the port can join, and read, change and remove all its keys",
 			Do:  "when lateral mesh says that all linked peers use the secret, remove the line and restart, host by host"}
 	}
+	// An endpoint without a secret is a risk only if other machines can connect to it.
 	host, err := netip.ParseAddr(l.TcpListenerHost)
 	if l.Secured() || !l.Receive || err == nil && host.IsLoopback() {
 		return nil

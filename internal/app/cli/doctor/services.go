@@ -14,7 +14,9 @@ import (
 	"lateral/internal/ops/doctor"
 )
 
-// services returns those to check: the named ones, else those that run or should run, else those that would.
+// services returns the services to check. These are the services of --config if it is given,
+// otherwise the running services and the enabled but stopped units, otherwise the services that
+// would start here. unseen reports running services whose files could not be located.
 func (c *Cmd) services(running []cache.Status) (list []preflight.Service, unseen []doctor.Finding, err error) {
 	finder := preflight.Finder{Parse: c.Parse, Properties: c.Properties, Locator: c.Locator}
 	if len(c.Config) > 0 {
@@ -37,7 +39,8 @@ func (c *Cmd) services(running []cache.Status) (list []preflight.Service, unseen
 	return append(list, finder.Stopped(list)...), unseen, nil
 }
 
-// startFindings makes findings of the doctor of those about the start of a service.
+// startFindings converts preflight findings about a service's start to doctor findings, and drops
+// the notes.
 func startFindings(list []ccf.Finding) (out []doctor.Finding) {
 	for _, f := range list {
 		if f.Severity != ccf.Note {
@@ -47,7 +50,7 @@ func startFindings(list []ccf.Finding) (out []doctor.Finding) {
 	return out
 }
 
-// addListeners adds the TCP ports for clients.
+// addListeners adds a service's TCP client ports to the ports to check.
 func addListeners(o *doctor.Options, v preflight.Service) {
 	for _, l := range v.Listeners {
 		if l.Port != 0 {
@@ -57,7 +60,7 @@ func addListeners(o *doctor.Options, v preflight.Service) {
 	}
 }
 
-// endpoints returns those of all services.
+// endpoints returns the endpoints of all services.
 func endpoints(services []ccf.Service) (all []ccf.Auxiliary) {
 	for _, v := range services {
 		all = append(all, ccffiles.Endpoints(v.Config)...)
@@ -69,7 +72,8 @@ func allStandalone(services []ccf.Service) bool {
 	return !slices.ContainsFunc(endpoints(services), func(a ccf.Auxiliary) bool { return !a.Lateral.Standalone })
 }
 
-// concernsJava reports whether a Java node was found, or may use the files: only those that name its classes.
+// concernsJava reports whether Java nodes may be involved: a running service has found one, or a
+// file declares an endpoint with JCS's class names, and so could be shared with a Java node.
 func concernsJava(running []cache.Status, services []ccf.Service) bool {
 	for _, v := range services {
 		for _, a := range v.Config.Auxiliaries {
@@ -81,13 +85,14 @@ func concernsJava(running []cache.Status, services []ccf.Service) bool {
 	return len(knownJava(running)) > 0
 }
 
-// builtIn reports whether no file declares an endpoint.
+// builtIn reports whether an endpoint is implicit, that is, not declared in any file.
 func builtIn(c *ccf.Config, a ccf.Auxiliary) bool {
 	return !slices.ContainsFunc(c.Effective(), func(s ccf.Setting) bool { return s.Key == "jcs.auxiliary."+a.Name })
 }
 
-// linksByAddress reports whether an endpoint needs no multicast: it has the addresses of an invitation, or
-// is the one that they lead to. That one has no key of its own, but the comment that lateral invite writes.
+// linksByAddress reports whether an endpoint finds its peers without multicast. That is true if it
+// has the addresses from an invitation, or if it issued the first invitation. The inviting host has
+// no key that shows this, so it is recognized by the comment that lateral invite writes.
 func linksByAddress(a ccf.Auxiliary) bool {
 	if len(a.Lateral.InvitedBy) > 0 {
 		return true

@@ -18,8 +18,8 @@ import (
 	"lateral/internal/ops/doctor"
 )
 
-// diskTier checks the directories of disk tiers, and reports the faults of
-// running ones.
+// diskTier returns the check of the disk tiers. It tests their directories, and reports the faults
+// of running tiers.
 func diskTier(running []cache.Status, services []preflight.Service) doctor.Check {
 	return doctor.Check{Name: "disk-tier", Run: func(context.Context) (out []doctor.Finding) {
 		out = findingsOf("disk-tier", running...)
@@ -38,8 +38,7 @@ func diskTier(running []cache.Status, services []preflight.Service) doctor.Check
 	}}
 }
 
-// checkDisk writes a file into the directory of a disk auxiliary, and looks at
-// its free space.
+// checkDisk tests that the directory of a disk auxiliary is writable and has enough free space.
 func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 	d := a.Disk
 	dir := nearestExistingDir(d.Path)
@@ -58,7 +57,9 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("a region may take %s there (three times MaxDiskBytes); on a full disk its file is discarded repeatedly", console.Bytes(3*d.MaxBytes)),
 			Do:  "see what fills it: du -xah " + textfmt.Quoted(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
-		if fits := free / 4 >> 20; fits > 0 { // leaves a quarter of the space free
+		// Suggest a quarter of the free space. A region may take three times its limit, which still
+		// leaves a quarter free.
+		if fits := free / 4 >> 20; fits > 0 {
 			if c := setBelow("jcs.auxiliary."+a.Name, a.Where, "attributes.MaxDiskBytes", fmt.Sprintf("%dM", fits)); c != "" {
 				f.Run = []string{c}
 				f.Do = "the command lowers the limit from the next start; better, free some space: du -xah " + textfmt.Quoted(dir) + " | sort -h | tail"
@@ -69,7 +70,7 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 	return doctor.Finding{Saw: what + ": can be written"}
 }
 
-// nearestExistingDir is the directory, or its closest parent that exists.
+// nearestExistingDir returns dir if it exists, and otherwise its closest existing ancestor.
 func nearestExistingDir(dir string) string {
 	for {
 		if i, err := os.Stat(dir); err == nil && i.IsDir() || filepath.Dir(dir) == dir {
@@ -79,9 +80,8 @@ func nearestExistingDir(dir string) string {
 	}
 }
 
-// remoteTier checks that each server of a remote tier can be reached, accepts
-// the password and sends invalidations, and reports the faults of running
-// tiers.
+// remoteTier returns the check of the remote tiers. It tests that each server is reachable, accepts
+// the password and sends invalidations, and reports the faults of running tiers.
 func remoteTier(running []cache.Status, services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "remote-tier", Run: func(ctx context.Context) (out []doctor.Finding) {
 		out = findingsOf("remote-tier", running...)
@@ -96,7 +96,7 @@ func remoteTier(running []cache.Status, services []ccf.Service) doctor.Check {
 	}}
 }
 
-// checkRemote connects to the servers as a service does.
+// checkRemote connects to the servers of a remote tier in the same way as a service would.
 func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Finding {
 	c := a.Remote
 	what := fmt.Sprintf("server of %s in %s, %s", a.Name, service, strings.Join(c.Servers, ","))
@@ -114,7 +114,7 @@ func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Fi
 	return doctor.Finding{Saw: what + ": it sends invalidations, " + strings.Join(masters, ", ")}
 }
 
-// remedyOf is the remedy for an error of a server.
+// remedyOf returns advice for the error text from a remote tier's server.
 func remedyOf(answer string, a ccf.Auxiliary) string {
 	c := a.Remote
 	switch {

@@ -13,16 +13,18 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A Cable relays TCP connections between hosts. It can be pulled without privileges, unlike a firewall's rule.
+// A Cable is a TCP proxy between hosts that can simulate a network partition. Unlike a firewall
+// rule, it needs no privileges.
 //
-// A node tells a crashed peer from a silent one by what the peer's kernel does. So the cable keeps source ports,
-// refuses connections to a process that has ended, and passes nothing while it is pulled, not even a close.
+// A node distinguishes a crashed peer from an unreachable peer by how the peer's kernel responds.
+// The cable therefore preserves source ports, refuses connections to a process that has exited, and
+// forwards nothing while it is pulled, not even a close.
 type Cable struct {
 	running sync.WaitGroup
 
 	mu        sync.Mutex
-	plugged   chan struct{}               // closed when the pulled cable is plugged in; nil while it is in
-	listeners map[string]*net.TCPListener // the latest of each public address
+	plugged   chan struct{}               // nil unless the cable is pulled; closed by Plug
+	listeners map[string]*net.TCPListener // latest listener for each public address
 }
 
 func newCable() *Cable { return &Cable{listeners: map[string]*net.TCPListener{}} }
@@ -37,7 +39,7 @@ func (c *Cable) Pull() {
 	}
 }
 
-// Plug delivers what was held back, as retransmissions would.
+// Plug ends the partition, and delivers the data that was held back, as TCP retransmissions would.
 func (c *Cable) Plug() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,7 +50,8 @@ func (c *Cable) Plug() {
 	}
 }
 
-// updateFilters makes the listeners ignore new connections while the cable is pulled. The caller holds mu.
+// updateFilters makes the listeners ignore new connections if the cable is pulled, and accept them
+// otherwise. The caller must hold mu.
 func (c *Cable) updateFilters() {
 	for _, ln := range c.listeners {
 		dropSYN(ln, c.plugged != nil)
@@ -58,16 +61,19 @@ func (c *Cable) updateFilters() {
 // Pulled reports whether traffic is held back.
 func (c *Cable) Pulled() bool { return c.outage() != nil }
 
+// outage returns a channel that is closed when the cable is plugged in again, or nil if the cable
+// is not pulled.
 func (c *Cable) outage() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.plugged
 }
 
-// probeEvery is how often the cable looks for a process that does not listen.
+// probeEvery is how often the cable checks whether a process has started to listen.
 const probeEvery = 20 * time.Millisecond
 
-// attach relays from a public address to the private one, whenever a process listens there, until ctx ends.
+// attach starts forwarding from a public address to a private address, until ctx is done. The
+// public address listens only while a process listens on the private address.
 func (c *Cable) attach(ctx context.Context, public, private string) {
 	c.running.Go(func() {
 		for ctx.Err() == nil {
@@ -80,10 +86,10 @@ func (c *Cable) attach(ctx context.Context, public, private string) {
 	})
 }
 
-// serve accepts connections until the private address refuses one.
+// serve accepts and relays connections until the private address refuses a connection.
 func (c *Cable) serve(ctx context.Context, public, private string) {
 	var config net.ListenConfig
-	config.SetMultipathTCP(false) // such a socket takes no filter
+	config.SetMultipathTCP(false) // MPTCP sockets do not support socket filters
 	ln, err := config.Listen(ctx, "tcp", public)
 	if err != nil { // the nodes report the missing link
 		return
@@ -109,6 +115,8 @@ func (c *Cable) serve(ctx context.Context, public, private string) {
 	}
 }
 
+// relay connects to the private address from the client's own source port, and copies data in both
+// directions.
 func (c *Cable) relay(ctx context.Context, from net.Conn, private string) error {
 	defer context.AfterFunc(ctx, func() { from.Close() })()
 	source := &net.TCPAddr{IP: from.LocalAddr().(*net.TCPAddr).IP, Port: from.RemoteAddr().(*net.TCPAddr).Port}
@@ -121,7 +129,8 @@ func (c *Cable) relay(ctx context.Context, from net.Conn, private string) error 
 	return nil
 }
 
-// copyTraffic copies one direction, and then closes its destination.
+// copyTraffic copies one direction of a connection, and then closes the destination. It pauses
+// while the cable is pulled.
 func (c *Cable) copyTraffic(ctx context.Context, to, from net.Conn) {
 	defer to.Close()
 	buf := make([]byte, 32<<10)

@@ -6,5 +6,6 @@ package loopback
 
 import "net"
 
-// dropSYN needs the socket filters of Linux. Without them a dial connects, and gets no answer.
+// dropSYN does nothing, because it needs Linux socket filters. While the cable is pulled, dials
+// connect but get no answer.
 func dropSYN(*net.TCPListener, bool) {}

@@ -6,6 +6,6 @@ package loopback
 
 import "syscall"
 
-// childAttr: only Linux ends processes with their parent. Elsewhere they go on
-// if the parent is killed.
+// childAttr returns nil, because only Linux can kill a child with its parent. On other systems the
+// children keep running if the parent is killed.
 func childAttr() *syscall.SysProcAttr { return nil }

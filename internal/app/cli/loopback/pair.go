@@ -17,14 +17,15 @@ import (
 	"lateral/secret"
 )
 
-// defaultService is the name of the service of lateral run.
+// defaultService is the service name that lateral run uses by default.
 const defaultService = "lateral"
 
-// NewPair writes the files of the hosts web1 and web2 as lateral invite and lateral join do, and
-// connects the two by a Cable. The port for peers must be free.
+// NewPair creates a site with the hosts web1 and web2, connected by a Cable. Their files look as if
+// lateral invite and lateral join had written them. port is the port for peers, and must be free.
 func NewPair(keep bool, port int) (*Site, error) {
 	pid := os.Getpid()
-	address := func(n int) string { return fmt.Sprintf("127.%d.%d.%d", 192+pid/256%63, pid%256, n) } // apart from other demos
+	// The addresses depend on the PID, so that concurrent demos do not collide.
+	address := func(n int) string { return fmt.Sprintf("127.%d.%d.%d", 192+pid/256%63, pid%256, n) }
 	if !assignable(address(1)) {
 		return nil, &console.Problem{Saw: "this system has one loopback address", Why: "the cable between the hosts needs four, as Linux has",
 			Do: "run lateral demo without --redis"}
@@ -38,6 +39,8 @@ func NewPair(keep bool, port int) (*Site, error) {
 	key := secret.Text([]secret.Secret{secret.New()}, time.Now())
 	at := func(addr string) string { return net.JoinHostPort(addr, strconv.Itoa(port)) }
 	for i, name := range []string{"web1", "web2"} {
+		// Each node listens on a private address but advertises a public address, where the cable
+		// listens. All traffic between the nodes thus passes through the cable.
 		home, private := filepath.Join(dir, name), address(101+i)
 		h := &Host{Name: name, Addr: address(1 + i), Dir: home, Runtime: home}
 		settings := []string{"ClusterName=" + s.Cluster, "ClusterSecretFile=cluster.secret", "UdpDiscoveryEnabled=false",

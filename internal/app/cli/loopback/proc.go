@@ -17,7 +17,7 @@ import (
 	"lateral/web"
 )
 
-// A Host is a loopback address that stands for a host.
+// A Host is a simulated host, with its own loopback address and directories.
 type Host struct {
 	Name       string
 	Addr       string
@@ -26,32 +26,32 @@ type Host struct {
 	Runtime    string
 }
 
-// shutdownTimeout is the time that a service has to shut down before it is killed.
+// shutdownTimeout is how long a service may take to shut down before it is killed.
 const shutdownTimeout = 4 * time.Second
 
-// A Proc is a service that runs as a process.
+// A Proc is a service that runs as a child process.
 type Proc struct {
 	Host    *Host
 	Service string
-	Program string    // "" is the running program
+	Program string    // executable to run; "" means this program
 	Args    []string  // further flags of lateral run
-	Cmd     *exec.Cmd // nil before the first start and after the end
+	Cmd     *exec.Cmd // nil before the first start
 	ended   chan struct{}
 }
 
-// Name is HOST/SERVICE.
+// Name returns HOST/SERVICE.
 func (p *Proc) Name() string { return p.Host.Name + "/" + p.Service }
 
 func (p *Proc) LogFile() string { return filepath.Join(p.Host.Dir, p.Service+".log") }
 
-// Socket is the path of the service's socket.
+// Socket returns the path of the service's control socket.
 func (p *Proc) Socket() string { return filepath.Join(p.Host.Runtime, p.Service+".sock") }
 
 // Client returns a client of the service.
 func (p *Proc) Client() *web.Client { return web.NewClient(p.Service, p.Socket()) }
 
-// Start starts the service. The caller must have locked its goroutine to its
-// thread: the kernel ends the process with that thread.
+// Start starts the service. The caller must have locked its goroutine to its OS thread, because the
+// kernel kills the process when that thread exits.
 func (p *Proc) Start() error {
 	program := p.Program
 	if program == "" {
@@ -75,7 +75,7 @@ func (p *Proc) Start() error {
 	}
 	p.Cmd, p.ended = cmd, make(chan struct{})
 	go func() {
-		cmd.Wait() // the reason is in its log
+		cmd.Wait() // the service's log has the reason for a failure
 		close(p.ended)
 	}()
 	return nil
@@ -106,7 +106,7 @@ func (p *Proc) terminate() {
 	}
 }
 
-// wait returns when the process has ended. It is killed if that takes too long.
+// wait waits for the process to exit, and kills it after shutdownTimeout.
 func (p *Proc) wait() {
 	if p.Cmd == nil {
 		return
@@ -116,7 +116,7 @@ func (p *Proc) wait() {
 	late.Stop()
 }
 
-// Tail is the end of the log.
+// Tail returns the last lines of the service's log, indented.
 func (p *Proc) Tail() string {
 	b, err := os.ReadFile(p.LogFile())
 	if err != nil {
@@ -133,8 +133,8 @@ const (
 	ReachTimeout = 5 * time.Second
 )
 
-// Until polls f until it returns true or the time limit is over, and returns
-// how long that took.
+// Until calls f every pause until f returns true or limit has elapsed. It returns the elapsed time,
+// and whether f succeeded.
 func Until(ctx context.Context, limit, pause time.Duration, f func() bool) (took time.Duration, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -151,7 +151,7 @@ func Until(ctx context.Context, limit, pause time.Duration, f func() bool) (took
 	return time.Since(began), true
 }
 
-// Round is a duration as text, to a tenth of a millisecond.
+// Round formats a duration, rounded to a tenth of a millisecond.
 func Round(d time.Duration) string { return d.Round(100 * time.Microsecond).String() }
 
 // Do runs a command in the service.
@@ -163,15 +163,16 @@ func (p *Proc) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return client.Do(ctx, c)
 }
 
-// Holds reports whether the service itself holds the value; "" stands for no
-// value.
+// Holds reports whether the service has the value locally, without asking its peers. An empty value
+// checks that the key is absent.
 func (p *Proc) Holds(ctx context.Context, region, key, value string) bool {
 	rep, err := p.Do(ctx, cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: region, Key: key})
 	return err == nil && rep.Found == (value != "") && rep.Element.Value.Bytes == value
 }
 
-// isFlagVariable reports whether an entry of the environment may set a flag of lateral run. It is meant for the user's own
-// service: with its invitation, a process here would join that cluster.
+// isFlagVariable reports whether an environment entry may set a flag of lateral run. Such variables
+// are meant for the user's own service, and must not reach the child processes. With LATERAL_JOIN,
+// for example, a child would join the user's real cluster.
 func isFlagVariable(entry string) bool {
 	return strings.HasPrefix(entry, "LATERAL_")
 }

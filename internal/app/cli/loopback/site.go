@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package loopback runs services as processes of this machine, with loopback
-// addresses in place of hosts.
+// Package loopback runs a cluster of services as child processes on this machine, with loopback
+// addresses in place of hosts. lateral demo and lateral bench use it.
 package loopback
 
 import (
@@ -20,31 +20,31 @@ import (
 	"lateral/web"
 )
 
-// stockPorts are the TCP ports in the stock files.
+// stockPorts are the TCP ports in Open-Xchange's stock cache.ccf files.
 var stockPorts = []int{57461, 57462, 58849}
 
-// A Site is several hosts with the processes on them.
+// A Site is a set of simulated hosts and the processes that run on them.
 type Site struct {
 	Dir      string
 	keep     bool
 	Cluster  string
 	Hosts    []*Host
-	Procs    []*Proc      // of New, two for each host, groupware first
-	portLock net.Listener // occupies lockPort
+	Procs    []*Proc      // with New: two per host, groupware first
+	portLock net.Listener // listens on lockPort
 	notes    []string
 
-	Cable  *Cable             // only of NewPair
-	detach context.CancelFunc // ends it
+	Cable  *Cable             // nil unless created by NewPair
+	detach context.CancelFunc // stops the cable
 }
 
-// New writes the files of two hosts into a temporary directory. The files stay
-// if keep is set.
+// New creates a site with two Open-Xchange hosts, and writes their files to a temporary directory.
+// If keep is set, Close does not remove the files.
 func New(keep bool) (s *Site, err error) {
 	s = &Site{keep: keep, Cluster: "demo-" + strconv.Itoa(os.Getpid())}
 	if s.Dir, err = os.MkdirTemp(ShortTemp(), "lateral-demo-"); err != nil {
 		return nil, err
 	}
-	made := s // returns set s
+	made := s // an error return sets s to nil
 	defer func() {
 		if err != nil {
 			made.Close()
@@ -67,8 +67,8 @@ func New(keep bool) (s *Site, err error) {
 	return s, nil
 }
 
-// ShortTemp is the directory for temporary files, or /tmp if its path is too
-// long for the names of sockets, which have at most 103 bytes.
+// ShortTemp returns the directory for temporary files, or /tmp if that path is too long. The path
+// of a unix socket is limited to 103 bytes.
 func ShortTemp() string {
 	if dir := os.TempDir(); len(dir) <= 50 {
 		return dir
@@ -76,7 +76,8 @@ func ShortTemp() string {
 	return "/tmp"
 }
 
-// choosePorts uses the ports of the stock files, or others if those are taken.
+// choosePorts sets the hosts' port offsets. It prefers the ports of the stock files, and shifts all
+// ports in steps of 200 if any is taken.
 func (s *Site) choosePorts() error {
 	if !assignable(s.Hosts[1].Addr) { // only Linux has all of 127.0.0.0/8
 		for i, h := range s.Hosts {
@@ -104,6 +105,7 @@ func (s *Site) choosePorts() error {
 		Do: "ss -tlnp shows which processes use them"}
 }
 
+// assignable reports whether a socket can be bound to addr on this machine.
 func assignable(addr string) bool {
 	ln, err := net.Listen("tcp", net.JoinHostPort(addr, "0"))
 	if err == nil {
@@ -112,12 +114,12 @@ func assignable(addr string) bool {
 	return err == nil
 }
 
-// lockPort is occupied as long as a site uses the ports behind it. Without it
-// two sites that start at once could find the same ports free.
+// lockPort serves as a lock: a site listens on it for as long as the site uses the stock ports with
+// the same offset. Otherwise two sites that start at the same time could find the same ports free.
 const lockPort = 57460
 
-// reservePorts occupies lockPort if all ports are free, else it returns the
-// first one that is taken.
+// reservePorts takes lockPort if all ports are free at the offset shift. Otherwise it returns the
+// first address that is in use, with the error.
 func (s *Site) reservePorts(shift int) (busy string, err error) {
 	try := func(h *Host, port int) (net.Listener, error) {
 		busy = net.JoinHostPort(h.Addr, strconv.Itoa(port+h.portOffset+shift))
@@ -143,8 +145,8 @@ func (s *Site) reservePorts(shift int) (busy string, err error) {
 
 var listenerPort = regexp.MustCompile(`(?m)^(jcs\.auxiliary\.(\w+)\.attributes\.)TcpListenerPort=(\d+)$`)
 
-// Write writes the files of a service: the stock ones, with the host's address
-// and multicast on loopback only.
+// Write writes the stock files of a service, modified to listen on the host's address and to use
+// multicast on loopback only.
 func (s *Site) Write(h *Host, service string) error {
 	dir := filepath.Join(h.Dir, service)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -153,7 +155,7 @@ func (s *Site) Write(h *Host, service string) error {
 	for _, f := range stock.Files(service) {
 		text := listenerPort.ReplaceAllStringFunc(string(f.Data), func(line string) string {
 			m := listenerPort.FindStringSubmatch(line)
-			port, _ := strconv.Atoi(m[3]) // digits
+			port, _ := strconv.Atoi(m[3]) // the pattern matches only digits
 			return fmt.Sprintf("%[1]sTcpListenerPort=%[2]d\n%[1]sTcpListenerHost=%[3]s\n%[1]sInterface=%[4]s\n%[1]sClusterName=%[5]s",
 				m[1], port+h.portOffset, h.Addr, LoopbackName(), s.Cluster)
 		})
@@ -166,7 +168,7 @@ func (s *Site) Write(h *Host, service string) error {
 
 // LoopbackName is the name of the loopback interface, such as lo or lo0.
 func LoopbackName() string {
-	all, _ := net.Interfaces() // without one the service fails, with a better message
+	all, _ := net.Interfaces() // on an error, the service reports a better message
 	for _, i := range all {
 		if i.Flags&net.FlagLoopback != 0 {
 			return i.Name
@@ -175,7 +177,7 @@ func LoopbackName() string {
 	return "lo"
 }
 
-// Describe names the hosts and their addresses.
+// Describe returns a description of the hosts and their addresses, for the user.
 func (s *Site) Describe() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Cluster %s: ", s.Cluster)
@@ -206,9 +208,10 @@ func (s *Site) Report(ctx context.Context) *inspect.Report {
 	return inspect.Survey(ctx, s.clients(), len(s.Procs))
 }
 
-// Close ends the processes and removes the files.
+// Close stops the processes, and removes the files unless they are to be kept.
 func (s *Site) Close() error {
-	if s.Cable != nil { // the nodes use it until they have stopped
+	// The nodes need the cable to shut down cleanly, so plug it in now and stop it last.
+	if s.Cable != nil {
 		s.Cable.Plug()
 		defer s.Cable.running.Wait()
 		defer s.detach()

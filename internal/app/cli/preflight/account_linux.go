@@ -14,9 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Do calls f with the file permissions of the account, so that the kernel decides as it will for the
-// service, by access lists too. Only f's own goroutine has them. If the account is nil, or this
-// process is not root's, f has the permissions of the process.
+// Do calls f with the account's file permissions, so that the kernel makes the same access
+// decisions as it will for the service, including ACLs. Goroutines that f starts do not get these
+// permissions. If the account is nil or this process is not running as root, f runs with the
+// permissions of the process.
 func (a *Account) Do(f func()) error {
 	if a == nil || os.Geteuid() != 0 {
 		f()
@@ -24,18 +25,23 @@ func (a *Account) Do(f func()) error {
 	}
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine, and runs no other
+		// The thread is never unlocked, so that no other goroutine runs with the changed
+		// credentials.
+		runtime.LockOSThread()
 		if err := a.becomeOnThread(); err != nil {
 			done <- fmt.Errorf("the permissions of user %s cannot be taken: %w", a.Name, err)
 			return
 		}
 		f()
-		done <- setOnThread(unix.SYS_SETRESUID, 0) // Go keeps the main thread alive, and /proc/self shows its user
+		// Switch back to root. If this is the main thread, Go does not terminate it, and /proc/self
+		// would show the wrong user.
+		done <- setOnThread(unix.SYS_SETRESUID, 0)
 	}()
 	return <-done
 }
 
-// becomeOnThread uses raw system calls, since those of package syscall change all threads.
+// becomeOnThread switches the current thread to the account's user and groups. It uses raw system
+// calls, because the wrappers in package syscall change all threads.
 func (a *Account) becomeOnThread() error {
 	groups := []uint32{uint32(a.GID)}
 	for _, id := range a.Groups {
@@ -48,7 +54,8 @@ func (a *Account) becomeOnThread() error {
 	return cmp.Or(setOnThread(unix.SYS_SETRESGID, a.GID), setOnThread(unix.SYS_SETRESUID, a.UID))
 }
 
-// setOnThread sets the real and the effective id. The saved one stays root's.
+// setOnThread sets the real and the effective user or group ID of the current thread. The saved ID
+// stays root's, so the thread can switch back.
 func setOnThread(call uintptr, id int) error {
 	const unchanged = ^uintptr(0)
 	if _, _, errno := unix.RawSyscall(call, uintptr(id), uintptr(id), unchanged); errno != 0 {

@@ -4,7 +4,8 @@
 
 package preflight
 
-// Do calls f with the permissions of this process: there is no package for this platform.
+// Do calls f with the permissions of this process. There is no packaged service on this platform,
+// and so no account to switch to.
 func (*Account) Do(f func()) error {
 	f()
 	return nil

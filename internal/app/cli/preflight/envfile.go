@@ -11,8 +11,9 @@ const blanks = " \t\r\n"
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// parseEnvironment reads a file as EnvironmentFile= does (systemd.exec(5)). It also returns the numbers of
-// the lines that are neither a comment nor an assignment, which systemd skips.
+// parseEnvironment parses the text of a systemd EnvironmentFile= (see systemd.exec(5)). skipped
+// holds the numbers of the lines that systemd ignores because they are neither a comment nor a
+// valid assignment.
 func parseEnvironment(text string) (variables map[string]string, skipped []int) {
 	variables = map[string]string{}
 	rest := strings.TrimLeft(text, blanks)
@@ -28,6 +29,8 @@ func parseEnvironment(text string) (variables map[string]string, skipped []int) 
 			rest = rest[len(line):]
 		default:
 			var value string
+			// A value can span several lines, so parse it from the remaining text and not from
+			// line.
 			value, rest = cutValue(rest[len(name)+1:])
 			name = strings.TrimRight(name, blanks)
 			if variableName.MatchString(name) {
@@ -48,7 +51,8 @@ func lineEnd(text string) int {
 	return len(text)
 }
 
-// cutValue reads what follows the equals sign: any number of quoted parts, and then plain text.
+// cutValue parses the value after the equals sign: any number of quoted parts, followed by unquoted
+// text. It also returns the remaining input.
 func cutValue(text string) (value, rest string) {
 	var b strings.Builder
 	for {
@@ -86,7 +90,8 @@ func cutDoubleQuoted(text string) (value, rest string) {
 	return string(out), ""
 }
 
-// cutPlain reads to the end of a line that no backslash continues. Quotes have no meaning here.
+// cutPlain parses unquoted text up to the end of the line. A backslash continues the line, and
+// quotes have no special meaning.
 func cutPlain(text string) (value, rest string) {
 	var out []byte
 	kept := 0 // the length without trailing blanks
@@ -110,7 +115,8 @@ func cutPlain(text string) (value, rest string) {
 	return string(out[:kept]), ""
 }
 
-// splitWords splits a variable as $NAME in ExecStart= does: at blanks, except in quotes and after a backslash.
+// splitWords splits a variable's value as systemd does for $NAME in ExecStart=: at white space,
+// except inside quotes and after a backslash.
 func splitWords(text string) (words []string) {
 	for {
 		text = strings.TrimLeft(text, blanks)
@@ -125,7 +131,7 @@ func splitWords(text string) (words []string) {
 
 func cutWord(text string) (word, rest string) {
 	var out []byte
-	var quote byte // that is open, or 0
+	var quote byte // the open quote character, or 0
 	for i := 0; i < len(text); i++ {
 		c := text[i]
 		switch {

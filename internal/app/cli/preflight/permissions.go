@@ -18,7 +18,7 @@ import (
 	"lateral/secret"
 )
 
-// The modes of access(2).
+// Mode bits for access(2): X_OK and W_OK.
 const (
 	traverse = 1
 	write    = 2
@@ -31,13 +31,16 @@ func (s launchSpec) user() string {
 	return "user " + s.account.Name
 }
 
-// sandboxed reports whether the settings of a unit restrict the service's view of the files.
+// sandboxed reports whether the service runs as an installed unit, whose sandbox settings restrict
+// its access to files.
 func (s launchSpec) sandboxed() bool { return s.unit != nil && s.unit.installed() }
 
-// forOtherHost reports whether the files are those of another host, which has its own directories.
+// forOtherHost reports whether the files belong to a unit that is not installed here, such as a
+// copy that will be deployed to another host.
 func (s launchSpec) forOtherHost() bool { return s.unit != nil && !s.unit.installed() }
 
-// checkReachable returns the reason for which the service cannot get to a path, whatever the mode of the file itself.
+// checkReachable returns an error if the service cannot reach a path because of the unit's sandbox
+// or the permissions of a parent directory. It does not check the permissions of the file itself.
 func (s launchSpec) checkReachable(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -47,7 +50,7 @@ func (s launchSpec) checkReachable(path string) error {
 		return &console.Problem{Saw: s.unit.name() + " cannot see " + path,
 			Why: "the unit hides home and temporary directories (ProtectHome, PrivateTmp)", Do: "move it to " + s.unit.dir}
 	}
-	closed := "" // the uppermost one
+	closed := "" // topmost directory that the service cannot enter
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if !isFile(dir) && errors.Is(access(dir, traverse), fs.ErrPermission) {
 			closed = dir
@@ -63,12 +66,14 @@ func (s launchSpec) checkReachable(path string) error {
 	return &console.Problem{Saw: fmt.Sprintf("%s: permission denied: %s may not enter %s", path, s.user(), closed), Do: do}
 }
 
-// checkWritable returns the reason for which the service can neither write to a directory nor make it.
+// checkWritable returns an error if the service can neither write to a directory nor create it.
 func (s launchSpec) checkWritable(dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
+	// If the directory does not exist, the service must be able to write to its closest existing
+	// ancestor.
 	existing := dir
 	for missing(existing) && existing != filepath.Dir(existing) {
 		existing = filepath.Dir(existing)
@@ -81,7 +86,7 @@ func (s launchSpec) checkWritable(dir string) error {
 					s.unit.stateDir(), s.unit.name(), dir)}
 		}
 		if slices.Contains(made, existing) || !within(existing, made...) {
-			return nil // systemd makes it, and sets its owner
+			return nil // systemd creates the directory and sets its owner
 		}
 	}
 	if err := s.checkReachable(dir); err != nil {
@@ -107,11 +112,14 @@ func isFile(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// checkSecrets opens the private files as the service does.
+// checkSecrets opens the secret, certificate and password files as the service would, and adds the
+// failures to v.Secrets.
 func (s launchSpec) checkSecrets(v *Service, o *service.Options) {
 	check := func(at ccf.Pos, open func() error, paths ...string) {
 		if err := s.openAll(open, paths); err != nil {
 			f := finding(at, err)
+			// A file that is missing here may exist on the host that the configuration is meant
+			// for.
 			if s.forOtherHost() && errors.Is(err, fs.ErrNotExist) {
 				f.Severity = ccf.Warning
 			}
@@ -145,7 +153,8 @@ func (s launchSpec) openAll(open func() error, paths []string) error {
 	return open()
 }
 
-// checkDirectories checks those that the service writes to.
+// checkDirectories checks that the service can write to its state directory, the directories of its
+// unix sockets, and its disk tiers.
 func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *service.Plan) {
 	if s.forOtherHost() {
 		return
@@ -160,6 +169,7 @@ func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *servi
 		f.Why = "the service does not start without its state directory"
 		v.State = append(v.State, f)
 	}
+	// Listeners without a port are unix sockets.
 	for _, l := range v.Listeners {
 		if l.Port != 0 {
 			continue
@@ -173,6 +183,7 @@ func (s launchSpec) checkDirectories(v *Service, o *service.Options, plan *servi
 			v.Flags = append(v.Flags, f)
 		}
 	}
+	// The service starts even if a disk tier is unusable, so that is only a warning.
 	for _, a := range v.Config.Auxiliaries {
 		if a.Disk == nil || a.Disk.Path == "" {
 			continue

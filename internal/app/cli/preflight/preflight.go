@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package preflight works out what a service will see when it starts: its flags, variables and files,
-// and what its user may read and write. doctor, config check and ports report the result.
+// Package preflight predicts what a service will find when it starts: its flags, environment
+// variables and files, and what its user may read and write. lateral doctor, lateral config check
+// and lateral ports report the results.
 //
-// It opens no listener and writes nothing. While it resolves a service, the process has that
-// service's environment and working directory, so nothing else may run meanwhile.
+// The package opens no listeners and writes nothing. While it resolves a service, it switches the
+// whole process to that service's environment and working directory, so nothing else may run
+// concurrently.
 package preflight
 
 import (
@@ -22,7 +24,8 @@ import (
 	"lateral/web"
 )
 
-// A Parser returns the options that lateral run gets from arguments and variables.
+// A Parser returns the options that lateral run would derive from the given arguments and
+// environment.
 type Parser func(args []string, env map[string]string) (*service.Options, error)
 
 // A Finder finds the services of this host.
@@ -32,32 +35,33 @@ type Finder struct {
 	Locator inspect.Locator
 }
 
-// A Service is a node as it will start.
+// A Service describes a node as it would start, with the problems found.
 type Service struct {
 	ccf.Service // Config is never nil
 	Files       []string
-	// Complete is set if the flags are known, and not only the files. Only then the fields below are set.
+	// Complete is set if the service's flags are known in addition to its files. The fields below
+	// are set only in that case.
 	Complete    bool
-	FlagsFile   string   // "" unless the service is a unit
-	Account     *Account // nil unless it is a unit of this host
+	FlagsFile   string   // "" unless the service is a systemd unit
+	Account     *Account // nil unless the unit is installed here and unmodified
 	Listeners   []Listener
-	Stored      map[string]string // see service.Plan
-	StoredNames []string          // likewise
-	Invited     bool              // --join or its variable gives it its cluster
+	Stored      map[string]string // stored cluster settings; see service.Plan
+	StoredNames []string          // names of the stored settings and users
+	Invited     bool              // the cluster comes from --join or LATERAL_JOIN
 
-	// Findings beyond those of Config.
+	// These findings are in addition to the findings in Config.
 	Flags   []ccf.Finding
 	Secrets []ccf.Finding // files of secrets, passwords and certificates
 	State   []ccf.Finding // the state directory
 	Disks   []ccf.Finding // the directories of disk tiers
 }
 
-// Findings returns those that Config lacks.
+// Findings returns all findings that are not part of Config.
 func (s *Service) Findings() []ccf.Finding {
 	return slices.Concat(s.Flags, s.Secrets, s.State, s.Disks)
 }
 
-// Configs returns the services as package ccf compares them.
+// Configs returns the ccf.Service of each service, as ccf.CheckHost takes them.
 func Configs(list []Service) (out []ccf.Service) {
 	for _, s := range list {
 		out = append(out, s.Service)
@@ -65,11 +69,13 @@ func Configs(list []Service) (out []ccf.Service) {
 	return out
 }
 
-// packaged reports whether the question is about the services of the package, which only root can ask.
+// packaged reports whether the command is about the packaged services: the package is installed,
+// and the command uses the system's runtime directory, as it does for root.
 func (f Finder) packaged() bool { return f.Locator.Dir() == web.SystemDir && defaultUnit().installed() }
 
-// Default returns the services of the package, or else the one that lateral run would start here.
-// A cache.ccf in the working directory comes first, as it does for lateral run.
+// Default returns the packaged services, or otherwise the service that lateral run would start
+// here. A cache.ccf in the working directory takes precedence over the package, as it does for
+// lateral run.
 func (f Finder) Default() []Service {
 	_, err := os.Stat("cache.ccf")
 	_, isUnit := unitIn(".")
@@ -86,10 +92,13 @@ func (f Finder) Default() []Service {
 // Packaged returns lateral.service as systemd would start it.
 func (f Finder) Packaged() Service { return f.resolveUnit(defaultUnit()) }
 
-// Named returns the services of files and directories, and of further sets of files.
+// Named returns the services for the given files and directories, followed by one service for each
+// set in more.
 func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 	var list []Service
 	var others []string
+	// Handle two special cases first: the default unit's directory if it has no ccf files, and a
+	// directory with a redis.conf. The other paths are grouped into services afterwards.
 	for _, path := range paths {
 		u, ok := unitIn(path)
 		standalone := ok && u.instance == "" && !hasFiles(path)
@@ -109,6 +118,8 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 	for _, set := range sets {
 		dir := filepath.Dir(set.Files[0])
 		u, ok := unitIn(dir)
+		// If the set is the whole directory of a unit, check it as that unit, with its flags and
+		// user.
 		if ok && len(set.Files) == len(ccffiles.In(dir)) && !slices.ContainsFunc(set.Files, hasRedisLines) {
 			list = append(list, f.resolveUnit(u))
 		} else {
@@ -126,7 +137,7 @@ func hasFiles(dir string) bool {
 	return err == nil
 }
 
-// Stopped returns the enabled services of the package that are not among the running ones.
+// Stopped returns the enabled packaged services that are not in running.
 func (f Finder) Stopped(running []Service) []Service {
 	if !f.packaged() {
 		return nil
@@ -136,7 +147,8 @@ func (f Finder) Stopped(running []Service) []Service {
 	})
 }
 
-// HasRedisFile reports whether a path is a redis.conf, or a directory with one.
+// HasRedisFile reports whether path is a redis.conf, or a directory that contains a redis.conf or
+// valkey.conf.
 func HasRedisFile(path string) bool {
 	return slices.ContainsFunc([]string{path, filepath.Join(path, "redis.conf"), filepath.Join(path, "valkey.conf")}, hasRedisLines)
 }
@@ -146,13 +158,16 @@ func hasRedisLines(path string) bool {
 	return is || err != nil
 }
 
-// resolveRedisConf returns the service of files among which is a redis.conf, which stands for flags. With the package it is
-// lateral.service as it would run with a copy of that file, so the service's user need not be able to read the original.
+// resolveRedisConf returns the service for a set of files that includes a redis.conf, which takes
+// the place of flags. If the package is installed and the redis.conf is the only file, the result
+// is lateral.service as it would run with a copy of that file. The service's user then does not
+// need to be able to read the original.
 func (f Finder) resolveRedisConf(set ccffiles.Set) Service {
 	s := launchSpec{env: Variables(os.Environ())}
 	forUnit := f.packaged() && len(set.Files) == 1
 	if forUnit {
-		s, _ = defaultUnit().launchSpec() // the findings are about the flags file, which was not named
+		// Drop the findings about the flags file, because the user did not ask about that file.
+		s, _ = defaultUnit().launchSpec()
 	}
 	s.origin = set.Files[slices.IndexFunc(set.Files, hasRedisLines)]
 	for _, path := range set.Files {
@@ -176,7 +191,7 @@ func (f Finder) resolveFiles(set ccffiles.Set) Service {
 	if slices.ContainsFunc(set.Files, hasRedisLines) {
 		return f.resolveRedisConf(set)
 	}
-	c, _ := f.Load(set.Files...) // its errors are among the findings of ccf.CheckHost
+	c, _ := f.Load(set.Files...) // ccf.CheckHost reports the errors later
 	return Service{Service: ccf.Service{Name: set.Service, Config: c}, Files: set.Files}
 }
 
@@ -187,6 +202,7 @@ func (f Finder) resolveUnits(units []systemdUnit) (list []Service) {
 	return list
 }
 
+// resolveUnit returns the service as systemd would start the unit.
 func (f Finder) resolveUnit(u systemdUnit) Service {
 	s, found := u.launchSpec()
 	v := f.resolve(s)
@@ -195,6 +211,7 @@ func (f Finder) resolveUnit(u systemdUnit) Service {
 	if !u.installed() {
 		return v
 	}
+	// An override by the operator may solve the problems found, so downgrade them to notes.
 	if file := u.alteredBy(); file != "" {
 		v.Account = nil
 		for _, list := range [][]ccf.Finding{v.Flags, v.Secrets, v.State, v.Disks} {
@@ -207,7 +224,7 @@ func (f Finder) resolveUnit(u systemdUnit) Service {
 	return v
 }
 
-// addDefines adds the -D flags of the asking command.
+// addDefines adds the -D flags of the current command to the service's options.
 func (f Finder) addDefines(o *service.Options) {
 	if o.Define == nil {
 		o.Define = map[string]string{}
@@ -215,7 +232,7 @@ func (f Finder) addDefines(o *service.Options) {
 	maps.Copy(o.Define, f.Define)
 }
 
-// Variables returns the entries of os.Environ by name.
+// Variables converts the NAME=VALUE entries of an environment to a map.
 func Variables(environ []string) map[string]string {
 	all := map[string]string{}
 	for _, entry := range environ {

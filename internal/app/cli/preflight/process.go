@@ -17,16 +17,19 @@ import (
 	"lateral/web"
 )
 
-// A service that runs is judged by the arguments, variables, directory and user of its process.
+// This file checks running services. It reads the arguments, environment, working directory and
+// user of their processes from /proc.
 
-// unitOf returns the unit of the package that runs a process, unless the operator has changed that unit.
+// unitOf returns the packaged unit that runs a process. It reports false if there is none, or if
+// the operator has modified the unit.
 func unitOf(pid int) (systemdUnit, bool) {
 	group, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	u, ok := unitAt(string(group))
 	return u, ok && u.installed() && u.alteredBy() == ""
 }
 
-// launchSpecOf returns false if a process is no lateral run, or is another user's.
+// launchSpecOf returns how a process was started. It reports false if the process is not lateral
+// run, or if its environment is unreadable because it belongs to another user.
 func launchSpecOf(pid int) (launchSpec, bool) {
 	proc := fmt.Sprintf("/proc/%d/", pid)
 	args, env := procList(proc+"cmdline"), procList(proc+"environ")
@@ -36,7 +39,7 @@ func launchSpecOf(pid int) (launchSpec, bool) {
 	return launchSpec{origin: "lateral run", args: args[2:], env: Variables(env), dir: proc + "cwd", account: accountOf(proc)}, true
 }
 
-// procList reads a file of /proc with strings that end in NUL. It returns none if that is not allowed.
+// procList reads a /proc file of NUL-terminated strings. It returns nil if the file cannot be read.
 func procList(path string) []string {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -45,7 +48,7 @@ func procList(path string) []string {
 	return strings.Split(strings.TrimSuffix(string(text), "\x00"), "\x00")
 }
 
-// accountOf returns the user of a process, or nil if that is the present one.
+// accountOf returns the user of a process, or nil if that is the current user or is unknown.
 func accountOf(proc string) *Account {
 	status, _ := os.ReadFile(proc + "status")
 	_, ids, _ := strings.Cut(string(status), "\nUid:")
@@ -56,7 +59,8 @@ func accountOf(proc string) *Account {
 	return lookupID(uid)
 }
 
-// launchSpecAtSocket is launchSpecOf for the process at a socket. One in another container has other files at the same paths.
+// launchSpecAtSocket returns how the process behind a control socket was started. It reports false
+// for a process in another container, where the same paths refer to different files.
 func launchSpecAtSocket(c *web.Client) (launchSpec, bool) {
 	pid, _ := sysinfo.Knock(c.Socket)
 	s, ok := launchSpecOf(pid)
@@ -69,15 +73,17 @@ func sameFile(a, b string) bool {
 	return err == nil && err2 == nil && os.SameFile(first, second)
 }
 
-// OfHost is Default, but services that run without the package are returned as they would start again. The variables of
-// Lateral that this process has count for them too, so that a change can be tried.
+// OfHost returns the services of this host. Services that are running without the package are
+// returned as they would start again, and in all other cases the result is that of Default. The
+// LATERAL_* variables of this process override the services' own, so that the user can try out a
+// change.
 func (f Finder) OfHost() []Service {
 	if f.packaged() {
 		return f.Default()
 	}
 	var list []Service
 	var files []string
-	clients, _ := web.Discover(f.Locator.Dir()) // without the directory none runs
+	clients, _ := web.Discover(f.Locator.Dir()) // a missing directory means no running service
 	for _, c := range clients {
 		s, ok := launchSpecAtSocket(c)
 		if !ok {
@@ -91,6 +97,7 @@ func (f Finder) OfHost() []Service {
 		list = append(list, f.resolve(s))
 		files = append(files, list[len(list)-1].Files...)
 	}
+	// A cache.ccf in the working directory that no running service uses takes precedence.
 	isHere := func(path string) bool { return sameFile(path, "cache.ccf") }
 	if len(list) == 0 || (isFile("cache.ccf") && !slices.ContainsFunc(files, isHere)) {
 		return f.Default()
@@ -98,7 +105,9 @@ func (f Finder) OfHost() []Service {
 	return addListenerConflicts(list)
 }
 
-// Behind returns the service at a socket, or without a socket the one that lateral run or the package would start.
+// Behind returns the service behind the control socket of c. If c is nil, it returns the service
+// that the package or lateral run would start. It reports false if the service's flags cannot be
+// determined.
 func (f Finder) Behind(c *web.Client) (Service, bool) {
 	if c != nil {
 		if s, ok := launchSpecAtSocket(c); ok {
@@ -114,17 +123,20 @@ func (f Finder) Behind(c *web.Client) (Service, bool) {
 	return f.Default()[0], true
 }
 
-// Running returns a service that runs, given the absolute names of its files. One that is a unit is
-// returned as it will start the next time.
+// Running returns the Service for a running node, given the absolute paths of its files. A systemd
+// unit is returned as it would start the next time.
 func (f Finder) Running(st *cache.Status, files []string) Service {
 	if u, ok := unitOf(st.PID); ok {
 		return f.resolveUnit(u)
 	}
+	// Use the process's real flags if they can be read, and otherwise only its name and files.
 	s, known := launchSpecOf(st.PID)
 	o := &service.Options{Service: st.Service, Config: files}
 	if given, err := f.Parse(s.args, s.env); known && err == nil {
 		o = given
-		dir, _ := os.Readlink(s.dir) // findings name files by paths that work from here
+		// Make the paths absolute, so that the paths in findings are valid from this command's
+		// directory.
+		dir, _ := os.Readlink(s.dir)
 		for i, path := range o.Config {
 			if !filepath.IsAbs(path) {
 				o.Config[i] = filepath.Join(dir, path)
@@ -133,7 +145,7 @@ func (f Finder) Running(st *cache.Status, files []string) Service {
 	}
 	f.addDefines(o)
 	found := Service{Service: ccf.Service{Name: st.Service}, Files: files}
-	_ = s.runAs(func() { // the errors of the files are among the findings of Config
+	_ = s.runAs(func() { // errors in the files end up in Config's findings
 		if plan, _ := o.Resolve(); plan != nil {
 			found.Config = plan.Config
 		}

@@ -8,7 +8,8 @@ import (
 	"lateral/secret"
 )
 
-// RotatedSecrets returns the secrets with which an endpoint of stopped services would start.
+// RotatedSecrets returns the secrets that an endpoint of the stopped services would start with.
+// These differ from configured if a service's state directory records a rotation.
 func RotatedSecrets(services []ccf.Service, endpoint string, configured []secret.Secret) []secret.Secret {
 	for _, s := range services {
 		configured = (&service.Options{Service: s.Name}).RotatedSecrets(endpoint, configured)

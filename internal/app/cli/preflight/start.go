@@ -18,19 +18,20 @@ import (
 	"lateral/internal/app/service"
 )
 
-// A launchSpec is all that decides what lateral run does.
+// A launchSpec holds everything that determines how lateral run starts.
 type launchSpec struct {
-	origin  string // where the flags come from, for findings
+	origin  string // source of the flags, shown in findings
 	args    []string
 	env     map[string]string
-	dir     string       // "" is the present working directory
-	account *Account     // nil is the present user
-	unit    *systemdUnit // nil unless systemd starts it
+	dir     string       // working directory; "" means the current one
+	account *Account     // nil means the current user
+	unit    *systemdUnit // nil unless systemd starts the service
 
-	redisTexts map[string][]byte // see service.Options
+	redisTexts map[string][]byte // see service.Options.RedisTexts
 }
 
-// runAs calls f with the environment, the working directory and the user of the service.
+// runAs calls f with the service's environment, working directory and user, and restores them
+// afterwards.
 func (s launchSpec) runAs(f func()) error {
 	if s.dir != "" {
 		here, err := os.Open(".")
@@ -51,11 +52,12 @@ func (s launchSpec) runAs(f func()) error {
 func setEnvironment(all map[string]string) {
 	os.Clearenv()
 	for name, value := range all {
-		_ = os.Setenv(name, value) // no process can be given a variable that this refuses
+		_ = os.Setenv(name, value) // no process can have a variable that Setenv rejects
 	}
 }
 
-// resolve takes the steps of lateral run up to the opening of its sockets.
+// resolve performs the startup steps of lateral run, up to but not including opening its sockets,
+// and returns the resulting Service.
 func (f Finder) resolve(s launchSpec) Service {
 	v := Service{Service: ccf.Service{Name: service.DefaultName, Config: &ccf.Config{}}, Complete: true}
 	if s.unit != nil {
@@ -71,16 +73,20 @@ func (f Finder) resolve(s launchSpec) Service {
 		return v
 	}
 	v.Flags = append(v.Flags, s.findings(refusal)...)
-	if len(v.Files) == 0 && s.unit != nil && len(ccffiles.In(s.unit.dir)) > 0 { // wrong flags must not hide what is wrong in the files
+	// Load the unit's files anyway, so that invalid flags do not hide errors in the files.
+	if len(v.Files) == 0 && s.unit != nil && len(ccffiles.In(s.unit.dir)) > 0 {
 		v.Files = ccffiles.In(s.unit.dir)
-		_ = s.runAs(func() { v.Config, _ = f.Load(v.Files...) }) // it has succeeded above
+		_ = s.runAs(func() { v.Config, _ = f.Load(v.Files...) }) // any error was reported above
 	}
 	return v
 }
 
-// inspect fills in v. It returns the error with which the service would end, unless Config or a finding has it.
+// inspect fills in v. It returns the error that the service would exit with, unless that error is
+// already among the findings of v or v.Config.
 func (f Finder) inspect(s launchSpec, v *Service) error {
-	if s.unit != nil { // the service would take a closed directory for an empty one
+	// Check access to the unit's directory first, because the service would mistake an inaccessible
+	// directory for an empty one.
+	if s.unit != nil {
 		if err := s.checkReachable(s.unit.flagsPath()); err != nil {
 			return err
 		}
@@ -98,6 +104,7 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 	}
 	v.Files, v.Config, v.Stored, v.Invited = plan.Files, plan.Config, plan.Stored, o.Join != ""
 	v.StoredNames = plan.StoredNames
+	// ccf.CheckHost reports errors in the files, so do not report them twice.
 	if inFiles := (ccf.Errors)(nil); errors.As(err, &inFiles) && len(ccf.CheckHost(v.Service)) > 0 {
 		return nil
 	}
@@ -114,7 +121,8 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 	return nil
 }
 
-// findings returns an error of the service as findings about its flags.
+// findings converts a startup error to findings. An error without a position is attributed to the
+// source of the flags.
 func (s launchSpec) findings(err error) []ccf.Finding {
 	if list := (ccf.Errors)(nil); errors.As(err, &list) {
 		return list
@@ -128,7 +136,7 @@ func finding(at ccf.Pos, err error) ccf.Finding {
 		Why: cmp.Or(p.Why, "the service does not start with it"), Do: cmp.Or(p.Do, "follow the message")}
 }
 
-// The APIs of listeners.
+// Values of Listener.API.
 const (
 	Redis   = "redis"
 	HTTP    = "http"
@@ -138,7 +146,7 @@ const (
 // A Listener is a socket for clients.
 type Listener struct {
 	API  string
-	Host string // "" is every address; the path of a unix socket
+	Host string // "" for all addresses; for a unix socket, its path
 	Port int    // 0 for a unix socket
 	At   string // where it is configured
 }
@@ -149,7 +157,7 @@ func listeners(api string, addresses []string, at string) (list []Listener) {
 			list = append(list, Listener{api, address, 0, at})
 			continue
 		}
-		host, name, _ := net.SplitHostPort(address) // Resolve has checked it
+		host, name, _ := net.SplitHostPort(address) // already validated by Resolve
 		if port, _ := net.LookupPort("tcp", name); port != 0 {
 			list = append(list, Listener{api, host, port, at})
 		}
@@ -169,7 +177,8 @@ func (l Listener) String() string {
 	return fmt.Sprintf("port %d", l.Port)
 }
 
-// addListenerConflicts adds a finding for each listener that an earlier service has too.
+// addListenerConflicts adds an error finding for each listener that conflicts with a listener of an
+// earlier service in list.
 func addListenerConflicts(list []Service) []Service {
 	for i := range list {
 		for _, earlier := range list[:i] {

@@ -19,7 +19,7 @@ import (
 	"lateral/web"
 )
 
-// What the units in packaging/ say. TestUnitsAgree compares them.
+// These values mirror the systemd units in packaging/. TestUnitsAgree checks that they match.
 const (
 	packageDir  = "/etc/lateral"
 	packageUser = "lateral"
@@ -32,7 +32,7 @@ const (
 // A systemdUnit is lateral.service or lateral@NAME.service.
 type systemdUnit struct {
 	instance string // "" for lateral.service
-	dir      string // of its files
+	dir      string // configuration directory
 }
 
 func defaultUnit() systemdUnit { return systemdUnit{dir: ccffiles.SystemDir()} }
@@ -41,7 +41,8 @@ func instanceUnit(name string) systemdUnit { return systemdUnit{name, filepath.J
 
 var unitName = regexp.MustCompile(`(?m)/lateral(?:@([^/\n]+))?\.service$`)
 
-// unitAt returns the unit that ends a path, such as that of a link or a control group.
+// unitAt returns the unit whose name is the last element of a path, such as a symlink or a cgroup
+// path.
 func unitAt(path string) (systemdUnit, bool) {
 	m := unitName.FindStringSubmatch(path)
 	switch {
@@ -53,8 +54,8 @@ func unitAt(path string) (systemdUnit, bool) {
 	return instanceUnit(m[1]), true
 }
 
-// unitIn returns the unit with the files of a directory. A directory elsewhere that has a flags file
-// counts too, so that a copy can be checked before it is deployed.
+// unitIn returns the unit whose configuration directory is dir. Any other directory with a flags
+// file also counts, so that a copy can be checked before it is deployed.
 func unitIn(dir string) (systemdUnit, bool) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -80,7 +81,8 @@ func (u systemdUnit) stateDir() string {
 	return filepath.Join(stateRoot, cmp.Or(u.instance, service.DefaultName))
 }
 
-// installed reports whether this host has the package, and runs the unit from that very directory.
+// installed reports whether the package is installed on this host, and u.dir is the directory that
+// the real unit reads.
 func (u systemdUnit) installed() bool {
 	exists := func(dir string) bool {
 		_, err := os.Stat(dir + "/systemd/system/lateral@.service")
@@ -100,7 +102,8 @@ func enabledUnits() (list []systemdUnit) {
 	return list
 }
 
-// packagedUnits returns the enabled units; without any, those that have files; or else the default one.
+// packagedUnits returns the enabled units. If none is enabled, it returns the units that have
+// configuration files, and failing that the default unit.
 func packagedUnits() []systemdUnit {
 	list := enabledUnits()
 	if len(list) > 0 {
@@ -128,13 +131,13 @@ func (u systemdUnit) args() []string {
 	return []string{"--service", u.instance, "--config", u.dir, "--runtime-dir", web.SystemDir}
 }
 
-// launchSpec returns what systemd would run, with findings about the flags file.
+// launchSpec returns how systemd would start the unit, and the findings about its flags file.
 func (u systemdUnit) launchSpec() (s launchSpec, found []ccf.Finding) {
 	s = launchSpec{origin: u.flagsPath(), unit: &u, env: map[string]string{"HOME": "/", "STATE_DIRECTORY": u.stateDir()}}
 	if u.installed() {
 		s.dir, s.account = "/", LookupAccount(packageUser)
 	}
-	text, err := os.ReadFile(s.origin) // systemd reads it as root
+	text, err := os.ReadFile(s.origin) // not as the service's user: systemd reads it as root
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		found = append(found, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: err.Error(),
 			Why: "the service's flags are not checked", Do: "run this command as root"})
@@ -155,7 +158,8 @@ func (u systemdUnit) launchSpec() (s launchSpec, found []ccf.Finding) {
 var overridePattern = regexp.MustCompile(`(?m)^\s*(ExecStart|Environment\w*|\w*User|\w*Groups?|\w*Credential\w*|\w+Paths|\w+Directory|` +
 	`ProtectHome|ProtectSystem|PrivateTmp)\s*=`)
 
-// alteredBy returns a file of the operator that changes the unit's command, user or view of the files; or "".
+// alteredBy returns the path of a unit override that changes the command, the environment, the user
+// or the file system access of the unit. It returns "" if there is none.
 func (u systemdUnit) alteredBy() string {
 	names := []string{u.name()}
 	if u.instance != "" {
@@ -180,7 +184,8 @@ func (systemdUnit) hides(path string) bool {
 	return within(path, "/home", "/root", "/run/user", "/tmp", "/var/tmp")
 }
 
-// writableDirs are those that systemd makes for the service. ProtectSystem= makes all others read-only.
+// writableDirs returns the directories that systemd creates for the service. ProtectSystem= makes
+// all other directories read-only.
 func (u systemdUnit) writableDirs() []string {
 	return []string{u.stateDir(), cacheDir, web.SystemDir, clientsDir}
 }
@@ -189,7 +194,8 @@ func within(path string, dirs ...string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") })
 }
 
-// OwnerFor returns the user of the services that read a file, given its absolute name; nil if it is none of the package's.
+// OwnerFor returns the account that should own the file at an absolute path: the packaged services'
+// user if the file is below /etc/lateral, and nil otherwise.
 func OwnerFor(path string) *Account {
 	if !within(path, packageDir) {
 		return nil

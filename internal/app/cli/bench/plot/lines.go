@@ -8,35 +8,36 @@ import (
 	"strings"
 )
 
-// A Point is one of a line, in order of X.
+// A Point is a data point of a Series.
 type Point struct{ X, Y float64 }
 
-// A Series is one line.
+// A Series is one line of a chart. Its points are sorted by X.
 type Series struct {
 	Name   string
 	Points []Point
 }
 
-// Lines is a chart of lines over a common axis. What is not finite is left out.
+// Lines is a line chart whose series share their axes. Infinite and NaN points are omitted.
 type Lines struct {
-	Title, X, Y string // names with units
-	Log         bool   // the Y axis is logarithmic; what is not above 0 is left out
+	Title, X, Y string // chart title and axis labels, with units
+	Log         bool   // logarithmic Y axis; omits values <= 0
 	Series      []Series
 }
 
-// colours can be told apart without seeing red or green, too.
+// colours holds the line colours, chosen to be distinguishable with red-green colour blindness.
 var colours = []string{"#0b6e4f", "#c1440e", "#3a5fa8", "#8a6d00", "#7a3b8f", "#5b6673"}
 
 const (
 	left, right = 76, 700
-	low, high   = 50, 250 // of the Y axis, which grows upwards
+	low, high   = 50, 250 // pixel rows of the plot's top and bottom edge
 )
 
-// SVG returns the picture.
+// SVG renders the chart.
 func (c *Lines) SVG() string {
 	var b strings.Builder
 	writeHeader(&b, c.Title, high+44+18*((len(c.Series)+2)/3))
 	box := c.dataRange()
+	// Draw the axes, and five grid lines with their labels.
 	fmt.Fprintf(&b, `<path d="M%d %dV%dH%d" fill="none" stroke="%s"/>`+"\n", left, low, high, right, faint)
 	for i := range 5 {
 		share := float64(i) / 4
@@ -47,6 +48,7 @@ func (c *Lines) SVG() string {
 	}
 	writeText(&b, left, low-4, "start", faint, "", c.Y)
 	writeText(&b, right, high+32, "end", faint, "", c.X)
+	// Draw each series, and its legend entry below the plot, three entries per row.
 	for i, s := range c.Series {
 		colour := colours[i%len(colours)]
 		var path strings.Builder
@@ -73,9 +75,9 @@ func pathCommand(first bool) string {
 	return "L"
 }
 
-// A dataRange is what of the plane is drawn.
+// A dataRange is the range of data values that the plot area covers.
 type dataRange struct {
-	x0, x1, y0, y1 float64 // y as drawn: its logarithm if log
+	x0, x1, y0, y1 float64 // if log is set, y0 and y1 are logarithms
 	log            bool
 }
 
@@ -97,6 +99,7 @@ func (c *Lines) dataRange() dataRange {
 	if !finite(v.x0) || !finite(v.y1) { // nothing to draw
 		return dataRange{x1: 1, y1: 1}
 	}
+	// Avoid an empty range, which would cause a division by zero.
 	if v.x0 == v.x1 {
 		v.x1++
 	}
@@ -106,6 +109,7 @@ func (c *Lines) dataRange() dataRange {
 	return v
 }
 
+// scaleY converts a value to the scale of the Y axis, and reports whether it can be drawn.
 func (v dataRange) scaleY(y float64) (float64, bool) {
 	if v.log {
 		return math.Log10(y), finite(y) && y > 0
@@ -121,7 +125,7 @@ func (v dataRange) toPixels(p Point) (x, y float64, ok bool) {
 	return left + (p.X-v.x0)/(v.x1-v.x0)*(right-left), high - (at-v.y0)/(v.y1-v.y0)*(high-low), true
 }
 
-// value is what the axis says at a share of its length.
+// value returns the data value at a fraction of the Y axis's length.
 func (v dataRange) value(share float64) float64 {
 	y := v.y0 + share*(v.y1-v.y0)
 	if v.log {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package plot writes the two kinds of picture that measurements need, bars and
-// lines, as SVG without scripts and without anything to be fetched: they are
-// read in a browser, in a repository's page and in an HTML file that was mailed.
+// Package plot renders bar charts and line charts of benchmark results as SVG. The SVG has no
+// scripts or external resources, so it displays in a browser, on a repository's web page, and in an
+// HTML file sent by mail.
 package plot
 
 import (
@@ -13,23 +13,23 @@ import (
 	"strings"
 )
 
-// A Bar is one figure. Labels come from outside and are escaped.
+// A Bar is one value in a bar chart. Its texts are escaped, so they may be untrusted.
 type Bar struct {
 	Label string
-	Value float64 // infinite or NaN: no bar, only the Note
-	Note  string  // in place of the value's text
-	Ours  bool    // painted in the other colour
+	Value float64 // if infinite or NaN, no bar is drawn
+	Note  string  // if set, shown instead of the value
+	Ours  bool    // highlights the bar in a different colour
 }
 
 // Bars is a chart of horizontal bars, one per line.
 type Bars struct {
 	Title string
 	Unit  string
-	Log   bool // the axis is logarithmic: for what differs by thousands
+	Log   bool // logarithmic axis, for values that differ widely
 	Bars  []Bar
 }
 
-// Sizes are in pixels; the text is 12 high.
+// Layout dimensions in pixels. The font size is 12.
 const (
 	width     = 720
 	rowHeight = 22
@@ -43,7 +43,8 @@ const (
 	ink, faint   = "#1c2530", "#5b6673"
 )
 
-// writeHeader begins a picture on a white ground, for pages that are dark.
+// writeHeader writes the opening tag and the title of a chart. The background is white, so that the
+// chart is readable on dark pages.
 func writeHeader(b *strings.Builder, title string, height int) {
 	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" role="img" font-family="sans-serif" font-size="12">`+"\n", width, height, width, height)
 	fmt.Fprintf(b, "<title>%s</title>\n<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n", html.EscapeString(title))
@@ -54,7 +55,7 @@ func writeText(b *strings.Builder, x, y float64, anchor, fill, more, s string) {
 	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="%s" fill="%s" %s>%s</text>`+"\n", x, y, anchor, fill, more, html.EscapeString(s))
 }
 
-// SVG returns the picture.
+// SVG renders the chart.
 func (c *Bars) SVG() string {
 	var b strings.Builder
 	title := c.Title
@@ -90,7 +91,7 @@ func (c *Bars) SVG() string {
 // finite reports whether a value can be drawn.
 func finite(v float64) bool { return !math.IsInf(v, 0) && !math.IsNaN(v) }
 
-// span is the least and the largest value that is drawn.
+// span returns the smallest and the largest value that is drawn.
 func (c *Bars) span() (lo, hi float64) {
 	lo = math.Inf(1)
 	for _, bar := range c.Bars {
@@ -101,8 +102,8 @@ func (c *Bars) span() (lo, hi float64) {
 	return lo, hi
 }
 
-// length is the share of the axis that a value takes. The shortest bar of a
-// logarithmic axis is a tenth of a decade, so that it is seen.
+// length returns the length of a bar as a fraction of the axis. A logarithmic axis starts a tenth
+// of a decade below the smallest value, so that the shortest bar is visible.
 func (c *Bars) length(v, lo, hi float64) float64 {
 	switch {
 	case !finite(v) || v <= 0 || hi <= 0:
@@ -114,8 +115,8 @@ func (c *Bars) length(v, lo, hi float64) float64 {
 	return (math.Log10(v) - from) / (math.Log10(hi) - from)
 }
 
-// Number writes a figure for people: three digits that count, and the words for
-// what is none.
+// Number formats a value with about three significant digits, such as "12.3 k". It returns "never"
+// for infinity, and a dash for NaN.
 func Number(v float64) string {
 	switch a := math.Abs(v); {
 	case math.IsNaN(v):
