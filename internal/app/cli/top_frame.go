@@ -64,7 +64,7 @@ type topFrame struct {
 	nouns textfmt.Nouns
 }
 
-// draw renders the sample now, cropped to the window. before is the previous sample, which is
+// draw renders the current sample, cropped to the window. before is the previous sample, which is
 // needed for rates, and may be nil.
 func (f *topFrame) draw(now, before *topSample) []byte {
 	var b bytes.Buffer

@@ -30,7 +30,8 @@ type topRow struct {
 	gets, hits, puts, removes, evicted, received float64
 }
 
-// rowsOf returns a row for each region in now, with the rates since the sample before.
+// rowsOf returns a row for each region in the current sample, with the rates since the previous
+// sample.
 func rowsOf(now, before *topSample) (rows []topRow) {
 	for _, n := range now.nodes {
 		was := previousStatus(before, n)

@@ -3,8 +3,8 @@
 // Package demo implements lateral demo. It runs two hosts on loopback, takes them through a series
 // of steps, and then keeps them under light load for the user to try out.
 //
-// There are two scenarios: Open-Xchange's JCS cluster (groupware.go, groupware_live.go), and two hosts that act
-// as one Redis server (redis_pair.go, redis_pair_live.go).
+// There are two scenarios: Open-Xchange's JCS cluster (groupware.go, groupware_live.go), and two
+// hosts that act as one Redis server (redis_pair.go, redis_pair_live.go).
 package demo
 
 import (

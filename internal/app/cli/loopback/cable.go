@@ -91,7 +91,8 @@ func (c *Cable) serve(ctx context.Context, public, private string) {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false) // MPTCP sockets do not support socket filters
 	ln, err := config.Listen(ctx, "tcp", public)
-	if err != nil { // the nodes report the missing link
+	// The error needs no report here, because the nodes report the missing link.
+	if err != nil {
 		return
 	}
 	defer ln.Close()

@@ -210,7 +210,7 @@ func (s *Site) Report(ctx context.Context) *inspect.Report {
 
 // Close stops the processes, and removes the files unless they are to be kept.
 func (s *Site) Close() error {
-	// The nodes need the cable to shut down cleanly, so plug it in now and stop it last.
+	// The nodes use the cable until they have stopped, so plug it in first and stop it last.
 	if s.Cable != nil {
 		s.Cable.Plug()
 		defer s.Cable.running.Wait()

@@ -74,9 +74,9 @@ func sameFile(a, b string) bool {
 }
 
 // OfHost returns the services of this host. Services that are running without the package are
-// returned as they would start again, and in all other cases the result is that of Default. The
-// LATERAL_* variables of this process override the services' own, so that the user can try out a
-// change.
+// returned as they would start again. The LATERAL_* variables of this process override the
+// services' own variables, so that the user can try out a change. If the package is in use or no
+// service is running, OfHost falls back to Default.
 func (f Finder) OfHost() []Service {
 	if f.packaged() {
 		return f.Default()
