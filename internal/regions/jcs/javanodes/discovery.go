@@ -28,9 +28,9 @@ func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
 		names = append(names, r.Name())
 	}
 	if len(names) == 0 && j.e.Config.ListenOnly && k == discovery.Solicit {
-		names, k = []string{unnamed}, ask
+		names, k = []string{placeholderRegion}, solicitOnly
 	}
-	if len(names) == 0 || javaHere(j.e.Config) {
+	if len(names) == 0 || javaLoopbackOnly(j.e.Config) {
 		return nil, nil // no node would read it, or none is to see it
 	}
 	j.mu.Lock()
@@ -46,10 +46,10 @@ func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
 		switch {
 		case k == discovery.Withdraw:
 			kinds = []jcs.Kind{jcs.Withdrawal}
-		case j.e.Config.Receive && k != ask:
+		case j.e.Config.Receive && k != solicitOnly:
 			kinds = []jcs.Kind{jcs.Passive}
 		}
-		if k == discovery.Solicit || k == ask {
+		if k == discovery.Solicit || k == solicitOnly {
 			kinds = append(kinds, jcs.Request)
 		}
 		for _, p.Kind = range kinds {
@@ -66,12 +66,12 @@ func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
 	return front, alone
 }
 
-// unnamed stands for a region in the question of an observer that has none yet. Only the
+// placeholderRegion stands for a region in the question of an observer that has none yet. Only the
 // REQUEST has it: Java nodes answer none without a name, and any will do.
-const unnamed = "lateral.observer"
+const placeholderRegion = "lateral.observer"
 
-// ask is a Solicit that announces nothing.
-const ask = discovery.Kind(0)
+// solicitOnly is a Solicit that announces nothing.
+const solicitOnly = discovery.Kind(0)
 
 // host is the address that JCS 1.3 nodes dial: that of the interface that
 // sends.
@@ -91,19 +91,19 @@ func (j *Side) host() string {
 
 // Hear takes in a datagram that is none of Lateral's.
 func (j *Side) Hear(from beacon.Source, b []byte) {
-	if !javaFrom(j.e.Config, from.Addr.Addr()) {
+	if !javaAllowedFrom(j.e.Config, from.Addr.Addr()) {
 		return
 	}
 	p, _, err := jcs.DecodePacket(b, &j.ser)
 	if err != nil || p.Requester == j.Requester.Load() || j.e.Discoverer.Knows(cache.NodeID(p.Requester)) {
 		return
 	}
-	j.speak(p.Gen)
-	j.named(p)
+	j.addGeneration(p.Gen)
+	j.trackRegionless(p)
 	addr, ip, err := dialAddr(from.Addr.Addr(), from.Loopback, p)
-	j.notice(from, p, addr)
-	j.adopt(p)
-	if err == nil && !javaFrom(j.e.Config, ip) {
+	j.recordSender(from, p, addr)
+	j.createAnnouncedRegions(p)
+	if err == nil && !javaAllowedFrom(j.e.Config, ip) {
 		return // JCS 1.3 may write any host
 	}
 	switch {
@@ -117,7 +117,7 @@ func (j *Side) Hear(from beacon.Source, b []byte) {
 		j.mu.Unlock()
 		j.Links.Withdrawn(addr)
 	case j.shares(p):
-		j.meet(addr, javaNode{gen: p.Gen, ip: ip, first: time.Now(), id: p.Requester})
+		j.addNode(addr, javaNode{gen: p.Gen, ip: ip, first: time.Now(), id: p.Requester})
 		if j.Links.Announced(addr, p) {
 			j.e.Discoverer.Announce()
 		}
@@ -141,9 +141,9 @@ func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip 
 	return net.JoinHostPort(ip.String(), strconv.Itoa(p.Port)), ip, nil
 }
 
-// speak has a generation announced to from now on. A ccf does not tell JCS 1.3 from 1.3.3, and each logs an error
+// addGeneration has a generation announced to from now on. A ccf does not tell JCS 1.3 from 1.3.3, and each logs an error
 // for every datagram of the other. So once one of them is heard, the other is left out until it is heard too.
-func (j *Side) speak(g *jcs.Generation) {
+func (j *Side) addGeneration(g *jcs.Generation) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if g.Family == j.gen.Family && !j.heardOwnFamily {
@@ -155,7 +155,7 @@ func (j *Side) speak(g *jcs.Generation) {
 	}
 }
 
-func (j *Side) meet(addr string, n javaNode) {
+func (j *Side) addNode(addr string, n javaNode) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if old, ok := j.nodes[addr]; ok && old.id == n.id {
@@ -177,16 +177,16 @@ func (j *Side) shares(p *jcs.Packet) bool {
 	return false
 }
 
-// named notes a node that has named no region yet.
-func (j *Side) named(p *jcs.Packet) {
+// trackRegionless notes a node that has named no region yet.
+func (j *Side) trackRegionless(p *jcs.Packet) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	switch m := j.mute[p.Requester]; {
+	switch m := j.regionless[p.Requester]; {
 	case len(p.Regions) > 0 || p.Kind == jcs.Withdrawal:
-		delete(j.mute, p.Requester)
-	case m == nil && len(j.mute) < maxJavaNodes:
+		delete(j.regionless, p.Requester)
+	case m == nil && len(j.regionless) < maxJavaNodes:
 		now := time.Now()
-		j.mute[p.Requester] = &muteNode{until: now.Add(askFor), next: now.Add(askFirst), pause: askFirst}
+		j.regionless[p.Requester] = &regionlessNode{until: now.Add(askFor), next: now.Add(askFirst), pause: askFirst}
 	}
 }
 
@@ -194,22 +194,22 @@ func (j *Side) named(p *jcs.Packet) {
 func (j *Side) askAgain(now time.Time) (due bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for id, m := range j.mute {
+	for id, m := range j.regionless {
 		switch {
 		case now.After(m.until):
-			delete(j.mute, id)
+			delete(j.regionless, id)
 		case !now.Before(m.next):
 			due = true
-			m.pause = min(2*m.pause, askMost)
+			m.pause = min(2*m.pause, maxAskPause)
 			m.next = now.Add(m.pause)
 		}
 	}
 	return due
 }
 
-// notice keeps what a datagram tells of its sender, for the status: also of nodes that share
+// recordSender keeps what a datagram tells of its sender, for the status: also of nodes that share
 // no region or cannot be dialled.
-func (j *Side) notice(from beacon.Source, p *jcs.Packet, addr string) {
+func (j *Side) recordSender(from beacon.Source, p *jcs.Packet, addr string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if p.Kind == jcs.Withdrawal {
@@ -233,15 +233,15 @@ func (j *Side) notice(from beacon.Source, p *jcs.Packet, addr string) {
 	n.Regions = slices.Sorted(slices.Values(p.Regions))
 }
 
-// forget drops nodes that are no longer heard.
-func (j *Side) forget(silence time.Duration) {
+// expireSeen drops nodes that are no longer heard.
+func (j *Side) expireSeen(silence time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	maps.DeleteFunc(j.seen, func(_ int64, n *cache.JavaNode) bool { return time.Since(n.Heard) > silence })
 }
 
-// known returns the nodes that were heard and have announced something.
-func (j *Side) known() (out []cache.JavaNode) {
+// announcedNodes returns the nodes that were heard and have announced something.
+func (j *Side) announcedNodes() (out []cache.JavaNode) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, n := range j.seen {
@@ -257,9 +257,9 @@ func (j *Side) known() (out []cache.JavaNode) {
 	return out
 }
 
-// adopt makes the regions that a Java node has named, where the ccf binds new ones to this
+// createAnnouncedRegions makes the regions that a Java node has named, where the ccf binds new ones to this
 // endpoint: an observer is sent changes only of regions that it has.
-func (j *Side) adopt(p *jcs.Packet) {
+func (j *Side) createAnnouncedRegions(p *jcs.Packet) {
 	if !j.e.Config.ListenOnly || p.Kind != jcs.Passive || jcs.IsObserver(p.Requester) {
 		return
 	}
@@ -268,7 +268,7 @@ func (j *Side) adopt(p *jcs.Packet) {
 	}
 }
 
-// silence is for how long a Java node may not be heard before it is forgotten.
-func (j *Side) silence() time.Duration {
+// memberTimeout is for how long a Java node may not be heard before it is forgotten.
+func (j *Side) memberTimeout() time.Duration {
 	return cmp.Or(j.e.Config.MemberTimeout, discovery.DefaultMemberTimeout)
 }

@@ -33,13 +33,13 @@ type Side struct {
 	ser       jcs.Serializer
 	gen       *jcs.Generation // that of the ccf
 
-	mu    sync.Mutex        // guards what follows
-	gens  []*jcs.Generation // announced to: the ccf's, and those heard
-	nodes map[string]javaNode
-	mute  map[int64]*muteNode       // by requester
-	seen  map[int64]*cache.JavaNode // by requester, see discovery.go
-	port  int                       // announced to JCS 2 and later
-	fresh net.Listener              // of that port, if it is not the endpoint's
+	mu            sync.Mutex        // guards what follows
+	gens          []*jcs.Generation // announced to: the ccf's, and those heard
+	nodes         map[string]javaNode
+	regionless    map[int64]*regionlessNode // by requester
+	seen          map[int64]*cache.JavaNode // by requester, see discovery.go
+	port          int                       // announced to JCS 2 and later
+	extraListener net.Listener              // of that port, if it is not the endpoint's
 
 	heardOwnFamily bool // a datagram of the family of gen has arrived
 }
@@ -59,18 +59,18 @@ type javaNode struct {
 	id    int64
 }
 
-// A muteNode has said that it is there, but no region: it has not made any
+// A regionlessNode has said that it is there, but no region: it has not made any
 // yet, and would not say more for 15 to 30 s. It is asked until it does.
-type muteNode struct {
+type regionlessNode struct {
 	until, next time.Time
 	pause       time.Duration
 }
 
-// How a muteNode is asked.
+// How a regionlessNode is asked.
 const (
-	askFirst = 100 * time.Millisecond
-	askMost  = 2 * time.Second
-	askFor   = 30 * time.Second // by then it has spoken by itself
+	askFirst    = 100 * time.Millisecond
+	maxAskPause = 2 * time.Second
+	askFor      = 30 * time.Second // by then it has spoken by itself
 )
 
 // maxJavaNodes bounds what strangers can have us remember.
@@ -84,7 +84,7 @@ func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.Node
 		e.Process.Log.Error("Java nodes are not spoken to: "+err.Error(), "endpoint", e.Name, "at", a.Where.String())
 		return nil
 	}
-	j := &Side{e: e, regions: regions, ser: ser, nodes: map[string]javaNode{}, mute: map[int64]*muteNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
+	j := &Side{e: e, regions: regions, ser: ser, nodes: map[string]javaNode{}, regionless: map[int64]*regionlessNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
 	j.Requester.Store(int64(id))
 	switch a.Generation {
 	case "2":
@@ -117,7 +117,7 @@ func (j *Side) Run(ctx context.Context) error {
 	g.Go(func() error { return j.Links.Run(ctx) })
 	g.Go(func() error { j.watch(ctx, g); return nil })
 	if j.e.Config.ListenOnly {
-		g.Go(func() error { return j.Links.Accept(ctx, allowed{j.e.Listener, j.e}) })
+		g.Go(func() error { return j.Links.Accept(ctx, filteredListener{j.e.Listener, j.e}) })
 	}
 	return g.Wait()
 }
@@ -143,9 +143,9 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 		if j.askAgain(time.Now()) {
 			j.e.Discoverer.Solicit()
 		}
-		j.Links.Expire(j.silence())
-		j.forget(j.silence())
-		if !j.shunned() {
+		j.Links.Expire(j.memberTimeout())
+		j.expireSeen(j.memberTimeout())
+		if !j.needsNewPort() {
 			continue
 		}
 		ln, err := j.e.Process.Network.Listen(j.e.Config.TcpListenerHost, 0)
@@ -153,18 +153,18 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 			j.e.Process.Log.Warn("cannot open a fresh port for Java nodes that do not reconnect", "endpoint", j.e.Name, "error", err)
 			continue
 		}
-		j.move(ln)
-		g.Go(func() error { return j.Links.Accept(ctx, allowed{ln, j.e}) })
+		j.switchPort(ln)
+		g.Go(func() error { return j.Links.Accept(ctx, filteredListener{ln, j.e}) })
 	}
 }
 
-// shunned reports whether Java nodes of JCS 2 or later know of us and do not
+// needsNewPort reports whether Java nodes of JCS 2 or later know of us and do not
 // dial. That is what they do with a port at which they once had a connection,
 // whatever became of it.
-func (j *Side) shunned() bool {
+func (j *Side) needsNewPort() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.fresh != nil || !j.e.Config.Receive {
+	if j.extraListener != nil || !j.e.Config.Receive {
 		return false
 	}
 	waiting := map[netip.Addr]int{}
@@ -181,14 +181,14 @@ func (j *Side) shunned() bool {
 	return false
 }
 
-// move withdraws the port that Java nodes know and announces another.
-func (j *Side) move(ln net.Listener) {
+// switchPort withdraws the port that Java nodes know and announces another.
+func (j *Side) switchPort(ln net.Listener) {
 	front, alone := j.Also(discovery.Withdraw)
 	for _, b := range append(front, alone...) {
 		j.e.Conn.Send(b)
 	}
 	j.mu.Lock()
-	j.fresh = ln
+	j.extraListener = ln
 	if a, ok := ln.Addr().(*net.TCPAddr); ok {
 		j.port = a.Port
 	}
@@ -205,7 +205,7 @@ func (j *Side) Status(st *cache.EndpointStatus) {
 		links[i].From = cache.Party{Host: j.e.Process.Host, Service: j.e.Process.Service, Endpoint: j.e.Name, Addr: links[i].Local, PID: j.e.Process.PID}
 	}
 	st.Links = append(st.Links, links...)
-	st.JavaDown, st.JavaNodes = down, j.known()
+	st.JavaDown, st.JavaNodes = down, j.announcedNodes()
 	if j.e.Config.ListenOnly {
 		st.ListenOnly, st.Observed = true, j.Links.Observed()
 		st.Listen = j.e.Listener.Addr().String()
@@ -222,15 +222,15 @@ func Spoken(c *ccf.Lateral) bool {
 	return !c.Standalone && (!c.Secured() || c.AllowUnauthenticatedJCS)
 }
 
-// javaFrom reports whether a Java node may be at an address.
-func javaFrom(c *ccf.Lateral, a netip.Addr) bool {
+// javaAllowedFrom reports whether a Java node may be at an address.
+func javaAllowedFrom(c *ccf.Lateral, a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	return !c.Secured() || len(c.AllowJCSFrom) == 0 || slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// javaHere reports whether Java nodes may be on this host only. Nothing is announced to them
+// javaLoopbackOnly reports whether Java nodes may be on this host only. Nothing is announced to them
 // then: multicast would show the names of regions to the whole segment.
-func javaHere(c *ccf.Lateral) bool {
+func javaLoopbackOnly(c *ccf.Lateral) bool {
 	return c.Secured() && len(c.AllowJCSFrom) > 0 && !slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return !p.Addr().IsLoopback() })
 }
 
@@ -238,7 +238,7 @@ func javaHere(c *ccf.Lateral) bool {
 func (j *Side) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	e := j.e
 	a, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	if e.Config.Secured() && (err != nil || !javaFrom(e.Config, a.Addr())) {
+	if e.Config.Secured() && (err != nil || !javaAllowedFrom(e.Config, a.Addr())) {
 		conn.Close()
 		if err == nil {
 			e.Auth.Refuse(a.Addr(), fmt.Errorf("it speaks as a Java node, which AllowJCSFrom does not allow from there"))
@@ -248,19 +248,19 @@ func (j *Side) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	j.Links.Serve(ctx, conn, head)
 }
 
-// An allowed listener accepts connections only from where Java nodes may be.
-type allowed struct {
+// An filteredListener listener accepts connections only from where Java nodes may be.
+type filteredListener struct {
 	net.Listener
 	e *endpoints.Endpoint
 }
 
-func (l allowed) Accept() (net.Conn, error) {
+func (l filteredListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil || !l.e.Config.Secured() {
 			return conn, err
 		}
-		if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil && javaFrom(l.e.Config, a.Addr()) {
+		if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil && javaAllowedFrom(l.e.Config, a.Addr()) {
 			return conn, nil
 		}
 		conn.Close()
@@ -274,7 +274,7 @@ func (j *Side) dialJava(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil || !e.Config.Secured() {
 		return conn, err
 	}
-	if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err != nil || !javaFrom(e.Config, a.Addr()) {
+	if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err != nil || !javaAllowedFrom(e.Config, a.Addr()) {
 		conn.Close()
 		return nil, link.ErrUnspoken
 	}

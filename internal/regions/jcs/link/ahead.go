@@ -17,58 +17,58 @@ import (
 // times as long as reading it, so on a machine short of CPU time the node must not have to
 // wait for that: its bytes are read ahead.
 const (
-	aheadLeast = 64 << 10 // per connection, whatever the others use
-	aheadMost  = 64 << 20 // per connection
-	aheadAll   = 64 << 20 // for all connections of an endpoint, in addition to aheadLeast of each
+	minReadAhead      = 64 << 10 // per connection, whatever the others use
+	maxReadAhead      = 64 << 20 // per connection
+	maxTotalReadAhead = 64 << 20 // for all connections of an endpoint, in addition to minReadAhead of each
 
-	pieceLeast = 4 << 10 // what an idle connection keeps allocated
-	pieceMost  = 256 << 10
+	minChunkSize = 4 << 10 // what an idle connection keeps allocated
+	maxChunkSize = 256 << 10
 )
 
-// ahead reads a connection ahead of the goroutine that decodes its messages.
-type ahead struct {
-	in   io.Reader
-	used *atomic.Int64 // used by all connections
-	more chan struct{} // signals new data, or the end
-	room chan struct{} // signals that data was taken
-	gone chan struct{} // closed when the reader has stopped
+// readAheadBuffer reads a connection ahead of the goroutine that decodes its messages.
+type readAheadBuffer struct {
+	in         io.Reader
+	used       *atomic.Int64 // used by all connections
+	dataReady  chan struct{} // signals new data, or the end
+	spaceFreed chan struct{} // signals that data was taken
+	stopped    chan struct{} // closed when the reader has stopped
 
-	mu    sync.Mutex // guards what follows
-	queue []*piece   // received and not taken, in order
-	held  int        // the sum of their capacities
-	spare *piece
-	err   error // returned after the queue is empty
+	mu          sync.Mutex   // guards what follows
+	queue       []*readChunk // received and not taken, in order
+	queuedBytes int          // the sum of their capacities
+	spare       *readChunk
+	err         error // returned after the queue is empty
 }
 
-// A piece is a buffer of received bytes; those from at on have not been taken yet.
-type piece struct {
+// A readChunk is a buffer of received bytes; those from at on have not been taken yet.
+type readChunk struct {
 	b  []byte
 	at int
 }
 
 // readAhead starts reading. stop ends it, after in has been closed.
-func readAhead(in io.Reader, used *atomic.Int64) (a *ahead, stop func()) {
-	a = &ahead{in: in, used: used, more: make(chan struct{}, 1), room: make(chan struct{}, 1), gone: make(chan struct{})}
+func readAhead(in io.Reader, used *atomic.Int64) (a *readAheadBuffer, stop func()) {
+	a = &readAheadBuffer{in: in, used: used, dataReady: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), stopped: make(chan struct{})}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		a.run()
 	}()
 	return a, func() {
-		close(a.gone)
+		close(a.stopped)
 		<-done
-		used.Add(-int64(a.held))
+		used.Add(-int64(a.queuedBytes))
 	}
 }
 
 // run reads until in ends. The size of the last read determines that of the next buffer.
-func (a *ahead) run() {
-	p := a.piece(pieceLeast)
-	for a.wait() {
+func (a *readAheadBuffer) run() {
+	p := a.newChunk(minChunkSize)
+	for a.waitForSpace() {
 		n, err := a.in.Read(p.b[:cap(p.b)])
 		p.b = p.b[:n]
 		if a.add(p, err) {
-			p = a.piece(min(max(2*n, pieceLeast), pieceMost))
+			p = a.newChunk(min(max(2*n, minChunkSize), maxChunkSize))
 		}
 		if err != nil {
 			return
@@ -76,8 +76,8 @@ func (a *ahead) run() {
 	}
 }
 
-// piece returns an empty buffer.
-func (a *ahead) piece(size int) *piece {
+// newChunk returns an empty buffer.
+func (a *readAheadBuffer) newChunk(size int) *readChunk {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if p := a.spare; p != nil && cap(p.b) >= size && cap(p.b) <= 4*size {
@@ -85,49 +85,49 @@ func (a *ahead) piece(size int) *piece {
 		return p
 	}
 	a.spare = nil
-	return &piece{b: make([]byte, 0, size)}
+	return &readChunk{b: make([]byte, 0, size)}
 }
 
-// wait returns true when there is room for another piece, or false when the reader has
+// waitForSpace returns true when there is room for another piece, or false when the reader has
 // stopped.
-func (a *ahead) wait() bool {
+func (a *readAheadBuffer) waitForSpace() bool {
 	for {
 		a.mu.Lock()
-		held := a.held
+		held := a.queuedBytes
 		a.mu.Unlock()
-		if held < aheadLeast || held < aheadMost && a.used.Load() < aheadAll {
+		if held < minReadAhead || held < maxReadAhead && a.used.Load() < maxTotalReadAhead {
 			return true
 		}
 		select {
-		case <-a.room:
-		case <-a.gone:
+		case <-a.spaceFreed:
+		case <-a.stopped:
 			return false
 		}
 	}
 }
 
 // add queues what was read, and reports whether the piece itself was queued.
-func (a *ahead) add(p *piece, err error) (kept bool) {
+func (a *readAheadBuffer) add(p *readChunk, err error) (kept bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if n := len(a.queue); n > 0 && cap(a.queue[n-1].b)-len(a.queue[n-1].b) >= len(p.b) {
 		a.queue[n-1].b = append(a.queue[n-1].b, p.b...)
 	} else if len(p.b) > 0 {
 		a.queue = append(a.queue, p)
-		a.held += cap(p.b)
+		a.queuedBytes += cap(p.b)
 		a.used.Add(int64(cap(p.b)))
 		kept = true
 	}
 	if err != nil {
 		a.err = err
 	}
-	sleep.Wake(a.more)
+	sleep.Wake(a.dataReady)
 	return kept
 }
 
 // read returns received bytes, and waits for them until the given time, or without a limit if
 // that is zero. It is called by one goroutine.
-func (a *ahead) read(b []byte, until time.Time) (int, error) {
+func (a *readAheadBuffer) read(b []byte, until time.Time) (int, error) {
 	var late <-chan time.Time
 	for {
 		if n, err := a.take(b); n > 0 || err != nil {
@@ -139,14 +139,14 @@ func (a *ahead) read(b []byte, until time.Time) (int, error) {
 			late = t.C
 		}
 		select {
-		case <-a.more:
+		case <-a.dataReady:
 		case <-late:
 			return 0, os.ErrDeadlineExceeded
 		}
 	}
 }
 
-func (a *ahead) take(b []byte) (n int, err error) {
+func (a *readAheadBuffer) take(b []byte) (n int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for n < len(b) && len(a.queue) > 0 {
@@ -156,14 +156,14 @@ func (a *ahead) take(b []byte) (n int, err error) {
 		if p.at += k; p.at == len(p.b) {
 			a.queue[0] = nil
 			a.queue = a.queue[1:]
-			a.held -= cap(p.b)
+			a.queuedBytes -= cap(p.b)
 			a.used.Add(-int64(cap(p.b)))
 			p.b, p.at = p.b[:0], 0
 			a.spare = p
 		}
 	}
 	if n > 0 {
-		sleep.Wake(a.room)
+		sleep.Wake(a.spaceFreed)
 		return n, nil
 	}
 	return 0, a.err

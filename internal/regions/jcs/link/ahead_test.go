@@ -78,7 +78,7 @@ func TestAhead(t *testing.T) {
 func TestAheadIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var used atomic.Int64
-		open := func() (*ahead, *counted, func()) {
+		open := func() (*readAheadBuffer, *counted, func()) {
 			ours, theirs := net.Pipe()
 			in := &counted{Reader: ours}
 			a, stop := readAhead(in, &used)
@@ -93,12 +93,12 @@ func TestAheadIsBounded(t *testing.T) {
 		}
 		a, in, end := open()
 		synctest.Wait()
-		if n := in.n.Load(); n < aheadMost-2*pieceMost || n > aheadMost+pieceMost || used.Load() > aheadMost+pieceMost {
+		if n := in.n.Load(); n < maxReadAhead-2*maxChunkSize || n > maxReadAhead+maxChunkSize || used.Load() > maxReadAhead+maxChunkSize {
 			t.Errorf("one connection holds %d bytes, %d are counted", n, used.Load())
 		}
 		_, second, end2 := open()
 		synctest.Wait()
-		if n := second.n.Load(); n < aheadLeast/2 || n > aheadLeast+pieceMost {
+		if n := second.n.Load(); n < minReadAhead/2 || n > minReadAhead+maxChunkSize {
 			t.Errorf("another one holds %d bytes beside it", n)
 		}
 		before := in.n.Load()

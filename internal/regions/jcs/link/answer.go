@@ -16,10 +16,10 @@ import (
 
 // answer answers a Java node's request from memory only, and at once, also when there is
 // nothing.
-func (in *inbound) answer(m *jcs.Message, framed bool) error {
+func (in *inboundConn) answer(m *jcs.Message, framed bool) error {
 	l := in.l
 	l.counters.questions.Add(1)
-	v := l.find(m)
+	v := l.buildReply(m)
 	if v == nil {
 		l.counters.misses.Add(1)
 	}
@@ -36,9 +36,9 @@ func (in *inbound) answer(m *jcs.Message, framed bool) error {
 	return err
 }
 
-// find returns the answer, or nil for a miss. A request creates no region. With ListenOnly
+// buildReply returns the answer, or nil for a miss. A request creates no region. With ListenOnly
 // there are no elements to return, because the caller would cache them.
-func (l *Links) find(m *jcs.Message) javaser.Value {
+func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 	var all []Region
 	if !l.c.ListenOnly {
 		all = l.c.Regions()
@@ -57,13 +57,13 @@ func (l *Links) find(m *jcs.Message) javaser.Value {
 		}
 		list, err := l.matching(r, now, pattern.S)
 		if err != nil { // JCS cannot report an error to the caller
-			l.refused(m.Gen.Family, m.Region, "", err)
+			l.countRefused(m.Gen.Family, m.Region, "", err)
 			l.warn("a Java node's pattern can't be evaluated; answering with no elements", "region", m.Region, "pattern", pattern.S, "error", err)
 			return javaser.HashMap(nil)
 		}
 		// The name of an object exists only in Lateral, so no pattern of Java's means it.
 		list = slices.DeleteFunc(list, func(e cache.Element) bool { return jcs.IsObject(e.Key) })
-		return l.matches(m.Gen, m.Region, list)
+		return l.elementMap(m.Gen, m.Region, list)
 	case jcs.GetKeySet:
 		if r == nil {
 			return javaser.HashSet(nil)
@@ -76,11 +76,11 @@ func (l *Links) find(m *jcs.Message) javaser.Value {
 		return nil
 	}
 	if e, ok := r.Get(now, key); ok {
-		o, err := element(m.Gen, m.Region, &e)
+		o, err := javaElement(m.Gen, m.Region, &e)
 		if err == nil {
 			return o
 		}
-		l.untold("", m.Gen, m.Region, key, err)
+		l.countUnsent("", m.Gen, m.Region, key, err)
 	}
 	return nil
 }
@@ -117,8 +117,8 @@ func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Elem
 // errNull: in JCS an element without a value does not exist.
 var errNull = errors.New("its value is null")
 
-// element returns an element in the form of a JCS generation.
-func element(g *jcs.Generation, region string, e *cache.Element) (*javaser.Object, error) {
+// javaElement returns an element in the form of a JCS generation.
+func javaElement(g *jcs.Generation, region string, e *cache.Element) (*javaser.Object, error) {
 	key, err := g.JavaKey(region, e.Key)
 	if err != nil {
 		return nil, err
@@ -134,14 +134,14 @@ func element(g *jcs.Generation, region string, e *cache.Element) (*javaser.Objec
 	return out.Object(g), nil
 }
 
-// matches returns the elements that have a form in the generation.
-func (l *Links) matches(g *jcs.Generation, region string, list []cache.Element) javaser.Value {
+// elementMap returns the elements that have a form in the generation.
+func (l *Links) elementMap(g *jcs.Generation, region string, list []cache.Element) javaser.Value {
 	var flat []javaser.Value
 	for i := range list {
-		o, err := element(g, region, &list[i])
+		o, err := javaElement(g, region, &list[i])
 		key, kerr := g.JavaKey(region, list[i].Key)
 		if err = cmp.Or(err, kerr); err != nil {
-			l.untold("", g, region, list[i].Key, err)
+			l.countUnsent("", g, region, list[i].Key, err)
 			continue
 		}
 		flat = append(flat, key, o)

@@ -11,7 +11,7 @@ import (
 
 // apply applies a change from a Java node. A refused change is counted and does not end the
 // connection.
-func (in *inbound) apply(m *jcs.Message) {
+func (in *inboundConn) apply(m *jcs.Message) {
 	l := in.l
 	if !l.c.Receive {
 		l.counters.unapplied.Add(1)
@@ -26,7 +26,7 @@ func (in *inbound) apply(m *jcs.Message) {
 	if err == nil && l.c.Bridge {
 		l.relay(m.Gen, &c)
 	}
-	if err == nil && c.Op == cache.Remove && l.same(r, m, c.Key) {
+	if err == nil && c.Op == cache.Remove && l.hasSameHash(r, m, c.Key) {
 		l.counters.filtered.Add(1)
 		return
 	}
@@ -39,7 +39,7 @@ func (in *inbound) apply(m *jcs.Message) {
 	}
 	if err != nil {
 		l.counters.unapplied.Add(1)
-		l.refused(m.Gen.Family, m.Region, cache.KeyText(c.Key), err)
+		l.countRefused(m.Gen.Family, m.Region, cache.KeyText(c.Key), err)
 		l.warn("a Java node's change was refused", "region", m.Region, "op", m.Op.String(), "error", err)
 	}
 }
@@ -48,7 +48,7 @@ func (in *inbound) apply(m *jcs.Message) {
 func (l *Links) command(r Region, m *jcs.Message) (c cache.Command, err error) {
 	c = cache.Command{Origin: cache.FromLateral, Region: m.Region}
 	if m.Op == jcs.RemoveAll {
-		c.Op, c.Stamp = cache.RemoveAll, l.manyStamp(m)
+		c.Op, c.Stamp = cache.RemoveAll, l.rangeRemoveStamp(m)
 		return c, nil
 	}
 	whole := false
@@ -62,9 +62,9 @@ func (l *Links) command(r Region, m *jcs.Message) (c cache.Command, err error) {
 		a := m.Attr.Cache()
 		c.Attr, c.Accessed, c.Stamp = &a, m.Attr.Accessed.UnixMilli(), l.putStamp(r, m, c.Key)
 	case m.Op == jcs.Remove && whole:
-		c.Op, c.Stamp = cache.RemoveGroup, l.manyStamp(m)
+		c.Op, c.Stamp = cache.RemoveGroup, l.rangeRemoveStamp(m)
 	case m.Op == jcs.Remove && cache.IsPrefix(c.Key):
-		c.Op, c.Stamp = cache.Remove, l.manyStamp(m)
+		c.Op, c.Stamp = cache.Remove, l.rangeRemoveStamp(m)
 	case m.Op == jcs.Remove:
 		c.Op, c.Stamp = cache.Remove, l.removeStamp(m)
 	default:
@@ -73,9 +73,9 @@ func (l *Links) command(r Region, m *jcs.Message) (c cache.Command, err error) {
 	return c, err
 }
 
-// same reports whether a removal announces a put of the same value that is held here (JCS:
+// hasSameHash reports whether a removal announces a put of the same value that is held here (JCS:
 // FilterRemoveByHashCode).
-func (l *Links) same(r Region, m *jcs.Message, key string) bool {
+func (l *Links) hasSameHash(r Region, m *jcs.Message, key string) bool {
 	if m.Hash == jcs.NoHash || !l.c.Filter {
 		return false
 	}
@@ -87,8 +87,8 @@ func (l *Links) same(r Region, m *jcs.Message, key string) bool {
 	return ok && h == m.Hash
 }
 
-// An origin identifies the changes of one Java node in one region.
-type origin struct {
+// An senderRegion identifies the changes of one Java node in one region.
+type senderRegion struct {
 	requester int64
 	region    string
 }
@@ -105,7 +105,7 @@ func (l *Links) putStamp(r Region, m *jcs.Message, key string) cache.Stamp {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if floor := l.floors[origin{m.Requester, m.Region}]; floor >= s.Time {
+	if floor := l.lastRangeRemoval[senderRegion{m.Requester, m.Region}]; floor >= s.Time {
 		s.Time = floor + 1
 	}
 	return s
@@ -116,15 +116,15 @@ func (l *Links) removeStamp(m *jcs.Message) cache.Stamp {
 	return cache.Stamp{Time: l.c.Clock.Next(l.c.Now().UnixMilli()).Time, Node: cache.NodeID(m.Requester)}
 }
 
-// manyStamp returns the version of a range removal. It is remembered, so that later puts by
+// rangeRemoveStamp returns the version of a range removal. It is remembered, so that later puts by
 // the same node are newer.
-func (l *Links) manyStamp(m *jcs.Message) cache.Stamp {
+func (l *Links) rangeRemoveStamp(m *jcs.Message) cache.Stamp {
 	s := l.removeStamp(m)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.floors) >= maxOrigins {
-		clear(l.floors)
+	if len(l.lastRangeRemoval) >= maxOrigins {
+		clear(l.lastRangeRemoval)
 	}
-	l.floors[origin{m.Requester, m.Region}] = s.Time
+	l.lastRangeRemoval[senderRegion{m.Requester, m.Region}] = s.Time
 	return s
 }

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	maxAsking = 64               // concurrent requests to one Java node
-	maxIdle   = 2                // connections kept for the next request
-	idleTime  = 30 * time.Second // how long they are kept
+	maxConcurrentRequests = 64               // concurrent requests to one Java node
+	maxIdle               = 2                // connections kept for the next request
+	idleTime              = 30 * time.Second // how long they are kept
 )
 
 // errBusy: the limit of requests to one node is reached.
-var errBusy = fmt.Errorf("%d questions wait for its answers already", maxAsking)
+var errBusy = fmt.Errorf("%d questions wait for its answers already", maxConcurrentRequests)
 
 // Fetch asks all connected Java nodes at once for an element, and returns the first one found.
 // A miss costs AnswerTime with JCS 2 to 4, which do not answer it.
@@ -75,7 +75,7 @@ func (p *peer) get(ctx context.Context, region, key string) *cache.Element {
 	if err != nil {
 		return nil
 	}
-	v, err := p.ask(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: k}})
+	v, err := p.request(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: k}})
 	if v == nil || err != nil {
 		return nil
 	}
@@ -119,9 +119,9 @@ func (p *peer) id() int64 {
 	return p.requester
 }
 
-// An asking is a connection to a Java node for one request at a time. Answers have no number,
+// An requestConn is a connection to a Java node for one request at a time. Answers have no number,
 // and a miss may have no answer, so the connection is closed after a request without one.
-type asking struct {
+type requestConn struct {
 	conn    net.Conn
 	g       *jcs.Generation
 	w       *jcs.Writer
@@ -129,13 +129,13 @@ type asking struct {
 	expire  *time.Timer // runs while the connection is idle
 }
 
-// ask sends a request and returns the answer; nil is a miss. Requests have their own
+// request sends a request and returns the answer; nil is a miss. Requests have their own
 // connections: changes continue in the meantime, and JCS 2, which closes each connection on
 // which it has answered, keeps receiving them.
-func (p *peer) ask(ctx context.Context, g *jcs.Generation, m jcs.Message) (javaser.Value, error) {
+func (p *peer) request(ctx context.Context, g *jcs.Generation, m jcs.Message) (javaser.Value, error) {
 	select {
-	case p.room <- struct{}{}:
-		defer func() { <-p.room }()
+	case p.requestSlots <- struct{}{}:
+		defer func() { <-p.requestSlots }()
 	default:
 		return nil, errBusy
 	}
@@ -144,17 +144,17 @@ func (p *peer) ask(ctx context.Context, g *jcs.Generation, m jcs.Message) (javas
 		m.Requester = p.l.c.Requester
 	}
 	for {
-		a := p.idle(g)
+		a := p.takeIdleConn(g)
 		fresh := a == nil
 		if fresh {
 			var err error
-			if a, err = p.dialAsking(ctx, g); err != nil {
+			if a, err = p.dialRequestConn(ctx, g); err != nil {
 				return nil, err
 			}
 		}
-		v, err := a.put(ctx, &m, &p.l.counters)
+		v, err := a.roundTrip(ctx, &m, &p.l.counters)
 		if err == nil && g != jcs.JCS2 {
-			p.keep(a)
+			p.putIdleConn(a)
 			return v, nil
 		}
 		a.conn.Close()
@@ -165,18 +165,18 @@ func (p *peer) ask(ctx context.Context, g *jcs.Generation, m jcs.Message) (javas
 	}
 }
 
-func (p *peer) dialAsking(ctx context.Context, g *jcs.Generation) (*asking, error) {
+func (p *peer) dialRequestConn(ctx context.Context, g *jcs.Generation) (*requestConn, error) {
 	conn, err := p.l.dial(ctx, p.addr)
 	if err != nil {
 		return nil, err
 	}
-	return &asking{conn: conn, g: g, w: jcs.NewWriter(g, p.l.c.Serializer), answers: jcs.NewReplies(conn, g.Framed, p.l.c.Serializer)}, nil
+	return &requestConn{conn: conn, g: g, w: jcs.NewWriter(g, p.l.c.Serializer), answers: jcs.NewReplies(conn, g.Framed, p.l.c.Serializer)}, nil
 }
 
-// errSilent: a miss cannot be distinguished from a node that does not support the request.
-var errSilent = errors.New("it has not answered in time")
+// errNoReply: a miss cannot be distinguished from a node that does not support the request.
+var errNoReply = errors.New("it has not answered in time")
 
-func (a *asking) put(ctx context.Context, m *jcs.Message, c *counters) (javaser.Value, error) {
+func (a *requestConn) roundTrip(ctx context.Context, m *jcs.Message, c *counters) (javaser.Value, error) {
 	stop := context.AfterFunc(ctx, func() { a.conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	b, err := a.w.Encode(m)
@@ -193,18 +193,18 @@ func (a *asking) put(ctx context.Context, m *jcs.Message, c *counters) (javaser.
 		err = os.ErrDeadlineExceeded // the answer is complete, but the deadline has made the connection unusable
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = errSilent
+		err = errNoReply
 	}
 	return v, err
 }
 
-// idle returns an idle connection of the generation, or nil.
-func (p *peer) idle(g *jcs.Generation) *asking {
+// takeIdleConn returns an idle connection of the generation, or nil.
+func (p *peer) takeIdleConn(g *jcs.Generation) *requestConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for n := len(p.kept); n > 0; n = len(p.kept) {
-		a := p.kept[n-1]
-		p.kept = p.kept[:n-1]
+	for n := len(p.idleConns); n > 0; n = len(p.idleConns) {
+		a := p.idleConns[n-1]
+		p.idleConns = p.idleConns[:n-1]
 		if a.expire.Stop() && a.g == g {
 			return a
 		}
@@ -213,25 +213,25 @@ func (p *peer) idle(g *jcs.Generation) *asking {
 	return nil
 }
 
-// keep keeps a connection for the next request, for a while.
-func (p *peer) keep(a *asking) {
+// putIdleConn keeps a connection for the next request, for a while.
+func (p *peer) putIdleConn(a *requestConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.over || len(p.kept) >= maxIdle {
+	if p.poolClosed || len(p.idleConns) >= maxIdle {
 		a.conn.Close()
 		return
 	}
 	a.expire = time.AfterFunc(idleTime, func() { a.conn.Close() }) // it stays in kept, and the next use notices that it is closed
-	p.kept = append(p.kept, a)
+	p.idleConns = append(p.idleConns, a)
 }
 
-// askedEnough closes the idle connections and keeps none from then on.
-func (p *peer) askedEnough() {
+// closeIdleConns closes the idle connections and keeps none from then on.
+func (p *peer) closeIdleConns() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, a := range p.kept {
+	for _, a := range p.idleConns {
 		a.expire.Stop()
 		a.conn.Close()
 	}
-	p.kept, p.over = nil, true
+	p.idleConns, p.poolClosed = nil, true
 }

@@ -141,7 +141,7 @@ func TestAskBounded(t *testing.T) {
 	r.meet(l, jcs.JCS3, 5)
 	var waiting []chan *cache.Element
 	var conns []net.Conn
-	for i := range maxAsking {
+	for i := range maxConcurrentRequests {
 		waiting = append(waiting, r.fetch(fmt.Sprint("k", i)))
 		c, _ := l.accept()
 		conns = append(conns, c)
@@ -276,7 +276,7 @@ func TestHeldFailures(t *testing.T) {
 	reply(t, q1, jcs.JCS3, javaser.HashSet([]javaser.Value{text("k")}))
 	q2, _ := two.accept()
 	read(t, q2, &in2) // and does not answer
-	await(t, "the answer of the one", func() bool { p := r.byAddr(one.addr()); p.mu.Lock(); defer p.mu.Unlock(); return len(p.kept) == 1 })
+	await(t, "the answer of the one", func() bool { p := r.byAddr(one.addr()); p.mu.Lock(); defer p.mu.Unlock(); return len(p.idleConns) == 1 })
 	cancel()
 	for _, h := range <-done {
 		want := map[string]string{one.addr(): "", two.addr(): "not answered", gone.addr(): "not connected"}[h.Addr]
@@ -288,14 +288,14 @@ func TestHeldFailures(t *testing.T) {
 	for _, h := range must(r.Held(ctx, c)) { // ctx has ended
 		late[h.Addr] = h.Err
 	}
-	if late[one.addr()] != errLate.Error() || !strings.Contains(late[gone.addr()], "not connected") {
+	if late[one.addr()] != errNoTimeLeft.Error() || !strings.Contains(late[gone.addr()], "not connected") {
 		t.Errorf("without time: %q", late)
 	}
 	if h, err := r.Held(t.Context(), cache.Command{Op: cache.Keys, Region: "alpha", Pattern: "a)|(b"}); err == nil {
 		t.Errorf("%+v", h)
 	}
-	left := &budget{left: 200}
-	if _, err := heldKeys(javaser.HashSet([]javaser.Value{text("k"), text("l")}), func(string) bool { return true }, left); err != errHeld {
+	left := &memoryBudget{left: 200}
+	if _, err := heldKeys(javaser.HashSet([]javaser.Value{text("k"), text("l")}), func(string) bool { return true }, left); err != errListingTooLarge {
 		t.Errorf("%v", err)
 	}
 	if _, err := heldKeys(text("k"), nil, left); err == nil {

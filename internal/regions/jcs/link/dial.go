@@ -21,51 +21,51 @@ import (
 
 // run keeps a connection to the peer until ctx ends.
 func (p *peer) run(ctx context.Context) {
-	wait := redialFirst
+	wait := firstRedialDelay
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.asked.close()
+		p.pendingProbe.close()
 	}()
 	p.feedsFor(p.generation()) // so that changes are queued from now on, however long it takes to reach the node
 	for ctx.Err() == nil {
-		if p.opened(ctx); ctx.Err() != nil {
+		if p.waitForStartup(ctx); ctx.Err() != nil {
 			return
 		}
 		began := time.Now()
 		err := p.connect(ctx)
 		if errors.Is(err, errLateral) {
-			p.l.turned(p)
+			p.l.releaseLateralAddr(p)
 			return
 		}
-		p.ended(err)
-		if time.Since(began) > redialMost {
-			wait = redialFirst
+		p.recordDisconnect(err)
+		if time.Since(began) > maxRedialDelay {
+			wait = firstRedialDelay
 		}
-		p.rest(ctx, time.Duration(float64(p.pauseAfter(err, wait))*(0.75+rand.Float64()/2)))
-		wait = min(2*wait, redialMost)
+		p.waitToRedial(ctx, time.Duration(float64(p.pauseAfter(err, wait))*(0.75+rand.Float64()/2)))
+		wait = min(2*wait, maxRedialDelay)
 	}
 }
 
-func (p *peer) ended(err error) {
+func (p *peer) recordDisconnect(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if why := err.Error(); why != p.why {
+	if why := err.Error(); why != p.downReason {
 		p.l.c.Logger.Info("jcs: no connection to a Java node", "addr", p.addr, "generation", p.gen.Family, "error", why)
-		p.why = why
+		p.downReason = why
 	}
 	p.conn = nil
 }
 
-// turned handles a configured address that turned out to be Lateral's.
-func (l *Links) turned(p *peer) {
+// releaseLateralAddr handles a configured address that turned out to be Lateral's.
+func (l *Links) releaseLateralAddr(p *peer) {
 	l.mu.Lock()
 	if l.peers[p.addr] == p {
 		delete(l.peers, p.addr)
 		l.hasPeers.Store(len(l.peers) > 0)
-		l.late[p.addr] = time.Now()
+		l.lateReplies[p.addr] = time.Now()
 	}
-	maps.DeleteFunc(l.late, func(_ string, at time.Time) bool { return time.Since(at) >= freshTime })
+	maps.DeleteFunc(l.lateReplies, func(_ string, at time.Time) bool { return time.Since(at) >= freshTime })
 	l.mu.Unlock()
 	l.c.Logger.Info("jcs: a Lateral node listens where a Java node did", "addr", p.addr)
 	l.freed()
@@ -82,7 +82,7 @@ func (p *peer) connect(ctx context.Context) error {
 	p.mu.Lock()
 	p.tried = time.Now()
 	p.mu.Unlock()
-	g, listening, err := p.spoken(ctx)
+	g, listening, err := p.detectGeneration(ctx)
 	p.mu.Lock()
 	p.identified = !errors.Is(err, errLateral)
 	p.mu.Unlock()
@@ -98,10 +98,10 @@ func (p *peer) connect(ctx context.Context) error {
 	p.l.counters.dialled.Add(1)
 	p.mu.Lock()
 	p.gen, p.readable = g, map[string]bool{}
-	p.conn, p.since, p.why, p.at = conn, time.Now(), "", netconn.RemoteIP(conn)
+	p.conn, p.since, p.downReason, p.remoteIP = conn, time.Now(), "", netconn.RemoteIP(conn)
 	p.mu.Unlock()
 	p.l.c.Logger.Info("jcs: connected to a Java node", "addr", p.addr, "generation", g.Family)
-	s := &session{peer: p, g: g, conn: conn, w: jcs.NewWriter(g, p.l.c.Serializer), look: firstLook, listening: listening}
+	s := &session{peer: p, g: g, conn: conn, w: jcs.NewWriter(g, p.l.c.Serializer), ackPollInterval: minAckPoll, listening: listening}
 	work, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -135,15 +135,15 @@ type session struct {
 	conn net.Conn
 	w    *jcs.Writer
 
-	feeds     []*feed
-	look      time.Duration // see firstLook
-	listening time.Time     // since when the node is known to listen
-	written   int64         // total bytes
-	flight    []flight      // written, and not yet known to have arrived
+	feeds           []*feed
+	ackPollInterval time.Duration    // see minAckPoll
+	listening       time.Time        // since when the node is known to listen
+	written         int64            // total bytes
+	inFlight        []inFlightChange // written, and not yet known to have arrived
 }
 
-// A flight is the position in the connection's byte stream at which a change of a feed ends.
-type flight struct {
+// A inFlightChange is the position in the connection's byte stream at which a change of a feed ends.
+type inFlightChange struct {
 	end  int64
 	feed *feed
 	seq  uint64
@@ -154,17 +154,17 @@ var (
 	errHungUp  = errors.New("the Java node closed the connection: its process has ended, or it did not understand the messages")
 )
 
-// foreignTime is how long a JCS 1.3 or 2 node may take to close a connection on which it
+// wrongGenerationTime is how long a JCS 1.3 or 2 node may take to close a connection on which it
 // received the classes of the other generation.
-const foreignTime = time.Second
+const wrongGenerationTime = time.Second
 
 // hungUp handles a connection closed by the node. A JCS 1.3 or 2 node does so at the first
 // message with the classes of the other generation, which is therefore tried next.
 func (p *peer) hungUp(g *jcs.Generation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !g.Framed && p.heard.IsZero() && time.Since(p.since) < foreignTime {
-		p.misread = !p.misread
+	if !g.Framed && p.announcedAt.IsZero() && time.Since(p.since) < wrongGenerationTime {
+		p.useOtherStreamGen = !p.useOtherStreamGen
 	}
 }
 
@@ -200,15 +200,15 @@ func (r *magicReader) Read(b []byte) (int, error) {
 // write follows the feeds.
 func (s *session) write(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { s.conn.SetDeadline(time.Unix(1, 0)) })()
-	if err := s.hello(); err != nil {
+	if err := s.sendProbe(); err != nil {
 		return err
 	}
-	if err := s.settled(ctx); err != nil {
+	if err := s.waitForRegions(ctx); err != nil {
 		return err
 	}
 	s.feeds = s.feedsFor(s.g)
 	for _, f := range s.feeds {
-		if err := s.begin(f); err != nil {
+		if err := s.openCursor(f); err != nil {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (s *session) write(ctx context.Context) error {
 	}
 }
 
-// settled waits until the Java node has created its regions; requests are sent meanwhile
+// waitForRegions waits until the Java node has created its regions; requests are sent meanwhile
 // (ask.go). JCS listens, and announces itself, before it enters the regions of its
 // configuration. What arrives in between goes into a region created for the message, which the
 // configured region then replaces (bytecode of 2.2.1 and 3.2.1:
@@ -227,39 +227,39 @@ func (s *session) write(ctx context.Context) error {
 // then CompositeCacheManager.addCache, a plain put into the map that LateralTCPListener reads
 // by getCache). It is impossible to tell whether a reachable node has only just begun to
 // listen, so each connection waits. The changes stay in the log.
-func (s *session) settled(ctx context.Context) error {
+func (s *session) waitForRegions(ctx context.Context) error {
 	if s.l.c.Settle == 0 {
 		return nil
 	}
 	least := time.Duration(0)
 	if !s.g.Framed {
-		least = foreignTime / 2 // otherwise changes would be written to a node that does not read them, if the request was the first message that it received
+		least = wrongGenerationTime / 2 // otherwise changes would be written to a node that does not read them, if the request was the first message that it received
 	}
 	sleep.For(ctx, max(s.l.c.Settle-time.Since(s.listening), least))
 	return context.Cause(ctx)
 }
 
-// hello asks a configured peer whether it is a Lateral node by now.
-func (s *session) hello() error {
+// sendProbe asks a configured peer whether it is a Lateral node by now.
+func (s *session) sendProbe() error {
 	s.mu.Lock()
 	ask := s.configured
 	s.mu.Unlock()
 	if !ask {
 		return nil
 	}
-	return s.send(s.l.probe())
+	return s.send(s.l.probeMessage())
 }
 
-// begin sets the cursor after the last change that the peer is known to have.
-func (s *session) begin(f *feed) (err error) {
+// openCursor sets the cursor after the last change that the peer is known to have.
+func (s *session) openCursor(f *feed) (err error) {
 	from := f.acked + 1
 	f.cur, err = f.log.Cursor(from)
 	for errors.Is(err, changelog.ErrGap) {
 		next := f.log.Next()
 		if f.cur, err = f.log.Cursor(next); err == nil {
-			s.arrived(f, next-1) // these changes are lost for the peer; a gap is counted once
+			s.markDelivered(f, next-1) // these changes are lost for the peer; a gap is counted once
 			s.l.counters.gaps.Add(1)
-			s.l.ledger.note(cause{kind: cache.LossUntold, from: f.from, to: s.g.Family, why: "the node was away for longer than the log holds"}, int64(next-from), "", s.l.c.Now())
+			s.l.ledger.note(lossCause{kind: cache.LossUntold, from: f.from, to: s.g.Family, why: "the node was away for longer than the log holds"}, int64(next-from), "", s.l.c.Now())
 			s.l.c.Logger.Warn("jcs: a Java node was away for longer than the log holds; it may keep stale elements",
 				"addr", s.addr, "changes_lost", next-from)
 		}
@@ -275,11 +275,11 @@ func (s *session) next(ctx context.Context) error {
 		switch {
 		case errors.Is(err, changelog.ErrGap):
 			f.acked = f.cur.Seq() - 1
-			err = s.begin(f)
+			err = s.openCursor(f)
 			wrote = true
 		case count > 0:
 			wrote = true
-			err = s.changes(ctx, f, string(records), first)
+			err = s.sendChanges(ctx, f, string(records), first)
 		}
 		if err != nil {
 			return err
@@ -289,26 +289,26 @@ func (s *session) next(ctx context.Context) error {
 		return nil
 	}
 	own := s.feeds[0].cur
-	if s.settle(); len(s.flight) == 0 {
-		s.look = firstLook
+	if s.pollAcks(); len(s.inFlight) == 0 {
+		s.ackPollInterval = minAckPoll
 		own.Wait(ctx, s.poke)
 		return ctx.Err()
 	}
-	look, cancel := context.WithTimeout(ctx, s.look) // then check again what has arrived
+	look, cancel := context.WithTimeout(ctx, s.ackPollInterval) // then check again what has arrived
 	defer cancel()
-	s.look = min(2*s.look, lastLook)
+	s.ackPollInterval = min(2*s.ackPollInterval, maxAckPoll)
 	own.Wait(look, s.poke)
 	return ctx.Err()
 }
 
 // How often the kernel is asked about unacknowledged bytes while there is nothing else to do.
 const (
-	firstLook = 2 * time.Millisecond
-	lastLook  = time.Second
+	minAckPoll = 2 * time.Millisecond
+	maxAckPoll = time.Second
 )
 
-// arrived records that the peer's kernel has everything of a feed up to a change.
-func (s *session) arrived(f *feed, seq uint64) {
+// markDelivered records that the peer's kernel has everything of a feed up to a change.
+func (s *session) markDelivered(f *feed, seq uint64) {
 	if seq > f.acked {
 		f.acked = seq
 		if f == s.own {
@@ -317,9 +317,9 @@ func (s *session) arrived(f *feed, seq uint64) {
 	}
 }
 
-// settle asks the kernel how much has been acknowledged.
-func (s *session) settle() {
-	if len(s.flight) == 0 {
+// pollAcks asks the kernel how much has been acknowledged.
+func (s *session) pollAcks() {
+	if len(s.inFlight) == 0 {
 		return
 	}
 	unacked, _, ok := queued(s.conn)
@@ -327,19 +327,19 @@ func (s *session) settle() {
 		unacked = 0 // not available on this system: written counts as arrived
 	}
 	n := 0
-	for n < len(s.flight) && s.flight[n].end <= s.written-int64(unacked) {
+	for n < len(s.inFlight) && s.inFlight[n].end <= s.written-int64(unacked) {
 		n++
 	}
-	for _, f := range s.flight[:n] {
-		s.arrived(f.feed, f.seq)
+	for _, f := range s.inFlight[:n] {
+		s.markDelivered(f.feed, f.seq)
 	}
-	s.flight = append(s.flight[:0], s.flight[n:]...)
+	s.inFlight = append(s.inFlight[:0], s.inFlight[n:]...)
 }
 
-// put writes whole messages, each frame in a segment of its own.
-func (s *session) put(ctx context.Context, b []byte, f *feed, seq uint64) error {
+// writeMessages writes whole messages, each frame in a segment of its own.
+func (s *session) writeMessages(ctx context.Context, b []byte, f *feed, seq uint64) error {
 	if s.g.Framed {
-		if err := s.clear(ctx); err != nil {
+		if err := s.waitUntilSent(ctx); err != nil {
 			return err
 		}
 	}
@@ -350,9 +350,9 @@ func (s *session) put(ctx context.Context, b []byte, f *feed, seq uint64) error 
 		return fmt.Errorf("after %d of %d bytes: %w", n, len(b), err)
 	}
 	if f != nil {
-		s.flight = append(s.flight, flight{s.written, f, seq})
-		if len(s.flight) > maxFlight {
-			s.settle()
+		s.inFlight = append(s.inFlight, inFlightChange{s.written, f, seq})
+		if len(s.inFlight) > maxFlight {
+			s.pollAcks()
 		}
 	}
 	return nil
@@ -361,10 +361,10 @@ func (s *session) put(ctx context.Context, b []byte, f *feed, seq uint64) error 
 // maxFlight is the number of unacknowledged messages at which the kernel is asked.
 const maxFlight = 256
 
-// clear waits until the kernel has sent everything written. Then the next frame starts a
+// waitUntilSent waits until the kernel has sent everything written. Then the next frame starts a
 // segment, and its length field cannot be split. While the peer does not read, this waits, and
 // the peer falls behind in the log.
-func (s *session) clear(ctx context.Context) error {
+func (s *session) waitUntilSent(ctx context.Context) error {
 	for wait := 20 * time.Microsecond; ; wait = min(2*wait, 5*time.Millisecond) {
 		_, unsent, ok := queued(s.conn)
 		if !ok || unsent == 0 {

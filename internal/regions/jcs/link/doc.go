@@ -68,8 +68,8 @@
 // # Limits
 //
 // There are at most maxInbound connections, each with the limits of package jcs and a time
-// limit per message (Config.Message); aheadAll bytes are read ahead in total, in addition to
-// aheadLeast per connection; maxPeers nodes; maxAsking concurrent requests to each, with the
+// limit per message (Config.Message); maxTotalReadAhead bytes are read ahead in total, in addition to
+// minReadAhead per connection; maxPeers nodes; maxConcurrentRequests concurrent requests to each, with the
 // same limits and a time limit for their answers; cache.MaxJavaLosses causes. The size of the
 // change log bounds what is queued for a slow node.
 package link

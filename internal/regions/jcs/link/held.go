@@ -37,7 +37,7 @@ func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, er
 	if err != nil {
 		return nil, err
 	}
-	left := &budget{left: maxHeld}
+	left := &memoryBudget{left: maxHeld}
 	room := make(chan struct{}, heldAtOnce)
 	var all sync.WaitGroup
 	peers := l.receivers(c.Region)
@@ -50,7 +50,7 @@ func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, er
 			defer all.Done()
 			room <- struct{}{}
 			defer func() { <-room }()
-			p.held(ctx, &c, match, left, h)
+			p.queryHeld(ctx, &c, match, left, h)
 		})
 		if !begun {
 			all.Done()
@@ -61,47 +61,47 @@ func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, er
 	return out, nil
 }
 
-// A budget is the memory that all answers to one call may take together.
-type budget struct {
+// A memoryBudget is the memory that all answers to one call may take together.
+type memoryBudget struct {
 	mu   sync.Mutex
 	left int
 }
 
-func (b *budget) take(n int) bool {
+func (b *memoryBudget) take(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.left -= n
 	return b.left >= 0
 }
 
-var errLate = errors.New("no time was left to ask it")
+var errNoTimeLeft = errors.New("no time was left to ask it")
 
-var errHeld = fmt.Errorf("it holds more than can be shown at once (%d MB of all nodes); ask for fewer with a pattern", maxHeld>>20)
+var errListingTooLarge = fmt.Errorf("it holds more than can be shown at once (%d MB of all nodes); ask for fewer with a pattern", maxHeld>>20)
 
-func (p *peer) held(ctx context.Context, c *cache.Command, match func(string) bool, left *budget, h *cache.JavaHeld) {
+func (p *peer) queryHeld(ctx context.Context, c *cache.Command, match func(string) bool, left *memoryBudget, h *cache.JavaHeld) {
 	ctx, cancel := context.WithTimeout(ctx, heldTime)
 	defer cancel()
-	if err := p.hold(ctx, c, match, left, h); err != nil {
+	if err := p.fetchHeld(ctx, c, match, left, h); err != nil {
 		h.Keys, h.Elements, h.Err = nil, nil, err.Error()
 	}
 	p.l.rememberListed(c.Region, h)
 }
 
-func (p *peer) hold(ctx context.Context, c *cache.Command, match func(string) bool, left *budget, h *cache.JavaHeld) error {
+func (p *peer) fetchHeld(ctx context.Context, c *cache.Command, match func(string) bool, left *memoryBudget, h *cache.JavaHeld) error {
 	if _, why := p.status(); why != "" {
 		return errors.New("it is not connected: " + why)
 	}
 	g := p.generation()
-	m, err := heldQuestion(g, c)
+	m, err := listingRequest(g, c)
 	if err != nil {
 		return err
 	}
 	if ctx.Err() != nil { // after the reasons that more time would not change
-		return errLate
+		return errNoTimeLeft
 	}
-	v, err := p.ask(ctx, g, m)
+	v, err := p.request(ctx, g, m)
 	switch {
-	case errors.Is(err, errSilent) && g == jcs.JCS133:
+	case errors.Is(err, errNoReply) && g == jcs.JCS133:
 		return errors.New("it has not answered: JCS before 1.3.3 does not know the question, and in its connections looks like 1.3.3")
 	case err != nil:
 		return err
@@ -119,8 +119,8 @@ func (p *peer) hold(ctx context.Context, c *cache.Command, match func(string) bo
 	return err
 }
 
-// heldQuestion returns the request for a generation.
-func heldQuestion(g *jcs.Generation, c *cache.Command) (m jcs.Message, err error) {
+// listingRequest returns the request for a generation.
+func listingRequest(g *jcs.Generation, c *cache.Command) (m jcs.Message, err error) {
 	m.Element.Region = c.Region
 	switch {
 	case g == jcs.JCS13:
@@ -137,7 +137,7 @@ func heldQuestion(g *jcs.Generation, c *cache.Command) (m jcs.Message, err error
 	return m, nil
 }
 
-func heldKeys(v javaser.Value, match func(string) bool, left *budget) (keys []string, err error) {
+func heldKeys(v javaser.Value, match func(string) bool, left *memoryBudget) (keys []string, err error) {
 	set, ok := javaser.Elements(v)
 	if !ok {
 		return nil, fmt.Errorf("%w: no set of keys", jcs.ErrProtocol)
@@ -151,7 +151,7 @@ func heldKeys(v javaser.Value, match func(string) bool, left *budget) (keys []st
 			continue // the group itself, which JCS 1.3 stores as a key
 		}
 		if !left.take(len(key) + costHeld) {
-			return nil, errHeld
+			return nil, errListingTooLarge
 		}
 		keys = append(keys, key)
 	}
@@ -159,7 +159,7 @@ func heldKeys(v javaser.Value, match func(string) bool, left *budget) (keys []st
 	return keys, nil
 }
 
-func (p *peer) heldElements(v javaser.Value, left *budget) (list []cache.Element, err error) {
+func (p *peer) heldElements(v javaser.Value, left *memoryBudget) (list []cache.Element, err error) {
 	pairs, ok := javaser.Pairs(v)
 	if !ok {
 		return nil, fmt.Errorf("%w: no map of elements", jcs.ErrProtocol)
@@ -173,7 +173,7 @@ func (p *peer) heldElements(v javaser.Value, left *budget) (list []cache.Element
 			return nil, err
 		}
 		if !left.take(len(e.Key) + len(e.Value.Bytes) + costHeld) {
-			return nil, errHeld
+			return nil, errListingTooLarge
 		}
 		list = append(list, *e)
 	}

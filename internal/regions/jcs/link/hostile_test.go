@@ -92,7 +92,7 @@ func TestHostile(t *testing.T) {
 	lab.Heavy(t)
 	var lines lockedText
 	r := newRig(t, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&lines, nil)); c.Log = nil })
-	r.often.SetLimit(1e9)
+	r.warnLimiter.SetLimit(1e9)
 	var all []cost
 	for _, a := range attacks(t) {
 		before := r.Counters()
@@ -186,7 +186,7 @@ func flooded(t *testing.T) cost {
 	}
 	settled := func() bool {
 		n := r.Counters()["jcs_bytes_in"]
-		if r.ahead.Load() < aheadAll || n == 0 {
+		if r.readAheadBytes.Load() < maxTotalReadAhead || n == 0 {
 			return false
 		}
 		time.Sleep(200 * time.Millisecond)
@@ -195,7 +195,7 @@ func flooded(t *testing.T) cost {
 	await(t, "no more is read", settled)
 	cpu2, allocated2 := spent()
 	k.cpu, k.allocated, k.sent = cpu2-cpu, allocated2-allocated, uint64(r.Counters()["jcs_bytes_in"])
-	if n := r.ahead.Load(); n > aheadAll+connections*(aheadLeast+2*pieceMost) || k.allocated > 2*uint64(n) {
+	if n := r.readAheadBytes.Load(); n > maxTotalReadAhead+connections*(minReadAhead+2*maxChunkSize) || k.allocated > 2*uint64(n) {
 		t.Errorf("%d bytes are read ahead, %d were allocated", n, k.allocated)
 	}
 	close(free)

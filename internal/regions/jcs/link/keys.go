@@ -31,43 +31,43 @@ const (
 
 // Limits of the memory used for that, about 40 MB.
 const (
-	maxCalm     = 1 << 16 // latest keys that are not crossed: 6 s of 10,000 changes a second
-	maxCrossed  = 1 << 14 // crossed keys
-	maxKeyBytes = 16 << 20
-	maxSaid     = 8    // latest nodes per key
-	maxMany     = 8    // latest range removals per region
-	maxManyOf   = 4096 // regions with range removals
-	maxRejudged = 4096 // keys checked again because of one range removal
+	maxUncrossed     = 1 << 16 // latest keys that are not crossed: 6 s of 10,000 changes a second
+	maxCrossed       = 1 << 14 // crossed keys
+	maxKeyBytes      = 16 << 20
+	maxNodesPerKey   = 8    // latest nodes per key
+	maxRangeRemovals = 8    // latest range removals per region
+	maxRangeRegions  = 4096 // regions with range removals
+	maxRechecked     = 4096 // keys checked again because of one range removal
 )
 
-// A scope is the part of a region that a change affects.
-type scope uint8
+// A changeScope is the part of a region that a change affects.
+type changeScope uint8
 
 const (
-	scopeNone scope = iota // nothing: a request
+	scopeNone changeScope = iota // nothing: a request
 	scopeKey
 	scopePrefix
 	scopeGroup
 	scopeAll
 )
 
-// A word is a node's last change of a key or a range.
-type word struct {
-	scope  scope
+// A nodeChange is a node's last change of a key or a range.
+type nodeChange struct {
+	scope  changeScope
 	source int64
 	hash   uint64 // of the value; 0: a removal
 	size   uint64 // of the value
-	life   time.Duration
+	ttl    time.Duration
 	at     time.Time
 }
 
-// wordOf reads a message. For a group or a prefix, the key is its name.
-func wordOf(m *jcs.Message) (w word, key string) {
+// parseChange reads a message. For a group or a prefix, the key is its name.
+func parseChange(m *jcs.Message) (w nodeChange, key string) {
 	if len(m.Region) > cache.MaxRegion {
 		return w, ""
 	}
 	if m.Op == jcs.RemoveAll {
-		return word{scope: scopeAll}, ""
+		return nodeChange{scope: scopeAll}, ""
 	}
 	if m.Op != jcs.Update && m.Op != jcs.Remove {
 		return w, ""
@@ -82,9 +82,9 @@ func wordOf(m *jcs.Message) (w word, key string) {
 		if err != nil {
 			return w, ""
 		}
-		w = word{scope: scopeKey, hash: valueHash(v), size: uint64(len(v.Bytes))}
+		w = nodeChange{scope: scopeKey, hash: valueHash(v), size: uint64(len(v.Bytes))}
 		if m.Attr != nil && !m.Attr.Eternal && m.Attr.MaxLife > 0 {
-			w.life = m.Attr.MaxLife
+			w.ttl = m.Attr.MaxLife
 		}
 	case m.Op == jcs.Update:
 	case whole:
@@ -97,13 +97,13 @@ func wordOf(m *jcs.Message) (w word, key string) {
 	return w, key
 }
 
-// A many is a range removal.
-type many struct {
-	word
+// A rangeRemoval is a range removal.
+type rangeRemoval struct {
+	nodeChange
 	name string
 }
 
-func (m *many) means(key string) bool {
+func (m *rangeRemoval) covers(key string) bool {
 	switch m.scope {
 	case scopeGroup:
 		g, _, ok := cache.SplitGroup(key)
@@ -116,10 +116,10 @@ func (m *many) means(key string) bool {
 
 type keyID struct{ region, key string }
 
-// An entry is one key with the last change by each node.
-type entry struct {
+// An keyHistory is one key with the last change by each node.
+type keyHistory struct {
 	id      keyID
-	said    []word // one per node
+	changes []nodeChange // one per node
 	crossed bool
 	gap     time.Duration // between the last write and the nearest one that differs from it
 	latest  time.Time
@@ -127,87 +127,87 @@ type entry struct {
 
 // A keyTable holds the most recently written keys.
 type keyTable struct {
-	of        map[keyID]*list.Element
-	calm      list.List // of *entry, latest first
-	disputed  list.List // likewise, crossed ones
-	bytes     int       // size of regions and keys
-	many      map[string][]many
-	forgotten int64
-	crossings int64
+	byKey         map[keyID]*list.Element
+	uncrossed     list.List // of *entry, latest first
+	crossed       list.List // likewise, crossed ones
+	bytes         int       // size of regions and keys
+	rangeRemovals map[string][]rangeRemoval
+	forgotten     int64
+	crossings     int64
 }
 
 // note records a change of a key or a range.
-func (t *keyTable) note(region, key string, w word) {
+func (t *keyTable) note(region, key string, w nodeChange) {
 	if w.scope != scopeKey {
-		t.noteMany(region, many{w, key})
+		t.noteRangeRemoval(region, rangeRemoval{w, key})
 		return
 	}
 	id := keyID{region, key}
-	el := t.of[id]
+	el := t.byKey[id]
 	if el == nil {
-		if t.of == nil {
-			t.of = map[keyID]*list.Element{}
+		if t.byKey == nil {
+			t.byKey = map[keyID]*list.Element{}
 		}
-		el = t.calm.PushFront(&entry{id: id})
-		t.of[id] = el
+		el = t.uncrossed.PushFront(&keyHistory{id: id})
+		t.byKey[id] = el
 		t.bytes += len(region) + len(key)
 	}
-	e := el.Value.(*entry)
-	e.said = slices.DeleteFunc(e.said, func(o word) bool { return o.source == w.source })
-	if len(e.said) >= maxSaid {
-		e.said = e.said[1:]
+	e := el.Value.(*keyHistory)
+	e.changes = slices.DeleteFunc(e.changes, func(o nodeChange) bool { return o.source == w.source })
+	if len(e.changes) >= maxNodesPerKey {
+		e.changes = e.changes[1:]
 	}
-	e.said = append(e.said, w) // in order of time
+	e.changes = append(e.changes, w) // in order of time
 	e.latest = w.at
-	t.place(el)
+	t.reclassify(el)
 	t.trim()
 }
 
-// noteMany records a range removal, which may cross recent puts.
-func (t *keyTable) noteMany(region string, m many) {
-	if t.many[region] == nil && len(t.many) >= maxManyOf || t.many == nil {
-		t.many = map[string][]many{}
+// noteRangeRemoval records a range removal, which may cross recent puts.
+func (t *keyTable) noteRangeRemoval(region string, m rangeRemoval) {
+	if t.rangeRemovals[region] == nil && len(t.rangeRemovals) >= maxRangeRegions || t.rangeRemovals == nil {
+		t.rangeRemovals = map[string][]rangeRemoval{}
 	}
-	list := t.many[region]
-	if len(list) >= maxMany {
+	list := t.rangeRemovals[region]
+	if len(list) >= maxRangeRemovals {
 		list = list[1:]
 	}
-	t.many[region] = append(list, m)
+	t.rangeRemovals[region] = append(list, m)
 	n := 0
-	for el := t.calm.Front(); el != nil && n < maxRejudged; n++ {
-		e, next := el.Value.(*entry), el.Next()
+	for el := t.uncrossed.Front(); el != nil && n < maxRechecked; n++ {
+		e, next := el.Value.(*keyHistory), el.Next()
 		if m.at.Sub(e.latest) > crossWindow {
 			break
 		}
-		if e.id.region == region && m.means(e.id.key) {
-			t.place(el)
+		if e.id.region == region && m.covers(e.id.key) {
+			t.reclassify(el)
 		}
 		el = next
 	}
 }
 
-// words returns the last change of a key by each node, range removals included, latest first.
-func (t *keyTable) words(e *entry) []word {
-	out := slices.Clone(e.said)
-	for _, m := range t.many[e.id.region] {
-		if !m.means(e.id.key) {
+// latestChanges returns the last change of a key by each node, range removals included, latest first.
+func (t *keyTable) latestChanges(e *keyHistory) []nodeChange {
+	out := slices.Clone(e.changes)
+	for _, m := range t.rangeRemovals[e.id.region] {
+		if !m.covers(e.id.key) {
 			continue
 		}
-		i := slices.IndexFunc(out, func(w word) bool { return w.source == m.source })
+		i := slices.IndexFunc(out, func(w nodeChange) bool { return w.source == m.source })
 		switch {
 		case i < 0:
-			out = append(out, m.word)
+			out = append(out, m.nodeChange)
 		case m.at.After(out[i].at):
-			out[i] = m.word
+			out[i] = m.nodeChange
 		}
 	}
-	slices.SortStableFunc(out, func(a, b word) int { return b.at.Compare(a.at) })
+	slices.SortStableFunc(out, func(a, b nodeChange) int { return b.at.Compare(a.at) })
 	return out
 }
 
-// nearest returns the time between the last change and the nearest earlier one that differs
+// conflictGap returns the time between the last change and the nearest earlier one that differs
 // from it. Changes by two Lateral nodes do not conflict: the newer version wins everywhere.
-func nearest(said []word) (gap time.Duration, ok bool) {
+func conflictGap(said []nodeChange) (gap time.Duration, ok bool) {
 	for _, w := range said[1:] {
 		if w.hash != said[0].hash && !(jcs.IsLateral(w.source) && jcs.IsLateral(said[0].source)) {
 			return said[0].at.Sub(w.at), true
@@ -216,73 +216,73 @@ func nearest(said []word) (gap time.Duration, ok bool) {
 	return 0, false
 }
 
-// place judges an entry, and moves it to the front of its list.
-func (t *keyTable) place(el *list.Element) {
-	e := el.Value.(*entry)
+// reclassify judges an entry, and moves it to the front of its list.
+func (t *keyTable) reclassify(el *list.Element) {
+	e := el.Value.(*keyHistory)
 	from := t.listOf(e)
-	gap, differ := nearest(t.words(e))
+	gap, differ := conflictGap(t.latestChanges(e))
 	e.gap, e.crossed = gap, differ && gap <= crossWindow
 	if to := t.listOf(e); to != from && e.crossed {
 		t.crossings++
 	}
 	if to := t.listOf(e); to != from {
 		from.Remove(el)
-		t.of[e.id] = to.PushFront(e)
+		t.byKey[e.id] = to.PushFront(e)
 	} else {
 		to.MoveToFront(el)
 	}
 }
 
-func (t *keyTable) listOf(e *entry) *list.List {
+func (t *keyTable) listOf(e *keyHistory) *list.List {
 	if e.crossed {
-		return &t.disputed
+		return &t.crossed
 	}
-	return &t.calm
+	return &t.uncrossed
 }
 
 // trim drops the keys that were written longest ago.
 func (t *keyTable) trim() {
-	for t.calm.Len() > maxCalm || t.bytes > maxKeyBytes && t.calm.Len() > 0 {
-		t.drop(&t.calm)
+	for t.uncrossed.Len() > maxUncrossed || t.bytes > maxKeyBytes && t.uncrossed.Len() > 0 {
+		t.drop(&t.uncrossed)
 	}
-	for t.disputed.Len() > maxCrossed || t.bytes > maxKeyBytes {
-		t.drop(&t.disputed)
+	for t.crossed.Len() > maxCrossed || t.bytes > maxKeyBytes {
+		t.drop(&t.crossed)
 	}
 }
 
 func (t *keyTable) drop(l *list.List) {
-	e := l.Remove(l.Back()).(*entry)
-	delete(t.of, e.id)
+	e := l.Remove(l.Back()).(*keyHistory)
+	delete(t.byKey, e.id)
 	t.bytes -= len(e.id.region) + len(e.id.key)
 	t.forgotten++
 }
 
-// over reports whether the changes of a key no longer matter: the values have expired, or were
+// isObsolete reports whether the changes of a key no longer matter: the values have expired, or were
 // removed by a later range removal.
-func (t *keyTable) over(e *entry, now time.Time) bool {
-	for _, m := range t.many[e.id.region] {
-		if m.at.Sub(e.latest) > crossWindow && m.means(e.id.key) {
+func (t *keyTable) isObsolete(e *keyHistory, now time.Time) bool {
+	for _, m := range t.rangeRemovals[e.id.region] {
+		if m.at.Sub(e.latest) > crossWindow && m.covers(e.id.key) {
 			return true
 		}
 	}
-	return !slices.ContainsFunc(e.said, func(w word) bool { return w.hash != 0 && (w.life == 0 || now.Before(w.at.Add(w.life))) })
+	return !slices.ContainsFunc(e.changes, func(w nodeChange) bool { return w.hash != 0 && (w.ttl == 0 || now.Before(w.at.Add(w.ttl))) })
 }
 
 // inTurn reports whether nodes wrote different values to a key one after the other. A key
 // whose last change is a removal does not count.
-func inTurn(e *entry) bool {
-	last := e.said[len(e.said)-1]
-	return !e.crossed && last.hash != 0 && slices.ContainsFunc(e.said, func(w word) bool {
+func inTurn(e *keyHistory) bool {
+	last := e.changes[len(e.changes)-1]
+	return !e.crossed && last.hash != 0 && slices.ContainsFunc(e.changes, func(w nodeChange) bool {
 		return w.hash != 0 && w.hash != last.hash && !(jcs.IsLateral(w.source) && jcs.IsLateral(last.source))
 	})
 }
 
 // count fills in the totals and the latest disputes.
 func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64) string) {
-	out.Keys, out.Forgotten = len(t.of), t.forgotten
-	for el := t.disputed.Front(); el != nil; el = el.Next() {
-		switch e := el.Value.(*entry); {
-		case t.over(e, now):
+	out.Keys, out.Forgotten = len(t.byKey), t.forgotten
+	for el := t.crossed.Front(); el != nil; el = el.Next() {
+		switch e := el.Value.(*keyHistory); {
+		case t.isObsolete(e, now):
 		case now.Sub(e.latest) < settleTime:
 			out.Unsettled++
 		default:
@@ -291,8 +291,8 @@ func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64)
 			}
 		}
 	}
-	for el := t.calm.Front(); el != nil; el = el.Next() {
-		if e := el.Value.(*entry); inTurn(e) && !t.over(e, now) {
+	for el := t.uncrossed.Front(); el != nil; el = el.Next() {
+		if e := el.Value.(*keyHistory); inTurn(e) && !t.isObsolete(e, now) {
 			out.InTurn++
 		}
 	}
@@ -300,20 +300,20 @@ func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64)
 
 // list returns the disputes of a region, or of all with "", and the number of each kind.
 func (t *keyTable) list(now time.Time, region string, name func(id int64) string) (out []cache.Dispute, crossed, turns int) {
-	mine := func(e *entry) bool { return (region == "" || e.id.region == region) && !t.over(e, now) }
-	add := func(e *entry, kind string) {
+	mine := func(e *keyHistory) bool { return (region == "" || e.id.region == region) && !t.isObsolete(e, now) }
+	add := func(e *keyHistory, kind string) {
 		if len(out) < cache.MaxDifferences {
 			out = append(out, t.dispute(e, kind, name))
 		}
 	}
-	for el := t.disputed.Front(); el != nil; el = el.Next() {
-		if e := el.Value.(*entry); mine(e) && now.Sub(e.latest) >= settleTime {
+	for el := t.crossed.Front(); el != nil; el = el.Next() {
+		if e := el.Value.(*keyHistory); mine(e) && now.Sub(e.latest) >= settleTime {
 			crossed++
 			add(e, cache.Crossed)
 		}
 	}
-	for el := t.calm.Front(); el != nil; el = el.Next() {
-		if e := el.Value.(*entry); inTurn(e) && mine(e) {
+	for el := t.uncrossed.Front(); el != nil; el = el.Next() {
+		if e := el.Value.(*keyHistory); inTurn(e) && mine(e) {
 			turns++
 			add(e, cache.InTurn)
 		}
@@ -321,9 +321,9 @@ func (t *keyTable) list(now time.Time, region string, name func(id int64) string
 	return out, crossed, turns
 }
 
-func (t *keyTable) dispute(e *entry, kind string, name func(id int64) string) cache.Dispute {
+func (t *keyTable) dispute(e *keyHistory, kind string, name func(id int64) string) cache.Dispute {
 	d := cache.Dispute{Region: e.id.region, KeyName: cache.NameKey(e.id.key), Kind: kind, Gap: e.gap}
-	for _, w := range t.words(e) {
+	for _, w := range t.latestChanges(e) {
 		s := cache.Said{Node: name(w.source), ID: requesterText(w.source), At: w.at}
 		if w.hash != 0 {
 			s.Value = hashText(w.hash)

@@ -35,7 +35,7 @@ func (x *teller) say(words ...string) {
 			x.t.Fatal(text, err)
 		}
 		x.now = x.now.Add(time.Duration(ms) * time.Millisecond)
-		w := word{scope: scopeKey, source: node, at: x.now}
+		w := nodeChange{scope: scopeKey, source: node, at: x.now}
 		key, value, put := strings.Cut(what, "=")
 		switch {
 		case what == "*":
@@ -138,8 +138,8 @@ func TestSettles(t *testing.T) {
 func TestGroups(t *testing.T) {
 	x := newTeller(t)
 	key := cache.GroupKey("g", "n")
-	x.note("r", key, word{scope: scopeKey, source: 1, at: x.now, hash: 7})
-	x.note("r", "n", word{scope: scopeKey, source: 1, at: x.now, hash: 7})
+	x.note("r", key, nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 7})
+	x.note("r", "n", nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 7})
 	x.say("2 +5 g/")
 	list, _, _ := x.list(x.now.Add(settled), "", requesterText)
 	if len(list) != 1 || list[0].String() != "g/n" || list[0].Said[0].Value != "" || list[0].Said[1].Value == "" || list[0].Gap != 5*time.Millisecond {
@@ -154,7 +154,7 @@ func TestGroups(t *testing.T) {
 func TestLives(t *testing.T) {
 	x := newTeller(t)
 	for node := range int64(2) {
-		x.note("r", "k", word{scope: scopeKey, source: node, at: x.now, hash: uint64(node + 1), life: time.Minute})
+		x.note("r", "k", nodeChange{scope: scopeKey, source: node, at: x.now, hash: uint64(node + 1), ttl: time.Minute})
 	}
 	x.want(time.Minute-1, "crossed k")
 	x.want(time.Minute)
@@ -165,46 +165,46 @@ func TestLives(t *testing.T) {
 func TestKeyLimits(t *testing.T) {
 	x := newTeller(t)
 	x.say("1 +0 k=a", "2 +5 k=b")
-	for i := range maxCalm + 10 {
-		x.note("r", fmt.Sprint("calm", i), word{scope: scopeKey, source: 1, at: x.now, hash: 1})
+	for i := range maxUncrossed + 10 {
+		x.note("r", fmt.Sprint("calm", i), nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 1})
 	}
-	if x.calm.Len() != maxCalm || len(x.of) != maxCalm+1 || x.forgotten != 10 {
-		t.Errorf("%d, %d, %d forgotten", x.calm.Len(), len(x.of), x.forgotten)
+	if x.uncrossed.Len() != maxUncrossed || len(x.byKey) != maxUncrossed+1 || x.forgotten != 10 {
+		t.Errorf("%d, %d, %d forgotten", x.uncrossed.Len(), len(x.byKey), x.forgotten)
 	}
 	x.want(settled, "crossed k")
 	for node := range int64(2) {
 		for i := range maxCrossed + 10 {
-			x.note("r", fmt.Sprint("crossed", i), word{scope: scopeKey, source: node, at: x.now, hash: uint64(node + 1)})
+			x.note("r", fmt.Sprint("crossed", i), nodeChange{scope: scopeKey, source: node, at: x.now, hash: uint64(node + 1)})
 		}
 	}
-	if x.disputed.Len() != maxCrossed {
-		t.Errorf("%d are crossed", x.disputed.Len())
+	if x.crossed.Len() != maxCrossed {
+		t.Errorf("%d are crossed", x.crossed.Len())
 	}
 	long := strings.Repeat("x", cache.MaxKey-8)
 	for i := range 2 * maxKeyBytes / cache.MaxKey {
-		x.note("r", fmt.Sprint(long, i), word{scope: scopeKey, source: 1, at: x.now, hash: 1})
+		x.note("r", fmt.Sprint(long, i), nodeChange{scope: scopeKey, source: 1, at: x.now, hash: 1})
 	}
 	bytes := 0
-	for id := range x.of {
+	for id := range x.byKey {
 		bytes += len(id.region) + len(id.key)
 	}
-	if bytes != x.bytes || bytes > maxKeyBytes || len(x.of) != x.calm.Len()+x.disputed.Len() {
-		t.Errorf("%d bytes, counted as %d; %d keys", bytes, x.bytes, len(x.of))
+	if bytes != x.bytes || bytes > maxKeyBytes || len(x.byKey) != x.uncrossed.Len()+x.crossed.Len() {
+		t.Errorf("%d bytes, counted as %d; %d keys", bytes, x.bytes, len(x.byKey))
 	}
-	for i := range int64(maxSaid + 5) {
-		x.note("r", "many nodes", word{scope: scopeKey, source: i, at: x.now, hash: uint64(i + 1)})
+	for i := range int64(maxNodesPerKey + 5) {
+		x.note("r", "many nodes", nodeChange{scope: scopeKey, source: i, at: x.now, hash: uint64(i + 1)})
 	}
-	if e := x.of[keyID{"r", "many nodes"}].Value.(*entry); len(e.said) != maxSaid || e.said[maxSaid-1].source != maxSaid+4 {
-		t.Errorf("%d nodes are remembered", len(e.said))
+	if e := x.byKey[keyID{"r", "many nodes"}].Value.(*keyHistory); len(e.changes) != maxNodesPerKey || e.changes[maxNodesPerKey-1].source != maxNodesPerKey+4 {
+		t.Errorf("%d nodes are remembered", len(e.changes))
 	}
-	for i := range maxManyOf + 10 {
-		x.note(fmt.Sprint("r", i), "", word{scope: scopeAll, source: 1, at: x.now})
+	for i := range maxRangeRegions + 10 {
+		x.note(fmt.Sprint("r", i), "", nodeChange{scope: scopeAll, source: 1, at: x.now})
 	}
-	for range maxMany + 3 {
-		x.note("last", "", word{scope: scopeAll, source: 1, at: x.now})
+	for range maxRangeRemovals + 3 {
+		x.note("last", "", nodeChange{scope: scopeAll, source: 1, at: x.now})
 	}
-	if len(x.many) > maxManyOf || len(x.many["last"]) != maxMany {
-		t.Errorf("removals of many: %d regions, %d of one", len(x.many), len(x.many["last"]))
+	if len(x.rangeRemovals) > maxRangeRegions || len(x.rangeRemovals["last"]) != maxRangeRemovals {
+		t.Errorf("removals of many: %d regions, %d of one", len(x.rangeRemovals), len(x.rangeRemovals["last"]))
 	}
 }
 

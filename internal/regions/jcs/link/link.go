@@ -24,10 +24,10 @@ const (
 	maxPeers   = 512 // Java nodes that are dialled
 	maxSkipped = 100 // invalid messages in a row after which a connection is refused
 
-	redialFirst = 100 * time.Millisecond
-	redialMost  = 5 * time.Second
-	probeTime   = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
-	messageTime = 2 * time.Minute        // the largest message at 0.8 MB/s
+	firstRedialDelay = 100 * time.Millisecond
+	maxRedialDelay   = 5 * time.Second
+	probeTime        = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
+	messageTime      = 2 * time.Minute        // the largest message at 0.8 MB/s
 )
 
 // A Region is what this package uses of a region of this endpoint.
@@ -72,23 +72,23 @@ type Links struct {
 
 	c Config
 
-	mu      sync.Mutex                // guards what follows
-	inbound map[*inbound]bool         // all values are true
-	peers   map[string]*peer          // by address
-	late    map[string]time.Time      // configured addresses at which a Lateral node has just answered a probe late
-	unmet   map[string]time.Time      // configured addresses that have not answered yet, and when they were last tried
-	opening map[netip.Addr]time.Time  // hosts that must not be dialled before the given time, see opening.go
-	floors  map[origin]uint64         // the last range removal of each
-	relays  map[string]*changelog.Log // by generation family, see bridge.go
-	watch   *observer                 // nil without ListenOnly
+	mu               sync.Mutex                // guards what follows
+	inbound          map[*inboundConn]bool     // all values are true
+	peers            map[string]*peer          // by address
+	lateReplies      map[string]time.Time      // configured addresses at which a Lateral node has just answered a probe late
+	unreachable      map[string]time.Time      // configured addresses that have not answered yet, and when they were last tried
+	opening          map[netip.Addr]time.Time  // hosts that must not be dialled before the given time, see opening.go
+	lastRangeRemoval map[senderRegion]uint64   // the last range removal of each
+	relays           map[string]*changelog.Log // by generation family, see bridge.go
+	observer         *observer                 // nil without ListenOnly
 
-	counters counters
-	ledger   ledger
-	removed  recentKeys    // by Java nodes
-	listed   recentKeys    // by Held; only those that are not Strings
-	ahead    atomic.Int64  // bytes read ahead of all connections
-	often    *rate.Limiter // of log lines that unauthenticated clients can cause
-	tagged   sync.Once     // for the log line about removals of tags
+	counters       counters
+	ledger         lossLedger
+	removed        recentKeys    // by Java nodes
+	listed         recentKeys    // by Held; only those that are not Strings
+	readAheadBytes atomic.Int64  // bytes read ahead of all connections
+	warnLimiter    *rate.Limiter // of log lines that unauthenticated clients can cause
+	tagWarning     sync.Once     // for the log line about removals of tags
 
 	group *errgroup.Group // guarded by mu; nil while Run is not running
 	work  context.Context // of group; set by Run
@@ -114,10 +114,10 @@ func New(c Config) *Links {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Links{c: c, inbound: map[*inbound]bool{}, peers: map[string]*peer{}, unmet: map[string]time.Time{}, late: map[string]time.Time{}, opening: map[netip.Addr]time.Time{},
-		floors: map[origin]uint64{}, relays: map[string]*changelog.Log{}, often: rate.NewLimiter(1, 5)}
+	l := &Links{c: c, inbound: map[*inboundConn]bool{}, peers: map[string]*peer{}, unreachable: map[string]time.Time{}, lateReplies: map[string]time.Time{}, opening: map[netip.Addr]time.Time{},
+		lastRangeRemoval: map[senderRegion]uint64{}, relays: map[string]*changelog.Log{}, warnLimiter: rate.NewLimiter(1, 5)}
 	if c.ListenOnly {
-		l.watch = &observer{sources: map[int64]*source{}}
+		l.observer = &observer{sources: map[int64]*observedNode{}}
 	}
 	return l
 }
@@ -159,13 +159,13 @@ func (l *Links) Counters() map[string]int64 {
 		"jcs_own": c.own.Load(), "jcs_dialled": c.dialled.Load(), "jcs_messages_out": c.sent.Load(), "jcs_untold": c.untold.Load(),
 		"jcs_gaps": c.gaps.Load(), "jcs_bytes_in": c.bytesIn.Load(), "jcs_bytes_out": c.bytesOut.Load(), "jcs_asked": c.asked.Load(),
 		"jcs_bridged": c.bridged.Load(), "jcs_bridged_foreign": c.bridgedForeign.Load(),
-		"jcs_crossings": l.watch.crossings(),
+		"jcs_crossings": l.observer.crossings(),
 	}
 }
 
 // warn logs a warning, at a limited rate.
 func (l *Links) warn(text string, args ...any) {
-	if l.often.Allow() {
+	if l.warnLimiter.Allow() {
 		l.c.Logger.Warn("jcs: "+text, args...)
 	}
 }

@@ -46,15 +46,15 @@ func question() string {
 const (
 	// probeRegion marks a DISPOSE as a probe for Lateral.
 	probeRegion = "lateral?"
-	// streamTime is how long to wait for a listener to close a half-closed connection. One
+	// halfCloseTimeout is how long to wait for a listener to close a half-closed connection. One
 	// that has not done so is JCS 1.3 or 2. JCS 3 and 4 close it within a millisecond, unless
 	// the JVM is paused.
-	streamTime = 2 * time.Second
+	halfCloseTimeout = 2 * time.Second
 	// streamPause is the pause before a JCS 1.3 or 2 node is probed again although the
 	// configuration names the classes of a later generation: the node logs each attempt.
 	streamPause = time.Minute
-	// muteTime is how long an unanswered probe counts where no Java node is expected.
-	muteTime = 2 * time.Second
+	// silentProbeTime is how long an unanswered probe counts where no Java node is expected.
+	silentProbeTime = 2 * time.Second
 )
 
 // ErrJava is returned by Probe for the address of a Java node: this package dials it, not the
@@ -67,9 +67,9 @@ var ErrUnspoken = errors.New("a Java node listens there, or a process that does 
 
 type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
-// ask sends the question to an address. It returns the connection if a Java node may listen
+// sendProbe sends the question to an address. It returns the connection if a Java node may listen
 // there, and closed if that node has closed it already; nil means that no Java node does.
-func (dial dialFunc) ask(ctx context.Context, addr string) (silent net.Conn, closed bool, err error) {
+func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Conn, closed bool, err error) {
 	began := time.Now()
 	conn, err := dial(ctx, addr)
 	if err != nil {
@@ -94,16 +94,16 @@ func (dial dialFunc) ask(ctx context.Context, addr string) (silent net.Conn, clo
 	return nil, false, nil // it has answered, or closed without reading everything
 }
 
-// framed reports whether a listener that did not answer the question is JCS 3 or 4. It closes
+// detectFraming reports whether a listener that did not answer the question is JCS 3 or 4. It closes
 // the connection.
-func framed(ctx context.Context, conn net.Conn) (is bool, err error) {
+func detectFraming(ctx context.Context, conn net.Conn) (is bool, err error) {
 	defer conn.Close()
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok {
 		return false, errors.New("this network has no half-closed connections, by which generations of JCS are told apart")
 	}
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
-	conn.SetDeadline(time.Now().Add(streamTime))
+	conn.SetDeadline(time.Now().Add(halfCloseTimeout))
 	if err := half.CloseWrite(); err != nil {
 		return false, err
 	}
@@ -126,7 +126,7 @@ func framed(ctx context.Context, conn net.Conn) (is bool, err error) {
 // probed repeatedly.
 type Prober struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// ExpectsJava may be nil, which stands for true. Without Java nodes, a probe is repeated after muteTime: its
+	// ExpectsJava may be nil, which stands for true. Without Java nodes, a probe is repeated after silentProbeTime: its
 	// connection may have been reset at the other end only, and would then never end.
 	ExpectsJava func() bool
 
@@ -145,7 +145,7 @@ func (p *Prober) Probe(ctx context.Context, addr string) error {
 	if held {
 		return ErrUnspoken
 	}
-	conn, closed, err := dialFunc(p.Dial).ask(ctx, addr)
+	conn, closed, err := dialFunc(p.Dial).sendProbe(ctx, addr)
 	if conn == nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (p *Prober) hold(addr string, conn net.Conn) {
 	}
 	p.held[addr] = conn
 	if p.ExpectsJava != nil && !p.ExpectsJava() {
-		conn.SetReadDeadline(time.Now().Add(muteTime))
+		conn.SetReadDeadline(time.Now().Add(silentProbeTime))
 	}
 	p.reading.Go(func() {
 		conn.Read(make([]byte, 1)) // the late answer of a Lateral node, or the end
@@ -196,7 +196,7 @@ func (p *Prober) Close() {
 // Config.Dial may refuse an address with ErrUnspoken.
 func (l *Links) Probe(ctx context.Context, addr string) error {
 	l.mu.Lock()
-	java, tried, answered := l.peers[addr], l.unmet[addr], l.late[addr]
+	java, tried, answered := l.peers[addr], l.unreachable[addr], l.lateReplies[addr]
 	l.mu.Unlock()
 	if java == nil && time.Since(answered) < freshTime { // the next answer would be as late
 		return nil
@@ -204,19 +204,19 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	if java != nil && java.connected() {
 		return ErrJava
 	}
-	if d, _ := l.mayOpen(netconn.IP(addr), tried); d > 0 {
+	if d, _ := l.startupDelay(netconn.IP(addr), tried); d > 0 {
 		return errOpening
 	}
-	conn, closed, err := dialFunc(l.c.Dial).ask(ctx, addr)
+	conn, closed, err := dialFunc(l.c.Dial).sendProbe(ctx, addr)
 	if err != nil {
-		l.missed(addr)
+		l.markUnreachable(addr)
 		return err
 	}
-	l.met(addr)
+	l.markReachable(addr)
 	if conn == nil {
 		return nil
 	}
-	l.configure(addr, &answer{conn, closed, time.Now()})
+	l.configure(addr, &probeConn{conn, closed, time.Now()})
 	return ErrJava
 }
 
@@ -225,7 +225,7 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 func (l *Links) Recheck(addrs []string) {
 	for _, p := range l.list() {
 		p.mu.Lock()
-		if p.conn != nil && p.heard.IsZero() && slices.Contains(addrs, p.conn.RemoteAddr().String()) {
+		if p.conn != nil && p.announcedAt.IsZero() && slices.Contains(addrs, p.conn.RemoteAddr().String()) {
 			p.conn.Close()
 		}
 		p.mu.Unlock()
@@ -239,7 +239,7 @@ func (l *Links) Unidentified() string {
 	defer l.mu.Unlock()
 	for addr, p := range l.peers {
 		p.mu.Lock()
-		open := !p.identified && time.Since(p.silent) < streamTime
+		open := !p.identified && time.Since(p.unansweredProbeAt) < halfCloseTimeout
 		p.mu.Unlock()
 		if open {
 			return addr
@@ -248,46 +248,46 @@ func (l *Links) Unidentified() string {
 	return ""
 }
 
-// An answer is the connection of a probe that a Java node may have received.
-type answer struct {
+// An probeConn is the connection of a probe that a Java node may have received.
+type probeConn struct {
 	conn   net.Conn
 	closed bool // by the node, after the question
 	at     time.Time
 }
 
-// spoken returns the generation for talking to a peer, and since when the peer is known to
+// detectGeneration returns the generation for talking to a peer, and since when the peer is known to
 // listen. Unless the peer has just announced itself, another process of another generation may
 // listen at its address by now.
-func (p *peer) spoken(ctx context.Context) (g *jcs.Generation, listening time.Time, err error) {
+func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listening time.Time, err error) {
 	p.mu.Lock()
 	g = p.gen
-	fresh := time.Since(p.heard) < p.l.c.Fresh || g.Framed && !p.heard.IsZero() // its messages harm no listener
-	if p.heard.IsZero() {
-		if g = p.l.c.Gen; p.misread {
+	fresh := time.Since(p.announcedAt) < p.l.c.Fresh || g.Framed && !p.announcedAt.IsZero() // its messages harm no listener
+	if p.announcedAt.IsZero() {
+		if g = p.l.c.Gen; p.useOtherStreamGen {
 			g = otherStream(g)
 		}
 	}
-	a := p.asked
-	p.asked = nil
+	a := p.pendingProbe
+	p.pendingProbe = nil
 	p.mu.Unlock()
 	if fresh {
 		a.close()
 		return g, time.Now(), nil
 	}
 	if a == nil {
-		conn, closed, err := dialFunc(p.l.dial).ask(ctx, p.addr)
+		conn, closed, err := dialFunc(p.l.dial).sendProbe(ctx, p.addr)
 		switch {
 		case err != nil:
 			return nil, time.Time{}, err
 		case conn == nil:
 			return nil, time.Time{}, errLateral
 		}
-		a = &answer{conn, closed, time.Now()}
+		a = &probeConn{conn, closed, time.Now()}
 	}
 	is := a.closed
 	if a.closed {
 		a.conn.Close()
-	} else if is, err = framed(ctx, a.conn); err != nil {
+	} else if is, err = detectFraming(ctx, a.conn); err != nil {
 		return nil, time.Time{}, err
 	}
 	switch {
@@ -299,7 +299,7 @@ func (p *peer) spoken(ctx context.Context) (g *jcs.Generation, listening time.Ti
 	return g, a.at, nil
 }
 
-func (a *answer) close() {
+func (a *probeConn) close() {
 	if a != nil {
 		a.conn.Close()
 	}

@@ -14,36 +14,36 @@ import (
 	"lateral/javaser"
 )
 
-// A ledger counts the changes that could not be exchanged between Java nodes and others, by
+// A lossLedger counts the changes that could not be exchanged between Java nodes and others, by
 // kind, direction, region and cause, and those relayed by a bridge. It never exceeds
 // cache.MaxJavaLosses, because unauthenticated clients can invent classes and regions.
-type ledger struct {
+type lossLedger struct {
 	mu      sync.Mutex // guards what follows
-	losses  map[cause]*cache.JavaLoss
+	losses  map[lossCause]*cache.JavaLoss
 	relayed map[[2]string]int64 // by the families from and to: there are four
 }
 
-// A cause is what the losses in one count have in common.
-type cause struct{ kind, from, to, region, class, why string }
+// A lossCause is what the losses in one count have in common.
+type lossCause struct{ kind, from, to, region, class, why string }
 
 // maxLossText bounds each text of a cause, in bytes.
 const maxLossText = 200
 
 // note counts n losses of one cause. key is an example to display.
-func (b *ledger) note(c cause, n int64, key string, now time.Time) {
+func (b *lossLedger) note(c lossCause, n int64, key string, now time.Time) {
 	c.region, c.class = clip(c.region), clip(c.class)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	loss := b.losses[c]
 	if loss == nil {
 		if len(b.losses) >= cache.MaxJavaLosses-3 { // leave room for the remainder of each kind
-			c = cause{kind: c.kind, why: "others, of which there are too many to tell apart"}
+			c = lossCause{kind: c.kind, why: "others, of which there are too many to tell apart"}
 			loss = b.losses[c]
 		}
 		if loss == nil {
 			loss = &cache.JavaLoss{Kind: c.kind, From: c.from, To: c.to, Region: c.region, Class: c.class, Why: c.why}
 			if b.losses == nil {
-				b.losses = map[cause]*cache.JavaLoss{}
+				b.losses = map[lossCause]*cache.JavaLoss{}
 			}
 			b.losses[c] = loss
 		}
@@ -54,8 +54,8 @@ func (b *ledger) note(c cause, n int64, key string, now time.Time) {
 
 func clip(s string) string { return s[:min(len(s), maxLossText)] }
 
-// passed counts a relayed change.
-func (b *ledger) passed(from, to string) {
+// countRelayed counts a relayed change.
+func (b *lossLedger) countRelayed(from, to string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.relayed == nil {
@@ -81,9 +81,9 @@ func (l *Links) Losses() (losses []cache.JavaLoss, relayed []cache.Relayed) {
 	return losses, relayed
 }
 
-// why maps an error to one of a fixed set of causes, because the texts of errors contain keys
+// classifyLoss maps an error to one of a fixed set of causes, because the texts of errors contain keys
 // and values.
-func why(err error) (text, class string) {
+func classifyLoss(err error) (text, class string) {
 	var denied *javaser.DeniedError
 	switch {
 	case errors.As(err, &denied):
@@ -101,34 +101,34 @@ func why(err error) (text, class string) {
 	case errors.Is(err, jcs.ErrProtocol), errors.Is(err, javaser.ErrFormat):
 		return "no message that JCS sends", ""
 	}
-	return otherwise, ""
+	return unknownCause, ""
 }
 
-const otherwise = "it could not be stored, read or written: the log says why"
+const unknownCause = "it could not be stored, read or written: the log says why"
 
-// untold counts a change that can't be sent to nodes of a generation. from is the generation
+// countUnsent counts a change that can't be sent to nodes of a generation. from is the generation
 // that made it, "" for Lateral.
-func (l *Links) untold(from string, g *jcs.Generation, region, key string, err error) {
+func (l *Links) countUnsent(from string, g *jcs.Generation, region, key string, err error) {
 	l.counters.untold.Add(1)
-	text, class := why(err)
-	l.ledger.note(cause{cache.LossUntold, from, g.Family, region, class, text}, 1, cache.KeyText(key), l.c.Now())
+	text, class := classifyLoss(err)
+	l.ledger.note(lossCause{cache.LossUntold, from, g.Family, region, class, text}, 1, cache.KeyText(key), l.c.Now())
 }
 
-// refused counts a refused message of a Java node. Errors that are not about a message, such
+// countRefused counts a refused message of a Java node. Errors that are not about a message, such
 // as a broken connection, are not counted.
-func (l *Links) refused(from, region, key string, err error) {
-	text, class := why(err)
-	if text == otherwise && region == "" {
+func (l *Links) countRefused(from, region, key string, err error) {
+	text, class := classifyLoss(err)
+	if text == unknownCause && region == "" {
 		return
 	}
-	l.ledger.note(cause{cache.LossRefused, from, "", region, class, text}, 1, key, l.c.Now())
+	l.ledger.note(lossCause{cache.LossRefused, from, "", region, class, text}, 1, key, l.c.Now())
 }
 
 // relayedTo counts a change relayed from one generation to another, and the classes in it that
 // are not part of Java.
 func (l *Links) relayedTo(from string, g *jcs.Generation, region, key string, v cache.Value) {
-	l.ledger.passed(from, g.Family)
+	l.ledger.countRelayed(from, g.Family)
 	for _, class := range jcs.Foreign(key, v) {
-		l.ledger.note(cause{cache.LossClass, from, g.Family, region, class, "only nodes with this class can read it"}, 1, cache.KeyText(key), l.c.Now())
+		l.ledger.note(lossCause{cache.LossClass, from, g.Family, region, class, "only nodes with this class can read it"}, 1, cache.KeyText(key), l.c.Now())
 	}
 }

@@ -128,7 +128,7 @@ func TestLedgerIsBounded(t *testing.T) {
 	var l Links
 	for i := range 10_000 {
 		for _, kind := range []string{cache.LossUntold, cache.LossRefused, cache.LossClass} {
-			l.ledger.note(cause{kind: kind, class: fmt.Sprint(i, strings.Repeat("x", 1000))}, 1, strings.Repeat("k", 1000), time.Now())
+			l.ledger.note(lossCause{kind: kind, class: fmt.Sprint(i, strings.Repeat("x", 1000))}, 1, strings.Repeat("k", 1000), time.Now())
 		}
 	}
 	list, _ := l.Losses()

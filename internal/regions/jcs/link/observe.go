@@ -30,36 +30,36 @@ var errObserver = errors.New("it opens the mesh's protocol, and this endpoint on
 // An observer records what Java nodes send. Its methods may be called by several goroutines.
 type observer struct {
 	mu      sync.Mutex // guards what follows
-	sources map[int64]*source
+	sources map[int64]*observedNode
 	tallies int // of all sources
 	keys    keyTable
 }
 
-// A source is one Java node, by its requester id.
-type source struct {
-	id     int64
-	gen    *jcs.Generation
-	from   string // address of its last message
-	since  time.Time
-	latest time.Time
-	said   map[string]*tally // by region
+// A observedNode is one Java node, by its requester id.
+type observedNode struct {
+	id      int64
+	gen     *jcs.Generation
+	from    string // address of its last message
+	since   time.Time
+	latest  time.Time
+	regions map[string]*regionTally // by region
 }
 
-// A tally counts what one node has sent for one region.
-type tally struct {
+// A regionTally counts what one node has sent for one region.
+type regionTally struct {
 	puts, removes, clears, questions, bytes uint64
-	rate                                    meter
+	rate                                    rateMeter
 	last                                    time.Time
 }
 
-// A meter is an exponentially weighted rate over about rateTime, like a load average.
-type meter struct {
+// A rateMeter is an exponentially weighted rate over about rateTime, like a load average.
+type rateMeter struct {
 	sum   float64 // of events, each weighted with exp(-age/rateTime)
 	at    time.Time
 	since time.Time
 }
 
-func (m *meter) tick(now time.Time) {
+func (m *rateMeter) tick(now time.Time) {
 	if m.since.IsZero() {
 		m.since, m.at = now, now
 	}
@@ -68,7 +68,7 @@ func (m *meter) tick(now time.Time) {
 }
 
 // perSecond returns the rate. A meter younger than a second counts as one second old.
-func (m *meter) perSecond(now time.Time) float64 {
+func (m *rateMeter) perSecond(now time.Time) float64 {
 	if m.since.IsZero() {
 		return 0
 	}
@@ -77,16 +77,16 @@ func (m *meter) perSecond(now time.Time) float64 {
 	return sum / (rateTime.Seconds() * (1 - math.Exp(-float64(age)/float64(rateTime))))
 }
 
-// take records a message. from is the remote address, and id the requester id of earlier
+// record records a message. from is the remote address, and id the requester id of earlier
 // messages on the connection, because requests have none.
-func (o *observer) take(m *jcs.Message, from string, id int64) {
+func (o *observer) record(m *jcs.Message, from string, id int64) {
 	if m.Requester != 0 {
 		id = m.Requester
 	}
 	if id == 0 {
 		return // it has sent only requests so far, and its id is unknown
 	}
-	w, key := wordOf(m) // before the lock, because it decodes the value
+	w, key := parseChange(m) // before the lock, because it decodes the value
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -114,39 +114,39 @@ func (o *observer) take(m *jcs.Message, from string, id int64) {
 
 // sourceLocked returns the source of an id. When the table is full, a new one replaces the one
 // that was silent for longest.
-func (o *observer) sourceLocked(id int64, now time.Time) *source {
+func (o *observer) sourceLocked(id int64, now time.Time) *observedNode {
 	s := o.sources[id]
 	if s != nil {
 		return s
 	}
 	if len(o.sources) >= maxSources {
-		var oldest *source
+		var oldest *observedNode
 		for _, x := range o.sources {
 			if oldest == nil || x.latest.Before(oldest.latest) {
 				oldest = x
 			}
 		}
-		o.tallies -= len(oldest.said)
+		o.tallies -= len(oldest.regions)
 		delete(o.sources, oldest.id)
 	}
-	s = &source{id: id, since: now, said: map[string]*tally{}}
+	s = &observedNode{id: id, since: now, regions: map[string]*regionTally{}}
 	o.sources[id] = s
 	return s
 }
 
-func (o *observer) tallyLocked(s *source, region string) *tally {
+func (o *observer) tallyLocked(s *observedNode, region string) *regionTally {
 	if len(region) > cache.MaxRegion {
 		region = ""
 	}
-	t := s.said[region]
+	t := s.regions[region]
 	if t == nil && o.tallies >= maxTallies {
-		if region = ""; s.said[region] != nil {
-			return s.said[region]
+		if region = ""; s.regions[region] != nil {
+			return s.regions[region]
 		}
 	}
 	if t == nil {
-		t = &tally{}
-		s.said[region] = t
+		t = &regionTally{}
+		s.regions[region] = t
 		o.tallies++
 	}
 	return t
@@ -160,7 +160,7 @@ func (o *observer) status(addr func(id int64, from string) string) *cache.Observ
 	out := &cache.Observed{Nodes: []cache.ObservedNode{}}
 	for _, s := range o.sources {
 		n := cache.ObservedNode{ID: requesterText(s.id), Addr: addr(s.id, s.from), Generation: s.gen.Family, Lateral: jcs.IsLateral(s.id), Since: s.since, Regions: []cache.ObservedRegion{}}
-		for name, t := range s.said {
+		for name, t := range s.regions {
 			n.Regions = append(n.Regions, cache.ObservedRegion{Region: name, Puts: t.puts, Removes: t.removes, Clears: t.clears, Questions: t.questions,
 				Bytes: t.bytes, PerSecond: t.rate.perSecond(now), Last: t.last})
 		}
@@ -187,23 +187,23 @@ func requesterText(id int64) string { return fmt.Sprintf("%016x", uint64(id)) }
 
 // Observed returns what Java nodes have sent, or nil without ListenOnly.
 func (l *Links) Observed() *cache.Observed {
-	if l.watch == nil {
+	if l.observer == nil {
 		return nil
 	}
-	return l.watch.status(l.namer())
+	return l.observer.status(l.namer())
 }
 
 // Disputes returns the keys of a region, or of all with "", to which Java nodes wrote
 // different values: crossed ones first, then the latest, at most cache.MaxDifferences; and the
 // number of crossed ones and of those written in turn.
 func (l *Links) Disputes(region string) (list []cache.Dispute, crossed, inTurn int) {
-	if l.watch == nil {
+	if l.observer == nil {
 		return nil, 0, 0
 	}
 	name := l.namer()
-	l.watch.mu.Lock()
-	defer l.watch.mu.Unlock()
-	return l.watch.keys.list(time.Now(), region, l.watch.namedLocked(name))
+	l.observer.mu.Lock()
+	defer l.observer.mu.Unlock()
+	return l.observer.keys.list(time.Now(), region, l.observer.namedLocked(name))
 }
 
 // namedLocked returns a function that names sources, including dropped ones.

@@ -135,11 +135,11 @@ func TestUnheard(t *testing.T) {
 // nodes.
 func TestDisputesAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := Links{c: Config{ListenOnly: true}, watch: &observer{sources: map[int64]*source{}}, peers: map[string]*peer{}}
+		o := Links{c: Config{ListenOnly: true}, observer: &observer{sources: map[int64]*observedNode{}}, peers: map[string]*peer{}}
 		o.peers["a:1"] = &peer{addr: "a:1", requester: 1}
 		say := func(node int64, from string, m jcs.Message) {
 			m.Gen, m.Requester, m.Region = jcs.JCS133, node, "alpha"
-			o.watch.take(&m, from, 0)
+			o.observer.record(&m, from, 0)
 		}
 		say(1, "a:999", update("k", "one", 0))
 		time.Sleep(5 * time.Millisecond)
@@ -164,7 +164,7 @@ func TestDisputesAreNamed(t *testing.T) {
 // shorter.
 func TestRates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var m meter
+		var m rateMeter
 		near := func(want float64) {
 			t.Helper()
 			if got := m.perSecond(time.Now()); got < want*0.9 || got > want*1.1 {
@@ -196,17 +196,17 @@ func TestRates(t *testing.T) {
 // TestObserverLimits: unauthenticated clients can't make the observer store more nodes,
 // regions and names than its limits allow.
 func TestObserverLimits(t *testing.T) {
-	o := observer{sources: map[int64]*source{}}
+	o := observer{sources: map[int64]*observedNode{}}
 	say := func(node int64, region string) {
 		m := update("k", "v", 0)
 		m.Gen, m.Requester, m.Region = jcs.JCS3, node, region
-		o.take(&m, "a:1", 0)
+		o.record(&m, "a:1", 0)
 	}
 	for i := range maxTallies + 10 {
 		say(1, fmt.Sprint("r", i))
 	}
 	say(1, strings.Repeat("x", cache.MaxRegion+1))
-	if o.tallies != maxTallies+1 || len(o.sources[1].said) != maxTallies+1 || o.sources[1].said[""].puts != 11 {
+	if o.tallies != maxTallies+1 || len(o.sources[1].regions) != maxTallies+1 || o.sources[1].regions[""].puts != 11 {
 		t.Errorf("%d tallies", o.tallies)
 	}
 	for i := range int64(maxSources + 10) {
@@ -214,7 +214,7 @@ func TestObserverLimits(t *testing.T) {
 	}
 	n := 0
 	for _, s := range o.sources {
-		n += len(s.said)
+		n += len(s.regions)
 	}
 	if len(o.sources) != maxSources || o.tallies != n || o.sources[maxSources+10] == nil {
 		t.Errorf("%d nodes, %d tallies counted as %d", len(o.sources), n, o.tallies)

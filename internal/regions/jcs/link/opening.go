@@ -31,19 +31,19 @@ const (
 	// greetTime is how long a new connection may still turn out to be a Lateral node's probe,
 	// which arrives with its first bytes.
 	greetTime = 2 * time.Millisecond
-	// openingMost is the time after the last attempt at which the node is dialled in any case,
+	// maxOpeningDelay is the time after the last attempt at which the node is dialled in any case,
 	// so that a client cannot prevent that by connecting repeatedly.
-	openingMost = 10 * time.Second
-	// refusedLeast is the pause after such a node has refused a connection.
-	refusedLeast = 2 * time.Second
+	maxOpeningDelay = 10 * time.Second
+	// minRefusedPause is the pause after such a node has refused a connection.
+	minRefusedPause = 2 * time.Second
 )
 
 // startsLate reports whether a generation opens its port before it can accept connections.
 func startsLate(g *jcs.Generation) bool { return g.Family == jcs.JCS13.Family }
 
-// came handles a connection from a Java node that may be JCS 1.3: unconnected listeners at its
+// noteInboundStream handles a connection from a Java node that may be JCS 1.3: unconnected listeners at its
 // host are dialled a little later.
-func (l *Links) came(from netip.Addr) {
+func (l *Links) noteInboundStream(from netip.Addr) {
 	now := time.Now()
 	var unmet []string
 	l.mu.Lock()
@@ -53,7 +53,7 @@ func (l *Links) came(from netip.Addr) {
 		l.opening[from] = now.Add(openingTime)
 	}
 	if !extended {
-		for addr := range l.unmet {
+		for addr := range l.unreachable {
 			if l.peers[addr] == nil && netconn.IP(addr) == from {
 				unmet = append(unmet, addr)
 			}
@@ -74,47 +74,47 @@ func (l *Links) came(from netip.Addr) {
 	}
 }
 
-// missed records that a configured address did not answer.
-func (l *Links) missed(addr string) {
+// markUnreachable records that a configured address did not answer.
+func (l *Links) markUnreachable(addr string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, ok := l.unmet[addr]; ok || len(l.unmet) < maxPeers {
-		l.unmet[addr] = time.Now()
+	if _, ok := l.unreachable[addr]; ok || len(l.unreachable) < maxPeers {
+		l.unreachable[addr] = time.Now()
 	}
 }
 
-// met records that something listens at an address.
-func (l *Links) met(addr string) {
+// markReachable records that something listens at an address.
+func (l *Links) markReachable(addr string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.unmet, addr)
+	delete(l.unreachable, addr)
 }
 
-// mayOpen returns how long an address must not be dialled because its host has just connected
+// startupDelay returns how long an address must not be dialled because its host has just connected
 // to this node, and since when. tried is the last attempt to dial it.
-func (l *Links) mayOpen(host netip.Addr, tried time.Time) (d time.Duration, since time.Time) {
+func (l *Links) startupDelay(host netip.Addr, tried time.Time) (d time.Duration, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	until, ok := l.opening[host]
 	if !ok {
 		return 0, since
 	}
-	return min(time.Until(until), time.Until(tried.Add(openingMost))), until.Add(-openingTime)
+	return min(time.Until(until), time.Until(tried.Add(maxOpeningDelay))), until.Add(-openingTime)
 }
 
-// opened waits while a JCS 1.3 node may be opening its port.
-func (p *peer) opened(ctx context.Context) {
+// waitForStartup waits while a JCS 1.3 node may be opening its port.
+func (p *peer) waitForStartup(ctx context.Context) {
 	for ctx.Err() == nil && startsLate(p.generation()) {
-		d, since := p.l.mayOpen(p.host(), p.triedLast())
-		if d <= 0 || p.heardAfter(since) {
+		d, since := p.l.startupDelay(p.host(), p.triedLast())
+		if d <= 0 || p.announcedAfter(since) {
 			return
 		}
-		p.rest(ctx, d)
+		p.waitToRedial(ctx, d)
 	}
 }
 
-// rest waits before the next dial, or until dialSoon.
-func (p *peer) rest(ctx context.Context, d time.Duration) {
+// waitToRedial waits before the next dial, or until dialSoon.
+func (p *peer) waitToRedial(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	for {
@@ -143,7 +143,7 @@ func (p *peer) pauseAfter(err error, wait time.Duration) time.Duration {
 		return streamPause
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) && startsLate(p.generation()) {
-		return max(wait, refusedLeast)
+		return max(wait, minRefusedPause)
 	}
 	return wait
 }
@@ -154,10 +154,10 @@ func (p *peer) triedLast() time.Time {
 	return p.tried
 }
 
-func (p *peer) heardAfter(t time.Time) bool {
+func (p *peer) announcedAfter(t time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.heard.After(t)
+	return p.announcedAt.After(t)
 }
 
 // host returns the address where the peer was last reached, or is to be dialled.
@@ -167,5 +167,5 @@ func (p *peer) host() netip.Addr {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.at
+	return p.remoteIP
 }

@@ -105,7 +105,7 @@ const there = "10.0.0.1:22001"
 // would accept no connections any more if it was dialled just then. So it is dialled rarely,
 // even if changes are waiting. Others are dialled soon.
 func TestRefused(t *testing.T) {
-	for g, least := range map[*jcs.Generation]time.Duration{jcs.JCS133: refusedLeast * 3 / 4, jcs.JCS2: redialFirst * 3 / 4, jcs.JCS3: redialFirst * 3 / 4} {
+	for g, least := range map[*jcs.Generation]time.Duration{jcs.JCS133: minRefusedPause * 3 / 4, jcs.JCS2: firstRedialDelay * 3 / 4, jcs.JCS3: firstRedialDelay * 3 / 4} {
 		synctest.Test(t, func(t *testing.T) {
 			s := emptyStreet(t, g)
 			s.configure(there, nil)
@@ -116,7 +116,7 @@ func TestRefused(t *testing.T) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			for i, d := range s.dials[1:] {
-				if pause := d - s.dials[i]; pause < least || pause > redialMost*5/4 {
+				if pause := d - s.dials[i]; pause < least || pause > maxRedialDelay*5/4 {
 					t.Errorf("JCS %s: dial %d comes %v after the one before", g.Name, i+1, pause)
 				}
 			}
@@ -147,10 +147,10 @@ func TestOpening(t *testing.T) {
 		for len(s.during(step)) == 0 {
 		}
 		s.come("10.0.0.2:40000") // another host: the pause continues, plus or minus a quarter
-		if at := s.during(redialMost*3/4 - 2*step); len(at) > 0 {
+		if at := s.during(maxRedialDelay*3/4 - 2*step); len(at) > 0 {
 			t.Errorf("another host has come: dialled %v", at)
 		}
-		if at := s.during(redialMost/2 + 2*step); len(at) != 1 {
+		if at := s.during(maxRedialDelay/2 + 2*step); len(at) != 1 {
 			t.Errorf("long after another host has come: dialled %v", at)
 		}
 
@@ -198,7 +198,7 @@ func TestOpeningUnknown(t *testing.T) {
 		}
 		s.during(time.Millisecond)
 		s.come("10.0.0.2:40000")
-		question, err := jcs.NewWriter(jcs.JCS133, jcs.Serializer{}).Encode(s.probe())
+		question, err := jcs.NewWriter(jcs.JCS133, jcs.Serializer{}).Encode(s.probeMessage())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,35 +26,35 @@ var errOpening = errors.New("a Java node has just connected from its host; it is
 
 // A peer is a Java node that this node dials.
 type peer struct {
-	l    *Links
-	addr string
-	poke chan struct{}
-	room chan struct{}      // limits concurrent requests to maxAsking
-	stop context.CancelFunc // nil until started
+	l            *Links
+	addr         string
+	poke         chan struct{}
+	requestSlots chan struct{}      // limits concurrent requests to maxConcurrentRequests
+	stop         context.CancelFunc // nil until started
 
 	hurry   atomic.Bool              // see dialSoon
 	acked   atomic.Uint64            // last change of this node that the peer's kernel has acknowledged
 	own     *feed                    // this node's own changes; used only by the session, as are
 	relayed map[*changelog.Log]*feed // those of other generations; the map is guarded by l.mu
 
-	mu         sync.Mutex // guards what follows
-	gen        *jcs.Generation
-	regions    map[string]bool // the regions that it has announced
-	configured bool            // its address is in the ccf, so it is sent all regions
-	requester  int64           // 0 until a datagram arrived
-	heard      time.Time
-	at         netip.Addr // where it was last reached
-	tried      time.Time  // when it was last dialled
-	conn       net.Conn   // nil without a connection
-	since      time.Time
-	why        string    // reason for that
-	asked      *answer   // by Probe; used by spoken
-	silent     time.Time // when it last left a probe unanswered
-	misread    bool      // of JCS 1.3 and 2, it is the one that the configuration's classes do not belong to
-	kept       []*asking // see ask.go
-	identified bool      // a connection has shown that it is not a Lateral node
-	over       bool
-	readable   map[string]bool // by key, during the present connection; see Reads
+	mu                sync.Mutex // guards what follows
+	gen               *jcs.Generation
+	regions           map[string]bool // the regions that it has announced
+	configured        bool            // its address is in the ccf, so it is sent all regions
+	requester         int64           // 0 until a datagram arrived
+	announcedAt       time.Time
+	remoteIP          netip.Addr // where it was last reached
+	tried             time.Time  // when it was last dialled
+	conn              net.Conn   // nil without a connection
+	since             time.Time
+	downReason        string         // reason for that
+	pendingProbe      *probeConn     // by Probe; used by spoken
+	unansweredProbeAt time.Time      // when it last left a probe unanswered
+	useOtherStreamGen bool           // of JCS 1.3 and 2, it is the one that the configuration's classes do not belong to
+	idleConns         []*requestConn // see ask.go
+	identified        bool           // a connection has shown that it is not a Lateral node
+	poolClosed        bool
+	readable          map[string]bool // by key, during the present connection; see Reads
 }
 
 // Announced records that a Java node listens at addr and shares these regions. It returns true
@@ -84,7 +84,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 		fresh = true // another process has the address by now
 	}
 	x.regions = regions
-	x.gen, x.requester, x.heard = p.Gen, p.Requester, time.Now()
+	x.gen, x.requester, x.announcedAt = p.Gen, p.Requester, time.Now()
 	if fresh || x.conn == nil && startsLate(p.Gen) {
 		x.dialSoon() // a node that announces itself is listening
 	}
@@ -92,7 +92,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 }
 
 // configure starts dialling a Java node at a configured address, for all regions. asked may be nil.
-func (l *Links) configure(addr string, asked *answer) {
+func (l *Links) configure(addr string, asked *probeConn) {
 	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,15 +114,15 @@ func (l *Links) configure(addr string, asked *answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.configured = true
-	p.asked.close()
-	p.asked = asked
+	p.pendingProbe.close()
+	p.pendingProbe = asked
 	if asked != nil && !asked.closed {
-		p.silent = asked.at
+		p.unansweredProbeAt = asked.at
 	}
 }
 
 func (l *Links) newPeer(addr string, g *jcs.Generation) *peer {
-	p := &peer{l: l, addr: addr, gen: g, tried: time.Now(), poke: make(chan struct{}, 1), room: make(chan struct{}, maxAsking),
+	p := &peer{l: l, addr: addr, gen: g, tried: time.Now(), poke: make(chan struct{}, 1), requestSlots: make(chan struct{}, maxConcurrentRequests),
 		own: &feed{log: l.c.Log, acked: l.c.Log.Next() - 1}, relayed: map[*changelog.Log]*feed{}}
 	p.acked.Store(p.own.acked)
 	return p
@@ -144,7 +144,7 @@ func (l *Links) startLocked(p *peer) {
 	ctx, stop := context.WithCancel(l.work)
 	p.stop = stop
 	l.group.Go(func() error {
-		defer p.askedEnough()
+		defer p.closeIdleConns()
 		p.run(ctx)
 		return nil
 	})
@@ -157,7 +157,7 @@ func (l *Links) Withdrawn(addr string) { l.drop(addr, "it shut down") }
 func (l *Links) Expire(silence time.Duration) {
 	for _, p := range l.list() {
 		p.mu.Lock()
-		gone := !p.configured && p.conn == nil && time.Since(p.heard) > silence
+		gone := !p.configured && p.conn == nil && time.Since(p.announcedAt) > silence
 		p.mu.Unlock()
 		if gone {
 			l.drop(p.addr, "no datagram for "+silence.String())
@@ -166,14 +166,14 @@ func (l *Links) Expire(silence time.Duration) {
 }
 
 func (l *Links) drop(addr, reason string) {
-	if l.dropped(addr) {
+	if l.removeDiscovered(addr) {
 		l.c.Logger.Info("jcs: a Java node is dropped", "addr", addr, "reason", reason)
 		l.freed()
 	}
 }
 
-// dropped removes a peer that is not configured, and reports whether there was one.
-func (l *Links) dropped(addr string) bool {
+// removeDiscovered removes a peer that is not configured, and reports whether there was one.
+func (l *Links) removeDiscovered(addr string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.peers[addr]
@@ -210,7 +210,7 @@ func (l *Links) Java(addr string) bool {
 	return l.peers[addr] != nil
 }
 
-func (l *Links) probe() *jcs.Message {
+func (l *Links) probeMessage() *jcs.Message {
 	return &jcs.Message{Gen: l.c.Gen, Op: jcs.Dispose, Requester: l.c.Requester, Hash: jcs.NoHash, Element: jcs.Element{Region: probeRegion}}
 }
 

@@ -70,7 +70,7 @@ func (p *peer) reads(ctx context.Context, region, key string) (bool, error) {
 	}
 	closed := true
 	for try := 0; closed && try < 2; try++ { // a single connection may end for another reason
-		_, err = p.ask(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: object}})
+		_, err = p.request(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: object}})
 		closed = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 	}
 	if err != nil && !closed {

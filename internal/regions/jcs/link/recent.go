@@ -67,7 +67,7 @@ type Sample struct {
 }
 
 // remember notes a change that a region has accepted.
-func (in *inbound) remember(c *cache.Command) {
+func (in *inboundConn) remember(c *cache.Command) {
 	key := c.Key
 	if c.Op == cache.RemoveAll || c.Op == cache.RemoveGroup || cache.IsPrefix(key) {
 		key = cache.FloorKey(c.Op, key)
@@ -79,7 +79,7 @@ func (in *inbound) remember(c *cache.Command) {
 	}
 }
 
-func (in *inbound) sample(region, key string) {
+func (in *inboundConn) sample(region, key string) {
 	if _, name, grouped := cache.SplitGroup(key); grouped {
 		key = name
 	}

@@ -12,16 +12,16 @@ import (
 	"lateral/javaser"
 )
 
-// batch is the number of bytes of a stream that are written at once. Frames are written one by
+// writeBatchBytes is the number of bytes of a stream that are written at once. Frames are written one by
 // one.
-const batch = 64 << 10
+const writeBatchBytes = 64 << 10
 
 // errNoTags: JCS has only keys and groups.
 var errNoTags = errors.New("the protocol has no tags")
 
-// changes writes records of the log. A change that has no form in the peer's generation is
+// sendChanges writes records of the log. A change that has no form in the peer's generation is
 // counted and left out.
-func (s *session) changes(ctx context.Context, f *feed, records string, seq uint64) error {
+func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq uint64) error {
 	names := f.log.Names(0)
 	var buf []byte
 	for ; records != ""; seq++ {
@@ -41,9 +41,9 @@ func (s *session) changes(ctx context.Context, f *feed, records string, seq uint
 			b, err = s.w.Encode(m)
 		}
 		if err != nil {
-			s.l.untold(f.from, s.g, c.Region, c.Element.Key, err)
+			s.l.countUnsent(f.from, s.g, c.Region, c.Element.Key, err)
 			if errors.Is(err, errNoTags) {
-				s.l.tagged.Do(func() {
+				s.l.tagWarning.Do(func() {
 					s.l.c.Logger.Warn("jcs: Java nodes keep elements removed by tag, as their protocol has no tags; logged once, see jcs_untold",
 						"addr", s.addr, "region", c.Region, "tag", c.Element.Key)
 				})
@@ -59,20 +59,20 @@ func (s *session) changes(ctx context.Context, f *feed, records string, seq uint
 			s.l.relayedTo(f.from, s.g, c.Region, c.Element.Key, c.Element.Value)
 		}
 		if s.g.Framed {
-			if err := s.put(ctx, b, f, seq); err != nil {
+			if err := s.writeMessages(ctx, b, f, seq); err != nil {
 				return err
 			}
 			continue
 		}
-		if buf = append(buf, b...); len(buf) >= batch || records == "" {
-			if err := s.put(ctx, buf, f, seq); err != nil {
+		if buf = append(buf, b...); len(buf) >= writeBatchBytes || records == "" {
+			if err := s.writeMessages(ctx, buf, f, seq); err != nil {
 				return err
 			}
 			buf = buf[:0]
 		}
 	}
 	if len(buf) > 0 {
-		return s.put(ctx, buf, f, seq-1)
+		return s.writeMessages(ctx, buf, f, seq-1)
 	}
 	return nil
 }
@@ -80,12 +80,12 @@ func (s *session) changes(ctx context.Context, f *feed, records string, seq uint
 // skip passes over a change that is not sent to the peer. It counts as arrived together with
 // the changes before it.
 func (s *session) skip(f *feed, seq uint64, waiting int) {
-	switch n := len(s.flight); {
+	switch n := len(s.inFlight); {
 	case waiting > 0: // the next write carries this number or a later one
 	case n == 0:
-		s.arrived(f, seq)
+		s.markDelivered(f, seq)
 	default:
-		s.flight = append(s.flight, flight{s.written, f, seq})
+		s.inFlight = append(s.inFlight, inFlightChange{s.written, f, seq})
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *session) send(m *jcs.Message) error {
 	if err != nil {
 		return err
 	}
-	return s.put(context.Background(), b, nil, 0)
+	return s.writeMessages(context.Background(), b, nil, 0)
 }
 
 // message translates a change into a message of a generation.

@@ -19,8 +19,8 @@ import (
 	"lateral/javaser"
 )
 
-// inbound is a connection dialled by a Java node.
-type inbound struct {
+// inboundConn is a connection dialled by a Java node.
+type inboundConn struct {
 	l     *Links
 	conn  net.Conn
 	since time.Time
@@ -42,13 +42,13 @@ type inbound struct {
 // nothing before its first message.
 func (l *Links) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	defer conn.Close()
-	in := &inbound{l: l, conn: conn, since: time.Now(), ser: l.c.Serializer, regions: map[string]bool{}, samples: map[string]Sample{}}
+	in := &inboundConn{l: l, conn: conn, since: time.Now(), ser: l.c.Serializer, regions: map[string]bool{}, samples: map[string]Sample{}}
 	if !l.admit(in) {
 		l.counters.refused.Add(1)
 		l.warn("connection refused", "from", conn.RemoteAddr().String(), "error", fmt.Sprintf("%d Java connections are open", maxInbound))
 		return
 	}
-	defer l.leave(in)
+	defer l.unregister(in)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	err := in.run(head)
 	switch {
@@ -56,12 +56,12 @@ func (l *Links) Serve(ctx context.Context, conn net.Conn, head []byte) {
 		l.c.Logger.Info("jcs: a Java node's connection has ended", "from", conn.RemoteAddr().String(), "generation", in.family())
 	default:
 		l.counters.refused.Add(1)
-		l.refused(in.family(), "", "", err)
+		l.countRefused(in.family(), "", "", err)
 		l.warn("a Java node's connection is refused", "from", conn.RemoteAddr().String(), "generation", in.family(), "error", err)
 	}
 }
 
-func (l *Links) admit(in *inbound) bool {
+func (l *Links) admit(in *inboundConn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.inbound) >= maxInbound {
@@ -72,13 +72,13 @@ func (l *Links) admit(in *inbound) bool {
 	return true
 }
 
-func (l *Links) leave(in *inbound) {
+func (l *Links) unregister(in *inboundConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.inbound, in)
 }
 
-func (in *inbound) family() string {
+func (in *inboundConn) family() string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.gen == nil {
@@ -88,12 +88,12 @@ func (in *inbound) family() string {
 }
 
 // run applies messages until the connection ends, and returns the reason.
-func (in *inbound) run(head []byte) error {
+func (in *inboundConn) run(head []byte) error {
 	widen(in.conn)
-	bytes, stop := readAhead(prompt(in.conn, &in.l.counters.bytesIn), &in.l.ahead)
+	bytes, stop := readAhead(prompt(in.conn, &in.l.counters.bytesIn), &in.l.readAheadBytes)
 	defer stop()
 	defer in.conn.Close()
-	pace := &pacer{in: bytes, most: in.l.c.Message}
+	pace := &messageTimeoutReader{in: bytes, timeout: in.l.c.Message}
 	if len(head) > 0 {
 		pace.began = time.Now()
 	} else {
@@ -113,7 +113,7 @@ func (in *inbound) run(head []byte) error {
 	}
 	r := jcs.NewReader(pace, head, in.l.c.Serializer)
 	if !r.Framed() {
-		in.greeting = time.AfterFunc(greetTime, func() { in.l.came(netconn.RemoteIP(in.conn)) })
+		in.greeting = time.AfterFunc(greetTime, func() { in.l.noteInboundStream(netconn.RemoteIP(in.conn)) })
 		defer in.greeting.Stop()
 		pace.began = time.Time{} // JCS opens a stream at once, and sends its first message later
 	}
@@ -126,7 +126,7 @@ func (in *inbound) run(head []byte) error {
 			skipped = 0
 		case errors.As(err, &skip):
 			in.l.counters.skipped.Add(1)
-			in.l.refused(in.family(), "", "", err)
+			in.l.countRefused(in.family(), "", "", err)
 			in.l.warn("invalid message", "from", in.conn.RemoteAddr().String(), "error", err)
 			if errors.Is(err, javaser.ErrForgotten) {
 				continue // not the sender's fault
@@ -138,38 +138,38 @@ func (in *inbound) run(head []byte) error {
 		default:
 			return err
 		}
-		if err := in.take(m, r.Framed()); err != nil {
+		if err := in.handleMessage(m, r.Framed()); err != nil {
 			return err
 		}
 	}
 }
 
-// A pacer ends a connection on which a message takes too long. Between messages there is no
+// A messageTimeoutReader ends a connection on which a message takes too long. Between messages there is no
 // limit, because JCS sends nothing while nothing changes. So a client that sends a byte a
 // minute cannot keep the memory of an incomplete message allocated.
-type pacer struct {
-	in    *ahead
-	most  time.Duration
-	began time.Time // first byte of the current message; zero between messages
+type messageTimeoutReader struct {
+	in      *readAheadBuffer
+	timeout time.Duration
+	began   time.Time // first byte of the current message; zero between messages
 }
 
-func (p *pacer) Read(b []byte) (int, error) {
+func (p *messageTimeoutReader) Read(b []byte) (int, error) {
 	until := time.Time{}
 	if !p.began.IsZero() {
-		until = p.began.Add(p.most)
+		until = p.began.Add(p.timeout)
 	}
 	n, err := p.in.read(b, until)
 	if n > 0 && p.began.IsZero() {
 		p.began = time.Now()
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = fmt.Errorf("a message has not arrived whole within %v of its first byte", p.most)
+		err = fmt.Errorf("a message has not arrived whole within %v of its first byte", p.timeout)
 	}
 	return n, err
 }
 
-// take handles one message. It returns only errors that end the connection.
-func (in *inbound) take(m *jcs.Message, framed bool) error {
+// handleMessage handles one message. It returns only errors that end the connection.
+func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 	l := in.l
 	l.counters.messages.Add(1)
 	if m.Op == jcs.Dispose && m.Region == probeRegion && !l.c.ListenOnly {
@@ -192,8 +192,8 @@ func (in *inbound) take(m *jcs.Message, framed bool) error {
 		l.counters.own.Add(1)
 		return nil
 	}
-	if l.watch != nil {
-		l.watch.take(m, in.conn.RemoteAddr().String(), in.asker())
+	if l.observer != nil {
+		l.observer.record(m, in.conn.RemoteAddr().String(), in.requesterID())
 	}
 	switch {
 	case m.Op.Asks():
@@ -203,7 +203,7 @@ func (in *inbound) take(m *jcs.Message, framed bool) error {
 	return nil
 }
 
-func (in *inbound) note(m *jcs.Message) {
+func (in *inboundConn) note(m *jcs.Message) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.gen == nil {
@@ -221,8 +221,8 @@ func (in *inbound) note(m *jcs.Message) {
 	}
 }
 
-// asker returns the requester id of earlier messages, because requests carry none.
-func (in *inbound) asker() int64 {
+// requesterID returns the requester id of earlier messages, because requests carry none.
+func (in *inboundConn) requesterID() int64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.requester
@@ -253,7 +253,7 @@ func (l *Links) Accept(ctx context.Context, ln net.Listener) error {
 		case errors.Is(err, net.ErrClosed) || ctx.Err() != nil:
 			return nil
 		default: // for example out of file descriptors: that is temporary
-			sleep.For(ctx, redialFirst)
+			sleep.For(ctx, firstRedialDelay)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 	in := slices.Collect(maps.Keys(l.inbound))
 	l.mu.Unlock()
 	if l.c.ListenOnly {
-		l.unheard(in, down)
+		l.reportUnconnected(in, down)
 	}
 	var came []cache.LinkStatus
 	for _, c := range in {
@@ -41,14 +41,14 @@ func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 	return append(links, came...), down
 }
 
-// unheard adds the nodes that an observer has received datagrams from and that have not
+// reportUnconnected adds the nodes that an observer has received datagrams from and that have not
 // connected to it. JCS 1.3 nodes have another id in their datagrams, so for them only the
 // number of connections from their host is compared.
-func (l *Links) unheard(in []*inbound, down map[string]string) {
+func (l *Links) reportUnconnected(in []*inboundConn, down map[string]string) {
 	from, ids := map[string]int{}, map[int64]bool{}
 	for _, c := range in {
 		from[host(c.conn.RemoteAddr().String())]++
-		ids[c.asker()] = true
+		ids[c.requesterID()] = true
 	}
 	wanting := map[string]int{}
 	for _, p := range l.list() {
@@ -67,10 +67,10 @@ func (p *peer) status() (st cache.LinkStatus, why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.conn == nil {
-		if p.why == "" {
+		if p.downReason == "" {
 			return st, "not dialled yet"
 		}
-		return st, p.why
+		return st, p.downReason
 	}
 	st = cache.LinkStatus{To: cache.Party{Host: host(p.addr), Service: serviceOf(p.requester), Addr: p.addr}, Local: p.conn.LocalAddr().String(),
 		PeerID: peerID(p.requester), Remote: p.conn.RemoteAddr().String(), Direction: "out", Protocol: p.gen.Family, Since: p.since, Regions: []string{}}
@@ -84,7 +84,7 @@ func (p *peer) status() (st cache.LinkStatus, why string) {
 	return st, ""
 }
 
-func (in *inbound) status() (st cache.LinkStatus, ok bool) {
+func (in *inboundConn) status() (st cache.LinkStatus, ok bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.gen == nil {

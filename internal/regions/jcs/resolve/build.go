@@ -13,8 +13,8 @@ import (
 	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 
-// evidence is what the files and the traffic of Java nodes tell about the keys of a region.
-type evidence struct {
+// keyEvidence is what the files and the traffic of Java nodes tell about the keys of a region.
+type keyEvidence struct {
 	texts   bool   // Java nodes have sent a String as a key
 	example string // another key that they have sent
 
@@ -25,7 +25,7 @@ type evidence struct {
 	formErr     error
 }
 
-func (r *Region) evidence() (e evidence) {
+func (r *Region) gatherEvidence() (e keyEvidence) {
 	usesKeyClass := false
 	for _, s := range r.Samples() {
 		if s.Region == r.Name {
@@ -50,23 +50,23 @@ func (r *Region) evidence() (e evidence) {
 
 var allForms = slices.Concat(openxchange.Families...)
 
-// forMemory returns the keys of Open-Xchange that a typed key may stand for on this node. It asks no Java node,
+// localCandidates returns the keys of Open-Xchange that a typed key may stand for on this node. It asks no Java node,
 // so a form that none has sent counts only if memory has the key.
-func (r *Region) forMemory(typed string) []string {
+func (r *Region) localCandidates(typed string) []string {
 	if !openxchange.MayBeKey(typed) {
 		return nil
 	}
-	e := r.evidence()
+	e := r.gatherEvidence()
 	if !e.openXchange {
 		return nil
 	}
 	return append(r.held(e.layout.Keys(typed, allForms)), e.layout.Keys(typed, e.forms)...)
 }
 
-// forJava returns the keys that Java nodes need besides the typed one, or why no removal can match there.
-func (r *Region) forJava(ctx context.Context, typed string) (keys []string, unmatched string) {
-	e := r.evidence()
-	keys, err := r.build(ctx, &e, typed)
+// javaCandidates returns the keys that Java nodes need besides the typed one, or why no removal can match there.
+func (r *Region) javaCandidates(ctx context.Context, typed string) (keys []string, unmatched string) {
+	e := r.gatherEvidence()
+	keys, err := r.buildKeys(ctx, &e, typed)
 	switch {
 	case err == nil, e.layout.Texts && !cache.IsPrefix(typed):
 		return keys, ""
@@ -82,7 +82,7 @@ func (r *Region) forJava(ctx context.Context, typed string) (keys []string, unma
 	return nil, err.Error()
 }
 
-func (r *Region) build(ctx context.Context, e *evidence, typed string) (keys []string, err error) {
+func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (keys []string, err error) {
 	switch {
 	case !e.openXchange && (e.example == "" || e.texts):
 		return nil, nil

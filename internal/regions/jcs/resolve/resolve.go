@@ -57,7 +57,7 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	if (stores || holdsText) && !invalidatesJava {
 		return res, nil
 	}
-	objects, isName, err := r.named(ctx, cache.KeyText(c.Key), hasJava)
+	objects, isName, err := r.objectKeysNamed(ctx, cache.KeyText(c.Key), hasJava)
 	if err != nil {
 		return res, err
 	}
@@ -66,7 +66,7 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 		isName = len(objects) > 0
 	}
 	if !isName && !stores && len(r.Java) > 0 {
-		objects = r.forMemory(c.Key)
+		objects = r.localCandidates(c.Key)
 	}
 	switch {
 	case stores || holdsText:
@@ -84,7 +84,7 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	case isName && len(objects) == 0 && hasJava && !holdsText:
 		res.Unmatched = "this node knows no key of that name, and cannot build a Java object from a name"
 	case !isName && hasJava:
-		built, res.Unmatched = r.forJava(ctx, c.Key)
+		built, res.Unmatched = r.javaCandidates(ctx, c.Key)
 	}
 	res.Keys = distinct(append(res.Keys, built...))
 	return res, nil
@@ -123,8 +123,8 @@ func (r *Region) listedAs(text string) (keys []string) {
 	return slices.DeleteFunc(keys, func(key string) bool { return !r.Holds(key) && !slices.Contains(recent, key) })
 }
 
-// named returns the keys other than Strings that are listed as text, and whether text looks like the name of one.
-func (r *Region) named(ctx context.Context, text string, hasJava bool) (keys []string, isName bool, err error) {
+// objectKeysNamed returns the keys other than Strings that are listed as text, and whether text looks like the name of one.
+func (r *Region) objectKeysNamed(ctx context.Context, text string, hasJava bool) (keys []string, isName bool, err error) {
 	short := len(text) <= javakey.MaxName // KeysOfText copies the text for each of its slashes
 	if short && strings.HasSuffix(text, ")") && boxedName.MatchString(text) {
 		keys = slices.DeleteFunc(cache.KeysOfText(text), func(key string) bool {
