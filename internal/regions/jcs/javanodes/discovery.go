@@ -19,19 +19,23 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// Also says to Java nodes what discovery says to Lateral's: PASSIVE with the
-// regions at once and on every change, and REQUEST with names, which they
-// answer at once.
+// Also returns the JCS datagrams to send along with a Lateral discovery message of kind k, for each
+// generation in use. A withdrawal becomes REMOVE. Any other message becomes PASSIVE with the
+// endpoint's regions, and a solicitation adds a REQUEST, which Java nodes answer at once.
+//
+// The messages in front can share a datagram with Lateral's own message, because JCS ignores
+// trailing bytes. The encrypted messages in alone each need their own datagram.
 func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
 	var names []string
 	for _, r := range j.regions.All() {
 		names = append(names, r.Name())
 	}
+	// An observer has no regions until Java nodes announce theirs, so it asks with a placeholder.
 	if len(names) == 0 && j.e.Config.ListenOnly && k == discovery.Solicit {
 		names, k = []string{placeholderRegion}, solicitOnly
 	}
 	if len(names) == 0 || javaLoopbackOnly(j.e.Config) {
-		return nil, nil // no node would read it, or none is to see it
+		return nil, nil // there is nothing to announce, or region names must not be multicast
 	}
 	j.mu.Lock()
 	gens := slices.Clone(j.gens)
@@ -39,6 +43,7 @@ func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
 	j.mu.Unlock()
 	for _, g := range gens {
 		p := jcs.Packet{Gen: g, Kind: jcs.Passive, Host: j.host(), Port: late, Requester: j.Requester.Load(), Regions: names}
+		// JCS 1.3 does redial, so it is always given the endpoint's own port. See needsNewPort.
 		if g.Family == jcs.JCS13.Family {
 			p.Port = j.e.Discoverer.Port()
 		}
@@ -66,15 +71,17 @@ func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
 	return front, alone
 }
 
-// placeholderRegion stands for a region in the question of an observer that has none yet. Only the
-// REQUEST has it: Java nodes answer none without a name, and any will do.
+// placeholderRegion is the region name in the REQUEST of an observer that has no regions yet. Java
+// nodes ignore a REQUEST without regions, but accept any name. The placeholder is never announced
+// in a PASSIVE message.
 const placeholderRegion = "lateral.observer"
 
-// solicitOnly is a Solicit that announces nothing.
+// solicitOnly is a message kind local to this package. It sends a REQUEST without the PASSIVE
+// announcement.
 const solicitOnly = discovery.Kind(0)
 
-// host is the address that JCS 1.3 nodes dial: that of the interface that
-// sends.
+// host returns the address that JCS 1.3 nodes should dial: the advertised address if there is one,
+// then the address of a multicast interface, then the host name.
 func (j *Side) host() string {
 	if h := cmp.Or(j.e.Advertise()); h != "" {
 		return h
@@ -89,12 +96,13 @@ func (j *Side) host() string {
 	return j.e.Process.Host
 }
 
-// Hear takes in a datagram that is none of Lateral's.
+// Hear handles a datagram that is not in Lateral's format, and so may come from a Java node.
 func (j *Side) Hear(from beacon.Source, b []byte) {
 	if !javaAllowedFrom(j.e.Config, from.Addr.Addr()) {
 		return
 	}
 	p, _, err := jcs.DecodePacket(b, &j.ser)
+	// Ignore the JCS datagrams of this node and of known Lateral nodes.
 	if err != nil || p.Requester == j.Requester.Load() || j.e.Discoverer.Knows(cache.NodeID(p.Requester)) {
 		return
 	}
@@ -104,7 +112,7 @@ func (j *Side) Hear(from beacon.Source, b []byte) {
 	j.recordSender(from, p, addr)
 	j.createAnnouncedRegions(p)
 	if err == nil && !javaAllowedFrom(j.e.Config, ip) {
-		return // JCS 1.3 may write any host
+		return // a JCS 1.3 datagram can specify any host, so check it too
 	}
 	switch {
 	case p.Kind == jcs.Request:
@@ -118,15 +126,17 @@ func (j *Side) Hear(from beacon.Source, b []byte) {
 		j.Links.Withdrawn(addr)
 	case j.shares(p):
 		j.addNode(addr, javaNode{gen: p.Gen, ip: ip, first: time.Now(), id: p.Requester})
+		// Announce this node at once, so that a new Java node dials back.
 		if j.Links.Announced(addr, p) {
 			j.e.Discoverer.Announce()
 		}
 	}
 }
 
-// dialAddr is where a Java node is to be dialled: at the source of its
-// datagram, as JCS 2 and later do; JCS 1.3 writes its host, which counts if it
-// is an address that can be meant.
+// dialAddr returns the address at which to dial the sender of a datagram. This is normally the
+// datagram's source, as in JCS 2 and later. For JCS 1.3 it is the host in the datagram, provided
+// that this is a unicast IP address, and is a loopback address exactly if the datagram arrived over
+// loopback.
 func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip netip.Addr, err error) {
 	ip = source.Unmap()
 	if h, herr := netip.ParseAddr(p.Host); herr == nil && p.Gen.Family == jcs.JCS13.Family && !h.IsMulticast() && !h.IsUnspecified() && h.IsLoopback() == loopback {
@@ -141,8 +151,10 @@ func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip 
 	return net.JoinHostPort(ip.String(), strconv.Itoa(p.Port)), ip, nil
 }
 
-// addGeneration has a generation announced to from now on. A ccf does not tell JCS 1.3 from 1.3.3, and each logs an error
-// for every datagram of the other. So once one of them is heard, the other is left out until it is heard too.
+// addGeneration adds g to the generations that this node announces itself to. A ccf file does not
+// distinguish JCS 1.3 from 1.3.3, so at first both get announcements. But each logs an error for
+// every datagram meant for the other. So once one of them has been heard, the other is dropped
+// until it is heard too.
 func (j *Side) addGeneration(g *jcs.Generation) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -166,8 +178,8 @@ func (j *Side) addNode(addr string, n javaNode) {
 	}
 }
 
-// shares reports whether a node has a region in common with us. One that is
-// declared later is found in a later datagram.
+// shares reports whether the announced node has a region in common with this endpoint. A region
+// that is declared later is picked up from a later datagram.
 func (j *Side) shares(p *jcs.Packet) bool {
 	for _, r := range j.regions.All() {
 		if slices.Contains(p.Regions, r.Name()) {
@@ -177,7 +189,8 @@ func (j *Side) shares(p *jcs.Packet) bool {
 	return false
 }
 
-// trackRegionless notes a node that has named no region yet.
+// trackRegionless starts tracking a node whose datagram lists no regions, and stops when the node
+// lists some or leaves.
 func (j *Side) trackRegionless(p *jcs.Packet) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -190,7 +203,8 @@ func (j *Side) trackRegionless(p *jcs.Packet) {
 	}
 }
 
-// askAgain reports whether a node that has named no region is to be asked.
+// askAgain reports whether another REQUEST is due for a node that has announced no regions, and
+// advances the backoff of each such node.
 func (j *Side) askAgain(now time.Time) (due bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -207,8 +221,8 @@ func (j *Side) askAgain(now time.Time) (due bool) {
 	return due
 }
 
-// recordSender keeps what a datagram tells of its sender, for the status: also of nodes that share
-// no region or cannot be dialled.
+// recordSender stores the details of a datagram's sender for the status report. This includes nodes
+// that share no region or cannot be dialed.
 func (j *Side) recordSender(from beacon.Source, p *jcs.Packet, addr string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -227,20 +241,21 @@ func (j *Side) recordSender(from beacon.Source, p *jcs.Packet, addr string) {
 	}
 	n.Heard, n.Generation, n.Source = now, p.Gen.Family, from.Addr.Addr().Unmap().String()
 	if p.Kind == jcs.Request {
-		return // what it says of itself is the group's address
+		return // the address in a REQUEST may be the multicast group's
 	}
 	n.Addr, n.Announced = addr, net.JoinHostPort(p.Host, strconv.Itoa(p.Port))
 	n.Regions = slices.Sorted(slices.Values(p.Regions))
 }
 
-// expireSeen drops nodes that are no longer heard.
+// expireSeen removes the nodes that have sent no datagram for the given time from the status
+// report.
 func (j *Side) expireSeen(silence time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	maps.DeleteFunc(j.seen, func(_ int64, n *cache.JavaNode) bool { return time.Since(n.Heard) > silence })
 }
 
-// announcedNodes returns the nodes that were heard and have announced something.
+// announcedNodes returns copies of the status records of the nodes that have announced an address.
 func (j *Side) announcedNodes() (out []cache.JavaNode) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -257,8 +272,9 @@ func (j *Side) announcedNodes() (out []cache.JavaNode) {
 	return out
 }
 
-// createAnnouncedRegions makes the regions that a Java node has named, where the ccf binds new ones to this
-// endpoint: an observer is sent changes only of regions that it has.
+// createAnnouncedRegions lets an observer create the regions that a Java node announces, if the ccf
+// defaults assign new regions to this endpoint. Java nodes send changes only for regions that the
+// observer announces in turn.
 func (j *Side) createAnnouncedRegions(p *jcs.Packet) {
 	if !j.e.Config.ListenOnly || p.Kind != jcs.Passive || jcs.IsObserver(p.Requester) {
 		return
@@ -268,7 +284,7 @@ func (j *Side) createAnnouncedRegions(p *jcs.Packet) {
 	}
 }
 
-// memberTimeout is for how long a Java node may not be heard before it is forgotten.
+// memberTimeout returns how long a Java node may be silent before it is forgotten.
 func (j *Side) memberTimeout() time.Duration {
 	return cmp.Or(j.e.Config.MemberTimeout, discovery.DefaultMemberTimeout)
 }

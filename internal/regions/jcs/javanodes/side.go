@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package javanodes finds the nodes of Apache JCS, and announces an endpoint to them. Package link has the connections.
+// Package javanodes discovers Apache JCS nodes ("Java nodes") by UDP multicast, and announces a
+// Lateral endpoint to them. The TCP connections with those nodes are managed by package link.
 package javanodes
 
 import (
@@ -23,35 +24,37 @@ import (
 	"lateral/internal/regions/jcs/link"
 )
 
-// A Side is an endpoint's part in a cluster of Java nodes: what is announced to them, the
-// nodes they announce, and the links.
+// A Side is the part of an endpoint that faces Java nodes. It announces the endpoint to them,
+// tracks the nodes that it discovers, and owns the links to them.
 type Side struct {
 	e         *endpoints.Endpoint
 	regions   Regions
 	Links     *link.Links
-	Requester atomic.Int64 // by which announcements name this node: the endpoint's id
+	Requester atomic.Int64 // the endpoint's ID, which identifies this node in JCS announcements
 	ser       jcs.Serializer
-	gen       *jcs.Generation // that of the ccf
+	gen       *jcs.Generation // the generation configured in the ccf file
 
-	mu            sync.Mutex        // guards what follows
-	gens          []*jcs.Generation // announced to: the ccf's, and those heard
+	mu   sync.Mutex        // guards what follows
+	gens []*jcs.Generation // generations to announce to: the configured one and any that were heard
+	// nodes holds the discovered nodes that share a region, by dial address.
 	nodes         map[string]javaNode
-	regionless    map[int64]*regionlessNode // by requester
-	seen          map[int64]*cache.JavaNode // by requester, see discovery.go
-	port          int                       // announced to JCS 2 and later
-	extraListener net.Listener              // of that port, if it is not the endpoint's
+	regionless    map[int64]*regionlessNode // by requester ID
+	seen          map[int64]*cache.JavaNode // all recent senders, for the status report; by requester ID
+	port          int                       // the port announced to JCS 2 and later
+	extraListener net.Listener              // listens on port after switchPort; nil before
 
-	heardOwnFamily bool // a datagram of the family of gen has arrived
+	heardOwnFamily bool // a datagram from the same family as gen has arrived
 }
 
-// Regions are the regions of the endpoint, as link.Config takes them.
+// Regions gives access to the endpoint's regions. The fields correspond to Regions, Region and
+// Changed in link.Config.
 type Regions struct {
 	All     func() []link.Region
 	Find    func(name string) (link.Region, bool)
 	Changed func()
 }
 
-// A JavaNode is what was heard of one that shares a region with us.
+// A javaNode is a discovered node that shares a region with this endpoint.
 type javaNode struct {
 	gen   *jcs.Generation
 	ip    netip.Addr
@@ -59,25 +62,26 @@ type javaNode struct {
 	id    int64
 }
 
-// A regionlessNode has said that it is there, but no region: it has not made any
-// yet, and would not say more for 15 to 30 s. It is asked until it does.
+// A regionlessNode is a Java node that announced itself before it had created any regions. Its next
+// announcement would take 15 to 30 s, so it is sent REQUESTs until it lists some.
 type regionlessNode struct {
 	until, next time.Time
 	pause       time.Duration
 }
 
-// How a regionlessNode is asked.
+// The backoff between REQUESTs for a regionlessNode.
 const (
 	askFirst    = 100 * time.Millisecond
 	maxAskPause = 2 * time.Second
-	askFor      = 30 * time.Second // by then it has spoken by itself
+	askFor      = 30 * time.Second // by then the node has sent its next regular announcement
 )
 
-// maxJavaNodes bounds what strangers can have us remember.
+// maxJavaNodes bounds each table of nodes, because anyone can send discovery datagrams.
 const maxJavaNodes = 512
 
-// Open prepares a Side. A serializer that can't be spoken turns it off: the
-// mesh does not need it, and the result is nil.
+// Open creates a Side for an endpoint. If the configured serializer is unsupported, it logs an
+// error and returns nil. The endpoint then runs without Java nodes, since the mesh does not need
+// the serializer.
 func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.NodeID, port int) *Side {
 	ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
 	if err != nil {
@@ -95,7 +99,7 @@ func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.Node
 		j.gen = jcs.JCS4
 	default:
 		j.gen = jcs.JCS133
-		j.gens = append(j.gens, jcs.JCS13) // whose discovery has another class
+		j.gens = append(j.gens, jcs.JCS13) // JCS 1.3 uses a different class for discovery messages
 	}
 	j.gens = append(j.gens, j.gen)
 	c := e.Config
@@ -105,13 +109,18 @@ func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.Node
 	return j
 }
 
-// javaSettle is more than a host takes from a Java node's listener to the last
-// of its regions. Measured on 2 cores with a load of 20 to 28, ten starts each, 2
-// and 40 regions: JCS 1.3 at most 0.18 s, 2.2.1 0.26 s and 1.35 s, 3.2.1 0.19 s and
-// 1.0 s. One that waits for peers which do not answer at all takes longer.
+// javaSettle exceeds the time that a Java node needs between opening its listener and creating its
+// last region. These maximums were measured over ten starts each, on 2 cores with a load average of
+// 20 to 28:
+//
+//	JCS 1.3     0.18 s with 2 or 40 regions
+//	JCS 2.2.1   0.26 s with 2 regions, 1.35 s with 40
+//	JCS 3.2.1   0.19 s with 2 regions, 1.0 s with 40
+//
+// A node that waits for unresponsive peers takes longer.
 const javaSettle = 2 * time.Second
 
-// Run serves the Java side until ctx ends.
+// Run maintains the links to Java nodes until ctx is canceled.
 func (j *Side) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return j.Links.Run(ctx) })
@@ -122,15 +131,16 @@ func (j *Side) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// watchEvery is how often Java nodes are looked after. One that has heard of us
-// dials within freshAfter, unless it believes that it has a connection already.
+// watchEvery is the interval of the periodic checks in watch. freshAfter is how long a discovered
+// Java node may take to dial this node. A node that takes longer believes that it already has a
+// connection.
 const (
 	watchEvery = 100 * time.Millisecond
 	freshAfter = 5 * time.Second
 )
 
-// watch forgets Java nodes that fell silent, and announces a fresh port if some
-// do not dial the one we have.
+// watch runs the periodic checks. It repeats discovery requests, forgets Java nodes that have
+// stopped announcing themselves, and opens a new port if some nodes do not dial the current one.
 func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
@@ -158,9 +168,9 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 	}
 }
 
-// needsNewPort reports whether Java nodes of JCS 2 or later know of us and do not
-// dial. That is what they do with a port at which they once had a connection,
-// whatever became of it.
+// needsNewPort reports whether discovered nodes of JCS 2 or later have failed to dial this node.
+// They never redial a port to which they once had a connection, for example before this process
+// restarted. The port is switched at most once.
 func (j *Side) needsNewPort() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -181,7 +191,7 @@ func (j *Side) needsNewPort() bool {
 	return false
 }
 
-// switchPort withdraws the port that Java nodes know and announces another.
+// switchPort withdraws the port that Java nodes know, and announces the port of ln instead.
 func (j *Side) switchPort(ln net.Listener) {
 	front, alone := j.Also(discovery.Withdraw)
 	for _, b := range append(front, alone...) {
@@ -198,7 +208,7 @@ func (j *Side) switchPort(ln net.Listener) {
 	j.e.Discoverer.Announce()
 }
 
-// Status adds the Java nodes to what the mesh says.
+// Status adds the Java nodes and their links to the endpoint's status.
 func (j *Side) Status(st *cache.EndpointStatus) {
 	links, down := j.Links.Status()
 	for i := range links {
@@ -217,24 +227,26 @@ func (j *Side) Status(st *cache.EndpointStatus) {
 	}
 }
 
-// Spoken reports whether an endpoint speaks with Java nodes at all.
+// Spoken reports whether an endpoint with this configuration talks to Java nodes.
 func Spoken(c *ccf.Lateral) bool {
 	return !c.Standalone && (!c.Secured() || c.AllowUnauthenticatedJCS)
 }
 
-// javaAllowedFrom reports whether a Java node may be at an address.
+// javaAllowedFrom reports whether the configuration allows a Java node at address a.
 func javaAllowedFrom(c *ccf.Lateral, a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	return !c.Secured() || len(c.AllowJCSFrom) == 0 || slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// javaLoopbackOnly reports whether Java nodes may be on this host only. Nothing is announced to them
-// then: multicast would show the names of regions to the whole segment.
+// javaLoopbackOnly reports whether Java nodes are allowed only on this host. In that case no JCS
+// announcements are sent, because multicast would reveal the region names to the whole network
+// segment.
 func javaLoopbackOnly(c *ccf.Lateral) bool {
 	return c.Secured() && len(c.AllowJCSFrom) > 0 && !slices.ContainsFunc(c.AllowJCSFrom, func(p netip.Prefix) bool { return !p.Addr().IsLoopback() })
 }
 
-// Serve is handed connections that are not the mesh's.
+// Serve handles an incoming connection that does not use the mesh protocol. On a secured endpoint
+// it rejects addresses that AllowJCSFrom does not allow.
 func (j *Side) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	e := j.e
 	a, err := netip.ParseAddrPort(conn.RemoteAddr().String())
@@ -248,7 +260,7 @@ func (j *Side) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	j.Links.Serve(ctx, conn, head)
 }
 
-// An filteredListener listener accepts connections only from where Java nodes may be.
+// A filteredListener accepts connections only from addresses at which Java nodes are allowed.
 type filteredListener struct {
 	net.Listener
 	e *endpoints.Endpoint
@@ -267,7 +279,8 @@ func (l filteredListener) Accept() (net.Conn, error) {
 	}
 }
 
-// dialJava connects to a Java node, if one may be where the address leads to.
+// dialJava connects to a Java node. On a secured endpoint it checks the resolved address against
+// AllowJCSFrom, and returns link.ErrUnspoken if it is not allowed.
 func (j *Side) dialJava(ctx context.Context, addr string) (net.Conn, error) {
 	e := j.e
 	conn, err := e.Process.Network.Dial(ctx, addr)

@@ -12,41 +12,45 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A JCS 3 or 4 node waits a second for a write to complete, and then abandons the connection
-// for good, with everything it had still to send. Decoding and applying a message takes ten
-// times as long as reading it, so on a machine short of CPU time the node must not have to
-// wait for that: its bytes are read ahead.
+// Limits on reading ahead, in bytes.
+//
+// A JCS 3 or 4 node waits one second for a write to complete. It then abandons the connection for
+// good, along with all its unsent changes. Decoding and applying a message takes ten times as long
+// as reading it. So that a busy machine does not block the sender, a separate goroutine reads the
+// connection into a buffer.
 const (
-	minReadAhead      = 64 << 10 // per connection, whatever the others use
+	minReadAhead      = 64 << 10 // per connection, regardless of what other connections use
 	maxReadAhead      = 64 << 20 // per connection
-	maxTotalReadAhead = 64 << 20 // for all connections of an endpoint, in addition to minReadAhead of each
+	maxTotalReadAhead = 64 << 20 // all connections of an endpoint, in addition to each one's minReadAhead
 
 	minChunkSize = 4 << 10 // what an idle connection keeps allocated
 	maxChunkSize = 256 << 10
 )
 
-// readAheadBuffer reads a connection ahead of the goroutine that decodes its messages.
+// A readAheadBuffer reads a connection in the background, and buffers the data for the goroutine
+// that decodes the messages.
 type readAheadBuffer struct {
 	in         io.Reader
-	used       *atomic.Int64 // used by all connections
-	dataReady  chan struct{} // signals new data, or the end
-	spaceFreed chan struct{} // signals that data was taken
-	stopped    chan struct{} // closed when the reader has stopped
+	used       *atomic.Int64 // bytes buffered by all connections of the endpoint
+	dataReady  chan struct{} // signals new data or a read error
+	spaceFreed chan struct{} // signals that the consumer has taken data
+	stopped    chan struct{} // closed when the consumer stops
 
 	mu          sync.Mutex   // guards what follows
-	queue       []*readChunk // received and not taken, in order
-	queuedBytes int          // the sum of their capacities
+	queue       []*readChunk // received data that the consumer has not taken yet, in order
+	queuedBytes int          // total capacity of the chunks in queue
 	spare       *readChunk
 	err         error // returned after the queue is empty
 }
 
-// A readChunk is a buffer of received bytes; those from at on have not been taken yet.
+// A readChunk is a buffer of received bytes. b[at:] has not been consumed yet.
 type readChunk struct {
 	b  []byte
 	at int
 }
 
-// readAhead starts reading. stop ends it, after in has been closed.
+// readAhead starts reading from in on a new goroutine. The caller must close in and then call stop,
+// which waits for that goroutine.
 func readAhead(in io.Reader, used *atomic.Int64) (a *readAheadBuffer, stop func()) {
 	a = &readAheadBuffer{in: in, used: used, dataReady: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), stopped: make(chan struct{})}
 	done := make(chan struct{})
@@ -61,7 +65,8 @@ func readAhead(in io.Reader, used *atomic.Int64) (a *readAheadBuffer, stop func(
 	}
 }
 
-// run reads until in ends. The size of the last read determines that of the next buffer.
+// run reads until the connection fails or the consumer stops. It sizes each new chunk from the
+// previous read, so that idle connections use little memory.
 func (a *readAheadBuffer) run() {
 	p := a.newChunk(minChunkSize)
 	for a.waitForSpace() {
@@ -76,7 +81,8 @@ func (a *readAheadBuffer) run() {
 	}
 }
 
-// newChunk returns an empty buffer.
+// newChunk returns an empty chunk with capacity for at least size bytes. It reuses the spare chunk
+// if its size is suitable.
 func (a *readAheadBuffer) newChunk(size int) *readChunk {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -88,8 +94,8 @@ func (a *readAheadBuffer) newChunk(size int) *readChunk {
 	return &readChunk{b: make([]byte, 0, size)}
 }
 
-// waitForSpace returns true when there is room for another piece, or false when the reader has
-// stopped.
+// waitForSpace blocks until the limits allow another chunk to be buffered. It returns false if the
+// consumer stops first.
 func (a *readAheadBuffer) waitForSpace() bool {
 	for {
 		a.mu.Lock()
@@ -106,7 +112,9 @@ func (a *readAheadBuffer) waitForSpace() bool {
 	}
 }
 
-// add queues what was read, and reports whether the piece itself was queued.
+// add queues the data in p and records the read error, if any. Data that fits into the last queued
+// chunk is copied there. kept reports whether p itself was queued, in which case the caller needs a
+// new chunk.
 func (a *readAheadBuffer) add(p *readChunk, err error) (kept bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -125,8 +133,8 @@ func (a *readAheadBuffer) add(p *readChunk, err error) (kept bool) {
 	return kept
 }
 
-// read returns received bytes, and waits for them until the given time, or without a limit if
-// that is zero. It is called by one goroutine.
+// read copies buffered data into b, and waits if there is none. until is the deadline, or zero for
+// no deadline. Only one goroutine may call read.
 func (a *readAheadBuffer) read(b []byte, until time.Time) (int, error) {
 	var late <-chan time.Time
 	for {

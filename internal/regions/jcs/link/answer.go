@@ -14,8 +14,8 @@ import (
 	"lateral/javaser"
 )
 
-// answer answers a Java node's request from memory only, and at once, also when there is
-// nothing.
+// answer replies to a Java node's request. It consults only local memory, and replies at once even
+// for a miss.
 func (in *inboundConn) answer(m *jcs.Message, framed bool) error {
 	l := in.l
 	l.counters.questions.Add(1)
@@ -24,20 +24,22 @@ func (in *inboundConn) answer(m *jcs.Message, framed bool) error {
 		l.counters.misses.Add(1)
 	}
 	b, err := jcs.AppendReply(nil, framed, &in.ser, v)
-	if err != nil { // the value has no Java form: answer with a miss, so that the caller does not wait
+	// If the value cannot be encoded, reply with a miss so that the Java node does not wait.
+	if err != nil {
 		l.warn("an answer can't be written", "region", m.Region, "error", err)
 		if b, err = jcs.AppendReply(nil, framed, &in.ser, nil); err != nil {
 			return err
 		}
 	}
-	in.conn.SetWriteDeadline(time.Now().Add(l.c.AnswerTime)) // a caller that does not read its answer is disconnected
+	// Disconnect a Java node that does not read its reply.
+	in.conn.SetWriteDeadline(time.Now().Add(l.c.AnswerTime))
 	_, err = in.conn.Write(b)
 	l.counters.bytesOut.Add(int64(len(b)))
 	return err
 }
 
-// buildReply returns the answer, or nil for a miss. A request creates no region. With ListenOnly
-// there are no elements to return, because the caller would cache them.
+// buildReply returns the reply to a request, or nil for a miss. It never creates a region. With
+// ListenOnly it returns no elements, because the Java node would cache them.
 func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 	var all []Region
 	if !l.c.ListenOnly {
@@ -56,12 +58,13 @@ func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 			return javaser.HashMap(nil)
 		}
 		list, err := l.matching(r, now, pattern.S)
-		if err != nil { // JCS cannot report an error to the caller
+		if err != nil { // JCS has no way to report an error to the requester
 			l.countRefused(m.Gen.Family, m.Region, "", err)
 			l.warn("a Java node's pattern can't be evaluated; answering with no elements", "region", m.Region, "pattern", pattern.S, "error", err)
 			return javaser.HashMap(nil)
 		}
-		// The name of an object exists only in Lateral, so no pattern of Java's means it.
+		// Drop keys that are Java objects. They matched by a name that exists only in Lateral, so
+		// the Java node's pattern cannot have meant them.
 		list = slices.DeleteFunc(list, func(e cache.Element) bool { return jcs.IsObject(e.Key) })
 		return l.elementMap(m.Gen, m.Region, list)
 	case jcs.GetKeySet:
@@ -71,6 +74,7 @@ func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 		rep, _ := r.Apply(now, cache.Command{Op: cache.Keys})
 		return keySet(m.Gen, m.Region, rep.Keys)
 	}
+	// The remaining request is a Get of one key.
 	key, whole, err := jcs.KeyOf(m.Key)
 	if r == nil || err != nil || whole {
 		return nil
@@ -87,10 +91,12 @@ func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 
 // matching returns the elements whose keys match a Java pattern.
 func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Element, err error) {
+	// Try the region's own matching first, which uses Go's regexp syntax.
 	rep, err := r.Apply(now, cache.Command{Op: cache.GetMatching, Pattern: pattern})
 	if err == nil {
 		return rep.Elements, nil
 	}
+	// Otherwise fetch all elements, and filter them with the slower Java-compatible matcher.
 	java, err := jcs.NewPattern(pattern)
 	if err != nil {
 		return nil, err
@@ -99,7 +105,7 @@ func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Elem
 		return nil, err
 	}
 	for end := time.Now().Add(l.c.AnswerTime); len(rep.Elements) > 0; rep.Elements = rep.Elements[1:] {
-		left := time.Until(end) // the caller waits no longer than that
+		left := time.Until(end) // the requester stops waiting after AnswerTime
 		if left <= 0 {
 			return nil, os.ErrDeadlineExceeded
 		}
@@ -114,10 +120,10 @@ func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Elem
 	return list, nil
 }
 
-// errNull: in JCS an element without a value does not exist.
+// errNull reports an element whose value is Java's null, which JCS treats as a missing element.
 var errNull = errors.New("its value is null")
 
-// javaElement returns an element in the form of a JCS generation.
+// javaElement converts a cached element to a CacheElement object of generation g.
 func javaElement(g *jcs.Generation, region string, e *cache.Element) (*javaser.Object, error) {
 	key, err := g.JavaKey(region, e.Key)
 	if err != nil {
@@ -134,7 +140,8 @@ func javaElement(g *jcs.Generation, region string, e *cache.Element) (*javaser.O
 	return out.Object(g), nil
 }
 
-// elementMap returns the elements that have a form in the generation.
+// elementMap builds the HashMap from key to element that answers GET_MATCHING. Elements that cannot
+// be converted are counted and left out.
 func (l *Links) elementMap(g *jcs.Generation, region string, list []cache.Element) javaser.Value {
 	var flat []javaser.Value
 	for i := range list {

@@ -9,8 +9,8 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// apply applies a change from a Java node. A refused change is counted and does not end the
-// connection.
+// apply applies a change from a Java node to its region. A rejected change is counted and logged,
+// and the connection stays open.
 func (in *inboundConn) apply(m *jcs.Message) {
 	l := in.l
 	if !l.c.Receive {
@@ -23,6 +23,7 @@ func (in *inboundConn) apply(m *jcs.Message) {
 		return
 	}
 	c, err := l.command(r, m)
+	// Relay before filtering by hash, because other Java nodes may hold a different value.
 	if err == nil && l.c.Bridge {
 		l.relay(m.Gen, &c)
 	}
@@ -73,8 +74,8 @@ func (l *Links) command(r Region, m *jcs.Message) (c cache.Command, err error) {
 	return c, err
 }
 
-// hasSameHash reports whether a removal announces a put of the same value that is held here (JCS:
-// FilterRemoveByHashCode).
+// hasSameHash reports whether a removal can be ignored, because it carries the hash of a newly put
+// value and the local value has the same hash (FilterRemoveByHashCode in JCS).
 func (l *Links) hasSameHash(r Region, m *jcs.Message, key string) bool {
 	if m.Hash == jcs.NoHash || !l.c.Filter {
 		return false
@@ -87,17 +88,19 @@ func (l *Links) hasSameHash(r Region, m *jcs.Message, key string) bool {
 	return ok && h == m.Hash
 }
 
-// An senderRegion identifies the changes of one Java node in one region.
+// A senderRegion identifies the changes that one Java node makes in one region.
 type senderRegion struct {
 	requester int64
 	region    string
 }
 
-// maxOrigins bounds the range removals that are remembered. Beyond it all are dropped, which
-// can only make a put look older than a removal just before it.
+// maxOrigins bounds Links.lastRangeRemoval, whose keys are chosen by peers. When the map is full it
+// is cleared. At worst, a put then looks older than a removal that came just before it.
 const maxOrigins = 1 << 16
 
-// putStamp returns the version of an element; see the package comment.
+// putStamp returns the version for a put. This is the element's creation time, raised if necessary
+// so that it is newer than the same node's previous change of the key and its last range removal.
+// See "Versions" in the package comment.
 func (l *Links) putStamp(r Region, m *jcs.Message, key string) cache.Stamp {
 	s := m.Stamp()
 	if e, ok := r.Lookup(key); ok && e.Stamp.Node == s.Node && e.Stamp.Time >= s.Time {
@@ -111,13 +114,14 @@ func (l *Links) putStamp(r Region, m *jcs.Message, key string) cache.Stamp {
 	return s
 }
 
-// removeStamp returns a version newer than everything seen here.
+// removeStamp returns the version for a removal, which is newer than every version that this node
+// has seen.
 func (l *Links) removeStamp(m *jcs.Message) cache.Stamp {
 	return cache.Stamp{Time: l.c.Clock.Next(l.c.Now().UnixMilli()).Time, Node: cache.NodeID(m.Requester)}
 }
 
-// rangeRemoveStamp returns the version of a range removal. It is remembered, so that later puts by
-// the same node are newer.
+// rangeRemoveStamp returns the version for the removal of a prefix, group or region. It records the
+// version so that putStamp can make the sender's later puts newer.
 func (l *Links) rangeRemoveStamp(m *jcs.Message) cache.Stamp {
 	s := l.removeStamp(m)
 	l.mu.Lock()

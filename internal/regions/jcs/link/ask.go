@@ -16,16 +16,17 @@ import (
 )
 
 const (
-	maxConcurrentRequests = 64               // concurrent requests to one Java node
-	maxIdle               = 2                // connections kept for the next request
-	idleTime              = 30 * time.Second // how long they are kept
+	maxConcurrentRequests = 64               // per Java node
+	maxIdle               = 2                // idle request connections kept per Java node
+	idleTime              = 30 * time.Second // how long an idle connection is kept
 )
 
-// errBusy: the limit of requests to one node is reached.
+// errBusy is returned when a node already has maxConcurrentRequests requests in progress.
 var errBusy = fmt.Errorf("%d questions wait for its answers already", maxConcurrentRequests)
 
-// Fetch asks all connected Java nodes at once for an element, and returns the first one found.
-// A miss costs AnswerTime with JCS 2 to 4, which do not answer it.
+// Fetch requests an element in parallel from all connected Java nodes that share the region, and
+// returns the first one found. JCS 2 to 4 do not reply to a miss, so with such nodes a miss takes
+// Config.AnswerTime.
 func (l *Links) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.c.AnswerTime)
 	defer cancel()
@@ -43,14 +44,14 @@ func (l *Links) Fetch(ctx context.Context, region, key string) (cache.Element, b
 				return *e, true, nil
 			}
 		case <-ctx.Done():
-			return cache.Element{}, false, nil // a miss, as in JCS
+			return cache.Element{}, false, nil // a timeout counts as a miss, as in JCS
 		}
 	}
 	return cache.Element{}, false, nil
 }
 
-// start runs f in a goroutine while Run is running, and reports whether it does. The context
-// of f ends with ctx and with Run.
+// start runs f in a goroutine that Run waits for. It returns false without calling f if Run is not
+// running. The context of f is canceled when ctx is canceled or Run stops.
 func (l *Links) start(ctx context.Context, f func(context.Context)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,7 +69,7 @@ func (l *Links) start(ctx context.Context, f func(context.Context)) bool {
 	return true
 }
 
-// get requests one element; nil is a miss, for whatever reason.
+// get requests one element from the peer. It returns nil for a miss and for any error.
 func (p *peer) get(ctx context.Context, region, key string) *cache.Element {
 	g := p.generation()
 	k, err := g.JavaKey(region, key)
@@ -83,6 +84,7 @@ func (p *peer) get(ctx context.Context, region, key string) *cache.Element {
 	if err != nil {
 		return nil
 	}
+	// Ignore a reply for a different key than the one requested.
 	canonical, _, err := jcs.KeyOf(k)
 	if err != nil || e.Key != canonical {
 		return nil
@@ -119,8 +121,9 @@ func (p *peer) id() int64 {
 	return p.requester
 }
 
-// An requestConn is a connection to a Java node for one request at a time. Answers have no number,
-// and a miss may have no answer, so the connection is closed after a request without one.
+// A requestConn is a connection to a Java node that carries one request at a time. Replies have no
+// request ID, and a miss may get no reply. The connection must therefore be closed after an
+// unanswered request, or a late reply could be matched with the next request.
 type requestConn struct {
 	conn    net.Conn
 	g       *jcs.Generation
@@ -129,9 +132,9 @@ type requestConn struct {
 	expire  *time.Timer // runs while the connection is idle
 }
 
-// request sends a request and returns the answer; nil is a miss. Requests have their own
-// connections: changes continue in the meantime, and JCS 2, which closes each connection on
-// which it has answered, keeps receiving them.
+// request sends m to the peer and returns the reply, or nil for a miss. It uses a separate
+// connection from the one that carries changes. Changes thus continue to flow meanwhile, and are
+// not interrupted by JCS 2, which closes a connection after replying on it.
 func (p *peer) request(ctx context.Context, g *jcs.Generation, m jcs.Message) (javaser.Value, error) {
 	select {
 	case p.requestSlots <- struct{}{}:
@@ -143,6 +146,7 @@ func (p *peer) request(ctx context.Context, g *jcs.Generation, m jcs.Message) (j
 	if m.Hash = jcs.NoHash; g == jcs.JCS4 && m.Op != jcs.GetKeySet {
 		m.Requester = p.l.c.Requester
 	}
+	// Use an idle connection if there is one, and dial otherwise.
 	for {
 		a := p.takeIdleConn(g)
 		fresh := a == nil
@@ -161,7 +165,7 @@ func (p *peer) request(ctx context.Context, g *jcs.Generation, m jcs.Message) (j
 		if err == nil || fresh || ctx.Err() != nil {
 			return v, err
 		}
-		// the node has closed the idle connection in the meantime
+		// The node has probably closed this idle connection. Retry with another.
 	}
 }
 
@@ -173,7 +177,8 @@ func (p *peer) dialRequestConn(ctx context.Context, g *jcs.Generation) (*request
 	return &requestConn{conn: conn, g: g, w: jcs.NewWriter(g, p.l.c.Serializer), answers: jcs.NewReplies(conn, g.Framed, p.l.c.Serializer)}, nil
 }
 
-// errNoReply: a miss cannot be distinguished from a node that does not support the request.
+// errNoReply is returned when a request times out. This may mean a miss, or that the node does not
+// support the request.
 var errNoReply = errors.New("it has not answered in time")
 
 func (a *requestConn) roundTrip(ctx context.Context, m *jcs.Message, c *counters) (javaser.Value, error) {
@@ -190,7 +195,8 @@ func (a *requestConn) roundTrip(ctx context.Context, m *jcs.Message, c *counters
 		v, err = a.answers.Next()
 	}
 	if err == nil && !stop() {
-		err = os.ErrDeadlineExceeded // the answer is complete, but the deadline has made the connection unusable
+		// the reply is complete, but the deadline has made the connection unusable
+		err = os.ErrDeadlineExceeded
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = errNoReply
@@ -198,7 +204,8 @@ func (a *requestConn) roundTrip(ctx context.Context, m *jcs.Message, c *counters
 	return v, err
 }
 
-// takeIdleConn returns an idle connection of the generation, or nil.
+// takeIdleConn removes and returns an idle connection for generation g, or nil if there is none. It
+// closes the unusable connections that it encounters.
 func (p *peer) takeIdleConn(g *jcs.Generation) *requestConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -213,7 +220,8 @@ func (p *peer) takeIdleConn(g *jcs.Generation) *requestConn {
 	return nil
 }
 
-// putIdleConn keeps a connection for the next request, for a while.
+// putIdleConn keeps a connection for reuse for up to idleTime, or closes it if the pool is full or
+// closed.
 func (p *peer) putIdleConn(a *requestConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -221,11 +229,12 @@ func (p *peer) putIdleConn(a *requestConn) {
 		a.conn.Close()
 		return
 	}
-	a.expire = time.AfterFunc(idleTime, func() { a.conn.Close() }) // it stays in kept, and the next use notices that it is closed
+	// An expired connection stays in idleConns until takeIdleConn discards it.
+	a.expire = time.AfterFunc(idleTime, func() { a.conn.Close() })
 	p.idleConns = append(p.idleConns, a)
 }
 
-// closeIdleConns closes the idle connections and keeps none from then on.
+// closeIdleConns closes the idle request connections, and stops new ones from being pooled.
 func (p *peer) closeIdleConns() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,23 +9,25 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A bridge relays changes between Java nodes of different generations, which cannot talk to
-// each other. There are no loops: a Java node never forwards what it receives, and a relayed
-// change goes only to other generations than its own. Two bridges in one cluster would send
-// everything twice.
+// A bridge relays changes between Java nodes of different generations, which cannot talk to each
+// other. Changes cannot loop, because a Java node never forwards what it receives, and a change is
+// never relayed to the generation that made it. Two bridges in one cluster would deliver every
+// change twice.
 
 // relayBytes bounds the changes queued for slow nodes of other generations.
 const relayBytes = 16 << 20
 
-// A feed is a log that a peer follows, and how much of it the peer's kernel has acknowledged.
+// A feed is a change log that is sent to one peer, with the peer's position in it.
 type feed struct {
-	log   *changelog.Log
-	from  string // the generation that made these changes; "" is Lateral
+	log  *changelog.Log
+	from string // the generation family that made these changes, or "" for Lateral
+	// acked is the sequence number of the last change that the peer's kernel has acknowledged.
 	acked uint64
 	cur   *changelog.Cursor // nil between sessions
 }
 
-// relayOfLocked returns the log of one generation's changes, which it creates if needed.
+// relayOfLocked returns the log of changes received from one generation family, creating it if
+// needed. The caller must hold l.mu.
 func (l *Links) relayOfLocked(family string) *changelog.Log {
 	log := l.relays[family]
 	if log == nil {
@@ -35,7 +37,7 @@ func (l *Links) relayOfLocked(family string) *changelog.Log {
 	return log
 }
 
-// relay appends a Java node's change to the log for the other generations.
+// relay queues a change from a Java node of generation g for the nodes of other generations.
 func (l *Links) relay(g *jcs.Generation, c *cache.Command) {
 	l.counters.bridged.Add(1)
 	if len(jcs.Foreign(c.Key, c.Value)) > 0 {
@@ -54,8 +56,8 @@ func (l *Links) relay(g *jcs.Generation, c *cache.Command) {
 	}
 }
 
-// feedsFor returns the feeds for a peer of a generation: Lateral's own changes, and with a
-// bridge those of the other generations. Existing feeds continue where they were.
+// feedsFor returns the feeds to send to a peer of generation g. Lateral's own log comes first. A
+// bridge adds the logs of all other generation families. Existing feeds keep their position.
 func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 	p.l.mu.Lock()
 	defer p.l.mu.Unlock()
@@ -73,6 +75,7 @@ func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 			f = &feed{log: log, from: other.Family, acked: log.Next() - 1}
 			p.relayed[log] = f
 		}
+		// JCS 1.3 and 1.3.3 share a family, and therefore a feed.
 		if len(out) == 1 || out[len(out)-1] != f {
 			out = append(out, f)
 		}

@@ -7,8 +7,10 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// applyAsWritten repeats a change for the form of its key that an earlier build has stored. The region finds
-// the usual forms itself, but only the message tells one in which whole objects, or only some equal values, are shared.
+// applyAsWritten applies a change a second time if an earlier release has stored the key in a
+// non-canonical encoding (see jcs.KeyAsWritten). The region finds the common old encodings without
+// help. But if the key's stream shares whole objects, or only some of its equal values, the old
+// encoding can be derived only from the message.
 func (l *Links) applyAsWritten(r Region, m *jcs.Message, c cache.Command) error {
 	if !jcs.IsTyped(c.Key) {
 		return nil

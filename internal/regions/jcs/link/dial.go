@@ -19,7 +19,8 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// run keeps a connection to the peer until ctx ends.
+// run keeps a connection to the peer open, redialing with exponential backoff. It returns when ctx
+// is canceled or the peer turns out to be a Lateral node.
 func (p *peer) run(ctx context.Context) {
 	wait := firstRedialDelay
 	defer func() {
@@ -27,7 +28,9 @@ func (p *peer) run(ctx context.Context) {
 		defer p.mu.Unlock()
 		p.pendingProbe.close()
 	}()
-	p.feedsFor(p.generation()) // so that changes are queued from now on, however long it takes to reach the node
+	// Create the feeds before dialing, so that relayed changes are queued however long it takes to
+	// reach the node.
+	p.feedsFor(p.generation())
 	for ctx.Err() == nil {
 		if p.waitForStartup(ctx); ctx.Err() != nil {
 			return
@@ -39,6 +42,7 @@ func (p *peer) run(ctx context.Context) {
 			return
 		}
 		p.recordDisconnect(err)
+		// Reset the backoff after a connection that lasted, and add 25% jitter to each pause.
 		if time.Since(began) > maxRedialDelay {
 			wait = firstRedialDelay
 		}
@@ -57,7 +61,8 @@ func (p *peer) recordDisconnect(err error) {
 	p.conn = nil
 }
 
-// releaseLateralAddr handles a configured address that turned out to be Lateral's.
+// releaseLateralAddr removes a peer that has turned out to be a Lateral node, so that the mesh can
+// dial its address.
 func (l *Links) releaseLateralAddr(p *peer) {
 	l.mu.Lock()
 	if l.peers[p.addr] == p {
@@ -77,11 +82,14 @@ func (l *Links) freed() {
 	}
 }
 
-// connect dials, and sends changes until the connection fails.
+// connect dials the peer and sends it changes until the connection fails. It always returns an
+// error.
 func (p *peer) connect(ctx context.Context) error {
 	p.mu.Lock()
 	p.tried = time.Now()
 	p.mu.Unlock()
+	// Find out what listens at the address first, because the wrong protocol could kill a JCS
+	// listener.
 	g, listening, err := p.detectGeneration(ctx)
 	p.mu.Lock()
 	p.identified = !errors.Is(err, errLateral)
@@ -102,6 +110,8 @@ func (p *peer) connect(ctx context.Context) error {
 	p.mu.Unlock()
 	p.l.c.Logger.Info("jcs: connected to a Java node", "addr", p.addr, "generation", g.Family)
 	s := &session{peer: p, g: g, conn: conn, w: jcs.NewWriter(g, p.l.c.Serializer), ackPollInterval: minAckPoll, listening: listening}
+	// Read in the background to notice a closed connection even when there is nothing to send. The
+	// first error from either direction becomes the result.
 	work, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -128,7 +138,7 @@ func (l *Links) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return l.c.Dial(ctx, addr)
 }
 
-// A session is one connection dialled by this node.
+// A session is one outgoing connection that carries changes to a peer.
 type session struct {
 	*peer
 	g    *jcs.Generation
@@ -136,13 +146,15 @@ type session struct {
 	w    *jcs.Writer
 
 	feeds           []*feed
-	ackPollInterval time.Duration    // see minAckPoll
-	listening       time.Time        // since when the node is known to listen
-	written         int64            // total bytes
-	inFlight        []inFlightChange // written, and not yet known to have arrived
+	ackPollInterval time.Duration // current interval between checks for TCP acknowledgements
+	listening       time.Time     // when the node was found to be listening
+	written         int64         // total bytes written to conn
+	// changes that are written but not known to be acknowledged, oldest first
+	inFlight []inFlightChange
 }
 
-// A inFlightChange is the position in the connection's byte stream at which a change of a feed ends.
+// An inFlightChange records that change seq of a feed is delivered once the peer's kernel has
+// acknowledged the first end bytes of the connection.
 type inFlightChange struct {
 	end  int64
 	feed *feed
@@ -154,12 +166,13 @@ var (
 	errHungUp  = errors.New("the Java node closed the connection: its process has ended, or it did not understand the messages")
 )
 
-// wrongGenerationTime is how long a JCS 1.3 or 2 node may take to close a connection on which it
-// received the classes of the other generation.
+// wrongGenerationTime is how long a JCS 1.3 or 2 node may take to close a connection after
+// receiving the classes of the other of these two generations.
 const wrongGenerationTime = time.Second
 
-// hungUp handles a connection closed by the node. A JCS 1.3 or 2 node does so at the first
-// message with the classes of the other generation, which is therefore tried next.
+// hungUp handles a connection that the Java node has closed. A probe cannot tell JCS 1.3 from JCS
+// 2, and each closes the connection when it receives the other's classes. So if a node that has
+// never announced itself closes the connection quickly, the next attempt uses the other generation.
 func (p *peer) hungUp(g *jcs.Generation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -168,8 +181,9 @@ func (p *peer) hungUp(g *jcs.Generation) {
 	}
 }
 
-// read detects the end of the connection at once. A Java node sends nothing on it, as no
-// requests are made there.
+// read blocks until the connection closes or fails, and returns the reason. A Java node sends
+// nothing on this connection, because it carries no requests. A Lateral node replies to the probe,
+// which yields errLateral.
 func (s *session) read() error {
 	in := &magicReader{conn: s.conn}
 	_, err := io.Copy(io.Discard, in)
@@ -182,7 +196,8 @@ func (s *session) read() error {
 	return err
 }
 
-// A magicReader detects the answer of a Lateral node.
+// A magicReader reports EOF and sets magic when it reads the magic bytes with which a Lateral node
+// answers a probe.
 type magicReader struct {
 	conn  net.Conn
 	magic bool
@@ -197,7 +212,7 @@ func (r *magicReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// write follows the feeds.
+// write sends the changes in the feeds until the connection fails or ctx is canceled.
 func (s *session) write(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { s.conn.SetDeadline(time.Unix(1, 0)) })()
 	if err := s.sendProbe(); err != nil {
@@ -219,27 +234,31 @@ func (s *session) write(ctx context.Context) error {
 	}
 }
 
-// waitForRegions waits until the Java node has created its regions; requests are sent meanwhile
-// (ask.go). JCS listens, and announces itself, before it enters the regions of its
-// configuration. What arrives in between goes into a region created for the message, which the
-// configured region then replaces (bytecode of 2.2.1 and 3.2.1:
-// CompositeCacheConfigurator.parseRegions calls parseRegion, which opens the listener, and
-// then CompositeCacheManager.addCache, a plain put into the map that LateralTCPListener reads
-// by getCache). It is impossible to tell whether a reachable node has only just begun to
-// listen, so each connection waits. The changes stay in the log.
+// waitForRegions gives the Java node time to create its regions before it is sent changes.
+// Meanwhile the changes stay in the log, and requests are not delayed. Every connection waits,
+// because there is no way to tell whether the node has only just started.
+//
+// JCS listens and announces itself before it registers its configured regions. A change that
+// arrives in between goes into a region created on demand, which the configured region then
+// replaces. In the bytecode of 2.2.1 and 3.2.1, CompositeCacheConfigurator.parseRegions calls
+// parseRegion, which opens the listener. It then calls CompositeCacheManager.addCache, a plain put
+// into the map that LateralTCPListener reads through getCache.
 func (s *session) waitForRegions(ctx context.Context) error {
 	if s.l.c.Settle == 0 {
 		return nil
 	}
 	least := time.Duration(0)
 	if !s.g.Framed {
-		least = wrongGenerationTime / 2 // otherwise changes would be written to a node that does not read them, if the request was the first message that it received
+		// Give a node of the wrong generation time to close the connection after the probe.
+		// Otherwise changes would be written to a node that never reads them.
+		least = wrongGenerationTime / 2
 	}
 	sleep.For(ctx, max(s.l.c.Settle-time.Since(s.listening), least))
 	return context.Cause(ctx)
 }
 
-// sendProbe asks a configured peer whether it is a Lateral node by now.
+// sendProbe sends a probe to a peer at a configured address, in case a Lateral node has since taken
+// over that address.
 func (s *session) sendProbe() error {
 	s.mu.Lock()
 	ask := s.configured
@@ -250,14 +269,15 @@ func (s *session) sendProbe() error {
 	return s.send(s.l.probeMessage())
 }
 
-// openCursor sets the cursor after the last change that the peer is known to have.
+// openCursor positions the feed's cursor after the last change that the peer is known to have. If
+// the log has already dropped the next change, it skips to the end of the log and records the gap.
 func (s *session) openCursor(f *feed) (err error) {
 	from := f.acked + 1
 	f.cur, err = f.log.Cursor(from)
 	for errors.Is(err, changelog.ErrGap) {
 		next := f.log.Next()
 		if f.cur, err = f.log.Cursor(next); err == nil {
-			s.markDelivered(f, next-1) // these changes are lost for the peer; a gap is counted once
+			s.markDelivered(f, next-1) // skip the lost changes, so that the gap is counted only once
 			s.l.counters.gaps.Add(1)
 			s.l.ledger.note(lossCause{kind: cache.LossUntold, from: f.from, to: s.g.Family, why: "the node was away for longer than the log holds"}, int64(next-from), "", s.l.c.Now())
 			s.l.c.Logger.Warn("jcs: a Java node was away for longer than the log holds; it may keep stale elements",
@@ -267,13 +287,15 @@ func (s *session) openCursor(f *feed) (err error) {
 	return err
 }
 
-// next writes pending changes, or waits until there are some.
+// next sends one batch of pending changes from each feed. If there are none, it waits until there
+// may be some.
 func (s *session) next(ctx context.Context) error {
 	wrote := false
 	for _, f := range s.feeds {
 		records, first, count, err := f.cur.Read()
 		switch {
 		case errors.Is(err, changelog.ErrGap):
+			// The peer is so slow that the log has dropped unsent changes.
 			f.acked = f.cur.Seq() - 1
 			err = s.openCursor(f)
 			wrote = true
@@ -288,26 +310,30 @@ func (s *session) next(ctx context.Context) error {
 	if wrote {
 		return nil
 	}
+	// Nothing is left to send. If everything is also acknowledged, sleep until the next change. New
+	// changes in the relay logs are signaled through s.poke.
 	own := s.feeds[0].cur
 	if s.pollAcks(); len(s.inFlight) == 0 {
 		s.ackPollInterval = minAckPoll
 		own.Wait(ctx, s.poke)
 		return ctx.Err()
 	}
-	look, cancel := context.WithTimeout(ctx, s.ackPollInterval) // then check again what has arrived
+	// Some changes are unacknowledged, so wake up periodically to poll the kernel.
+	look, cancel := context.WithTimeout(ctx, s.ackPollInterval)
 	defer cancel()
 	s.ackPollInterval = min(2*s.ackPollInterval, maxAckPoll)
 	own.Wait(look, s.poke)
 	return ctx.Err()
 }
 
-// How often the kernel is asked about unacknowledged bytes while there is nothing else to do.
+// While a session is idle with unacknowledged bytes, it polls the kernel at an interval that
+// doubles from minAckPoll to maxAckPoll.
 const (
 	minAckPoll = 2 * time.Millisecond
 	maxAckPoll = time.Second
 )
 
-// markDelivered records that the peer's kernel has everything of a feed up to a change.
+// markDelivered records that the peer's kernel has acknowledged all changes of f up to seq.
 func (s *session) markDelivered(f *feed, seq uint64) {
 	if seq > f.acked {
 		f.acked = seq
@@ -317,14 +343,15 @@ func (s *session) markDelivered(f *feed, seq uint64) {
 	}
 }
 
-// pollAcks asks the kernel how much has been acknowledged.
+// pollAcks asks the kernel how many bytes the peer has acknowledged, and marks the corresponding
+// changes as delivered.
 func (s *session) pollAcks() {
 	if len(s.inFlight) == 0 {
 		return
 	}
 	unacked, _, ok := queued(s.conn)
 	if !ok {
-		unacked = 0 // not available on this system: written counts as arrived
+		unacked = 0 // without kernel support, treat everything written as delivered
 	}
 	n := 0
 	for n < len(s.inFlight) && s.inFlight[n].end <= s.written-int64(unacked) {
@@ -336,7 +363,8 @@ func (s *session) pollAcks() {
 	s.inFlight = append(s.inFlight[:0], s.inFlight[n:]...)
 }
 
-// writeMessages writes whole messages, each frame in a segment of its own.
+// writeMessages writes b, which holds whole messages, and tracks it as the changes of f up to seq.
+// f is nil for a message that is not from a log. A frame always starts a new TCP segment.
 func (s *session) writeMessages(ctx context.Context, b []byte, f *feed, seq uint64) error {
 	if s.g.Framed {
 		if err := s.waitUntilSent(ctx); err != nil {
@@ -358,12 +386,12 @@ func (s *session) writeMessages(ctx context.Context, b []byte, f *feed, seq uint
 	return nil
 }
 
-// maxFlight is the number of unacknowledged messages at which the kernel is asked.
+// maxFlight is the number of in-flight changes above which each write polls for acknowledgements.
 const maxFlight = 256
 
-// waitUntilSent waits until the kernel has sent everything written. Then the next frame starts a
-// segment, and its length field cannot be split. While the peer does not read, this waits, and
-// the peer falls behind in the log.
+// waitUntilSent waits until the kernel has transmitted everything written so far. The next frame
+// then starts a new TCP segment, so its length field cannot be split. If the peer stops reading,
+// this blocks and the peer falls behind in the log.
 func (s *session) waitUntilSent(ctx context.Context) error {
 	for wait := 20 * time.Microsecond; ; wait = min(2*wait, 5*time.Millisecond) {
 		_, unsent, ok := queued(s.conn)

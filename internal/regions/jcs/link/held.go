@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	heldTime   = 10 * time.Second // for a node's list of everything that it holds, for which it checks each key
+	heldTime   = 10 * time.Second // timeout for one node's listing; the node checks every key
 	heldAtOnce = 8                // nodes asked concurrently
-	maxHeld    = 256 << 20        // bytes of keys and values, of all nodes together
-	costHeld   = 128              // per element, in addition to its key and value
+	maxHeld    = 256 << 20        // bytes of keys and values in one listing, for all nodes together
+	costHeld   = 128              // bytes of overhead charged per element
 )
 
-// Held asks each Java node that shares a region for its keys (cache.Keys) or elements
-// (cache.GetMatching), and returns for each node the answer or why it could not be asked. The
-// error is about the pattern. It takes at most about heldTime per eight nodes, and ends with
-// ctx. It delays no changes.
+// Held lists the keys (cache.Keys) or elements (cache.GetMatching) that each Java node holds in a
+// region. The result has one entry per node, with either its listing or the reason why it could not
+// be asked. An error is returned only for an invalid pattern. Held takes at most about heldTime per
+// heldAtOnce nodes, stops when ctx is canceled, and does not delay changes.
 //
-// JCS has two such requests: GET_KEYSET since JCS 2, for all keys, to which Pattern is applied
-// here; and GET_MATCHING since 1.3.3, for keys and values, which the Java node selects with
-// its own regular expressions on the text of its keys. So keys of 1.3.3 come with their
-// values, which are dropped, and 1.3 can't be asked.
+// JCS has two suitable requests. GET_KEYSET (JCS 2 and later) returns all keys, and the pattern is
+// applied locally. GET_MATCHING (1.3.3 and later) returns keys with their values, and the Java node
+// matches the pattern against the text of its keys. To list the keys of a 1.3.3 node, Held uses
+// GET_MATCHING and drops the values. JCS 1.3 supports neither request.
 func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	match, err := cache.KeyPattern(c.Pattern)
 	if err != nil {
@@ -61,7 +61,7 @@ func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, er
 	return out, nil
 }
 
-// A memoryBudget is the memory that all answers to one call may take together.
+// A memoryBudget limits the total size of the listings that one call of Held collects.
 type memoryBudget struct {
 	mu   sync.Mutex
 	left int
@@ -78,6 +78,7 @@ var errNoTimeLeft = errors.New("no time was left to ask it")
 
 var errListingTooLarge = fmt.Errorf("it holds more than can be shown at once (%d MB of all nodes); ask for fewer with a pattern", maxHeld>>20)
 
+// queryHeld fills in h with the peer's listing, or with the reason why there is none.
 func (p *peer) queryHeld(ctx context.Context, c *cache.Command, match func(string) bool, left *memoryBudget, h *cache.JavaHeld) {
 	ctx, cancel := context.WithTimeout(ctx, heldTime)
 	defer cancel()
@@ -96,7 +97,8 @@ func (p *peer) fetchHeld(ctx context.Context, c *cache.Command, match func(strin
 	if err != nil {
 		return err
 	}
-	if ctx.Err() != nil { // after the reasons that more time would not change
+	// Check the deadline last, so that a permanent problem is reported in preference to a timeout.
+	if ctx.Err() != nil {
 		return errNoTimeLeft
 	}
 	v, err := p.request(ctx, g, m)
@@ -109,6 +111,7 @@ func (p *peer) fetchHeld(ctx context.Context, c *cache.Command, match func(strin
 		h.Keys, err = heldKeys(v, match, left)
 		return err
 	}
+	// The reply is a map of elements. Drop the values if only keys were requested.
 	h.Elements, err = p.heldElements(v, left)
 	if err == nil && c.Op == cache.Keys {
 		for i := range h.Elements {
@@ -119,7 +122,7 @@ func (p *peer) fetchHeld(ctx context.Context, c *cache.Command, match func(strin
 	return err
 }
 
-// listingRequest returns the request for a generation.
+// listingRequest returns the request that lists a region on a node of generation g.
 func listingRequest(g *jcs.Generation, c *cache.Command) (m jcs.Message, err error) {
 	m.Element.Region = c.Region
 	switch {
@@ -148,7 +151,7 @@ func heldKeys(v javaser.Value, match func(string) bool, left *memoryBudget) (key
 			return nil, err
 		}
 		if whole || !match(key) {
-			continue // the group itself, which JCS 1.3 stores as a key
+			continue // JCS 1.3 also stores each group itself as a key
 		}
 		if !left.take(len(key) + costHeld) {
 			return nil, errListingTooLarge
@@ -166,7 +169,7 @@ func (p *peer) heldElements(v javaser.Value, left *memoryBudget) (list []cache.E
 	}
 	for i := 1; i < len(pairs); i += 2 {
 		if pairs[i] == nil {
-			continue // expired since it matched
+			continue // the element expired after its key matched
 		}
 		e, err := p.element(pairs[i])
 		if err != nil {

@@ -12,30 +12,31 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// What an observer can tell about the values of Java nodes. It receives what each node sends,
-// not what it holds. A node holds the later, by its own order, of what it wrote itself and
-// what it received last. If two nodes write different values to one key, and the second write
-// comes well after the first, both hold the second one, provided that its writer reaches the
-// other: that is "in turn", and the observer cannot tell whether the link between the two
-// works. If the writes cross, each node receives the other's after its own, and they end up
-// with swapped values; with real nodes this happened for 92 to 100 % of such keys. That is
-// "crossed", and it remains so until the key is written again.
+// This file lets an observer (Config.ListenOnly) find keys on which Java nodes may disagree. The
+// observer sees what each node sends, not what it holds. A Java node holds whichever change it
+// wrote or received last. When two nodes write different values to one key, there are two cases:
+//
+//   - "In turn": the second write comes well after the first. Both nodes hold the second value,
+//     provided that the link between them works, which the observer cannot check.
+//   - "Crossed": the writes overlap in transit. Each node receives the other's write after its own,
+//     so the nodes end up with swapped values until the key is written again. With real nodes this
+//     happened for 92 to 100% of such keys.
 const (
-	// crossWindow is the largest distance of two writes that count as crossed: five times the
-	// longest time that a put was seen to take between two JCS 3.2.1 nodes (40 ms).
+	// crossWindow is the longest interval between two writes that count as crossed. It is five
+	// times the longest observed delay of a put between two JCS 3.2.1 nodes (40 ms).
 	crossWindow = 200 * time.Millisecond
-	// settleTime is how long a key must be unchanged before it counts: a write that settles it
-	// may still be queued.
+	// settleTime is how long a crossed key must stay unchanged before it is reported, because a
+	// write that resolves the conflict may still be queued.
 	settleTime = 2 * time.Second
 )
 
-// Limits of the memory used for that, about 40 MB.
+// Limits that keep a keyTable to about 40 MB.
 const (
-	maxUncrossed     = 1 << 16 // latest keys that are not crossed: 6 s of 10,000 changes a second
+	maxUncrossed     = 1 << 16 // most recent uncrossed keys: 6 s at 10,000 changes a second
 	maxCrossed       = 1 << 14 // crossed keys
 	maxKeyBytes      = 16 << 20
-	maxNodesPerKey   = 8    // latest nodes per key
-	maxRangeRemovals = 8    // latest range removals per region
+	maxNodesPerKey   = 8    // most recent writers remembered per key
+	maxRangeRemovals = 8    // most recent range removals remembered per region
 	maxRangeRegions  = 4096 // regions with range removals
 	maxRechecked     = 4096 // keys checked again because of one range removal
 )
@@ -44,24 +45,26 @@ const (
 type changeScope uint8
 
 const (
-	scopeNone changeScope = iota // nothing: a request
+	scopeNone changeScope = iota // not a change: a request or an invalid message
 	scopeKey
 	scopePrefix
 	scopeGroup
 	scopeAll
 )
 
-// A nodeChange is a node's last change of a key or a range.
+// A nodeChange summarizes one change that a node made to a key or a range of keys.
 type nodeChange struct {
-	scope  changeScope
+	scope changeScope
+	// source is the requester ID of the node.
 	source int64
-	hash   uint64 // of the value; 0: a removal
-	size   uint64 // of the value
+	hash   uint64 // hash of the value, or 0 for a removal
+	size   uint64 // size of the value in bytes
 	ttl    time.Duration
 	at     time.Time
 }
 
-// parseChange reads a message. For a group or a prefix, the key is its name.
+// parseChange summarizes a message. key is the affected key, group name or prefix. The scope is
+// scopeNone if the message is not a valid change.
 func parseChange(m *jcs.Message) (w nodeChange, key string) {
 	if len(m.Region) > cache.MaxRegion {
 		return w, ""
@@ -97,7 +100,7 @@ func parseChange(m *jcs.Message) (w nodeChange, key string) {
 	return w, key
 }
 
-// A rangeRemoval is a range removal.
+// A rangeRemoval is the removal of a prefix, a group or a whole region.
 type rangeRemoval struct {
 	nodeChange
 	name string
@@ -116,24 +119,27 @@ func (m *rangeRemoval) covers(key string) bool {
 
 type keyID struct{ region, key string }
 
-// An keyHistory is one key with the last change by each node.
+// A keyHistory holds each node's last change of one key.
 type keyHistory struct {
 	id      keyID
-	changes []nodeChange // one per node
+	changes []nodeChange // one per node, oldest first
 	crossed bool
-	gap     time.Duration // between the last write and the nearest one that differs from it
+	gap     time.Duration // time between the last change and the nearest conflicting change
 	latest  time.Time
 }
 
-// A keyTable holds the most recently written keys.
+// A keyTable tracks the most recently written keys, and classifies them as crossed or not. It is
+// guarded by observer.mu.
 type keyTable struct {
 	byKey         map[keyID]*list.Element
-	uncrossed     list.List // of *entry, latest first
-	crossed       list.List // likewise, crossed ones
-	bytes         int       // size of regions and keys
+	uncrossed     list.List // *keyHistory values, most recently changed first
+	crossed       list.List // *keyHistory values, most recently changed first
+	bytes         int       // total size of the region names and keys
 	rangeRemovals map[string][]rangeRemoval
-	forgotten     int64
-	crossings     int64
+	// forgotten counts the keys that were dropped to stay within the limits.
+	forgotten int64
+	// crossings counts how often a key has become crossed.
+	crossings int64
 }
 
 // note records a change of a key or a range.
@@ -152,18 +158,20 @@ func (t *keyTable) note(region, key string, w nodeChange) {
 		t.byKey[id] = el
 		t.bytes += len(region) + len(key)
 	}
+	// Replace this node's previous change of the key.
 	e := el.Value.(*keyHistory)
 	e.changes = slices.DeleteFunc(e.changes, func(o nodeChange) bool { return o.source == w.source })
 	if len(e.changes) >= maxNodesPerKey {
 		e.changes = e.changes[1:]
 	}
-	e.changes = append(e.changes, w) // in order of time
+	e.changes = append(e.changes, w) // keeps the changes in time order
 	e.latest = w.at
 	t.reclassify(el)
 	t.trim()
 }
 
-// noteRangeRemoval records a range removal, which may cross recent puts.
+// noteRangeRemoval records a range removal, and rechecks recently written keys whose puts it may
+// have crossed.
 func (t *keyTable) noteRangeRemoval(region string, m rangeRemoval) {
 	if t.rangeRemovals[region] == nil && len(t.rangeRemovals) >= maxRangeRegions || t.rangeRemovals == nil {
 		t.rangeRemovals = map[string][]rangeRemoval{}
@@ -186,7 +194,8 @@ func (t *keyTable) noteRangeRemoval(region string, m rangeRemoval) {
 	}
 }
 
-// latestChanges returns the last change of a key by each node, range removals included, latest first.
+// latestChanges returns each node's last change of a key, including range removals that cover the
+// key, newest first.
 func (t *keyTable) latestChanges(e *keyHistory) []nodeChange {
 	out := slices.Clone(e.changes)
 	for _, m := range t.rangeRemovals[e.id.region] {
@@ -205,8 +214,9 @@ func (t *keyTable) latestChanges(e *keyHistory) []nodeChange {
 	return out
 }
 
-// conflictGap returns the time between the last change and the nearest earlier one that differs
-// from it. Changes by two Lateral nodes do not conflict: the newer version wins everywhere.
+// conflictGap returns the time between the newest change in said and the nearest earlier change
+// with a different value. ok is false if there is no such change. Changes by two Lateral nodes
+// never conflict, because the newer version wins on every node.
 func conflictGap(said []nodeChange) (gap time.Duration, ok bool) {
 	for _, w := range said[1:] {
 		if w.hash != said[0].hash && !(jcs.IsLateral(w.source) && jcs.IsLateral(said[0].source)) {
@@ -216,7 +226,7 @@ func conflictGap(said []nodeChange) (gap time.Duration, ok bool) {
 	return 0, false
 }
 
-// reclassify judges an entry, and moves it to the front of its list.
+// reclassify decides whether a key is crossed, and moves it to the front of the corresponding list.
 func (t *keyTable) reclassify(el *list.Element) {
 	e := el.Value.(*keyHistory)
 	from := t.listOf(e)
@@ -240,7 +250,7 @@ func (t *keyTable) listOf(e *keyHistory) *list.List {
 	return &t.uncrossed
 }
 
-// trim drops the keys that were written longest ago.
+// trim drops the least recently written keys until the table is within its limits.
 func (t *keyTable) trim() {
 	for t.uncrossed.Len() > maxUncrossed || t.bytes > maxKeyBytes && t.uncrossed.Len() > 0 {
 		t.drop(&t.uncrossed)
@@ -257,8 +267,8 @@ func (t *keyTable) drop(l *list.List) {
 	t.forgotten++
 }
 
-// isObsolete reports whether the changes of a key no longer matter: the values have expired, or were
-// removed by a later range removal.
+// isObsolete reports whether a conflict on the key no longer matters, because all its values have
+// expired or been removed, or a later range removal has covered it.
 func (t *keyTable) isObsolete(e *keyHistory, now time.Time) bool {
 	for _, m := range t.rangeRemovals[e.id.region] {
 		if m.at.Sub(e.latest) > crossWindow && m.covers(e.id.key) {
@@ -277,7 +287,7 @@ func inTurn(e *keyHistory) bool {
 	})
 }
 
-// count fills in the totals and the latest disputes.
+// count fills in the key totals of out, and its list of the most recent crossed keys.
 func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64) string) {
 	out.Keys, out.Forgotten = len(t.byKey), t.forgotten
 	for el := t.crossed.Front(); el != nil; el = el.Next() {
@@ -298,7 +308,8 @@ func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64)
 	}
 }
 
-// list returns the disputes of a region, or of all with "", and the number of each kind.
+// list returns the disputed keys of a region, or of all regions if region is "". It also counts the
+// keys that are crossed and the keys that were written in turn.
 func (t *keyTable) list(now time.Time, region string, name func(id int64) string) (out []cache.Dispute, crossed, turns int) {
 	mine := func(e *keyHistory) bool { return (region == "" || e.id.region == region) && !t.isObsolete(e, now) }
 	add := func(e *keyHistory, kind string) {

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	maxInbound = 512 // connections from Java nodes; JCS meshes have a few dozen nodes
+	maxInbound = 512 // connections from Java nodes; JCS clusters have a few dozen nodes
 	maxPeers   = 512 // Java nodes that are dialled
-	maxSkipped = 100 // invalid messages in a row after which a connection is refused
+	maxSkipped = 100 // consecutive invalid messages after which a connection is closed
 
 	firstRedialDelay = 100 * time.Millisecond
 	maxRedialDelay   = 5 * time.Second
 	probeTime        = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
-	messageTime      = 2 * time.Minute        // the largest message at 0.8 MB/s
+	messageTime      = 2 * time.Minute        // enough for the largest message at 0.8 MB/s
 )
 
-// A Region is what this package uses of a region of this endpoint.
+// A Region is the part of a cache region that this package uses.
 type Region interface {
 	Name() string
 	Apply(now int64, c cache.Command) (cache.Reply, error)
@@ -43,58 +43,64 @@ type Config struct {
 	Requester  int64           // identifies this node to JCS nodes; random
 	Gen        *jcs.Generation // the generation of the classes in the ccf
 	Serializer jcs.Serializer
-	Receive    bool
-	Filter     bool // FilterRemoveByHashCode
-	Bridge     bool // relay between generations
-	ListenOnly bool // never dial, send changes or answer; see Observed
+	// Receive enables applying the changes that Java nodes send.
+	Receive bool
+	Filter  bool // FilterRemoveByHashCode
+	Bridge  bool // relay between generations
+	// never dial or send changes, and reply to requests with a miss; see Observed
+	ListenOnly bool
 
-	Log     *changelog.Log                   // or by Follow
-	Regions func() []Region                  // the regions of this endpoint
-	Region  func(name string) (Region, bool) // creates one from jcs.default if that assigns it to this endpoint
-	Clock   *cache.Clock
-	Now     func() time.Time
+	Log     *changelog.Log  // the changes to send; may be set later with Follow
+	Regions func() []Region // the regions of this endpoint
+	// Region returns the named region. It creates the region from jcs.default if the defaults
+	// assign new regions to this endpoint.
+	Region func(name string) (Region, bool)
+	Clock  *cache.Clock
+	Now    func() time.Time
 
 	Dial       func(ctx context.Context, addr string) (net.Conn, error)
 	OpenTime   time.Duration // JCS: OpenTimeOut
 	AnswerTime time.Duration // JCS: SocketTimeOut
 	Message    time.Duration // time limit from the first to the last byte of a message; 0 is 2 minutes
-	Fresh      time.Duration // how long an announcement spares a probe; 0 is freshTime
+	Fresh      time.Duration // how long after an announcement no probe is needed; 0 means freshTime
 	Settle     time.Duration // how long after opening its listener a node may still be creating its regions
 	Freed      func()        // called when an address no longer belongs to a Java node; may be nil
-	// Changed is called under no lock when Sharer may have found a new node. It may be nil.
+	// Changed is called, with no lock held, when the result of Sharer may have changed because of a
+	// new node. It may be nil.
 	Changed func()
 	Logger  *slog.Logger
 }
 
-// Links are one endpoint's connections with Java nodes. Run must be running.
+// Links manages one endpoint's connections with Java nodes. It dials nodes only while Run is
+// running.
 type Links struct {
-	hasPeers atomic.Bool // peers is not empty; written under mu
+	hasPeers atomic.Bool // whether peers is not empty; written under mu
 
 	c Config
 
 	mu               sync.Mutex                // guards what follows
 	inbound          map[*inboundConn]bool     // all values are true
 	peers            map[string]*peer          // by address
-	lateReplies      map[string]time.Time      // configured addresses at which a Lateral node has just answered a probe late
-	unreachable      map[string]time.Time      // configured addresses that have not answered yet, and when they were last tried
-	opening          map[netip.Addr]time.Time  // hosts that must not be dialled before the given time, see opening.go
-	lastRangeRemoval map[senderRegion]uint64   // the last range removal of each
-	relays           map[string]*changelog.Log // by generation family, see bridge.go
+	lateReplies      map[string]time.Time      // when a Lateral node answered a probe late, by address
+	unreachable      map[string]time.Time      // time of the last failed probe, by configured address
+	opening          map[netip.Addr]time.Time  // hosts that must not be dialed until the given time; see opening.go
+	lastRangeRemoval map[senderRegion]uint64   // stamp time of each sender's last range removal
+	relays           map[string]*changelog.Log // relay logs by generation family; see bridge.go
 	observer         *observer                 // nil without ListenOnly
 
 	counters       counters
 	ledger         lossLedger
-	removed        recentKeys    // by Java nodes
-	listed         recentKeys    // by Held; only those that are not Strings
-	readAheadBytes atomic.Int64  // bytes read ahead of all connections
-	warnLimiter    *rate.Limiter // of log lines that unauthenticated clients can cause
-	tagWarning     sync.Once     // for the log line about removals of tags
+	removed        recentKeys    // keys that Java nodes have removed
+	listed         recentKeys    // keys that Held has returned, except plain Strings
+	readAheadBytes atomic.Int64  // bytes buffered for all incoming connections
+	warnLimiter    *rate.Limiter // limits log lines that unauthenticated clients can cause
+	tagWarning     sync.Once     // logs once that JCS cannot remove by tag
 
 	group *errgroup.Group // guarded by mu; nil while Run is not running
-	work  context.Context // of group; set by Run
+	work  context.Context // the context of group; set by Run
 }
 
-// counters of what the links did; Counters exports them.
+// counters holds the statistics that Counters exports.
 type counters struct {
 	accepted, refused, messages, skipped, unapplied, filtered, questions, misses, own atomic.Int64
 	dialled, sent, untold, gaps, bytesIn, bytesOut, asked, bridged, bridgedForeign    atomic.Int64
@@ -130,11 +136,13 @@ func (l *Links) Run(ctx context.Context) error {
 	g, work := errgroup.WithContext(ctx)
 	l.mu.Lock()
 	l.group, l.work = g, work
-	g.Go(func() error { // before the unlock: the first Go of a group must precede its Wait
+	// Start this goroutine before unlocking, because the first Go call of a group must precede its
+	// Wait.
+	g.Go(func() error {
 		<-work.Done()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.group = nil // no node is dialled any more
+		l.group = nil // prevents new goroutines from being started
 		return nil
 	})
 	for _, p := range l.peers {

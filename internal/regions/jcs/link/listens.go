@@ -15,60 +15,68 @@ import (
 	"lateral/internal/cluster/netconn"
 )
 
-// The first bytes on a connection can end the listener of a Java node for all its peers. JCS
-// 3.2.1 and 4 read the first four bytes as the length of a message and allocate that much: a
-// stream header of JCS 1.3 and 2 (AC ED 00 05) is a negative length, a mesh hello 1.3 GB, a
-// TLS ClientHello 369 MB. JCS 1.3 and 2 read a stream header; they log anything else and
-// abandon only that connection. So the one opening that is harmless to all of them is a
-// complete message of JCS 3, in one segment. The listener's reaction shows what it is:
+// This file finds out what kind of program listens at an address, without harming it.
 //
-//	Lateral          answers with Magic
-//	JCS 3.2.1, 4     ignore a DISPOSE, and close the connection when the other half
-//	                 is closed; with another serializer they close it at once
-//	JCS 1.3, 2       do nothing, until the garbage collector closes the socket
-//	another program  answers something, or closes without having read everything
+// The first bytes on a connection can kill the listener of a Java node for all its peers. JCS 3.2.1
+// and 4 read the first four bytes as a message length, and allocate that much memory. The stream
+// header of JCS 1.3 and 2 (AC ED 00 05) reads as a negative length, a mesh hello as 1.3 GB, and a
+// TLS ClientHello as 369 MB. JCS 1.3 and 2 expect a stream header. They log anything else, and
+// abandon only that connection.
 //
-// JCS sends nothing except answers, so any answer shows that it is not a Java node.
+// So the only opening that is harmless to all of them is a complete JCS 3 message in one TCP
+// segment. The reaction to this probe identifies the listener:
+//
+//	Lateral          replies with netconn.Magic
+//	JCS 3.2.1, 4     ignore a DISPOSE, and close the connection when the prober closes
+//	                 its half; with a different serializer they close it at once
+//	JCS 1.3, 2       do nothing until the garbage collector closes the socket
+//	another program  replies, or closes without having read everything
+//
+// JCS sends nothing except replies to requests, so any reply to the probe rules out a Java node.
 
-// Question is that message. Every Lateral node answers it with Magic; if it does not talk to
-// Java nodes and does not know the question, it closes the connection.
+// Question is the probe: a JCS 3 DISPOSE frame for probeRegion. A Lateral node replies to it with
+// netconn.Magic. A Lateral node that does not talk to Java nodes and does not recognize the probe
+// closes the connection instead.
 var Question = question()
 
 func question() string {
 	w := jcs.NewWriter(jcs.JCS3, jcs.Serializer{})
 	b, err := w.Encode(&jcs.Message{Gen: jcs.JCS3, Op: jcs.Dispose, Hash: jcs.NoHash, Element: jcs.Element{Region: probeRegion}})
 	if err != nil {
-		panic(err) // the result is the same each time
+		panic(err) // the input is constant, so this is a programming error
 	}
 	return string(b)
 }
 
 const (
-	// probeRegion marks a DISPOSE as a probe for Lateral.
+	// probeRegion is the region name that marks a DISPOSE message as a probe.
 	probeRegion = "lateral?"
-	// halfCloseTimeout is how long to wait for a listener to close a half-closed connection. One
-	// that has not done so is JCS 1.3 or 2. JCS 3 and 4 close it within a millisecond, unless
-	// the JVM is paused.
+	// halfCloseTimeout is how long to wait for a listener to close a half-closed connection. JCS 3
+	// and 4 close it within a millisecond unless the JVM is paused. A listener that keeps it open
+	// is taken for JCS 1.3 or 2.
 	halfCloseTimeout = 2 * time.Second
-	// streamPause is the pause before a JCS 1.3 or 2 node is probed again although the
-	// configuration names the classes of a later generation: the node logs each attempt.
+	// streamPause is the pause between probes of a JCS 1.3 or 2 node when the configuration is for
+	// a later generation. It is long because the node logs each attempt.
 	streamPause = time.Minute
-	// silentProbeTime is how long an unanswered probe counts where no Java node is expected.
+	// silentProbeTime is how long an unanswered probe blocks an address when no Java nodes are
+	// expected.
 	silentProbeTime = 2 * time.Second
 )
 
-// ErrJava is returned by Probe for the address of a Java node: this package dials it, not the
-// mesh.
+// ErrJava is returned by Links.Probe for the address of a Java node. This package dials that
+// address, and the mesh must not.
 var ErrJava = errors.New("a Java node listens there: it uses the JCS protocol, which has one connection each way")
 
-// ErrUnspoken is returned by a Prober for such an address.
+// ErrUnspoken is returned by Prober.Probe for an address where a Java node may listen, but which
+// the endpoint does not talk to.
 var ErrUnspoken = errors.New("a Java node listens there, or a process that does not answer: the mesh does not speak to it. " +
 	"Java nodes are dialled where TcpServers names them or discovery finds them; with a cluster secret also AllowUnauthenticatedJCS=true and AllowJCSFrom are needed")
 
 type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
-// sendProbe sends the question to an address. It returns the connection if a Java node may listen
-// there, and closed if that node has closed it already; nil means that no Java node does.
+// sendProbe dials addr and sends the probe. If there is no reply, the listener may be a Java node,
+// and the connection is returned. closed then reports whether the listener has already closed it. A
+// nil connection without an error means that the listener is not a Java node.
 func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Conn, closed bool, err error) {
 	began := time.Now()
 	conn, err := dial(ctx, addr)
@@ -76,9 +84,10 @@ func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Con
 		return nil, false, err
 	}
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
-	conn.SetDeadline(time.Now().Add(probeTime + 2*time.Since(began))) // dialling took a round trip
+	conn.SetDeadline(time.Now().Add(probeTime + 2*time.Since(began))) // the dial time estimates the round trip
 	if _, err = io.WriteString(conn, Question); err == nil {
-		_, err = conn.Read(make([]byte, 64)) // read the whole answer: closing with unread bytes would look like a failure there
+		// Read the whole reply. Closing with unread bytes would look like a failure to the peer.
+		_, err = conn.Read(make([]byte, 64))
 	}
 	switch late := (net.Error)(nil); {
 	case ctx.Err() != nil:
@@ -91,11 +100,12 @@ func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Con
 		return conn, true, nil
 	}
 	conn.Close()
-	return nil, false, nil // it has answered, or closed without reading everything
+	return nil, false, nil // the listener replied, or closed without reading everything
 }
 
-// detectFraming reports whether a listener that did not answer the question is JCS 3 or 4. It closes
-// the connection.
+// detectFraming reports whether a listener that did not reply to the probe is JCS 3 or 4, by
+// checking whether it closes a half-closed connection. It returns errLateral if a late reply
+// arrives. It always closes conn.
 func detectFraming(ctx context.Context, conn net.Conn) (is bool, err error) {
 	defer conn.Close()
 	half, ok := conn.(interface{ CloseWrite() error })
@@ -121,13 +131,14 @@ func detectFraming(ctx context.Context, conn net.Conn) (is bool, err error) {
 	return false, err
 }
 
-// A Prober keeps the mesh from dialling Java nodes when the endpoint does not talk to them.
-// The connection of a probe stays open for as long as the node exists, so that the node is not
-// probed repeatedly.
+// A Prober keeps the mesh from dialing Java nodes on an endpoint that does not talk to them. It
+// keeps the connection of an unanswered probe open for as long as the listener does, so that a Java
+// node is not probed repeatedly.
 type Prober struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// ExpectsJava may be nil, which stands for true. Without Java nodes, a probe is repeated after silentProbeTime: its
-	// connection may have been reset at the other end only, and would then never end.
+	// ExpectsJava reports whether the cluster may contain Java nodes. A nil function means true. If
+	// it returns false, an unanswered probe is given up after silentProbeTime and can be repeated.
+	// Otherwise a connection that was reset only at the remote end would block the address forever.
 	ExpectsJava func() bool
 
 	mu      sync.Mutex // guards what follows
@@ -172,7 +183,7 @@ func (p *Prober) hold(addr string, conn net.Conn) {
 		conn.SetReadDeadline(time.Now().Add(silentProbeTime))
 	}
 	p.reading.Go(func() {
-		conn.Read(make([]byte, 1)) // the late answer of a Lateral node, or the end
+		conn.Read(make([]byte, 1)) // blocks until a Lateral node replies late, or the connection closes
 		conn.Close()
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -180,7 +191,7 @@ func (p *Prober) hold(addr string, conn net.Conn) {
 	})
 }
 
-// Close closes the connections that Probe has left open; no more are kept.
+// Close closes the connections that Probe has left open. Later probes keep no connections.
 func (p *Prober) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -198,12 +209,14 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	l.mu.Lock()
 	java, tried, answered := l.peers[addr], l.unreachable[addr], l.lateReplies[addr]
 	l.mu.Unlock()
-	if java == nil && time.Since(answered) < freshTime { // the next answer would be as late
+	// A Lateral node has just replied too late to a probe, and would probably be late again.
+	if java == nil && time.Since(answered) < freshTime {
 		return nil
 	}
 	if java != nil && java.connected() {
 		return ErrJava
 	}
+	// Do not dial a host where a JCS 1.3 node may be opening its port.
 	if d, _ := l.startupDelay(netconn.IP(addr), tried); d > 0 {
 		return errOpening
 	}
@@ -216,12 +229,16 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	if conn == nil {
 		return nil
 	}
+	// There was no reply, so treat the listener as a Java node. The peer uses the probe's
+	// connection to detect the generation.
 	l.configure(addr, &probeConn{conn, closed, time.Now()})
 	return ErrJava
 }
 
-// Recheck has some addresses probed again, at which a Lateral node says that it listens. A stopped process is as silent
-// as JCS 1.3, and its late answer may have been lost with a connection that was reset at one end only.
+// Recheck closes the connections to presumed Java nodes at addrs, so that they are probed again. It
+// is called with the addresses at which a Lateral node says it listens. A suspended Lateral process
+// is as silent as JCS 1.3, and its late reply may have been lost on a connection that was reset at
+// one end only.
 func (l *Links) Recheck(addrs []string) {
 	for _, p := range l.list() {
 		p.mu.Lock()
@@ -232,8 +249,9 @@ func (l *Links) Recheck(addrs []string) {
 	}
 }
 
-// Unidentified returns a configured address that counts as a Java node's only because it has not
-// answered a probe so far, or "". A Lateral node on a busy host may still do that.
+// Unidentified returns a configured address that is treated as a Java node only because it has not
+// yet replied to a recent probe, or "" if there is none. The listener may still turn out to be a
+// Lateral node on a busy host.
 func (l *Links) Unidentified() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -248,20 +266,22 @@ func (l *Links) Unidentified() string {
 	return ""
 }
 
-// An probeConn is the connection of a probe that a Java node may have received.
+// A probeConn is the connection of an unanswered probe, whose listener may be a Java node.
 type probeConn struct {
 	conn   net.Conn
-	closed bool // by the node, after the question
+	closed bool // the listener closed the connection after the probe
 	at     time.Time
 }
 
-// detectGeneration returns the generation for talking to a peer, and since when the peer is known to
-// listen. Unless the peer has just announced itself, another process of another generation may
-// listen at its address by now.
+// detectGeneration returns the JCS generation to use for the peer, and the time at which the peer
+// was found to be listening. It probes the address unless an announcement makes that unnecessary,
+// because a process of another generation may have taken over the address.
 func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listening time.Time, err error) {
 	p.mu.Lock()
 	g = p.gen
-	fresh := time.Since(p.announcedAt) < p.l.c.Fresh || g.Framed && !p.announcedAt.IsZero() // its messages harm no listener
+	// No probe is needed right after an announcement. Nor is it needed for an announced JCS 3 or 4
+	// node, because frames harm no listener.
+	fresh := time.Since(p.announcedAt) < p.l.c.Fresh || g.Framed && !p.announcedAt.IsZero()
 	if p.announcedAt.IsZero() {
 		if g = p.l.c.Gen; p.useOtherStreamGen {
 			g = otherStream(g)
@@ -274,6 +294,7 @@ func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listeni
 		a.close()
 		return g, time.Now(), nil
 	}
+	// Send a probe, unless Links.Probe has left a connection to use.
 	if a == nil {
 		conn, closed, err := dialFunc(p.l.dial).sendProbe(ctx, p.addr)
 		switch {
@@ -284,6 +305,7 @@ func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listeni
 		}
 		a = &probeConn{conn, closed, time.Now()}
 	}
+	// A listener that closes the connection, at once or after a half-close, uses frames.
 	is := a.closed
 	if a.closed {
 		a.conn.Close()
@@ -292,7 +314,7 @@ func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listeni
 	}
 	switch {
 	case is && !g.Framed:
-		return jcs.JCS3, a.at, nil // JCS 4 is not released
+		return jcs.JCS3, a.at, nil // assume JCS 3, because JCS 4 is not released
 	case !is && g.Framed:
 		return nil, time.Time{}, errStream
 	}
@@ -305,7 +327,7 @@ func (a *probeConn) close() {
 	}
 }
 
-// otherStream returns JCS 2 for 1.3, and 1.3 for 2.
+// otherStream returns the other unframed generation: JCS 1.3.3 for JCS 2, and otherwise JCS 2.
 func otherStream(g *jcs.Generation) *jcs.Generation {
 	if g == jcs.JCS2 {
 		return jcs.JCS133
@@ -313,11 +335,12 @@ func otherStream(g *jcs.Generation) *jcs.Generation {
 	return jcs.JCS2
 }
 
-// errStream is returned for a node that does not take JCS 3 messages. A paused JVM looks the
-// same, so nothing else is sent to it.
+// errStream is returned for a node that does not seem to accept the configured JCS 3 or 4 messages.
+// Lateral does not fall back to an unframed stream, because a paused JCS 3 node looks the same, and
+// a stream header would kill its listener.
 var errStream = errors.New("it does not accept messages of JCS 3 or 4, whose classes this node's configuration names: " +
 	"it is a JCS 1.3 or 2 node, or its process is paused; name the classes of its generation (jcs.auxiliary.NAME)")
 
-// freshTime is how long an announcement proves what listens at an address: no other JVM can
-// have started there in that time.
+// freshTime is how long an announcement is trusted to identify the listener at an address. No other
+// JVM can start there in so short a time.
 const freshTime = 300 * time.Millisecond

@@ -14,19 +14,20 @@ import (
 	"lateral/javaser"
 )
 
-// A lossLedger counts the changes that could not be exchanged between Java nodes and others, by
-// kind, direction, region and cause, and those relayed by a bridge. It never exceeds
-// cache.MaxJavaLosses, because unauthenticated clients can invent classes and regions.
+// A lossLedger counts the changes that could not be exchanged with Java nodes, by kind, direction,
+// region and cause. It also counts the changes relayed by a bridge. It holds at most
+// cache.MaxJavaLosses entries, because unauthenticated clients can invent classes and regions.
 type lossLedger struct {
 	mu      sync.Mutex // guards what follows
 	losses  map[lossCause]*cache.JavaLoss
-	relayed map[[2]string]int64 // by the families from and to: there are four
+	relayed map[[2]string]int64 // by source and destination family; there are only four families
 }
 
-// A lossCause is what the losses in one count have in common.
+// A lossCause is the key under which losses are counted.
 type lossCause struct{ kind, from, to, region, class, why string }
 
-// maxLossText bounds each text of a cause, in bytes.
+// maxLossText bounds the region names, class names and keys stored in the ledger, in bytes, because
+// peers choose them.
 const maxLossText = 200
 
 // note counts n losses of one cause. key is an example to display.
@@ -36,7 +37,7 @@ func (b *lossLedger) note(c lossCause, n int64, key string, now time.Time) {
 	defer b.mu.Unlock()
 	loss := b.losses[c]
 	if loss == nil {
-		if len(b.losses) >= cache.MaxJavaLosses-3 { // leave room for the remainder of each kind
+		if len(b.losses) >= cache.MaxJavaLosses-3 { // reserve one catch-all entry for each of the three kinds
 			c = lossCause{kind: c.kind, why: "others, of which there are too many to tell apart"}
 			loss = b.losses[c]
 		}
@@ -64,8 +65,8 @@ func (b *lossLedger) countRelayed(from, to string) {
 	b.relayed[[2]string{from, to}]++
 }
 
-// Losses returns the failed changes, the most frequent of each kind first, and the number of
-// relayed ones.
+// Losses returns the counts of changes that could not be exchanged, most frequent first within each
+// kind, and the counts of relayed changes.
 func (l *Links) Losses() (losses []cache.JavaLoss, relayed []cache.Relayed) {
 	b := &l.ledger
 	b.mu.Lock()
@@ -81,8 +82,9 @@ func (l *Links) Losses() (losses []cache.JavaLoss, relayed []cache.Relayed) {
 	return losses, relayed
 }
 
-// classifyLoss maps an error to one of a fixed set of causes, because the texts of errors contain keys
-// and values.
+// classifyLoss maps an error to one of a fixed set of descriptions. The error's own text is
+// unsuitable for counting, because it contains keys and values. class is set if a denied class
+// caused the error.
 func classifyLoss(err error) (text, class string) {
 	var denied *javaser.DeniedError
 	switch {
@@ -106,16 +108,16 @@ func classifyLoss(err error) (text, class string) {
 
 const unknownCause = "it could not be stored, read or written: the log says why"
 
-// countUnsent counts a change that can't be sent to nodes of a generation. from is the generation
-// that made it, "" for Lateral.
+// countUnsent counts a change that cannot be sent to nodes of generation g. from is the generation
+// family that made the change, or "" for Lateral.
 func (l *Links) countUnsent(from string, g *jcs.Generation, region, key string, err error) {
 	l.counters.untold.Add(1)
 	text, class := classifyLoss(err)
 	l.ledger.note(lossCause{cache.LossUntold, from, g.Family, region, class, text}, 1, cache.KeyText(key), l.c.Now())
 }
 
-// countRefused counts a refused message of a Java node. Errors that are not about a message, such
-// as a broken connection, are not counted.
+// countRefused counts a message from a Java node that was rejected. Errors that are not about a
+// message, such as a broken connection, are not counted.
 func (l *Links) countRefused(from, region, key string, err error) {
 	text, class := classifyLoss(err)
 	if text == unknownCause && region == "" {
@@ -124,8 +126,8 @@ func (l *Links) countRefused(from, region, key string, err error) {
 	l.ledger.note(lossCause{cache.LossRefused, from, "", region, class, text}, 1, key, l.c.Now())
 }
 
-// relayedTo counts a change relayed from one generation to another, and the classes in it that
-// are not part of Java.
+// relayedTo counts a change relayed from one generation to another. It also records any non-JDK
+// classes in the change, which the receiver may be unable to load.
 func (l *Links) relayedTo(from string, g *jcs.Generation, region, key string, v cache.Value) {
 	l.ledger.countRelayed(from, g.Family)
 	for _, class := range jcs.Foreign(key, v) {

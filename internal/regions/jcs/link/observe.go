@@ -18,24 +18,25 @@ import (
 // Limits of what an observer stores.
 const (
 	maxSources = 512     // Java nodes; a restarted process counts as another one
-	maxTallies = 1 << 14 // pairs of node and region, about 2 MB; more are counted for the node only
+	maxTallies = 1 << 14 // (node, region) pairs, about 2 MB; further regions are counted under ""
 )
 
 // rateTime is the time over which a rate is averaged.
 const rateTime = time.Minute
 
-// errObserver refuses a Lateral node that takes an observer for a member of the mesh.
+// errObserver rejects a connection from a Lateral node that mistakes this observer for a mesh
+// member.
 var errObserver = errors.New("it opens the mesh's protocol, and this endpoint only listens to Java nodes (ListenOnly): it is not a member")
 
 // An observer records what Java nodes send. Its methods may be called by several goroutines.
 type observer struct {
 	mu      sync.Mutex // guards what follows
 	sources map[int64]*observedNode
-	tallies int // of all sources
+	tallies int // total number of regionTally values in sources
 	keys    keyTable
 }
 
-// A observedNode is one Java node, by its requester id.
+// An observedNode holds the statistics of one Java node, which is identified by its requester ID.
 type observedNode struct {
 	id      int64
 	gen     *jcs.Generation
@@ -45,16 +46,17 @@ type observedNode struct {
 	regions map[string]*regionTally // by region
 }
 
-// A regionTally counts what one node has sent for one region.
+// A regionTally counts the messages that one node has sent for one region.
 type regionTally struct {
 	puts, removes, clears, questions, bytes uint64
 	rate                                    rateMeter
 	last                                    time.Time
 }
 
-// A rateMeter is an exponentially weighted rate over about rateTime, like a load average.
+// A rateMeter measures an exponentially weighted event rate over about rateTime, like a load
+// average.
 type rateMeter struct {
-	sum   float64 // of events, each weighted with exp(-age/rateTime)
+	sum   float64 // sum over all events of exp(-age/rateTime), as of at
 	at    time.Time
 	since time.Time
 }
@@ -77,16 +79,16 @@ func (m *rateMeter) perSecond(now time.Time) float64 {
 	return sum / (rateTime.Seconds() * (1 - math.Exp(-float64(age)/float64(rateTime))))
 }
 
-// record records a message. from is the remote address, and id the requester id of earlier
-// messages on the connection, because requests have none.
+// record counts a message from the remote address from. id is the requester ID of earlier messages
+// on the same connection, and is used for requests, which may carry none.
 func (o *observer) record(m *jcs.Message, from string, id int64) {
 	if m.Requester != 0 {
 		id = m.Requester
 	}
 	if id == 0 {
-		return // it has sent only requests so far, and its id is unknown
+		return // the node has sent only requests so far, so its ID is unknown
 	}
-	w, key := parseChange(m) // before the lock, because it decodes the value
+	w, key := parseChange(m) // decodes the value, so do it before locking
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -112,8 +114,8 @@ func (o *observer) record(m *jcs.Message, from string, id int64) {
 	}
 }
 
-// sourceLocked returns the source of an id. When the table is full, a new one replaces the one
-// that was silent for longest.
+// sourceLocked returns the record for a requester ID, creating it if needed. If the table is full,
+// it evicts the node that has been silent the longest.
 func (o *observer) sourceLocked(id int64, now time.Time) *observedNode {
 	s := o.sources[id]
 	if s != nil {
@@ -152,7 +154,8 @@ func (o *observer) tallyLocked(s *observedNode, region string) *regionTally {
 	return t
 }
 
-// status returns what was recorded. addr names the nodes.
+// status returns a summary of what was recorded. addr supplies the address to display for each
+// node.
 func (o *observer) status(addr func(id int64, from string) string) *cache.Observed {
 	now := time.Now()
 	o.mu.Lock()
@@ -185,7 +188,7 @@ func (o *observer) crossings() int64 {
 // requesterText formats a requester id.
 func requesterText(id int64) string { return fmt.Sprintf("%016x", uint64(id)) }
 
-// Observed returns what Java nodes have sent, or nil without ListenOnly.
+// Observed returns statistics on what Java nodes have sent, or nil without ListenOnly.
 func (l *Links) Observed() *cache.Observed {
 	if l.observer == nil {
 		return nil
@@ -193,9 +196,9 @@ func (l *Links) Observed() *cache.Observed {
 	return l.observer.status(l.namer())
 }
 
-// Disputes returns the keys of a region, or of all with "", to which Java nodes wrote
-// different values: crossed ones first, then the latest, at most cache.MaxDifferences; and the
-// number of crossed ones and of those written in turn.
+// Disputes returns the keys to which Java nodes wrote different values, in one region or, if region
+// is "", in all. The list has at most cache.MaxDifferences entries: crossed keys first, then keys
+// written in turn, each newest first. crossed and inTurn are the total counts.
 func (l *Links) Disputes(region string) (list []cache.Dispute, crossed, inTurn int) {
 	if l.observer == nil {
 		return nil, 0, 0
@@ -206,7 +209,8 @@ func (l *Links) Disputes(region string) (list []cache.Dispute, crossed, inTurn i
 	return l.observer.keys.list(time.Now(), region, l.observer.namedLocked(name))
 }
 
-// namedLocked returns a function that names sources, including dropped ones.
+// namedLocked returns a function that maps a requester ID to the node's address, or to the
+// formatted ID if the node has been evicted. The function must be called with o.mu held.
 func (o *observer) namedLocked(addr func(id int64, from string) string) func(id int64) string {
 	return func(id int64) string {
 		if s := o.sources[id]; s != nil {
@@ -216,9 +220,10 @@ func (o *observer) namedLocked(addr func(id int64, from string) string) func(id 
 	}
 }
 
-// namer returns a function that names Java nodes by the address where they listen, if known
-// from their datagrams, and otherwise by the remote address of their connection. JCS 1.3 has
-// another id in its datagrams.
+// namer returns a function that chooses the address to display for a Java node. This is the node's
+// listening address if its datagrams have revealed it, and otherwise from, the remote address of
+// its connection. JCS 1.3 uses a different ID in its datagrams, so its listening address is not
+// found.
 func (l *Links) namer() func(id int64, from string) string {
 	at := map[int64]string{}
 	for _, p := range l.list() {

@@ -15,34 +15,36 @@ import (
 	"lateral/internal/cluster/netconn"
 )
 
-// A JCS 1.3 node must not be dialled while it opens its port. It opens the port in one thread
-// and then creates the pool for connections in another, so a connection in between ends the
-// first thread with a NullPointerException, and the node accepts no connections from then on
-// (bytecode of 1.3, LateralTCPListener.init: receiver.start, then new PooledExecutor). A port
-// that has just been opened looks like any other. But JCS first dials the TcpServers of its
-// file, and announces itself last (LateralTCPCacheFactory.createCache). So nodes in its list
-// notice the start just before the port opens, and those that receive its datagrams just
-// after.
+// A JCS 1.3 node must not be dialed while it opens its port. It starts the accepting thread before
+// it creates the thread pool for connections. A connection in between kills the accepting thread
+// with a NullPointerException, and the node never accepts connections again. (See
+// LateralTCPListener.init in the 1.3 bytecode: receiver.start, then new PooledExecutor.)
+//
+// A port that has just been opened looks like any other, but the startup order gives a hint. JCS
+// first dials its configured TcpServers, then opens its port, and announces itself last
+// (LateralTCPCacheFactory.createCache). So an incoming connection means that the port may be about
+// to open, and an announcement means that it is safe to dial.
 const (
-	// openingTime is how long JCS 1.3 nodes of a host are not dialled after a connection from
-	// it. On an idle machine milliseconds would do. A node that waits for other peers in its
-	// list, which do not answer, takes longer.
+	// openingTime is how long to hold off dialing a host's JCS 1.3 nodes after a connection from
+	// that host. Milliseconds would do on an idle machine, but a node takes longer if it waits for
+	// other configured peers that do not respond.
 	openingTime = time.Second
-	// greetTime is how long a new connection may still turn out to be a Lateral node's probe,
-	// which arrives with its first bytes.
+	// greetTime is how long to wait for a probe on a new connection before treating the client as a
+	// Java node. A Lateral node sends its probe with its first bytes.
 	greetTime = 2 * time.Millisecond
-	// maxOpeningDelay is the time after the last attempt at which the node is dialled in any case,
-	// so that a client cannot prevent that by connecting repeatedly.
+	// maxOpeningDelay is the time after the last attempt at which a node is dialed regardless, so
+	// that a client cannot block dialing by connecting repeatedly.
 	maxOpeningDelay = 10 * time.Second
-	// minRefusedPause is the pause after such a node has refused a connection.
+	// minRefusedPause is the shortest pause after a JCS 1.3 node has refused a connection.
 	minRefusedPause = 2 * time.Second
 )
 
 // startsLate reports whether a generation opens its port before it can accept connections.
 func startsLate(g *jcs.Generation) bool { return g.Family == jcs.JCS13.Family }
 
-// noteInboundStream handles a connection from a Java node that may be JCS 1.3: unconnected listeners at its
-// host are dialled a little later.
+// noteInboundStream handles an unframed connection, which may come from a JCS 1.3 node that is
+// starting. It blocks dialing the node's host for openingTime, and arranges for unconnected
+// addresses on that host to be tried afterwards.
 func (l *Links) noteInboundStream(from netip.Addr) {
 	now := time.Now()
 	var unmet []string
@@ -52,6 +54,8 @@ func (l *Links) noteInboundStream(from netip.Addr) {
 	if extended || len(l.opening) < maxPeers {
 		l.opening[from] = now.Add(openingTime)
 	}
+	// Collect the host's unreachable addresses, unless an earlier connection has already scheduled
+	// their probes.
 	if !extended {
 		for addr := range l.unreachable {
 			if l.peers[addr] == nil && netconn.IP(addr) == from {
@@ -62,19 +66,19 @@ func (l *Links) noteInboundStream(from netip.Addr) {
 	l.mu.Unlock()
 	for _, p := range l.list() {
 		if p.host() == from && !p.connected() {
-			p.dialSoon() // its pause may be long; run waits for openingTime
+			p.dialSoon() // cut a long backoff short; run still waits for openingTime
 		}
 	}
 	for _, addr := range unmet {
 		l.start(context.Background(), func(ctx context.Context) {
 			if sleep.For(ctx, openingTime); ctx.Err() == nil {
-				l.Probe(ctx, addr) // which stores the result
+				l.Probe(ctx, addr) // Probe records its own result
 			}
 		})
 	}
 }
 
-// markUnreachable records that a configured address did not answer.
+// markUnreachable records that a configured address could not be dialed.
 func (l *Links) markUnreachable(addr string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,8 +94,9 @@ func (l *Links) markReachable(addr string) {
 	delete(l.unreachable, addr)
 }
 
-// startupDelay returns how long an address must not be dialled because its host has just connected
-// to this node, and since when. tried is the last attempt to dial it.
+// startupDelay returns how much longer dialing a host must be put off, because a node there has
+// just connected to this node. since is the time of that connection. tried is the time of the last
+// dial attempt.
 func (l *Links) startupDelay(host netip.Addr, tried time.Time) (d time.Duration, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +107,8 @@ func (l *Links) startupDelay(host netip.Addr, tried time.Time) (d time.Duration,
 	return min(time.Until(until), time.Until(tried.Add(maxOpeningDelay))), until.Add(-openingTime)
 }
 
-// waitForStartup waits while a JCS 1.3 node may be opening its port.
+// waitForStartup waits while the peer, if it is a JCS 1.3 node, may be opening its port. An
+// announcement from the peer ends the wait.
 func (p *peer) waitForStartup(ctx context.Context) {
 	for ctx.Err() == nil && startsLate(p.generation()) {
 		d, since := p.l.startupDelay(p.host(), p.triedLast())
@@ -113,7 +119,7 @@ func (p *peer) waitForStartup(ctx context.Context) {
 	}
 }
 
-// waitToRedial waits before the next dial, or until dialSoon.
+// waitToRedial sleeps for d, or until dialSoon is called or ctx is canceled.
 func (p *peer) waitToRedial(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -123,7 +129,7 @@ func (p *peer) waitToRedial(ctx context.Context, d time.Duration) {
 			return
 		case <-t.C:
 			return
-		case <-p.poke: // a change for the next session, or dialSoon
+		case <-p.poke: // signaled by dialSoon, but also by relayed changes
 			if p.hurry.Swap(false) {
 				return
 			}
@@ -131,13 +137,13 @@ func (p *peer) waitToRedial(ctx context.Context, d time.Duration) {
 	}
 }
 
-// dialSoon ends a rest.
+// dialSoon interrupts waitToRedial.
 func (p *peer) dialSoon() {
 	p.hurry.Store(true)
 	p.wake()
 }
 
-// pauseAfter returns how long to rest after a failed connection.
+// pauseAfter returns how long to wait before redialing after err. wait is the current backoff.
 func (p *peer) pauseAfter(err error, wait time.Duration) time.Duration {
 	if errors.Is(err, errStream) {
 		return streamPause
@@ -160,7 +166,8 @@ func (p *peer) announcedAfter(t time.Time) bool {
 	return p.announcedAt.After(t)
 }
 
-// host returns the address where the peer was last reached, or is to be dialled.
+// host returns the peer's IP address. If the peer is configured by host name, this is the address
+// at which it was last reached.
 func (p *peer) host() netip.Addr {
 	if a := netconn.IP(p.addr); a.IsValid() {
 		return a

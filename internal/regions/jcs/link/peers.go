@@ -21,7 +21,8 @@ import (
 // maxPeerRegions bounds the region names stored for one Java node.
 const maxPeerRegions = 4096
 
-// errOpening is what Probe returns without a try, see opening.go.
+// errOpening is returned by Probe, without dialing, while a JCS 1.3 node on the host may be opening
+// its port. See opening.go.
 var errOpening = errors.New("a Java node has just connected from its host; it is dialled a second later, because a JCS 1.3 node that is dialled while it opens its port accepts no connections from then on")
 
 // A peer is a Java node that this node dials.
@@ -29,36 +30,38 @@ type peer struct {
 	l            *Links
 	addr         string
 	poke         chan struct{}
-	requestSlots chan struct{}      // limits concurrent requests to maxConcurrentRequests
+	requestSlots chan struct{}      // semaphore that limits requests to maxConcurrentRequests
 	stop         context.CancelFunc // nil until started
 
-	hurry   atomic.Bool              // see dialSoon
-	acked   atomic.Uint64            // last change of this node that the peer's kernel has acknowledged
-	own     *feed                    // this node's own changes; used only by the session, as are
-	relayed map[*changelog.Log]*feed // those of other generations; the map is guarded by l.mu
+	hurry atomic.Bool   // set by dialSoon to interrupt waitToRedial
+	acked atomic.Uint64 // last change of this node that the peer's kernel has acknowledged
+	own   *feed         // this node's own changes; used only by the session
+	// changes of other generations; the map is guarded by l.mu, and the feeds are used only by the
+	// session
+	relayed map[*changelog.Log]*feed
 
 	mu                sync.Mutex // guards what follows
 	gen               *jcs.Generation
 	regions           map[string]bool // the regions that it has announced
 	configured        bool            // its address is in the ccf, so it is sent all regions
-	requester         int64           // 0 until a datagram arrived
+	requester         int64           // the peer's ID; 0 until it has announced itself
 	announcedAt       time.Time
 	remoteIP          netip.Addr // where it was last reached
 	tried             time.Time  // when it was last dialled
 	conn              net.Conn   // nil without a connection
 	since             time.Time
-	downReason        string         // reason for that
-	pendingProbe      *probeConn     // by Probe; used by spoken
+	downReason        string         // why there is no connection
+	pendingProbe      *probeConn     // left by Links.Probe for detectGeneration
 	unansweredProbeAt time.Time      // when it last left a probe unanswered
-	useOtherStreamGen bool           // of JCS 1.3 and 2, it is the one that the configuration's classes do not belong to
-	idleConns         []*requestConn // see ask.go
+	useOtherStreamGen bool           // the peer seems to be JCS 2 although 1.3 is configured, or vice versa
+	idleConns         []*requestConn // request connections ready for reuse; see ask.go
 	identified        bool           // a connection has shown that it is not a Lateral node
 	poolClosed        bool
-	readable          map[string]bool // by key, during the present connection; see Reads
+	readable          map[string]bool // cached results of Reads by key; reset on each connection
 }
 
-// Announced records that a Java node listens at addr and shares these regions. It returns true
-// if the node is new.
+// Announced records that a Java node listens at addr and has the regions in p. It returns true if
+// the node is new, or is a new process at a known address.
 func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 	defer l.changed()
 	l.mu.Lock()
@@ -70,6 +73,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 		}
 		x = l.newPeer(addr, p.Gen)
 		fresh = true
+		// Start dialing only after the fields below are set.
 		defer l.addLocked(x)
 	}
 	x.mu.Lock()
@@ -81,7 +85,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 		}
 	}
 	if x.requester != 0 && x.requester != p.Requester {
-		fresh = true // another process has the address by now
+		fresh = true // a different process has taken over the address
 	}
 	x.regions = regions
 	x.gen, x.requester, x.announcedAt = p.Gen, p.Requester, time.Now()
@@ -91,14 +95,15 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 	return fresh
 }
 
-// configure starts dialling a Java node at a configured address, for all regions. asked may be nil.
+// configure starts dialing a Java node at a configured address, and shares all regions with it. It
+// takes ownership of asked, the connection of the probe, which may be nil.
 func (l *Links) configure(addr string, asked *probeConn) {
 	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.group == nil {
 		asked.close()
-		asked = nil // no node is dialled any more
+		asked = nil // Run is not running, so nothing would use the connection
 	}
 	p := l.peers[addr]
 	if p == nil {
@@ -107,7 +112,8 @@ func (l *Links) configure(addr string, asked *probeConn) {
 			return
 		}
 		p = l.newPeer(addr, l.c.Gen)
-		p.own.acked = 0 // the address was configured from the start, only not known to be a Java node's
+		// The address has been configured since startup, so send the log from its beginning.
+		p.own.acked = 0
 		p.acked.Store(0)
 		defer l.addLocked(p)
 	}
@@ -139,7 +145,7 @@ func (l *Links) addLocked(p *peer) {
 
 func (l *Links) startLocked(p *peer) {
 	if l.c.ListenOnly {
-		return // it is stored only for its name; the node dials this one
+		return // an observer never dials, and keeps the peer only for status reports
 	}
 	ctx, stop := context.WithCancel(l.work)
 	p.stop = stop
@@ -172,7 +178,8 @@ func (l *Links) drop(addr, reason string) {
 	}
 }
 
-// removeDiscovered removes a peer that is not configured, and reports whether there was one.
+// removeDiscovered removes the peer at addr unless it is configured, and reports whether it removed
+// one.
 func (l *Links) removeDiscovered(addr string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -199,8 +206,8 @@ func (l *Links) list() []*peer {
 	return slices.SortedFunc(maps.Values(l.peers), func(a, b *peer) int { return cmp.Compare(a.addr, b.addr) })
 }
 
-// Any reports whether any Java node is known, connected or not: each follows the log, and
-// continues where it was after a break.
+// Any reports whether any Java node is known, connected or not. A disconnected node still needs the
+// change log, because it resumes at its old position.
 func (l *Links) Any() bool { return l.hasPeers.Load() }
 
 // Java reports whether the address is known to be a Java node's.
@@ -233,8 +240,8 @@ func (p *peer) shares(region string) bool {
 	return p.configured || p.regions[region]
 }
 
-// Sharer returns the address of a Java node that has announced a region, or "". With configured, a node counts even
-// without that if the ccf lists it.
+// Sharer returns the address of a Java node that has announced a region, or "" if there is none. If
+// configured is true, a node listed in the ccf file counts even without an announcement.
 func (l *Links) Sharer(region string, configured bool) string {
 	for _, p := range l.list() {
 		p.mu.Lock()

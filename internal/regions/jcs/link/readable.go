@@ -33,11 +33,13 @@ func (l *Links) Receivers(region string) (connected, down int) {
 	return connected, down
 }
 
-// Reads reports whether all connected JCS 1.3 nodes of a region can deserialize a key. A node that cannot closes the
-// connection, and loses the messages behind that key. So the key is tried in a get, which has a connection of its own.
-// Later generations do not answer a miss, and count as unable.
+// Reads reports whether all connected Java nodes of a region can deserialize a key. A node that
+// cannot would close the connection, and lose the messages that follow the key. So the key is
+// tested with a get request, which uses a separate connection. This works only for JCS 1.3. Later
+// generations do not reply to a miss, and count as unable to read the key.
 //
-// A node logs each failure, so the answers are kept while it stays connected. Callers must use only a few keys.
+// A node logs each failure, so the results are cached for as long as it stays connected. The cache
+// is unbounded, so callers must test only a few keys.
 func (l *Links) Reads(ctx context.Context, region, key string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, heldTime)
 	defer cancel()
@@ -69,7 +71,8 @@ func (p *peer) reads(ctx context.Context, region, key string) (bool, error) {
 		return false, err
 	}
 	closed := true
-	for try := 0; closed && try < 2; try++ { // a single connection may end for another reason
+	// Try twice, because one connection may close for an unrelated reason.
+	for try := 0; closed && try < 2; try++ {
 		_, err = p.request(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: object}})
 		closed = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 	}

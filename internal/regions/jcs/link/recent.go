@@ -15,18 +15,19 @@ import (
 	"lateral/internal/cluster/netconn"
 )
 
-// In an invalidated region, Java nodes send only removals, and the region keeps nothing of them. This file remembers
-// their keys, so that an operator can see them and name them.
+// In a region that uses invalidation, Java nodes send only removals, so the region never stores
+// their keys. This file remembers those keys, so that an operator can list them and refer to them
+// by name.
 
 const (
-	maxRecentBytes = 4 << 20 // of one recentKeys: over 10,000 of Open-Xchange's keys
-	costRecent     = 128     // per key, in addition to its bytes
-	maxSamples     = 256     // regions of one connection
-	maxSampleBytes = 1 << 10 // of a key that is kept as a sample
+	maxRecentBytes = 4 << 20 // per recentKeys queue: enough for over 10,000 Open-Xchange keys
+	costRecent     = 128     // bytes of overhead charged per key
+	maxSamples     = 256     // regions sampled per connection
+	maxSampleBytes = 1 << 10 // size of the largest object key that is kept as a sample
 )
 
 type recentKey struct {
-	region, key string // a range removal has its cache.FloorKey
+	region, key string // for a range removal, key is its cache.FloorKey
 	from        netip.Addr
 	at          time.Time
 }
@@ -66,7 +67,8 @@ type Sample struct {
 	Boxed  string // the latest key that was a boxed primitive
 }
 
-// remember notes a change that a region has accepted.
+// remember records the key of an applied change as a sample and, for a removal, in the list of
+// recent removals.
 func (in *inboundConn) remember(c *cache.Command) {
 	key := c.Key
 	if c.Op == cache.RemoveAll || c.Op == cache.RemoveGroup || cache.IsPrefix(key) {
@@ -113,7 +115,8 @@ func (l *Links) Samples() (all []Sample) {
 	return all
 }
 
-// needsName reports whether a key differs from the text under which it is listed.
+// needsName reports whether a key differs from the text that listings show for it, which is the
+// case for group members and for keys that are not Strings.
 func needsName(key string) bool {
 	_, _, grouped := cache.SplitGroup(key)
 	return grouped || jcs.IsTyped(key)
@@ -133,7 +136,8 @@ func (l *Links) rememberListed(region string, h *cache.JavaHeld) {
 	}
 }
 
-// Recent returns the keys of a region that Java nodes have lately removed or listed, except Strings outside groups.
+// Recent returns the keys of a region that Java nodes have recently removed or listed. Strings
+// outside groups are left out.
 func (l *Links) Recent(region string) (keys []string) {
 	for _, k := range slices.Concat(l.removed.of(region), l.listed.of(region)) {
 		if needsName(k.key) {

@@ -12,15 +12,15 @@ import (
 	"lateral/javaser"
 )
 
-// writeBatchBytes is the number of bytes of a stream that are written at once. Frames are written one by
-// one.
+// writeBatchBytes is the size at which buffered messages are written to an unframed connection.
+// Frames are written one by one.
 const writeBatchBytes = 64 << 10
 
-// errNoTags: JCS has only keys and groups.
+// errNoTags reports a removal by tag, which JCS cannot express.
 var errNoTags = errors.New("the protocol has no tags")
 
-// sendChanges writes records of the log. A change that has no form in the peer's generation is
-// counted and left out.
+// sendChanges sends a batch of log records to the peer. seq is the sequence number of the first
+// record. A change that cannot be expressed in the peer's generation is counted and skipped.
 func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq uint64) error {
 	names := f.log.Names(0)
 	var buf []byte
@@ -30,6 +30,7 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 			return err
 		}
 		records = rest
+		// Skip log marks, and changes to regions that the peer does not share.
 		if changelog.IsMark(&c) || region >= uint64(len(names)) || !s.shares(names[region]) {
 			s.skip(f, seq, len(buf))
 			continue
@@ -58,6 +59,7 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 		if f.from != "" {
 			s.l.relayedTo(f.from, s.g, c.Region, c.Element.Key, c.Element.Value)
 		}
+		// Each frame needs its own write. Messages in an unframed stream are batched.
 		if s.g.Framed {
 			if err := s.writeMessages(ctx, b, f, seq); err != nil {
 				return err
@@ -71,17 +73,18 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 			buf = buf[:0]
 		}
 	}
+	// Messages remain in the buffer if the last record was skipped.
 	if len(buf) > 0 {
 		return s.writeMessages(ctx, buf, f, seq-1)
 	}
 	return nil
 }
 
-// skip passes over a change that is not sent to the peer. It counts as arrived together with
-// the changes before it.
+// skip accounts for a change that is not sent to the peer. The change counts as delivered once all
+// earlier changes are. waiting is the number of bytes that are buffered but not yet written.
 func (s *session) skip(f *feed, seq uint64, waiting int) {
 	switch n := len(s.inFlight); {
-	case waiting > 0: // the next write carries this number or a later one
+	case waiting > 0: // the next write covers this sequence number
 	case n == 0:
 		s.markDelivered(f, seq)
 	default:
@@ -110,7 +113,8 @@ func (l *Links) message(g *jcs.Generation, c *cache.Change) (*jcs.Message, error
 		if m.Value, err = jcs.Java(c.Element.Value); err == nil {
 			m.Key, err = g.JavaKey(c.Region, c.Element.Key)
 		}
-		if m.Value == nil { // Java's null, which JCS treats as no value: it would refuse the put
+		// JCS would reject a put of null, so send a removal instead.
+		if m.Value == nil {
 			m.Op, m.Attr = jcs.Remove, nil
 		}
 	case cache.RemoveAll:
@@ -129,9 +133,10 @@ func (l *Links) message(g *jcs.Generation, c *cache.Change) (*jcs.Message, error
 	return m, err
 }
 
-// hash returns the Java hash of the current value, if there is one, because the log has only
-// Lateral's own hash of what was put. A node that has this value need not drop it, whether it
-// is from this put or a later one.
+// hash returns the Java hashCode to send with a removal that stands in for a put, or jcs.NoHash.
+// The log has only Lateral's own hash of the value, so the hashCode is computed from the key's
+// current value. That value may come from a later put, which is harmless: a node that already has
+// the current value need not drop it.
 func (l *Links) hash(c *cache.Change) int32 {
 	if r, ok := l.c.Region(c.Region); ok {
 		if e, ok := r.Get(l.c.Now().UnixMilli(), c.Element.Key); ok {

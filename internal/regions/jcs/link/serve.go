@@ -19,27 +19,31 @@ import (
 	"lateral/javaser"
 )
 
-// inboundConn is a connection dialled by a Java node.
+// An inboundConn is a connection on which a Java node sends changes and requests to this node.
 type inboundConn struct {
 	l     *Links
 	conn  net.Conn
 	since time.Time
-	ser   jcs.Serializer // of the reader, for answers
+	ser   jcs.Serializer // encodes replies; used only by the reading goroutine
 
-	probed   bool        // it has sent the probe for Lateral; used by the reader only, as is
-	greeting *time.Timer // runs until the client counts as a Java node; nil with JCS 3 and 4
+	// the client has sent a probe, so it is a Lateral node; reading goroutine only
+	probed bool
+	// fires noteInboundStream unless a probe arrives first; nil for JCS 3 and 4
+	greeting *time.Timer
 
 	mu        sync.Mutex // guards what follows
 	gen       *jcs.Generation
 	requester int64
 	regions   map[string]bool
-	behind    time.Duration
-	samples   map[string]Sample // by region; they end with the connection, as the next process may have other classes
+	// behind is the age of the last element put, at its arrival. It estimates the clock skew.
+	behind time.Duration
+	// by region; kept per connection, because a restarted node may use other classes
+	samples map[string]Sample
 }
 
-// Serve reads a connection whose first bytes are not the mesh's until it or ctx ends, and
-// closes it. head is what was read from it; it may be empty, because a JCS 3 node sends
-// nothing before its first message.
+// Serve handles a connection from a Java node until the connection fails or ctx is canceled, and
+// then closes it. head holds the bytes already read from conn. It may be empty, because a JCS 3
+// node sends nothing before its first message.
 func (l *Links) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	defer conn.Close()
 	in := &inboundConn{l: l, conn: conn, since: time.Now(), ser: l.c.Serializer, regions: map[string]bool{}, samples: map[string]Sample{}}
@@ -94,6 +98,8 @@ func (in *inboundConn) run(head []byte) error {
 	defer stop()
 	defer in.conn.Close()
 	pace := &messageTimeoutReader{in: bytes, timeout: in.l.c.Message}
+	// The first four bytes identify the protocol. If they have arrived already, the message timeout
+	// starts here.
 	if len(head) > 0 {
 		pace.began = time.Now()
 	} else {
@@ -113,10 +119,14 @@ func (in *inboundConn) run(head []byte) error {
 	}
 	r := jcs.NewReader(pace, head, in.l.c.Serializer)
 	if !r.Framed() {
+		// This may be a JCS 1.3 node that is about to open its port. See opening.go.
 		in.greeting = time.AfterFunc(greetTime, func() { in.l.noteInboundStream(netconn.RemoteIP(in.conn)) })
 		defer in.greeting.Stop()
-		pace.began = time.Time{} // JCS opens a stream at once, and sends its first message later
+		// JCS sends the stream header at once, and its first message possibly much later.
+		pace.began = time.Time{}
 	}
+	// Skip invalid messages, because the Java node might never reconnect. Give up only after many
+	// in a row.
 	for skipped := 0; ; {
 		m, err := r.Next()
 		pace.began = time.Time{}
@@ -144,13 +154,13 @@ func (in *inboundConn) run(head []byte) error {
 	}
 }
 
-// A messageTimeoutReader ends a connection on which a message takes too long. Between messages there is no
-// limit, because JCS sends nothing while nothing changes. So a client that sends a byte a
-// minute cannot keep the memory of an incomplete message allocated.
+// A messageTimeoutReader fails if a message takes too long to arrive, so that a very slow client
+// cannot tie up the memory of an incomplete message. There is no timeout between messages, because
+// JCS sends nothing while idle.
 type messageTimeoutReader struct {
 	in      *readAheadBuffer
 	timeout time.Duration
-	began   time.Time // first byte of the current message; zero between messages
+	began   time.Time // arrival of the current message's first byte; zero between messages
 }
 
 func (p *messageTimeoutReader) Read(b []byte) (int, error) {
@@ -168,10 +178,11 @@ func (p *messageTimeoutReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// handleMessage handles one message. It returns only errors that end the connection.
+// handleMessage handles one message. It returns an error only if the connection must be closed.
 func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 	l := in.l
 	l.counters.messages.Add(1)
+	// Answer a probe, so that the prober learns that this is a Lateral node.
 	if m.Op == jcs.Dispose && m.Region == probeRegion && !l.c.ListenOnly {
 		if in.probed = true; in.greeting != nil {
 			in.greeting.Stop()
@@ -180,14 +191,16 @@ func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 		return err
 	}
 	if in.probed {
-		// A Lateral node that has not read the answer yet. Its changes come through the mesh
-		// with their versions; from here they would get new ones.
+		// The sender is a Lateral node that has not read the reply to its probe yet. Ignore its
+		// changes. They will arrive over the mesh with their real versions, whereas here they would
+		// get new ones.
 		return nil
 	}
 	in.note(m)
 	switch {
 	case m.Op == jcs.Dispose:
 		return nil
+	// Ignore this node's own changes.
 	case m.Requester == l.c.Requester && !m.Op.Asks():
 		l.counters.own.Add(1)
 		return nil
@@ -221,7 +234,8 @@ func (in *inboundConn) note(m *jcs.Message) {
 	}
 }
 
-// requesterID returns the requester id of earlier messages, because requests carry none.
+// requesterID returns the requester ID of earlier messages on the connection. Requests may carry
+// none.
 func (in *inboundConn) requesterID() int64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -252,7 +266,7 @@ func (l *Links) Accept(ctx context.Context, ln net.Listener) error {
 			serving.Go(func() { l.Serve(ctx, conn, nil) })
 		case errors.Is(err, net.ErrClosed) || ctx.Err() != nil:
 			return nil
-		default: // for example out of file descriptors: that is temporary
+		default: // a temporary error, such as running out of file descriptors
 			sleep.For(ctx, firstRedialDelay)
 		}
 	}

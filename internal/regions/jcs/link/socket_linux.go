@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// queued returns how many bytes of a connection the other kernel has not acknowledged, and how
-// many of these have not been sent yet. ok is false if it is not a TCP socket.
+// queued returns how many bytes written to conn the peer's kernel has not acknowledged, and how
+// many of these have not been sent yet. ok is false if conn is not a TCP socket.
 func queued(conn net.Conn) (unacked, unsent int, ok bool) {
 	raw := rawConn(conn)
 	if raw == nil {
@@ -27,11 +27,12 @@ func queued(conn net.Conn) (unacked, unsent int, ok bool) {
 }
 
 // widen makes the kernel use the largest receive buffer (net.ipv4.tcp_rmem) from the start. By
-// default the buffer grows with the speed at which the process reads, which is zero at the
-// very moment when the process gets no CPU time. SO_RCVLOWAT sets how much must arrive before
-// a reader is woken, and enlarges the buffer for that; the second call resets the threshold
-// but not the buffer. SO_RCVBUF has a lower limit (net.core.rmem_max), and disables the
-// automatic adjustment.
+// default the buffer grows with the rate at which the process reads, so it does not grow when the
+// process is starved of CPU time and needs it most.
+//
+// Raising SO_RCVLOWAT, the amount of data that wakes a reader, enlarges the buffer as a side
+// effect. The second call restores the threshold and leaves the buffer large. SO_RCVBUF is not used
+// because its maximum (net.core.rmem_max) is smaller, and because it disables automatic tuning.
 func widen(conn net.Conn) {
 	if raw := rawConn(conn); raw != nil {
 		raw.Control(func(fd uintptr) {
@@ -50,8 +51,8 @@ func rawConn(conn net.Conn) syscall.RawConn {
 	return nil
 }
 
-// prompt returns a reader that acknowledges received data at once. The kernel resets the
-// option, so it is set again after every read.
+// prompt returns a reader that acknowledges received data at once, and adds the bytes read to
+// count. The kernel clears TCP_QUICKACK, so the reader sets it again after every read.
 func prompt(conn net.Conn, count *atomic.Int64) *promptReader {
 	return &promptReader{conn: conn, raw: rawConn(conn), count: count}
 }

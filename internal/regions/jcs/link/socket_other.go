@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 )
 
-// queued is available on Linux only.
+// queued always fails here, because the size of the send queue is read only on Linux.
 func queued(net.Conn) (unacked, unsent int, ok bool) { return 0, 0, false }
 
-// widen does nothing: other systems have no such option.
+// widen does nothing here. Enlarging the receive buffer relies on Linux behavior.
 func widen(net.Conn) {}
 
 type promptReader struct {
@@ -20,7 +20,8 @@ type promptReader struct {
 	count *atomic.Int64
 }
 
-// prompt only counts: other systems do not let the reader decide when to acknowledge.
+// prompt returns a reader that adds the bytes read to count. Immediate acknowledgements are
+// requested only on Linux.
 func prompt(conn net.Conn, count *atomic.Int64) *promptReader {
 	return &promptReader{conn: conn, count: count}
 }

@@ -11,13 +11,13 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// Status returns the connections with Java nodes, starting with those dialled by this node,
-// and for each address without one the reason.
+// Status returns the connections with Java nodes, outgoing ones first. down maps the address of
+// each unconnected node to the reason.
 func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 	down = map[string]string{}
 	for _, p := range l.list() {
 		if l.c.ListenOnly {
-			continue // observed nodes dial this one, see unheard
+			continue // an observer has no outgoing connections; see reportUnconnected
 		}
 		if st, why := p.status(); why != "" {
 			down[p.addr] = why
@@ -41,9 +41,9 @@ func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 	return append(links, came...), down
 }
 
-// reportUnconnected adds the nodes that an observer has received datagrams from and that have not
-// connected to it. JCS 1.3 nodes have another id in their datagrams, so for them only the
-// number of connections from their host is compared.
+// reportUnconnected adds to down the nodes that have announced themselves but have not connected to
+// this observer. JCS 1.3 uses a different ID in its datagrams than on its connections, so a node is
+// reported only if its host also has fewer connections than announced nodes.
 func (l *Links) reportUnconnected(in []*inboundConn, down map[string]string) {
 	from, ids := map[string]int{}, map[int64]bool{}
 	for _, c := range in {
@@ -103,7 +103,8 @@ func peerID(requester int64) string {
 	return requesterText(requester)
 }
 
-// serviceOf returns the kind of a peer; one that only listens is a Lateral node.
+// serviceOf returns the service name to display for a peer: "observer" for a listen-only Lateral
+// node, and otherwise "Java".
 func serviceOf(requester int64) string {
 	if jcs.IsObserver(requester) {
 		return "observer"

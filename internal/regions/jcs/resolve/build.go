@@ -13,16 +13,18 @@ import (
 	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 
-// keyEvidence is what the files and the traffic of Java nodes tell about the keys of a region.
+// keyEvidence is what the configuration and the traffic from Java nodes reveal about the keys of a
+// region.
 type keyEvidence struct {
 	texts   bool   // Java nodes have sent a String as a key
-	example string // another key that they have sent
+	example string // a non-String key that Java nodes have sent, or ""
 
-	openXchange bool // the region is one of Open-Xchange, and layout describes it
-	listed      bool // the layout is known from the source of Open-Xchange, and not guessed from the traffic
-	layout      openxchange.Region
-	forms       []openxchange.Form // seen in any region
-	formErr     error
+	openXchange bool // the region belongs to Open-Xchange, and layout describes its keys
+	// layout comes from openxchange.Regions, and was not guessed from traffic
+	listed  bool
+	layout  openxchange.Region
+	forms   []openxchange.Form // versions of the key class seen in any region
+	formErr error
 }
 
 func (r *Region) gatherEvidence() (e keyEvidence) {
@@ -50,8 +52,9 @@ func (r *Region) gatherEvidence() (e keyEvidence) {
 
 var allForms = slices.Concat(openxchange.Families...)
 
-// localCandidates returns the keys of Open-Xchange that a typed key may stand for on this node. It asks no Java node,
-// so a form that none has sent counts only if memory has the key.
+// localCandidates returns the Open-Xchange keys that the operator's text may stand for on this
+// node. It does not contact Java nodes, so a form that no node has sent is included only if this
+// node holds the key.
 func (r *Region) localCandidates(typed string) []string {
 	if !openxchange.MayBeKey(typed) {
 		return nil
@@ -63,25 +66,30 @@ func (r *Region) localCandidates(typed string) []string {
 	return append(r.held(e.layout.Keys(typed, allForms)), e.layout.Keys(typed, e.forms)...)
 }
 
-// javaCandidates returns the keys that Java nodes need besides the typed one, or why no removal can match there.
+// javaCandidates returns the keys to remove on Java nodes in addition to the operator's text
+// itself. If no removal can match there, unmatched explains why.
 func (r *Region) javaCandidates(ctx context.Context, typed string) (keys []string, unmatched string) {
 	e := r.gatherEvidence()
 	keys, err := r.buildKeys(ctx, &e, typed)
+	// Report a failure to build keys only if the text cannot match as a plain String either.
 	switch {
 	case err == nil, e.layout.Texts && !cache.IsPrefix(typed):
 		return keys, ""
-	case e.texts && e.example == "": // the region has a name of Open-Xchange, but Strings as its keys
+	case e.texts && e.example == "": // the region has an Open-Xchange name, but its keys are Strings
 		return nil, ""
 	case e.texts && len(e.layout.Keys(typed, allForms)) == 0: // the keys are mixed, and this one can only be a String
 		return nil, ""
 	case !e.listed && (r.Holds(typed) || len(openxchange.Other.Keys(typed, allForms)) == 0):
-		return nil, "" // the keys that Java has sent do not show that it holds no Strings
+		return nil, "" // the samples do not rule out that the region also has String keys
 	case cache.IsPrefix(typed):
 		return nil, "JCS applies a prefix only to Strings, and the keys of " + r.Name + " are other objects"
 	}
 	return nil, err.Error()
 }
 
+// buildKeys builds the Java key objects that the operator's text stands for, and probes the Java
+// nodes if the form of the key class is still unknown. It returns no keys and no error if the
+// region seems to use plain Strings.
 func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (keys []string, err error) {
 	switch {
 	case !e.openXchange && (e.example == "" || e.texts):

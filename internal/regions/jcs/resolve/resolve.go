@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package resolve finds the keys that an operator means by a text, in a region where keys may be Java objects.
+// Package resolve maps the text that an operator types as a key to actual cache keys, in regions
+// whose keys may be Java objects.
 //
-// A text always stands for itself. It also stands for the keys that are listed under that name, and in the regions of
-// Open-Xchange for the key with that context and ID. JCS does not answer a removal, so where there is a doubt all
-// candidates are removed, and a removal that cannot match is recognized here.
+// The text always stands for the String key with that text. It also stands for any keys that
+// listings show under that name and, in an Open-Xchange region, for the key objects with that
+// context and ID. JCS does not reply to a removal. So in case of doubt all candidates are removed,
+// and this package itself detects a removal that cannot match anything.
 package resolve
 
 import (
@@ -28,18 +30,20 @@ type Java interface {
 	Reads(ctx context.Context, region, key string) (bool, error)
 }
 
-// A Region is what a node knows about the keys of one region.
+// A Region holds what this node knows about the keys of one region.
 type Region struct {
 	Name        string
 	OpenXchange bool // the node runs with Open-Xchange's files
-	Database    bool // it is never searched for a name, unless Java nodes share it
+	Database    bool // a database is not searched for key names, unless Java nodes share it
 	Java        []Java
-	Samples     func() []link.Sample // of all endpoints, since one key class serves all regions
+	Samples     func() []link.Sample // samples from all endpoints, since all regions share one key class
 	Do          cache.Do
-	Holds       func(key string) bool // in memory or on disk; it does not count as an access
+	Holds       func(key string) bool // checks memory and disk, without counting as an access
 }
 
-// Resolve returns the keys for a command with a typed key. For a range removal it only counts the Java nodes.
+// Resolve returns the keys that c should be applied to, given that c.Key was typed by an operator.
+// It also counts the Java nodes that would receive the change. For the removal of a region, group
+// or tag it only counts the nodes.
 func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolution, err error) {
 	res.Keys = []string{c.Key}
 	if c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag { // JCS has no tags
@@ -52,11 +56,15 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	if c.Op == cache.Put || c.Op == cache.PutIfAbsent {
 		return res, nil
 	}
+	// If the text is itself the key to use, other candidates matter only when Java nodes have to be
+	// invalidated.
 	stores, holdsText := c.Op == cache.Update, r.Holds(c.Key)
 	invalidatesJava := hasJava && (stores || c.Op == cache.Remove)
 	if (stores || holdsText) && !invalidatesJava {
 		return res, nil
 	}
+	// Look for other keys that the text may mean: first the name of a Java object, then a Redis
+	// name or group member, and finally an Open-Xchange key.
 	objects, isName, err := r.objectKeysNamed(ctx, cache.KeyText(c.Key), hasJava)
 	if err != nil {
 		return res, err
@@ -68,6 +76,8 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	if !isName && !stores && len(r.Java) > 0 {
 		objects = r.localCandidates(c.Key)
 	}
+	// Order the candidates. An update keeps the text first. Otherwise keys that this node holds
+	// come first.
 	switch {
 	case stores || holdsText:
 		res.Keys = append(res.Keys, objects...)
@@ -79,6 +89,7 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	if c.Op != cache.Remove && c.Op != cache.Update {
 		return res, nil
 	}
+	// Java nodes may hold keys that this node has never seen, so build those for the invalidation.
 	var built []string
 	switch {
 	case isName && len(objects) == 0 && hasJava && !holdsText:
@@ -100,10 +111,13 @@ func (r *Region) receivers() (connected, down int) {
 
 var boxedName = regexp.MustCompile(` \((Byte|Character|Double|Float|Integer|Long|Short|Boolean)\)$`)
 
-// likelyName matches what a name has and an application's text key hardly has: a package, a built-in type, or fields.
+// likelyName matches features that the name of a Java object key has and an ordinary text key
+// rarely has: a package, a built-in type, or fields.
 var likelyName = regexp.MustCompile(`java:([^:{[]+\.[^:{[]+[{[]|(String|Object|Class|byte|char|double|float|int|long|short|boolean)[{[]|[^:{[]+[{[].*[=(#])`)
 
-// listedAs returns the key that has a text as its Redis name, or else the known Strings in groups that are listed as the text.
+// listedAs returns the key whose Redis name is text, if that is a different key. Otherwise it reads
+// text as GROUP/KEY, and returns the matching group members that this node holds or has recently
+// seen.
 func (r *Region) listedAs(text string) (keys []string) {
 	if key := jcs.NamedKey(text); key != text {
 		return []string{key}
@@ -123,9 +137,12 @@ func (r *Region) listedAs(text string) (keys []string) {
 	return slices.DeleteFunc(keys, func(key string) bool { return !r.Holds(key) && !slices.Contains(recent, key) })
 }
 
-// objectKeysNamed returns the keys other than Strings that are listed as text, and whether text looks like the name of one.
+// objectKeysNamed returns the non-String keys that listings show as text. isName reports whether
+// text looks like the name of such a key, even if no key was found.
 func (r *Region) objectKeysNamed(ctx context.Context, text string, hasJava bool) (keys []string, isName bool, err error) {
-	short := len(text) <= javakey.MaxName // KeysOfText copies the text for each of its slashes
+	// The name of a boxed primitive, such as "42 (Integer)", can be parsed directly. Limit the
+	// length, because KeysOfText copies the text once per slash.
+	short := len(text) <= javakey.MaxName
 	if short && strings.HasSuffix(text, ")") && boxedName.MatchString(text) {
 		keys = slices.DeleteFunc(cache.KeysOfText(text), func(key string) bool {
 			_, invalid := jcs.ObjectOf(key)
@@ -138,11 +155,13 @@ func (r *Region) objectKeysNamed(ctx context.Context, text string, hasJava bool)
 	if !isName || !utf8.ValidString(text) {
 		return nil, false, nil
 	}
+	// An object cannot be rebuilt from its name, so the region has to be searched. Without Java
+	// nodes, avoid that cost for databases and for unlikely names.
 	if !hasJava && (r.Database || !likelyName.MatchString(text)) {
 		return nil, false, nil
 	}
 	held, err := r.Do(ctx, cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: r.Name, Pattern: regexp.QuoteMeta(text)})
-	if errors.Is(err, cache.ErrLight) { // it cannot list its keys, but can look up the text
+	if errors.Is(err, cache.ErrLight) { // a light host cannot list its keys, but can still look up the text
 		return nil, false, nil
 	}
 	keys = held.Keys
@@ -152,7 +171,8 @@ func (r *Region) objectKeysNamed(ctx context.Context, text string, hasJava bool)
 	return slices.DeleteFunc(distinct(keys), func(key string) bool { return cache.KeyText(key) != text }), true, err
 }
 
-// heldFirst moves the keys that this node holds to the front, so that a read asks no peer for another candidate.
+// heldFirst moves the keys that this node holds to the front, so that a read finds them before it
+// asks peers for other candidates.
 func (r *Region) heldFirst(keys []string) []string {
 	if len(keys) == 1 {
 		return keys
@@ -164,7 +184,7 @@ func (r *Region) held(keys []string) []string {
 	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !r.Holds(key) })
 }
 
-// distinct keeps the first of equal keys.
+// distinct removes duplicates from keys, keeping the first occurrence of each.
 func distinct(keys []string) (out []string) {
 	seen := map[string]bool{}
 	for _, key := range keys {

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package openxchange builds the cache keys of Open-Xchange 6 and 7 from a context and IDs.
+// Package openxchange builds the cache keys of Open-Xchange 6 and 7 from a context number and IDs.
 //
-// Most of its keys are objects of one class, with a context number, one or more IDs and a hash. The hash is a
-// serialized field, so a key matches only if its sender has computed it. Over the versions, the class has kept its
-// serialVersionUID, but has changed its package, the type of the IDs and the hash.
+// Most Open-Xchange keys are objects of one key class, which holds a context number, one or more
+// IDs and a hash. The hash is a serialized field, so a key matches only if the sender computes the
+// hash correctly. Across versions the class has kept its serialVersionUID, but its package, the
+// type of its IDs and its hash function have changed.
 package openxchange
 
 import (
@@ -21,15 +22,15 @@ import (
 // A Form is one version of the key class.
 type Form struct {
 	class string
-	ids   string // the type of the field for the IDs
+	ids   string // JVM signature of the field that holds the IDs
 }
 
 const (
 	serialVersionUID = -3144968305668671430
 	usualClass       = "com.openexchange.caching.internal.CacheKeyImpl"
 
-	oneObject   = "Ljava/io/Serializable;"  // a number is an Integer
-	objectArray = "[Ljava/io/Serializable;" // a number is an Integer or a String, as the region's code chooses
+	oneObject   = "Ljava/io/Serializable;"  // a numeric ID is an Integer
+	objectArray = "[Ljava/io/Serializable;" // a numeric ID is an Integer or a String, depending on the region
 	stringArray = "[Ljava/lang/String;"
 )
 
@@ -38,9 +39,10 @@ var arrayClasses = map[string]*javaser.Class{
 	stringArray: {Name: "[Ljava.lang.String;", UID: -5921575005990323385, Flags: javaser.Serializable},
 }
 
-// Families lists the known forms in the order in which to try them. Java skips fields that its class lacks, so a node
-// that can read the first form of a family reads all of them, and may have any. It cannot store a Serializable[] in
-// a String[], which tells the first two families apart.
+// Families lists the known forms, grouped into families, in the order in which to probe for them.
+// Java skips serialized fields that its class does not have. So a node that can read the first form
+// of a family can read all of them, and may use any of them itself. The first two families can be
+// told apart because Java cannot store a Serializable[] in a String[] field.
 var Families = [][]Form{
 	{{usualClass, objectArray}, {usualClass, oneObject}},
 	{{usualClass, stringArray}},
@@ -48,7 +50,8 @@ var Families = [][]Form{
 	{{"com.openexchange.cache.CacheKey", oneObject}},
 }
 
-// ErrUnknownForm is returned for a key of Open-Xchange's class that this package would not have built in the same way.
+// ErrUnknownForm is returned for a key of Open-Xchange's key class whose fields or hash match no
+// known version.
 var ErrUnknownForm = errors.New("this version of Open-Xchange's key class is unknown")
 
 // FormOf returns the form of a key that a Java node has sent; ok is false for a key of an unrelated class.
@@ -68,6 +71,8 @@ func FormOf(key string) (f Form, ok bool, err error) {
 	if a, isArray := field.(*javaser.Array); isArray {
 		ids = a.Refs
 	}
+	// Check that this package computes the same hash. Otherwise the keys that it builds would not
+	// match.
 	context, _ := o.Field("contextId")
 	number, _ := context.(int32)
 	stored, _ := o.Field("hash")
@@ -86,7 +91,8 @@ func (f Form) field() string {
 	return "keyObjs"
 }
 
-// hash fails for an ID of a class with a hashCode that only Java knows.
+// hash computes the hash field of a key. ok is false if an ID has a class whose hashCode cannot be
+// computed outside Java.
 func (f Form) hash(context int32, ids []javaser.Value) (hash int32, ok bool) {
 	hash = 31 + context
 	for _, id := range ids {
@@ -99,7 +105,8 @@ func (f Form) hash(context int32, ids []javaser.Value) (hash int32, ok bool) {
 	return hash, true
 }
 
-// Probe returns a key of the form that no cache holds.
+// Probe returns a key of this form that no cache holds, for testing whether a node can deserialize
+// the form.
 func (f Form) Probe() string { return f.keys(-1, []string{"lateral"})[0] }
 
 // keys returns a key for each combination of the types that the IDs may have, Integers first.
@@ -126,6 +133,8 @@ func (f Form) keys(context int32, ids []string) (keys []string) {
 	return keys
 }
 
+// values returns the Java values that an ID may stand for: an Integer if the ID is numeric and the
+// form allows it, and a String.
 func (f Form) values(id string) []javaser.Value {
 	text := &javaser.String{S: id}
 	n, isNumber := parseInt(id)

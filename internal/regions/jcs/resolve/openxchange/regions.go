@@ -9,23 +9,25 @@ import (
 	"lateral/cache"
 )
 
-// MarkerRegion is declared by every cache.ccf of Open-Xchange. Names such as User are too common to tell by.
+// MarkerRegion identifies an Open-Xchange configuration, because every Open-Xchange cache.ccf
+// declares it. Other region names, such as User, are too common for this.
 const MarkerRegion = "OXFolderCache"
 
-// Limits of a typed key.
+// Limits for a key that an operator types.
 const (
-	maxIDs  = 4       // each can double the number of keys to remove
+	maxIDs  = 4       // each ID can double the number of keys to remove
 	maxText = 1 << 10 // bytes
 )
 
-// A Region says what the keys of one of Open-Xchange's regions are.
+// A Region describes the keys of one Open-Xchange region.
 type Region struct {
 	Usage string // how an operator writes a key
 	Texts bool   // some keys are Strings
 
-	minIDs, maxIDs int  // of a key of the key class; 0 if the region has Integers instead
+	minIDs, maxIDs int  // number of IDs in a key; 0 if the keys are plain Integers
 	needsGroup     bool // every key is in the group of its context
-	folders        bool // later versions use the context as the group, and 1 in its place
+	// later versions use the context as the group, and 1 as the key's context
+	folders bool
 }
 
 var (
@@ -35,7 +37,7 @@ var (
 	Other = Region{Usage: "CONTEXT:ID", minIDs: 1, maxIDs: maxIDs}
 )
 
-// Regions has the regions that Open-Xchange shares between its nodes, by name.
+// Regions describes the regions that Open-Xchange shares between its nodes, by name.
 var Regions = map[string]Region{
 	"User":               ofUser,
 	"UserConfiguration":  ofUser,
@@ -52,7 +54,8 @@ var Regions = map[string]Region{
 	"Capabilities":       {Usage: "USER --group CONTEXT", needsGroup: true},
 }
 
-// MayBeKey reports whether a typed key begins with a number, as it must in every region.
+// MayBeKey reports whether text typed by an operator could be an Open-Xchange key. In every region,
+// such a key begins with a number.
 func MayBeKey(typed string) bool {
 	if _, name, grouped := cache.SplitGroup(typed); grouped {
 		typed = name
@@ -65,7 +68,8 @@ func MayBeKey(typed string) bool {
 // UsesKeyClass reports whether the keys of the region depend on the Form.
 func (r Region) UsesKeyClass() bool { return r.maxIDs > 0 }
 
-// Keys returns the keys that a typed key stands for in some forms, and none if it does not follow the Usage.
+// Keys returns the cache keys that text typed by an operator, such as "1:42", stands for in the
+// given forms. It returns none if the text does not follow r.Usage.
 func (r Region) Keys(typed string, forms []Form) []string {
 	group, text, grouped := cache.SplitGroup(typed)
 	switch {
