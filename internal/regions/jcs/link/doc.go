@@ -11,7 +11,7 @@
 //   - serve.go and apply.go: how changes from a Java node are read and applied
 //   - peers.go: the set of Java nodes that this node dials
 //   - dial.go and send.go: how the change log is sent to a Java node
-//   - listens.go: how a probe finds out what listens at an address
+//   - probe_listener.go: how a probe finds out what listens at an address
 //
 // # Incoming connections
 //
@@ -21,7 +21,7 @@
 //   - Received data is acknowledged at once (TCP_QUICKACK after each read). JCS 3 writes a frame in
 //     two segments without TCP_NODELAY, and would otherwise wait up to 40 ms for a delayed ACK.
 //   - The connection gets the largest possible kernel buffer, and is read ahead of the goroutine
-//     that applies the messages (ahead.go). A JCS 3 node whose write blocks for more than a second
+//     that applies the messages (serve_readahead.go). A JCS 3 node whose write blocks for more than a second
 //     never writes again.
 //
 // Changes are applied in order, like changes from any other peer. Requests are answered at once and
@@ -66,13 +66,13 @@
 //
 // # Requests
 //
-// Requests to Java nodes use separate connections (ask.go). A node that replies slowly, or does not
+// Requests to Java nodes use separate connections (request.go). A node that replies slowly, or does not
 // reply to a miss (JCS 2 to 4), thus delays no changes. It also matters for JCS 2, which closes a
 // connection after replying on it. A connection is reused if its request got a reply, and closed
 // otherwise.
 //
 // Fetch requests one key after a local miss. Held lists what each Java node holds, or reports why
-// the node could not be asked (held.go).
+// the node could not be asked (request_listing.go).
 //
 // # Choosing what to dial
 //
@@ -82,15 +82,15 @@
 // At any other address, the listener may be a Lateral node or a Java node of any generation.
 // Sending the wrong first bytes kills the listener of a JCS 3.2.1 node for all its peers. So the
 // first connection sends a probe that is harmless to every listener, and the reaction identifies
-// the listener (listens.go). A JCS 1.3 node is not dialed while it may be opening its port
-// (opening.go).
+// the listener (probe_listener.go). A JCS 1.3 node is not dialed while it may be opening its port
+// (dial_startup.go).
 //
 // # Observer mode
 //
 // With Config.ListenOnly no node is dialed, so no changes or requests are sent. Probes are not
 // answered, so other Lateral nodes take this node for a Java node. Every request is answered with a
 // miss. Received changes are counted (observe.go), and keys on which the Java nodes may disagree
-// are tracked (keys.go).
+// are tracked (observe_conflicts.go).
 //
 // # Limits
 //

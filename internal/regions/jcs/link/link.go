@@ -83,7 +83,7 @@ type Links struct {
 	peers            map[string]*peer          // by address
 	lateReplies      map[string]time.Time      // when a Lateral node answered a probe late, by address
 	unreachable      map[string]time.Time      // time of the last failed probe, by configured address
-	opening          map[netip.Addr]time.Time  // hosts that must not be dialed until the given time; see opening.go
+	opening          map[netip.Addr]time.Time  // hosts that must not be dialed until the given time; see dial_startup.go
 	lastRangeRemoval map[senderRegion]uint64   // stamp time of each sender's last range removal
 	relays           map[string]*changelog.Log // relay logs by generation family; see bridge.go
 	observer         *observer                 // nil without ListenOnly

@@ -22,7 +22,7 @@ import (
 const maxPeerRegions = 4096
 
 // errOpening is returned by Probe, without dialing, while a JCS 1.3 node on the host may be opening
-// its port. See opening.go.
+// its port. See dial_startup.go.
 var errOpening = errors.New("a Java node has just connected from its host; it is dialled a second later, because a JCS 1.3 node that is dialled while it opens its port accepts no connections from then on")
 
 // A peer is a Java node that this node dials.
@@ -54,7 +54,7 @@ type peer struct {
 	pendingProbe      *probeConn     // left by Links.Probe for detectGeneration
 	unansweredProbeAt time.Time      // when it last left a probe unanswered
 	useOtherStreamGen bool           // the peer seems to be JCS 2 although 1.3 is configured, or vice versa
-	idleConns         []*requestConn // request connections ready for reuse; see ask.go
+	idleConns         []*requestConn // request connections ready for reuse; see request.go
 	identified        bool           // a connection has shown that it is not a Lateral node
 	poolClosed        bool
 	readable          map[string]bool // cached results of Reads by key; reset on each connection

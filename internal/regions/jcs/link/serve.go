@@ -119,7 +119,7 @@ func (in *inboundConn) run(head []byte) error {
 	}
 	r := jcs.NewReader(pace, head, in.l.c.Serializer)
 	if !r.Framed() {
-		// This may be a JCS 1.3 node that is about to open its port. See opening.go.
+		// This may be a JCS 1.3 node that is about to open its port. See dial_startup.go.
 		in.greeting = time.AfterFunc(greetTime, func() { in.l.noteInboundStream(netconn.RemoteIP(in.conn)) })
 		defer in.greeting.Stop()
 		// JCS sends the stream header at once, and its first message possibly much later.
