@@ -12,7 +12,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// text is an argument as a string, for as long as the request is carried out.
+// text returns an argument as a string without copying it. The string is valid only while the
+// request runs.
 func text(arg []byte) string { return borrow.String(arg) }
 
 func isWord(arg []byte, word string) bool { return wire.IsWord(arg, word) }
@@ -22,7 +23,7 @@ func prefix(arg []byte, n int) []byte { return arg[:min(len(arg), n)] }
 
 func lastArgument(args [][]byte) []byte { return args[len(args)-1] }
 
-// ParseInt reads an integer, or returns Redis's error.
+// ParseInt parses an integer argument. It returns ErrInteger if the argument is invalid.
 func ParseInt(arg []byte) (int64, error) {
 	n, ok := wire.ParseInt(arg)
 	if !ok {
@@ -40,7 +41,8 @@ func parseInts(first, second []byte) (a, b int64, err error) {
 	return a, b, err
 }
 
-// parseNegatable reads an integer with a sign that is a direction.
+// parseNegatable parses an integer whose sign gives a direction. It rejects math.MinInt64, which
+// cannot be negated.
 func parseNegatable(arg []byte) (int64, error) {
 	n, err := ParseInt(arg)
 	if n == math.MinInt64 {
@@ -49,7 +51,7 @@ func parseNegatable(arg []byte) (int64, error) {
 	return n, err
 }
 
-// parseDatabase reads the number of a database, which need not exist.
+// parseDatabase parses a database number. It does not check that the database exists.
 func parseDatabase(arg []byte) (int64, error) {
 	n, err := ParseInt(arg)
 	if n < math.MinInt32 || n > math.MaxInt32 {
@@ -58,7 +60,8 @@ func parseDatabase(arg []byte) (int64, error) {
 	return n, err
 }
 
-// parseCount reads a number of members. No collection has more than the result can say.
+// parseCount parses a number of members. It returns the error otherwise if the argument is not an
+// integer or is below least. The result is capped at math.MaxInt32, since no collection is larger.
 func parseCount(arg []byte, least int64, otherwise error) (int, error) {
 	n, ok := wire.ParseInt(arg)
 	if !ok || n < least {
@@ -67,7 +70,8 @@ func parseCount(arg []byte, least int64, otherwise error) (int, error) {
 	return int(min(n, math.MaxInt32)), nil
 }
 
-// parseOptionalCount reads the last argument of SPOP, LPOP and their kin, which is 1 if missing.
+// parseOptionalCount parses the optional count after the key of commands such as SPOP and LPOP. The
+// default is 1.
 func parseOptionalCount(args [][]byte) (int, error) {
 	switch len(args) {
 	case 2:
@@ -78,7 +82,8 @@ func parseOptionalCount(args [][]byte) (int, error) {
 	return 0, ErrSyntax
 }
 
-// parseEnd reads one of the words for the two ends of a list or a sorted set.
+// parseEnd parses a word that selects one end of a list or sorted set, such as LEFT or RIGHT. head
+// and tail are the two accepted words.
 func parseEnd(arg []byte, head, tail string) (collection.End, error) {
 	switch {
 	case isWord(arg, head):
@@ -94,11 +99,14 @@ const (
 	errLongTimeout     = wire.Error("ERR timeout is out of range")
 )
 
-// parseSeconds reads the timeout of a blocking command; 0 is none. now is in ms.
+// parseSeconds parses the timeout of a blocking command, given in seconds; 0 means no timeout. now
+// is the current time in milliseconds.
 func parseSeconds(arg []byte, now int64) (time.Duration, error) {
 	s, inRange, ok := parseDouble(text(arg))
 	ms := math.Ceil(s * 1000)
-	if ok && !inRange { // Redis reads a long double
+	// Redis parses a long double, which has a wider range than float64. Accept such a number, and
+	// round a tiny positive timeout up to 1 ms.
+	if ok && !inRange {
 		_, ok = parseFloat(text(arg))
 		if !math.Signbit(s) {
 			ms = max(ms, 1)
@@ -115,7 +123,7 @@ func parseSeconds(arg []byte, now int64) (time.Duration, error) {
 	return time.Duration(min(ms, keyspace.MaxTTL)) * time.Millisecond, nil
 }
 
-// ParseMilliseconds reads a timeout, or returns Redis's error.
+// ParseMilliseconds parses a timeout in milliseconds. Its errors have the same text as in Redis.
 func ParseMilliseconds(arg []byte) (time.Duration, error) {
 	ms, ok := wire.ParseInt(arg)
 	switch {
@@ -129,8 +137,8 @@ func ParseMilliseconds(arg []byte) (time.Duration, error) {
 	return time.Duration(min(ms, keyspace.MaxTTL)) * time.Millisecond, nil
 }
 
-// rankRange turns the inclusive indexes of Redis, which count from the end if negative, into the
-// ranks [from, to) of n members.
+// rankRange converts Redis's inclusive indexes, which count from the end if negative, to the ranks
+// [from, to) in a collection of n members.
 func rankRange(start, stop int64, n int) (from, to int) {
 	if start < 0 {
 		start = max(start+int64(n), 0)
@@ -145,7 +153,8 @@ func rankRange(start, stop int64, n int) (from, to int) {
 	return int(start), int(stop) + 1
 }
 
-// applyLimit applies LIMIT to so many results; a negative count is all.
+// applyLimit applies LIMIT offset count to total results, and returns how many to skip and how many
+// to return. A negative count means all.
 func applyLimit(offset, count int64, total int) (skip, n int) {
 	skip = int(min(max(offset, 0), int64(total)))
 	n = total - skip

@@ -41,7 +41,8 @@ type bitfieldOp struct {
 	offset, width, value int64
 }
 
-// parseBitfieldOps reads the operations, and returns how many bits the writes among them need.
+// parseBitfieldOps parses the operations of BITFIELD. written is the length in bits that the string
+// needs for the writes, or 0 if there are no writes.
 func parseBitfieldOps(args [][]byte) (ops []bitfieldOp, written int64, err error) {
 	overflow := overflowWrap
 	for len(args) > 0 {
@@ -78,7 +79,8 @@ func parseOverflowRule(arg []byte) (overflowRule, error) {
 	return 0, wire.Error("ERR Invalid OVERFLOW type specified")
 }
 
-// parse reads verb, type, offset and, of a write, the value. It returns the arguments after them.
+// parse parses one operation: its verb, type, offset and, for a write, its value. It returns the
+// remaining arguments.
 func (op *bitfieldOp) parse(args [][]byte) (rest [][]byte, err error) {
 	switch {
 	case isWord(args[0], "get") && len(args) >= 3:
@@ -94,6 +96,7 @@ func (op *bitfieldOp) parse(args [][]byte) (rest [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// An offset that starts with # counts fields of this width instead of bits.
 	unit := int64(1)
 	offset, inFields := bytes.CutPrefix(args[2], []byte("#"))
 	if inFields {
@@ -113,7 +116,7 @@ func parseBitfieldType(arg []byte) (signed bool, width int64, err error) {
 	case "i":
 		signed, widest = true, 64
 	case "u":
-		widest = 63 // a reply is a signed integer
+		widest = 63 // u64 would not fit in a reply, which is a signed integer
 	}
 	width, _ = wire.ParseInt(arg[min(len(arg), 1):])
 	if width < 1 || width > widest {
@@ -122,7 +125,7 @@ func parseBitfieldType(arg []byte) (signed bool, width int64, err error) {
 	return signed, width, nil
 }
 
-// wrap cuts a number to the field's type.
+// wrap truncates n to the width of the field, and sign-extends the result if the field is signed.
 func (op *bitfieldOp) wrap(n uint64) int64 {
 	unused := 64 - op.width
 	if op.signed {
@@ -133,13 +136,15 @@ func (op *bitfieldOp) wrap(n uint64) int64 {
 
 func (op *bitfieldOp) read(s string) int64 { return op.wrap(readBits(s, op.offset, op.width)) }
 
-// saturated returns the end of the field's range at which the operation has left it.
+// saturated returns the result for OVERFLOW SAT: the field's maximum after an overflow, or its
+// minimum after an underflow.
 func (op *bitfieldOp) saturated() int64 {
 	var lowest uint64
 	if op.signed {
 		lowest = 1 << (op.width - 1)
 	}
-	// Redis takes a negative number that is SET into an unsigned field for a large one.
+	// When SET stores a negative number in an unsigned field, Redis treats the number as a large
+	// positive value.
 	upwards := op.value > 0 || (!op.signed && op.verb == bitfieldSet)
 	if upwards {
 		return op.wrap(lowest - 1)
@@ -147,7 +152,8 @@ func (op *bitfieldOp) saturated() int64 {
 	return op.wrap(lowest)
 }
 
-// apply returns the reply to the operation; ok is false after an overflow with FAIL.
+// apply runs the operation on the bitmap b and returns its reply. ok is false if the operation
+// overflowed under OVERFLOW FAIL.
 func (op *bitfieldOp) apply(b []byte) (reply int64, ok bool) {
 	old := op.read(text(b))
 	if op.verb == bitfieldGet {
@@ -183,6 +189,7 @@ func runBitField(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	w.Array(len(ops))
 	from := len(w.B)
+	// Tell the keyspace in advance which bytes the operations may change.
 	spans := make([]keyspace.Span, 0, 4)
 	for _, op := range ops {
 		if op.verb != bitfieldGet {
@@ -190,7 +197,9 @@ func runBitField(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 	}
 	return editBitmap(ks, args[1], written, spans, func(b []byte) (changed bool) {
-		w.Truncate(from) // the replies of an attempt that met a conflict
+		// The callback runs again after a write conflict, so drop the replies of the previous
+		// attempt.
+		w.Truncate(from)
 		for _, op := range ops {
 			old := op.read(text(b))
 			n, ok := op.apply(b)

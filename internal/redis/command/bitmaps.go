@@ -10,7 +10,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A bitmap is a string; bit 0 is the highest of its first byte.
+// A bitmap is stored as a string. Bit 0 is the most significant bit of the first byte.
 var bitmapCommands = []Command{
 	{Name: "GETBIT", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runGetBit,
 		Usage: "key offset", Summary: "one bit of a string"},
@@ -24,7 +24,8 @@ var bitmapCommands = []Command{
 		Usage: "AND|OR|XOR|NOT destination key [key …]", Summary: "stores a bitwise combination"},
 }
 
-// editBitmap calls write with a key's string, padded to so many bits; see keyspace.Patch.
+// editBitmap calls write to change the string at key, after padding the string with zeros to at
+// least the given number of bits. spans lists the bytes that write may change; see keyspace.Patch.
 func editBitmap(ks *keyspace.Session, key []byte, bits int64, spans []keyspace.Span, write func(b []byte) (changed bool)) error {
 	_, err := ks.Patch(key, "setbit", keyspace.Patch{
 		Length: func(present int) (int, error) { return max(present, int((bits+7)/8)), nil },
@@ -34,25 +35,27 @@ func editBitmap(ks *keyspace.Session, key []byte, bits int64, spans []keyspace.S
 	return err
 }
 
-// byteSpanOf returns the bytes that have so many bits at an offset.
+// byteSpanOf returns the span of bytes that contains the width bits starting at a bit offset.
 func byteSpanOf(offset, width int64) keyspace.Span {
 	return keyspace.Span{Offset: int(offset / 8), Length: int((offset%8 + width + 7) / 8)}
 }
 
-// parseBitOffset reads the position of the first of width bits, given in units of so many bits.
+// parseBitOffset parses the offset of a field of width bits, and returns it in bits. The argument
+// counts in multiples of unit bits.
 func parseBitOffset(arg []byte, unit, width int64) (int64, error) {
 	n, ok := wire.ParseInt(arg)
 	const outOfRange = "ERR bit offset is not an integer or out of range"
 	if !ok || n < 0 || n >= 1<<32/unit {
 		return 0, wire.Error(outOfRange)
 	}
-	if n > (8*wire.MaxBulk-width)/unit { // Redis has longer strings
+	// Redis would accept this offset, but Lateral's limit on the length of a string is lower.
+	if n > (8*wire.MaxBulk-width)/unit {
 		return 0, wire.LimitError(outOfRange)
 	}
 	return n * unit, nil
 }
 
-// readBits returns width bits as a number. Those beyond the end are 0.
+// readBits returns the width bits at offset as a number. Bits beyond the end of s read as 0.
 func readBits(s string, offset, width int64) (n uint64) {
 	for i := offset; i < offset+width; i++ {
 		n <<= 1
@@ -98,13 +101,14 @@ func runSetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// A bitRange is the arguments [start [end [BYTE|BIT]]].
+// A bitRange holds the arguments [start [end [BYTE|BIT]]] of BITCOUNT and BITPOS.
 type bitRange struct {
 	start, end int64
-	unit       int // in bits
+	unit       int // bits per index: 8 for BYTE, 1 for BIT
 }
 
-// parseBitRange reports errors in Redis's order: start, unit, end.
+// parseBitRange parses a bitRange. It checks the arguments in the same order as Redis (start, unit,
+// end), so that it reports the same error.
 func parseBitRange(args [][]byte) (r bitRange, err error) {
 	r = bitRange{start: 0, end: -1, unit: 8}
 	if len(args) > 3 {
@@ -128,14 +132,15 @@ func parseBitRange(args [][]byte) (r bitRange, err error) {
 	return r, err
 }
 
-// in returns the bits [from, to) of a string. An end before its beginning counts as 0.
+// in returns the bit positions [from, to) that the range covers in s. An end index before the start
+// of the string is treated as index 0.
 func (r bitRange) in(s string) (from, to int) {
 	n := len(s) * 8 / r.unit
 	from, to = rankRange(r.start, max(r.end, int64(-n)), n)
 	return from * r.unit, to * r.unit
 }
 
-// maskOf selects the bits of byte i that are in [from, to).
+// maskOf returns a mask of the bits of byte i whose positions are in [from, to).
 func maskOf(i, from, to int) byte { return 0xff >> max(from-8*i, 0) & (0xff << max(8*i+8-to, 0)) }
 
 func runBitCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -153,7 +158,7 @@ func runBitCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-// wordAt returns the eight bytes from an index on.
+// wordAt returns the eight bytes at s[i:] as one word.
 func wordAt(s string, i int) uint64 { return binary.LittleEndian.Uint64([]byte(s[i : i+8])) }
 
 // countBits counts the ones among the bits [from, to).
@@ -167,9 +172,9 @@ func countBits(bitmap string, from, to int) (n int) {
 	return n
 }
 
-// findBit returns the first position of a bit among [from, to), or -1.
+// findBit returns the first position in [from, to) whose bit has the given value, or -1.
 func findBit(bitmap string, bit int64, from, to int) int {
-	other := uint64(bit - 1) // in each position
+	other := uint64(bit - 1) // a word filled with the opposite bit
 	for i := from / 8; 8*i < to; i++ {
 		if hits := (bitmap[i] ^ byte(other)) & maskOf(i, from, to); hits != 0 {
 			return 8*i + bits.LeadingZeros8(hits)
@@ -197,7 +202,8 @@ func runBitPos(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	found, err := ks.ReadText(args[1], func(bitmap string) {
 		from, to := r.in(bitmap)
 		position = findBit(bitmap, bit, from, to)
-		endless := from < to && len(args) < 5 // without an end, zeros follow the string
+		// If the request gives no end index, the string is treated as if zeros followed it.
+		endless := from < to && len(args) < 5
 		if position < 0 && bit == 0 && endless {
 			position = to
 		}
@@ -239,7 +245,8 @@ func runBitOp(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 		longest = max(longest, len(operands[i]))
 	}
-	if err := ks.ReserveToStore(2*longest, longest); err != nil { // the result, and its copy behind the key
+	// Reserve memory for the result, and for the copy that is stored together with the key.
+	if err := ks.ReserveToStore(2*longest, longest); err != nil {
 		return err
 	}
 	result := append(make([]byte, 0, longest), operands[0]...)
@@ -250,7 +257,7 @@ func runBitOp(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		result = combineBits(result, operand, op)
 	}
 	w.Int(int64(len(result)))
-	return ks.StoreText(args[2], text(result)) // result is not changed again
+	return ks.StoreText(args[2], text(result)) // no copy is needed, since result is not modified again
 }
 
 // combineBits applies op to each pair of bytes. The shorter operand is padded with zeros.

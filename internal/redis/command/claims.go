@@ -10,39 +10,43 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// What results take of the heap, for keyspace.Session.Claim. The figures include garbage, and what another host
-// takes to repeat a write.
+// Estimated heap bytes per item of a result, for keyspace.Session.Reserve. The figures include
+// garbage, and the memory that another host needs to apply the write.
 const (
 	listedBytes = 80  // a member in a slice
 	mappedBytes = 112 // a name in a map
 	keyBytes    = 16  // a key in the result of KEYS
 )
 
-// reserveEvery is after how many short items a result of unknown length renews its claim.
+// reserveEvery is the number of short items after which a result of unknown length renews its
+// memory reservation.
 const reserveEvery = 1 << 16
 
-// storedBytes returns what it takes to store so many members, whose names and values have a size: the collection, and
-// its operations.
+// storedBytes estimates the memory needed to store count members whose names and values total size
+// bytes. The estimate covers the collection and the operations that build it.
 func storedBytes(kind collection.Kind, count, size int) int {
 	const framing = 8
 	bytes := 5 * (size + count*framing) / 2
-	if kind == collection.SortedSet { // it has each name in two trees
+	if kind == collection.SortedSet { // a sorted set stores each name in two trees
 		bytes += 3 * (size + count*framing) / 2
 	}
 	return bytes
 }
 
-// estimateTextBytes returns the size of the names and values of so many average members.
+// estimateTextBytes estimates the total size of the names and values of count members, from the
+// average member size of the collection.
 func estimateTextBytes(all *collection.Collection, count int) int {
 	const overhead = 25 // see collection.MaxBytes
 	return max(all.Size()/max(all.Len(), 1)-overhead+1, 0) * count
 }
 
-// storeResult replaces a key by distinct members, and answers with their number. They come from some sources, and are
-// counted in a pass of their own if all of those would not fit.
+// storeResult replaces key with a collection of the given members, and replies with their number.
+// The members must be distinct. sources are the collections that they were computed from.
 func storeResult(ks *keyspace.Session, w *wire.Writer, key []byte, kind collection.Kind, event string,
 	sources []*collection.Collection, members iter.Seq[collection.Member],
 ) error {
+	// First reserve memory for all members of the sources, which is a cheap estimate. If that much
+	// is not available, measure the actual result in an extra pass.
 	count, size := 0, 0
 	for _, all := range sources {
 		count, size = count+all.Len(), size+estimateTextBytes(all, all.Len())
@@ -74,13 +78,16 @@ func measureMembers(members iter.Seq[collection.Member]) (count, size int) {
 	return count, size
 }
 
-// reserveForPops precedes the removal of so many members for a reply, each of which is listed, copied and written.
+// reserveForPops reserves memory for removing count members and returning them to the client. Each
+// member is listed, copied and written to the reply.
 func reserveForPops(ks *keyspace.Session, all *collection.Collection, count int) error {
 	const perMember = 2*listedBytes + mappedBytes
 	return ks.Reserve(count*perMember + (1+wire.ReplyCopies)*estimateTextBytes(all, count))
 }
 
-// writeEach ends a reply with members of a collection that never changes, which have about a size.
+// writeEach finishes a reply by calling write for each member. size is the estimated number of
+// bytes. A large reply is streamed after the command has returned, so the members must come from an
+// immutable collection.
 func writeEach(w *wire.Writer, size int, members iter.Seq[collection.Member], write func(*wire.Writer, collection.Member)) error {
 	all := func(w *wire.Writer) error {
 		from := len(w.B)
@@ -99,12 +106,12 @@ func writeEach(w *wire.Writer, size int, members iter.Seq[collection.Member], wr
 	return nil
 }
 
-// replySize estimates that of so many members.
+// replySize estimates the size of a reply with count members of the collection.
 func replySize(all *collection.Collection, count int) int {
 	return all.Size() / max(all.Len(), 1) * count
 }
 
-// KeyCount returns how many keys a request names, and at least 1.
+// KeyCount returns the number of keys in a request, but at least 1.
 func (cmd *Command) KeyCount(args [][]byte) (count int) {
 	for range cmd.Keys.In(args) {
 		count++
@@ -112,27 +119,30 @@ func (cmd *Command) KeyCount(args [][]byte) (count int) {
 	return max(count, 1)
 }
 
-// Work estimates from the words of a request what it takes beside them, and how much of that it keeps as data. The
-// host of the client and the primary both check it, so neither begins what it cannot finish.
+// Work estimates the memory that a request needs in addition to its arguments (bytes), and how much
+// of that memory remains in use as data (stored). Both the client's host and the primary check the
+// estimate, so that neither starts a request that it cannot finish.
 func (cmd *Command) Work(args [][]byte) (bytes, stored int) {
 	const wordFraming, recordFraming, entryBytes, mostOptions = 4, 24, 64, 8
 	size, words, keys := wire.Size(args), len(args), cmd.KeyCount(args)
+	// Estimate the temporary memory.
 	switch {
 	case !cmd.Has(Write):
-		bytes = size // the message to the primary, or else the reply
+		bytes = size // the message to the primary, or the reply of a local read
 	case cmd.Has(Stepwise) && words > keyspace.LongEdit+mostOptions:
-		bytes = size + wordFraming*words // one record, which the log and the queue for the disk share
-	case cmd.Has(Stores) && keyspace.SharesValue(int64(size/keys)): // the records refer to the values
+		bytes = size + wordFraming*words // one record, shared by the log and the disk queue
+	case cmd.Has(Stores) && keyspace.SharesValue(int64(size/keys)): // large values are referenced by the records, not copied
 	case !cmd.Has(DenyOOM) && keys == 1 && !cmd.Has(Script):
-		bytes = size + listedBytes*words // an edit has a change for each member that it removes
+		bytes = size + listedBytes*words // the edit holds one change per removed member
 	case !cmd.Has(DenyOOM):
-		bytes = size + recordFraming*keys // further copies of the records take the place of what is removed
+		bytes = size + recordFraming*keys // the freed data makes up for further copies of the records
 	default:
-		bytes = 2 * (size + recordFraming*keys) // an edit and its record, or short records for log and disk
+		bytes = 2 * (size + recordFraming*keys) // an edit and its record, or short records for both log and disk
 	}
+	// Estimate the memory that remains in use as data.
 	switch {
 	case !cmd.Has(DenyOOM), cmd.Category == "hyperloglog":
-	case cmd.Category == "sortedset", cmd.Category == "geo": // each name and score is in two trees
+	case cmd.Category == "sortedset", cmd.Category == "geo": // each name and score is stored in two trees
 		stored = 2 * size
 	default:
 		stored = size + wordFraming*words + entryBytes*keys

@@ -11,104 +11,120 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Func carries out a command. args[0] is its name, and their number fits its Arity. If it returns
-// an error, that takes the place of whatever it has written.
+// A Func runs a command. args[0] is the command name, and the number of arguments has been checked
+// against Arity. If the function returns an error, the error replaces any reply that it has
+// written.
 type Func func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error
 
-// A Command is one row of the table.
+// A Command is one row of the command table.
 type Command struct {
 	Name    string // in upper case
-	Arity   int    // number of words, with the name; negative: at least so many
+	Arity   int    // number of words including the name; -n means at least n
 	Flags   Flag
 	Keys    Keys
-	Usage   string // the arguments, as a manual writes them
+	Usage   string // the syntax of the arguments, as shown in the manual
 	Summary string
-	// Category is that of Redis's ACLs. NewTable sets that of the group where a row has none.
+	// Category is the command's ACL category. If it is empty, NewTable uses the category of the
+	// row's group.
 	Category string
 
-	// A row has one of these two. Control is for a command that needs more of its caller than data.
+	// A row sets either Run or Control. Control is for commands that need the Runner, and not only
+	// the keyspace.
 	Run     Func
 	Control func(r *Runner, w *wire.Writer, args [][]byte) error
 
 	// The other fields are optional.
 
-	// Reserved returns the command of lateral that alone may make a request, by the socket of the service's
-	// own user; or "". It is for requests that pass the rules of users, such as one for all keys.
+	// Reserved returns the name of the lateral subcommand, such as "lateral backup", for which a
+	// request is reserved, or "" if any client may send the request. A reserved request is accepted
+	// only on the socket of the service's own user. This protects requests that bypass ACL rules,
+	// such as a request for all keys.
 	Reserved func(args [][]byte) (tool string)
-	// Overwrites reports whether a request does not depend on what its keys hold. They are then not
-	// fetched from tiers or peers first, so creating a session waits for neither.
+	// Overwrites reports whether a request ignores the current values of its keys. Such keys are
+	// not fetched from tiers or peers first, so a plain SET, such as one that creates a web
+	// session, does not wait for them.
 	Overwrites func(args [][]byte) bool
-	// RepliesWithString says that the reply is the string of the one key, which can be sent without a copy.
+	// RepliesWithString means that the reply is the string value of the command's only key, which
+	// can be sent without copying.
 	RepliesWithString bool
-	// SlowIf reports whether a request is Slow though its command is not.
+	// SlowIf reports whether a particular request must be treated as Slow although the command
+	// lacks that flag.
 	SlowIf func(args [][]byte) bool
-	// Member returns the member that a request looks up, for the prefetch of a Series.
+	// Member returns the collection member that a request will look up, so that a Series can
+	// prefetch it.
 	Member func(args [][]byte) []byte
-	// ParseWait parses a Blocking command, and carries nothing out. now is in ms.
+	// ParseWait parses a Blocking command without running it. now is the current time in
+	// milliseconds.
 	ParseWait func(now int64, args [][]byte) (keyspace.Read, error)
-	// Destination returns the number of the other database that a request names, or nil, and the key
-	// there. A command with OtherDatabases and no Destination uses all databases.
+	// Destination returns the number of the other database that a request writes to (nil if it
+	// gives none), and the key in that database. A command with OtherDatabases but no Destination
+	// uses all databases.
 	Destination func(args [][]byte) (number, key []byte)
-	// ForForwarding returns a request in a form that another member can run without this one's scripts.
+	// ForForwarding prepares a request for forwarding. It returns a form that another host can run
+	// without this host's script cache.
 	ForForwarding func(r *Runner, args [][]byte) [][]byte
 
 	// NewTable sets the rest.
 
-	// Keyless is the server's row for the subcommands that concern the node and not a key, or nil.
+	// Keyless is the row that the server has added for subcommands that take no key, such as MEMORY
+	// STATS. It is nil for most commands.
 	Keyless   *Command
-	lowerName string   // as errors and COMMAND have it
-	admin     bool     // it is one of adminCommands
-	parent    *Command // of a row that describes a subcommand
+	lowerName string   // the name as it appears in errors and in COMMAND
+	admin     bool     // the command is listed in adminCommands
+	parent    *Command // the container, if this row describes a subcommand
 }
 
-// A Flag says how a command is carried out. Those that Redis has too have its names.
+// A Flag describes how a command is run. Flags that also exist in Redis have the same names here.
 type Flag uint64
 
-// What a command does to data comes first. With one of the first three it touches data: it waits until its
-// regions are loaded, and holds the gate.
+// The first group of flags describes what a command does to data. A command with ReadOnly, Write or
+// Watches touches data: it waits until its regions are loaded, and runs under the command lock.
 const (
-	ReadOnly       Flag = 1 << iota // reads data, which a client that tracks keys may cache
-	Write                           // may change data
-	Watches                         // records the versions of its keys
-	MayReplicate                    // has an effect on other nodes, though it writes no data
-	Atomic                          // over several keys: it holds the gate exclusively
-	Script                          // runs a script, which takes the gate itself
-	ByHash                          // names that script by its hash
-	Slow                            // may inspect a whole region, so it does not run in an event loop
-	Blocking                        // may wait for one of its keys to be written; see Command.ParseWait
-	Series                          // touches data by one Edit of its first argument; see Session.RunSeries
-	Stepwise                        // passes its members to Session.EditEach
-	OtherDatabases                  // may use regions of a database that is not selected
-	Indirect                        // reads keys under names that it computes
-	Accumulates                     // counts or appends, so a repetition has a second effect
-	Stores                          // only stores strings, as a transaction that fills a cache does
-	Flushes                         // empties databases, so the log names its client
-	Linearizable                    // is never answered from the local copy of a forwarded region
-	DenyOOM                         // may need more memory, so it is refused at the limit; unlike in Redis, a move is not
+	ReadOnly     Flag = 1 << iota // reads data; a client with key tracking may cache the result
+	Write                         // may change data
+	Watches                       // records the versions of its keys
+	MayReplicate                  // has an effect on other nodes, though it writes no data
+	Atomic                        // is atomic over several keys, so it holds the command lock exclusively
+	Script                        // runs a script, which takes the command lock itself
+	ByHash                        // identifies its script by SHA-1 hash
+	Slow                          // may inspect a whole region, so it does not run in an event loop
+	Blocking                      // may wait for one of its keys to be written; see Command.ParseWait
+	// touches data only through one Edit of its first argument; see Session.RunSeries
+	Series
+	Stepwise       // passes its members to Session.EditEach
+	OtherDatabases // may use regions of a database that is not selected
+	Indirect       // reads keys whose names it computes, as SORT does
+	Accumulates    // counts or appends, so it is not idempotent
+	Stores         // only stores strings, as a transaction that fills a cache does
+	Flushes        // empties databases, so its client is logged
+	Linearizable   // is never served from the local replica of an exact region
+	// may need more memory, so it is refused at the memory limit; unlike in Redis, commands that
+	// only move data do not have this flag
+	DenyOOM
 
-	// Where a command is allowed, and what it does to a connection.
+	// The second group describes where a command is allowed, and how it affects the connection.
 	NoAuth           // allowed before AUTH
 	NoScript         // refused in a script
 	NoMulti          // refused between MULTI and EXEC
-	NoQueue          // carried out at once there
-	NoPause          // not held up by CLIENT PAUSE, so that a pause can be ended
-	Subscriber       // allowed to a subscriber of RESP2
+	NoQueue          // runs immediately between MULTI and EXEC, instead of being queued
+	NoPause          // not delayed by CLIENT PAUSE, so that a pause can be ended
+	Subscriber       // allowed while a RESP2 client is subscribed
 	IgnoresReplyMode // its replies are sent despite CLIENT REPLY, as in Redis
 	Queues           // begins a transaction
 	Executes         // runs the queued commands
-	Selects          // selects the database that its first argument names
-	Negotiates       // chooses the protocol that its first argument names
-	Probe            // shows clients whether data is served, so it waits for the database
-	Container        // has subcommands; their names begin Usage
+	Selects          // selects the database given by its first argument
+	Negotiates       // switches to the protocol version given by its first argument
+	Probe            // used by clients as a health check, so it waits for the database
+	Container        // has subcommands, which the first word of Usage lists
 	Configures       // has subcommands that change settings or users
 	Connection       // needs the client's connection, so it cannot be forwarded
 	Fast             // takes constant or logarithmic time; set by NewTable
 )
 
-// Has reports whether the command has any of some flags.
+// Has reports whether the command has at least one of the given flags.
 func (cmd *Command) Has(flags Flag) bool { return cmd.Flags&flags != 0 }
 
-// Takes reports whether n words are a valid number for the command.
+// Takes reports whether a request of n words, including the name, matches the command's arity.
 func (cmd *Command) Takes(n int) bool {
 	if cmd.Arity < 0 {
 		return n >= -cmd.Arity
@@ -122,7 +138,7 @@ func (cmd *Command) TouchesData() bool { return cmd.Has(ReadOnly | Write | Watch
 // Replicates reports whether the command may have an effect on other nodes.
 func (cmd *Command) Replicates() bool { return cmd.Has(Write | MayReplicate) }
 
-// ReadsKeys reports whether the outcome of a request depends on what its keys hold.
+// ReadsKeys reports whether the outcome of a request depends on the current values of its keys.
 func (cmd *Command) ReadsKeys(args [][]byte) bool {
 	if !cmd.Has(ReadOnly | Write) {
 		return false
@@ -130,7 +146,8 @@ func (cmd *Command) ReadsKeys(args [][]byte) bool {
 	return cmd.Overwrites == nil || !cmd.Overwrites(args)
 }
 
-// EachRead passes on the keys of a valid request if it ReadsKeys. It returns false as soon as yield does.
+// EachRead calls yield with each key of a valid request, unless ReadsKeys is false for the request.
+// It stops and returns false as soon as yield returns false.
 func (cmd *Command) EachRead(args [][]byte, yield func(key []byte) bool) (more bool) {
 	if !cmd.ReadsKeys(args) {
 		return true
@@ -143,11 +160,11 @@ func (cmd *Command) EachRead(args [][]byte, yield func(key []byte) bool) (more b
 	return true
 }
 
-// ManyWords is the number of words of a request, and of commands of a transaction, beyond which it
-// does not run in an event loop.
+// ManyWords is the most words in a request, and the most commands in a transaction, that may run in
+// an event loop.
 const ManyWords = 512
 
-// IsSlow reports whether a request would hold up the other clients of an event loop.
+// IsSlow reports whether a request would delay the other clients of an event loop for too long.
 func (cmd *Command) IsSlow(args [][]byte) bool {
 	if cmd.Has(Slow) || len(args) > ManyWords {
 		return true
@@ -167,23 +184,28 @@ func (cmd *Command) Subcommands() []string {
 	return strings.Split(strings.ToLower(names), "|")
 }
 
-// Always is for a field of a row that holds whatever the arguments are.
+// Always returns true for any request. Rows use it for predicates such as Overwrites.
 func Always([][]byte) bool { return true }
 
-// For returns the Reserved of a row all of whose requests belong to one tool.
+// For returns a Command.Reserved function that reserves every request of the command for the given
+// tool.
 func For(tool string) func([][]byte) string { return func([][]byte) string { return tool } }
 
-// Keys says which arguments are keys. The zero value is none.
+// Keys describes which arguments of a command are keys. The zero value means that there are no
+// keys.
 type Keys struct {
-	// Those at fixed positions, as COMMAND INFO reports them. Last counts from the end if negative.
+	// First, Last and Step locate the keys at fixed positions, as COMMAND INFO reports them. A
+	// negative Last counts from the end.
 	First, Last, Step int
 	// NumKeys is the position of an argument that says how many keys follow it.
 	NumKeys int
-	// Pairs says that each of those is followed by its value.
+	// Pairs means that each key counted by NumKeys is followed by its value.
 	Pairs bool
-	// Find returns the range of keys at positions that depend on other arguments; first is 0 for none.
+	// Find returns the positions of the first and last key, for keys whose positions depend on
+	// other arguments. first is 0 if there are no such keys.
 	Find func(args [][]byte) (first, last int)
-	// Usual is where Find mostly finds the only key, for COMMAND INFO; 0 if there is no such position.
+	// Usual is the position that COMMAND INFO reports for a command with Find: the position of the
+	// only key in most requests. It is 0 if there is no such position.
 	Usual int
 }
 
@@ -193,7 +215,7 @@ var (
 	allKeys = Keys{First: 1, Last: -1, Step: 1}
 )
 
-// Any reports whether some request of the command has keys.
+// Any reports whether the command can have keys at all.
 func (k *Keys) Any() bool { return k.First != 0 || k.NumKeys != 0 || k.Find != nil }
 
 // In yields the keys of a request that has a valid number of words.
@@ -221,10 +243,12 @@ func (k *Keys) movableStep() int {
 	return 1
 }
 
+// movable returns the range of the keys whose positions depend on the arguments. first is 0 if the
+// command has no such keys.
 func (k *Keys) movable(args [][]byte) (first, last int) {
 	switch {
 	case k.NumKeys != 0:
-		n, _ := wire.ParseInt(args[k.NumKeys]) // the command refuses what is no number
+		n, _ := wire.ParseInt(args[k.NumKeys]) // the command itself rejects an invalid number
 		return k.NumKeys + 1, k.NumKeys + k.movableStep()*int(min(max(n, 0), int64(len(args))))
 	case k.Find != nil:
 		return k.Find(args)
@@ -244,15 +268,17 @@ func eachInRange(args [][]byte, first, last, step int, yield func([]byte) bool) 
 	return true
 }
 
-// JoinsSeries reports whether a request of a command with the flag Series may share the editor of a key.
+// JoinsSeries reports whether a request may join a series of edits to key; see Session.RunSeries.
+// The command must have the flag Series.
 func (cmd *Command) JoinsSeries(args [][]byte, key []byte) bool {
-	if !cmd.Takes(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard's lock for long
+	if !cmd.Takes(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard lock for too long
 		return false
 	}
 	return bytes.Equal(args[1], key)
 }
 
-// FirstKey returns the word of a request that is most likely a key, for a prefetch, or nil.
+// FirstKey returns the argument that is most likely a key, or nil. The result is a guess, meant for
+// prefetching.
 func (cmd *Command) FirstKey(args [][]byte) []byte {
 	switch {
 	case cmd.Has(Script) && len(args) > 3:

@@ -20,12 +20,14 @@ var copyCommands = []Command{
 
 const errSameKey = wire.Error("ERR source and destination objects are the same")
 
-// A keyTransfer is the keyspace events of a destination, and of a source that is removed.
+// A keyTransfer describes how RENAME, MOVE or COPY transfers a value from one key to another.
 type keyTransfer struct {
-	to   string
-	from string // "": the source stays
+	// to is the keyspace event of the destination.
+	to string
+	// from is the keyspace event of the removed source, or "" if the source is kept.
+	from string
 
-	needsSource bool // its absence is an error
+	needsSource bool // a missing source is an error
 }
 
 var (
@@ -34,13 +36,16 @@ var (
 	copying  = keyTransfer{to: "copy_to"}
 )
 
-// apply writes before it removes: a write that fails loses nothing.
+// apply stores v at the destination, and then removes the source unless this is a copy. It writes
+// first, so that a failed write loses no data.
 func (t keyTransfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspace.Key) error {
 	stored := 0
 	if t.from == "" {
 		stored = len(v.Raw().Bytes)
 	}
-	if err := ks.ReserveToStore(len(v.Raw().Bytes)+stored, stored); err != nil { // a string is stored together with its key, and may go to the files
+	// Reserve memory even for a move: a string is stored together with its key, so it is copied,
+	// and it may also be written to disk.
+	if err := ks.ReserveToStore(len(v.Raw().Bytes)+stored, stored); err != nil {
 		return err
 	}
 	err := ks.Copy(v, to, t.to, t.from == "")
@@ -50,8 +55,8 @@ func (t keyTransfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to key
 	return ks.DeleteMoved(from, t.from)
 }
 
-// applyIf answers whether it has applied the transfer: if the source exists, and the destination is
-// free or may be replaced.
+// applyIf applies the transfer if the source exists, and the destination is absent or replace is
+// set. It replies 1 if the transfer was applied, and 0 otherwise.
 func (t keyTransfer) applyIf(ks *keyspace.Session, w *wire.Writer, from, to keyspace.Key, replace bool) error {
 	end := ks.PrepareCopy(from, to, replace)
 	defer end()

@@ -58,7 +58,8 @@ func increment(ks *keyspace.Session, w *wire.Writer, key []byte, n int64) error 
 	return err
 }
 
-// addInt adds to a number in a string; one that was not found counts as 0.
+// addInt adds n to the integer in old. A missing value counts as 0. If old is not an integer,
+// addInt returns the error notNumber.
 func addInt(old string, found bool, n int64, notNumber error) (int64, error) {
 	if !found {
 		return n, nil
@@ -73,6 +74,7 @@ func addInt(old string, found bool, n int64, notNumber error) (int64, error) {
 	return base + n, nil
 }
 
+// overflows reports whether a+b overflows an int64.
 func overflows(a, b int64) bool { return (a+b < a) != (b < 0) }
 
 func runIncrByFloat(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -99,15 +101,19 @@ func runIncrByFloat(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 const (
-	// floatPrecision is that of C's long double on x86, which Redis counts with.
+	// floatPrecision is the mantissa size, in bits, of C's long double on x86, which Redis uses for
+	// INCRBYFLOAT.
 	floatPrecision = 64
-	// maxFloatLength is how many characters Redis reads of a number with a decimal point: clients
-	// write 1e308 with all its digits.
+	// maxFloatLength is the longest floating-point number that Redis parses, in characters. Clients
+	// send 1e308 with all its digits.
 	maxFloatLength = 5<<10 - 1
-	// maxExponent is below the 4932 of a long double. Each digit costs memory.
+	// maxExponent limits the decimal exponent, because each digit of the result costs memory. A
+	// long double allows up to 4932.
 	maxExponent = 4000
 )
 
+// parseFloat parses a number with the precision of a long double. Hexadecimal numbers are parsed as
+// float64.
 func parseFloat(s string) (*big.Float, bool) {
 	if len(s) <= maxFloatLength && strings.ContainsAny(s, "xX") {
 		f, ok := parseScore(s)
@@ -125,7 +131,7 @@ func parseFloat(s string) (*big.Float, bool) {
 	return f, err == nil
 }
 
-// parseOldFloat reads the number that is added to; one that was not found counts as 0.
+// parseOldFloat parses the stored value that an increment is added to. A missing value counts as 0.
 func parseOldFloat(old string, found bool, notNumber error) (*big.Float, error) {
 	if !found {
 		return new(big.Float).SetPrec(floatPrecision), nil
@@ -137,7 +143,8 @@ func parseOldFloat(old string, found bool, notNumber error) (*big.Float, error) 
 	return f, nil
 }
 
-// parseIncrement reads the number that is added. Infinity has an error of its own.
+// parseIncrement parses the argument of INCRBYFLOAT or HINCRBYFLOAT. It returns the error infinite
+// if the argument is an infinity.
 func parseIncrement(arg []byte, infinite error) (*big.Float, error) {
 	if n, ok := parseFloat(text(arg)); ok {
 		return n, nil

@@ -25,7 +25,7 @@ var databaseCommands = []Command{
 		Usage: "[ASYNC|SYNC]", Summary: "clears all mapped regions, everywhere"},
 }
 
-// maxKeys limits how many keys KEYS returns, as they are listed in memory.
+// maxKeys limits how many keys KEYS returns, because the whole result is collected in memory.
 const maxKeys = 10_000_000
 
 func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
@@ -47,14 +47,17 @@ func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
 	return nil
 }
 
-// writeImmutableStrings ends a reply with an array of strings that never change.
+// writeImmutableStrings finishes a reply with an array of strings. A large reply is streamed after
+// the command has returned, so the strings must not change.
 func writeImmutableStrings(w *wire.Writer, words []string) {
 	size := 0
 	for _, word := range words {
 		size += wire.BulkSize(len(word))
 	}
 	if !w.WouldStream(size) {
-		w.Allows(size) // so the buffer grows only once; a refusal shows when it does
+		// Announce the size, so that the buffer grows only once. A refusal is reported later, when
+		// the buffer grows.
+		w.Allows(size)
 		w.Bulks(words)
 		return
 	}
@@ -106,11 +109,11 @@ func writeScanned(w *wire.Writer, cursor uint64, words []string) {
 	writeImmutableStrings(w, words)
 }
 
-// scanOptions are those of SCAN, HSCAN, SSCAN and ZSCAN.
+// scanOptions holds the options of SCAN, HSCAN, SSCAN and ZSCAN.
 type scanOptions struct {
 	pattern string
-	kind    string // "": any
-	noKind  bool   // TYPE "", which no key has
+	kind    string // the TYPE filter; "" matches any type
+	noKind  bool   // TYPE was given as "", which matches no key
 	count   int
 }
 
@@ -148,7 +151,8 @@ func parseScanOptions(args [][]byte, withType bool) (o scanOptions, err error) {
 
 func (o *scanOptions) matches(name string) bool { return !o.noKind && matchName(o.pattern, name) }
 
-// matchName is MatchGlob for KEYS and the scans, in which a lone * matches the empty name too.
+// matchName reports whether a name matches the pattern of KEYS or of a scan. Unlike in MatchGlob, a
+// lone * also matches the empty name.
 func matchName(pattern, name string) bool { return pattern == "*" || MatchGlob(pattern, name) }
 
 func runRandomKey(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
@@ -161,7 +165,7 @@ func runDBSize(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 	return nil
 }
 
-// flush returns FLUSHDB or FLUSHALL.
+// flush returns the implementation of FLUSHDB or FLUSHALL, which calls clear.
 func flush(clear func(*keyspace.Session) error) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if len(args) > 2 || (len(args) == 2 && !isFlushMode(args[1])) {

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Describe is COMMAND with its subcommands.
+// Describe implements COMMAND and its subcommands.
 func Describe(r *Runner, w *wire.Writer, args [][]byte) error {
 	t := r.Table
 	if len(args) == 1 {
@@ -35,7 +35,8 @@ func Describe(r *Runner, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// lookupAll returns the commands with some names, nil for an unknown one; or all if there are no names.
+// lookupAll returns the row for each name, with nil for an unknown name. If names is empty, it
+// returns all commands.
 func (t *Table) lookupAll(names [][]byte) []*Command {
 	if len(names) == 0 {
 		return t.All()
@@ -47,7 +48,7 @@ func (t *Table) lookupAll(names [][]byte) []*Command {
 	return commands
 }
 
-// listNames is COMMAND LIST, which includes subcommands.
+// listNames implements COMMAND LIST. The list includes subcommands.
 func listNames(w *wire.Writer, t *Table, options [][]byte) error {
 	selected, err := parseFilter(options)
 	if err != nil {
@@ -66,7 +67,7 @@ func listNames(w *wire.Writer, t *Table, options [][]byte) error {
 	return nil
 }
 
-// parseFilter reads [FILTERBY PATTERN|ACLCAT|MODULE value].
+// parseFilter parses [FILTERBY PATTERN|ACLCAT|MODULE value] into a predicate.
 func parseFilter(options [][]byte) (func(name string, cmd *Command) bool, error) {
 	if len(options) == 0 {
 		return func(string, *Command) bool { return true }, nil
@@ -79,7 +80,7 @@ func parseFilter(options [][]byte) (func(name string, cmd *Command) bool, error)
 		return func(name string, _ *Command) bool { return MatchGlob(value, name) }, nil
 	case isWord(by, "aclcat"):
 		return func(_ string, cmd *Command) bool { return slices.Contains(cmd.categories(), value) }, nil
-	case isWord(by, "module"): // there are none
+	case isWord(by, "module"): // Lateral has no modules
 		return func(string, *Command) bool { return false }, nil
 	}
 	return nil, ErrSyntax

@@ -10,9 +10,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// COMMAND DOCS, from which redis-cli and consoles make their help and hints.
+// This file implements COMMAND DOCS, from which redis-cli and other consoles build their help and
+// hints.
 
-// docGroups are Redis's names of those groups that are not named like their ACL category.
+// docGroups maps an ACL category to Redis's documentation group, where the two names differ.
 var docGroups = map[string]string{"keyspace": "generic", "sortedset": "sorted-set", "transaction": "transactions", "": "server"}
 
 func writeDocs(w *wire.Writer, commands []*Command) {
@@ -44,25 +45,27 @@ func writeDoc(w *wire.Writer, cmd *Command) {
 	}
 }
 
-// An usageArgument is a part of a command's usage.
+// A usageArgument is one argument in the reply of COMMAND DOCS, parsed from Command.Usage.
 type usageArgument struct {
 	name, kind         string
-	token              string          // the word itself, if kind is pure-token
-	parts              []usageArgument // if kind is block or oneof
+	token              string          // the literal keyword, if kind is "pure-token"
+	parts              []usageArgument // the nested arguments, if kind is "block" or "oneof"
 	optional, multiple bool
 }
 
-// parseUsage reads a Command.Usage. Brackets enclose what is optional, and a bar in them divides all
-// that they enclose; outside of them it divides one word. "…" repeats what precedes it.
+// parseUsage parses a Command.Usage string. Brackets mark an optional part, and "…" means that the
+// part may be repeated. Inside brackets a bar separates whole alternatives, as in "[EX s|PX ms]".
+// Outside brackets it separates alternatives for a single word.
 func parseUsage(usage string) []usageArgument {
 	words := strings.Fields(strings.NewReplacer("[", " [ ", "]", " ] ").Replace(usage))
 	parts, _ := parseSequence(words, false)
 	return parts
 }
 
-// parseSequence reads words up to a closing bracket, and returns those behind it.
+// parseSequence parses words up to the next unmatched closing bracket, and returns the words after
+// that bracket. enclosed is true if the sequence is inside brackets.
 func parseSequence(words []string, enclosed bool) (parts []usageArgument, rest []string) {
-	var choices []usageArgument // before the last bar
+	var choices []usageArgument // the alternatives that a bar has already ended
 	repeated := false
 	for len(words) > 0 && words[0] != "]" {
 		word := words[0]
@@ -77,6 +80,7 @@ func parseSequence(words []string, enclosed bool) (parts []usageArgument, rest [
 		case !enclosed:
 			parts = append(parts, joinArguments("oneof", wordArguments(word)))
 		default:
+			// Inside brackets, each bar ends the current alternative and starts the next.
 			for i, a := range wordArguments(word) {
 				if i > 0 {
 					choices = append(choices, joinArguments("block", parts))
@@ -90,11 +94,14 @@ func parseSequence(words []string, enclosed bool) (parts []usageArgument, rest [
 	if !enclosed || len(parts) == 0 {
 		return parts, rest
 	}
+	// The contents of the brackets become a single optional argument.
 	whole := joinArguments("oneof", append(choices, joinArguments("block", parts)))
 	whole.optional, whole.multiple = true, repeated
 	return []usageArgument{whole}, rest
 }
 
+// wordArguments splits a word at its bars, and returns one argument per alternative. An upper-case
+// alternative is a keyword.
 func wordArguments(word string) (choices []usageArgument) {
 	for choice := range strings.SplitSeq(word, "|") {
 		a := usageArgument{name: strings.ToLower(choice), kind: "string"}
@@ -109,7 +116,8 @@ func wordArguments(word string) (choices []usageArgument) {
 	return choices
 }
 
-// joinArguments makes one argument of some, of which there is at least one.
+// joinArguments combines parts into one argument of the given kind. A single part is returned as it
+// is. parts must not be empty.
 func joinArguments(kind string, parts []usageArgument) usageArgument {
 	if len(parts) == 1 {
 		return parts[0]

@@ -9,9 +9,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// COMMAND INFO and COMMAND GETKEYS.
+// This file implements COMMAND INFO and COMMAND GETKEYS.
 
-// subcommand returns a row that describes one subcommand. It cannot be run.
+// subcommand returns a row that describes one subcommand. The row is only a description, and cannot
+// be run.
 func (cmd *Command) subcommand(name string) *Command {
 	sub := &Command{Flags: cmd.Flags &^ Container, Summary: cmd.Summary, Category: cmd.Category, parent: cmd}
 	sub.lowerName = cmd.lowerName + "|" + name
@@ -33,7 +34,8 @@ func (cmd *Command) subcommands() (rows []*Command) {
 	return rows
 }
 
-// lookupDescription returns the row of a command or of "command|subcommand", or nil.
+// lookupDescription returns the row for a name of the form "command" or "command|subcommand", or
+// nil if there is none.
 func (t *Table) lookupDescription(name []byte) *Command {
 	first, sub, isSub := strings.Cut(strings.ToLower(text(prefix(name, maxEcho))), "|")
 	cmd := t.Lookup([]byte(first))
@@ -46,7 +48,8 @@ func (t *Table) lookupDescription(name []byte) *Command {
 	return nil
 }
 
-// A trait is a word of COMMAND INFO, and whether it applies.
+// A trait is a name that a reply may list, such as a flag or a category, together with whether it
+// applies.
 type trait struct {
 	name    string
 	applies bool
@@ -61,11 +64,12 @@ func applicableNames(traits []trait) (names []string) {
 	return names
 }
 
-// accesses reports whether the command itself reads or writes. Redis leaves that open for a script, and to
-// the subcommands of a container.
+// accesses reports whether COMMAND INFO attributes a data access flag to the command. Redis reports
+// no such flags for scripts, and for a container it reports them on the subcommands.
 func (cmd *Command) accesses(flag Flag) bool { return cmd.Has(flag) && !cmd.Has(Script|Container) }
 
-// changesKeys is also true of MIGRATE, which removes keys by commands of its own and so needs no flag Write.
+// changesKeys reports whether COMMAND INFO shows the command as a write. That includes MIGRATE,
+// which lacks the flag Write because it removes keys by issuing other commands.
 func (cmd *Command) changesKeys() bool {
 	return cmd.accesses(Write) || (cmd.Category == "keyspace" && cmd.Has(MayReplicate))
 }
@@ -92,9 +96,11 @@ func (cmd *Command) reportedFlags() []string {
 	})
 }
 
-// categories returns the ACL categories of Redis that follow from the row.
+// categories returns the command's ACL categories, as Redis reports them.
 func (cmd *Command) categories() []string {
-	if (cmd.Has(Container) && cmd.Arity != -1) || cmd.lowerName == "pubsub|help" { // they do nothing
+	// A container that needs a subcommand does nothing on its own, and PUBSUB HELP only prints
+	// text.
+	if (cmd.Has(Container) && cmd.Arity != -1) || cmd.lowerName == "pubsub|help" {
 		return []string{"slow"}
 	}
 	names := applicableNames([]trait{
@@ -147,7 +153,7 @@ func writeInfo(w *wire.Writer, cmd *Command) {
 	w.Int(int64(fixed.Last))
 	w.Int(int64(fixed.Step))
 	writeWords(w, "@", cmd.categories())
-	w.Set(0) // tips, which are for clients of a Redis Cluster
+	w.Set(0) // command tips, which only Redis Cluster clients use
 	specs := cmd.keySpecs()
 	w.Set(len(specs))
 	for _, spec := range specs {
@@ -156,16 +162,20 @@ func writeInfo(w *wire.Writer, cmd *Command) {
 	writeInfos(w, cmd.subcommands())
 }
 
-// A keySpec says where some keys of a request are, and what the command does to them.
+// A keySpec is a key specification in COMMAND INFO. It describes where a group of keys is in a
+// request, and how the command accesses them.
 type keySpec struct {
 	flags string
-	index int // of the first key or of their number; 0: only COMMAND GETKEYS finds them
-	// counted says that their number is at index. Otherwise they reach up to last, which counts from
-	// index, or from the end if it is negative.
+	// index is the position of the first key, or of the key count. It is 0 if only COMMAND GETKEYS
+	// can find the keys.
+	index int
+	// counted means that the argument at index is the number of keys. Otherwise the keys run up to
+	// last, which is relative to index, or to the end of the request if negative.
 	counted    bool
 	last, step int
 }
 
+// keySpecs returns the key specifications of a command or subcommand.
 func (cmd *Command) keySpecs() (specs []keySpec) {
 	k, named := &cmd.Keys, cmd
 	if cmd.parent != nil {
@@ -178,6 +188,8 @@ func (cmd *Command) keySpecs() (specs []keySpec) {
 		}
 		return k.Last - from
 	}
+	// The keys at fixed positions need two specifications if the first key is accessed differently
+	// from the rest, as in RENAME.
 	switch {
 	case k.First == 0:
 	case first == others || k.First == k.Last:
@@ -228,7 +240,7 @@ func (spec keySpec) write(w *wire.Writer) {
 	}
 }
 
-// writeKeys is COMMAND GETKEYS, and with flags GETKEYSANDFLAGS.
+// writeKeys implements COMMAND GETKEYS, or COMMAND GETKEYSANDFLAGS if withFlags is set.
 func writeKeys(w *wire.Writer, t *Table, request [][]byte, withFlags bool) error {
 	cmd := t.Lookup(request[0])
 	switch {
@@ -240,7 +252,8 @@ func writeKeys(w *wire.Writer, t *Table, request [][]byte, withFlags bool) error
 		return wire.Error("ERR Invalid number of arguments specified for command")
 	}
 	flags, others := cmd.flagsOfKeys()
-	if cmd.Overwrites != nil && cmd.Overwrites(request) && flags == "RW access update" { // SET, by its options
+	// The flags of SET depend on its options: a plain SET does not read the old value.
+	if cmd.Overwrites != nil && cmd.Overwrites(request) && flags == "RW access update" {
 		flags = "OW update"
 	}
 	keys := slices.Collect(cmd.Keys.In(request))

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package command has the table of Redis commands, and the commands that need no connection.
+// Package command defines the table of Redis commands, and implements the commands that do not need
+// the client's connection.
 //
-// Each file has the rows of one type, followed by their functions. A function parses its arguments,
-// calls the keyspace, and writes one reply or returns an error:
+// Each data type has its own files, which start with rows of the table and continue with the
+// functions that the rows refer to. A function parses its arguments, calls the keyspace, and either
+// writes one reply or returns an error:
 //
 //	{Name: "STRLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runStrlen,
 //		Usage: "key", Summary: "the length of a text"},
@@ -17,9 +19,20 @@
 //		return nil
 //	}
 //
-// The same function serves a client, a transaction, a script, and a member that another one has
-// forwarded the command to. All that their dispatchers must know of a command stands in its row; no
-// code tests a command's name. COMMAND and the table in docs/reference/redis.md are made from the rows, too.
+// The same function runs a command for a client, a transaction, a script, or another host that has
+// forwarded the command. Everything that these dispatchers need to know about a command is in its
+// row, so they do not test command names. The replies of COMMAND and the table in
+// docs/reference/redis.md are also generated from the rows.
 //
-// The arguments are views of the request's buffer, and are overwritten after the command.
+// Arguments point into the request buffer, which is overwritten after the command. Copy an argument
+// to keep it.
+//
+// A good reading order is:
+//
+//   - command.go: the fields and flags of a row
+//   - table.go: how the rows are assembled and looked up
+//   - runner.go: how a command or a transaction is run, and how errors become replies
+//   - strings.go: typical commands, such as GET and SET
+//   - members.go: the helpers shared by the collection commands
+//   - scripts.go: EVAL, and how a script calls commands
 package command

@@ -38,7 +38,7 @@ func runDump(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	version := value.LowestVersion()
 	w.BulkOf(rdb.PayloadSize(&value, version), func(b []byte) []byte {
-		b, _ = rdb.AppendPayload(b, &value, version) // that version holds the value
+		b, _ = rdb.AppendPayload(b, &value, version) // cannot fail, since this version can encode the value
 		return b
 	})
 	return nil
@@ -54,7 +54,7 @@ func runChanged(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// largePayload is the size up to which a payload is decoded in an event loop.
+// largePayload is the size in bytes above which RESTORE does not run in an event loop.
 const largePayload = 16 << 10
 
 func hasLargePayload(args [][]byte) bool { return len(args[3]) > largePayload }
@@ -84,7 +84,8 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, err error) {
 	return o, err
 }
 
-// checkUpTo checks that an argument is a number from 0 to most.
+// checkUpTo checks that an argument is an integer from 0 to most. It returns the error otherwise if
+// the integer is out of range.
 func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
 	n, err := ParseInt(arg)
 	if n < 0 || n > most {
@@ -93,15 +94,18 @@ func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
 	return err
 }
 
-// A restored string exists decoded and stored. A collection also exists as an edit and as operations.
+// These are the copies of a value that exist during RESTORE. A string exists in decoded and in
+// stored form. A collection also exists as an edit and as its operations.
 const stringCopies, collectionCopies = 2, 4
 
-// A restoreRequest is a request of RESTORE, decoded.
+// A restoreRequest holds the decoded arguments of RESTORE.
 type restoreRequest struct {
 	value    rdb.Value
-	deadline int64 // on the region's clock; 0: none
+	deadline int64 // expiry time on the region's clock, or 0 for none
 }
 
+// parseRestoreRequest decodes the TTL and payload of RESTORE, and reserves the memory to store the
+// value.
 func parseRestoreRequest(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, absolute bool) (it restoreRequest, err error) {
 	ttl, err := ParseInt(args[2])
 	if err != nil {
@@ -110,11 +114,13 @@ func parseRestoreRequest(ks *keyspace.Session, r keyspace.RegionAt, args [][]byt
 	if ttl < 0 {
 		return it, wire.Error("ERR Invalid TTL value, must be >= 0")
 	}
-	const memberCost = 25 // as a region counts it
+	const memberCost = 25 // bytes of overhead per member, as a region counts them
 	most := rdb.MaxPiece
 	if !r.Sequential() {
 		most = cache.MaxValue
 	}
+	// Limit decoding both by the largest allowed value and by the memory that the command may use.
+	// The error below tells the client which limit was hit.
 	room := min(ks.Room()/stringCopies, most)
 	it.value, err = rdb.OpenPayload(args[3], room)
 	switch {
@@ -148,7 +154,7 @@ func runRestore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	it, invalid := parseRestoreRequest(ks, region, args, o.absolute)
 	w.OK()
 	return ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
-		if old.Found() && !o.replace { // Redis reports this first
+		if old.Found() && !o.replace { // Redis reports an existing key before an invalid TTL or payload
 			return keyspace.Change{}, errBusyKey
 		}
 		if invalid != nil {

@@ -12,9 +12,9 @@ import (
 	"lateral/internal/transfer/rdb/export"
 )
 
-// The values of a region in the terms of package rdb, and back.
+// This file converts values between a region's representation and package rdb's.
 
-// A Clock converts the times of a value.
+// A Clock holds a region's time and clock offset, for converting the timestamps in a value.
 type Clock = export.Clock
 
 // ClockOf reads the clock of a region.
@@ -25,7 +25,8 @@ func ClockOf[R interface {
 	return Clock{Now: r.Now(), Ahead: r.Ahead()}
 }
 
-// Export returns a value without its lifetime. The result shares its strings.
+// Export converts a value to its RDB form, without the key's TTL. The result shares its strings
+// with v.
 func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) {
 	if !v.Found() {
 		return out, false, nil
@@ -43,8 +44,8 @@ func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) 
 	return export.Collection(all, keyspace.EachListed, at.Ahead), true, nil
 }
 
-// Import returns the value of a Put that replaces a key of a region. It does not exist if all its fields
-// have expired.
+// Import converts an RDB value to a value that can replace a key in region r. exists is false if
+// the result is empty, as when all fields of a hash have expired.
 func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err error) {
 	if v.Kind == rdb.String {
 		return cache.Value{Bytes: wholeText(v)}, true, nil

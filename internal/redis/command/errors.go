@@ -13,7 +13,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// What Redis answers, word for word, since clients look at it.
+// These errors match Redis word for word, because clients inspect the text.
 const (
 	ErrSyntax    = wire.Error("ERR syntax error")
 	ErrInteger   = wire.Error("ERR value is not an integer or out of range")
@@ -38,12 +38,12 @@ func (e namedError) with(name string) string {
 	return before + name + after
 }
 
-// ErrArity refuses a wrong number of arguments.
+// ErrArity is the error for a wrong number of arguments.
 const ErrArity = namedError("ERR wrong number of arguments for '%s' command")
 
 const errExpireTime = namedError("ERR invalid expire time in '%s' command")
 
-// Named returns an error of the command with its name filled in.
+// Named fills the command's name into an error such as ErrArity. It returns other errors unchanged.
 func (cmd *Command) Named(err error) error {
 	if named, ok := err.(namedError); ok {
 		return wire.Error(named.with(cmd.lowerName))
@@ -51,8 +51,9 @@ func (cmd *Command) Named(err error) error {
 	return err
 }
 
-// ErrSubcommand is returned by a Container for a request that is none of its subcommands. The reply
-// is then the help, or says whether the name or the number of arguments is wrong.
+// ErrSubcommand is returned by a Container command if the request matches none of its subcommands.
+// The Runner then replies with the help text for HELP, or with an error that says whether the
+// subcommand is unknown or has the wrong number of arguments.
 var ErrSubcommand = errors.New("no such subcommand")
 
 func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
@@ -73,24 +74,29 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// isLateralRefusal reports whether Redis might have carried out a command that has failed with an error.
+// isLateralRefusal reports whether err is a failure that Redis might not have had for the same
+// command. Applications do not expect such a failure between two writes, so it discards the
+// enclosing transaction; see keyspace.Transaction.
 func isLateralRefusal(err error) bool {
 	if _, ofRedis := err.(wire.Error); ofRedis {
 		return err == errTooLong || err == keyspace.ErrLoading || err == keyspace.ErrNoReplicas
 	}
-	return !errors.Is(err, cache.ErrMemory) // as in Redis, that comes before the first write
+	return !errors.Is(err, cache.ErrMemory) // as in Redis, the memory limit is checked before the first write
 }
 
+// discardedReply returns the error reply for a transaction or script whose writes were discarded.
 func discardedReply(cause error) string {
 	reply := ReplyOf(cause)
 	_, overLimit := cause.(wire.LimitError)
-	if !overLimit && !strings.HasPrefix(reply, "ERR ") { // clients compare the others
+	// Leave errors with a specific code unchanged, because clients compare their text.
+	if !overLimit && !strings.HasPrefix(reply, "ERR ") {
 		return reply
 	}
 	return reply + " (nothing was written)"
 }
 
-// ReplyOf returns the text of an error reply. An error of a region gets the code on which clients act.
+// ReplyOf returns the text of the error reply for err. Errors from a region are given the Redis
+// error code that clients know how to handle.
 func ReplyOf(err error) string {
 	switch err := err.(type) {
 	case wire.Error, wire.LimitError:
@@ -102,11 +108,11 @@ func ReplyOf(err error) string {
 	case errors.Is(err, cache.ErrLoading):
 		return string(keyspace.ErrLoading)
 	case errors.Is(err, cache.ErrObserved):
-		return "READONLY " + err.Error() // as a replica of Redis answers
+		return "READONLY " + err.Error() // the code that a Redis replica uses
 	case errors.Is(err, cache.ErrNoMajority):
-		return "CLUSTERDOWN " + err.Error() // clients may repeat the command
+		return "CLUSTERDOWN " + err.Error() // clients may retry the command
 	case errors.Is(err, cache.ErrInDoubt):
-		return "INDOUBT " + err.Error() // unknown to clients, so they do not
+		return "INDOUBT " + err.Error() // clients do not know this code, so they do not retry
 	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text
 		_, where, _ := strings.Cut(err.Error(), cache.ErrMemory.Error())
 		return "OOM command not allowed when used memory > 'maxmemory'" + where + "."

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The units of times, in ms.
+// Time units, in milliseconds.
 const (
 	milliseconds = 1
 	seconds      = 1000
@@ -36,7 +36,8 @@ var expireCommands = []Command{
 		Usage: "key", Summary: "takes a lifetime back; the region's own remains"},
 }
 
-// deadlineOf converts a client's time to ms since 1970 on the clock of a region.
+// deadlineOf converts a client's expiry argument to Unix milliseconds on the region's clock. n is
+// in multiples of unit milliseconds, and is a Unix time if absolute is set, or else a TTL.
 func deadlineOf(r keyspace.RegionAt, n, unit int64, absolute bool) (int64, error) {
 	if n > math.MaxInt64/unit || n < math.MinInt64/unit {
 		return 0, errExpireTime
@@ -49,19 +50,22 @@ func deadlineOf(r keyspace.RegionAt, n, unit int64, absolute bool) (int64, error
 		}
 		return now + ms, nil
 	}
-	if ms <= 0 || ms >= math.MaxInt64/2 { // the offset cannot matter here, but could overflow
+	// The clock offset makes no difference this far in the past or future, and adding it could
+	// overflow.
+	if ms <= 0 || ms >= math.MaxInt64/2 {
 		return ms, nil
 	}
 	return max(1, ms+r.Ahead()), nil
 }
 
-// An expire is the form in which a command takes or reports a time.
+// An expire describes the format in which a command accepts or reports an expiry time.
 type expire struct {
+	// unit is seconds or milliseconds.
 	unit     int64
-	absolute bool // since 1970, not from now
+	absolute bool // a Unix time instead of a TTL
 }
 
-// run is EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
+// run implements EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT.
 func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	condition, err := parseExpireCondition(args[3:])
 	if err != nil {
@@ -75,6 +79,7 @@ func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	// Try the fast path for the common case, a positive TTL without conditions.
 	if !e.absolute && n > 0 && condition == (expireCondition{}) {
 		done := keyspace.TryExpire(ks, args[1], n*e.unit)
 		if done {
@@ -94,7 +99,7 @@ func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// report is TTL, PTTL, EXPIRETIME or PEXPIRETIME.
+// report implements TTL, PTTL, EXPIRETIME and PEXPIRETIME.
 func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	key := ks.Key(args[1])
 	v := keyspace.Glance(ks, key)
@@ -113,6 +118,7 @@ func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 	return nil
 }
 
+// An expireCondition holds the options NX, XX, GT and LT of EXPIRE and related commands.
 type expireCondition struct{ nx, xx, gt, lt bool }
 
 func (c *expireCondition) parseOption(arg []byte) (known bool) {
@@ -147,11 +153,12 @@ func parseExpireCondition(args [][]byte) (c expireCondition, err error) {
 	return c, nil
 }
 
-// allows reports whether a deadline may take the place of the current one, which is 0 for none.
+// allows reports whether the condition permits replacing the expiry time current with next. current
+// is 0 if there is no TTL.
 func (c expireCondition) allows(current, next int64) bool {
 	switch {
 	case current == 0:
-		return !c.xx && !c.gt // no deadline is later than all
+		return !c.xx && !c.gt // no TTL counts as an infinite TTL
 	case c.gt:
 		return next > current
 	case c.lt:
@@ -160,7 +167,8 @@ func (c expireCondition) allows(current, next int64) bool {
 	return !c.nx
 }
 
-// ownDeadline returns that of a value, or 0. The region's default lifetime counts as none.
+// ownDeadline returns the expiry time that was set explicitly for a value, or 0 if there is none.
+// The region's default TTL does not count.
 func ownDeadline(v *keyspace.Value) int64 {
 	deadline, expires := v.Deadline()
 	if !expires || !v.HasOwnTTL() {

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Places are members of a sorted set, with the scores of package geo.
+// A geospatial index is a sorted set whose scores encode coordinates; see package geo.
 var geoCommands = []Command{
 	{Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runGeoAdd, Member: lastArgument,
 		Usage: "key [NX|XX] [CH] longitude latitude member [longitude latitude member …]", Summary: "adds or moves places"},
@@ -28,7 +28,7 @@ var geoCommands = []Command{
 
 const unitUsage = "M|KM|FT|MI"
 
-// parseUnit returns the metres of a unit.
+// parseUnit parses a distance unit and returns its length in metres.
 func parseUnit(arg []byte) (float64, error) {
 	switch {
 	case isWord(arg, "m"):
@@ -56,7 +56,7 @@ func parsePoint(longitude, latitude []byte) (geo.Point, error) {
 	return p, nil
 }
 
-// sixDecimals is C's %f.
+// sixDecimals formats f like C's %f.
 func sixDecimals(f float64) string {
 	if math.IsInf(f, 0) {
 		return wire.FormatDouble(f)
@@ -77,6 +77,7 @@ func runGeoAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if z.nx && z.xx {
 		return ErrSyntax
 	}
+	// Validate all coordinates first, because the edit below cannot fail.
 	for i := 0; i < len(places); i += 3 {
 		if _, err := parsePoint(places[i], places[i+1]); err != nil {
 			return err
@@ -100,7 +101,8 @@ func placeOf(set *collection.Collection, name []byte) (p geo.Point, found bool) 
 	return geo.PointOf(collection.ParseScore(value)), true
 }
 
-// describePlaces returns GEOPOS or GEOHASH.
+// describePlaces returns the implementation of GEOPOS or GEOHASH. It calls write for each member
+// that exists, and absent for each missing member.
 func describePlaces(write func(*wire.Writer, geo.Point), absent func(*wire.Writer)) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		names := args[2:]
@@ -114,6 +116,7 @@ func describePlaces(write func(*wire.Writer, geo.Point), absent func(*wire.Write
 				}
 			}
 		}
+		// View is cheaper, but its callback must be quick, so use it only for a few members.
 		if len(names) <= fewElements {
 			return ks.View(args[1], collection.SortedSet, describe)
 		}
@@ -136,7 +139,7 @@ func writePoint(w *wire.Writer, p geo.Point) {
 	writeCoordinate(w, p.Latitude)
 }
 
-// writeCoordinate writes 17 decimals without the zeros at their end, as Redis 7 does.
+// writeCoordinate writes a coordinate with 17 decimals and no trailing zeros, as Redis 7 does.
 func writeCoordinate(w *wire.Writer, degrees float64) {
 	digits := appendDecimals(make([]byte, 0, 32), degrees, 17)
 	w.Decimal(bytes.TrimSuffix(bytes.TrimRight(digits, "0"), []byte(".")))
@@ -146,8 +149,9 @@ func writeDistance(w *wire.Writer, distance float64) {
 	w.Bytes(appendDecimals(make([]byte, 0, 32), distance, 4))
 }
 
-// appendDecimals is strconv.AppendFloat in the format 'f', with 1 to 18 decimals. That takes its slow path
-// for more than 18 digits, so this one multiplies the fraction as an integer where that is exact.
+// appendDecimals appends f with the given number of decimals, from 1 to 18. The result equals that
+// of strconv.AppendFloat with the format 'f', but strconv is slow for more than 18 digits. Where it
+// is exact, this function uses integer arithmetic instead.
 func appendDecimals(b []byte, f float64, decimals int) []byte {
 	size := math.Abs(f)
 	if size < 1 || size >= 1<<63 {
@@ -155,6 +159,7 @@ func appendDecimals(b []byte, f float64, decimals int) []byte {
 	}
 	whole := uint64(size)
 	one := uint64(math.Pow10(decimals))
+	// Scale the fraction as a 64-bit fixed-point number, and round half to even.
 	fraction, rest := bits.Mul64(uint64(math.Ldexp(size-float64(whole), 64)), one)
 	const half = 1 << 63
 	if rest > half || (rest == half && fraction%2 == 1) {
@@ -165,7 +170,9 @@ func appendDecimals(b []byte, f float64, decimals int) []byte {
 	}
 	b = strconv.AppendUint(b, whole+fraction/one, 10)
 	point := len(b)
-	b = strconv.AppendUint(b, one+fraction%one, 10) // the 1 keeps the zeros after the point
+	// Adding one gives the fraction a leading 1, which preserves its leading zeros. The decimal
+	// point then overwrites that digit.
+	b = strconv.AppendUint(b, one+fraction%one, 10)
 	b[point] = '.'
 	return b
 }

@@ -39,7 +39,8 @@ var geoSearchCommands = []Command{
 		Usage: "key member" + radiusUsage, Summary: "GEORADIUSBYMEMBER without STORE"},
 }
 
-// radiusKeys returns the keys of a command that may name a destination among its options.
+// radiusKeys returns the key positions of GEORADIUS and GEORADIUSBYMEMBER, whose STORE and
+// STOREDIST options add a destination key.
 func radiusKeys(firstOption int) Keys {
 	keys := oneKey
 	keys.Find = func(args [][]byte) (first, last int) {
@@ -54,16 +55,17 @@ func radiusKeys(firstOption int) Keys {
 	return keys
 }
 
-// A searchForm says where a request has its area.
+// A searchForm describes where in a request the search area is given.
 type searchForm uint8
 
 const (
+	// areaInOptions is the form of GEOSEARCH, with options such as FROMMEMBER and BYBOX.
 	areaInOptions searchForm = iota
 	aroundPoint              // longitude, latitude and radius follow the key
-	aroundMember             // member and radius do
+	aroundMember             // member and radius follow the key
 )
 
-// A geoSearch is one of the commands that search an area, with its options.
+// A geoSearch holds the parsed request of GEOSEARCH, GEORADIUS or one of their variants.
 type geoSearch struct {
 	form     searchForm
 	mayStore bool
@@ -73,11 +75,11 @@ type geoSearch struct {
 	fromMember, fromPoint bool // never both
 	byRadius, byBox       bool // never both
 	radius, width, height float64
-	unit                  float64 // of these three and of the reply, in metres
+	unit                  float64 // metres per unit of radius, width, height and the reported distances
 
-	direction int  // 1: the nearest first; -1: the farthest; 0: unsorted
-	count     int  // 0: all
-	any       bool // the search ends when it has count places
+	direction int  // 1: nearest first; -1: farthest first; 0: unsorted
+	count     int  // the most results to return; 0 means no limit
+	any       bool // ANY: stop searching after count matches
 
 	withCoord, withDist, withHash bool
 
@@ -95,6 +97,7 @@ func (s geoSearch) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 }
 
 func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byte, args [][]byte) (err error) {
+	// Load the sorted set before parsing, because the centre may be given as one of its members.
 	s.set, err = ks.Members(key, collection.SortedSet)
 	if err != nil {
 		return err
@@ -109,7 +112,9 @@ func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byt
 	if err != nil {
 		return err
 	}
-	if s.stores && s.count == 0 { // a sorted set has its own order, so the places need no list
+	// The destination is a sorted set, which sorts its members itself. Without COUNT, the matches
+	// can be stored without collecting them first.
+	if s.stores && s.count == 0 {
 		return s.store(ks, w, s.eachInside)
 	}
 	places, err := s.find(ks, make([]foundPlace, 0, 32))
@@ -122,7 +127,8 @@ func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byt
 	return s.write(w, places)
 }
 
-// parseFixed reads the arguments that precede the options, and returns these.
+// parseFixed parses the positional arguments of the GEORADIUS forms, and returns the options that
+// follow.
 func (s *geoSearch) parseFixed(args [][]byte) (options [][]byte, err error) {
 	switch s.form {
 	case areaInOptions:
@@ -131,7 +137,7 @@ func (s *geoSearch) parseFixed(args [][]byte) (options [][]byte, err error) {
 		s.center, err = parsePoint(args[0], args[1])
 		args = args[2:]
 	case aroundMember:
-		if s.set.Len() == 0 { // Redis then ignores the radius
+		if s.set.Len() == 0 { // Redis ignores the radius if the key does not exist
 			return args[3:], nil
 		}
 		err = s.centerOn(args[0])
@@ -143,7 +149,7 @@ func (s *geoSearch) parseFixed(args [][]byte) (options [][]byte, err error) {
 	return args[2:], s.parseRadius(args[0], args[1])
 }
 
-// parseOption reads one option, and returns the arguments after it.
+// parseOption parses one option, and returns the remaining arguments.
 func (s *geoSearch) parseOption(word []byte, args [][]byte) (rest [][]byte, err error) {
 	switch {
 	case isWord(word, "withcoord"):
@@ -240,7 +246,7 @@ func (s *geoSearch) parseBox(width, height, unit []byte) (err error) {
 	return err
 }
 
-// details counts what the reply has of a place besides its name.
+// details returns how many of WITHDIST, WITHHASH and WITHCOORD were given.
 func (s *geoSearch) details() (n int) {
 	for _, wanted := range [...]bool{s.withDist, s.withHash, s.withCoord} {
 		if wanted {
@@ -250,7 +256,7 @@ func (s *geoSearch) details() (n int) {
 	return n
 }
 
-// check refuses options that do not go together. name is the command as the client wrote it.
+// check rejects invalid combinations of options. name is the command name as the client sent it.
 func (s *geoSearch) check(name []byte) error {
 	const withDetails = " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
 	general := s.form == areaInOptions
@@ -269,7 +275,7 @@ func (s *geoSearch) check(name []byte) error {
 	return nil
 }
 
-// placeBytes is what a foundPlace adds when its slice doubles.
+// placeBytes is the memory to reserve per foundPlace when the result slice doubles.
 const placeBytes = 2 * listedBytes
 
 type foundPlace struct {
@@ -277,7 +283,7 @@ type foundPlace struct {
 	distance float64 // in metres
 }
 
-// eachInside yields the places of the area, in no order.
+// eachInside yields the members inside the search area, unsorted.
 func (s *geoSearch) eachInside(yield func(foundPlace) bool) {
 	if s.set.Len() == 0 {
 		return
@@ -286,6 +292,7 @@ func (s *geoSearch) eachInside(yield func(foundPlace) bool) {
 	if s.byBox {
 		area = geo.Box(s.center, s.width*s.unit, s.height*s.unit)
 	}
+	// The score ranges cover more than the area, so each member in them is checked exactly.
 	for _, r := range area.AppendRanges(make([]geo.Range, 0, geo.MaxRanges)) {
 		from := s.set.Search(func(m collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
 		for m := range s.set.Range(from, s.set.Len(), false) {
@@ -301,13 +308,16 @@ func (s *geoSearch) eachInside(yield func(foundPlace) bool) {
 	}
 }
 
-// find appends the places of the reply, in its order.
+// find appends the matches to places, and returns them sorted and limited as the request asks.
 func (s *geoSearch) find(ks *keyspace.Session, places []foundPlace) ([]foundPlace, error) {
+	// COUNT without ANY returns the nearest matches, unless DESC was given.
 	if s.count > 0 && !s.any {
 		s.direction = cmp.Or(s.direction, 1)
 	}
 	for place := range s.eachInside {
-		if len(places) == cap(places) { // the quarters by which append grows it would leave four times its size as garbage
+		// Double the slice explicitly. append grows it by a quarter at a time, which would leave
+		// four times its size as garbage.
+		if len(places) == cap(places) {
 			if err := ks.Reserve(len(places) * placeBytes); err != nil {
 				return nil, err
 			}
@@ -317,14 +327,16 @@ func (s *geoSearch) find(ks *keyspace.Session, places []foundPlace) ([]foundPlac
 		if s.any && len(places) == s.count {
 			break
 		}
-		if s.count > 0 && len(places)/4 > s.count { // so time and memory of the sort depend on count alone
+		// Drop the worst matches periodically, so that the size of each sort depends only on COUNT.
+		if s.count > 0 && len(places)/4 > s.count {
 			places = s.sortAndLimit(places)
 		}
 	}
 	return s.sortAndLimit(places), nil
 }
 
-// sortAndLimit sorts places, and keeps count of them.
+// sortAndLimit sorts places by distance if the request has a direction, and keeps the first COUNT
+// of them.
 func (s *geoSearch) sortAndLimit(places []foundPlace) []foundPlace {
 	if direction := s.direction; direction != 0 {
 		slices.SortFunc(places, func(a, b foundPlace) int {

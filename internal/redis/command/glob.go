@@ -2,19 +2,21 @@
 
 package command
 
-// MatchGlob reports whether text fits a Redis pattern: * ? [a-z] [^a] \x (stringmatchlen). It
-// looks at each byte of the pattern at most once per byte of the text, so no pattern costs
-// more than the product of both lengths.
+// MatchGlob reports whether text matches a Redis glob pattern, which may contain *, ?, [a-z], [^a]
+// and \x (Redis's stringmatchlen). It examines each byte of the pattern at most once per byte of
+// the text, so the cost is at most the product of the two lengths.
 func MatchGlob(pattern, text string) bool {
 	if text == "" {
-		return pattern == "" // in Redis not even * matches it
+		return pattern == "" // in Redis not even * matches the empty string
 	}
 	p, t := 0, 0
-	star, mark := -1, 0 // after the last *, and where in the text it was tried
+	// For backtracking, star is the pattern position after the most recent *, and mark is the text
+	// position from which the rest of the pattern was last tried.
+	star, mark := -1, 0
 	for t < len(text) {
 		if p < len(pattern) && pattern[p] == '*' {
 			p++
-			if p == len(pattern) { // the last * takes the rest, which need not be read
+			if p == len(pattern) { // a trailing * matches the rest of the text
 				return true
 			}
 			star, mark = p, t
@@ -26,6 +28,7 @@ func MatchGlob(pattern, text string) bool {
 				continue
 			}
 		}
+		// On a mismatch, let the most recent * consume one more byte, and try again.
 		if star < 0 {
 			return false
 		}
@@ -38,7 +41,8 @@ func MatchGlob(pattern, text string) bool {
 	return p == len(pattern)
 }
 
-// matchOne compares one byte with the pattern at p, and returns the position after it.
+// matchOne reports whether c matches the pattern element at p, and returns the position after that
+// element.
 func matchOne(pattern string, p int, c byte) (ok bool, next int) {
 	switch pattern[p] {
 	case '?':
@@ -53,8 +57,8 @@ func matchOne(pattern string, p int, c byte) (ok bool, next int) {
 	return pattern[p] == c, p + 1
 }
 
-// matchClass compares a byte with a class in brackets. One that is not closed ends with the
-// pattern, as in Redis.
+// matchClass reports whether c matches a bracketed class whose contents start at p, and returns the
+// position after the class. As in Redis, an unclosed class extends to the end of the pattern.
 func matchClass(pattern string, p int, c byte) (ok bool, next int) {
 	not := p < len(pattern) && pattern[p] == '^'
 	if not {

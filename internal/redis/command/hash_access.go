@@ -11,7 +11,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// The commands that read or write fields and decide on their end in one step.
+// This file implements the commands that read or write hash fields, and in the same step set their
+// TTLs or delete them.
 
 var fieldAccessCommands = []Command{
 	{Name: "HSETEX", Arity: -6, Flags: Write | DenyOOM, Keys: oneKey, Run: runHSetEx,
@@ -23,19 +24,20 @@ var fieldAccessCommands = []Command{
 		Usage: "key " + fieldsUsage, Summary: "the values of fields, which are removed"},
 }
 
-// A fieldRequest is the arguments of HSETEX or HGETEX after the key.
+// A fieldRequest holds the parsed arguments of HSETEX or HGETEX that follow the key.
 type fieldRequest struct {
-	sets   bool     // it is HSETEX
-	fields [][]byte // names, or names and values
+	sets   bool     // true for HSETEX, false for HGETEX
+	fields [][]byte // field names for HGETEX; alternating names and values for HSETEX
 
 	expiry        fieldExpiry
 	hasExpiry     bool
-	keepOrPersist bool // KEEPTTL or PERSIST
+	keepOrPersist bool // KEEPTTL (HSETEX) or PERSIST (HGETEX) was given
 
-	onKey, onFields presence // NX and XX are Valkey's
+	// onKey is set by NX and XX, which come from Valkey; onFields is set by FNX and FXX.
+	onKey, onFields presence
 }
 
-// A presence is a condition on whether something exists.
+// A presence is a condition on whether a key or field exists.
 type presence uint8
 
 const (
@@ -56,6 +58,7 @@ func (q *fieldRequest) parse(r keyspace.RegionAt, args [][]byte) (err error) {
 	return err
 }
 
+// parseOption parses the option that starts with word, and returns the remaining arguments.
 func (q *fieldRequest) parseOption(r keyspace.RegionAt, word []byte, args [][]byte) (rest [][]byte, err error) {
 	words, without := 1, "PERSIST"
 	if q.sets {
@@ -68,6 +71,7 @@ func (q *fieldRequest) parseOption(r keyspace.RegionAt, word []byte, args [][]by
 		q.fields, rest, err = cutFields(args, words, wire.Error("ERR invalid number of fields"))
 		return rest, err
 	}
+	// Any other word is an expiry option, KEEPTTL or PERSIST, or else a condition.
 	form, isEnd := expireOption(word)
 	switch {
 	case !isEnd && !strings.EqualFold(text(word), without):
@@ -141,7 +145,9 @@ func (q *fieldRequest) set(e *collection.Edit, name, value string) {
 	case q.keepOrPersist:
 		e.Rewrite(name, value)
 	case q.expiry.past:
-		e.Set(name, value) // so that even a field which has not arrived here is removed
+		// Set the field before removing it, so that the removal also covers a write of the field
+		// that has not reached this host yet.
+		e.Set(name, value)
 		e.Remove(name)
 	default:
 		e.SetUntil(name, value, q.expiry.deadline)
@@ -199,14 +205,16 @@ func runHGetDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return getAndEdit(ks, w, args[1], "hdel", names, (*collection.Edit).Pop)
 }
 
-// getAndEdit answers with the values of fields, and calls f with each that exists. If the answer would be
-// too long, nothing is changed.
+// getAndEdit replies with the values of the given fields, and calls f for each field that exists.
+// If the reply would be too large, nothing is changed.
 func getAndEdit(ks *keyspace.Session, w *wire.Writer, key []byte, event string, names [][]byte,
 	f func(e *collection.Edit, name string)) error {
 	type result struct {
 		value string
 		found bool
 	}
+	// The edit may run several times and must not write a reply, so it collects copies of the
+	// values.
 	results := slices.Grow(make([]result, 0, fewFields), len(names))[:len(names)]
 	err := ks.Edit(key, collection.Hash, event, func(e *collection.Edit) error {
 		size := 0

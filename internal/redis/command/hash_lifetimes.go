@@ -36,10 +36,11 @@ var fieldTTLCommands = []Command{
 		Usage: "key " + fieldsUsage, Summary: "takes the lifetimes of fields back"},
 }
 
-// firstCountedField is firstField after FIELDS and a number.
+// firstCountedField returns the first field of a request of the form "command key FIELDS n field
+// …".
 func firstCountedField(args [][]byte) []byte { return args[4] }
 
-// What these commands answer for each field.
+// The per-field reply codes of the commands in this file.
 const (
 	noField      = -2
 	noTTL        = -1
@@ -48,20 +49,22 @@ const (
 	fieldRemoved = 2
 )
 
-// fewFields is the number of results that need no allocation.
+// fewFields is the number of per-field results that fit without a heap allocation.
 const fewFields = 16
 
-// A fieldExpiry is the time at which a command lets fields expire.
+// A fieldExpiry is the expiry time that a command sets on hash fields.
 type fieldExpiry struct {
-	deadline int64 // on the clock of the region
-	past     bool  // the fields are removed at once
+	deadline int64 // Unix milliseconds on the region's clock
+	past     bool  // the time has already passed, so the fields are removed immediately
 }
 
-// maxFieldDeadline is the latest that Redis takes, in ms since 1970.
+// maxFieldDeadline is the latest expiry time that Redis accepts for a field, in Unix milliseconds.
 const maxFieldDeadline = export.MaxFieldDeadline
 
-// clockOffset is Region.Ahead, unless that is only the jitter of an exact region's clock. Seconds are
-// rounded up, so one ms of it would turn the time that a client has set into the next second.
+// clockOffset returns how many milliseconds the region's clock is ahead of the client's. It returns
+// 0 for an offset small enough to be jitter of an exact region's clock. Replies in seconds are
+// rounded up, so even 1 ms of jitter would turn the time that a client has set into the next
+// second.
 func clockOffset(r keyspace.RegionAt) int64 {
 	const jitter = 250 // ms
 	if ahead := r.Ahead(); max(ahead, -ahead) > jitter {
@@ -94,7 +97,8 @@ func (e expire) parseFieldExpiry(r keyspace.RegionAt, arg []byte) (end fieldExpi
 	return end, nil
 }
 
-// check fails if the end is one that a member of the region could not hold.
+// check returns an error if the expiry needs field TTLs, and some node of the region cannot store
+// them.
 func (end fieldExpiry) check(r keyspace.RegionAt) error {
 	if end.past {
 		return nil
@@ -109,7 +113,8 @@ func (end fieldExpiry) event() string {
 	return "hexpire"
 }
 
-// apply ends a field that exists, and returns the answer for it.
+// apply sets the expiry time of an existing field, or removes the field if that time has passed. It
+// returns the reply code for the field.
 func (end fieldExpiry) apply(e *collection.Edit, name string) int8 {
 	if end.past {
 		e.Remove(name)
@@ -119,7 +124,7 @@ func (end fieldExpiry) apply(e *collection.Edit, name string) int8 {
 	return fieldChanged
 }
 
-// runOnFields is HEXPIRE, HPEXPIRE, HEXPIREAT or HPEXPIREAT.
+// runOnFields implements HEXPIRE, HPEXPIRE, HEXPIREAT and HPEXPIREAT.
 func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	r := ks.RegionOf(args[1])
 	end, err := e.parseFieldExpiry(r, args[2])
@@ -141,7 +146,8 @@ func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte)
 	})
 }
 
-// editEachField answers with the result of f for each field that exists.
+// editEachField calls f for each of the given fields that exists, and replies with the results. The
+// result for a missing field is noField.
 func editEachField(ks *keyspace.Session, w *wire.Writer, key []byte, event string, names [][]byte,
 	f func(e *collection.Edit, name string) int8) error {
 	results := slices.Grow(make([]int8, 0, fewFields), len(names))[:len(names)]
@@ -161,7 +167,7 @@ func editEachField(ks *keyspace.Session, w *wire.Writer, key []byte, event strin
 	return err
 }
 
-// reportFields is HTTL, HPTTL, HEXPIRETIME or HPEXPIRETIME.
+// reportFields implements HTTL, HPTTL, HEXPIRETIME and HPEXPIRETIME.
 func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	names, err := parseOnlyFields(args[2:])
 	if err != nil {
@@ -182,7 +188,7 @@ func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte
 			case deadline == 0:
 				w.Int(noTTL)
 			default:
-				w.Int((max(deadline-base, 1) + e.unit - 1) / e.unit) // rounded up, unlike that of a key
+				w.Int((max(deadline-base, 1) + e.unit - 1) / e.unit) // rounded up, whereas the TTL of a key is rounded to the nearest unit
 			}
 		}
 	})
@@ -204,8 +210,9 @@ func persistField(e *collection.Edit, name string) int8 {
 	return fieldChanged
 }
 
-// wrongTypeOr returns the error of a write with invalid arguments. Redis checks the type of the key first.
-// That is done by an edit without changes, since a Series must not read.
+// wrongTypeOr returns the error for a hash write with invalid arguments: WRONGTYPE if the key holds
+// another type, which Redis checks first, and otherwise invalid. The type is checked with an empty
+// edit, because a command in a Series must not read.
 func wrongTypeOr(ks *keyspace.Session, key []byte, invalid error) error {
 	return cmp.Or(ks.Edit(key, collection.Hash, "", func(*collection.Edit) error { return nil }), invalid)
 }
@@ -221,7 +228,7 @@ func errUnknownArgument(arg []byte) error {
 	return wire.Error("ERR unknown argument: " + string(prefix(arg, maxEcho)))
 }
 
-// parseOnlyFields reads FIELDS, a number and so many names, which end the request.
+// parseOnlyFields parses "FIELDS n field …" at the end of a request, and returns the field names.
 func parseOnlyFields(args [][]byte) (names [][]byte, err error) {
 	if !isWord(args[0], "fields") {
 		return nil, errFieldsMissing
@@ -236,7 +243,8 @@ func parseOnlyFields(args [][]byte) (names [][]byte, err error) {
 	return args[2:], nil
 }
 
-// cutFields reads a number and so many fields of some words each, after FIELDS. Options may follow.
+// cutFields parses the count and the fields that follow the keyword FIELDS, and returns the fields
+// and the remaining arguments. words is the number of arguments per field.
 func cutFields(args [][]byte, words int, invalid error) (fields, rest [][]byte, err error) {
 	if len(args) == 0 {
 		return nil, nil, errFieldsCutOff
@@ -252,6 +260,8 @@ func cutFields(args [][]byte, words int, invalid error) (fields, rest [][]byte, 
 	return args[1 : 1+n*words], args[1+n*words:], nil
 }
 
+// parseFieldsAndCondition parses the FIELDS list and the optional NX, XX, GT or LT of HEXPIRE, in
+// either order.
 func parseFieldsAndCondition(args [][]byte) (names [][]byte, c expireCondition, err error) {
 	several := false
 	for len(args) > 0 && err == nil {
@@ -270,6 +280,7 @@ func parseFieldsAndCondition(args [][]byte) (names [][]byte, c expireCondition, 
 				err = errUnknownArgument(word)
 			}
 		}
+		// Repeating a condition is allowed, but two different conditions are not.
 		several = several || (before != expireCondition{} && before != c)
 	}
 	switch {

@@ -134,7 +134,7 @@ func runHLen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// A listFields is HGETALL, HKEYS or HVALS.
+// A listFields implements HGETALL, HKEYS or HVALS, depending on what it includes in the reply.
 type listFields struct{ names, values bool }
 
 func (l listFields) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

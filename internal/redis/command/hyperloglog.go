@@ -22,7 +22,8 @@ var hyperLogLogCommands = []Command{
 		Usage: "destination [key …]", Summary: "adds the elements of HyperLogLogs to another"},
 }
 
-// sketchError returns Redis's reply for an error of package hll, and any other as it is.
+// sketchError converts an error of package hll to Redis's error reply. It returns other errors
+// unchanged.
 func sketchError(err error) error {
 	switch err {
 	case hll.ErrNoSketch:
@@ -33,12 +34,14 @@ func sketchError(err error) error {
 	return err
 }
 
-// fewElements is how many are looked up under a lock of the region.
+// fewElements is the most elements that a command looks up while it holds a lock of the region.
 const fewElements = 64
 
 func runPFAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	key, elements := args[1], args[2:]
-	var known, dense bool // most additions change nothing, and need no copy
+	// Most additions do not change the sketch. Check for that with a read, which avoids copying the
+	// sketch.
+	var known, dense bool
 	if len(elements) <= fewElements {
 		_, err := ks.ReadText(key, func(sketch string) { known, dense = hll.Has(sketch, elements), hll.IsDense(sketch) })
 		if known || err != nil {
@@ -46,6 +49,7 @@ func runPFAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return err
 		}
 	}
+	// A dense sketch has a fixed size, so it can be updated in place.
 	if dense {
 		changed, err := editDense(ks, key, func(sketch []byte) bool {
 			_, changed, _ := hll.Add(sketch, elements) // it cannot fail
@@ -56,12 +60,14 @@ func runPFAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return err
 		}
 	}
+	// Otherwise rewrite the whole value.
 	changed, err := addToSketch(ks, key, elements)
 	w.IntOf(changed)
 	return sketchError(err)
 }
 
-// errNotDense says that a key has been replaced since it was read.
+// errNotDense means that the key was replaced after it was read, and no longer holds a dense
+// sketch.
 var errNotDense = errors.New("no dense sketch")
 
 // editDense changes a dense sketch in place.
@@ -81,7 +87,7 @@ func editDense(ks *keyspace.Session, key []byte, edit func(sketch []byte) (chang
 			}
 			return changed
 		},
-		Frequent: true, // every third of the first 100,000 elements changes a sketch
+		Frequent: true, // about one in three of the first 100,000 elements changes the sketch
 	})
 	if err == nil && !dense {
 		return false, errNotDense
@@ -95,7 +101,7 @@ func addToSketch(ks *keyspace.Session, key []byte, elements [][]byte) (changed b
 		if err != nil {
 			return keyspace.Change{}, err
 		}
-		const growth = 3 // of a sparse sketch for one element, at most
+		const growth = 3 // the most bytes that one element adds to a sparse sketch
 		sketch := make([]byte, 0, len(present)+growth*min(len(elements), fewElements))
 		sketch, changed, err = hll.Add(append(sketch, present...), elements)
 		changed = changed || !old.Found()
@@ -107,7 +113,7 @@ func addToSketch(ks *keyspace.Session, key []byte, elements [][]byte) (changed b
 	return changed, err
 }
 
-// sketchOf returns the sketch of a value; an absent key is an empty one.
+// sketchOf returns the sketch stored in v. A missing key counts as an empty sketch.
 func sketchOf(v *keyspace.Value) (string, error) {
 	if !v.Found() {
 		return hll.Empty, nil
@@ -119,13 +125,14 @@ func sketchOf(v *keyspace.Value) (string, error) {
 	return sketch, hll.Check(sketch)
 }
 
-// rewriteSketch stores a sketch that is not changed again.
+// rewriteSketch returns the change that stores sketch without copying it. The caller must not
+// modify sketch afterwards.
 func rewriteSketch(old *keyspace.Value, sketch []byte) (keyspace.Change, error) {
 	change, err := old.Rewrite(borrow.String(sketch), "pfadd")
 	return change.Depending(cache.Appends), err
 }
 
-// readSketch lends the string of a key to use, if the key exists.
+// readSketch calls use with the string at key, if the key exists. use must not keep the string.
 func readSketch(ks *keyspace.Session, key []byte, use func(sketch string) error) (err error) {
 	_, wrongType := ks.ReadText(key, func(sketch string) { err = use(sketch) })
 	if wrongType != nil {
@@ -158,10 +165,11 @@ func countUnion(ks *keyspace.Session, w *wire.Writer, keys [][]byte) error {
 	return nil
 }
 
-// fewSketches is how many are merged under a lock of the region.
+// fewSketches is the most sketches that PFMERGE merges while it holds a lock of the region.
 const fewSketches = 32
 
 func runPFMerge(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	// Validate all sketches first, so that a merge in place cannot fail halfway.
 	dense := false
 	err := readSketch(ks, args[1], func(sketch string) error {
 		dense = hll.IsDense(sketch)
@@ -175,8 +183,10 @@ func runPFMerge(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return sketchError(err)
 	}
 	w.OK()
+	// Merge a few sources into a dense destination in place. In all other cases, rewrite the whole
+	// value.
 	if dense && len(sources) <= fewSketches {
-		always := ks.Keyspace().NamesEvents() // Redis has an event even if nothing changes
+		always := ks.Keyspace().NamesEvents() // Redis emits a keyspace event even if nothing changes
 		_, err := editDense(ks, args[1], func(sketch []byte) (changed bool) {
 			for _, source := range sources {
 				merged := hll.Merge(sketch, source)
@@ -191,7 +201,7 @@ func runPFMerge(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return sketchError(ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) { return mergedWith(&old, sources) }))
 }
 
-// validSketches appends the sketches of some keys.
+// validSketches validates the sketches stored at keys, and appends them to sketches.
 func validSketches(ks *keyspace.Session, sketches []string, keys [][]byte) ([]string, error) {
 	for _, key := range keys {
 		v := ks.Get(key)

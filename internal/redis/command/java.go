@@ -11,9 +11,9 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Values that Java nodes share have types that Redis does not know. They are read as strings.
-// SET writes a string, as always; commands that compute a new value from the old one keep its
-// type; and LATERAL.SET writes any type.
+// Values shared with Java nodes can have types that Redis does not know. Redis clients read them as
+// strings. SET always writes a string, commands that compute a new value from the old value keep
+// its type, and LATERAL.SET can write any type.
 var javaCommands = []Command{
 	{Name: "LATERAL.SET", Arity: -4, Flags: Write, Keys: oneKey, Run: runJavaSet,
 		Usage: "key type value " + setUsage, Summary: "stores a value of a type; see Java values"},

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// keyOfSubcommand is the key that follows the name of a subcommand.
+// keyOfSubcommand locates the key that follows a subcommand name, as in OBJECT ENCODING key.
 var keyOfSubcommand = Keys{Find: func([][]byte) (first, last int) { return 2, 2 }}
 
 var keyCommands = []Command{
@@ -75,7 +75,8 @@ func runType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// encodings are the names that Redis has for the general form of each type.
+// encodings holds the reply of OBJECT ENCODING for each type: Redis's name for the type's general,
+// non-compact encoding.
 var encodings = [...]string{
 	collection.None:      "raw",
 	collection.Hash:      "hashtable",
@@ -130,7 +131,8 @@ func runMemory(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// checkSamples checks [SAMPLES n]. Sizes are known, so it has no effect.
+// checkSamples validates the [SAMPLES n] option of MEMORY USAGE. The option has no effect, because
+// sizes are known without sampling.
 func checkSamples(options [][]byte) error {
 	if len(options) == 0 {
 		return nil

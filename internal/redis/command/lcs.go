@@ -15,7 +15,8 @@ var lcsCommands = []Command{
 		Usage: "key key [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]", Summary: "the longest common subsequence of two texts"},
 }
 
-// maxLCS bounds the product of the lengths that LCS compares, at Redis's default.
+// maxLCS limits the product of the two string lengths in LCS, which determines its time and memory.
+// The value matches Redis's default limit.
 const maxLCS = 1 << 27
 
 func runLCS(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -31,7 +32,9 @@ func runLCS(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if int64(len(a)+1)*int64(len(b)+1) > maxLCS {
 		return wire.OverLimit("the strings are too long for LCS: the product of their lengths must be below %d", maxLCS)
 	}
-	ks.Release() // the strings are immutable, and transactions need not wait
+	// Release the command lock, so that transactions need not wait for the computation. The strings
+	// are immutable.
+	ks.Release()
 	runs, length := commonRuns(a, b)
 	switch {
 	case o.length:
@@ -82,13 +85,17 @@ func parseLCSOptions(args [][]byte) (o lcsOptions, err error) {
 	return o, nil
 }
 
-// A commonRun is n bytes that two strings share, from the offsets a and b on.
+// A commonRun is a substring of n bytes that occurs at offset a in the first string, and at offset
+// b in the second.
 type commonRun struct{ a, b, n int }
 
-// commonRuns returns a longest common subsequence, its last run first. Of several it chooses the
-// one that Redis does. It keeps one row of lengths, and one bit per pair of bytes for the way back.
+// commonRuns returns a longest common subsequence of a and b as a list of runs, last run first. If
+// there are several, it picks the same subsequence as Redis.
 func commonRuns(a, b string) (runs []commonRun, length int) {
-	row := make([]uint16, len(b)+1) // by maxLCS the shorter string has fewer than 2^14 bytes
+	// Fill the dynamic programming table, keeping only its current row. For backtracking, skipA
+	// stores one bit per cell, which is set if the best path skips a byte of a. The lengths fit in
+	// a uint16, because maxLCS keeps the shorter string below 2^14 bytes.
+	row := make([]uint16, len(b)+1)
 	skipA := make([]byte, len(a)*len(b)/8+1)
 	for i := range len(a) {
 		var diagonal uint16
@@ -105,6 +112,7 @@ func commonRuns(a, b string) (runs []commonRun, length int) {
 			diagonal = above
 		}
 	}
+	// Backtrack from the ends of both strings, and collect the runs.
 	for i, j := len(a), len(b); i > 0 && j > 0; {
 		cell := (i-1)*len(b) + j - 1
 		n := 0

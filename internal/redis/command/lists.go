@@ -40,7 +40,7 @@ var listCommands = []Command{
 
 var pushEvents = [...]string{collection.Head: "lpush", collection.Tail: "rpush"}
 
-// A push is LPUSH, RPUSH, LPUSHX or RPUSHX.
+// A push implements LPUSH, RPUSH, LPUSHX or RPUSHX.
 type push struct {
 	end      collection.End
 	ifExists bool
@@ -81,9 +81,9 @@ func runLRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// itemAt returns the item at an index, nil if there is none.
+// itemAt parses an index and returns the list item at that index, or nil if there is none.
 func itemAt(list *collection.Collection, index []byte) (*collection.Member, error) {
-	if list.Len() == 0 { // as Redis, which looks for the key before it reads the index
+	if list.Len() == 0 { // like Redis, check for a missing key before parsing the index
 		return nil, nil
 	}
 	i, err := ParseInt(index)
@@ -128,7 +128,8 @@ func runLSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-// occurrences yields the index wherever a value is among the first or last n items.
+// occurrences yields the indexes of the items that equal value. It searches the first n items, or
+// the last n items backwards if fromTail is set.
 func occurrences(list *collection.Collection, value []byte, n int, fromTail bool) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		from := 0
@@ -151,7 +152,8 @@ func runLInsert(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	length := 0 // 0: there is no list; -1: it lacks the pivot
+	// the reply: the new length, 0 if the list is missing, or -1 if the pivot is missing
+	length := 0
 	err = ks.EditSlowly(args[1], collection.List, "linsert", func(e *collection.Edit) error {
 		length = -min(e.Len(), 1)
 		for i := range occurrences(e.Base(), args[3], e.Len(), false) {
@@ -180,7 +182,7 @@ func runLRem(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		for i := range occurrences(e.Base(), args[3], e.Len(), count < 0) {
 			from, to = min(from, i), max(to, i+1)
 			removed++
-			if removed == max(count, -count) || e.Defer(int(removed)) { // a count of 0 is all
+			if removed == max(count, -count) || e.Defer(int(removed)) { // a count of 0 removes all matches
 				break
 			}
 		}
@@ -206,9 +208,12 @@ func runLTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 type lposOptions struct {
-	rank   int64 // of the first match that counts; negative: from the tail
-	count  int   // of matches; 0: all; -1: one, answered without an array
-	maxLen int   // how many items are compared; 0: all
+	// RANK: the first match to report, from 1; negative values search from the tail
+	rank int64
+	// COUNT: the most matches to report; 0 means all, and -1 means one match that is not wrapped in
+	// an array
+	count  int
+	maxLen int // MAXLEN: the most items to compare; 0 means all
 }
 
 func parseLPosOptions(args [][]byte) (o lposOptions, err error) {
@@ -258,6 +263,7 @@ func runLPos(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			break
 		}
 	}
+	// With COUNT the reply is an array. Without COUNT it is a single index, or null.
 	if o.count >= 0 {
 		w.Array(len(found))
 	} else if len(found) == 0 {

@@ -8,7 +8,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// What the commands of hashes, sets, sorted sets, lists and streams have in common.
+// This file holds the helpers shared by the commands for hashes, sets, sorted sets, lists and
+// streams.
 
 // membersOfAll returns the collections of several keys.
 func membersOfAll(ks *keyspace.Session, keys [][]byte, kinds ...collection.Kind) ([]*collection.Collection, error) {
@@ -23,7 +24,8 @@ func membersOfAll(ks *keyspace.Session, keys [][]byte, kinds ...collection.Kind)
 	return all, nil
 }
 
-// editAndCount is Session.Edit for a command that answers with the number that f returns.
+// editAndCount edits the collection at key with f, and replies with the number that f returns. The
+// rules of Session.Edit apply to f.
 func editAndCount(ks *keyspace.Session, w *wire.Writer, key []byte, kind collection.Kind, event string, f func(*collection.Edit) int) error {
 	n := 0
 	err := ks.Edit(key, kind, event, func(e *collection.Edit) error {
@@ -34,14 +36,15 @@ func editAndCount(ks *keyspace.Session, w *wire.Writer, key []byte, kind collect
 	return err
 }
 
-// cardinality returns SCARD, ZCARD or LLEN.
+// cardinality returns the implementation of SCARD, ZCARD or LLEN.
 func cardinality(kind collection.Kind) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return ks.View(args[1], kind, func(all *collection.Collection) { w.Int(int64(all.Len())) })
 	}
 }
 
-// editEach is editAndCount by Session.EditEach.
+// editEach edits the collection at key by passing words to f in batches, and replies with the sum
+// of f's results. width is the number of words per member; see Session.EditEach.
 func editEach(ks *keyspace.Session, w *wire.Writer, key []byte, kind collection.Kind, event string, words [][]byte, width int,
 	f func(*collection.Edit, [][]byte) int,
 ) error {
@@ -50,7 +53,7 @@ func editEach(ks *keyspace.Session, w *wire.Writer, key []byte, kind collection.
 	return err
 }
 
-// removeMembers returns HDEL, SREM or ZREM.
+// removeMembers returns the implementation of HDEL, SREM or ZREM.
 func removeMembers(kind collection.Kind, event string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return editEach(ks, w, args[1], kind, event, args[2:], 1, func(e *collection.Edit, names [][]byte) int {
@@ -63,14 +66,14 @@ func removeMembers(kind collection.Kind, event string) Func {
 	}
 }
 
-// removeRanks removes the members of the ranks [from, to), which the edit has not changed, and
-// counts them.
+// removeRanks removes the members with ranks [from, to), and returns their number. The edit must
+// not have changed these members.
 func removeRanks(e *collection.Edit, from, to int) int {
 	e.RemoveRange(from, to)
 	return to - from
 }
 
-// writeValue writes the value of a member; that of a sorted set is its score.
+// writeValue writes the value of a member. For a sorted set, the value is the score.
 func writeValue(w *wire.Writer, kind collection.Kind, value string) {
 	if kind == collection.SortedSet {
 		w.Double(collection.ParseScore(value))
@@ -82,11 +85,12 @@ func writeValue(w *wire.Writer, kind collection.Kind, value string) {
 // A memberList writes an array of members.
 type memberList struct {
 	w      *wire.Writer
-	from   int // where the reply begins
+	from   int // the offset in w.B at which the reply starts
 	format memberFormat
 }
 
-// A memberFormat has names, or names and values: pairs in RESP3, flat in RESP2.
+// A memberFormat describes how a reply lists members: as names only, or with their values. Names
+// and values are nested pairs in RESP3, and a flat sequence in RESP2.
 type memberFormat struct {
 	kind   collection.Kind
 	values bool
@@ -104,6 +108,8 @@ func (f memberFormat) write(w *wire.Writer, m collection.Member) {
 
 func writeName(w *wire.Writer, m collection.Member) { w.Bulk(m.Name) }
 
+// beginMembers writes the header of an array of n members, and returns a memberList for adding
+// them.
 func beginMembers(w *wire.Writer, kind collection.Kind, n int, values bool) memberList {
 	l := memberList{w: w, from: len(w.B), format: memberFormat{kind, values}}
 	if values && !w.RESP3 {

@@ -2,15 +2,16 @@
 
 package command
 
-// A Permission is what ACL rules need to know of a command or a subcommand.
+// A Permission holds what ACL rules need to know about a command or subcommand.
 type Permission struct {
 	Name       string // such as config|get
 	Categories []string
-	// The flags of its keys, as COMMAND GETKEYSANDFLAGS has them.
+	// FirstKey and OtherKeys are the access flags of the first key and of the remaining keys, as
+	// COMMAND GETKEYSANDFLAGS reports them.
 	FirstKey, OtherKeys string
 }
 
-// Permissions describes the command, and its subcommands with HELP.
+// Permissions returns the Permission of the command, and of each of its subcommands including HELP.
 func (cmd *Command) Permissions() (own Permission, subcommands []Permission) {
 	first, others := cmd.flagsOfKeys()
 	if cmd.Has(Container) {
@@ -21,15 +22,17 @@ func (cmd *Command) Permissions() (own Permission, subcommands []Permission) {
 	return Permission{cmd.lowerName, cmd.categories(), first, others}, subcommands
 }
 
-// IsRefused reports whether a name is that of a command of Refusals.
+// IsRefused reports whether name is one of the unsupported commands listed in Refusals.
 func IsRefused(name string) bool { return refusalHint([]byte(name)) != "" }
 
-// A Guard applies the restrictions of a client to the commands of its scripts.
+// A Guard applies a client's ACL rules and command renames to the commands that its scripts call.
 type Guard interface {
-	// Resolve is Table.Lookup after rename-command. It may replace args[0].
+	// Resolve returns the command for a request after applying rename-command, or nil. It may
+	// replace args[0] with the command's real name.
 	Resolve(args [][]byte) *Command
 	Allows(cmd *Command, args [][]byte) bool
-	// Admit is Allows for a command that is to run. It records a denial.
+	// Admit returns an error if the client may not run the request. Unlike Allows, it records the
+	// denial.
 	Admit(cmd *Command, args [][]byte) error
 }
 
@@ -47,7 +50,7 @@ func (h *scriptHost) permit(cmd *Command, args [][]byte) error {
 	return h.runner.Guard.Admit(cmd, args)
 }
 
-// Allows is that of script.Host.
+// Allows implements script.Host.
 func (h *scriptHost) Allows(args [][]byte) (allowed, valid bool) {
 	cmd := h.resolve(args)
 	if cmd == nil || !cmd.Takes(len(args)) {

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// The commands that take members from an end of a list or a sorted set, and their blocking forms.
+// This file implements the commands that pop members from one end of a list or sorted set, and
+// their blocking variants.
 
 var (
 	listHead     = popEnd{collection.List, collection.Head, "lpop"}
@@ -70,14 +71,15 @@ var sortedPopCommands = []Command{
 		Usage: "seconds numkeys key [key …] MIN|MAX [COUNT n]", Summary: "ZMPOP that waits"},
 }
 
-// A popEnd is one end of a list or a sorted set.
+// A popEnd identifies the end of a list or sorted set that a command pops from, and the keyspace
+// event of the pop.
 type popEnd struct {
 	kind  collection.Kind
 	end   collection.End
 	event string
 }
 
-// takeOne removes the outermost member. found says whether the key existed.
+// takeOne removes and returns the member at this end. found reports whether the key existed.
 func (p popEnd) takeOne(ks *keyspace.Session, w *wire.Writer, key []byte) (m collection.Member, found bool, err error) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
 		found = e.Len() > 0
@@ -89,13 +91,15 @@ func (p popEnd) takeOne(ks *keyspace.Session, w *wire.Writer, key []byte) (m col
 	return m, found, err
 }
 
-// poppedMembers is the members that a command has removed. Their reply is not refused any more, since that would lose them.
+// poppedMembers holds the members that a command has removed. Once the removal is applied, the
+// reply must not be refused for its size, because the members would be lost.
 type poppedMembers struct {
 	count   int
 	members iter.Seq[collection.Member]
 }
 
-// take removes up to n members, the outermost first. found says whether the key existed.
+// take removes up to n members from this end, outermost first. found reports whether the key
+// existed.
 func (p popEnd) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int) (taken poppedMembers, found bool, err error) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) (err error) {
 		found = e.Len() > 0
@@ -105,12 +109,13 @@ func (p popEnd) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int) (t
 	return taken, found, err
 }
 
-// popMany removes so many members from an end, if there is room for their reply.
+// popMany removes count members from one end of the collection. It fails if there is not enough
+// memory, or if the reply would be too large.
 func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end collection.End, count int) (poppedMembers, error) {
 	if e.Defer(count) {
 		return poppedMembers{}, nil
 	}
-	if !e.IsPlain() { // each member needs a change of its own
+	if !e.IsPlain() { // this kind of edit records a separate change for each member
 		if err := reserveForPops(ks, e.Base(), count); err != nil {
 			return poppedMembers{}, err
 		}
@@ -119,7 +124,8 @@ func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end colle
 	return taken, taken.check(w, e.Kind())
 }
 
-// check refuses a pop if its reply would be too long, while it can still be undone.
+// check returns an error if the reply with these members would be too large. It is called inside
+// the edit, while the pop can still be undone.
 func (p poppedMembers) check(w *wire.Writer, kind collection.Kind) error {
 	if p.count == 0 || (p.count == 1 && w.Ceiling == 0) {
 		return nil
@@ -136,13 +142,15 @@ func (p poppedMembers) check(w *wire.Writer, kind collection.Kind) error {
 			size += wire.BulkSize(len(m.Name))
 		}
 	}
+	// A single member only has to be able to reach the client, so that a host without free memory
+	// can still be drained.
 	if p.count == 1 {
 		return w.Deliverable(size)
 	}
 	return w.Allows(size)
 }
 
-// rank returns that of the member at this end.
+// rank returns the rank of the member at this end of a collection with size members.
 func (p popEnd) rank(size int) int {
 	if p.end == collection.Tail {
 		return size - 1
@@ -158,7 +166,8 @@ func (p popEnd) write(w *wire.Writer, m collection.Member) {
 	writeValue(w, p.kind, m.Value)
 }
 
-// writeAll writes an array, in which the members of a sorted set are pairs if nested, and else flat.
+// writeAll writes the popped members as an array. For a sorted set, each name and score form a
+// nested pair if nested is set, and are listed flat otherwise.
 func (p popEnd) writeAll(w *wire.Writer, taken poppedMembers, nested bool) {
 	pairs := p.kind == collection.SortedSet
 	if pairs && !nested {
@@ -174,7 +183,7 @@ func (p popEnd) writeAll(w *wire.Writer, taken poppedMembers, nested bool) {
 	}
 }
 
-// runOnList is LPOP or RPOP.
+// runOnList implements LPOP and RPOP.
 func (p popEnd) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(args) > 3 {
 		return ErrArity
@@ -200,7 +209,7 @@ func (p popEnd) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) e
 	return nil
 }
 
-// runOnSorted is ZPOPMIN or ZPOPMAX.
+// runOnSorted implements ZPOPMIN and ZPOPMAX.
 func (p popEnd) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(args) == 2 {
 		return p.runOneOnSorted(ks, w, args[1])
@@ -217,7 +226,8 @@ func (p popEnd) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte)
 	return nil
 }
 
-// runOneOnSorted answers with one flat pair, in RESP3 too.
+// runOneOnSorted implements ZPOPMIN and ZPOPMAX without a count. The reply is a flat name and
+// score, even in RESP3.
 func (p popEnd) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte) error {
 	m, found, err := p.takeOne(ks, w, key)
 	switch {
@@ -232,8 +242,8 @@ func (p popEnd) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte)
 	return nil
 }
 
-// readOrBlock tries the keys of a read in turn, and else has the client wait. It returns false if the
-// command has to answer with null.
+// readOrBlock tries the read on each of its keys in turn. If no key has data, it blocks the client
+// where that is allowed. handled is false if the caller must reply with null.
 func readOrBlock(ks *keyspace.Session, w *wire.Writer, r keyspace.Read) (handled bool, err error) {
 	for _, key := range r.Keys {
 		answered, err := r.Try(ks, w, key)
@@ -244,7 +254,8 @@ func readOrBlock(ks *keyspace.Session, w *wire.Writer, r keyspace.Read) (handled
 	return ks.Block(r, w)
 }
 
-// popFirst returns a command that pops from the first of several keys that has something.
+// popFirst returns the implementation of a command that pops from the first non-empty key of
+// several.
 func popFirst(parse func(now int64, args [][]byte) (keyspace.Read, error)) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		r, err := parse(ks.Now(), args)
@@ -259,7 +270,7 @@ func popFirst(parse func(now int64, args [][]byte) (keyspace.Read, error)) Func 
 	}
 }
 
-// parseBlocking reads BLPOP, BRPOP, BZPOPMIN or BZPOPMAX.
+// parseBlocking parses BLPOP, BRPOP, BZPOPMIN or BZPOPMAX.
 func (p popEnd) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	timeout, err := parseSeconds(lastArgument(args), now)
 	if err != nil {
@@ -283,7 +294,8 @@ func (p popEnd) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answer
 	return true, nil
 }
 
-// popEnds are both ends of a type, with the words by which arguments name them.
+// popEnds holds both ends of a collection type, and the keywords that select them, such as LEFT and
+// RIGHT.
 type popEnds struct {
 	headWord, tailWord string
 	head, tail         popEnd
@@ -297,7 +309,7 @@ func (e popEnds) parse(arg []byte) (popEnd, error) {
 	return e.head, err
 }
 
-// parseMany reads LMPOP or ZMPOP.
+// parseMany parses LMPOP or ZMPOP.
 func (e popEnds) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
 	numKeys, err := parseCount(args[1], 1, errNumKeys)
 	if err != nil {
@@ -315,6 +327,8 @@ func (e popEnds) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) 
 	if err != nil {
 		return r, err
 	}
+	// try pops from one key. It is called for each key in turn, and again for a blocked client when
+	// a key is written.
 	try := func(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
 		taken, found, err := p.take(ks, w, key, n)
 		if err != nil || !found {
@@ -328,7 +342,7 @@ func (e popEnds) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) 
 	return keyspace.Read{Keys: keys, Kind: p.kind, End: p.end, Try: try}, nil
 }
 
-// parsePopCount reads [COUNT n].
+// parsePopCount parses [COUNT n]. The default is 1.
 func parsePopCount(options [][]byte) (int, error) {
 	if len(options) == 0 {
 		return 1, nil
@@ -343,7 +357,7 @@ func parsePopCount(options [][]byte) (int, error) {
 	return n, err
 }
 
-// parseManyBlocking reads BLMPOP or BZMPOP.
+// parseManyBlocking parses BLMPOP or BZMPOP.
 func (e popEnds) parseManyBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 	r, err := e.parseMany(now, args[1:])
 	if err != nil {
@@ -354,7 +368,8 @@ func (e popEnds) parseManyBlocking(now int64, args [][]byte) (keyspace.Read, err
 	return r, err
 }
 
-// parseLMove reads LMOVE, BLMOVE, RPOPLPUSH or BRPOPLPUSH, which differ in their number of arguments.
+// parseLMove parses LMOVE, BLMOVE, RPOPLPUSH or BRPOPLPUSH, which it tells apart by their number of
+// arguments.
 func parseLMove(now int64, args [][]byte) (r keyspace.Read, err error) {
 	m := listMove{from: listTail, to: collection.Head, destination: args[2]}
 	rest := args[3:]
@@ -394,13 +409,15 @@ type listMove struct {
 	destination []byte
 }
 
-// try pushes before it removes: a write that fails loses nothing.
+// try moves one item from source to the destination, if source is not empty. It pushes the item
+// before removing it, so that a failed write loses no data.
 func (m listMove) try(ks *keyspace.Session, w *wire.Writer, source []byte) (answered bool, err error) {
 	list, err := ks.Members(source, collection.List)
 	if err != nil || list.Len() == 0 {
 		return false, err
 	}
 	item := list.At(m.from.rank(list.Len()))
+	// Check that the reply can reach the client before changing anything.
 	if err := w.Deliverable(len(item.Value)); err != nil {
 		return false, err
 	}

@@ -9,13 +9,14 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Refusal says what to do instead of commands that Redis, Valkey or a module has.
+// A Refusal lists unsupported commands of Redis, Valkey or a module, and says what to use instead.
 type Refusal struct {
-	Names   string // in lower case, with blanks between them; json.* stands for all with that prefix
+	// lower-case names separated by spaces; "json.*" matches every name with that prefix
+	Names   string
 	Instead string
 }
 
-// Refusals are in the order of the manual.
+// Refusals lists the unsupported commands, ordered as in the manual.
 var Refusals = []Refusal{
 	{"function fcall fcall_ro",
 		"functions are not supported; send their Lua as a script, with EVAL or EVALSHA"},
@@ -25,7 +26,9 @@ var Refusals = []Refusal{
 		"there is no Sentinel, since every host takes writes: connect to the service on your host without sentinel mode"},
 	{"replicaof slaveof",
 		"`lateral invite` adds a host; to copy the keys of a Redis, run `lateral import`, and to copy them out, `lateral backup`"},
-	{"psync", // a replica reads 255 bytes of this error, and takes the rest for the next reply
+	// Keep this text short: a Redis replica reads 255 bytes of the error, and treats the rest as
+	// the next reply.
+	{"psync",
 		"there are no replicas; `lateral backup` copies the keys out"},
 	{"shutdown",
 		"stop the service with `lateral stop`, systemctl or SIGTERM; it hands its data over first"},
@@ -64,7 +67,8 @@ var refusalHints = func() map[string]string {
 	return byName
 }()
 
-// refusalHint returns what to do instead of a command that is not supported, or "".
+// refusalHint returns advice on what to use instead of an unsupported command, or "" if the name is
+// not in Refusals.
 func refusalHint(name []byte) string {
 	lower := strings.ToLower(text(prefix(name, maxEcho)))
 	if module, _, dotted := strings.Cut(lower, "."); dotted {
@@ -73,10 +77,10 @@ func refusalHint(name []byte) string {
 	return refusalHints[lower]
 }
 
-// maxEcho is how many bytes of a client's word an error repeats.
+// maxEcho limits how many bytes of a client's argument are quoted in an error.
 const maxEcho = 128
 
-// errNoCluster has no hint, because clients recognize a single server by this very text.
+// errNoCluster carries no hint, because clients recognize a standalone server by this exact text.
 var errNoCluster = wire.Error("ERR This instance has cluster support disabled")
 
 // Unknown returns the error for a command name that is not in the table.

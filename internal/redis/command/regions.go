@@ -7,7 +7,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Regions adds to used the regions that a request may read or write in a session.
+// Regions adds to used the regions that a request may read or write in the given session, and
+// returns the result.
 func (cmd *Command) Regions(used keyspace.Regions, ks *keyspace.Session, args [][]byte) keyspace.Regions {
 	keyless, forwarded := true, false
 	for key := range cmd.Keys.In(args) {
@@ -16,6 +17,7 @@ func (cmd *Command) Regions(used keyspace.Regions, ks *keyspace.Session, args []
 		keyless = false
 		forwarded = forwarded || r.Forwarded
 	}
+	// Some commands also use regions that their key arguments do not reveal.
 	space, db := ks.Keyspace(), ks.Database()
 	switch {
 	case cmd.UsesAllDatabases():
@@ -33,6 +35,8 @@ func (cmd *Command) Regions(used keyspace.Regions, ks *keyspace.Session, args []
 	return used.With(db.Regions...)
 }
 
+// withDestination adds the region of the key that COPY or MOVE writes in another database, if that
+// database exists.
 func withDestination(used keyspace.Regions, space *keyspace.Keyspace, cmd *Command, args [][]byte) keyspace.Regions {
 	number, key := cmd.Destination(args)
 	n, ok := wire.ParseInt(number)
@@ -46,13 +50,14 @@ func withDestination(used keyspace.Regions, space *keyspace.Keyspace, cmd *Comma
 	return used.With(space.RegionOf(db, text(key)))
 }
 
-// withComputedKeys adds the regions in which a script or a pattern may name keys.
+// withComputedKeys adds the regions that a script or a SORT pattern may reach through keys that are
+// not among the arguments.
 func withComputedKeys(used keyspace.Regions, db *keyspace.Database, keyless bool) keyspace.Regions {
 	if keyless {
 		used = used.With(db.Base)
 	}
 	for _, r := range db.Regions {
-		if !r.Forwarded { // that cannot be reached without a key that names it
+		if !r.Forwarded { // an exact region is reachable only if a key argument is in it
 			used = used.With(r)
 		}
 	}
@@ -65,8 +70,9 @@ type Request struct {
 	Args    [][]byte
 }
 
-// Preview calls f with each request of a transaction, while the session has the database selected
-// that it will have then. It carries nothing out, and stops at the first error.
+// Preview calls f for each request of a transaction without running it. During each call the
+// session has selected the database in which that request would run. Preview stops at the first
+// error, and restores the original selection.
 func Preview(ks *keyspace.Session, requests []Request, f func(Request) error) error {
 	defer ks.Restore(ks.Selection())
 	for _, r := range requests {

@@ -14,39 +14,43 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Runner carries out commands in one session. It is not safe for concurrent use. Its owner takes
-// the gate, and deals with a Waiter that a command leaves.
+// A Runner runs commands in one session. It is not safe for concurrent use. Its owner must take the
+// command lock, and must handle the keyspace.Waiter that a blocking command leaves in the session.
 type Runner struct {
 	Session     *keyspace.Session
 	Table       *Table
 	Host        Host
-	Guard       Guard // nil: scripts are not restricted
+	Guard       Guard // restricts the commands of scripts; nil means no restrictions
 	Scripts     *Scripts
-	ShareScript func(change ScriptChange, source string) // may be nil
-	ScriptTime  time.Duration                            // after which a script is ended; 0 is never
+	ShareScript func(change ScriptChange, source string) // sends a change of the script cache to the other nodes; may be nil
+	ScriptTime  time.Duration                            // the time limit of a script; 0 means no limit
 	Logger      *slog.Logger
 }
 
 // A Host is the owner of a Runner: a client's connection, or the executor of forwarded commands.
 type Host interface {
-	// Failed is called before an error is written as a reply, so that limits and loads can be reported.
+	// Failed is called before an error is written as a reply, so that the host can report exceeded
+	// limits and regions that are still loading.
 	Failed(err error)
-	// AdmitFromScript is called before a script's command, and may refuse it.
+	// AdmitFromScript is called before each command of a script, and may refuse the command.
 	AdmitFromScript(cmd *Command, args [][]byte) error
-	// Interruptible returns the context of a wait, which lasts until done is called. Its cause is
-	// ErrUnblocked if the wait is to fail.
+	// Interruptible returns a context for a blocking wait. The caller calls done when the wait is
+	// over. The context is cancelled with the cause ErrUnblocked if the wait must fail.
 	Interruptible(ctx context.Context) (_ context.Context, done func())
 
 	// Subscribed reports whether the client has subscriptions.
 	Subscribed() bool
-	// Publish sends the message of a request, and returns how many clients receive it.
+	// Publish sends the message of a PUBLISH or SPUBLISH request, and returns how many clients
+	// receive it.
 	Publish(args [][]byte, shard bool) (receivers int, err error)
-	// Watch answers WATCH.
+	// Watch runs WATCH and writes its reply.
 	Watch(w *wire.Writer, keys [][]byte) error
 	Unwatch()
 }
 
-// Run carries out a request with a valid number of words, and writes its reply or error.
+// Run runs a request and writes its reply or error. The number of arguments must be valid. Outside
+// a script, Run writes no reply if the command needs a key that must first be fetched; the caller
+// must then fetch the key and retry, or forward the request.
 func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	from := len(w.B)
 	w.BeginReply(cmd.Has(ReadOnly) && !cmd.Has(Script))
@@ -57,6 +61,8 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 		r.Session.AllowOOM = !cmd.Has(DenyOOM)
 	}
 	r.Session.Transaction().NextCommand()
+	// Check the keys of a multi-key write up front. A missing or refused key discovered after the
+	// first write would leave the command half done.
 	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.ReadsSeveral(args)) {
 		r.requireKeys(cmd, args)
 	}
@@ -74,13 +80,14 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if unread := keyspace.TakeReadError(r.Session); unread != nil {
 		err = unread
 	}
-	if writes { // what a write looks up is no read
+	if writes { // lookups made by a write do not count as hits or misses
 		r.Session.Hits, r.Session.Misses = hits, misses
 	}
 	if refusal := w.EndReply(); err == nil {
 		err = refusal
 	}
-	if r.Session.Missed() && !r.Session.InScript() { // it runs again, so nothing of it counts
+	// The request will be run again, so drop its reply and its statistics.
+	if r.Session.Missed() && !r.Session.InScript() {
 		w.Truncate(from)
 		r.Session.Hits, r.Session.Misses = hits, misses
 		return
@@ -89,7 +96,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 		w.Truncate(from)
 		r.failCommand(cmd, w, args, err)
 		if !r.Session.Transaction().Active() {
-			keyspace.TakeAcks(r.Session) // their failure would hide this one, and say that something was written
+			// Do not wait for acknowledgements. A failure of that wait would replace this error,
+			// and would suggest that something was written.
+			keyspace.TakeAcks(r.Session)
 		}
 	}
 }
@@ -107,10 +116,14 @@ func (r *Runner) requireWritable(cmd *Command, args [][]byte) {
 	}
 }
 
+// failCommand writes the reply for a command that returned err. It writes nothing for errors after
+// which the caller retries the command.
 func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {
 	switch named, isNamed := err.(namedError); {
 	case err == keyspace.ErrDeclined:
-	case err == wire.ErrNoRoom: // the owner of the writer's Room runs it again, or answers
+	// There is no memory for the reply. The owner of the writer's wire.Room retries the command, or
+	// writes an error.
+	case err == wire.ErrNoRoom:
 		r.Session.Transaction().Refuse(err)
 	case err == ErrSubcommand:
 		helpOrRefuse(cmd, w, args)
@@ -130,8 +143,8 @@ func (r *Runner) Fail(w *wire.Writer, err error) {
 	w.Error(ReplyOf(err))
 }
 
-// Exec answers a transaction, which body carries out by RunQueued. If it is Repeatable,
-// body may be called again.
+// Exec runs a transaction. body must run the queued commands with RunQueued. If the transaction is
+// Repeatable, body may be called more than once, and only the replies of the last call are kept.
 func (r *Runner) Exec(w *wire.Writer, queued []Request, body func() error) (err error) {
 	from := len(w.B)
 	failure := r.Session.Transaction().Run(Repeatable(queued), func() {
@@ -146,28 +159,31 @@ func (r *Runner) Exec(w *wire.Writer, queued []Request, body func() error) (err 
 	return err
 }
 
-// Repeatable reports whether a transaction can start again: none of its commands acts on the connection.
+// Repeatable reports whether a transaction can be restarted, which is the case if none of its
+// commands acts on the connection.
 func Repeatable(queued []Request) bool {
 	return !slices.ContainsFunc(queued, func(q Request) bool { return q.Command.Has(Connection) })
 }
 
-// Aborted returns the reply of an EXEC that has written nothing.
+// Aborted returns the error reply for an EXEC that was discarded without writing anything.
 func Aborted(why error) wire.Error {
 	return wire.Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(ReplyOf(why), "ERR "))
 }
 
-// RunQueued carries out the commands of a transaction. before is called with each.
+// RunQueued runs the commands of a transaction, and writes their replies as an array. It calls
+// before ahead of each command.
 func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request)) error {
 	from, tx := len(w.B), r.Session.Transaction()
 	w.Refused = nil
 	w.Array(len(queued))
 	for _, q := range queued {
 		before(q)
-		if err := r.Session.SelectErr(); err != nil && q.Command.TouchesData() { // a SELECT of this transaction was refused
+		if err := r.Session.SelectErr(); err != nil && q.Command.TouchesData() { // an earlier SELECT was refused
 			r.Fail(w, err)
 		} else {
 			r.Run(q.Command, w, q.Args)
 		}
+		// Discard the transaction if its combined reply has become too large.
 		if err := cmp.Or(w.Refused, w.Allows(len(w.B)-from)); err != nil {
 			tx.Refuse(err)
 			return keyspace.Discarded{Cause: err}

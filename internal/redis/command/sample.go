@@ -12,9 +12,10 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Scans and random members of hashes, sets and sorted sets.
+// This file implements scanning and random sampling of the members of hashes, sets and sorted sets.
 
-// scanMembers returns HSCAN, SSCAN or ZSCAN. namesOnly is the option that leaves values out.
+// scanMembers returns the implementation of HSCAN, SSCAN or ZSCAN. namesOnly is the option that
+// omits the values, such as "novalues".
 func scanMembers(kind collection.Kind, namesOnly string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		cursor, err := parseCursor(args[2])
@@ -31,13 +32,16 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 			options, values = rest, !found
 		}
 		o, err := parseScanOptions(options, false)
-		if err != nil && all.Len() > 0 { // as Redis, which checks the options last
+		if err != nil && all.Len() > 0 { // like Redis, ignore invalid options if the key is missing
 			return err
 		}
-		if err := ks.Reserve(min(o.count, all.Len()) * 2 * listedBytes); err != nil { // the members, and their words
+		// for the list of members and the list of reply strings
+		if err := ks.Reserve(min(o.count, all.Len()) * 2 * listedBytes); err != nil {
 			return err
 		}
 		var found []collection.Member
+		// Return a small collection in a single call, as Redis does, because applications rely on
+		// that.
 		if cursor == 0 && all.Len() <= keyspace.FewMembers {
 			found = keyspace.Listed(all)
 		} else {
@@ -64,7 +68,8 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 	}
 }
 
-// cutOption removes a single word from among options of two words each.
+// cutOption removes a one-word option from a list of two-word options, and reports whether it was
+// present.
 func cutOption(options [][]byte, word string) (rest [][]byte, found bool) {
 	for i := 0; i < len(options); i += 2 {
 		if isWord(options[i], word) {
@@ -74,11 +79,13 @@ func cutOption(options [][]byte, word string) (rest [][]byte, found bool) {
 	return options, false
 }
 
-// maxRandom limits how many members may be asked for with repetition.
+// maxRandom limits how many members a negative count may request. Members then repeat, so the
+// collection's size does not bound the reply.
 const maxRandom = 1 << 20
 
-// randomMembers returns HRANDFIELD, SRANDMEMBER or ZRANDMEMBER: one member without a count; with
-// a positive count up to so many different ones; with a negative one exactly so many.
+// randomMembers returns the implementation of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. Without a
+// count the command returns one member. A positive count n returns up to n distinct members, and a
+// negative count returns exactly -n members, which may repeat.
 func randomMembers(kind collection.Kind, withValues string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if kind == collection.Set && len(args) > 3 {
@@ -130,14 +137,16 @@ func writeFirstName(w *wire.Writer, members []collection.Member) {
 	}
 }
 
-// pickRandom draws n different members, or -n with repetition.
+// pickRandom returns up to n distinct random members. If n is negative, it returns -n members,
+// which may repeat.
 func pickRandom(all *collection.Collection, n int) (picked []collection.Member) {
 	size := all.Len()
 	if n >= size || size == 0 {
 		return keyspace.Listed(all)
 	}
 	picked = make([]collection.Member, 0, max(n, -n))
-	moved := map[int]int{} // a Fisher-Yates shuffle of the ranks that stores only what it swaps
+	// Run a Fisher-Yates shuffle over the ranks, storing only the positions that were swapped.
+	moved := map[int]int{}
 	rank := func(i int) int {
 		if r, ok := moved[i]; ok {
 			return r

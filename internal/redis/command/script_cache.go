@@ -13,41 +13,46 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Limits of the scripts that only EVAL has brought. Those of SCRIPT LOAD are never dropped.
+// Limits on the number and total size of the scripts that were cached by EVAL. Scripts from SCRIPT
+// LOAD are never evicted.
 const (
 	maxScripts     = 1000
 	maxScriptBytes = 8 << 20
 )
 
-// Scripts are those that the clients of any node have sent, by the hash of their text. The zero value is empty. Its
-// methods may be called concurrently.
+// Scripts caches the scripts that clients of any node have sent, keyed by the SHA-1 of their
+// source. The zero value is an empty cache. Its methods may be called concurrently.
 type Scripts struct {
-	// Private keeps EVALSHA from finding any script but that of the last Borrow. It is for the executor of
-	// forwarded commands, whose clients know the scripts of their origin.
+	// Private makes EVALSHA find only the script of the last call to Borrow. The executor of
+	// forwarded commands sets it, because its clients must see the script cache of the host that
+	// they are connected to.
 	Private bool
-	// Limit returns the bytes beyond which SCRIPT LOAD is refused. It may be nil.
+	// Limit returns the total size in bytes above which SCRIPT LOAD is refused. It may be nil.
 	Limit func() int
 
 	borrowed *storedScript // see Borrow
 
-	mu             sync.Mutex // guards the fields below; no other lock is taken under it
+	mu sync.Mutex // guards the fields below; no other lock is taken under it
+	// loaded holds the scripts from SCRIPT LOAD, and cached holds the scripts from EVAL.
 	loaded, cached scriptSet
 }
 
 type scriptSet struct {
 	bySum    map[string]*storedScript
-	bySource map[string]*storedScript // spares each EVAL its SHA-1
+	bySource map[string]*storedScript // lets EVAL find a script without computing its SHA-1
 	bytes    int
 }
 
-// A storedScript of another node is compiled at its first use.
+// A storedScript is an entry of the script cache. A script received from another node is compiled
+// when it is first used.
 type storedScript struct {
 	source  []byte
 	compile func() (*script.Script, error)
 	bytes   int
 }
 
-// A ScriptChange is what other nodes have to repeat. These are wire names.
+// A ScriptChange is a change of the script cache that the other nodes must apply too. Its values
+// are sent over the network.
 type ScriptChange string
 
 const (
@@ -56,10 +61,10 @@ const (
 	scriptsFlushed ScriptChange = "flush"
 )
 
-// sumLength is that of a SHA-1 in hexadecimal digits.
+// sumLength is the length of a SHA-1 hash in hexadecimal digits.
 const sumLength = 40
 
-// find returns the script that a client names by its hash, or nil.
+// find returns the script with the hash that a client has sent, in either letter case, or nil.
 func (s *Scripts) find(sum []byte) *storedScript {
 	if len(sum) != sumLength {
 		return nil
@@ -73,11 +78,12 @@ func (s *Scripts) find(sum []byte) *storedScript {
 	return s.get(strings.ToLower(text(sum)))
 }
 
-// Has reports whether a hash names a script.
+// Has reports whether a script with the given hash is available.
 func (s *Scripts) Has(sum []byte) bool { return s.find(sum) != nil }
 
-// Borrow gives private scripts one for the next command, from the node's or their own. After false they have none.
-// One goroutine at a time may use them.
+// Borrow selects the script that a Private cache offers to the next command. It looks for the hash
+// in the node's cache, and then in s. If it returns false, no script is offered. Borrow is not
+// synchronized, so only one goroutine at a time may use a Private cache.
 func (s *Scripts) Borrow(sum []byte, node *Scripts) (found bool) {
 	s.borrowed = node.find(sum)
 	if s.borrowed == nil && sum != nil {
@@ -86,7 +92,8 @@ func (s *Scripts) Borrow(sum []byte, node *Scripts) (found bool) {
 	return s.borrowed != nil
 }
 
-// ScriptHash returns the hash by which a request names a script, or nil.
+// ScriptHash returns the hash argument of EVALSHA or EVALSHA_RO. It returns nil for other commands,
+// and for a hash of the wrong length.
 func (cmd *Command) ScriptHash(args [][]byte) []byte {
 	if !cmd.Has(ByHash) || len(args[1]) != sumLength {
 		return nil
@@ -110,7 +117,7 @@ func (s *Scripts) withSource(source string) *storedScript {
 }
 
 func newStoredScript(source string) *storedScript {
-	const overhead, codePerByte = 2 << 10, 8 // an estimate, until it is compiled
+	const overhead, codePerByte = 2 << 10, 8 // a size estimate for a script that is not compiled yet
 	stored := &storedScript{source: []byte(source), bytes: overhead + codePerByte*len(source)}
 	stored.compile = sync.OnceValues(func() (*script.Script, error) {
 		compiled, err := script.Compile(stored.source)
@@ -122,16 +129,19 @@ func newStoredScript(source string) *storedScript {
 	return stored
 }
 
-// longScript is the size from which compiling would hold up the other clients of an event loop.
+// longScript is the source size in bytes above which compiling would delay the other clients of an
+// event loop.
 const longScript = 16 << 10
 
-// loadScript compiles and stores a script, unless that has been done.
+// loadScript returns the compiled form of a script. If the script is new, loadScript compiles it,
+// adds it to the cache, and shares it with the other nodes.
 func (r *Runner) loadScript(source []byte, how ScriptChange) (*script.Script, error) {
 	s := r.Scripts
 	stored := s.withSource(text(source))
 	if stored != nil && how == scriptCached {
 		return stored.compile()
 	}
+	// Compile a new script before storing it, so that an invalid script is not cached.
 	if stored == nil {
 		if len(source) > longScript {
 			r.Session.MayWait()
@@ -151,7 +161,9 @@ func (r *Runner) loadScript(source []byte, how ScriptChange) (*script.Script, er
 	if err != nil {
 		return nil, err
 	}
-	if changed || how == scriptLoaded { // an earlier load may still be on its way
+	// Share SCRIPT LOAD even if the script was known, because an earlier load may not have reached
+	// the other nodes yet.
+	if changed || how == scriptLoaded {
 		r.shareScript(how, text(stored.source))
 	}
 	return stored.compile()
@@ -163,6 +175,9 @@ func (r *Runner) shareScript(change ScriptChange, source string) {
 	}
 }
 
+// store adds a script to the cache, and reports whether the cache changed. SCRIPT LOAD moves a
+// script from the cached set to the loaded set, and fails if the loaded set would exceed limit
+// bytes.
 func (s *Scripts) store(sum string, sc *storedScript, how ScriptChange, limit int) (changed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,6 +212,7 @@ func (set *scriptSet) remove(sum string) {
 	}
 }
 
+// evictFor removes arbitrary scripts until a new script of size bytes fits within the limits.
 func (set *scriptSet) evictFor(size int) {
 	for sum := range set.bySum {
 		if len(set.bySum) < maxScripts && set.bytes+size <= maxScriptBytes {
@@ -206,14 +222,14 @@ func (set *scriptSet) evictFor(size int) {
 	}
 }
 
-// Len counts the scripts.
+// Len returns the number of scripts.
 func (s *Scripts) Len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.loaded.bySum) + len(s.cached.bySum)
 }
 
-// Apply repeats a change of another node.
+// Apply applies a change of the script cache, such as one received from another node.
 func (s *Scripts) Apply(change ScriptChange, source string) {
 	switch change {
 	case scriptsFlushed:
@@ -222,11 +238,11 @@ func (s *Scripts) Apply(change ScriptChange, source string) {
 		s.loaded, s.cached = scriptSet{}, scriptSet{}
 	case scriptCached, scriptLoaded:
 		stored := newStoredScript(source)
-		s.store(script.Sum(stored.source), stored, change, math.MaxInt) // that node has checked the limit
+		s.store(script.Sum(stored.source), stored, change, math.MaxInt) // the sender has checked the limit
 	}
 }
 
-// Export passes on the changes that give another node all scripts.
+// Export calls send for each script, so that another node can rebuild the cache with Apply.
 func (s *Scripts) Export(send func(change ScriptChange, source string)) {
 	s.mu.Lock()
 	loaded, cached := maps.Clone(s.loaded.bySum), maps.Clone(s.cached.bySum)

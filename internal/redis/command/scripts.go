@@ -32,13 +32,15 @@ var scriptCommands = []Command{
 		Usage:         "LOAD|EXISTS|FLUSH|KILL …", Summary: "remembers scripts, and ends the one that runs"},
 }
 
-// rememberScript keeps a forwarded script for a later EVALSHA.
+// rememberScript caches the script of an EVAL that is being forwarded, so that a later EVALSHA on
+// this host finds it.
 func rememberScript(r *Runner, args [][]byte) [][]byte {
-	r.loadScript(args[1], scriptCached) // the member that runs it reports any error
+	r.loadScript(args[1], scriptCached) // the host that runs the script reports any error
 	return args
 }
 
-// rememberLoaded lets EVALSHA follow SCRIPT LOAD in a forwarded transaction.
+// rememberLoaded caches the script of a SCRIPT LOAD that is being forwarded, so that an EVALSHA
+// later in the same transaction finds it.
 func rememberLoaded(r *Runner, args [][]byte) [][]byte {
 	if len(args) == 3 && isWord(args[1], "load") {
 		rememberScript(r, args[1:])
@@ -46,19 +48,22 @@ func rememberLoaded(r *Runner, args [][]byte) [][]byte {
 	return args
 }
 
-// withScriptText replaces the hash of a known script by its text, for the command that takes that.
+// withScriptText returns a ForForwarding function that rewrites EVALSHA to the command name (EVAL
+// or EVAL_RO), with the script's source in place of its hash.
 func withScriptText(name string) func(*Runner, [][]byte) [][]byte {
 	word := []byte(name)
 	return func(r *Runner, args [][]byte) [][]byte {
 		sc := r.Scripts.find(args[1])
-		if sc == nil { // the other member may still have one that was flushed
+		// Clear an unknown hash, so that the request fails with NOSCRIPT even if the other host
+		// still has a script that was flushed here.
+		if sc == nil {
 			return append([][]byte{args[0], nil}, args[2:]...)
 		}
 		return append([][]byte{word, sc.source}, args[2:]...)
 	}
 }
 
-// An eval is a command that runs a script.
+// An eval implements EVAL, EVALSHA and their read-only variants.
 type eval struct{ readOnly bool }
 
 func (e eval) runText(r *Runner, w *wire.Writer, args [][]byte) error {
@@ -76,7 +81,7 @@ func (e eval) runText(r *Runner, w *wire.Writer, args [][]byte) error {
 const errNoScript = wire.Error("NOSCRIPT No matching script. Please use EVAL.")
 
 func (e eval) runStored(r *Runner, w *wire.Writer, args [][]byte) error {
-	if len(args[1]) != sumLength { // as Redis, which checks this before the number of keys
+	if len(args[1]) != sumLength { // Redis checks the hash length before the number of keys
 		return errNoScript
 	}
 	keys, argv, err := splitScriptArguments(args[2:])
@@ -94,7 +99,7 @@ func (e eval) runStored(r *Runner, w *wire.Writer, args [][]byte) error {
 	return e.run(r, w, sc, keys, argv)
 }
 
-// splitScriptArguments reads numkeys [key …] [arg …].
+// splitScriptArguments splits "numkeys [key …] [arg …]" into KEYS and ARGV.
 func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 	n, err := ParseInt(args[0])
 	rest := args[1:]
@@ -109,6 +114,7 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 	return rest[:n], rest[n:], nil
 }
 
+// run runs a compiled script as a transaction, and writes its reply.
 func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
 	ks, from := r.Session, len(w.B)
 	if err := e.checkFlags(ks, sc.Flags); err != nil {
@@ -125,9 +131,12 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 			host.run.Heap, host.reply.Admit = ks, host.reserve
 		}
 	}
-	prepare() // outside the gate
+	// Prepare the first attempt before the transaction takes the command lock.
+	prepare()
 	tx, repeats := ks.Transaction(), false
 	return tx.Run(true, func() {
+		// The transaction may be restarted. Each further attempt needs a fresh interpreter state,
+		// and drops the previous reply.
 		if repeats {
 			w.Truncate(from)
 			prepare()
@@ -138,7 +147,9 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	})
 }
 
-// checkFlags refuses a script that declares that it may write, before it begins.
+// checkFlags checks a script whose shebang line allows writes, before the script starts. It refuses
+// the script in a read-only command, if there are too few replicas, or at the memory limit unless
+// the script has allow-oom.
 func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 	if !flags.Declared || flags.ReadOnly {
 		return nil
@@ -157,7 +168,8 @@ func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 	return ks.CheckMemory()
 }
 
-// Effective returns a row that only reads for a script with the flag no-writes, and else the command's own.
+// Effective returns the row that describes what a request can do: EVAL_RO for a script with the
+// no-writes flag, and cmd otherwise.
 func (r *Runner) Effective(cmd *Command, args [][]byte) *Command {
 	if !cmd.Has(Script) {
 		return cmd
@@ -172,26 +184,28 @@ func (r *Runner) Effective(cmd *Command, args [][]byte) *Command {
 	return cmd
 }
 
-// A scriptHost carries out the commands of one run of a script.
+// A scriptHost runs the commands that a script calls, for one run of the script. It implements
+// script.Host.
 type scriptHost struct {
 	keyspace.Script
 	runner   *Runner
 	run      script.Run
 	readOnly bool
-	declared bool                 // it has flags, by which the memory was checked before it began
+	// the script has a shebang line, so checkFlags has handled the memory limit
+	declared bool
 	wrote    bool                 // a command that may write has been admitted
-	reply    wire.Writer          // of the last command
-	reserve  func(size int) error // admitReply, bound once
+	reply    wire.Writer          // the reply to the script's most recent command
+	reserve  func(size int) error // the method value of admitReply, allocated only once
 }
 
-// scriptHosts spares a short script most of its garbage.
+// scriptHosts pools scriptHost values, which saves most of the allocations of a short script.
 var scriptHosts = sync.Pool{New: func() any {
 	h := new(scriptHost)
 	h.reserve = h.admitReply
 	return h
 }}
 
-// release drops what refers to the client, and allows the reuse of the host.
+// release clears all references to the client, and returns h to the pool.
 func (h *scriptHost) release() {
 	const keptReply = 16 << 10
 	reply := h.reply.B
@@ -211,8 +225,10 @@ func (h *scriptHost) Log(level int, text string) {
 	}
 }
 
+// Call implements script.Host. It runs one command of the script, and returns the encoded reply.
 func (h *scriptHost) Call(args [][]byte) []byte {
-	if cap(h.reply.B) > wire.MaxKeptBuffer { // the script has its own copy, and may need the room
+	// Drop a large reply buffer. The script has copied the reply, and may need the memory.
+	if cap(h.reply.B) > wire.MaxKeptBuffer {
 		h.reply.B = nil
 	}
 	h.reply.Truncate(0)
@@ -227,15 +243,18 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 	} else {
 		h.runner.Run(cmd, &h.reply, args)
 	}
+	// Stop the script early if its transaction will be discarded anyway.
 	if doomed := h.runner.Session.Transaction().Doomed(); doomed != nil {
 		h.run.Cancel(doomed)
 	}
 	return h.reply.B
 }
 
-// admitReply claims one buffer, since the reply to a command of a script stays on this host.
+// admitReply reserves memory for the reply to a script's command. One copy is enough, because the
+// reply does not leave this host.
 func (h *scriptHost) admitReply(size int) error { return h.runner.Session.Reserve(size) }
 
+// admit returns an error if the script may not run the command. cmd is nil for an unknown command.
 func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	switch {
 	case cmd == nil:
@@ -260,19 +279,23 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	if err := ks.SelectErr(); err != nil {
 		return err
 	}
-	if cmd.Has(DenyOOM) && !h.wrote && !h.declared { // as in Redis, a script that has written is not stopped halfway
+	// Check the memory limit only until the first write. As in Redis, a script that has written is
+	// not stopped halfway.
+	if cmd.Has(DenyOOM) && !h.wrote && !h.declared {
 		if err := ks.CheckMemory(); err != nil {
 			return err
 		}
 	}
 	if cmd.Has(Write) && !cmd.Has(DenyOOM) && !h.declared {
-		ks.AllowOOM = true // for the rest of the script
+		ks.AllowOOM = true // stays set for the rest of the script
 	}
 	if cmd.Has(Write) && !h.wrote {
 		h.wrote = true
 		ks.AllowMoves(!cmd.Has(DenyOOM))
 	}
-	if h.LeftDatabase() || cmd.Has(OtherDatabases) { // the regions of its own were loaded when it began
+	// The regions of the script's own database were loaded when the script started, but those of
+	// other databases may not be.
+	if h.LeftDatabase() || cmd.Has(OtherDatabases) {
 		return h.RequireLoaded(cmd.Regions(nil, ks, args))
 	}
 	return nil

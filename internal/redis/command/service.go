@@ -10,8 +10,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// The commands here concern a client, but also run in scripts and transactions, and so on another
-// member. What differs there is behind Host.
+// The commands in this file concern the client rather than data. They can also appear in scripts
+// and transactions, and so may run on another host. The Host interface hides the differences.
 
 var serviceCommands = []Command{
 	{Name: "PING", Arity: -1, Flags: Subscriber | Probe, Control: runPing,
@@ -51,7 +51,7 @@ func runPing(r *Runner, w *wire.Writer, args [][]byte) error {
 		message = args[1]
 	}
 	switch {
-	case r.Host.Subscribed() && !w.RESP3: // such a client reads every reply as a message
+	case r.Host.Subscribed() && !w.RESP3: // a subscribed RESP2 client parses every reply as a pub/sub message
 		w.Array(2)
 		w.Bulk("pong")
 		w.Bytes(message)
@@ -132,14 +132,16 @@ func parseReplicas(word []byte) (int, error) {
 	return int(n), err
 }
 
-// waitFor calls wait with a context that ends at a timeout in milliseconds, or by CLIENT UNBLOCK.
+// waitFor calls wait with a context that ends after the timeout given in milliseconds (0 means no
+// timeout), or on CLIENT UNBLOCK.
 func waitFor(r *Runner, milliseconds []byte, wait func(context.Context) error) error {
 	timeout, err := ParseMilliseconds(milliseconds)
 	if err != nil {
 		return err
 	}
 	ctx := r.Session.Context()
-	if r.Session.Transaction().Active() { // other clients wait for the end of the transaction
+	// Do not wait inside a transaction or script, which would block all other clients.
+	if r.Session.Transaction().Active() {
 		timeout = -1
 	}
 	if timeout != 0 {
@@ -164,7 +166,7 @@ func runUnwatch(r *Runner, w *wire.Writer, _ [][]byte) error {
 	return nil
 }
 
-// A publish is PUBLISH or SPUBLISH.
+// A publish implements PUBLISH or SPUBLISH.
 type publish struct{ shard bool }
 
 func (p publish) run(r *Runner, w *wire.Writer, args [][]byte) error {

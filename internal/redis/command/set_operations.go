@@ -37,7 +37,7 @@ const (
 	difference
 )
 
-// members yields the members of the result, each once.
+// members yields each member of the operation's result once.
 func (op setOperation) members(sets []*collection.Collection) iter.Seq[collection.Member] {
 	return func(yield func(collection.Member) bool) {
 		switch op {
@@ -51,11 +51,13 @@ func (op setOperation) members(sets []*collection.Collection) iter.Seq[collectio
 	}
 }
 
-// fewSets is the number up to which a member is looked up in each of the others. That takes no memory, but costs the
-// product, so the names of more sets are merged in a map.
+// fewSets is the most input sets for which each member is looked up in the other sets. That needs
+// no memory, but takes time proportional to members times sets. With more sets, the names are
+// collected in a map.
 const fewSets = 8
 
-// reserveForMerge precedes the use of op.of.
+// reserveForMerge reserves memory for the map of names that a union or difference of many sets
+// needs. Call it before iterating over the result.
 func (op setOperation) reserveForMerge(ks *keyspace.Session, sets []*collection.Collection) error {
 	if op == intersection || len(sets) <= fewSets {
 		return nil
@@ -100,6 +102,8 @@ func eachOfIntersection(sets []*collection.Collection, yield func(collection.Mem
 }
 
 func eachOfDifference(sets []*collection.Collection, yield func(collection.Member) bool) {
+	// With many sets, collect the names of the sets that are smaller than the first in a map. Look
+	// members up directly in the remaining sets.
 	inSmaller := map[string]bool{}
 	var larger []*collection.Collection
 	for _, set := range sets[1:] {
@@ -119,10 +123,11 @@ func eachOfDifference(sets []*collection.Collection, yield func(collection.Membe
 	}
 }
 
-// maxListed is the size of a result from which it is computed twice, to count it and to write it, and is not kept.
+// maxListed is the largest result that is collected in the first pass. A larger result is computed
+// twice: once to count it, and once to produce the reply.
 const maxListed = 4096
 
-// runOnSets is SUNION, SINTER or SDIFF.
+// runOnSets implements SUNION, SINTER and SDIFF.
 func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	sets, err := membersOfAll(ks, args[1:], collection.Set)
 	if err != nil {
@@ -146,7 +151,7 @@ func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]
 	return writeEach(w, size, op.members(sets), writeName)
 }
 
-// storeSets returns SUNIONSTORE, SINTERSTORE or SDIFFSTORE.
+// storeSets returns the implementation of SUNIONSTORE, SINTERSTORE or SDIFFSTORE.
 func (op setOperation) storeSets(event string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		sets, err := membersOfAll(ks, args[2:], collection.Set)
@@ -180,7 +185,7 @@ func runSInterCard(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// parseIntersectionLimit reads [LIMIT n]; 0 is none.
+// parseIntersectionLimit parses [LIMIT n]. A limit of 0 means no limit.
 func parseIntersectionLimit(options [][]byte) (limit int, err error) {
 	for ; len(options) > 0; options = options[2:] {
 		if len(options) < 2 || !isWord(options[0], "limit") {

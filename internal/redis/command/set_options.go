@@ -15,10 +15,10 @@ const (
 
 // setOptions are the options of SET.
 type setOptions struct {
-	nx, xx, compares bool   // at most one
-	expected         []byte // by IFEQ
+	nx, xx, compares bool   // NX, XX and IFEQ; at most one is set
+	expected         []byte // the value that IFEQ compares with
 	get              bool
-	keepTTL          bool // never with an expiry
+	keepTTL          bool // never set together with an expiry
 	expiry           expiry
 }
 
@@ -52,7 +52,8 @@ func parseSetOptions(args [][]byte) (o setOptions, err error) {
 	return o, nil
 }
 
-// allows reports whether NX and XX allow the write. IFEQ needs a key too.
+// allows reports whether NX, XX and IFEQ permit the write, given whether the key exists. It does
+// not compare the value for IFEQ.
 func (o *setOptions) allows(exists bool) bool {
 	if exists {
 		return !o.nx
@@ -60,7 +61,7 @@ func (o *setOptions) allows(exists bool) bool {
 	return !o.xx && !o.compares
 }
 
-// change returns the write that the options ask for. deadline is that of their expiry.
+// change returns the write that the options ask for. deadline is the result of o.expiry.deadline.
 func (o *setOptions) change(old *keyspace.Value, value cache.Value, deadline int64) (change keyspace.Change) {
 	switch {
 	case o.keepTTL:
@@ -76,8 +77,8 @@ func (o *setOptions) change(old *keyspace.Value, value cache.Value, deadline int
 	return change
 }
 
-// onlyTTL returns the lifetime in ms if the options are an ordinary one and nothing else. Such
-// a write does not need the old value.
+// onlyTTL reports whether the only option is a valid EX or PX, and returns that TTL in
+// milliseconds. Such a write does not need the old value.
 func (o *setOptions) onlyTTL() (ms int64, ok bool) {
 	conditional := o.nx || o.xx || o.compares || o.get
 	if conditional {
@@ -86,7 +87,8 @@ func (o *setOptions) onlyTTL() (ms int64, ok bool) {
 	return o.expiry.relativeTTL()
 }
 
-// onlyComparison reports whether the options are IFEQ and at most an ordinary lifetime. ms is 0 without one.
+// onlyComparison reports whether the only options are IFEQ and possibly a valid EX or PX. ms is the
+// TTL in milliseconds, or 0 if there is none.
 func (o *setOptions) onlyComparison() (ms int64, ok bool) {
 	if !o.compares || o.get || o.keepTTL {
 		return 0, false
@@ -116,15 +118,18 @@ func parseGetEXOptions(args [][]byte) (e expiry, persist bool, err error) {
 	return e, persist, nil
 }
 
-// An expiry is one of the options EX, PX, EXAT and PXAT. The zero value is none.
+// An expiry holds one of the options EX, PX, EXAT and PXAT. The zero value means that none was
+// given.
 type expiry struct {
-	number []byte // not checked yet, since Redis reports errors of syntax first
+	// not parsed yet, because Redis reports syntax errors in the options first
+	number []byte
 	expire
 }
 
 func (e *expiry) given() bool { return e.unit != 0 }
 
-// relativeTTL returns the ms of a valid lifetime that counts from now.
+// relativeTTL returns the TTL of an EX or PX option in milliseconds. ok is false for an absolute
+// time, and for a number that is invalid or out of range.
 func (e *expiry) relativeTTL() (ms int64, ok bool) {
 	if !e.given() || e.absolute {
 		return 0, false
@@ -133,8 +138,9 @@ func (e *expiry) relativeTTL() (ms int64, ok bool) {
 	return n * e.unit, n > 0 && n <= keyspace.MaxTTL/seconds
 }
 
-// parse reads the option at the start of args, and returns how many of them it has used. That is 0
-// for any other word, and for a second expiry of another kind.
+// parse parses an expiry option at the start of args, and returns how many arguments it consumed.
+// It returns 0 if args starts with any other word, or with a different expiry option than an
+// earlier one.
 func (e *expiry) parse(args [][]byte) (used int) {
 	if len(args) < 2 {
 		return 0
@@ -150,7 +156,7 @@ func (e *expiry) parse(args [][]byte) (used int) {
 	return 2
 }
 
-// deadline returns when a key is to expire, on its region's clock; 0 if no expiry is given.
+// deadline returns the expiry time for key on its region's clock, or 0 if no expiry was given.
 func (e *expiry) deadline(ks *keyspace.Session, key []byte) (int64, error) {
 	if !e.given() {
 		return 0, nil

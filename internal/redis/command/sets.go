@@ -107,6 +107,7 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	var taken poppedMembers
 	err = ks.Edit(args[1], collection.Set, "spop", func(e *collection.Edit) (err error) {
+		// Popping all members of a large set needs no random choice.
 		if n >= e.Len() && e.Len() > keyspace.FewMembers {
 			taken, err = popMany(ks, w, e, collection.Head, e.Len())
 		} else {
@@ -124,7 +125,7 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// popRandom is SPOP without a count.
+// popRandom implements SPOP without a count.
 func popRandom(ks *keyspace.Session, w *wire.Writer, key []byte) error {
 	name, found := "", false
 	err := ks.Edit(key, collection.Set, "spop", func(e *collection.Edit) error {
@@ -138,7 +139,8 @@ func popRandom(ks *keyspace.Session, w *wire.Writer, key []byte) error {
 	return err
 }
 
-// popPicked is popMany for random members.
+// popPicked removes count random members from a set. It fails if there is not enough memory, or if
+// the reply would be too large.
 func popPicked(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, count int) (poppedMembers, error) {
 	if e.Defer(count) {
 		return poppedMembers{}, nil
@@ -154,7 +156,8 @@ func popPicked(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, count i
 	return taken, taken.check(w, collection.Set)
 }
 
-// runSMove adds before it removes: a write that fails loses nothing.
+// runSMove implements SMOVE. It adds the member to the destination before removing it from the
+// source, so that a failed write loses no data.
 func runSMove(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	source, destination := args[1], args[2]
 	name := text(args[3])

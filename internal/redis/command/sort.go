@@ -36,15 +36,15 @@ func findSortDestination(args [][]byte) (first, last int) {
 	return first, first
 }
 
-// A sortRequest is SORT or SORT_RO, with its options.
+// A sortRequest holds the parsed options of SORT or SORT_RO.
 type sortRequest struct {
 	mayStore bool
 
-	by, store     []byte   // nil: not given
-	get           [][]byte // never empty after parse
+	by, store     []byte   // the BY pattern and the STORE destination; nil if not given
+	get           [][]byte // the GET patterns; parse sets "#" if there are none
 	offset, count int64
 	desc, alpha   bool
-	unsorted      bool // BY a pattern without *
+	unsorted      bool // BY has a pattern without *, which disables sorting
 }
 
 func (s *sortRequest) parse(args [][]byte) (err error) {
@@ -81,7 +81,7 @@ func (s *sortRequest) parse(args [][]byte) (err error) {
 	return nil
 }
 
-// A sortItem is a member with what it is compared by.
+// A sortItem is a member (text) with its sort key: word for ALPHA, and number otherwise.
 type sortItem struct {
 	text, word string
 	number     float64
@@ -96,7 +96,9 @@ func (s sortRequest) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) er
 		return err
 	}
 	reproducible := s.store != nil || ks.InScript()
-	if s.unsorted && all.Kind() == collection.Set && reproducible { // Redis sorts by name then
+	// A set is unordered. As in Redis, sort it by name if the result is stored or passed to a
+	// script, so that the result is reproducible.
+	if s.unsorted && all.Kind() == collection.Set && reproducible {
 		s.unsorted = false
 		s.alpha = true
 		s.by = nil
@@ -125,7 +127,8 @@ func (s sortRequest) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) er
 	return nil
 }
 
-// estimateMemory returns what a result of n items takes, unless patterns replace them by longer values.
+// estimateMemory estimates the memory needed for a result of n items. It does not account for GET
+// patterns that replace the items with longer values.
 func (s *sortRequest) estimateMemory(all *collection.Collection, n int) int {
 	const itemBytes = 40
 	listed := all.Len()
@@ -139,16 +142,20 @@ func (s *sortRequest) estimateMemory(all *collection.Collection, n int) int {
 	return listed*itemBytes + storedBytes(collection.List, n, estimateTextBytes(all, n)+n*placeBytes)
 }
 
+// storeResult stores the result as a list at the STORE destination, and replies with its length.
 func (s *sortRequest) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
 	list, size, claimed := collection.Replace(collection.List), 0, 0
 	for i := range len(items) * len(s.get) {
-		if list.TooLarge() { // patterns can multiply the data, so the bound of a reply holds
+		// GET patterns can multiply the data, so a very large result is held to the size limit of a
+		// reply.
+		if list.TooLarge() {
 			if err := w.Allows(list.ResultSize()); err != nil {
 				return err
 			}
 		}
 		value, _ := resolvePattern(ks, s.get[i%len(s.get)], items[i/len(s.get)].text)
 		size += len(value)
+		// The final size is not known in advance, so grow the reservation by an eighth at a time.
 		if bytes := storedBytes(collection.List, i, size); bytes > claimed {
 			claimed = bytes + bytes/8
 			if err := ks.ReserveToStore(claimed, size); err != nil {
@@ -162,7 +169,8 @@ func (s *sortRequest) storeResult(ks *keyspace.Session, w *wire.Writer, items []
 	return ks.Store(s.store, collection.List, "sortstore", list)
 }
 
-// sortedText returns what SORT takes a member for.
+// sortedText returns the text by which SORT represents a member: the value of a list item, or the
+// name of any other member.
 func sortedText(kind collection.Kind, m collection.Member) string {
 	if kind == collection.List {
 		return m.Value
@@ -170,9 +178,11 @@ func sortedText(kind collection.Kind, m collection.Member) string {
 	return m.Name
 }
 
-// sorted returns n items of the result, after the first skip.
+// sorted returns the n items of the result that follow the first skip items.
 func (s *sortRequest) sorted(ks *keyspace.Session, all *collection.Collection, skip, n int) (items []sortItem, err error) {
-	if s.unsorted && all.Len() > keyspace.FewMembers { // the result is in the order of ranks
+	// Without sorting, the result follows the ranks, so only the requested range of a large
+	// collection is read.
+	if s.unsorted && all.Len() > keyspace.FewMembers {
 		if s.desc {
 			skip = all.Len() - skip - n
 		}
@@ -201,6 +211,8 @@ func (s *sortRequest) sorted(ks *keyspace.Session, all *collection.Collection, s
 	return items[skip : skip+n], nil
 }
 
+// weigh returns a member with its sort key, which is the member itself or the value of the BY
+// pattern.
 func (s *sortRequest) weigh(ks *keyspace.Session, member string) (sortItem, error) {
 	weight := member
 	if s.by != nil {
@@ -216,8 +228,9 @@ func (s *sortRequest) weigh(ks *keyspace.Session, member string) (sortItem, erro
 	return sortItem{text: member, number: number}, nil
 }
 
-// resolvePattern resolves a pattern of BY or GET for a member: # is the member, key* a string, and
-// key*->name a field of a hash. A key of another type counts as absent.
+// resolvePattern evaluates a BY or GET pattern for a member. "#" gives the member itself. In other
+// patterns the member replaces the first *: "key*" reads a string, and "key*->name" reads a hash
+// field. A key of the wrong type counts as missing.
 func resolvePattern(ks *keyspace.Session, pattern []byte, member string) (value string, found bool) {
 	if text(pattern) == "#" {
 		return member, true

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A consumer claims the pending entries of another, which has died or is too slow.
+// These commands let a consumer take over the pending entries of another consumer that has died or
+// is too slow.
 var streamClaimCommands = []Command{
 	{Name: "XCLAIM", Arity: -6, Flags: Write, Keys: oneKey, Run: runXClaim,
 		Usage:   "key group consumer min-idle id [id …] [IDLE ms] [TIME ms] [RETRYCOUNT n] [FORCE] [JUSTID] [LASTID id]",
@@ -19,20 +20,23 @@ var streamClaimCommands = []Command{
 		Usage: "key group consumer min-idle start [COUNT n] [JUSTID]", Summary: "gives idle pending entries to a consumer"},
 }
 
-// A claim is what XCLAIM and XAUTOCLAIM have in common.
+// A claim holds the options and results that XCLAIM and XAUTOCLAIM share.
 type claim struct {
-	minIdle    int64
-	at         int64 // the time of delivery that the entries get
-	deliveries int64 // their count; negative: one more, or with justID the same
+	minIdle int64
+	at      int64 // the delivery time to set on the claimed entries
+	// the delivery count to set; if negative, the count is incremented, or left unchanged with
+	// JUSTID
+	deliveries int64
 	justID     bool
 
-	claimed []*collection.Member // the result of the last edit
+	claimed []*collection.Member // the entries claimed by the most recent attempt of the edit
 }
 
 func (c *claim) idleEnough(p collection.Pending, now int64) bool {
 	return c.minIdle <= 0 || now-p.Delivered >= c.minIdle
 }
 
+// take assigns a pending entry to the claiming consumer, and adds it to the reply.
 func (c *claim) take(d *delivery, p collection.Pending, entry *collection.Member) {
 	switch {
 	case c.deliveries >= 0:
@@ -44,7 +48,8 @@ func (c *claim) take(d *delivery, p collection.Pending, entry *collection.Member
 	c.claimed = append(c.claimed, entry)
 }
 
-// check refuses a claim whose reply would be too long, while it can still be undone.
+// check returns an error if the reply would be too large. It is called inside the edit, while the
+// claim can still be undone.
 func (c *claim) check(w *wire.Writer) error {
 	if c.justID || len(c.claimed) < 2 {
 		return nil
@@ -71,8 +76,8 @@ func parseClaimNumber(arg []byte, what string) (int64, error) {
 	return n, nil
 }
 
-// An xclaim is XCLAIM with its arguments. A primary of Redis sends each delivery to its replicas as one,
-// with TIME, RETRYCOUNT, FORCE, JUSTID and LASTID.
+// An xclaim holds the parsed arguments of XCLAIM. A Redis primary replicates each delivery as an
+// XCLAIM with TIME, RETRYCOUNT, FORCE, JUSTID and LASTID.
 type xclaim struct {
 	claim
 	ids    []collection.ID
@@ -80,7 +85,8 @@ type xclaim struct {
 	lastID collection.ID
 }
 
-// parse reads the arguments from min-idle on. ahead is that of the region's clock.
+// parse parses the arguments, starting at min-idle-time. ahead is how many milliseconds the
+// region's clock is ahead of the client's.
 func (x *xclaim) parse(args [][]byte, now, ahead int64) (err error) {
 	x.at, x.deliveries = now, -1
 	x.minIdle, err = parseClaimNumber(args[0], "min-idle-time argument for XCLAIM")
@@ -136,7 +142,7 @@ func runXClaim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	malformed := x.parse(args[4:], ks.Now(), ks.AheadIn(region))
 	missing := func() error { return errNoKeyOrGroup(args[1], args[2]) }
 	err := deliver(ks, args[1], args[2], args[3], missing, func(d *delivery) error {
-		if malformed != nil { // Redis reports a missing group first
+		if malformed != nil { // Redis reports a missing group before invalid arguments
 			return malformed
 		}
 		x.apply(d)
@@ -166,17 +172,18 @@ func (x *xclaim) apply(d *delivery) {
 	}
 }
 
-// An xautoClaim is XAUTOCLAIM with its arguments and its result.
+// An xautoClaim holds the arguments and results of XAUTOCLAIM.
 type xautoClaim struct {
 	claim
 	start streamBound
 	count int64
 
-	deleted []collection.ID // were pending, though the stream has lost their entries
-	next    collection.ID   // where the next call is to start; zero at the end
+	deleted []collection.ID // IDs that were pending although their entries have been deleted
+	next    collection.ID   // the cursor for the next call; zero when the scan is complete
 }
 
-// inspectedPerClaim times COUNT is the most pending entries that XAUTOCLAIM looks at.
+// inspectedPerClaim limits the work of XAUTOCLAIM, which examines at most this number times COUNT
+// pending entries.
 const inspectedPerClaim = 10
 
 func (x *xautoClaim) parse(args [][]byte) (err error) {

@@ -17,7 +17,8 @@ var streamDeliveryCommands = []Command{
 		Summary:   "entries that no consumer of a group has got, or the consumer's pending ones"},
 }
 
-// findGroupStreams is findStreams for a request in which a group or a consumer may be called STREAMS.
+// findGroupStreams returns the positions of the keys of XREADGROUP. It skips the arguments of
+// GROUP, because a group or consumer may itself be called STREAMS.
 func findGroupStreams(args [][]byte) (first, last int) {
 	for i := 1; i < len(args); i++ {
 		switch {
@@ -30,12 +31,12 @@ func findGroupStreams(args [][]byte) (first, last int) {
 	return 0, 0
 }
 
-// An xreadGroup is XREADGROUP with its arguments, which are parts of the request.
+// An xreadGroup holds the parsed arguments of XREADGROUP. Its byte slices point into the request.
 type xreadGroup struct {
-	read            keyspace.Read // without Try and Ready
+	read            keyspace.Read // Try and Ready are not set
 	ids             [][]byte      // one for each key
 	group, consumer []byte
-	count           int64 // of entries of each stream; positive
+	count           int64 // the most entries per stream; always positive
 	noAck           bool
 }
 
@@ -65,6 +66,7 @@ func parseXReadGroup(args [][]byte) (x xreadGroup, err error) {
 		}
 		args = args[words:]
 	}
+	// What remains must be STREAMS, followed by equally many keys and IDs.
 	switch {
 	case len(args) <= 1:
 		return x, ErrSyntax
@@ -80,7 +82,8 @@ func parseXReadGroup(args [][]byte) (x xreadGroup, err error) {
 	return x, nil
 }
 
-// newEntries is the ID that > stands for.
+// newEntries represents the special ID ">", which asks for entries that the group has not delivered
+// yet.
 var newEntries = collection.MaxID
 
 func parseDeliveryID(arg []byte) (collection.ID, error) {
@@ -101,7 +104,8 @@ func waitOfXReadGroup(_ int64, args [][]byte) (keyspace.Read, error) {
 	return x.wait(), err
 }
 
-// wait returns the read that waits for new entries. One of a consumer's history is answered at once.
+// wait returns the read that waits for new entries. The read blocks only if all IDs are ">",
+// because a request for a consumer's pending entries is answered immediately.
 func (x *xreadGroup) wait() keyspace.Read {
 	read, group := x.read, x.group
 	for _, arg := range x.ids {
@@ -140,14 +144,15 @@ func (x *xreadGroup) errMissing(key []byte) error {
 	return errNoKeyOrGroup(key, x.group) + " in XREADGROUP with GROUP option"
 }
 
-// check returns the first error of the request, so that none is found after a delivery.
+// check validates all keys and IDs of the request, so that such errors are not found after entries
+// have been delivered from an earlier stream.
 func (x *xreadGroup) check(ks *keyspace.Session) error {
 	for i, key := range x.read.Keys {
 		if err := checkGroupsSupported(ks, key); err != nil {
 			return err
 		}
 		_, badID := parseDeliveryID(x.ids[i])
-		if badID == nil && len(x.read.Keys) == 1 { // the delivery itself finds the other errors
+		if badID == nil && len(x.read.Keys) == 1 { // with a single stream, the delivery itself reports the remaining errors
 			return nil
 		}
 		found := false
@@ -164,15 +169,16 @@ func (x *xreadGroup) check(ks *keyspace.Session) error {
 	return nil
 }
 
-// A streamBatch is what a consumer gets of one stream.
+// A streamBatch holds the entries that one XREADGROUP delivers from one stream.
 type streamBatch struct {
 	key     []byte
-	entries []*collection.Member // nil in place of one that was removed while it was pending
-	ids     []collection.ID      // of the entries of a history; else empty
-	size    int                  // at least that of the reply
+	entries []*collection.Member // nil for an entry that was deleted while it was pending
+	ids     []collection.ID      // the IDs of the entries when rereading pending entries; otherwise empty
+	size    int                  // an estimate of the reply size, meant to be an upper bound
 }
 
-// try is the Try of the read. It reads all streams, whichever has been written.
+// try implements keyspace.Read.Try. It reads all streams of the request, regardless of which key
+// was written.
 func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answered bool, err error) {
 	if err := x.check(ks); err != nil {
 		return false, err
@@ -187,7 +193,9 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 		if err != nil && len(batches) == 0 {
 			return false, err
 		}
-		if err == nil && (len(b.entries) > 0 || after != newEntries) { // an error must not hide what has been delivered
+		// Once entries have been delivered, skip a stream that fails. An error reply would hide
+		// those entries from the client.
+		if err == nil && (len(b.entries) > 0 || after != newEntries) {
 			batches = append(batches, b)
 			size += b.size
 		}
@@ -198,7 +206,9 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 	return len(batches) > 0, nil
 }
 
-// fill delivers the entries of one stream, unless their size is not allowed after the earlier bytes of the reply.
+// fill delivers the entries of one stream into b. earlier is the size of the reply for the
+// preceding streams. If the reply would become too large, fill returns an error, which undoes the
+// edit.
 func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *wire.Writer, earlier int) error {
 	b.entries, b.ids = b.entries[:0], b.ids[:0]
 	if after == newEntries {
@@ -208,7 +218,9 @@ func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *w
 	}
 	b.size = entriesSize(b.entries)
 	err := w.Deliverable(b.size)
-	if len(b.entries) > 1 || len(x.read.Keys) > 1 { // a single entry may have any size that reaches the client
+	// A reply with a single entry only has to be able to reach the client. Other replies are
+	// subject to the usual size limit.
+	if len(b.entries) > 1 || len(x.read.Keys) > 1 {
 		err = w.Allows(earlier + b.size)
 	}
 	if err != nil {
@@ -217,6 +229,7 @@ func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *w
 	if after != newEntries || len(b.entries) == 0 {
 		return nil
 	}
+	// Advance the group past the new entries, and mark them as pending unless NOACK was given.
 	counters := countersOf(d.stream)
 	for _, m := range b.entries {
 		counters.advance(&d.group, m.ID())
@@ -228,8 +241,9 @@ func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *w
 	return nil
 }
 
-// appendUndelivered appends the next entries of a group. The two sides of a partition may have used one
-// ID; the group could not return to the second entry, so it comes with the first.
+// appendUndelivered appends the next count entries that the group has not delivered. The two sides
+// of a network partition may have added entries with the same ID. Such entries are delivered
+// together, even beyond count, because the group's position is an ID and cannot point between them.
 func appendUndelivered(entries []*collection.Member, d *delivery, count int64) []*collection.Member {
 	stream := d.stream
 	if stream.TopID().Compare(d.group.LastDelivered) <= 0 {
@@ -243,7 +257,7 @@ func appendUndelivered(entries []*collection.Member, d *delivery, count int64) [
 	return stream.AppendEntries(entries, from, to)
 }
 
-// repeatPending delivers the consumer's pending entries after an ID again.
+// repeatPending redelivers the consumer's pending entries with IDs greater than after.
 func (x *xreadGroup) repeatPending(b *streamBatch, d *delivery, after collection.ID) {
 	for p := range d.stream.PendingOf(d.group.Name, d.consumer).From(after, true).First(x.count).All() {
 		entry := d.stream.FindEntry(p.ID)
@@ -255,7 +269,7 @@ func (x *xreadGroup) repeatPending(b *streamBatch, d *delivery, after collection
 	}
 }
 
-// entriesSize estimates the reply that has some entries, of which any may be nil.
+// entriesSize estimates the size of a reply with the given entries, which may include nil.
 func entriesSize(entries []*collection.Member) (size int) {
 	const framing = 96
 	for _, m := range entries {
@@ -284,12 +298,12 @@ func writeBatches(w *wire.Writer, batches []streamBatch) {
 	}
 }
 
-// streamCounters are what the number of entries that a group has read, and its lag, follow from. Where
-// XDEL has left gaps these cannot always be known.
+// streamCounters holds the figures from which a group's entries-read count and lag are computed.
+// After XDEL has left gaps in the stream, these two values are sometimes unknown.
 type streamCounters struct {
 	collection.StreamState
 	length int64
-	first  collection.ID // of the entries; zero if there are none
+	first  collection.ID // the ID of the first entry; zero if the stream is empty
 }
 
 func countersOf(stream *collection.Collection) streamCounters {
@@ -304,12 +318,13 @@ func countersOf(stream *collection.Collection) streamCounters {
 // hasGaps reports whether XDEL may have removed an entry between the remaining ones.
 func (c *streamCounters) hasGaps() bool { return c.length > 0 && c.MaxDeleted.Compare(c.first) >= 0 }
 
-// deletedFrom reports whether XDEL has removed an entry with at least an ID.
+// deletedFrom reports whether XDEL has removed an entry whose ID is id or greater.
 func (c *streamCounters) deletedFrom(id collection.ID) bool {
 	return c.length > 0 && c.MaxDeleted != collection.ID{} && c.MaxDeleted.Compare(id) >= 0
 }
 
-// addedUpTo returns how many entries had been added when the stream reached an ID, or Unknown.
+// addedUpTo returns how many entries had been added when the stream reached id, or
+// collection.Unknown if that cannot be determined.
 func (c *streamCounters) addedUpTo(id collection.ID) int64 {
 	toLast, toFirst := id.Compare(c.LastID), id.Compare(c.first)
 	switch {
@@ -327,7 +342,7 @@ func (c *streamCounters) addedUpTo(id collection.ID) int64 {
 	return c.Added - c.length
 }
 
-// advance moves a group on to the next entry.
+// advance records that group g has delivered its next entry, which has the given ID.
 func (c *streamCounters) advance(g *collection.Group, id collection.ID) {
 	counts := g.EntriesRead != collection.Unknown && g.LastDelivered.Compare(c.first) >= 0
 	if counts && !c.deletedFrom(g.LastDelivered) {

@@ -27,7 +27,8 @@ var streamGroupCommands = []Command{
 const errGroupNeedsKey = wire.Error("ERR The XGROUP subcommand requires the key to exist. " +
 	"Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 
-// Redis has two texts for a missing group. This one is for commands that have found the key.
+// errNoGroup returns the error for a missing group in a stream that exists. Redis uses a different
+// text, errNoKeyOrGroup, in commands that do not distinguish a missing key.
 func errNoGroup(key, group []byte) error {
 	return wire.Error(fmt.Sprintf("NOGROUP No such consumer group '%s' for key name '%s'", group, key))
 }
@@ -36,13 +37,14 @@ func errNoKeyOrGroup(key, group []byte) wire.Error {
 	return wire.Error(fmt.Sprintf("NOGROUP No such key '%s' or consumer group '%s'", key, group))
 }
 
-// errOptions refuses the options of a subcommand.
+// errOptions returns the error for invalid options of a subcommand.
 func errOptions(args [][]byte) error {
 	return wire.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%.128s'. Try %s HELP.",
 		args[1], bytes.ToUpper(args[0])))
 }
 
-// checkGroupsSupported refuses a command of consumer groups in a region that cannot have any.
+// checkGroupsSupported returns an error if the region of key cannot have consumer groups, because
+// its writes are not totally ordered.
 func checkGroupsSupported(ks *keyspace.Session, key []byte) error {
 	return ks.Key(key).Region.CheckOrder()
 }
@@ -69,7 +71,7 @@ func runXGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return run(ks, w, args)
 }
 
-// groupOptions are those of XGROUP CREATE and SETID.
+// groupOptions holds the options of XGROUP CREATE and XGROUP SETID.
 type groupOptions struct {
 	mkStream    bool
 	entriesRead int64
@@ -97,7 +99,7 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, err error) 
 	return o, nil
 }
 
-// parseGroupID reads the ID after which a group is to deliver.
+// parseGroupID parses the ID after which a group starts to deliver. "$" means the stream's last ID.
 func parseGroupID(stream *collection.Collection, arg []byte) (collection.ID, error) {
 	if text(arg) == "$" {
 		return stream.LastID(), nil
@@ -106,7 +108,9 @@ func parseGroupID(stream *collection.Collection, arg []byte) (collection.ID, err
 }
 
 func createGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := ks.CheckMemory(); err != nil { // the other subcommands free memory, so the row lacks DenyOOM
+	// Check the memory limit here. The XGROUP row has no DenyOOM flag, because other subcommands
+	// free memory.
+	if err := ks.CheckMemory(); err != nil {
 		return err
 	}
 	if err := ks.Key(args[2]).Region.CheckGroups(); err != nil {
@@ -132,13 +136,14 @@ func createGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if stream.Len() == 0 {
 			e.SetStreamState(collection.StreamState{})
 		}
-		e.ClearGroup(name) // a merge may have kept parts of a predecessor
+		e.ClearGroup(name) // a merge may have left parts of an earlier group with this name
 		e.SetGroup(collection.Group{Name: name, LastDelivered: id, EntriesRead: options.entriesRead})
 		return nil
 	})
 }
 
-// editGroup is Session.Edit for a subcommand of XGROUP whose group must exist.
+// editGroup calls f inside an edit of the stream, for an XGROUP subcommand. It fails if the stream
+// or the group does not exist.
 func editGroup(ks *keyspace.Session, args [][]byte, event string, f func(e *collection.Edit, group string) error) error {
 	return ks.Edit(args[2], collection.Stream, event, func(e *collection.Edit) error {
 		if e.Len() == 0 {
@@ -236,7 +241,8 @@ func runXAck(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// ifGroupExists returns an error of XACK. Without the group Redis answers 0, and does not read the IDs.
+// ifGroupExists returns err if the group exists, and nil otherwise. For a missing group, Redis's
+// XACK replies 0 without parsing the IDs.
 func ifGroupExists(e *collection.Edit, group string, err error) error {
 	if _, found := e.Base().Group(group); !found {
 		return nil
@@ -244,7 +250,8 @@ func ifGroupExists(e *collection.Edit, group string, err error) error {
 	return err
 }
 
-// parseXSetID returns the wanted state. Added is Unknown, and MaxDeleted zero, if they are to stay.
+// parseXSetID returns the stream state that XSETID asks for. Added is collection.Unknown, and
+// MaxDeleted is zero, if the request leaves them unchanged.
 func parseXSetID(args [][]byte) (s collection.StreamState, err error) {
 	s.Added = collection.Unknown
 	s.LastID, err = parseStreamID(text(args[2]), 0)
@@ -270,7 +277,7 @@ func parseXSetID(args [][]byte) (s collection.StreamState, err error) {
 }
 
 func runXSetID(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := ks.Key(args[1]).Region.CheckGroups(); err != nil { // an earlier release would drop the counters
+	if err := ks.Key(args[1]).Region.CheckGroups(); err != nil { // a node running an earlier release would drop the counters
 		return err
 	}
 	wanted, err := parseXSetID(args)
@@ -303,18 +310,19 @@ func runXSetID(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-// seenInterval is how old, in ms, the time of a consumer's last request gets before a request that changes
-// nothing else renews it. An idle worker that polls would otherwise cause a replicated write each time.
+// seenInterval is the minimum time, in milliseconds, between updates of a consumer's seen-time by
+// requests that change nothing else. Without it, every poll of an idle worker would cause a
+// replicated write.
 const seenInterval = 1000
 
-// A delivery is the edit by which a consumer reads or claims entries.
+// A delivery holds the state of an edit in which a consumer reads or claims entries.
 type delivery struct {
 	edit     *collection.Edit
 	stream   *collection.Collection // as it was when the edit began
 	group    collection.Group
 	consumer string
 	now      int64
-	active   bool // the consumer has got an entry
+	active   bool // an entry has been assigned to the consumer in this edit
 }
 
 // assign makes an entry pending for the consumer.
@@ -323,13 +331,15 @@ func (d *delivery) assign(id collection.ID, at, deliveries int64) {
 	d.active = true
 }
 
-// saturatingIncrement counts a delivery or an entry. A client can set these counters to any value.
+// saturatingIncrement returns n+1, or n if that would overflow. Clients can set the delivery and
+// entry counters to any value.
 func saturatingIncrement(n int64) int64 { return min(n, math.MaxInt64-1) + 1 }
 
 var errNewConsumer = errors.New("the edit needs the event of a new consumer")
 
-// deliver is Session.Edit for a request of a consumer, which it creates if necessary. The rules for f are
-// those of Edit. It returns the error of missing if there is no such group.
+// deliver calls f inside an edit of the stream on behalf of a consumer, and creates the consumer if
+// necessary. The rules of Session.Edit apply to f. If the group does not exist, deliver returns the
+// result of missing.
 func deliver(ks *keyspace.Session, key, group, consumer []byte, missing func() error, f func(*delivery) error) error {
 	d := delivery{consumer: text(consumer), now: ks.Now()}
 	event := keyspace.NoEvent
@@ -351,6 +361,8 @@ func deliver(ks *keyspace.Session, key, group, consumer []byte, missing func() e
 		d.noteRequest(old, known)
 		return nil
 	}
+	// The keyspace event must be chosen before the edit starts. Assume that the consumer exists,
+	// and repeat the edit with the event for a new consumer if it does not.
 	err := ks.Edit(key, collection.Stream, event, run)
 	if err == errNewConsumer {
 		event = eventNewConsumer
@@ -359,7 +371,8 @@ func deliver(ks *keyspace.Session, key, group, consumer []byte, missing func() e
 	return err
 }
 
-// noteRequest writes the times of the consumer, unless that is not worth a write.
+// noteRequest updates the consumer's seen-time and active-time. It skips the write if the edit
+// changes nothing else and the seen-time is within seenInterval.
 func (d *delivery) noteRequest(old collection.Consumer, known bool) {
 	next := collection.Consumer{Name: d.consumer, Seen: d.now, Active: old.Active}
 	switch {
@@ -369,7 +382,7 @@ func (d *delivery) noteRequest(old collection.Consumer, known bool) {
 		next.Active = collection.Unknown
 	}
 	age := d.now - old.Seen
-	recent := -seenInterval < age && age < seenInterval // the clock of another primary may have been ahead
+	recent := -seenInterval < age && age < seenInterval // age is negative if an earlier primary's clock was ahead
 	if known && (next == old || (recent && !d.edit.Changed())) {
 		return
 	}

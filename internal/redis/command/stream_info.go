@@ -19,12 +19,12 @@ var streamInfoCommands = []Command{
 		Usage: "STREAM|GROUPS|CONSUMERS key [group] [FULL [COUNT n]]", Summary: "describes a stream, its groups or their consumers"},
 }
 
-// A pendingRange is the arguments of XPENDING after the group.
+// A pendingRange holds the arguments of XPENDING that follow the group.
 type pendingRange struct {
 	minIdle   int64
 	low, high streamBound
 	count     int64
-	consumer  [][]byte // its first is the name; empty: all
+	consumer  [][]byte // the first element is the consumer's name; empty means all consumers
 }
 
 func (r *pendingRange) parse(args [][]byte) (err error) {
@@ -132,7 +132,9 @@ type streamInfo struct {
 	streamCounters
 	stream *collection.Collection
 	now    int64
-	ahead  int64 // of the region's clock, by which the times in the stream were taken
+	// milliseconds by which the region's clock, used for the stream's timestamps, is ahead of the
+	// client's
+	ahead int64
 }
 
 func runXInfo(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -174,7 +176,8 @@ func runXInfo(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// parseFullCount reads FULL [COUNT n], and returns the most entries of each list.
+// parseFullCount parses FULL [COUNT n], and returns the most entries to show in each list of the
+// reply.
 func parseFullCount(args [][]byte) (int64, error) {
 	const byDefault = 10
 	counted := len(args) == 6 && isWord(args[4], "count")
@@ -213,14 +216,16 @@ func (s *streamInfo) id(name string, id collection.ID) {
 	writeID(s.w, id)
 }
 
-// beginNamed begins the map of a group or a consumer, which has so many more fields.
+// beginNamed begins the map for a group or consumer, and writes its name. more is the number of
+// fields that the caller will add.
 func (s *streamInfo) beginNamed(name string, more int) {
 	s.w.Map(1 + more)
 	s.w.Bulk("name")
 	s.w.Bulk(name)
 }
 
-// hostTime returns a time of the stream by the clock of this host.
+// hostTime converts a timestamp of the stream from the region's clock to the clock of the client's
+// host.
 func (s *streamInfo) hostTime(ms int64) int64 {
 	if ms == collection.Unknown {
 		return ms
@@ -228,11 +233,13 @@ func (s *streamInfo) hostTime(ms int64) int64 {
 	return ms - s.ahead
 }
 
-// entriesPerBlock is how many entries Redis keeps under one key of its radix tree. Clients expect the two
-// figures of that tree, so they are derived from the length.
+// entriesPerBlock is how many entries Redis stores under one key of its radix tree. Lateral has no
+// such tree, but clients expect the radix-tree fields of XINFO, so they are derived from the
+// stream's length.
 const entriesPerBlock = 100
 
-// beginStream begins the map of the stream, which has so many more fields.
+// beginStream begins the map for XINFO STREAM, and writes the fields common to both forms. more is
+// the number of fields that the caller will add.
 func (s *streamInfo) beginStream(more int) {
 	blocks := (s.length + entriesPerBlock - 1) / entriesPerBlock
 	s.w.Map(7 + more)
@@ -261,7 +268,7 @@ func (s *streamInfo) entry(name string, rank int) {
 	writeEntry(s.w, s.stream.EntryAt(rank))
 }
 
-// progress writes three fields.
+// progress writes the three fields last-delivered-id, entries-read and lag of a group.
 func (s *streamInfo) progress(g collection.Group) {
 	s.id("last-delivered-id", g.LastDelivered)
 	s.numberOrNull("entries-read", g.EntriesRead, g.EntriesRead != collection.Unknown)
@@ -319,7 +326,8 @@ func (s *streamInfo) writeFull(count int64) {
 	}
 }
 
-// pending writes two fields: the length of a list, and its first entries.
+// pending writes the fields pel-count and pending: the length of a pending entries list, and its
+// first count entries.
 func (s *streamInfo) pending(list collection.PendingList, count int64, withOwners bool) {
 	s.number("pel-count", int64(list.Len()))
 	list = list.First(count)

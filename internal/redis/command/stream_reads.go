@@ -33,13 +33,14 @@ func runXLen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// A streamBound is an end of a range of entries.
+// A streamBound is the lower or upper bound of a range of entries.
 type streamBound struct {
 	id   collection.ID
-	open bool // the ID itself is left out
+	open bool // the bound is exclusive
 }
 
-// parseStreamBound reads -, +, an ID, or one after (. seq completes an ID that has only a time.
+// parseStreamBound parses "-", "+", an ID, or "(" followed by an ID for an exclusive bound. seq is
+// the sequence number for an ID that gives only a time.
 func parseStreamBound(arg []byte, seq uint64) (streamBound, error) {
 	switch text(arg) {
 	case "-":
@@ -52,7 +53,7 @@ func parseStreamBound(arg []byte, seq uint64) (streamBound, error) {
 	return streamBound{id, open}, err
 }
 
-// parseStreamStart reads the lower end of a range.
+// parseStreamStart parses the lower bound of a range.
 func parseStreamStart(arg []byte) (streamBound, error) {
 	b, err := parseStreamBound(arg, 0)
 	if b.open && b.id == collection.MaxID {
@@ -61,7 +62,7 @@ func parseStreamStart(arg []byte) (streamBound, error) {
 	return b, err
 }
 
-// parseStreamEnd reads the upper end of a range.
+// parseStreamEnd parses the upper bound of a range.
 func parseStreamEnd(arg []byte) (streamBound, error) {
 	b, err := parseStreamBound(arg, math.MaxUint64)
 	if err == nil && b.open && b.id == (collection.ID{}) {
@@ -70,7 +71,7 @@ func parseStreamEnd(arg []byte) (streamBound, error) {
 	return b, err
 }
 
-// An xrange is XRANGE or XREVRANGE, with its arguments.
+// An xrange holds the parsed arguments of XRANGE or XREVRANGE.
 type xrange struct {
 	reverse   bool
 	low, high streamBound
@@ -142,7 +143,8 @@ func writeEntry(w *wire.Writer, m *collection.Member) {
 
 func writeID(w *wire.Writer, id collection.ID) { w.Bytes(id.Append(make([]byte, 0, maxIDLength))) }
 
-// beginStreams begins the reply of a read of so many streams. beginStream precedes the entries of each.
+// beginStreams begins the reply of XREAD or XREADGROUP for n streams. Call beginStream before the
+// entries of each stream.
 func beginStreams(w *wire.Writer, n int) {
 	if w.RESP3 {
 		w.Map(n)
@@ -163,11 +165,11 @@ func findStreams(args [][]byte) (first, last int) {
 	return first, first + (len(args)-first)/2 - 1
 }
 
-// An xread is XREAD with its arguments.
+// An xread holds the parsed arguments of XREAD.
 type xread struct {
-	read  keyspace.Read // without Try
-	ids   [][]byte      // one for each key; part of the request
-	count int64         // of entries of each stream; 0 or less: all
+	read  keyspace.Read // Try is not set
+	ids   [][]byte      // one per key; this slice aliases the request's arguments
+	count int64         // the most entries per stream; 0 or less means all
 }
 
 func parseXRead(args [][]byte) (x xread, err error) {
@@ -193,6 +195,7 @@ func parseXRead(args [][]byte) (x xread, err error) {
 	if len(args) <= 1 {
 		return x, ErrSyntax
 	}
+	// The arguments after STREAMS are the keys, followed by one ID per key.
 	streams := args[1:]
 	if len(streams)%2 != 0 {
 		return x, wire.Error("ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.")
@@ -207,8 +210,9 @@ func waitOfXRead(_ int64, args [][]byte) (keyspace.Read, error) {
 	return x.read, err
 }
 
-// resolve returns each stream, and the ID after which its entries are read. It replaces $ in the
-// request, since a forwarded command is repeated while it waits, and must not move on.
+// resolve returns each stream, and the ID after which to read it. It replaces "$" in the request
+// with the stream's last ID. A forwarded command is repeated while it blocks, and would otherwise
+// skip the entries added in the meantime.
 func (x *xread) resolve(ks *keyspace.Session) (streams []*collection.Collection, after []collection.ID, err error) {
 	streams, after = make([]*collection.Collection, len(x.ids)), make([]collection.ID, len(x.ids))
 	for i, key := range x.read.Keys {
@@ -221,7 +225,7 @@ func (x *xread) resolve(ks *keyspace.Session) (streams []*collection.Collection,
 		case given == "$", given == "+" && stream.Entries() == 0:
 			after[i] = stream.LastID()
 			x.ids[i] = []byte(after[i].String())
-		case given == "+": // the last entry
+		case given == "+": // "+" reads only the last entry
 			if stream.Entries() > 1 {
 				after[i], _ = stream.At(stream.Len() - 2).Entry()
 			}
@@ -251,6 +255,8 @@ func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if answered {
 		return err
 	}
+	// No stream has new entries. If the request blocks, check all streams again whenever one of
+	// them is written.
 	x.read.Try = func(ks *keyspace.Session, w *wire.Writer, _ []byte) (answered bool, err error) {
 		streams, err := membersOfAll(ks, keys, collection.Stream)
 		if err != nil {
@@ -265,7 +271,8 @@ func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// writeStreams answers with the entries after the given IDs, if any stream has some.
+// writeStreams replies with the entries that follow the given IDs. If no stream has such entries,
+// it writes nothing and returns false.
 func writeStreams(w *wire.Writer, keys [][]byte, streams []*collection.Collection, after []collection.ID, count int64) (answered bool, err error) {
 	var withEntries []int
 	for i, stream := range streams {

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Streams as logs of events, which job queues keep. Their consumer groups are in stream_groups.go.
+// These commands add and remove stream entries. Consumer groups are in stream_groups.go.
 var streamCommands = []Command{
 	{Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runXAdd,
 		Usage:   "key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT n]] *|id field value [field value …]",
@@ -25,7 +25,8 @@ var streamCommands = []Command{
 
 const errStreamID = wire.Error("ERR Invalid stream ID specified as stream command argument")
 
-// parseStreamID reads time-seq, or time alone, which then has the given seq.
+// parseStreamID parses an ID of the form "time-seq" or "time". The second form gets the sequence
+// number seq.
 func parseStreamID(s string, seq uint64) (collection.ID, error) {
 	first, second, both := strings.Cut(s, "-")
 	ms, ok := parseUnsigned(first)
@@ -38,18 +39,20 @@ func parseStreamID(s string, seq uint64) (collection.ID, error) {
 	return collection.ID{Time: ms, Seq: seq}, nil
 }
 
-// trimOptions is the options of XADD and XTRIM. Trimming is exact, also where ~ allows less.
+// trimOptions holds the options of XADD and XTRIM. Trimming is always exact, even if "~" would
+// allow approximate trimming.
 type trimOptions struct {
 	noMkStream  bool
-	given       bool // MAXLEN or MINID
+	given       bool // MAXLEN or MINID was given
 	approximate bool
 	maxLen      int64         // math.MaxInt64 if not given
 	minID       collection.ID // zero if not given
 	limited     bool
-	limit       int64 // 0: none
+	limit       int64 // the most entries to remove; 0 means no limit
 }
 
-// parse reads options up to the first other word, and returns the arguments from there on.
+// parse parses options until it meets a word that is not an option, and returns the arguments from
+// that word on.
 func (t *trimOptions) parse(args [][]byte) (rest [][]byte, err error) {
 	t.maxLen = math.MaxInt64
 	for known := true; known && len(args) > 1; {
@@ -84,7 +87,7 @@ func (t *trimOptions) parseLimit(arg []byte) (err error) {
 	return err
 }
 
-// parseThreshold reads [=|~] threshold, and returns the arguments after it.
+// parseThreshold parses "[=|~] threshold", and returns the remaining arguments.
 func (t *trimOptions) parseThreshold(byID bool, args [][]byte) (rest [][]byte, err error) {
 	if t.given {
 		return nil, ErrSyntax + ", MAXLEN and MINID options at the same time are not compatible"
@@ -105,14 +108,15 @@ func (t *trimOptions) parseThreshold(byID bool, args [][]byte) (rest [][]byte, e
 	return args[1:], err
 }
 
-// trim removes the oldest entries, given that so many are about to be added, and counts them.
+// trim removes the oldest entries as the options demand, and returns how many it removed. added is
+// the number of entries that the caller is about to append.
 func (t *trimOptions) trim(e *collection.Edit, added int) int {
 	if !t.given || (t.minID == collection.ID{} && int64(e.Len()+added) <= t.maxLen) {
 		return 0
 	}
 	stream := e.Base()
 	entries := stream.Entries()
-	first := stream.Len() - entries // the members before them keep the last ID and the groups
+	first := stream.Len() - entries // the members before the entries store the last ID and the groups
 	overLength := int64(entries+added) - t.maxLen
 	n := max(overLength, 0)
 	if t.minID != (collection.ID{}) {
@@ -133,10 +137,11 @@ func runXTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return editAndCount(ks, w, args[1], collection.Stream, "xtrim", func(e *collection.Edit) int { return t.trim(e, 0) })
 }
 
-// A requestedID is the ID of XADD: *, time-*, or a whole one.
+// A requestedID is the ID argument of XADD: "*", "time-*", or a complete ID.
 type requestedID struct {
-	id      collection.ID
-	anyTime bool // id has the present time, and any later one will do
+	id collection.ID
+	// the argument was "*": id holds the current time, and a later time is acceptable too
+	anyTime bool
 	anySeq  bool
 }
 
@@ -155,7 +160,7 @@ func parseRequestedID(arg string, now int64) (w requestedID, err error) {
 	return w, nil
 }
 
-// after returns the ID of the entry that follows the last one of a stream.
+// after returns the ID for the new entry, given the last ID of the stream.
 func (w requestedID) after(last collection.ID) (collection.ID, error) {
 	sameTimeWillDo := w.anyTime || (w.anySeq && w.id.Time == last.Time)
 	switch {
@@ -171,7 +176,7 @@ func (w requestedID) after(last collection.ID) (collection.ID, error) {
 	return last, wire.Error("ERR The ID specified in XADD is equal or smaller than the target stream top item")
 }
 
-// maxIDLength is that of two 64-bit numbers and a hyphen.
+// maxIDLength is the length of the longest stream ID: two 64-bit decimal numbers and a hyphen.
 const maxIDLength = 41
 
 func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -204,7 +209,9 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return err
 		}
 		t.trim(e, 1)
-		if t.maxLen == 0 || id.Compare(t.minID) < 0 { // the entry is trimmed at once, and only its ID stays
+		// If the new entry would be trimmed immediately, record only its ID as the stream's last
+		// ID.
+		if t.maxLen == 0 || id.Compare(t.minID) < 0 {
 			e.Append(id, nil)
 		} else {
 			e.Append(id, rest[1:])
@@ -215,8 +222,8 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// groupReserve is the part of a collection that XADD leaves to consumer groups. A delivery needs room too,
-// so a stream that was filled up to the limit could not be drained.
+// groupReserve is the part of a collection's maximum size that XADD leaves free for consumer
+// groups. Deliveries need space too, so a stream filled to the limit could not be drained.
 const groupReserve = collection.MaxBytes / 16
 
 func checkGroupReserve(e *collection.Edit) error {
@@ -227,7 +234,8 @@ func checkGroupReserve(e *collection.Edit) error {
 }
 
 func runXDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	// Where writes have no order, a write of the state would bring back a stream that a peer is removing.
+	// Record the deleted ID only if the region's writes are totally ordered. Otherwise, writing the
+	// stream's state could resurrect a stream that a peer is removing.
 	notes := ks.Key(args[1]).Region.OrdersWrites()
 	removed := 0
 	err := ks.Edit(args[1], collection.Stream, "xdel", func(e *collection.Edit) error {
@@ -242,10 +250,10 @@ func runXDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// removeEntries returns the largest of some IDs that the stream has had an entry for.
+// removeEntries removes the entries with the given IDs, and returns the largest ID that it found.
 func removeEntries(e *collection.Edit, ids [][]byte) (largest collection.ID, err error) {
 	stream := e.Base()
-	if stream.Len() == 0 { // Redis does not read the IDs then
+	if stream.Len() == 0 { // Redis does not parse the IDs if the key is missing
 		return largest, nil
 	}
 	for _, arg := range ids {
@@ -254,7 +262,7 @@ func removeEntries(e *collection.Edit, ids [][]byte) (largest collection.ID, err
 			return largest, err
 		}
 		for m := range stream.Range(stream.Seek(id, false), stream.Seek(id, true), false) {
-			e.Remove(m.Name) // an ID may be named twice
+			e.Remove(m.Name) // by name, because the request may list an ID twice
 			if id.Compare(largest) > 0 {
 				largest = id
 			}
@@ -263,7 +271,8 @@ func removeEntries(e *collection.Edit, ids [][]byte) (largest collection.ID, err
 	return largest, nil
 }
 
-// noteDeleted records the ID of a removed entry, from which consumer groups know that their lag is unknown.
+// noteDeleted records the largest deleted ID, which tells consumer groups that their lag may be
+// unknown.
 func noteDeleted(e *collection.Edit, id collection.ID) {
 	state := e.Base().StreamState()
 	if id.Compare(state.MaxDeleted) > 0 {

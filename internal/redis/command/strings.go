@@ -50,14 +50,14 @@ var stringCommands = []Command{
 		Usage: "key offset value", Summary: "writes over a part of a text"},
 }
 
-// textOf returns the string of a key; an absent key is "".
+// textOf returns the string stored at key, or "" if the key is missing.
 func textOf(ks *keyspace.Session, key []byte) (string, error) {
 	v := ks.Get(key)
 	return v.Text()
 }
 
-// viewText lends the string of a key to use, or "" if there is none. Unlike textOf it leaves the next
-// patch free to change the string in place.
+// viewText calls use with the string stored at key, or with "" if the key is missing. use must not
+// keep the string. Unlike textOf, viewText lets the next write change the string in place.
 func viewText(ks *keyspace.Session, key []byte, use func(text string)) error {
 	found, err := ks.ReadText(key, use)
 	if !found && err == nil {
@@ -80,7 +80,7 @@ func runMGet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	ks.Warm(keys, 1)
 	w.Array(len(keys))
 	for _, key := range keys {
-		found, _ := ks.ReadText(key, w.Bulk) // a key of another type is null here
+		found, _ := ks.ReadText(key, w.Bulk) // MGET returns null for a key of another type
 		if !found {
 			w.Null()
 		}
@@ -105,7 +105,7 @@ func runGetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			w.Bulk("")
 			return
 		}
-		// Unlike in a range of a list, an end before the beginning of the string is its first byte.
+		// Unlike LRANGE, GETRANGE treats an end index before the start of the string as index 0.
 		from, to := rankRange(start, max(end, int64(-len(text))), len(text))
 		w.Bulk(text[from:to])
 	})
@@ -128,6 +128,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	// Try the fast paths for a plain TTL and for IFEQ, before the general path.
 	if ms, ok := o.onlyTTL(); ok {
 		w.OK()
 		return ks.PutFor(key, value, ms)
@@ -142,7 +143,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return setValue(ks, w, key, ks.KeepText(key, value), &o)
 }
 
-// setExpiring returns SETEX or PSETEX.
+// setExpiring returns the implementation of SETEX or PSETEX.
 func setExpiring(unit int64) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		o := setOptions{expiry: expiry{args[2], expire{unit: unit}}}
@@ -158,7 +159,7 @@ func runGetSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return setValue(ks, w, args[1], ks.KeepText(args[1], args[2]), &setOptions{get: true})
 }
 
-// setValue is SET with any options.
+// setValue is the general implementation of SET, which supports all options.
 func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.Kept, o *setOptions) error {
 	deadline, err := o.expiry.deadline(ks, key)
 	if err != nil {
@@ -166,6 +167,8 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.K
 	}
 	var previous string
 	var existed, stored bool
+	// The callback may run more than once, so the reply is written afterwards. With GET, check the
+	// size of the reply before making the change.
 	err = ks.Update(key, func(old keyspace.Value) (change keyspace.Change, err error) {
 		existed = old.Found()
 		if o.get || o.compares {
@@ -206,7 +209,8 @@ func runSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// getAndChange answers with the string of a key, and makes a change if the key exists.
+// getAndChange replies with the string at key. If the key exists, it also applies the change that
+// decide returns.
 func getAndChange(ks *keyspace.Session, w *wire.Writer, key []byte, decide func(old keyspace.Value) (keyspace.Change, error)) error {
 	var previous string
 	var existed bool
@@ -242,7 +246,7 @@ func runGetEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	deadline, invalid := expiry.deadline(ks, args[1])
 	return getAndChange(ks, w, args[1], func(old keyspace.Value) (keyspace.Change, error) {
 		switch {
-		case invalid != nil: // as Redis, which checks the time after the key
+		case invalid != nil: // like Redis, report an invalid time only if the key exists
 			return keyspace.Change{}, invalid
 		case persist:
 			return old.Persist(), nil
@@ -316,7 +320,7 @@ func runSetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return wire.Error("ERR offset is out of range")
 	}
 	value := args[3]
-	if len(value) == 0 { // this neither creates nor pads the string
+	if len(value) == 0 { // an empty value neither creates nor pads the string
 		return runStrlen(ks, w, args)
 	}
 	length, err := ks.Patch(args[1], "setrange", keyspace.Patch{

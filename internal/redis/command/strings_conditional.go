@@ -10,7 +10,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// These came after Redis 7.4, and current clients offer them.
+// These commands are newer than Redis 7.4, but current client libraries offer them.
 var conditionalCommands = []Command{
 	{Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey, Run: runDelIfEq,
 		Usage: "key value", Summary: "removes a key if it holds this text"},
@@ -59,6 +59,7 @@ func runMSetEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	// Validate the expiry and check NX or XX for all keys, before writing any key.
 	if _, err := o.expiry.deadline(ks, pairs[0]); err != nil {
 		return err
 	}
@@ -86,7 +87,8 @@ func runMSetEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return err
 }
 
-// storeWithOptions is SET after its conditions have been checked.
+// storeWithOptions stores one value with the TTL options in o. The caller has already checked the
+// conditions.
 func storeWithOptions(ks *keyspace.Session, key, value []byte, o *setOptions) error {
 	deadline, err := o.expiry.deadline(ks, key)
 	if err != nil {

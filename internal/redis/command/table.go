@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// A Group is a row of the table of commands in the manual.
+// A Group is a set of related commands, shown as one row of the command table in the manual.
 type Group struct {
 	Name     string
 	Category string // the default of Command.Category
@@ -45,15 +45,16 @@ func dataGroups() []Group {
 	}
 }
 
-// A Table has the commands by name. It is immutable.
+// A Table maps names to commands. It is immutable.
 type Table struct {
-	Server any // for the rows that the server has added
+	Server any // the server, for use by the rows that it has added
 
 	Groups []Group
 	byName map[string]*Command
 }
 
-// NewTable returns the commands of this package together with a server's, by the name of their group.
+// NewTable returns a table with the commands of this package and the commands in ofServer, which is
+// keyed by group name.
 func NewTable(ofServer map[string][]Command) *Table {
 	t := &Table{Groups: dataGroups(), byName: map[string]*Command{}}
 	fast := map[string]bool{}
@@ -77,7 +78,8 @@ func NewTable(ofServer map[string][]Command) *Table {
 	return t
 }
 
-// mergeRows joins the rows of a group. One of the server that has the name of a data command becomes its Keyless.
+// mergeRows combines the server's rows and this package's rows for one group. A server row with the
+// same name as a data command becomes that command's Keyless row.
 func mergeRows(ofServer, ofData []Command) []Command {
 	ofData = slices.Clone(ofData)
 	var own []Command
@@ -94,15 +96,16 @@ func mergeRows(ofServer, ofData []Command) []Command {
 	return slices.Concat(own, ofData)
 }
 
-// All returns the commands in the order of their names.
+// All returns the commands sorted by name.
 func (t *Table) All() []*Command {
 	return slices.SortedFunc(maps.Values(t.byName), func(a, b *Command) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// MaxName is the length of the longest name: Lookup converts names in an array on the stack.
+// MaxName is the maximum length of a command name. It lets Lookup convert a name to upper case in
+// an array on the stack.
 const MaxName = 24
 
-// Lookup finds a command by its name, in any case. It returns nil if there is none.
+// Lookup returns the command with the given name, ignoring case, or nil if there is none.
 func (t *Table) Lookup(name []byte) *Command {
 	var upper [MaxName]byte
 	if len(name) > len(upper) {
@@ -117,7 +120,8 @@ func (t *Table) Lookup(name []byte) *Command {
 	return t.byName[string(upper[:len(name)])]
 }
 
-// LookupValid returns the command of a request that has a valid number of words, or nil.
+// LookupValid returns the command of a request, or nil if the command is unknown or has the wrong
+// number of arguments.
 func (t *Table) LookupValid(args [][]byte) *Command {
 	if len(args) == 0 {
 		return nil

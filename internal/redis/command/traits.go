@@ -8,14 +8,16 @@ import (
 	"strings"
 )
 
-// What Redis publishes about its commands beyond their rows. It gives ACL rules their meaning.
-// Commands are listed by name, so that each list can be compared with COMMAND of a real server.
+// This file holds the metadata that Redis publishes about its commands and that the rows do not
+// contain. ACL rules depend on it. Commands are listed by name, so that each list can be compared
+// with the output of COMMAND on a real server.
 
-// A nameList is names in lower case, with white space between them.
+// A nameList is a list of lower-case names separated by white space.
 type nameList string
 
 func (l nameList) has(name string) bool {
-	// A server asks every list for every command as it starts, and most lists need not be split for that.
+	// At startup every list is checked for every command. The substring test avoids splitting the
+	// list in most cases.
 	return strings.Contains(string(l), name) && slices.Contains(strings.Fields(string(l)), name)
 }
 
@@ -34,13 +36,15 @@ const adminCommands nameList = `bgrewriteaof bgsave failover lateral.archive lat
 	client|pause client|unblock client|unpause config|get config|resetstat config|set latency|doctor latency|graph
 	latency|histogram latency|history latency|latest latency|reset module|list slowlog|get slowlog|len slowlog|reset`
 
-// dangerousCommands are in the ACL category of that name, together with adminCommands.
+// dangerousCommands are in the ACL category @dangerous, as are all adminCommands.
 const dangerousCommands nameList = "flushall flushdb info keys lastsave migrate restore role sort sort_ro"
 
-// waitingCommands are reported as blocking, although they wait for other hosts and for no key.
+// waitingCommands are reported as blocking, although they wait for other hosts rather than for a
+// key.
 const waitingCommands nameList = "wait waitaof"
 
-// extraCategories are those that follow neither from a row nor from its group. A command includes its subcommands.
+// extraCategories lists the ACL categories that cannot be derived from a command's row or group. An
+// entry for a command also applies to its subcommands.
 var extraCategories = []struct {
 	name     string
 	commands nameList
@@ -52,8 +56,9 @@ var extraCategories = []struct {
 	{"string", "lateral.set lateral.tree lateral.type"},
 }
 
-// keyFlags say what commands do to their keys: to the first, and after a semicolon to the others. A
-// command that is not listed reads with "RO access", or writes with "RW access update".
+// keyFlags lists how commands access their keys, in the notation of Redis's key specifications. If
+// there is a semicolon, the flags before it apply to the first key, and the flags after it to the
+// remaining keys. Unlisted commands have "RO access", or "RW access update" if they write.
 var keyFlags = []struct {
 	flags    string
 	commands nameList
@@ -80,7 +85,7 @@ var keyFlags = []struct {
 	{"not_key", "spublish ssubscribe sunsubscribe"},
 }
 
-// flagsOfKeys returns the flags of the first key of a request, and those of the others.
+// flagsOfKeys returns the access flags of the command's first key, and of its remaining keys.
 func (cmd *Command) flagsOfKeys() (first, others string) {
 	flags := "RO access"
 	if cmd.Has(Write) {
@@ -98,7 +103,7 @@ func (cmd *Command) flagsOfKeys() (first, others string) {
 	return first, others
 }
 
-// subcommandArities has the number of words of each subcommand that does not take exactly its two names.
+// subcommandArities lists the arity of each subcommand whose arity is not 2.
 const subcommandArities nameList = `acl|cat=-2 acl|deluser=-3 acl|dryrun=-4 acl|genpass=-2 acl|getuser=3 acl|log=-2 acl|setuser=-3
 	client|caching=3 client|kill=-3 client|list=-2 client|no-evict=3 client|no-touch=3 client|pause=-3
 	client|reply=3 client|setinfo=4 client|setname=3 client|tracking=-3 client|unblock=-3 command|docs=-2 command|getkeys=-3
@@ -118,7 +123,7 @@ func arityOfSubcommand(fullName string) int {
 	return 2
 }
 
-// IsAdministrative reports whether a request is one of those that Redis keeps from MONITOR.
+// IsAdministrative reports whether a request is an admin command, which Redis hides from MONITOR.
 func (cmd *Command) IsAdministrative(args [][]byte) bool {
 	if !cmd.Has(Container) || len(args) < 2 {
 		return cmd.admin
@@ -126,7 +131,8 @@ func (cmd *Command) IsAdministrative(args [][]byte) bool {
 	return adminCommands.has(cmd.lowerName + "|" + strings.ToLower(text(prefix(args[1], maxEcho))))
 }
 
-// redactions return the position from which the words of a request may be passwords.
+// redactions maps a command to a function that returns the position of the first argument that may
+// be a password.
 var redactions = map[string]func(args [][]byte) (from int){
 	"auth":    func([][]byte) int { return 1 },
 	"acl":     func([][]byte) int { return 2 },
@@ -138,7 +144,8 @@ var redactions = map[string]func(args [][]byte) (from int){
 	"lateral.config": redactConfig,
 }
 
-// afterWord returns the position behind the first of some words, or the end.
+// afterWord returns the position after the first argument in args[from:] that is one of words, or
+// len(args) if there is none.
 func afterWord(args [][]byte, from int, words nameList) int {
 	for i := from; i < len(args); i++ {
 		if words.has(strings.ToLower(text(prefix(args[i], maxEcho)))) {
@@ -158,7 +165,8 @@ func redactConfig(args [][]byte) (from int) {
 	return afterWord(args, 2, secrets)
 }
 
-// Redacted returns a request as it may be shown to other clients. It does not change args.
+// Redacted returns a request with possible passwords masked, so that it can be shown to other
+// clients. It does not change args.
 func (cmd *Command) Redacted(args [][]byte) [][]byte {
 	redaction := redactions[cmd.lowerName]
 	if redaction == nil {
@@ -171,7 +179,7 @@ func (cmd *Command) Redacted(args [][]byte) [][]byte {
 	return shown
 }
 
-// ReadsSeveral reports whether a request may read more than one key by name.
+// ReadsSeveral reports whether a request may access more than one key by name.
 func (cmd *Command) ReadsSeveral(args [][]byte) bool {
 	k := &cmd.Keys
 	return len(args) > 2 && (k.First != k.Last || k.NumKeys != 0 || cmd.Has(Indirect))

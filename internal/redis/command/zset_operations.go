@@ -34,7 +34,7 @@ var sortedOperationCommands = []Command{
 		Usage: "numkeys key [key …] [LIMIT n]", Summary: "the size of the intersection"},
 }
 
-// runOnSorted is ZUNION, ZINTER or ZDIFF.
+// runOnSorted implements ZUNION, ZINTER and ZDIFF.
 func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	sets, options, err := sortedInputs(ks, args[1:])
 	if err != nil {
@@ -47,6 +47,8 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 	if err := op.reserveForMerge(ks, sets); err != nil {
 		return err
 	}
+	// The result has to be sorted in memory. Count it first, so that a large result is allocated
+	// only after its memory has been reserved.
 	var result []collection.Member
 	count := 0
 	for m := range c.members(sets) {
@@ -65,7 +67,7 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 	return writeMembers(w, collection.SortedSet, result, c.withScores)
 }
 
-// storeSorted returns ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE.
+// storeSorted returns the implementation of ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE.
 func (op setOperation) storeSorted(event string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		sets, options, err := sortedInputs(ks, args[2:])
@@ -96,7 +98,8 @@ func runZInterCard(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// sortedInputs reads a number of keys and these keys, and returns the arguments after them.
+// sortedInputs parses "numkeys key [key …]", and returns the sets or sorted sets at those keys and
+// the remaining arguments.
 func sortedInputs(ks *keyspace.Session, args [][]byte) (sets []*collection.Collection, options [][]byte, err error) {
 	n, err := ParseInt(args[0])
 	rest := args[1:]
@@ -112,7 +115,7 @@ func sortedInputs(ks *keyspace.Session, args [][]byte) (sets []*collection.Colle
 	return sets, rest[n:], err
 }
 
-// A combination is an operation on sorted sets with its options.
+// A combination is a union, intersection or difference of sorted sets, with its options.
 type combination struct {
 	op         setOperation
 	weights    []float64 // one for each input
@@ -172,7 +175,7 @@ func (c *combination) parseAggregate(arg []byte) error {
 
 func sumOfScores(a, b float64) float64 { return zeroForNaN(a + b) }
 
-// lowerScore and higherScore ignore a b that is NaN, unlike min and max.
+// lowerScore and higherScore return a if b is NaN, unlike the built-in min and max.
 func lowerScore(a, b float64) float64 {
 	if b < a {
 		return b
@@ -182,8 +185,8 @@ func lowerScore(a, b float64) float64 {
 
 func higherScore(a, b float64) float64 { return -lowerScore(-a, -b) }
 
-// bySize returns the indexes of the inputs in the order in which Redis aggregates them, the smallest first.
-// Rounding and infinities make a sum depend on it.
+// bySize returns the indexes of the input sets from smallest to largest, which is how Redis
+// aggregates them. This ordering affects a sum because of rounding and infinities.
 func bySize(sets []*collection.Collection) []int {
 	order := make([]int, len(sets))
 	for i := range order {
@@ -193,7 +196,8 @@ func bySize(sets []*collection.Collection) []int {
 	return order
 }
 
-// zeroForNaN is Redis's rule for the sum of opposite infinities, and for infinity times 0.
+// zeroForNaN returns 0 if f is NaN. That is Redis's result for the sum of opposite infinities, and
+// for infinity times 0.
 func zeroForNaN(f float64) float64 {
 	if math.IsNaN(f) {
 		return 0
@@ -201,7 +205,7 @@ func zeroForNaN(f float64) float64 {
 	return f
 }
 
-// members yields the members of the result, in no order.
+// members yields the members of the result with their combined scores, unsorted.
 func (c *combination) members(sets []*collection.Collection) iter.Seq[collection.Member] {
 	if c.op == union && len(sets) > fewSets {
 		return c.unionByMap(sets)
@@ -209,7 +213,7 @@ func (c *combination) members(sets []*collection.Collection) iter.Seq[collection
 	order := bySize(sets)
 	return func(yield func(collection.Member) bool) {
 		for m := range c.op.members(sets) {
-			value := cmp.Or(m.Value, collection.Score(1)) // a member of a set has no score, and counts as 1
+			value := cmp.Or(m.Value, collection.Score(1)) // a member of a plain set has the score 1
 			if c.op != difference {
 				value = collection.Score(c.scoreOf(m.Name, sets, order))
 			}
@@ -230,7 +234,8 @@ func (c *combination) scoreOf(name string, sets []*collection.Collection, order 
 	return total
 }
 
-// add returns the total of a member after one more input. seen says that an earlier one had it.
+// add combines a member's score so far (before) with its weighted score in one more input set. seen
+// is false if this is the first set that contains the member.
 func (c *combination) add(before float64, seen bool, value string, weight float64) float64 {
 	score := collection.ParseScore(value) * weight
 	if !seen || c.op == union {
@@ -242,7 +247,7 @@ func (c *combination) add(before float64, seen bool, value string, weight float6
 	return score
 }
 
-// unionByMap is of for the union of many sets.
+// unionByMap computes the union of many sets by accumulating the scores in a map.
 func (c *combination) unionByMap(sets []*collection.Collection) iter.Seq[collection.Member] {
 	totals := map[string]float64{}
 	for _, i := range bySize(sets) {

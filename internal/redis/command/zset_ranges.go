@@ -38,7 +38,7 @@ var rangeCommands = []Command{
 		Usage: "key min max", Summary: "removes a range of names"},
 }
 
-// A rangeUnit is what the two ends of a range of a sorted set are given in.
+// A rangeUnit says whether the bounds of a sorted set range are ranks, scores or member names.
 type rangeUnit uint8
 
 const (
@@ -47,10 +47,11 @@ const (
 	unitName
 )
 
-// A rankSelector returns the ranks [from, to) that a range covers.
+// A rankSelector returns the ranks [from, to) that a parsed range covers in a sorted set.
 type rankSelector func(set *collection.Collection) (from, to int)
 
-// parse reads a range. With reverse, ranks count from the end and other units name the upper end first.
+// parse parses the two bounds of a range. If reverse is set, ranks count from the end, and scores
+// and names are given with the upper bound first.
 func (unit rangeUnit) parse(first, last []byte, reverse bool) (rankSelector, error) {
 	if unit == unitRank {
 		return parseRanks(first, last, reverse)
@@ -86,8 +87,9 @@ func parseRanks(first, last []byte, reverse bool) (rankSelector, error) {
 	}, nil
 }
 
-// scoreBound returns a test for members that come after an end of a range, nil if that is invalid.
-// A member at the bound comes after a closed lower end, and after an open upper one.
+// scoreBound parses a score bound, and returns a predicate that reports whether a member lies after
+// the bound. It returns nil if the bound is invalid. A member exactly at the bound lies after an
+// inclusive lower bound, and after an exclusive upper bound.
 func scoreBound(s string, upper bool) func(collection.Member) bool {
 	s, open := strings.CutPrefix(s, "(")
 	bound, _, ok := parseDouble(strings.TrimLeft(cmp.Or(s, "0"), cSpace))
@@ -98,7 +100,8 @@ func scoreBound(s string, upper bool) func(collection.Member) bool {
 	return func(m collection.Member) bool { return m.Value > value || (m.Value == value && boundIsAfter) }
 }
 
-// nameBound is scoreBound for names.
+// nameBound parses a lexicographic bound ("-", "+", "[name" or "(name"), and returns a predicate
+// that reports whether a member lies after the bound. It returns nil if the bound is invalid.
 func nameBound(s string, upper bool) func(collection.Member) bool {
 	if s == "-" || s == "+" {
 		return func(collection.Member) bool { return s == "-" }
@@ -111,7 +114,7 @@ func nameBound(s string, upper bool) func(collection.Member) bool {
 	return func(m collection.Member) bool { return m.Name > name || (m.Name == name && boundIsAfter) }
 }
 
-// runCount is ZCOUNT or ZLEXCOUNT.
+// runCount implements ZCOUNT and ZLEXCOUNT.
 func (unit rangeUnit) runCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	selected, err := unit.parse(args[2], args[3], false)
 	if err != nil {
@@ -126,7 +129,7 @@ func (unit rangeUnit) runCount(ks *keyspace.Session, w *wire.Writer, args [][]by
 	return nil
 }
 
-// removeRange returns ZREMRANGEBYRANK, ZREMRANGEBYSCORE or ZREMRANGEBYLEX.
+// removeRange returns the implementation of ZREMRANGEBYRANK, ZREMRANGEBYSCORE or ZREMRANGEBYLEX.
 func (unit rangeUnit) removeRange(event string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		selected, err := unit.parse(args[2], args[3], false)
@@ -140,11 +143,12 @@ func (unit rangeUnit) removeRange(event string) Func {
 	}
 }
 
-// A zrange is ZRANGE, ZRANGESTORE, or an older command that has unit and direction in its name.
+// A zrange holds the options of ZRANGE, ZRANGESTORE, or an older command such as ZREVRANGEBYSCORE,
+// whose name fixes the unit and direction.
 type zrange struct {
 	unit    rangeUnit
 	reverse bool
-	general bool // unit and direction are options
+	general bool // the command accepts BYSCORE, BYLEX and REV
 	stores  bool
 
 	withScores    bool
@@ -182,7 +186,8 @@ func (z *zrange) parseOptions(options [][]byte) (err error) {
 	return nil
 }
 
-// find reads a key, a range and options, and returns the ranks [from, to) that they select.
+// find parses a key, a range and options. It returns the sorted set, and the ranks [from, to) that
+// the request selects.
 func (z *zrange) find(ks *keyspace.Session, args [][]byte) (set *collection.Collection, from, to int, err error) {
 	if err := z.parseOptions(args[3:]); err != nil {
 		return nil, 0, 0, err
@@ -199,7 +204,8 @@ func (z *zrange) find(ks *keyspace.Session, args [][]byte) (set *collection.Coll
 	return set, from, to, nil
 }
 
-// limit applies LIMIT, which counts in the direction of the reply.
+// limit narrows the ranks [from, to) by the LIMIT option, whose offset counts in the direction of
+// the reply.
 func (z *zrange) limit(from, to int) (int, int) {
 	skip, n := applyLimit(z.offset, z.count, to-from)
 	switch {

@@ -35,10 +35,10 @@ var sortedSetCommands = []Command{
 		Usage: "key cursor [MATCH pattern] [COUNT n] [NOSCORES]", Summary: "the members, in pieces"},
 }
 
-// A zadd is ZADD or ZINCRBY, with the words before the first score.
+// A zadd holds the options of ZADD. ZINCRBY is a zadd with incr set.
 type zadd struct{ nx, xx, gt, lt, ch, incr bool }
 
-// parse reads the options, and returns the scores and members, which it has checked.
+// parse parses the options, and returns the validated score and member pairs that follow them.
 func (z *zadd) parse(args [][]byte) (pairs [][]byte, err error) {
 	for len(args) > 0 && z.parseOption(args[0]) {
 		args = args[1:]
@@ -82,7 +82,7 @@ func (z *zadd) parseOption(arg []byte) (known bool) {
 	return true
 }
 
-// next returns the score that a member gets, and whether the options let it.
+// next returns a member's new score, and whether the options permit the update.
 func (z *zadd) next(given, old float64, exists bool) (score float64, applies bool, err error) {
 	if !exists {
 		return given, !z.xx, nil
@@ -124,11 +124,12 @@ func (z zadd) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-// add gives a member a score if the options let it, and returns 1 if that counts in the reply.
+// add sets a member's score if the options permit it. It returns 1 if the member counts in the
+// reply (it is new, or changed with CH), and 0 otherwise.
 func (z *zadd) add(e *collection.Edit, adder keyspace.Adder, name string, score float64) (counted int) {
 	value, exists := e.Get(name)
 	old := collection.ParseScore(value)
-	if _, applies, _ := z.next(score, old, exists); !applies { // only a sum can fail
+	if _, applies, _ := z.next(score, old, exists); !applies { // only INCR can cause an error
 		return 0
 	}
 	adder.Replace(e, name, value, exists, collection.Score(score))
@@ -138,7 +139,7 @@ func (z *zadd) add(e *collection.Edit, adder keyspace.Adder, name string, score 
 	return 0
 }
 
-// increment is ZINCRBY, or ZADD with INCR.
+// increment implements ZINCRBY, and ZADD with INCR.
 func (z *zadd) increment(ks *keyspace.Session, w *wire.Writer, key []byte, pair [][]byte) error {
 	given, _ := parseScore(text(pair[0]))
 	adder, name := ks.Adder(key), text(pair[1])
@@ -189,12 +190,12 @@ func runZMScore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
-// byScore is the order of a sorted set.
+// byScore compares members in sorted set order: by score, then by name.
 func byScore(a, b collection.Member) int {
 	return cmp.Or(strings.Compare(a.Value, b.Value), strings.Compare(a.Name, b.Name))
 }
 
-// rankFrom returns ZRANK or ZREVRANK.
+// rankFrom returns the implementation of ZRANK or ZREVRANK.
 func rankFrom(end collection.End) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if len(args) > 4 {
@@ -210,6 +211,7 @@ func rankFrom(end collection.End) Func {
 		}
 		value, found := set.Get(text(args[2]))
 		sought := collection.Member{Name: text(args[2]), Value: value}
+		// Find the member's rank by a search for its score and name.
 		rank := set.Search(func(m collection.Member) bool { return byScore(m, sought) >= 0 })
 		if end == collection.Tail {
 			rank = set.Len() - 1 - rank
