@@ -14,8 +14,8 @@ import (
 var Categories = strings.Fields(`keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin
 	fast slow blocking dangerous connection transaction scripting`)
 
-// absent are names of Redis and Valkey that stand for nothing here, beside those of command.Refusals.
-var absent = strings.Fields(`@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk client|capa client|import-source
+// unsupportedNames are names of Redis and Valkey that stand for nothing here, beside those of command.Refusals.
+var unsupportedNames = strings.Fields(`@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk client|capa client|import-source
 	config|rewrite module|load module|loadex module|unload script|debug script|show`)
 
 // A Catalog has what rules can name. It is immutable.
@@ -103,7 +103,7 @@ func (c *Catalog) checkRule(rule string) error {
 	name, argument, hasArgument := strings.Cut(target, "|")
 	category, isCategory := strings.CutPrefix(target, "@")
 	switch {
-	case c.byName[target] != nil, slices.Contains(absent, target), isCategory && slices.Contains(Categories, category):
+	case c.byName[target] != nil, slices.Contains(unsupportedNames, target), isCategory && slices.Contains(Categories, category):
 		return nil
 	case hasBlank(target):
 		return errUnknownName

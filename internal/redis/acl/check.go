@@ -132,7 +132,7 @@ func (s *Selector) checkArguments(a *action, cmd *command.Command, args [][]byte
 	case "sunsubscribe":
 		return verdict{}
 	}
-	if s.hasAllKeys() || (cmd.Has(command.Script) && lacksKeys(args)) {
+	if s.hasAllKeys() || (cmd.Has(command.Script) && numKeysTooLarge(args)) {
 		return verdict{}
 	}
 	needed, passed := a.accessToFirstKey(args), 0
@@ -148,8 +148,8 @@ func (s *Selector) checkArguments(a *action, cmd *command.Command, args [][]byte
 	return verdict{}
 }
 
-// lacksKeys reports whether EVAL announces more keys than it has, for which it has an error of its own.
-func lacksKeys(args [][]byte) bool {
+// numKeysTooLarge reports whether EVAL announces more keys than it has, for which it has an error of its own.
+func numKeysTooLarge(args [][]byte) bool {
 	n, _ := wire.ParseInt(args[2])
 	return n > int64(len(args)-3)
 }

@@ -57,7 +57,7 @@ func (p Parser) blank(name string) *User {
 
 // Apply returns a user with further rules. A selector may be one rule, or be spread over several.
 func (p Parser) Apply(old *User, rules ...string) (*User, error) {
-	if size(rules) > maxBytes {
+	if rulesSize(rules) > maxBytes {
 		return nil, errTooLarge
 	}
 	u := new(*old)
@@ -74,7 +74,7 @@ func (p Parser) Apply(old *User, rules ...string) (*User, error) {
 		}
 		i += n
 	}
-	if len(u.Name)+size(u.Rules()) > maxBytes {
+	if len(u.Name)+rulesSize(u.Rules()) > maxBytes {
 		return nil, errTooLarge
 	}
 	root := &u.Selectors[0]
@@ -84,7 +84,7 @@ func (p Parser) Apply(old *User, rules ...string) (*User, error) {
 	return u, nil
 }
 
-func size(rules []string) (bytes int) {
+func rulesSize(rules []string) (bytes int) {
 	for _, rule := range rules {
 		bytes += len(rule) + 1
 	}

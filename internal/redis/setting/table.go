@@ -58,11 +58,11 @@ var (
 		Help: "Milliseconds by which the last other copy may delay writes."})
 	AppendFsync = add(Setting{Name: "appendfsync", Type: oneOf("everysec always no"), Default: "everysec", Scope: Cluster,
 		Help: "With always, a write is synced before its reply."})
-	BackupEvery = add(Setting{Name: retention.BackupsName, Type: checked("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Harmless: true,
+	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Harmless: true,
 		Help: "Make regular backups, and keep the last 7: 6h, or 1d,keep=30."})
 	BackupDir = add(Setting{Name: "backup-dir", Type: directory, Scope: Start,
 		Help: "An existing directory for regular backups, which hosts may share; default the state directory."})
-	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: checked("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Harmless: true,
+	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Harmless: true,
 		Help: "For how long lateral restore can undo a flush: 24h, 24h,max=2gb or off."})
 	AppendOnly = add(Setting{Name: "appendonly", Type: yesOrNo, Scope: Start,
 		Help: "With yes, the data is kept on disk."})

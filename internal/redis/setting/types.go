@@ -76,8 +76,8 @@ func path(placeholder string) Type {
 	return t
 }
 
-// checked keeps a text that the parser of another package accepts.
-func checked[T any](placeholder string, parse func(string) (T, error)) Type {
+// validatedBy keeps a text that the parser of another package accepts.
+func validatedBy[T any](placeholder string, parse func(string) (T, error)) Type {
 	return Type{Placeholder: placeholder, Parse: func(text string) (Value, error) {
 		_, err := parse(text)
 		return Value{Text: text}, err

@@ -24,7 +24,7 @@ const margin = 1e-8
 func Circle(center Point, radius float64) Area {
 	a := Area{center: center, halfWidth: radius, halfHeight: radius}
 	angle := radius / earthRadius
-	a.reach = Point{reachOf(angle, center.Latitude), angle/radiansPerDegree + margin}
+	a.reach = Point{longitudeReach(angle, center.Latitude), angle/radiansPerDegree + margin}
 	if a.reach.Longitude >= 90 { // it contains a pole
 		a.reach.Longitude = maxLongitude
 	}
@@ -37,12 +37,12 @@ func Box(center Point, width, height float64) Area {
 	a := Area{center: center, box: true, halfWidth: width / 2, halfHeight: height / 2}
 	a.reach.Latitude = a.halfHeight/earthRadius/radiansPerDegree + margin
 	nearestToPole := min(math.Abs(center.Latitude)+a.reach.Latitude, maxLatitude)
-	a.reach.Longitude = 2 * reachOf(a.halfWidth/earthRadius/2, nearestToPole)
+	a.reach.Longitude = 2 * longitudeReach(a.halfWidth/earthRadius/2, nearestToPole)
 	return a
 }
 
-// reachOf returns the degrees of longitude, up to 90, that a circle extends from its centre at a latitude.
-func reachOf(angle, latitude float64) float64 {
+// longitudeReach returns the degrees of longitude, up to 90, that a circle extends from its centre at a latitude.
+func longitudeReach(angle, latitude float64) float64 {
 	sine := math.Sin(min(angle, math.Pi/2)) / math.Cos(radians(latitude))
 	return math.Asin(min(sine, 1))/radiansPerDegree + margin
 }
@@ -78,21 +78,21 @@ var neighbours = [...]struct{ east, north int64 }{{0, 0}, {0, 1}, {0, -1}, {1, 0
 // edgeScores are those of points exactly on the eastern or northern edge, which are in no cell.
 var edgeScores = Range{steps * steps, 4 * steps * steps}
 
-// A span is the steps of one axis that an area touches. Those of longitudes may pass the edge of the map.
-type span struct{ first, center, last int64 }
+// A axisSpan is the steps of one axis that an area touches. Those of longitudes may pass the edge of the map.
+type axisSpan struct{ first, center, last int64 }
 
 // coarser returns the span in a grid that has so many levels less.
-func (s span) coarser(levels int) span {
-	return span{s.first >> levels, s.center >> levels, s.last >> levels}
+func (s axisSpan) coarser(levels int) axisSpan {
+	return axisSpan{s.first >> levels, s.center >> levels, s.last >> levels}
 }
 
-func (s span) withinNeighbours() bool { return s.center-s.first <= 1 && s.last-s.center <= 1 }
+func (s axisSpan) withinNeighbours() bool { return s.center-s.first <= 1 && s.last-s.center <= 1 }
 
-func (s span) has(step int64) bool { return s.first <= step && step <= s.last }
+func (s axisSpan) has(step int64) bool { return s.first <= step && step <= s.last }
 
-func spanOf(center, reach, limit float64) span {
+func spanOf(center, reach, limit float64) axisSpan {
 	reach = min(reach, 2*limit)
-	return span{stepOf(center-reach, limit), min(stepOf(center, limit), steps-1), stepOf(center+reach, limit)}
+	return axisSpan{stepOf(center-reach, limit), min(stepOf(center, limit), steps-1), stepOf(center+reach, limit)}
 }
 
 // AppendRanges appends disjoint ranges that contain the scores of all points of the area.

@@ -10,21 +10,21 @@ import (
 // The functions here take the body of a dense sketch, without its header.
 const bodySize = registers * registerBits / 8
 
-// window returns the first of two bytes that contain a register, and the register's position in them.
-func window(index int) (at, shift int) {
+// registerWindow returns the first of two bytes that contain a register, and the register's position in them.
+func registerWindow(index int) (at, shift int) {
 	bit := index * registerBits
 	at = min(bit/8, bodySize-2) // the last register lies in the last byte
 	return at, bit - 8*at
 }
 
 func denseValue(body string, index int) uint8 {
-	at, shift := window(index)
+	at, shift := registerWindow(index)
 	pair := uint16(body[at]) | uint16(body[at+1])<<8
 	return uint8(pair>>shift) & registerMask
 }
 
 func raiseDense(body []byte, index int, rank uint8) (raised bool) {
-	at, shift := window(index)
+	at, shift := registerWindow(index)
 	pair := binary.LittleEndian.Uint16(body[at:])
 	if uint8(pair>>shift)&registerMask >= rank {
 		return false

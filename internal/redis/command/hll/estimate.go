@@ -20,28 +20,28 @@ func Estimate(sketch string) (int64, error) {
 	if len(sketch) > headerSize+2*registers { // more than a long run for each register
 		return 0, ErrCorrupt
 	}
-	hash := maphash.Comparable(memoSeed, sketch)
-	slot := &memos[hash%uint64(len(memos))]
+	hash := maphash.Comparable(cacheSeed, sketch)
+	slot := &estimateCache[hash%uint64(len(estimateCache))]
 	if m := slot.Load(); m != nil && m.hash == hash {
 		return m.estimate, nil
 	}
 	n, err := count(sketch)
 	if err == nil {
-		slot.Store(&memo{hash, n})
+		slot.Store(&cachedEstimate{hash, n})
 	}
 	return n, err
 }
 
-// A memo is the estimate of a sketch that was counted recently. Redis keeps that in the header, which
+// A cachedEstimate is the estimate of a sketch that was counted recently. Redis keeps that in the header, which
 // would make a read a write for all nodes. Hashing a sketch takes a twentieth of the time to count it.
-type memo struct {
+type cachedEstimate struct {
 	hash     uint64
 	estimate int64
 }
 
 var (
-	memoSeed = maphash.MakeSeed()
-	memos    [4096]atomic.Pointer[memo]
+	cacheSeed     = maphash.MakeSeed()
+	estimateCache [4096]atomic.Pointer[cachedEstimate]
 )
 
 func count(sketch string) (int64, error) {

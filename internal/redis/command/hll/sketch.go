@@ -58,7 +58,7 @@ func Has(sketch string, elements [][]byte) bool {
 		return false
 	}
 	for _, element := range elements {
-		index, rank := place(element)
+		index, rank := registerAndRank(element)
 		if valueAt(sketch, index) < rank {
 			return false
 		}
@@ -81,7 +81,7 @@ func Add(sketch []byte, elements [][]byte) (_ []byte, changed bool, err error) {
 		return nil, false, err
 	}
 	for _, element := range elements {
-		index, rank := place(element)
+		index, rank := registerAndRank(element)
 		var raised bool
 		sketch, raised, err = raise(sketch, index, rank)
 		if err != nil {
@@ -117,8 +117,8 @@ func toDense(sparse []byte) ([]byte, error) {
 	return u.encodeDense(), nil
 }
 
-// place returns the register of an element, and its rank.
-func place(element []byte) (index int, rank uint8) {
+// registerAndRank returns the register of an element, and its rank.
+func registerAndRank(element []byte) (index int, rank uint8) {
 	h := murmur64A(element)
 	return int(h % registers), uint8(min(bits.TrailingZeros64(h>>indexBits)+1, maxRank))
 }

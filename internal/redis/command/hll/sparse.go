@@ -90,14 +90,14 @@ func eachRun(sketch string, f func(first int, r run)) error {
 	return nil
 }
 
-// A position is the run that contains some register.
-type position struct {
+// A runPosition is the run that contains some register.
+type runPosition struct {
 	run
 	before   int // registers of the run that precede that one
 	from, to int // the offsets of its bytes
 }
 
-func seek(sketch string, index int) (p position, found bool) {
+func seek(sketch string, index int) (p runPosition, found bool) {
 	for at := headerSize; at < len(sketch); {
 		if length := int(runLengths[sketch[at]]); length != 0 && length <= index { // most runs
 			index -= length
@@ -106,12 +106,12 @@ func seek(sketch string, index int) (p position, found bool) {
 		}
 		r, next := runAt(sketch, at)
 		if index < r.length {
-			return position{r, index, at, next}, true
+			return runPosition{r, index, at, next}, true
 		}
 		index -= r.length
 		at = next
 	}
-	return position{}, false
+	return runPosition{}, false
 }
 
 // raiseSparse is raise for a sketch that stays sparse. After errNeedsDense it is unchanged.
