@@ -10,30 +10,35 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Categories are those of ACL CAT.
+// Categories lists the ACL categories, as ACL CAT reports them.
 var Categories = strings.Fields(`keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin
 	fast slow blocking dangerous connection transaction scripting`)
 
-// unsupportedNames are names of Redis and Valkey that stand for nothing here, beside those of command.Refusals.
+// unsupportedNames lists the categories and subcommands of Redis and Valkey that rules may mention
+// although Lateral does not have them. Unsupported commands are listed in command.Refusals.
 var unsupportedNames = strings.Fields(`@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk client|capa client|import-source
 	config|rewrite module|load module|loadex module|unload script|debug script|show`)
 
-// A Catalog has what rules can name. It is immutable.
+// A Catalog holds the commands and subcommands that rules can refer to. It is immutable.
 type Catalog struct {
 	actions []*action
-	byName  map[string]*action // as in rules, and commands also by Command.Name
+	// keyed by the lower-case name used in rules; commands are also keyed by their upper-case
+	// Command.Name
+	byName map[string]*action
 }
 
-// An action is a command or a subcommand.
+// An action is a command or subcommand that a rule can allow or forbid.
 type action struct {
 	command.Permission
-	index       int // in Catalog.actions
+	index       int // the position in Catalog.actions
 	parent      *action
 	subcommands []*action
-	first, rest access // what it needs of its first key, and of the others
+	// the access that the action needs to its first key, and to its remaining keys
+	first, rest access
 }
 
-// An access is a set of rights to a key. A command that needs none, such as EXISTS, still needs a pattern that matches.
+// An access is a set of rights to a key. A command that needs no rights, such as EXISTS, still
+// needs a key pattern that matches the key.
 type access uint8
 
 const (
@@ -53,7 +58,8 @@ func accessOf(keyFlags string) (needed access) {
 	return needed
 }
 
-// NewCatalog returns that of a table. It serves every table with the same commands.
+// NewCatalog builds the catalog for a command table. The catalog can be used with any table that
+// has the same commands.
 func NewCatalog(t *command.Table) *Catalog {
 	c := &Catalog{byName: map[string]*action{}}
 	for _, cmd := range t.All() {
@@ -83,7 +89,8 @@ func (c *Catalog) InCategory(category string) (names []string) {
 	return names
 }
 
-// actionOf returns that of a request. For an unknown subcommand it is that of the command.
+// actionOf returns the action that a request performs. For an unknown subcommand, it returns the
+// parent command's action and false.
 func (c *Catalog) actionOf(cmd *command.Command, args [][]byte) (_ *action, known bool) {
 	a := c.byName[cmd.Name]
 	if len(a.subcommands) == 0 || len(args) < 2 {
@@ -97,7 +104,7 @@ func (c *Catalog) actionOf(cmd *command.Command, args [][]byte) (_ *action, know
 	return a, false
 }
 
-// checkRule is given a rule of commands in lower case, with its sign.
+// checkRule validates a command rule such as "+get" or "-@write". The rule must be in lower case.
 func (c *Catalog) checkRule(rule string) error {
 	target := rule[1:]
 	name, argument, hasArgument := strings.Cut(target, "|")
@@ -112,6 +119,8 @@ func (c *Catalog) checkRule(rule string) error {
 	case !hasArgument, rule[0] == '-':
 		return errUnknownName
 	}
+	// The only form left is "+command|argument", which allows a command with one specific first
+	// argument. The command must not have subcommands, or be a subcommand.
 	switch a := c.byName[target[:strings.LastIndex(target, "|")]]; {
 	case a == nil, len(a.subcommands) > 0:
 		return errUnknownName
@@ -123,7 +132,8 @@ func (c *Catalog) checkRule(rule string) error {
 	return nil
 }
 
-// isNamedBy reports whether a rule without its sign concerns the action as a whole.
+// isNamedBy reports whether a rule's target (the rule without its + or -) covers the action,
+// through its name, its parent command or one of its categories.
 func (a *action) isNamedBy(target string) bool {
 	if category, isCategory := strings.CutPrefix(target, "@"); isCategory {
 		return category == "all" || slices.Contains(a.Categories, category)

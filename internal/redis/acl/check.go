@@ -13,17 +13,18 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Reason says what was refused. These are wire numbers.
+// A Reason says what kind of access was denied. Its values are sent over the network.
 type Reason uint8
 
-// The reasons. Of several selectors, the one that fails for the last of them is reported.
+// The reasons for a denial. If several selectors deny a request, the reason that is latest in this
+// list is reported.
 const (
 	allowed Reason = iota
 	Command
 	Key
 	Channel
 	Login
-	patternOfBy // of SORT, which may stand for any key
+	patternOfBy // a BY or GET pattern of SORT, which could read any key
 	patternOfGet
 )
 
@@ -34,12 +35,12 @@ type Denial struct {
 	Object string // the name of the command, the key or the channel
 }
 
-// maxObject bounds what a Denial keeps of a client's word.
+// maxObject limits how many bytes of a client-supplied string a Denial keeps.
 const maxObject = 1024
 
 func excerpt(text string) string { return strings.Clone(text[:min(len(text), maxObject)]) }
 
-// Kind returns the reason as ACL LOG names it.
+// Kind returns the reason as ACL LOG shows it.
 func (d *Denial) Kind() string {
 	switch d.Reason {
 	case Command:
@@ -80,19 +81,23 @@ func (d *Denial) ScriptReply() wire.Error {
 	return wire.Error("ERR ACL failure in script: " + text)
 }
 
-// A verdict is that of one selector.
+// A verdict is the result of checking a request against one selector. The zero verdict allows the
+// request.
 type verdict struct {
 	reason Reason
-	passed int // keys or channels before the object
+	passed int // how many keys or channels were allowed before the denied object
 	object string
 }
 
-// Check returns nil if the user may make a request, which has a valid number of words.
+// Check returns nil if the user may make the request, and a Denial otherwise. The request must have
+// a valid number of arguments.
 func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	if !u.Restricted || cmd.Has(command.NoAuth) {
 		return nil
 	}
 	a, known := u.catalog.actionOf(cmd, args)
+	// One selector that allows the request is enough. If none does, report the selector that came
+	// closest.
 	var closest verdict
 	for i := range u.Selectors {
 		v := verdict{reason: Command, object: a.Name}
@@ -109,9 +114,13 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	return &Denial{User: u.Name, Reason: closest.reason, Object: excerpt(closest.object)}
 }
 
+// allows reports whether the selector allows the request's command, regardless of keys and
+// channels.
 func (s *Selector) allows(a *action, known bool, args [][]byte) bool {
 	switch {
-	case !known: // so a subcommand that the table fails to list is not open to all
+	// Allow an unknown subcommand only if all known subcommands are allowed, so that a subcommand
+	// missing from the table is not open to every user.
+	case !known:
 		return !slices.ContainsFunc(a.subcommands, func(sub *action) bool { return !s.allowed[sub.index] })
 	case s.allowed[a.index]:
 		return true
@@ -121,6 +130,7 @@ func (s *Selector) allows(a *action, known bool, args [][]byte) bool {
 	})
 }
 
+// checkArguments checks the channels or keys of a request against the selector.
 func (s *Selector) checkArguments(a *action, cmd *command.Command, args [][]byte) verdict {
 	switch a.Name {
 	case "publish", "spublish":
@@ -142,19 +152,22 @@ func (s *Selector) checkArguments(a *action, cmd *command.Command, args [][]byte
 		}
 		needed, passed = a.rest, passed+1
 	}
+	// The patterns of SORT can read any key, so they need read access to all keys.
 	if cmd.Has(command.Indirect) && !slices.Contains(s.keys, keyPattern{"*", read}) {
 		return checkSortPatterns(args[2:])
 	}
 	return verdict{}
 }
 
-// numKeysTooLarge reports whether EVAL announces more keys than it has, for which it has an error of its own.
+// numKeysTooLarge reports whether the numkeys argument of EVAL exceeds the number of remaining
+// arguments. EVAL reports its own error for that.
 func numKeysTooLarge(args [][]byte) bool {
 	n, _ := wire.ParseInt(args[2])
 	return n > int64(len(args)-3)
 }
 
-// accessToFirstKey covers the commands whose options decide.
+// accessToFirstKey returns the access that a request needs to its first key. For SET and BITFIELD,
+// that depends on the options.
 func (a *action) accessToFirstKey(args [][]byte) access {
 	switch {
 	case a.Name == "set" && !hasWord(args[3:], "get", "ifeq", "ifne"):
@@ -199,7 +212,8 @@ func (s *Selector) checkChannels(names [][]byte, arePatterns bool) verdict {
 	return verdict{}
 }
 
-// allowsChannel allows a pattern only if a rule has the same text.
+// allowsChannel reports whether the selector allows a channel, or a PSUBSCRIBE pattern. A pattern
+// is allowed only if all channels are, or if a rule has exactly the same text.
 func (s *Selector) allowsChannel(name string, isPattern bool) bool {
 	if isPattern {
 		return s.hasAllChannels() || slices.Contains(s.channels, name)
@@ -207,7 +221,7 @@ func (s *Selector) allowsChannel(name string, isPattern bool) bool {
 	return slices.ContainsFunc(s.channels, func(glob string) bool { return matches(glob, name) })
 }
 
-// MayReceive reports whether a subscription may go on.
+// MayReceive reports whether the user may keep a subscription to a channel or pattern.
 func (u *User) MayReceive(name string, isPattern bool) bool {
 	return slices.ContainsFunc(u.Selectors, func(s Selector) bool { return s.allowsChannel(name, isPattern) })
 }

@@ -1,14 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package acl has Redis's users and their rules. It decides on requests, and knows no connection and no cluster.
+// Package acl implements Redis's users and access control rules. It decides whether a request is
+// allowed, and knows nothing about connections or the cluster.
 //
-// A User is immutable: rules make a new one. It has passwords, of which only the SHA-256 is kept, and one or more
-// selectors. A request is allowed if a single selector allows its command, all its keys and all its channels.
+// A User is immutable: applying rules creates a new User. A user has passwords, stored only as
+// SHA-256 hashes, and one or more selectors. A request is allowed if a single selector allows its
+// command, all its keys and all its channels.
 //
-// A Catalog gives the names in rules their meaning. It also knows the commands that only Redis has, so that a rule
-// such as -debug is valid, while a misspelled restriction is an error.
+// A Catalog resolves the command and category names in rules. It also knows the commands that Redis
+// has and Lateral does not, so that a rule such as -debug is valid, while a misspelled restriction
+// is an error.
 //
-// Unlike in Redis, a transaction is refused as a whole if a queued command has been forbidden by the time of EXEC. A blocked
-// read fails as soon as it is forbidden, and a monitor is disconnected. A file that gives the user default no password does
-// not take away that of requirepass, and ACL LOAD leaves that user as it is if the file does not name it.
+// Lateral differs from Redis in these ways:
+//
+//   - A transaction is refused as a whole if a queued command has become forbidden by the time of
+//     EXEC.
+//   - A blocked read fails as soon as it becomes forbidden, and a MONITOR client that loses its
+//     permission is disconnected.
+//   - An ACL file that gives the default user no password does not remove the password set by
+//     requirepass.
+//   - ACL LOAD leaves the default user unchanged if the file does not mention that user.
 package acl

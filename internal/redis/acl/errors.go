@@ -4,7 +4,8 @@ package acl
 
 import "fmt"
 
-// A ruleFault says what is wrong with a rule. Clients and their tests compare these texts with Redis's.
+// A ruleFault describes what is wrong with a rule. Clients and their tests compare these texts with
+// Redis's.
 type ruleFault string
 
 func (f ruleFault) Error() string { return string(f) }
@@ -22,10 +23,11 @@ const (
 	errTooLarge             ruleFault = "The rules of a user may have 64 KiB and 64 selectors"
 )
 
-// A RuleError names the rule that was refused. Its text does not quote it, since that may be a password.
+// A RuleError identifies the rule that was rejected. Its message does not quote the rule, which may
+// contain a password.
 type RuleError struct {
 	Rule   string
-	Number int // from 1
+	Number int // the rule's position in the list, starting at 1
 	Fault  error
 }
 

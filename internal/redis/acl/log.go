@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// A Log has the latest denials of one host. The zero value keeps none. It may be used concurrently.
+// A Log records the most recent denials on one host, for ACL LOG. The zero value keeps no entries
+// until Limit is set. It may be used concurrently.
 type Log struct {
-	Limit atomic.Int64 // of entries; it applies from the next denial on
+	Limit atomic.Int64 // the most entries to keep; a change takes effect at the next denial
 
 	mu      sync.Mutex
-	entries []Entry // the latest is the last
+	entries []Entry // oldest first
 	nextID  int64
-	counts  map[string]int64 // by Denial.Kind
+	counts  map[string]int64 // the total number of denials, by Denial.Kind
 }
 
-// An Entry stands for equal denials that have followed each other closely.
+// An Entry represents one denial, or several identical denials in quick succession.
 type Entry struct {
 	Denial
 	Context          string // toplevel, multi or lua
@@ -28,7 +29,8 @@ type Entry struct {
 	Created, Updated time.Time
 }
 
-// An entry takes in an equal denial within this time, unless so many others have come in between.
+// A denial is merged into an identical entry if that entry was updated within groupTime, and is
+// among the last groupDepth entries.
 const (
 	groupTime  = time.Minute
 	groupDepth = 10
@@ -44,6 +46,8 @@ func (l *Log) Add(now time.Time, d Denial, context, client string) {
 	l.counts[d.Kind()]++
 	d.User, d.Object = excerpt(d.User), excerpt(d.Object)
 	e := Entry{Denial: d, Context: context, ID: l.nextID, Created: now}
+	// Look for a recent identical entry. If there is one, update it and move it to the end instead
+	// of adding another.
 	from := max(len(l.entries)-groupDepth, 0)
 	i := slices.IndexFunc(l.entries[from:], func(old Entry) bool {
 		return old.Denial == d && old.Context == context && now.Sub(old.Updated) <= groupTime
@@ -59,7 +63,7 @@ func (l *Log) Add(now time.Time, d Denial, context, client string) {
 	l.entries = l.entries[max(int64(len(l.entries))-l.Limit.Load(), 0):]
 }
 
-// Latest returns at most n entries, the latest first.
+// Latest returns at most n entries, newest first.
 func (l *Log) Latest(n int64) []Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,14 +72,14 @@ func (l *Log) Latest(n int64) []Entry {
 	return latest
 }
 
-// Reset drops the entries, and keeps the counts.
+// Reset removes all entries, but keeps the totals that Count returns.
 func (l *Log) Reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = nil
 }
 
-// Count returns the number of all denials of a Denial.Kind.
+// Count returns the total number of denials of the given Denial.Kind.
 func (l *Log) Count(kind string) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,15 +10,18 @@ import (
 	"lateral/internal/redis/command"
 )
 
-// Renames are the effect of rename-command. They lead from a word of clients in lower case to the name of a
-// command, or to "" for one that is gone.
+// Renames holds the effect of the rename-command settings. It maps the lower-case name that a
+// client sends to the real name of a command, or to "" if the name is no longer valid.
 type Renames map[string]string
 
-// maxRename bounds a new name.
+// maxRename limits the length in bytes of a command's new name.
 const maxRename = 256
 
-// Rename gives a command another name, or with "" none. An error does not quote that name, which may be a secret.
+// Rename records in r that the command from is called to. If to is "", the command is disabled.
+// Errors do not quote the new name, which may be a secret.
 func (c *Catalog) Rename(r Renames, from, to string) error {
+	// meaning returns the real command that a name refers to after the earlier renames, or "" if
+	// there is none.
 	meaning := func(word string) string {
 		name, changed := r[word]
 		if a := c.byName[word]; !changed && a != nil && a.parent == nil {
@@ -29,6 +32,7 @@ func (c *Catalog) Rename(r Renames, from, to string) error {
 	from, to = lower(from), lower(to)
 	name := meaning(from)
 	switch {
+	// Renaming an unsupported Redis command is accepted, and has no effect.
 	case name == "" && command.IsRefused(from):
 		return nil
 	case name == "":
@@ -45,7 +49,8 @@ func (c *Catalog) Rename(r Renames, from, to string) error {
 	return nil
 }
 
-// Resolve returns the command of a request, or nil. It puts the real name into args, for other hosts and for MONITOR.
+// Resolve returns the command of a request, or nil if there is none. It replaces a renamed args[0]
+// with the real name, which is what other hosts and MONITOR must see.
 func (r Renames) Resolve(t *command.Table, args [][]byte) *command.Command {
 	if len(r) == 0 || len(args[0]) > maxRename {
 		return t.Lookup(args[0])

@@ -7,15 +7,16 @@ import (
 	"strings"
 )
 
-// A Selector is one set of commands, keys and channels.
+// A Selector allows a set of commands on a set of keys and channels.
 type Selector struct {
 	commands []string // rules in lower case; the first is +@all or -@all
 	keys     []keyPattern
 	channels []string
 
-	// compile sets these.
-	allowed        []bool           // by action.index
-	firstArguments map[int][]string // with which an action is allowed all the same
+	// compile derives these fields from commands.
+	allowed []bool // indexed by action.index
+	// by action.index: the first arguments with which an otherwise forbidden action is allowed
+	firstArguments map[int][]string
 }
 
 type keyPattern struct {
@@ -54,7 +55,7 @@ func (s *Selector) apply(c *Catalog, rule string) error {
 		s.commands = []string{"+@all"}
 	case "nocommands", "-@all":
 		s.commands = []string{"-@all"}
-	case "alldbs": // Valkey writes it into its files
+	case "alldbs": // accepted without effect, because Valkey writes it to its ACL files
 	default:
 		return s.add(c, rule)
 	}
@@ -108,7 +109,8 @@ func (s *Selector) addChannels(glob string) error {
 	return nil
 }
 
-// addCommands drops the earlier rules that the new one overrides by name.
+// addCommands adds a command rule. It drops the earlier rules for the same name and for its
+// subcommands, which the new rule overrides.
 func (s *Selector) addCommands(c *Catalog, rule string) error {
 	if err := c.checkRule(rule); err != nil {
 		return err
@@ -121,6 +123,8 @@ func (s *Selector) addCommands(c *Catalog, rule string) error {
 	return nil
 }
 
+// compile evaluates the command rules from first to last, so that a later rule overrides an earlier
+// rule.
 func (s *Selector) compile(c *Catalog) {
 	s.allowed, s.firstArguments = make([]bool, len(c.actions)), map[int][]string{}
 	for _, rule := range s.commands {
@@ -138,10 +142,10 @@ func (s *Selector) compile(c *Catalog) {
 	}
 }
 
-// Commands returns the rules of commands.
+// Commands returns the selector's command rules.
 func (s *Selector) Commands() []string { return slices.Clone(s.commands) }
 
-// Keys returns the rules of keys.
+// Keys returns the selector's key rules.
 func (s *Selector) Keys() (rules []string) {
 	prefixes := [...]string{read: "%R~", write: "%W~", read | write: "~"}
 	for _, p := range s.keys {
@@ -150,7 +154,7 @@ func (s *Selector) Keys() (rules []string) {
 	return rules
 }
 
-// Channels returns the rules of channels.
+// Channels returns the selector's channel rules.
 func (s *Selector) Channels() (rules []string) {
 	for _, glob := range s.channels {
 		rules = append(rules, "&"+glob)
@@ -166,7 +170,8 @@ func (s *Selector) rules() []string {
 	return slices.Concat(rules, s.Channels(), s.commands)
 }
 
-// Names and patterns are bytes, so only ASCII has blanks and cases.
+// blanks holds the characters that separate words. Names and patterns are arbitrary bytes, so white
+// space and letter case are defined only for ASCII.
 const blanks = " \t\n\v\f\r\x00"
 
 func hasBlank(text string) bool { return strings.ContainsAny(text, blanks) }

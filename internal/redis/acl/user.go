@@ -10,40 +10,46 @@ import (
 	"strings"
 )
 
-// Default is the user of a client that has not logged in, and of AUTH without a name.
+// Default is the name of the user for clients that have not logged in, and for AUTH without a user
+// name.
 const Default = "default"
 
-// A Password is the SHA-256 of one.
+// A Password is the SHA-256 hash of a password.
 type Password = [sha256.Size]byte
 
-// A User is immutable.
+// A User is an ACL user with its passwords and permissions. It is immutable.
 type User struct {
 	Name       string
 	On         bool
-	NoPassword bool // any is right
+	NoPassword bool // nopass: any password is accepted
 	Passwords  []Password
-	Selectors  []Selector // the first has the rules outside parentheses
-	// Restricted is false if every request is allowed, which spares Check.
+	Selectors  []Selector // the first selector holds the rules outside parentheses
+	// Restricted is false if the user may make every request, which lets Check return immediately.
 	Restricted bool
 
-	catalog     *Catalog
-	skipsChecks bool // skip-sanitize-payload, which is only kept: RESTORE always checks its payload
+	catalog *Catalog
+	// the skip-sanitize-payload flag, which is stored but has no effect: RESTORE always checks its
+	// payload
+	skipsChecks bool
+	// permissions caches the result of Permissions.
 	permissions string
 }
 
-// The limits of one user.
+// Limits on the rules of one user.
 const (
-	maxBytes     = 64 << 10 // its permissions go with each script that runs on another host
-	maxSelectors = 64       // a request may be checked against each
+	// a user's permissions are sent with each script that runs on another host
+	maxBytes     = 64 << 10
+	maxSelectors = 64 // a request may have to be checked against every selector
 )
 
-// A Parser makes users of rules.
+// A Parser creates users from ACL rules.
 type Parser struct {
 	*Catalog
-	AllChannels bool // new users and selectors have them; Redis's acl-pubsub-default
+	// new users and selectors start with access to all channels (Redis's acl-pubsub-default)
+	AllChannels bool
 }
 
-// New returns a user that has only what the rules give it.
+// New returns a new user with the given rules applied.
 func (p Parser) New(name string, rules ...string) (*User, error) {
 	if hasBlank(name) || name == "" {
 		return nil, errName
@@ -55,11 +61,13 @@ func (p Parser) blank(name string) *User {
 	return &User{Name: name, Selectors: []Selector{newSelector(p.AllChannels)}, catalog: p.Catalog}
 }
 
-// Apply returns a user with further rules. A selector may be one rule, or be spread over several.
+// Apply returns a copy of old with more rules applied. A selector in parentheses may be a single
+// element of rules, or span several.
 func (p Parser) Apply(old *User, rules ...string) (*User, error) {
 	if rulesSize(rules) > maxBytes {
 		return nil, errTooLarge
 	}
+	// Copy the parts that rules can modify, because a User is immutable.
 	u := new(*old)
 	u.Passwords, u.Selectors = slices.Clone(old.Passwords), slices.Clone(old.Selectors)
 	u.Selectors[0] = old.Selectors[0].clone()
@@ -77,6 +85,7 @@ func (p Parser) Apply(old *User, rules ...string) (*User, error) {
 	if len(u.Name)+rulesSize(u.Rules()) > maxBytes {
 		return nil, errTooLarge
 	}
+	// Recompute the derived fields.
 	root := &u.Selectors[0]
 	root.compile(p.Catalog)
 	u.Restricted = !root.hasAllKeys() || !root.hasAllChannels() || slices.Contains(root.allowed, false)
@@ -91,7 +100,8 @@ func rulesSize(rules []string) (bytes int) {
 	return bytes
 }
 
-// lengthOfRule returns how many words the first rule has, or 0 for a selector without an end.
+// lengthOfRule returns how many elements of rules make up the first rule, or 0 if it is a selector
+// without a closing parenthesis.
 func lengthOfRule(rules []string) int {
 	if !strings.HasPrefix(rules[0], "(") {
 		return 1
@@ -161,14 +171,15 @@ func (p Parser) addSelector(u *User, rules []string) error {
 	return nil
 }
 
-// WithPasswords returns the user with these in place of its own.
+// WithPasswords returns a copy of the user with its passwords replaced.
 func (u *User) WithPasswords(passwords ...Password) *User {
 	next := *u
 	next.NoPassword, next.Passwords = false, passwords
 	return &next
 }
 
-// Admits reports whether a password logs the user in. Its time does not depend on the password.
+// Admits reports whether the user can log in with the password that has the given hash. The
+// comparison takes constant time.
 func (u *User) Admits(sum Password) bool {
 	matches := 0
 	for _, p := range u.Passwords {
@@ -177,10 +188,10 @@ func (u *User) Admits(sum Password) bool {
 	return u.On && (u.NoPassword || matches == 1)
 }
 
-// Open reports whether anyone can log in.
+// Open reports whether the user is enabled and needs no password.
 func (u *User) Open() bool { return u.On && u.NoPassword }
 
-// Flags returns those of ACL GETUSER.
+// Flags returns the user's flags, as ACL GETUSER reports them.
 func (u *User) Flags() []string {
 	flags := []string{"off"}
 	if u.On {
@@ -195,7 +206,7 @@ func (u *User) Flags() []string {
 	return append(flags, "sanitize-payload")
 }
 
-// Hashes returns the passwords in hexadecimal, each after a prefix.
+// Hashes returns the password hashes in hexadecimal, each with the given prefix.
 func (u *User) Hashes(prefix string) (hashes []string) {
 	for _, p := range u.Passwords {
 		hashes = append(hashes, prefix+hex.EncodeToString(p[:]))
@@ -203,7 +214,7 @@ func (u *User) Hashes(prefix string) (hashes []string) {
 	return hashes
 }
 
-// Rules returns those of which New makes the same user.
+// Rules returns a list of rules from which Parser.New recreates the user.
 func (u *User) Rules() []string { return slices.Concat(u.Flags(), u.Hashes("#"), u.permissionRules()) }
 
 func (u *User) permissionRules() []string {
@@ -214,13 +225,15 @@ func (u *User) permissionRules() []string {
 	return rules
 }
 
-// Permissions returns the encoded rules without flags and passwords.
+// Permissions returns the user's rules for commands, keys and channels, joined by Encode. Flags and
+// passwords are not included.
 func (u *User) Permissions() string { return u.permissions }
 
-// String returns the user's line in ACL LIST and in a file.
+// String returns the user's line in ACL LIST and in an ACL file.
 func (u *User) String() string { return "user " + u.Name + " " + strings.Join(u.Rules(), " ") }
 
-// Encode joins the rules that a User has returned. With spaces, a pattern that ends in a parenthesis would end its selector.
+// Encode joins the rules of a User into one string. It separates them with tabs. With spaces, a
+// pattern that ends in a parenthesis would be mistaken for the end of its selector.
 func Encode(rules []string) string { return strings.Join(rules, "\t") }
 
 // Decode is the inverse of Encode.

@@ -11,21 +11,23 @@ import (
 	"strings"
 )
 
-// Users are a set of them, by name.
+// Users is a set of users, keyed by name.
 type Users map[string]*User
 
-// Sorted returns them in the order of their names.
+// Sorted returns the users sorted by name.
 func (us Users) Sorted() []*User {
 	return slices.SortedFunc(maps.Values(us), func(a, b *User) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// Unrestricted returns the user default as it is without any rule.
+// Unrestricted returns the default user as it is when nothing is configured: it needs no password,
+// and may do everything.
 func (c *Catalog) Unrestricted() *User { return c.builtIn(Default, "on nopass ~* &* +@all") }
 
-// Reader returns the user of --resp-read-password-file, without its password.
+// Reader returns the read-only user that --resp-read-password-file enables. Its password is not set
+// yet.
 func (c *Catalog) Reader() *User { return c.builtIn(Reader, "on "+readerRules) }
 
-// Disabled returns a user that cannot log in, and may do nothing.
+// Disabled returns a user that cannot log in, and has no permissions.
 func (c *Catalog) Disabled(name string) *User {
 	u := c.builtIn(Default, "")
 	u.Name = name
@@ -46,7 +48,8 @@ func (c *Catalog) builtIn(name, rules string) *User {
 	return u
 }
 
-// Declare adds the user of a line of a file.
+// Declare creates a user from one line of a configuration or ACL file, and adds the user to the
+// set. It fails if the name is already taken.
 func (p Parser) Declare(to Users, name string, rules []string) error {
 	if to[name] != nil {
 		return ruleFault(fmt.Sprintf("Duplicate user '%.64s' found", name))
@@ -58,10 +61,10 @@ func (p Parser) Declare(to Users, name string, rules []string) error {
 	return err
 }
 
-// MaxFile bounds an aclfile.
+// MaxFile is the maximum size of an ACL file, in bytes.
 const MaxFile = 4 << 20
 
-// ReadFile reads an aclfile. As in Redis, quotes have no meaning in it.
+// ReadFile parses an ACL file. As in Redis, quotes have no special meaning.
 func (p Parser) ReadFile(r io.Reader) (Users, error) {
 	text, err := io.ReadAll(io.LimitReader(r, MaxFile+1))
 	if err != nil {
@@ -87,7 +90,8 @@ func (p Parser) ReadFile(r io.Reader) (Users, error) {
 	return users, nil
 }
 
-// File returns the text of an aclfile. It fails for a user that would be another when it is read.
+// File returns the users in the format of an ACL file. It fails if a user's permissions would
+// change when the file is read back.
 func (us Users) File() (text []byte, err error) {
 	for _, u := range us.Sorted() {
 		line := u.String()

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// Classes of notifications (Redis: notify-keyspace-events). Those of unsupported types are
-// accepted, as there are no such events. Misses (m) are not reported, so they are refused.
+// The event classes of notify-keyspace-events. Classes for unsupported data types are accepted,
+// because such events cannot occur. The class for key misses (m) is rejected, because misses do
+// occur but are not reported.
 const (
 	knownClasses = "KE" + classesOfA + "n"
 	classesOfA   = "g$lshzxetd"
@@ -21,7 +22,8 @@ var (
 	errMisses = errors.New("lateral tells of no misses (m). Use 'Ag$lshzxeKEtdn'.")
 )
 
-// Classes reads a value of Notify, and returns each of its classes once, with A spelled out.
+// Classes parses a value of notify-keyspace-events. It returns each selected class once, with the
+// alias A expanded.
 func Classes(s string) (string, error) {
 	if strings.Trim(s, knownClasses+"Am") != "" {
 		return "", errClass
@@ -33,7 +35,7 @@ func Classes(s string) (string, error) {
 	return onlyClasses(knownClasses, s), nil
 }
 
-// onlyClasses returns those of some classes that are chosen.
+// onlyClasses returns the characters of classes that also occur in chosen.
 func onlyClasses(classes, chosen string) string {
 	return strings.Map(func(class rune) rune {
 		if strings.ContainsRune(chosen, class) {
@@ -43,7 +45,7 @@ func onlyClasses(classes, chosen string) string {
 	}, classes)
 }
 
-// formatClasses writes classes as Redis does.
+// formatClasses formats classes as Redis's CONFIG GET does, using the alias A where possible.
 func formatClasses(classes string) string {
 	types := onlyClasses(classesOfA, classes)
 	if types == classesOfA {

@@ -10,8 +10,10 @@ import (
 	"lateral/cache"
 )
 
-// Overridden returns the flags and lines of a host that have no effect. chosen has the values that count for the cluster.
-// Passwords are left to the server, which knows their hashes.
+// Overridden returns the host's own flags and configuration lines that have no effect, because the
+// cluster uses a different value. own holds the host's settings, and chosen holds the values in
+// force for the cluster. requirepass is skipped: the server compares passwords, since it knows
+// their hashes.
 func Overridden(own, chosen map[string]cache.Setting) (list []cache.Override) {
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		s := Lookup(name)
@@ -29,19 +31,22 @@ func Overridden(own, chosen map[string]cache.Setting) (list []cache.Override) {
 	return list
 }
 
-// includes reports whether the value in force does what a host's own asks for. Frameworks add the classes of notifications
-// that they need.
+// includes reports whether the value in force satisfies the host's own value. For
+// notify-keyspace-events a superset is enough, because application frameworks add the classes that
+// they need.
 func (s *Setting) includes(inForce, own string) bool {
 	if s == Notify {
 		all, _ := Classes(inForce)
 		wanted, _ := Classes(own)
 		return onlyClasses(wanted, all) == wanted && (wanted != "" || all == "")
 	}
-	value, _ := s.Type.Parse(inForce) // 7ef80dee has stored values as clients wrote them
+	// release 7ef80dee stored values as clients wrote them, so normalize the value
+	value, _ := s.Type.Parse(inForce)
 	return value.Text == own
 }
 
-// isBoilerplate reports whether a line of a file only repeats the default, as most of Redis's example file does.
+// isBoilerplate reports whether a setting comes from a configuration file and only repeats the
+// default, as most lines of Redis's example file do.
 func (s *Setting) isBoilerplate(own cache.Setting) bool {
 	isFlag := strings.HasPrefix(own.Where, "--") || strings.HasPrefix(own.Where, "LATERAL_")
 	return !isFlag && own.Value == s.initial.Text

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package setting has the settings with Redis's names, each as one row of a table.
+// Package setting defines the configuration settings that have Redis's names, as rows of one table.
 //
-// The row gives a setting its flag and variable of lateral run, its line in a redis.conf, its place in CONFIG GET, CONFIG SET
-// and lateral config, its help, and its entry in the manual. Code reads a value by the row, from Values.
+// A setting's row provides its flag and environment variable for lateral run, its directive in
+// redis.conf, its support in CONFIG GET, CONFIG SET and lateral config, its help text, and its
+// entry in the manual. To read the current value, pass the row to Values.Get.
 package setting
 
 import (
@@ -15,35 +16,37 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A Scope says whose a setting is, and when it can change.
+// A Scope says whether a setting applies to the cluster or to one host, and when it can change.
 type Scope int
 
 // The scopes.
 const (
-	Cluster Scope = iota // CONFIG SET changes it on all hosts for good, in place of their flags
-	Host                 // CONFIG SET changes it on one host, until that restarts
-	Start                // a host reads it at its start
+	Cluster Scope = iota // CONFIG SET changes it permanently on all hosts, overriding their flags
+	Host                 // CONFIG SET changes it on one host, until that host restarts
+	Start                // it is read only when a host starts
 )
 
 // A Setting is a row of the table.
 type Setting struct {
 	Name    string
-	Alias   string // an earlier name
+	Alias   string // an older name that is also accepted
 	Type    Type
-	Default string // "" is none
+	Default string // "" means that there is no default
 	Scope   Scope
 	Help    string
 
-	// Harmless says that hosts give the same answers although their values differ.
+	// Harmless means that clients get the same replies even if hosts have different values.
 	Harmless bool
-	// Published says that the flag of one host counts for all, as the copies must evict alike. The node applies it.
+	// Published means that a flag given on one host applies to all hosts, because replicas must
+	// evict the same keys. The node applies such a setting, rather than the Redis server.
 	Published bool
 
 	index   int
-	initial Value // of Default
+	initial Value // Default, parsed
 }
 
-// Access is the name under which hosts compare their passwords, users and renamed commands. Peers send it.
+// Access is the name of the pseudo-setting under which hosts compare their passwords, users and
+// renamed commands. The name is sent between peers.
 const Access = "access (requirepass, users, rename-command)"
 
 var table []*Setting
@@ -61,20 +64,21 @@ func add(s Setting) *Setting {
 	return &s
 }
 
-// All returns the rows by scope and name.
+// All returns the rows, sorted by scope and then by name.
 func All() []*Setting {
 	return slices.SortedFunc(slices.Values(table), func(a, b *Setting) int {
 		return cmp.Or(cmp.Compare(a.Scope, b.Scope), cmp.Compare(a.Name, b.Name))
 	})
 }
 
-// anyDatabase ends the name of a row that stands for one setting of each database.
+// anyDatabase is the placeholder for a database number, at the end of the name of a per-database
+// setting.
 const anyDatabase = "N"
 
 // PerDatabase reports whether the name ends in a placeholder for the number of a database.
 func (s *Setting) PerDatabase() bool { return strings.HasSuffix(s.Name, anyDatabase) }
 
-// Lookup returns the row of a name or an alias in lower case, or nil.
+// Lookup returns the row with the given lower-case name or alias, or nil.
 func Lookup(name string) *Setting {
 	if _, ofDatabase := eviction.DatabaseOf(name); ofDatabase {
 		name = strings.TrimRight(name, "0123456789") + anyDatabase
@@ -87,7 +91,8 @@ func Lookup(name string) *Setting {
 	return nil
 }
 
-// CurrentName returns the name for an alias, and any other word as it is.
+// CurrentName returns the current name of a setting if word is its alias. Otherwise it returns word
+// unchanged.
 func CurrentName(word string) string {
 	if s := Lookup(word); s != nil && word == s.Alias {
 		return s.Name
@@ -95,7 +100,8 @@ func CurrentName(word string) string {
 	return word
 }
 
-// Parse checks a text that replaces or amends the value old.
+// Parse parses a new value for the setting. For a cumulative type, the text amends old instead of
+// replacing it.
 func (s *Setting) Parse(text string, old Value) (Value, error) {
 	if s.Type.cumulative {
 		text = old.Text + " " + text
@@ -103,10 +109,10 @@ func (s *Setting) Parse(text string, old Value) (Value, error) {
 	return s.Type.Parse(text)
 }
 
-// Values has a value for each row, which is at first the default. It may be used concurrently, and takes no lock.
+// Values holds the current value of every setting. It is lock-free, and safe for concurrent use.
 type Values []atomic.Pointer[Value]
 
-// NewValues returns the defaults.
+// NewValues returns a Values with every setting at its default.
 func NewValues() Values {
 	v := make(Values, len(table))
 	for i, s := range table {
@@ -118,5 +124,5 @@ func NewValues() Values {
 // Get returns the value of a setting.
 func (v Values) Get(s *Setting) Value { return *v[s.index].Load() }
 
-// Set replaces it.
+// Set replaces the value of a setting.
 func (v Values) Set(s *Setting, value Value) { v[s.index].Store(&value) }

@@ -48,7 +48,7 @@ var (
 		Help: "Minutes without a use after which a key's counter for the lfu policies falls by one."})
 )
 
-// Copies and files.
+// Replication and persistence.
 var (
 	MinReplicas = add(Setting{Name: "min-replicas-to-write", Alias: "min-slaves-to-write", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster,
 		Help: "Current copies beside the primary without which writes are refused."})

@@ -14,25 +14,27 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A Value has passed the check of its Type.
+// A Value is a setting's value that its Type has parsed and validated.
 type Value struct {
 	Text   string // as CONFIG GET shows it
-	Number int64  // of an integer, a size or a mode
+	Number int64  // the numeric value of an integer, size or file mode
 }
 
-// A Type is a syntax of values.
+// A Type defines the syntax of a setting's values.
 type Type struct {
-	// Parse fails with the words of Redis's CONFIG SET.
+	// Parse validates a value. Its errors are worded as in Redis's CONFIG SET.
 	Parse       func(text string) (Value, error)
-	Placeholder string // for help
-	// Wanted completes "this is not …" for a line or a flag. If it is "", the error of Parse is shown.
+	Placeholder string // represents the value in help texts, such as SIZE
+	// Wanted describes a valid value. It completes the message "this is not …" for an invalid flag
+	// or configuration line. If it is "", the error from Parse is shown instead.
 	Wanted string
-	// Several says that a line may have several words, and Integer that it must write a number as Redis does.
+	// Several means that a configuration line may have several words as its value. Integer means
+	// that the line must write its number as Redis requires, without a plus sign or leading zeros.
 	Several, Integer bool
-	// Path says that a value in a redis.conf is relative to its dir.
+	// Path means that a relative path in a redis.conf is resolved against that file's dir setting.
 	Path bool
 
-	cumulative bool // a text names only the parts that it changes
+	cumulative bool // a new value lists only the parts that it changes
 }
 
 func integer(least, most int64) Type {
@@ -49,7 +51,7 @@ func integer(least, most int64) Type {
 	return Type{Parse: parse, Placeholder: "N", Wanted: fmt.Sprintf("a number from %d to %d", least, most), Integer: true}
 }
 
-// oneOf takes some words in any case.
+// oneOf returns a Type that accepts any word of a space-separated list, ignoring case.
 func oneOf(list string) Type {
 	words := strings.Fields(list)
 	parse := func(text string) (Value, error) {
@@ -76,7 +78,8 @@ func path(placeholder string) Type {
 	return t
 }
 
-// validatedBy keeps a text that the parser of another package accepts.
+// validatedBy returns a Type that validates a value with another package's parser, and stores the
+// text unchanged.
 func validatedBy[T any](placeholder string, parse func(string) (T, error)) Type {
 	return Type{Placeholder: placeholder, Parse: func(text string) (Value, error) {
 		_, err := parse(text)
@@ -96,7 +99,7 @@ var (
 	port      = integer(0, math.MaxUint16)
 	file      = path("FILE")
 	directory = path("DIR")
-	addresses = Type{Placeholder: "ADDR", Several: true, Parse: file.Parse} // package redisconf reads them
+	addresses = Type{Placeholder: "ADDR", Several: true, Parse: file.Parse} // the addresses are parsed by package redisconf
 
 	size = Type{Placeholder: "SIZE", Wanted: "a size: a whole number of bytes, or one with kb, mb or gb", Parse: func(text string) (Value, error) {
 		n, err := eviction.ParseSize(text)

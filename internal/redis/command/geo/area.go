@@ -11,28 +11,31 @@ import (
 type Area struct {
 	center Point
 	box    bool
-	// In metres; both are the radius of a circle.
+	// halfWidth and halfHeight are in metres. For a circle, both equal the radius.
 	halfWidth, halfHeight float64
-	// No point of the area differs from the centre by more degrees.
+	// reach bounds how far any point of the area is from the centre, in degrees of longitude and
+	// latitude.
 	reach Point
 }
 
-// margin keeps rounding from excluding a point at the edge of an area. It is in degrees, and about 1 mm.
+// margin widens the bounds of an area, so that rounding does not exclude a point on its edge. It is
+// in degrees, and equals about 1 mm.
 const margin = 1e-8
 
-// Circle returns the points within so many metres.
+// Circle returns the area within radius metres of center.
 func Circle(center Point, radius float64) Area {
 	a := Area{center: center, halfWidth: radius, halfHeight: radius}
 	angle := radius / earthRadius
 	a.reach = Point{longitudeReach(angle, center.Latitude), angle/radiansPerDegree + margin}
-	if a.reach.Longitude >= 90 { // it contains a pole
+	if a.reach.Longitude >= 90 { // the circle contains a pole, so it spans all longitudes
 		a.reach.Longitude = maxLongitude
 	}
 	return a
 }
 
-// Box returns the points within half a height, in metres, of the centre's parallel, and within half a width
-// of the place where their own parallel meets its meridian.
+// Box returns an area of width by height metres around center. A point is inside if it is at most
+// height/2 north or south of the centre, and at most width/2 from the point that has its own
+// latitude and the centre's longitude.
 func Box(center Point, width, height float64) Area {
 	a := Area{center: center, box: true, halfWidth: width / 2, halfHeight: height / 2}
 	a.reach.Latitude = a.halfHeight/earthRadius/radiansPerDegree + margin
@@ -41,14 +44,18 @@ func Box(center Point, width, height float64) Area {
 	return a
 }
 
-// longitudeReach returns the degrees of longitude, up to 90, that a circle extends from its centre at a latitude.
+// longitudeReach returns how many degrees of longitude, up to 90, a circle extends east and west of
+// its centre. angle is the circle's radius in radians, and latitude is the centre's latitude in
+// degrees.
 func longitudeReach(angle, latitude float64) float64 {
 	sine := math.Sin(min(angle, math.Pi/2)) / math.Cos(radians(latitude))
 	return math.Asin(min(sine, 1))/radiansPerDegree + margin
 }
 
-// Contains reports whether a point is in the area, and if so its metres from the centre.
+// Contains reports whether p is in the area and, if so, returns its distance from the centre in
+// metres.
 func (a *Area) Contains(p Point) (distance float64, ok bool) {
+	// Reject distant points before doing any trigonometry. Longitudes wrap around at 180 degrees.
 	east := math.Abs(p.Longitude - a.center.Longitude)
 	if east > a.reach.Longitude && 2*maxLongitude-east > a.reach.Longitude {
 		return 0, false
@@ -66,22 +73,26 @@ func (a *Area) Contains(p Point) (distance float64, ok bool) {
 	return Distance(a.center, p), true
 }
 
-// A Range is the scores [From, To).
+// A Range is the half-open interval of scores [From, To).
 type Range struct{ From, To float64 }
 
-// MaxRanges is the most that an area has.
+// MaxRanges is the most ranges that Area.AppendRanges appends.
 const MaxRanges = len(neighbours) + 1
 
-// neighbours are a cell and those around it, in the order in which Redis lists unsorted results.
+// neighbours holds the offsets of a grid cell and the eight cells around it, in the order in which
+// Redis lists unsorted results.
 var neighbours = [...]struct{ east, north int64 }{{0, 0}, {0, 1}, {0, -1}, {1, 0}, {-1, 0}, {1, 1}, {-1, 1}, {1, -1}, {-1, -1}}
 
-// edgeScores are those of points exactly on the eastern or northern edge, which are in no cell.
+// edgeScores covers the points exactly on the eastern or northern edge of the map, which belong to
+// no cell.
 var edgeScores = Range{steps * steps, 4 * steps * steps}
 
-// A axisSpan is the steps of one axis that an area touches. Those of longitudes may pass the edge of the map.
+// An axisSpan is the interval of grid steps that an area touches on one axis. A span of longitudes
+// may extend beyond the edge of the map.
 type axisSpan struct{ first, center, last int64 }
 
-// coarser returns the span in a grid that has so many levels less.
+// coarser converts the span to a grid that is coarser by the given number of levels. Each level
+// doubles the size of a cell.
 func (s axisSpan) coarser(levels int) axisSpan {
 	return axisSpan{s.first >> levels, s.center >> levels, s.last >> levels}
 }
@@ -102,11 +113,13 @@ func (a *Area) AppendRanges(ranges []Range) []Range {
 	touchesEdge := columns.first <= 0 || columns.last >= steps || rows.last >= steps
 	rows.first, rows.last = max(rows.first, 0), min(rows.last, steps-1)
 
+	// Coarsen the grid until the area fits in the centre's cell and its eight neighbours.
 	levels := finestLevel - a.level()
 	for !columns.coarser(levels).withinNeighbours() || !rows.coarser(levels).withinNeighbours() {
-		levels++ // it ends with the grid of one cell at the latest
+		levels++ // terminates at the latest when the grid is a single cell
 	}
 	columns, rows = columns.coarser(levels), rows.coarser(levels)
+	// Each cell that the area touches is one range of scores. Columns wrap around the map.
 	for _, n := range neighbours {
 		column, row := columns.center+n.east, rows.center+n.north
 		if !columns.has(column) || !rows.has(row) {
@@ -114,7 +127,8 @@ func (a *Area) AppendRanges(ranges []Range) []Range {
 		}
 		cell := interleave(column&(steps>>levels-1), row)
 		r := Range{float64(cell << (2 * levels)), float64((cell + 1) << (2 * levels))}
-		if !slices.Contains(ranges, r) { // in a coarse grid the eastern neighbour is the western one
+		// in a very coarse grid, the eastern and western neighbours are the same cell
+		if !slices.Contains(ranges, r) {
 			ranges = append(ranges, r)
 		}
 	}
@@ -124,7 +138,7 @@ func (a *Area) AppendRanges(ranges []Range) []Range {
 	return ranges
 }
 
-// level returns the finest grid of which a cell on the equator is wider than the area.
+// level returns the finest grid level at which a cell on the equator is wider than the area.
 func (a *Area) level() int {
 	radius := a.halfWidth
 	if a.box {

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package geo maps places on the earth to the scores that Redis gives them in a sorted set, and finds
-// the scores of an area.
+// Package geo converts between coordinates and the sorted set scores that Redis's GEO commands use,
+// and finds the score ranges that cover a search area.
 //
-// Longitudes from -180° to 180° and latitudes within ±85.05112878° are each divided into 2²⁶ steps.
-// A score interleaves the bits of the two, with the longitude's in the odd positions. So each cell of a
-// coarser grid is one range of scores. Distances are those on a sphere.
+// Longitudes from -180° to 180°, and latitudes within ±85.05112878°, are each divided into 2²⁶
+// steps. A score interleaves the bits of the two step numbers, with the longitude's bits in the odd
+// positions. As a result, each cell of a coarser grid is one contiguous range of scores. Distances
+// are computed on a sphere.
 package geo
 
 import "math"
@@ -15,33 +16,34 @@ const (
 	maxLatitude  = 85.05112878 // where a square Mercator map ends
 	earthRadius  = 6372797.560856
 
-	finestLevel = 26 // a grid of a level has 2^level columns and rows
+	finestLevel = 26 // a grid at level n has 2^n columns and 2^n rows
 	steps       = 1 << finestLevel
 
 	radiansPerDegree = math.Pi / 180
 )
 
-// A Point is a place, in degrees.
+// A Point is a position on the earth, in degrees.
 type Point struct{ Longitude, Latitude float64 }
 
-// Valid reports whether the point has a score.
+// Valid reports whether the point is within the range of coordinates that a score can encode.
 func (p Point) Valid() bool {
 	return math.Abs(p.Longitude) <= maxLongitude && math.Abs(p.Latitude) <= maxLatitude
 }
 
-// Score returns the score of a valid point. On the eastern or northern edge of the map it is 2⁵² or more.
+// Score returns the score of a valid point. For a point exactly on the eastern or northern edge of
+// the map, the score is 2⁵² or more.
 func (p Point) Score() float64 {
 	return float64(interleave(stepOf(p.Longitude, maxLongitude), stepOf(p.Latitude, maxLatitude)))
 }
 
-// PointOf returns the middle of the cell that a score stands for. Any score gives a valid point.
+// PointOf returns the centre of the cell that a score encodes. Any score gives a valid point.
 func PointOf(score float64) Point {
 	bits := uint64(int64(score))
 	return Point{middleOf(evenBits(bits>>1), maxLongitude), middleOf(evenBits(bits), maxLatitude)}
 }
 
-// Geohash returns the standard geohash of a point, on a map that reaches the poles. As in Redis it has
-// eleven characters, of which the last is always 0.
+// Geohash returns the standard geohash of a point. Unlike a score, a geohash covers latitudes up to
+// the poles. As in Redis, it has eleven characters, and the last is always 0.
 func (p Point) Geohash() (hash [11]byte) {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	bits := interleave(stepOf(p.Longitude, maxLongitude), stepOf(p.Latitude, 90))
@@ -52,13 +54,15 @@ func (p Point) Geohash() (hash [11]byte) {
 	return hash
 }
 
-// stepOf returns the step of a coordinate on an axis from -limit to limit, and continues beyond these.
+// stepOf returns the grid step that contains a coordinate, on an axis from -limit to limit.
+// Coordinates beyond the limits give steps outside the grid.
 func stepOf(degrees, limit float64) int64 {
 	return int64(math.Floor((degrees + limit) / (2 * limit) * steps))
 }
 
 func middleOf(step uint64, limit float64) float64 {
-	// The conversions keep product and sum from being fused, so that all processors round alike.
+	// The float64 conversions prevent fused multiply-add, so that all processors round the same
+	// way.
 	low := float64(float64(step)/steps*(2*limit)) - limit
 	high := float64(float64(step+1)/steps*(2*limit)) - limit
 	if middle := (low + high) / 2; middle < limit {
@@ -69,7 +73,7 @@ func middleOf(step uint64, limit float64) float64 {
 
 func interleave(column, row int64) uint64 { return spread(uint64(column))<<1 | spread(uint64(row)) }
 
-// spread moves 32 bits to the even positions.
+// spread moves the low 32 bits of n to the even bit positions.
 func spread(n uint64) uint64 {
 	n = (n | n<<16) & 0x0000ffff0000ffff
 	n = (n | n<<8) & 0x00ff00ff00ff00ff
@@ -90,7 +94,7 @@ func evenBits(n uint64) uint64 {
 
 func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
 
-// Distance returns the metres between two points, by the haversine formula.
+// Distance returns the distance between two points in metres, using the haversine formula.
 func Distance(a, b Point) float64 {
 	if a.Longitude == b.Longitude {
 		return northSouth(a, b)
@@ -102,7 +106,7 @@ func Distance(a, b Point) float64 {
 	return 2 * earthRadius * math.Asin(math.Sqrt(min(haversine, 1)))
 }
 
-// northSouth returns the metres between the parallels of two points.
+// northSouth returns the north-south distance between two points in metres.
 func northSouth(a, b Point) float64 {
 	return earthRadius * math.Abs(radians(b.Latitude)-radians(a.Latitude))
 }

@@ -7,10 +7,12 @@ import (
 	"math/bits"
 )
 
-// The functions here take the body of a dense sketch, without its header.
+// bodySize is the size in bytes of a dense sketch without its header. The functions in this file
+// operate on that body.
 const bodySize = registers * registerBits / 8
 
-// registerWindow returns the first of two bytes that contain a register, and the register's position in them.
+// registerWindow returns the offset of the two bytes that contain a register, and the register's
+// bit position within them.
 func registerWindow(index int) (at, shift int) {
 	bit := index * registerBits
 	at = min(bit/8, bodySize-2) // the last register lies in the last byte
@@ -23,6 +25,8 @@ func denseValue(body string, index int) uint8 {
 	return uint8(pair>>shift) & registerMask
 }
 
+// raiseDense sets a register to rank if that is higher than its value, and reports whether the
+// register changed.
 func raiseDense(body []byte, index int, rank uint8) (raised bool) {
 	at, shift := registerWindow(index)
 	pair := binary.LittleEndian.Uint16(body[at:])
@@ -33,7 +37,8 @@ func raiseDense(body []byte, index int, rank uint8) (raised bool) {
 	return true
 }
 
-// A block is 32 registers, which are one number of three words. These are the highest bits of its registers.
+// A block is 32 registers, which fill three 64-bit words. mergeDense treats a block as one 192-bit
+// number. high0, high1 and high2 mask the highest bit of each register in the three words.
 const (
 	blockBytes = 24
 
@@ -42,7 +47,8 @@ const (
 	high2 = 0x8208208208208208
 )
 
-// mergeDense gives each register the larger of its value and that in another body, without unpacking them.
+// mergeDense sets each register of body to the maximum of its own value and the value in other. It
+// compares a block of registers at a time, without unpacking them.
 func mergeDense(body []byte, other string) (changed bool) {
 	le := binary.LittleEndian
 	for ; len(body) >= blockBytes && len(other) >= blockBytes; body, other = body[blockBytes:], other[blockBytes:] {
@@ -50,7 +56,9 @@ func mergeDense(body []byte, other string) (changed bool) {
 		a1, b1 := le.Uint64(body[8:]), le.Uint64([]byte(other[8:16]))
 		a2, b2 := le.Uint64(body[16:]), le.Uint64([]byte(other[16:24]))
 
-		// In this difference a register keeps its highest bit if a's lower five are at least b's.
+		// Compare the lower five bits of all registers with one subtraction: a register of the
+		// difference keeps its highest bit if a's lower bits are at least b's. The less words then
+		// mark the registers in which a is less than b.
 		low0, carry := bits.Sub64(a0|high0, b0&^high0, 0)
 		low1, carry := bits.Sub64(a1|high1, b1&^high1, carry)
 		low2, _ := bits.Sub64(a2|high2, b2&^high2, carry)
@@ -61,7 +69,8 @@ func mergeDense(body []byte, other string) (changed bool) {
 			continue
 		}
 
-		// Subtracting a register's lowest bit from its highest sets the five lower ones.
+		// Expand each mark into a mask of the whole register, and take those registers from b.
+		// Subtracting a register's lowest bit from its highest bit sets the five lower bits.
 		take0, carry := bits.Sub64(less0, less0>>5|less1<<59, 0)
 		take1, carry := bits.Sub64(less1, less1>>5|less2<<59, carry)
 		take2, _ := bits.Sub64(less2, less2>>5, carry)
@@ -73,10 +82,11 @@ func mergeDense(body []byte, other string) (changed bool) {
 	return changed
 }
 
-// atLeast decides by the bit of a where a and b differ, and by that of tie elsewhere.
+// atLeast computes a >= b for each bit position. Where a and b differ, the result is a's bit. Where
+// they are equal, the result is tie's bit.
 func atLeast(a, b, tie uint64) uint64 { return tie ^ (tie^a)&(a^b) }
 
-// A group is the registers that one word holds in whole bytes.
+// A group is eight registers, which fill exactly six bytes and so fit in one word.
 const (
 	groupRegisters = 8
 	groupBytes     = 6
@@ -88,7 +98,9 @@ func groupAt(body string, at int) uint64 {
 }
 
 func countDense(body string) int64 {
-	var parts [4]histogram // increments of one counter would have to wait for each other
+	// Spread the counts over four histograms, because consecutive increments of the same counter
+	// would stall the processor.
+	var parts [4]histogram
 	for at := 0; at < bodySize; at += groupBytes {
 		group := groupAt(body, at)
 		if group == 0 {

@@ -9,15 +9,16 @@ import (
 	"sync/atomic"
 )
 
-// Estimate returns about how many distinct elements a sketch has.
+// Estimate returns the approximate number of distinct elements in a sketch.
 func Estimate(sketch string) (int64, error) {
 	if err := Check(sketch); err != nil {
 		return 0, err
 	}
-	if sketch[headerSize-1]&staleBit == 0 { // Redis has counted it
+	if sketch[headerSize-1]&staleBit == 0 { // the header holds a valid estimate, cached by Redis
 		return int64(binary.LittleEndian.Uint64([]byte(sketch[estimateAt:headerSize]))), nil
 	}
-	if len(sketch) > headerSize+2*registers { // more than a long run for each register
+	// longer than any valid encoding, which takes at most two bytes per register
+	if len(sketch) > headerSize+2*registers {
 		return 0, ErrCorrupt
 	}
 	hash := maphash.Comparable(cacheSeed, sketch)
@@ -32,8 +33,9 @@ func Estimate(sketch string) (int64, error) {
 	return n, err
 }
 
-// A cachedEstimate is the estimate of a sketch that was counted recently. Redis keeps that in the header, which
-// would make a read a write for all nodes. Hashing a sketch takes a twentieth of the time to count it.
+// A cachedEstimate is the estimate of a recently counted sketch, identified by the sketch's hash.
+// Redis caches the estimate in the sketch's header, but here that would turn a read into a
+// replicated write. Hashing a sketch takes a twentieth of the time needed to count it.
 type cachedEstimate struct {
 	hash     uint64
 	estimate int64
@@ -59,11 +61,11 @@ func count(sketch string) (int64, error) {
 	return h.estimate(), nil
 }
 
-// A histogram counts the registers by their value.
+// A histogram holds the number of registers with each value.
 type histogram [registerMask + 1]int32
 
-// estimate is Ertl's algorithm 6. Conversions keep a product and a sum from being fused, so that all
-// processors round alike.
+// estimate implements algorithm 6 of Ertl's paper. The float64 conversions prevent fused
+// multiply-add, so that all processors round the same way.
 func (h *histogram) estimate() int64 {
 	const m, alpha = registers, 1 / (2 * math.Ln2)
 	denominator := float64(m * tau(1-float64(h[maxRank])/m))
@@ -78,7 +80,8 @@ func (h *histogram) estimate() int64 {
 	return int64(n)
 }
 
-// sigma is x + Σ x^(2^k) 2^(k-1) over k ≥ 1. It corrects for the share x of registers that are empty.
+// sigma computes x + Σ x^(2^k) 2^(k-1) over k ≥ 1. It corrects the estimate for empty registers,
+// whose fraction is x.
 func sigma(x float64) float64 {
 	if x == 1 {
 		return math.Inf(1)
@@ -94,7 +97,8 @@ func sigma(x float64) float64 {
 	}
 }
 
-// tau is (1 - x - Σ (1 - x^(2^-k))² 2^-k) / 3 over k ≥ 1. It corrects for the share 1 - x that is saturated.
+// tau computes (1 - x - Σ (1 - x^(2^-k))² 2^-k) / 3 over k ≥ 1. It corrects the estimate for
+// saturated registers, whose fraction is 1 - x.
 func tau(x float64) float64 {
 	if x == 0 || x == 1 {
 		return 0

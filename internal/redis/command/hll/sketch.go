@@ -21,7 +21,7 @@ const (
 	encodingAt = len(magic)
 	estimateAt = 8
 	headerSize = 16
-	staleBit   = 0x80 // of the header's last byte
+	staleBit   = 0x80 // set in the header's last byte if the cached estimate is out of date
 
 	denseHeader  = magic + "\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x80"
 	sparseHeader = magic + "\x01\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x80"
@@ -30,7 +30,7 @@ const (
 // DenseSize is the length of every dense sketch.
 const DenseSize = headerSize + bodySize
 
-// Empty is the sketch of no elements.
+// Empty is the sketch of the empty set.
 const Empty = sparseHeader + "\x7f\xff"
 
 // The errors of this package.
@@ -44,7 +44,8 @@ func IsDense(s string) bool { return len(s) == DenseSize && s[:encodingAt+1] == 
 
 func isSparse(s string) bool { return len(s) >= headerSize && s[:encodingAt+1] == magic+"\x01" }
 
-// Check returns ErrNoSketch unless a string has the header of a sketch. It does not inspect the runs.
+// Check returns ErrNoSketch unless s has the header of a sketch. It does not validate the runs of a
+// sparse sketch; see Validate.
 func Check(s string) error {
 	if IsDense(s) || isSparse(s) {
 		return nil
@@ -52,7 +53,8 @@ func Check(s string) error {
 	return ErrNoSketch
 }
 
-// Has reports whether adding some elements would leave a sketch as it is. It is false for any other string.
+// Has reports whether adding the elements would leave the sketch unchanged. It returns false if the
+// string is not a sketch.
 func Has(sketch string, elements [][]byte) bool {
 	if Check(sketch) != nil {
 		return false
@@ -66,7 +68,8 @@ func Has(sketch string, elements [][]byte) bool {
 	return true
 }
 
-// valueAt returns a register of a checked sketch, or 0 if its runs end too early.
+// valueAt returns the value of a register in a sketch that has passed Check. It returns 0 if a
+// corrupt sparse sketch ends before that register.
 func valueAt(sketch string, index int) uint8 {
 	if sketch[encodingAt] == 0 {
 		return denseValue(sketch[headerSize:], index)
@@ -75,7 +78,8 @@ func valueAt(sketch string, index int) uint8 {
 	return found.value
 }
 
-// Add adds elements to a sketch, and returns it as append does. A dense one is changed in place.
+// Add adds elements to a sketch and returns the result, which may share memory with the argument,
+// as with append. A dense sketch is changed in place.
 func Add(sketch []byte, elements [][]byte) (_ []byte, changed bool, err error) {
 	if err := Check(borrow.String(sketch)); err != nil {
 		return nil, false, err
@@ -95,6 +99,8 @@ func Add(sketch []byte, elements [][]byte) (_ []byte, changed bool, err error) {
 	return sketch, changed, nil
 }
 
+// raise sets a register to rank if that is higher than its value. It converts a sparse sketch to
+// the dense encoding if necessary.
 func raise(sketch []byte, index int, rank uint8) (_ []byte, raised bool, err error) {
 	if sketch[encodingAt] != 0 {
 		sketch, raised, err = raiseSparse(sketch, index, rank)
@@ -117,7 +123,7 @@ func toDense(sparse []byte) ([]byte, error) {
 	return u.encodeDense(), nil
 }
 
-// registerAndRank returns the register of an element, and its rank.
+// registerAndRank hashes an element, and returns its register index and its rank.
 func registerAndRank(element []byte) (index int, rank uint8) {
 	h := murmur64A(element)
 	return int(h % registers), uint8(min(bits.TrailingZeros64(h>>indexBits)+1, maxRank))

@@ -11,9 +11,9 @@ import (
 
 const (
 	maxSparseSize  = 3000 // Redis's default for hll-sparse-max-bytes
-	maxSparseValue = 32   // what 5 bits hold
-	maxValueRun    = 4    // what 2 bits hold
-	maxShortRun    = 64   // what 6 bits hold
+	maxSparseValue = 32   // the value field has 5 bits
+	maxValueRun    = 4    // the length field of a run of nonzero values has 2 bits
+	maxShortRun    = 64   // the length field of a short run of zeros has 6 bits
 
 	valueTag    = 0x80
 	longZeroTag = 0x40
@@ -21,14 +21,14 @@ const (
 
 var errNeedsDense = errors.New("the sparse encoding cannot hold it")
 
-// A run is neighbouring registers with one value.
+// A run is a sequence of adjacent registers with the same value.
 type run struct {
 	length int
 	value  uint8
 }
 
-// runLengths has the length of a run of one byte by that byte, and 0 for the first byte of a longer one.
-// Zeros and values alternate at random, so a branch between them would be mispredicted.
+// runLengths maps the first byte of a run to the run's length, or to 0 if the run takes two bytes.
+// Runs of zeros and of other values alternate unpredictably, so a table is faster than a branch.
 var runLengths = func() (lengths [256]uint8) {
 	for c := range lengths {
 		switch {
@@ -41,8 +41,8 @@ var runLengths = func() (lengths [256]uint8) {
 	return lengths
 }()
 
-// runAt decodes the run at an offset, and returns the next offset. That is beyond the end of the sketch
-// if the run is cut off.
+// runAt decodes the run at offset at, and returns the offset of the next run. If the run is
+// truncated, next is beyond the end of the sketch.
 func runAt(sketch string, at int) (r run, next int) {
 	c := sketch[at]
 	if length := runLengths[c]; length != 0 {
@@ -70,7 +70,8 @@ func appendRun(b []byte, r run) []byte {
 	return append(b, longZeroTag|uint8((r.length-1)>>8), uint8(r.length-1))
 }
 
-// eachRun calls f with each run that is not of zeros, and its first register.
+// eachRun calls f for each run of nonzero registers, with the index of the run's first register. It
+// returns ErrCorrupt unless the runs cover exactly all registers.
 func eachRun(sketch string, f func(first int, r run)) error {
 	first, at := 0, headerSize
 	for at < len(sketch) {
@@ -90,16 +91,18 @@ func eachRun(sketch string, f func(first int, r run)) error {
 	return nil
 }
 
-// A runPosition is the run that contains some register.
+// A runPosition locates a register within a sparse sketch: the run that contains the register, and
+// where that run is encoded.
 type runPosition struct {
 	run
-	before   int // registers of the run that precede that one
-	from, to int // the offsets of its bytes
+	before   int // the number of registers in the run before the sought register
+	from, to int // the run's byte offsets in the sketch
 }
 
 func seek(sketch string, index int) (p runPosition, found bool) {
 	for at := headerSize; at < len(sketch); {
-		if length := int(runLengths[sketch[at]]); length != 0 && length <= index { // most runs
+		// fast path: skip a one-byte run that ends before the register
+		if length := int(runLengths[sketch[at]]); length != 0 && length <= index {
 			index -= length
 			at++
 			continue
@@ -114,7 +117,9 @@ func seek(sketch string, index int) (p runPosition, found bool) {
 	return runPosition{}, false
 }
 
-// raiseSparse is raise for a sketch that stays sparse. After errNeedsDense it is unchanged.
+// raiseSparse sets a register of a sparse sketch to rank if that is higher than its value. If the
+// result does not fit the sparse encoding, it returns errNeedsDense and leaves the sketch
+// unchanged.
 func raiseSparse(sketch []byte, index int, rank uint8) (_ []byte, raised bool, err error) {
 	p, found := seek(borrow.String(sketch), index)
 	switch {
@@ -125,6 +130,8 @@ func raiseSparse(sketch []byte, index int, rank uint8) (_ []byte, raised bool, e
 	case rank > maxSparseValue:
 		return sketch, false, errNeedsDense
 	}
+	// Split the run into up to three: the registers before the raised register, that register, and
+	// the registers after it.
 	parts := appendRun(make([]byte, 0, 8), run{p.before, p.value})
 	parts = appendRun(parts, run{1, rank})
 	changed := p.from + len(parts) - 1
@@ -137,10 +144,12 @@ func raiseSparse(sketch []byte, index int, rank uint8) (_ []byte, raised bool, e
 	return joinAround(sketch, changed, index), true, nil
 }
 
-// joinAround joins the run of one register at an offset with neighbours of the same value.
+// joinAround merges the single-register run at offset at with adjacent runs of the same value.
+// index is the run's register.
 func joinAround(sketch []byte, at, index int) []byte {
 	if at > headerSize && joinable(sketch[at-1], sketch[at]) {
-		// That byte could also be the second of a long run of zeros.
+		// The preceding byte could also be the second byte of a long run of zeros, so check that a
+		// run starts there.
 		if previous, _ := seek(borrow.String(sketch), index-1); previous.from == at-1 {
 			at--
 			sketch = join(sketch, at)

@@ -4,20 +4,21 @@ package hll
 
 import "lateral/internal/base/borrow"
 
-// A Union has the elements of several sketches. The zero Union has none.
+// A Union accumulates the elements of several sketches. The zero Union is empty.
 type Union struct {
-	body  [bodySize]byte // as in a dense sketch
-	dense bool           // one of the sketches was
+	body  [bodySize]byte // the registers, in the dense encoding
+	dense bool           // at least one of the added sketches was dense
 }
 
-// Add adds the elements of a sketch. After an error the Union has some of them.
+// Add adds the elements of a sketch. After an error, the Union may contain part of the sketch.
 func (u *Union) Add(sketch string) error {
 	u.dense = u.dense || IsDense(sketch)
 	_, err := mergeInto(u.body[:], sketch)
 	return err
 }
 
-// Validate returns the error that adding a string to a Union would give.
+// Validate returns an error if the string is not a valid sketch. It is the same error that
+// Union.Add would return.
 func Validate(sketch string) error {
 	if isSparse(sketch) {
 		return eachRun(sketch, func(int, run) {})
@@ -25,7 +26,7 @@ func Validate(sketch string) error {
 	return Check(sketch)
 }
 
-// Merge adds the elements of a valid sketch to a dense one, in place.
+// Merge adds the elements of a sketch that has passed Validate to a dense sketch, in place.
 func Merge(dense []byte, valid string) (changed bool) {
 	changed, _ = mergeInto(dense[headerSize:], valid)
 	if changed {
@@ -50,7 +51,8 @@ func mergeInto(body []byte, sketch string) (changed bool, err error) {
 	return changed, err
 }
 
-// Sketch encodes the union. It is sparse if all its sketches were, and it fits.
+// Sketch encodes the union. The result is sparse if all added sketches were sparse and it fits the
+// sparse size limit.
 func (u *Union) Sketch() []byte {
 	if !u.dense {
 		if sparse := u.encodeSparse(); len(sparse) <= maxSparseSize {
@@ -83,5 +85,5 @@ func (u *Union) encodeSparse() []byte {
 	return appendRun(sketch, current)
 }
 
-// Estimate returns about how many distinct elements the union has.
+// Estimate returns the approximate number of distinct elements in the union.
 func (u *Union) Estimate() int64 { return countDense(borrow.String(u.body[:])) }
