@@ -90,7 +90,7 @@ func checkNumber(l *state, i int) float64 {
 }
 
 // checkInt returns an argument that is an int in C.
-func checkInt(l *state, i int) int { return int(int32(integer(checkNumber(l, i)))) }
+func checkInt(l *state, i int) int { return int(int32(truncateToInt64(checkNumber(l, i)))) }
 
 func optInt(l *state, i, otherwise int) int {
 	if l.arg(i).isNil() {
@@ -104,7 +104,7 @@ func optInt(l *state, i, otherwise int) int {
 func optPosition(l *state, i, otherwise, size int) int {
 	position := int64(otherwise)
 	if !l.arg(i).isNil() {
-		position = integer(checkNumber(l, i))
+		position = truncateToInt64(checkNumber(l, i))
 	}
 	if position < 0 {
 		position += int64(size) + 1
@@ -112,8 +112,8 @@ func optPosition(l *state, i, otherwise, size int) int {
 	return int(min(max(position, 0), int64(size)+1))
 }
 
-// integer truncates a number. Out of range it gives what amd64 does, on every processor.
-func integer(n float64) int64 {
+// truncateToInt64 truncates a number. Out of range it gives what amd64 does, on every processor.
+func truncateToInt64(n float64) int64 {
 	if n >= -1<<63 && n < 1<<63 {
 		return int64(n)
 	}

@@ -111,7 +111,7 @@ func rawSet(l *state) int {
 	t := checkTable(l, 1)
 	key, v := checkAny(l, 2), checkAny(l, 3)
 	l.checkKey(nil, key)
-	l.expectKey(t, key)
+	l.checkTableGrowth(t, key)
 	t.set(key, v)
 	return result(l, t.value())
 }
@@ -184,7 +184,7 @@ func load(l *state) int {
 		text = borrow.Bytes(checkString(l, 1))
 	}
 	s, err := Compile(text)
-	l.made(madeBetween) // compiling is worth a check of the limits
+	l.accountString(heapCheckBytes) // compiling is worth a check of the limits
 	if err != nil {
 		l.push(value{})
 		l.push(str(strings.TrimPrefix(err.Error(), "ERR ")))

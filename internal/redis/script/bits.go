@@ -8,7 +8,7 @@ import (
 	"math/bits"
 )
 
-func word(l *state, i int) uint32 {
+func checkUint32(l *state, i int) uint32 {
 	f := math.RoundToEven(checkNumber(l, i))
 	if math.Abs(f) >= 1<<63 { // below that, the conversion takes the remainder
 		f = math.Mod(f, 1<<32)
@@ -16,29 +16,29 @@ func word(l *state, i int) uint32 {
 	return uint32(int64(f))
 }
 
-func answer(l *state, n uint32) int {
+func int32Result(l *state, n uint32) int {
 	l.push(number(int32(n)))
 	return 1
 }
 
 func folded(f func(a, b uint32) uint32) nativeFunc {
 	return func(l *state) int {
-		n := word(l, 1)
+		n := checkUint32(l, 1)
 		for i := 2; i <= l.argCount(); i++ {
-			n = f(n, word(l, i))
+			n = f(n, checkUint32(l, i))
 		}
-		return answer(l, n)
+		return int32Result(l, n)
 	}
 }
 
 func shifted(f func(a uint32, by int) uint32) nativeFunc {
-	return func(l *state) int { return answer(l, f(word(l, 1), int(word(l, 2)&31))) }
+	return func(l *state) int { return int32Result(l, f(checkUint32(l, 1), int(checkUint32(l, 2)&31))) }
 }
 
 // bitFuncs are those of LuaJIT's BitOp: numbers are taken modulo 2^32, results are signed.
 var bitFuncs = map[string]nativeFunc{
-	"tobit":   func(l *state) int { return answer(l, word(l, 1)) },
-	"bnot":    func(l *state) int { return answer(l, ^word(l, 1)) },
+	"tobit":   func(l *state) int { return int32Result(l, checkUint32(l, 1)) },
+	"bnot":    func(l *state) int { return int32Result(l, ^checkUint32(l, 1)) },
 	"band":    folded(func(a, b uint32) uint32 { return a & b }),
 	"bor":     folded(func(a, b uint32) uint32 { return a | b }),
 	"bxor":    folded(func(a, b uint32) uint32 { return a ^ b }),
@@ -47,14 +47,14 @@ var bitFuncs = map[string]nativeFunc{
 	"arshift": shifted(func(a uint32, by int) uint32 { return uint32(int32(a) >> by) }),
 	"rol":     shifted(func(a uint32, by int) uint32 { return bits.RotateLeft32(a, by) }),
 	"ror":     shifted(func(a uint32, by int) uint32 { return bits.RotateLeft32(a, -by) }),
-	"bswap":   func(l *state) int { return answer(l, bits.ReverseBytes32(word(l, 1))) },
+	"bswap":   func(l *state) int { return int32Result(l, bits.ReverseBytes32(checkUint32(l, 1))) },
 	"tohex": func(l *state) int {
 		n := optInt(l, 2, 8)
 		form := "%0*x"
 		if n < 0 {
 			n, form = -n, "%0*X"
 		}
-		digits := fmt.Sprintf(form, 8, word(l, 1))
+		digits := fmt.Sprintf(form, 8, checkUint32(l, 1))
 		return result(l, str(digits[8-min(uint(n), 8):]))
 	},
 }

@@ -28,8 +28,8 @@ const (
 	upvalueBytes = 32
 )
 
-// refuse ends the compilation with an error.
-func refuse(line int, format string, args ...any) {
+// failCompile ends the compilation with an error.
+func failCompile(line int, format string, args ...any) {
 	panic(failure(fmt.Sprintf("%s:%d: %s", chunkName, line, fmt.Sprintf(format, args...))))
 }
 
@@ -48,11 +48,11 @@ func checkTokens(code string) {
 			return // the parser reports the error
 		}
 		if n == maxTokens {
-			refuse(token.Pos.Line, "script has more than %d tokens", maxTokens)
+			failCompile(token.Pos.Line, "script has more than %d tokens", maxTokens)
 		}
 		open.add(token.Type)
 		if open.depth > maxLevels {
-			refuse(token.Pos.Line, "chunk has too many syntax levels")
+			failCompile(token.Pos.Line, "chunk has too many syntax levels")
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (c *compiler) enter(node ast.PositionHolder) {
 	c.level++
 	c.bytes += nodeBytes
 	if c.level > maxLevels {
-		refuse(node.Line(), "chunk has too many syntax levels")
+		failCompile(node.Line(), "chunk has too many syntax levels")
 	}
 }
 
@@ -99,6 +99,6 @@ func (c *compiler) leave() { c.level-- }
 func (c *compiler) countFunction(node ast.PositionHolder) {
 	c.functions++
 	if c.functions > maxFunctions {
-		refuse(node.Line(), "script has more than %d functions", maxFunctions)
+		failCompile(node.Line(), "script has more than %d functions", maxFunctions)
 	}
 }

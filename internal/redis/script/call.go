@@ -53,8 +53,8 @@ type upvalue struct {
 	closed value
 }
 
-// variable returns an upvalue of the running function. The pointer is valid until the stack grows.
-func (l *state) variable(index int) *value {
+// upvalueRef returns an upvalue of the running function. The pointer is valid until the stack grows.
+func (l *state) upvalueRef(index int) *value {
 	u := l.closure.upvalues[index]
 	if u.slot < 0 {
 		return &u.closed
@@ -112,7 +112,7 @@ func (l *state) call(at *site, callee value, from int) {
 		l.failAt(at, "stack overflow")
 	}
 	if depth := l.nesting + len(l.frames); depth > l.meter.deepest {
-		l.expectDepth(depth)
+		l.checkStackGrowth(depth)
 	}
 	l.frames = append(l.frames, frame{caller: at})
 	if f.native != nil {

@@ -17,7 +17,7 @@ func Compile(text []byte) (*Script, error) {
 	if len(text) > MaxText {
 		return nil, fmt.Errorf("ERR a script may have at most %d KiB", MaxText>>10)
 	}
-	code, flags, err := shebang(string(text))
+	code, flags, err := parseShebang(string(text))
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (c *compiler) compile(code string) (proto *prototype, err error) {
 	checkTokens(code)
 	chunk, err := parse.Parse(strings.NewReader(code), chunkName)
 	if err != nil {
-		return nil, failure(located(err))
+		return nil, failure(formatParseError(err))
 	}
 	return c.prototype(0, &ast.ParList{HasVargs: true}, chunk), nil
 }
@@ -56,12 +56,12 @@ type Flags struct {
 
 // FlagsOf returns the flags of a script without compiling it.
 func FlagsOf(text string) Flags {
-	_, flags, _ := shebang(text) // Compile reports the error
+	_, flags, _ := parseShebang(text) // Compile reports the error
 	return flags
 }
 
-// shebang removes a first line that begins with #!lua, and reads its flags.
-func shebang(text string) (code string, declared Flags, err error) {
+// parseShebang removes a first line that begins with #!lua, and reads its flags.
+func parseShebang(text string) (code string, declared Flags, err error) {
 	if !strings.HasPrefix(text, "#!") {
 		return text, declared, nil
 	}
@@ -96,12 +96,12 @@ func shebang(text string) (code string, declared Flags, err error) {
 	return "\n" + rest, declared, nil
 }
 
-var place = regexp.MustCompile(`^user_script(?: line:(\d+)\([^)]*\) near '([^']*)':)?[: ]*`)
+var parseErrorPosition = regexp.MustCompile(`^user_script(?: line:(\d+)\([^)]*\) near '([^']*)':)?[: ]*`)
 
-// located formats an error of the parser, beginning with the line number as Redis does.
-func located(err error) string {
+// formatParseError formats an error of the parser, beginning with the line number as Redis does.
+func formatParseError(err error) string {
 	text := strings.Join(strings.Fields(err.Error()), " ")
-	m := place.FindStringSubmatch(text)
+	m := parseErrorPosition.FindStringSubmatch(text)
 	if m == nil {
 		return chunkName + ": " + text
 	}

@@ -30,7 +30,7 @@ func (c *compiler) expression(e ast.Expr) expression {
 	case *ast.NumberExpr:
 		n, ok := numberOf(e.Value)
 		if !ok {
-			refuse(e.Line(), "malformed number near '%s'", e.Value)
+			failCompile(e.Line(), "malformed number near '%s'", e.Value)
 		}
 		return constant(number(n))
 	case *ast.Comma3Expr:
@@ -108,7 +108,7 @@ func (c *compiler) variable(e *ast.IdentExpr) expression {
 	if where.local {
 		return func(l *state) value { return l.stack[l.base+where.index] }
 	}
-	return func(l *state) value { return *l.variable(where.index) }
+	return func(l *state) value { return *l.upvalueRef(where.index) }
 }
 
 // A fieldName is a constant key, which is hashed once.
@@ -211,7 +211,7 @@ func (c *compiler) concatenation(e *ast.StringConcatOpExpr) expression {
 		}
 		operands = append(operands[:last], more.Lhs, more.Rhs)
 	}
-	at, parts := c.site(e, operands...), &list{single: c.expressions(operands)}
+	at, parts := c.site(e, operands...), &expressionList{single: c.expressions(operands)}
 	return func(l *state) value {
 		from := l.top
 		parts.push(l)
@@ -227,20 +227,20 @@ func (c *compiler) expressions(all []ast.Expr) []expression {
 	return compiled
 }
 
-// A list is a sequence of expressions, of which the last may have any number of values.
-type list struct {
+// A expressionList is a sequence of expressions, of which the last may have any number of values.
+type expressionList struct {
 	single []expression
 	rest   func(l *state) // pushes those; may be nil
 }
 
-func (c *compiler) list(all []ast.Expr) *list {
+func (c *compiler) list(all []ast.Expr) *expressionList {
 	if last := len(all) - 1; last >= 0 && isMultiple(all[last]) {
-		return &list{c.expressions(all[:last]), c.multiple(all[last])}
+		return &expressionList{c.expressions(all[:last]), c.multiple(all[last])}
 	}
-	return &list{single: c.expressions(all)}
+	return &expressionList{single: c.expressions(all)}
 }
 
-func (s *list) push(l *state) {
+func (s *expressionList) push(l *state) {
 	for _, e := range s.single {
 		l.push(e(l))
 	}
@@ -273,7 +273,7 @@ func (c *compiler) multiple(e ast.Expr) func(l *state) {
 
 func (c *compiler) useVarargs(e ast.Expr) {
 	if !c.function.proto.variadic {
-		refuse(e.Line(), "cannot use '...' outside a vararg function near '...'")
+		failCompile(e.Line(), "cannot use '...' outside a vararg function near '...'")
 	}
 	c.function.usesVarargs = true
 }
@@ -292,26 +292,26 @@ func pushVarargs(l *state) {
 	}
 }
 
-// A call is a compiled function call.
-type call struct {
+// A compiledCall is a compiled function call.
+type compiledCall struct {
 	at     *site
 	callee expression // or the receiver of the method
 	method *fieldName // may be nil
-	args   list
+	args   expressionList
 }
 
-func (c *compiler) call(e *ast.FuncCallExpr) *call {
+func (c *compiler) call(e *ast.FuncCallExpr) *compiledCall {
 	c.bytes += nodeBytes
 	if e.Func != nil {
-		return &call{at: c.site(e, e.Func), callee: c.expression(e.Func), args: *c.list(e.Args)}
+		return &compiledCall{at: c.site(e, e.Func), callee: c.expression(e.Func), args: *c.list(e.Args)}
 	}
 	at, method := c.site(e), c.fieldName(c.site(e, e.Receiver), e.Method)
 	at.operands = []label{{"method", method.name}}
-	return &call{at: at, callee: c.expression(e.Receiver), method: method, args: *c.list(e.Args)}
+	return &compiledCall{at: at, callee: c.expression(e.Receiver), method: method, args: *c.list(e.Args)}
 }
 
 // prepare pushes the arguments, and returns what is to be called.
-func (c *call) prepare(l *state) value {
+func (c *compiledCall) prepare(l *state) value {
 	callee := c.callee(l)
 	if c.method != nil {
 		l.push(callee)
@@ -322,13 +322,13 @@ func (c *call) prepare(l *state) value {
 }
 
 // push pushes all results.
-func (c *call) push(l *state) {
+func (c *compiledCall) push(l *state) {
 	from := l.top
 	l.call(c.at, c.prepare(l), from)
 }
 
 // first returns the first result.
-func (c *call) first(l *state) value {
+func (c *compiledCall) first(l *state) value {
 	from := l.top
 	l.call(c.at, c.prepare(l), from)
 	return l.popFirst(from)
@@ -336,7 +336,7 @@ func (c *call) first(l *state) value {
 
 // tail is the statement that returns the results. A library function does not replace its caller, whose
 // line its errors have.
-func (c *call) tail(l *state) flow {
+func (c *compiledCall) tail(l *state) flow {
 	from := l.top
 	callee := c.prepare(l)
 	f := callee.function()

@@ -60,7 +60,7 @@ func (c *compiler) nextSlot() int { return len(c.function.locals) }
 func (c *compiler) declare(line int, names ...string) {
 	f := c.function
 	if len(f.locals)+len(names) > maxLocals {
-		refuse(line, "too many local variables")
+		failCompile(line, "too many local variables")
 	}
 	for _, name := range names {
 		v := &local{name: name, owner: f, slot: len(f.locals), shadowed: c.visible[name]}
@@ -98,7 +98,7 @@ func (c *compiler) locate(line int, f *functionScope, v *local) location {
 	if !known {
 		index = len(f.upvalues)
 		if index == maxUpvalues {
-			refuse(line, "function has more than %d upvalues", maxUpvalues)
+			failCompile(line, "function has more than %d upvalues", maxUpvalues)
 		}
 		v.captured = true
 		f.upvalues[v] = index

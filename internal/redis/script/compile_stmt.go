@@ -89,11 +89,11 @@ func (c *compiler) statement(s ast.Stmt) statement {
 		return c.results(s.Exprs)
 	case *ast.BreakStmt:
 		if c.function.loops == 0 {
-			refuse(s.Line(), "no loop to break")
+			failCompile(s.Line(), "no loop to break")
 		}
 		return func(*state) flow { return breaks }
 	}
-	refuse(s.Line(), "unexpected symbol near ':'") // a label of Lua 5.2
+	failCompile(s.Line(), "unexpected symbol near ':'") // a label of Lua 5.2
 	return nil
 }
 
@@ -157,7 +157,7 @@ func (c *compiler) assignment(target ast.Expr, source expression) statement {
 	}
 	return func(l *state) flow {
 		v := source(l)
-		*l.variable(where.index) = v
+		*l.upvalueRef(where.index) = v
 		return proceeds
 	}
 }
@@ -166,7 +166,7 @@ func (c *compiler) assignment(target ast.Expr, source expression) statement {
 // stored from right to left.
 func (c *compiler) multipleAssignment(s *ast.AssignStmt) statement {
 	if len(s.Lhs) > maxLocals {
-		refuse(s.Line(), "too many local variables")
+		failCompile(s.Line(), "too many local variables")
 	}
 	c.bytes += len(s.Lhs) * nodeBytes
 	var places []ast.Expr

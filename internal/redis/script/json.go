@@ -22,14 +22,14 @@ const maxJSON = 1000
 
 var jsonFuncs = map[string]nativeFunc{
 	"encode": func(l *state) int {
-		b, err := encode(l, l.scratch, checkAny(l, 1), 0)
+		b, err := encodeJSON(l, l.scratch, checkAny(l, 1), 0)
 		if err != nil {
 			raiseError(l, err)
 		}
 		return result(l, l.scratchString(b))
 	},
 	"decode": func(l *state) int {
-		v, err := decode(l, checkString(l, 1))
+		v, err := decodeJSON(l, checkString(l, 1))
 		if err != nil {
 			l.fail("%v", err)
 		}
@@ -38,9 +38,9 @@ var jsonFuncs = map[string]nativeFunc{
 	},
 }
 
-// sequence reports whether all keys of a table are numbers from 1 on, with the largest one and
+// arrayShape reports whether all keys of a table are numbers from 1 on, with the largest one and
 // how many there are.
-func sequence(t *table) (most, n int, ok bool) {
+func arrayShape(t *table) (most, n int, ok bool) {
 	ok = true
 	for k := range t.all {
 		n++
@@ -56,7 +56,7 @@ func sequence(t *table) (most, n int, ok bool) {
 // scalarBytes is room for an encoded number with the punctuation around it.
 const scalarBytes = 32
 
-func encode(l *state, b []byte, v value, depth int) ([]byte, error) {
+func encodeJSON(l *state, b []byte, v value, depth int) ([]byte, error) {
 	l.step()
 	if len(b) > MaxString {
 		return nil, errTooLarge
@@ -71,7 +71,7 @@ func encode(l *state, b []byte, v value, depth int) ([]byte, error) {
 		}
 		return appendNumber(b, v.n), nil
 	case stringKind:
-		return quote(l, b, v.s), nil
+		return quoteJSON(l, b, v.s), nil
 	case nilKind, userdataKind: // jsonNull is the only userdata
 		return append(b, "null"...), nil
 	case tableKind:
@@ -84,7 +84,7 @@ func encodeTable(l *state, b []byte, t *table, depth int) (_ []byte, err error) 
 	if depth >= maxJSON {
 		return nil, failure(fmt.Sprintf("Cannot serialise, excessive nesting (%d)", depth+1))
 	}
-	most, n, ok := sequence(t)
+	most, n, ok := arrayShape(t)
 	if !ok || n == 0 {
 		return encodeObject(l, b, t, depth)
 	}
@@ -92,7 +92,7 @@ func encodeTable(l *state, b []byte, t *table, depth int) (_ []byte, err error) 
 		return nil, failure("Cannot serialise table: excessively sparse array")
 	}
 	for i := range most {
-		b, err = encode(l, append(b, "[,"[min(i, 1)]), t.item(i+1), depth+1)
+		b, err = encodeJSON(l, append(b, "[,"[min(i, 1)]), t.item(i+1), depth+1)
 		if err != nil {
 			return nil, err
 		}
@@ -111,7 +111,7 @@ func encodeObject(l *state, b []byte, t *table, depth int) (_ []byte, err error)
 		if len(b) > empty {
 			b = append(b, ',')
 		}
-		b, err = encode(l, append(quote(l, b, name), ':'), v, depth+1)
+		b, err = encodeJSON(l, append(quoteJSON(l, b, name), ':'), v, depth+1)
 		if err != nil {
 			return nil, err
 		}
@@ -119,20 +119,20 @@ func encodeObject(l *state, b []byte, t *table, depth int) (_ []byte, err error)
 	return append(b, '}'), nil
 }
 
-// quote works in pieces, since escaping makes a string up to six times as long.
-func quote(l *state, b []byte, s string) []byte {
+// quoteJSON works in pieces, since escaping makes a string up to six times as long.
+func quoteJSON(l *state, b []byte, s string) []byte {
 	const piece, longestEscape = 1024, 6
 	b = append(l.grow(b, len(s)+2), '"')
 	for s != "" {
 		n := min(len(s), piece)
 		l.account(n)
-		b = escape(l.grow(b, longestEscape*n), s[:n])
+		b = escapeJSON(l.grow(b, longestEscape*n), s[:n])
 		s = s[n:]
 	}
 	return append(b, '"')
 }
 
-func escape(b []byte, s string) []byte {
+func escapeJSON(b []byte, s string) []byte {
 	const digits = "0123456789abcdef"
 	for i := range len(s) {
 		switch c := s[i]; {
@@ -151,23 +151,23 @@ func escape(b []byte, s string) []byte {
 	return b
 }
 
-func decode(l *state, s string) (value, error) {
-	d := decoder{l: l, s: s}
+func decodeJSON(l *state, s string) (value, error) {
+	d := jsonDecoder{l: l, s: s}
 	v, err := d.value(0)
-	if d.space(); err == nil && d.at < len(d.s) {
-		return value{}, d.bad("the end")
+	if d.skipSpace(); err == nil && d.at < len(d.s) {
+		return value{}, d.syntaxError("the end")
 	}
 	return v, err
 }
 
-// A decoder reads JSON.
-type decoder struct {
+// A jsonDecoder reads JSON.
+type jsonDecoder struct {
 	l  *state
 	s  string
 	at int
 }
 
-func (d *decoder) bad(want string) error {
+func (d *jsonDecoder) syntaxError(want string) error {
 	found := "T_END"
 	if d.at < len(d.s) {
 		found = fmt.Sprintf("%.20q", d.s[d.at:])
@@ -175,15 +175,15 @@ func (d *decoder) bad(want string) error {
 	return failure(fmt.Sprintf("Expected %s but found %s at character %d", want, found, d.at+1))
 }
 
-func (d *decoder) space() {
+func (d *jsonDecoder) skipSpace() {
 	for d.at < len(d.s) && d.s[d.at] <= ' ' && strings.IndexByte(" \t\r\n", d.s[d.at]) >= 0 {
 		d.at++
 	}
 }
 
 // take consumes a text if it comes next.
-func (d *decoder) take(s string) bool {
-	d.space()
+func (d *jsonDecoder) take(s string) bool {
+	d.skipSpace()
 	if d.at == len(d.s) || d.s[d.at] != s[0] || !strings.HasPrefix(d.s[d.at:], s) {
 		return false
 	}
@@ -191,7 +191,7 @@ func (d *decoder) take(s string) bool {
 	return true
 }
 
-func (d *decoder) value(depth int) (value, error) {
+func (d *jsonDecoder) value(depth int) (value, error) {
 	d.l.step()
 	switch {
 	case d.take(`"`):
@@ -215,14 +215,14 @@ func (d *decoder) value(depth int) (value, error) {
 
 // number accepts more than JSON has, as cjson does: hexadecimal numbers, and Infinity and NaN,
 // which Python's json module writes.
-func (d *decoder) number() (value, error) {
+func (d *jsonDecoder) number() (value, error) {
 	token := d.s[d.at:]
 	if end := strings.IndexFunc(token, endsNumber); end >= 0 {
 		token = token[:end]
 	}
 	n, ok := numberOf(token)
 	if !ok || token[0] == '.' {
-		return value{}, d.bad("value")
+		return value{}, d.syntaxError("value")
 	}
 	d.at += len(token)
 	return number(n), nil
@@ -230,7 +230,7 @@ func (d *decoder) number() (value, error) {
 
 func endsNumber(r rune) bool { return r <= ' ' || r == ',' || r == ']' || r == '}' }
 
-func (d *decoder) array(depth int) (value, error) {
+func (d *jsonDecoder) array(depth int) (value, error) {
 	t := d.l.newTable(0, 0)
 	if d.take("]") {
 		return t.value(), nil
@@ -245,44 +245,44 @@ func (d *decoder) array(depth int) (value, error) {
 		case d.take("]"):
 			return t.value(), nil
 		case !d.take(","):
-			return value{}, d.bad("comma or array end")
+			return value{}, d.syntaxError("comma or array end")
 		}
 	}
 }
 
-func (d *decoder) object(depth int) (value, error) {
+func (d *jsonDecoder) object(depth int) (value, error) {
 	t := d.l.newTable(0, 0)
 	if d.take("}") {
 		return t.value(), nil
 	}
 	for {
 		if !d.take(`"`) {
-			return value{}, d.bad("object key string")
+			return value{}, d.syntaxError("object key string")
 		}
 		name, err := d.text()
 		if err != nil {
 			return value{}, err
 		}
 		if !d.take(":") {
-			return value{}, d.bad("colon")
+			return value{}, d.syntaxError("colon")
 		}
 		v, err := d.value(depth + 1)
 		if err != nil {
 			return value{}, err
 		}
-		d.l.expectKey(t, str(name))
+		d.l.checkTableGrowth(t, str(name))
 		t.setField(name, v)
 		switch {
 		case d.take("}"):
 			return t.value(), nil
 		case !d.take(","):
-			return value{}, d.bad("comma or object end")
+			return value{}, d.syntaxError("comma or object end")
 		}
 	}
 }
 
 // text reads a string after its opening quote.
-func (d *decoder) text() (string, error) {
+func (d *jsonDecoder) text() (string, error) {
 	from := d.at
 	for ; d.at < len(d.s) && d.s[d.at] != '\\'; d.at++ {
 		if d.s[d.at] == '"' {
@@ -305,7 +305,7 @@ func (d *decoder) text() (string, error) {
 			b = append(b, c)
 			continue
 		case d.at == len(d.s):
-			return "", d.bad("escape")
+			return "", d.syntaxError("escape")
 		}
 		c = d.s[d.at]
 		d.at++
@@ -313,27 +313,27 @@ func (d *decoder) text() (string, error) {
 		case i >= 0:
 			b = append(b, "\"\\/\b\f\n\r\t"[i])
 		case c == 'u':
-			r, ok := d.unit()
+			r, ok := d.codeUnit()
 			if ok && utf16.IsSurrogate(r) && strings.HasPrefix(d.s[d.at:], `\u`) {
 				d.at += 2
 				var low rune
-				low, ok = d.unit()
+				low, ok = d.codeUnit()
 				r = utf16.DecodeRune(r, low)
 				ok = ok && r != utf8.RuneError
 			}
 			if !ok || utf16.IsSurrogate(r) {
-				return "", d.bad("unicode escape")
+				return "", d.syntaxError("unicode escape")
 			}
 			b = utf8.AppendRune(b, r)
 		default:
-			return "", d.bad("escape")
+			return "", d.syntaxError("escape")
 		}
 	}
-	return "", d.bad("string end")
+	return "", d.syntaxError("string end")
 }
 
-// unit reads four hexadecimal digits.
-func (d *decoder) unit() (rune, bool) {
+// codeUnit reads four hexadecimal digits.
+func (d *jsonDecoder) codeUnit() (rune, bool) {
 	if d.at+4 > len(d.s) {
 		return 0, false
 	}

@@ -131,16 +131,16 @@ func ldexp(l *state) int {
 	return result(l, number(math.Ldexp(checkNumber(l, 1), checkInt(l, 2))))
 }
 
-// A generator is the state of POSIX's lrand48, which Redis uses: a seed gives the same numbers
+// A rand48 is the state of POSIX's lrand48, which Redis uses: a seed gives the same numbers
 // as there.
-type generator uint64
+type rand48 uint64
 
-func (g *generator) seed(l *state) int {
-	*g = generator(checkInt(l, 1))<<16 | 0x330e
+func (g *rand48) seed(l *state) int {
+	*g = rand48(checkInt(l, 1))<<16 | 0x330e
 	return 0
 }
 
-func (g *generator) draw(l *state) int {
+func (g *rand48) draw(l *state) int {
 	*g = (*g*0x5deece66d + 0xb) % (1 << 48)
 	r := float64(*g>>17%math.MaxInt32) / math.MaxInt32
 	if n := l.argCount(); n > 2 {

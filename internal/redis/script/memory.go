@@ -46,13 +46,13 @@ func (l *state) becomeHeavy(used, goal uint64) {
 	l.tables.stop()
 	l.functions.stop()
 	l.captured.stop()
-	l.meter.heavy, l.meter.heapMost = true, max(used, goal)+maxMemory
+	l.meter.heavy, l.meter.heapLimit = true, max(used, goal)+maxMemory
 	switch limit := softLimit(); {
 	case l.run.Heap != nil: // a small script must not fail for the memory that others have taken
-		l.meter.heapMost = used + largeAllocation
+		l.meter.heapLimit = used + largeAllocation
 	case limit < math.MaxInt64: // as for an exact region: the runtime's limit is all that is known of the system's
 		const excessPart, roomPercent = 64, 80
-		l.meter.heapMost = max(max(used, goal)+limit/excessPart, limit/100*roomPercent)
+		l.meter.heapLimit = max(max(used, goal)+limit/excessPart, limit/100*roomPercent)
 	}
 }
 
@@ -63,18 +63,18 @@ func (l *state) checkHeap(more uint64) {
 	if !m.heavy {
 		l.becomeHeavy(used, goal)
 	}
-	switch most := m.heapMost + heldFactor*m.held; {
-	case used+more <= m.heapMost:
+	switch most := m.heapLimit + heldFactor*m.held; {
+	case used+more <= m.heapLimit:
 	case l.run.Heap != nil:
 		if err := l.run.Heap.Reserve(max(int(more), largeAllocation)); err != nil {
-			l.end(ErrMemory)
+			l.abort(ErrMemory)
 		}
 	case used+more > most:
 		const sparePart = 32 // with less, the run would do little but collect
 		l.collect()
 		used, _ = readMemory()
 		if used+more > most-most/sparePart {
-			l.end(ErrMemory)
+			l.abort(ErrMemory)
 		}
 	}
 }
@@ -96,25 +96,25 @@ func (l *state) collect() {
 	}
 }
 
-// expect precedes an allocation that may be too large to be noticed only afterwards.
-func (l *state) expect(bytes int) {
+// checkAlloc precedes an allocation that may be too large to be noticed only afterwards.
+func (l *state) checkAlloc(bytes int) {
 	if bytes >= largeAllocation {
 		l.checkHeap(uint64(bytes))
 	}
 }
 
-// expectKey precedes a write to a table, which may resize it.
-func (l *state) expectKey(t *table, key value) {
+// checkTableGrowth precedes a write to a table, which may resize it.
+func (l *state) checkTableGrowth(t *table, key value) {
 	if t.hashSize > longHead {
-		l.expect(t.growth(key))
+		l.checkAlloc(t.growth(key))
 	}
 }
 
-// expectDepth precedes calls deeper than any before. Go moves a full stack to a larger one.
-func (l *state) expectDepth(depth int) {
+// checkStackGrowth precedes calls deeper than any before. Go moves a full stack to a larger one.
+func (l *state) checkStackGrowth(depth int) {
 	const levelBytes, between = 256, 1024
 	l.meter.deepest = depth + between
-	l.expect(depth * levelBytes)
+	l.checkAlloc(depth * levelBytes)
 }
 
 // grow makes room for n more bytes of a string that is being built.
@@ -122,7 +122,7 @@ func (l *state) grow(b []byte, n int) []byte {
 	if n <= cap(b)-len(b) {
 		return b
 	}
-	l.expect(len(b) + max(n, len(b)/4))
+	l.checkAlloc(len(b) + max(n, len(b)/4))
 	return slices.Grow(b, n)
 }
 

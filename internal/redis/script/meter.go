@@ -24,38 +24,40 @@ var (
 )
 
 const (
-	stepsBetween = 16               // steps between two readings of the clock
-	longText     = 256              // bytes of a string from which comparing or hashing it is a step
-	madeBetween  = 4 << 20          // bytes made between two measurements of the heap
-	lightBytes   = 256 << 10        // bytes made, after which a run is heavy
-	lightTime    = time.Millisecond // or time taken
-	slowAfter    = 10 * time.Millisecond
-	heapEvery    = 5 * time.Millisecond
+	stepsBetween   = 16               // steps between two readings of the clock
+	longText       = 256              // bytes of a string from which comparing or hashing it is a step
+	heapCheckBytes = 4 << 20          // bytes made between two measurements of the heap
+	lightBytes     = 256 << 10        // bytes made, after which a run is heavy
+	lightTime      = time.Millisecond // or time taken
+	slowAfter      = 10 * time.Millisecond
+	heapEvery      = 5 * time.Millisecond
 )
 
 // A meter ends a run that takes too much time or memory. Calls, iterations and all operations whose cost
 // the source does not bound count steps, in the goroutine of the script.
 type meter struct {
-	why error // the run has been ended
+	abortErr error // the run has been ended
 
-	begun time.Time
-	most  time.Duration // 0: no limit
-	held  uint64        // the last result of Host.Poll
-	steps int           // since the clock was read
-	bytes int           // made since the heap was measured
+	begun     time.Time
+	timeLimit time.Duration // 0: no limit
+	held      uint64        // the last result of Host.Poll
+	steps     int           // since the clock was read
+	bytes     int           // made since the heap was measured
 
 	// Measuring the heap takes longer than most scripts, so it begins when a run becomes heavy.
-	heavy    bool
-	heapMost uint64        // see becomeHeavy
-	deepest  int           // see expectDepth
-	heapDue  time.Duration // the time into the run after which the heap is measured again
+	heavy     bool
+	heapLimit uint64        // see becomeHeavy
+	deepest   int           // see checkStackGrowth
+	heapDue   time.Duration // the time into the run after which the heap is measured again
 }
 
-func (m *meter) start(most time.Duration) { m.begun, m.most, m.heapDue = time.Now(), most, lightTime }
+func (m *meter) start(most time.Duration) {
+	m.begun, m.timeLimit, m.heapDue = time.Now(), most, lightTime
+}
 
-// end raises an error that the script cannot catch.
-func (l *state) end(why error) {
-	l.meter.why = why
+// abort raises an error that the script cannot catch.
+func (l *state) abort(why error) {
+	l.meter.abortErr = why
 	l.throw(value{})
 }
 
@@ -75,7 +77,7 @@ func (l *state) stepIfLong(v value) {
 
 func (l *state) checkCancelled() {
 	if why := l.run.cancelled.Load(); why != nil {
-		l.end(*why)
+		l.abort(*why)
 	}
 }
 
@@ -96,8 +98,8 @@ func (l *state) checkLimits() {
 func (l *state) checkTime() (took time.Duration) {
 	l.checkCancelled()
 	took = time.Since(l.meter.begun) // reads one clock, where time.Now reads two
-	if l.meter.most > 0 && took > l.meter.most {
-		l.end(ErrTime)
+	if l.meter.timeLimit > 0 && took > l.meter.timeLimit {
+		l.abort(ErrTime)
 	}
 	return took
 }
@@ -112,19 +114,19 @@ func (l *state) poll(took time.Duration) {
 func (l *state) account(n int) {
 	m := &l.meter
 	m.bytes += n
-	if m.bytes >= madeBetween || (!m.heavy && m.bytes >= lightBytes) {
+	if m.bytes >= heapCheckBytes || (!m.heavy && m.bytes >= lightBytes) {
 		m.heapDue, m.steps = 0, stepsBetween
 	}
 	l.step()
 }
 
-// made is called by functions that have made a string, or are about to, of n bytes.
-func (l *state) made(n int) {
+// accountString is called by functions that have made a string, or are about to, of n bytes.
+func (l *state) accountString(n int) {
 	if n > MaxString || n < 0 {
 		l.failTooLarge(l.caller(1))
 	}
 	l.account(n)
-	l.expect(n)
+	l.checkAlloc(n)
 }
 
 func (l *state) failTooLarge(at *site) {

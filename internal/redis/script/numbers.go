@@ -70,8 +70,8 @@ func asNumber(v value) (float64, bool) {
 	return v.n, v.isNumber()
 }
 
-// naturalOf reads a text of nothing but digits, few enough to be exact.
-func naturalOf(s string) (n int64, ok bool) {
+// parseDigits reads a text of nothing but digits, few enough to be exact.
+func parseDigits(s string) (n int64, ok bool) {
 	if s == "" || len(s) > 15 {
 		return 0, false
 	}
@@ -88,7 +88,7 @@ const spaces = " \t\n\v\f\r"
 
 // numberOf reads a number as C's strtod does.
 func numberOf(s string) (float64, bool) {
-	if n, ok := naturalOf(s); ok {
+	if n, ok := parseDigits(s); ok {
 		return float64(n), true
 	}
 	s = strings.Trim(s, spaces)
@@ -142,8 +142,8 @@ func unsignedOf(s string, base int) (float64, bool) {
 // conversion matches the beginning of a conversion in a format, up to its letter.
 var conversion = regexp.MustCompile(`^%([-+ #0]*)([0-9]{0,2})(?:\.([0-9]{0,2}))?`)
 
-// formatted is string.format.
-func formatted(l *state) int {
+// stringFormat is string.format.
+func stringFormat(l *state) int {
 	f, arg := checkString(l, 1), 1
 	var b strings.Builder
 	for i := 0; i < len(f); i++ {
@@ -158,25 +158,25 @@ func formatted(l *state) int {
 			l.fail("invalid option '%%' to 'format'")
 		}
 		arg++
-		b.WriteString(converted(l, arg, f[i], m))
-		l.made(b.Len())
+		b.WriteString(formatArgument(l, arg, f[i], m))
+		l.accountString(b.Len())
 	}
 	l.push(str(b.String()))
 	return 1
 }
 
-// converted formats an argument; m has the flags, the width and the precision of the
+// formatArgument formats an argument; m has the flags, the width and the precision of the
 // conversion.
-func converted(l *state, arg int, letter byte, m []string) string {
+func formatArgument(l *state, arg int, letter byte, m []string) string {
 	precise := strings.Contains(m[0], ".")
 	var s string
 	switch letter {
 	case 'd', 'i':
-		return fmt.Sprintf(m[0]+"d", integer(checkNumber(l, arg)))
+		return fmt.Sprintf(m[0]+"d", truncateToInt64(checkNumber(l, arg)))
 	case 'u':
-		return unsigned(m[0]+"d", checkNumber(l, arg))
+		return formatUnsigned(m[0]+"d", checkNumber(l, arg))
 	case 'o', 'x', 'X':
-		return unsigned(m[0]+string(letter), checkNumber(l, arg))
+		return formatUnsigned(m[0]+string(letter), checkNumber(l, arg))
 	case 'e', 'E', 'f', 'g', 'G':
 		n := checkNumber(l, arg)
 		if !math.IsInf(n, 0) && n == n {
@@ -196,7 +196,7 @@ func converted(l *state, arg int, letter byte, m []string) string {
 		s = string([]byte{byte(checkInt(l, arg))})
 	case 'q':
 		s = checkString(l, arg)
-		l.made(len(s) + 3*strings.Count(s, "\x00"))
+		l.accountString(len(s) + 3*strings.Count(s, "\x00"))
 		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(s) + `"`
 	case 's':
 		s = checkString(l, arg)
@@ -214,10 +214,10 @@ func converted(l *state, arg int, letter byte, m []string) string {
 	return room + s
 }
 
-// unsigned formats a number by a conversion of Go, without the signs and the prefix of zero that C
+// formatUnsigned formats a number by a conversion of Go, without the signs and the prefix of zero that C
 // leaves out.
-func unsigned(conversion string, n float64) string {
-	u := uint64(integer(n))
+func formatUnsigned(conversion string, n float64) string {
+	u := uint64(truncateToInt64(n))
 	if n >= 1<<63 && n < 1<<64 {
 		u = uint64(n)
 	}

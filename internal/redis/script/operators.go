@@ -83,7 +83,7 @@ func (l *state) store(at *site, container, key, v value) {
 		}
 		switch {
 		case t != nil && (handler.isNil() || !t.get(key).isNil()):
-			l.expectKey(t, key)
+			l.checkTableGrowth(t, key)
 			t.set(key, v)
 			return
 		case handler.isNil():
@@ -240,7 +240,7 @@ func (l *state) join(at *site, parts []value) value {
 			l.failTooLarge(at)
 		}
 	}
-	l.made(size)
+	l.accountString(size)
 	b := slices.Grow(l.scratch, size)
 	for i := range parts {
 		b = append(b, parts[i].s...)

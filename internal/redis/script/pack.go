@@ -56,7 +56,7 @@ func unpack(l *state, most, from int, place bool) int {
 // cmsgpack does.
 const maxPack = 16
 
-func head(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
+func appendPackHeader(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
 	switch {
 	case n <= most:
 		return append(b, fix|byte(n))
@@ -82,7 +82,7 @@ func pack(l *state, b []byte, v value, depth int) (_ []byte, err error) {
 		return append(b, 0xc2), nil
 	case stringKind:
 		l.account(len(v.s))
-		return append(head(b, 0xa0, 31, [3]byte{0xd9, 0xda, 0xdb}, len(v.s)), v.s...), nil
+		return append(appendPackHeader(b, 0xa0, 31, [3]byte{0xd9, 0xda, 0xdb}, len(v.s)), v.s...), nil
 	case numberKind:
 		return packNumber(b, v.n), nil
 	case tableKind:
@@ -94,15 +94,15 @@ func pack(l *state, b []byte, v value, depth int) (_ []byte, err error) {
 }
 
 func packTable(l *state, b []byte, t *table, depth int) (_ []byte, err error) {
-	most, n, ok := sequence(t)
+	most, n, ok := arrayShape(t)
 	if ok && n == most {
-		b = head(b, 0x90, 15, [3]byte{0, 0xdc, 0xdd}, n)
+		b = appendPackHeader(b, 0x90, 15, [3]byte{0, 0xdc, 0xdd}, n)
 		for i := 1; i <= n && err == nil; i++ {
 			b, err = pack(l, b, t.item(i), depth+1)
 		}
 		return b, err
 	}
-	b = head(b, 0x80, 15, [3]byte{0, 0xde, 0xdf}, n)
+	b = appendPackHeader(b, 0x80, 15, [3]byte{0, 0xde, 0xdf}, n)
 	for k, v := range t.all {
 		b, err = pack(l, b, k, depth+1)
 		if err == nil {
@@ -242,7 +242,7 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (value, error) {
 		if v.isNil() || math.IsNaN(v.n) {
 			return value{}, failure("Bad data format in input.")
 		}
-		u.l.expectKey(t, v)
+		u.l.checkTableGrowth(t, v)
 		t.set(v, one)
 	}
 	return t.value(), nil
@@ -253,7 +253,7 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (value, error) {
 var structFuncs = map[string]nativeFunc{"pack": structPack, "unpack": structUnpack,
 	"size": func(l *state) int {
 		n := 0
-		fields(l, checkString(l, 1), func(f field) {
+		eachStructField(l, checkString(l, 1), func(f structField) {
 			if f.kind == 's' || f.kind == 'c' && f.size == 0 {
 				argError(l, 1, "variable-size format for size")
 			}
@@ -263,15 +263,15 @@ var structFuncs = map[string]nativeFunc{"pack": structPack, "unpack": structUnpa
 		return 1
 	}}
 
-// A field is one letter of a format.
-type field struct {
+// A structField is one letter of a format.
+type structField struct {
 	kind  byte
 	size  int // in bytes; for c, 0 means that the number before has the size
 	order binary.ByteOrder
 }
 
-func fields(l *state, format string, do func(f field)) {
-	f := field{order: binary.LittleEndian}
+func eachStructField(l *state, format string, do func(f structField)) {
+	f := structField{order: binary.LittleEndian}
 	for i := 0; i < len(format); {
 		l.step()
 		f.kind = format[i]
@@ -324,7 +324,7 @@ func fields(l *state, format string, do func(f field)) {
 }
 
 // put appends the lower bytes of a number.
-func (f *field) put(b []byte, n uint64) []byte {
+func (f *structField) put(b []byte, n uint64) []byte {
 	for i := range f.size {
 		if f.order == binary.BigEndian {
 			i = f.size - 1 - i
@@ -334,7 +334,7 @@ func (f *field) put(b []byte, n uint64) []byte {
 	return b
 }
 
-func (f *field) get(b string) (n uint64) {
+func (f *structField) get(b string) (n uint64) {
 	for i := range f.size {
 		if f.order != binary.BigEndian {
 			i = f.size - 1 - i
@@ -346,9 +346,9 @@ func (f *field) get(b string) (n uint64) {
 
 func structPack(l *state) int {
 	b, arg := l.scratch, 1
-	fields(l, checkString(l, 1), func(f field) {
+	eachStructField(l, checkString(l, 1), func(f structField) {
 		if len(b) > MaxString {
-			l.made(len(b))
+			l.accountString(len(b))
 		}
 		if f.kind == 'x' {
 			b = append(b, 0)
@@ -382,7 +382,7 @@ func structUnpack(l *state) int {
 	s := checkString(l, 2)
 	at := max(optInt(l, 3, 1)-1, 0)
 	first := l.top
-	fields(l, checkString(l, 1), func(f field) {
+	eachStructField(l, checkString(l, 1), func(f structField) {
 		if f.kind == 'c' && f.size == 0 {
 			var size value
 			if l.top > first {

@@ -35,21 +35,21 @@ func (m *matcher) match(s, p int) int {
 	if m.depth++; m.depth > maxLevels {
 		m.l.fail("pattern too complex")
 	}
-	end := m.items(s, p)
+	end := m.matchItems(s, p)
 	m.depth--
 	return end
 }
 
-func (m *matcher) items(s, p int) int {
+func (m *matcher) matchItems(s, p int) int {
 	for p < len(m.p) {
 		m.l.step()
 		switch next := m.at(p + 1); {
 		case m.p[p] == '(' && next == ')':
-			return m.begin(s, p+2, position)
+			return m.startCapture(s, p+2, position)
 		case m.p[p] == '(':
-			return m.begin(s, p+1, unfinished)
+			return m.startCapture(s, p+1, unfinished)
 		case m.p[p] == ')':
-			return m.finish(s, p+1)
+			return m.endCapture(s, p+1)
 		case m.p[p] == '$' && p+1 == len(m.p):
 			if s == len(m.s) {
 				return s
@@ -62,7 +62,7 @@ func (m *matcher) items(s, p int) int {
 			continue
 		}
 		end := m.itemEnd(p)
-		fits := s < len(m.s) && m.fits(m.s[s], p, end)
+		fits := s < len(m.s) && m.matchesByte(m.s[s], p, end)
 		switch m.at(end) {
 		case '?':
 			if fits {
@@ -98,7 +98,7 @@ func (m *matcher) at(p int) byte {
 	return 0
 }
 
-func (m *matcher) begin(s, p, size int) int {
+func (m *matcher) startCapture(s, p, size int) int {
 	if len(m.captures) == maxCaptures {
 		m.l.fail("too many captures")
 	}
@@ -111,7 +111,7 @@ func (m *matcher) begin(s, p, size int) int {
 	return end
 }
 
-func (m *matcher) finish(s, p int) int {
+func (m *matcher) endCapture(s, p int) int {
 	for i := len(m.captures) - 1; i >= 0; i-- {
 		if c := &m.captures[i]; c.size == unfinished {
 			c.size = s - c.from
@@ -147,7 +147,7 @@ func (m *matcher) special(s, p int, kind byte) (int, int) {
 		if s < len(m.s) {
 			after = m.s[s]
 		}
-		if m.fits(before, p, end) || !m.fits(after, p, end) {
+		if m.matchesByte(before, p, end) || !m.matchesByte(after, p, end) {
 			return -1, end
 		}
 		return s, end
@@ -184,7 +184,7 @@ func (m *matcher) balanced(s int, open, shut byte) int {
 
 func (m *matcher) longest(s, p, end int) int {
 	n := 0
-	for s+n < len(m.s) && m.fits(m.s[s+n], p, end) {
+	for s+n < len(m.s) && m.matchesByte(m.s[s+n], p, end) {
 		m.l.step()
 		n++
 	}
@@ -205,7 +205,7 @@ func (m *matcher) shortest(s, p, end int) int {
 		if e := m.match(s, end+1); e >= 0 {
 			return e
 		}
-		if s >= len(m.s) || !m.fits(m.s[s], p, end) {
+		if s >= len(m.s) || !m.matchesByte(m.s[s], p, end) {
 			return -1
 		}
 		s++
@@ -239,8 +239,8 @@ func (m *matcher) itemEnd(p int) int {
 	return p
 }
 
-// fits reports whether a byte matches a single-character item.
-func (m *matcher) fits(c byte, p, end int) bool {
+// matchesByte reports whether a byte matches a single-character item.
+func (m *matcher) matchesByte(c byte, p, end int) bool {
 	switch m.p[p] {
 	case '.':
 		return true
@@ -317,7 +317,7 @@ func (m *matcher) capture(i, s, e int) value {
 		if i > 0 {
 			m.l.fail("invalid capture index")
 		}
-		return m.l.excerpt(m.s[s:e])
+		return m.l.substringValue(m.s[s:e])
 	}
 	switch c := m.captures[i]; c.size {
 	case unfinished:
@@ -325,7 +325,7 @@ func (m *matcher) capture(i, s, e int) value {
 	case position:
 		return number(c.from + 1)
 	}
-	return m.l.excerpt(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
+	return m.l.substringValue(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
 }
 
 // push pushes the captures, or the whole match if there are none and whole is set.
@@ -428,7 +428,7 @@ func gsub(l *state) int {
 			n++
 			from := len(b)
 			b = m.replace(b, with, s, e)
-			l.made(len(b) - from)
+			l.accountString(len(b) - from)
 		}
 		if e > s {
 			s = e
@@ -445,7 +445,7 @@ func gsub(l *state) int {
 		}
 	}
 	b = l.appendText(b, m.s)
-	l.made(len(b))
+	l.accountString(len(b))
 	l.push(str(borrow.String(b)))
 	l.push(number(n))
 	return 2

@@ -113,8 +113,8 @@ func callProtected(l *state) *luaError {
 	l.protected++
 	failed := l.protect(l.arg(1), l.base+1)
 	l.protected--
-	if l.meter.why != nil { // a script cannot catch its own end
-		l.end(l.meter.why)
+	if l.meter.abortErr != nil { // a script cannot catch its own end
+		l.abort(l.meter.abortErr)
 	}
 	l.stack[l.base] = boolean(true)
 	return failed

@@ -48,9 +48,9 @@ var redisFuncs = map[string]nativeFunc{
 		if !strings.HasPrefix(text, "-") && !strings.Contains(text, " ") {
 			text = "ERR " + text
 		}
-		return result(l, typed(l, "err", str(strings.TrimPrefix(text, "-"))))
+		return result(l, taggedTable(l, "err", str(strings.TrimPrefix(text, "-"))))
 	},
-	"status_reply": func(l *state) int { return result(l, typed(l, "ok", str(checkString(l, 1)))) },
+	"status_reply": func(l *state) int { return result(l, taggedTable(l, "ok", str(checkString(l, 1)))) },
 	"sha1hex": func(l *state) int {
 		if l.argCount() != 1 {
 			raise(l, "ERR wrong number of arguments")
@@ -98,7 +98,7 @@ func (r *Run) checkCommand(l *state) int {
 }
 
 // raise ends the current function of the script with a Redis error.
-func raise(l *state, text string) { l.throw(typed(l, "err", str(text))) }
+func raise(l *state, text string) { l.throw(taggedTable(l, "err", str(text))) }
 
 // call carries out a command. Its error ends the script, or is returned by pcall.
 func (r *Run) call(l *state, fails bool) int {
@@ -120,7 +120,7 @@ func (r *Run) call(l *state, fails bool) int {
 			l.fail("the arguments have more than %d MiB", maxArguments>>20)
 		}
 	}
-	v, err := r.ask(l, words)
+	v, err := r.callHost(l, words)
 	if err != nil {
 		l.fail("%v", err)
 	}
@@ -136,11 +136,11 @@ func refuseCall(l *state, fails bool, text string) int {
 	if fails {
 		raise(l, text)
 	}
-	return result(l, typed(l, "err", str(text)))
+	return result(l, taggedTable(l, "err", str(text)))
 }
 
-// ask lets the host carry out a command, whose words are strings.
-func (r *Run) ask(l *state, words []value) (value, error) {
+// callHost lets the host carry out a command, whose words are strings.
+func (r *Run) callHost(l *state, words []value) (value, error) {
 	args := slices.Grow(l.command, len(words))
 	for _, word := range words {
 		if word.s == "" {
@@ -153,7 +153,7 @@ func (r *Run) ask(l *state, words []value) (value, error) {
 	l.command = emptied(args, keptStack)
 	l.checkCancelled() // possibly by the host
 	l.account(len(answer))
-	v, _, err := reply(l, answer, 0)
+	v, _, err := parseReply(l, answer, 0)
 	return v, err
 }
 
@@ -162,8 +162,8 @@ const maxDepth = 64
 
 func invalidReply(b []byte) error { return fmt.Errorf("invalid reply: %.40q", b) }
 
-// reply converts a reply to a Lua value, and returns the bytes after it.
-func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
+// parseReply converts a reply to a Lua value, and returns the bytes after it.
+func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 	end := bytes.IndexByte(b, '\r')
 	if end < 1 || end+2 > len(b) || depth > maxDepth {
 		return value{}, nil, invalidReply(b)
@@ -171,9 +171,9 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 	kind, text, rest := b[0], b[1:end], b[end+2:]
 	switch kind {
 	case '+':
-		return typed(l, "ok", l.newString(text)), rest, nil
+		return taggedTable(l, "ok", l.newString(text)), rest, nil
 	case '-':
-		return typed(l, "err", l.newString(text)), rest, nil
+		return taggedTable(l, "err", l.newString(text)), rest, nil
 	}
 	n, ok := wire.ParseInt(text)
 	switch {
@@ -181,7 +181,7 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 		return value{}, rest, nil
 	case kind == ',':
 		f, _ := numberOf(string(text))
-		return typed(l, "double", number(f)), rest, nil
+		return taggedTable(l, "double", number(f)), rest, nil
 	case !ok:
 		return value{}, nil, invalidReply(b)
 	case kind == ':':
@@ -192,7 +192,7 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 		if int64(len(rest))-2 < n {
 			return value{}, nil, invalidReply(b)
 		}
-		l.expect(int(n))
+		l.checkAlloc(int(n))
 		return l.newString(rest[:n]), rest[n+2:], nil
 	case kind == '%':
 		return keyedReply(l, "map", n, rest, depth)
@@ -204,7 +204,7 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 	t := l.newTable(int(n), 0)
 	for range n {
 		var one value
-		if one, rest, err = reply(l, rest, depth+1); err != nil {
+		if one, rest, err = parseReply(l, rest, depth+1); err != nil {
 			return value{}, nil, err
 		}
 		t.array.add(one)
@@ -224,14 +224,14 @@ var writeResult = native(func(l *state) int {
 // checkResult ends the run if its result has too many bytes, or would have with a further string.
 func (r *Run) checkResult(bytes int, next string) {
 	if bytes > MaxString {
-		r.state.end(errResult)
+		r.state.abort(errResult)
 	}
 	err := cmp.Or(r.out.Allows(bytes), r.out.AllowsValue(bytes+len(next)))
 	if err != nil && r.out.Admit != nil {
-		r.state.end(err)
+		r.state.abort(err)
 	}
 	if err != nil {
-		r.state.end(errResult)
+		r.state.abort(errResult)
 	}
 }
 
@@ -239,15 +239,15 @@ func (r *Run) checkResult(bytes int, next string) {
 func (r *Run) write(v value, depth, from int) {
 	w := r.out
 	if depth > maxDepth {
-		r.state.end(errResult)
+		r.state.abort(errResult)
 	}
 	r.checkResult(len(w.B)-from, v.s)
 	switch kind := v.kind(); {
 	case kind == numberKind:
-		w.Int(integer(v.n))
+		w.Int(truncateToInt64(v.n))
 	case kind == stringKind:
 		w.Bulk(v.s)
-	case kind == booleanKind && r.three:
+	case kind == booleanKind && r.resp3:
 		w.Bool(v.isTrue())
 	case kind == booleanKind && v.isTrue():
 		w.Int(1)

@@ -16,14 +16,14 @@ func (r *Run) setResp(l *state) int {
 	if version != 2 && version != 3 {
 		raise(l, "ERR RESP version must be 2 or 3.")
 	}
-	r.three = version == 3
+	r.resp3 = version == 3
 	return 0
 }
 
 // RESP3 reports whether the script has asked for replies in RESP3.
-func (r *Run) RESP3() bool { return r.three }
+func (r *Run) RESP3() bool { return r.resp3 }
 
-func typed(l *state, name string, v value) value {
+func taggedTable(l *state, name string, v value) value {
 	t := l.newTable(0, 1)
 	t.setField(name, v)
 	return t.value()
@@ -34,8 +34,8 @@ func keyedReply(l *state, name string, n int64, b []byte, depth int) (_ value, r
 	t := l.newTable(0, int(min(n, 1024)))
 	for range n {
 		key, v := value{}, boolean(true)
-		if key, b, err = reply(l, b, depth+1); err == nil && name == "map" {
-			v, b, err = reply(l, b, depth+1)
+		if key, b, err = parseReply(l, b, depth+1); err == nil && name == "map" {
+			v, b, err = parseReply(l, b, depth+1)
 		}
 		if err != nil {
 			return value{}, nil, err
@@ -46,7 +46,7 @@ func keyedReply(l *state, name string, n int64, b []byte, depth int) (_ value, r
 		l.account(2 * slotSize)
 		t.set(key, v)
 	}
-	return typed(l, name, t.value()), b, nil
+	return taggedTable(l, name, t.value()), b, nil
 }
 
 var withoutLineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
@@ -74,7 +74,7 @@ func writeScalar(w *wire.Writer, t *table) bool {
 func (r *Run) writeAggregate(t *table, depth, end int) {
 	r.state.step()
 	if entries := t.field("map").table(); entries != nil {
-		_, n, _ := sequence(entries)
+		_, n, _ := arrayShape(entries)
 		r.out.Map(n)
 		for k, v := range entries.all {
 			r.write(k, depth, end)
@@ -83,7 +83,7 @@ func (r *Run) writeAggregate(t *table, depth, end int) {
 		return
 	}
 	if entries := t.field("set").table(); entries != nil {
-		_, n, _ := sequence(entries)
+		_, n, _ := arrayShape(entries)
 		r.out.Set(n)
 		for k := range entries.all {
 			r.write(k, depth, end)

@@ -62,8 +62,8 @@ type Run struct {
 	host   Host
 	state  *state       // nil after Do
 	out    *wire.Writer // of Do
-	three  bool         // see RESP3
-	random generator
+	resp3  bool         // see RESP3
+	random rand48
 
 	refusal   error                 // a limit that has raised an error, which the script may have caught
 	cancelled atomic.Pointer[error] // why Cancel was called
@@ -72,7 +72,7 @@ type Run struct {
 // Prepare makes a state for one run of a script. The Run is new, or has been done and can be cancelled no longer.
 func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
 	l := states.Get().(*state)
-	*r = Run{s: s, host: host, state: l, random: generator(rand.Uint64())}
+	*r = Run{s: s, host: host, state: l, random: rand48(rand.Uint64())}
 	l.run = r
 	l.setArguments("KEYS", keys)
 	l.setArguments("ARGV", argv)
@@ -95,18 +95,18 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 			w.B = w.B[:from]
 		}
 	}
-	switch limit, overLimit := l.meter.why.(wire.LimitError); {
-	case l.meter.why == errResult:
+	switch limit, overLimit := l.meter.abortErr.(wire.LimitError); {
+	case l.meter.abortErr == errResult:
 		r.refusal = errResult
 		w.Error("ERR " + errResult.Error())
 	case overLimit: // clients go by its code
 		r.refusal = limit
 		w.Error(string(limit))
-	case l.meter.why != nil:
-		r.refusal = l.meter.why
-		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(l.meter.why.Error(), "ERR ")))
+	case l.meter.abortErr != nil:
+		r.refusal = l.meter.abortErr
+		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(l.meter.abortErr.Error(), "ERR ")))
 	case thrown != nil:
-		w.Error(r.failed(thrown))
+		w.Error(r.errorReply(thrown))
 	}
 	r.state = nil
 	l.release()
@@ -115,8 +115,8 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 // Refusal returns what has ended the run or failed a part of it, and would not have in Redis; or nil.
 func (r *Run) Refusal() error { return r.refusal }
 
-// failed returns the reply for a script that ended with an error.
-func (r *Run) failed(thrown *luaError) string {
+// errorReply returns the reply for a script that ended with an error.
+func (r *Run) errorReply(thrown *luaError) string {
 	text := "ERR " + describe(thrown.value)
 	if t := thrown.value.table(); t != nil { // of redis.call, or error{err=…}
 		text, _ = textOf(t.field("err"))

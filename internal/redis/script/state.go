@@ -124,8 +124,8 @@ func (l *state) newString(b []byte) value {
 	return str(l.texts.String()[from:])
 }
 
-// excerpt returns a part of a string. A heavy run copies a short one, which would retain the whole.
-func (l *state) excerpt(s string) value {
+// substringValue returns a part of a string. A heavy run copies a short one, which would retain the whole.
+func (l *state) substringValue(s string) value {
 	if l.meter.heavy && len(s) <= shortText {
 		return str(strings.Clone(s))
 	}
@@ -156,7 +156,7 @@ func (l *state) growStack(size int) {
 	}
 	size += 8
 	if size > cap(l.stack) {
-		l.expect(slotSize * (size + size/4))
+		l.checkAlloc(slotSize * (size + size/4))
 	}
 	l.stack = slices.Grow(l.stack, size-len(l.stack))[:size]
 }

@@ -14,7 +14,7 @@ var stringFuncs = map[string]nativeFunc{
 	"gmatch":  gmatch,
 	"gfind":   gmatch,
 	"gsub":    gsub,
-	"format":  formatted,
+	"format":  stringFormat,
 	"len":     func(l *state) int { return intResult(l, len(checkString(l, 1))) },
 	"sub":     stringSub,
 	"byte":    stringByte,
@@ -38,7 +38,7 @@ func stringSub(l *state) int {
 	s := checkString(l, 1)
 	checkNumber(l, 2)
 	from, to := optPosition(l, 2, 1, len(s)), optPosition(l, 3, -1, len(s))
-	return result(l, l.excerpt(substring(s, from, to)))
+	return result(l, l.substringValue(substring(s, from, to)))
 }
 
 func stringByte(l *state) int {
@@ -72,7 +72,7 @@ func stringRep(l *state) int {
 		return result(l, str(""))
 	}
 	n = min(n, MaxString/len(s)+1) // the product does not overflow
-	l.made(n * len(s))
+	l.accountString(n * len(s))
 	return result(l, str(strings.Repeat(s, n)))
 }
 
@@ -80,7 +80,7 @@ func stringRep(l *state) int {
 func transformed(change func([]byte)) nativeFunc {
 	return func(l *state) int {
 		s := checkString(l, 1)
-		l.made(len(s))
+		l.accountString(len(s))
 		b := append(l.scratch, s...)
 		change(b)
 		return result(l, l.scratchString(b))

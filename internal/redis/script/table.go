@@ -150,7 +150,7 @@ func (t *table) setEntry(key, v value) {
 		t.entries.at(i).value = v
 	case v.isNil():
 	case t.entries.len() == int(t.hashSize):
-		t.makeRoom(key)
+		t.rehash(key)
 		t.set(key, v)
 	default:
 		t.entries.add(entry{key, v})
@@ -169,8 +169,8 @@ func (t *table) addToIndex(position int) {
 	t.index[hash&mask] = int32(position + 1)
 }
 
-// makeRoom resizes a table whose hash part is full, for one more key.
-func (t *table) makeRoom(key value) {
+// rehash resizes a table whose hash part is full, for one more key.
+func (t *table) rehash(key value) {
 	t.dropRemoved()
 	spare := 0
 	if t.entries.len() < int(t.hashSize) { // keys come and go: the spare entries spread the cost of the next resizing

@@ -28,7 +28,7 @@ func tableConcat(l *state) int {
 		b = l.appendText(b, s)
 		l.step()
 	}
-	l.made(len(b))
+	l.accountString(len(b))
 	return result(l, l.scratchString(b))
 }
 

@@ -32,7 +32,7 @@ func TestDecodeAsCJSON(t *testing.T) {
 		"": refused, "-": refused, "1e": refused, "1-2": refused, "1_0": refused, "[1,]": refused, "1\v": refused,
 	} {
 		got := refused
-		if v, err := decode(l, in); err == nil {
+		if v, err := decodeJSON(l, in); err == nil {
 			got, _ = textOf(v)
 		}
 		if got != want {
@@ -46,19 +46,19 @@ func TestJSONNesting(t *testing.T) {
 	l := startedState()
 	within := func(n int, inner string) string { return strings.Repeat("[", n) + inner + strings.Repeat("]", n) }
 	for _, in := range []string{within(1000, "1"), within(999, "{}")} {
-		v, err := decode(l, in)
+		v, err := decodeJSON(l, in)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := encode(l, nil, v, 0); err != nil || string(b) != in {
+		if b, err := encodeJSON(l, nil, v, 0); err != nil || string(b) != in {
 			t.Errorf("1,000 levels are not encoded as they were decoded: %v", err)
 		}
-		if _, err := decode(l, within(1, in)); err == nil || !strings.Contains(err.Error(), "(1001) at character 1001") {
+		if _, err := decodeJSON(l, within(1, in)); err == nil || !strings.Contains(err.Error(), "(1001) at character 1001") {
 			t.Errorf("decoding 1,001 levels: %v", err)
 		}
 		outer := l.newTable(1, 0)
 		outer.setItem(1, v)
-		if _, err := encode(l, nil, outer.value(), 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
+		if _, err := encodeJSON(l, nil, outer.value(), 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
 			t.Errorf("encoding 1,001 levels: %v", err)
 		}
 	}
@@ -99,9 +99,9 @@ func FuzzValues(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
 		l := startedState()
-		if v, err := decode(l, string(in)); err == nil {
-			if b, err := encode(l, nil, v, 0); err == nil {
-				if _, err := decode(l, string(b)); err != nil {
+		if v, err := decodeJSON(l, string(in)); err == nil {
+			if b, err := encodeJSON(l, nil, v, 0); err == nil {
+				if _, err := decodeJSON(l, string(b)); err != nil {
 					t.Errorf("%q is encoded as %q, which is not decoded: %v", in, string(b), err)
 				}
 			}
@@ -116,6 +116,6 @@ func FuzzValues(f *testing.F) {
 				t.Errorf("%x is packed as %x, which is not unpacked: %v", in, b, err)
 			}
 		}
-		reply(l, in, 0)
+		parseReply(l, in, 0)
 	})
 }
