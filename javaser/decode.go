@@ -12,14 +12,14 @@ import (
 // A Decoder reads one stream. It is for one goroutine.
 type Decoder struct {
 	source
-	limits  Limits
-	handles handles
-	depth   int
-	spent   int // of Limits.Memory, by the value that is being read
-	opened  bool
-	thrown  *Exception // cut the value that is being read
-	lost    error      // the value that is being read refers to what is forgotten
-	known   known
+	limits       Limits
+	handles      handleTable
+	depth        int
+	spent        int // of Limits.Memory, by the value that is being read
+	headerRead   bool
+	thrown       *Exception // cut the value that is being read
+	forgottenErr error      // the value that is being read refers to what is forgotten
+	cache        classCache
 }
 
 // NewDecoder reads from r, and may read ahead.
@@ -40,7 +40,7 @@ func Decode(b []byte, l Limits) (Value, error) { return NewBytesDecoder(nil, l).
 func (d *Decoder) Whole(b []byte) (Value, error) {
 	d.source = source{buf: b}
 	d.handles.reset()
-	d.opened, d.thrown = false, nil
+	d.headerRead, d.thrown = false, nil
 	v, err := d.Next()
 	if err != nil {
 		return nil, err
@@ -59,19 +59,19 @@ func (d *Decoder) Next() (Value, error) {
 	if d.err == nil {
 		d.header()
 	}
-	d.spent, d.depth, d.lost = 0, 0, nil
+	d.spent, d.depth, d.forgottenErr = 0, 0, nil
 	if d.atEnd() {
 		return nil, io.EOF
 	}
 	v := d.content(d.byte(), true)
-	if d.thrown != nil && d.err == errCut {
+	if d.thrown != nil && d.err == errWriterAborted {
 		v, d.thrown, d.err = d.thrown, nil, nil
 	}
-	if d.err == nil && !d.handles.close(d.spent, d.limits.Retained) {
+	if d.err == nil && !d.handles.finishValue(d.spent, d.limits.Retained) {
 		d.fail(fmt.Errorf("%w: %d bytes are referred to again and again and can't be forgotten, at most %d are allowed; the writer never resets its stream",
-			ErrLimit, d.handles.pinned, d.limits.Retained))
+			ErrLimit, d.handles.pinnedCost, d.limits.Retained))
 	}
-	if err := cmp.Or(d.err, d.lost); err != nil {
+	if err := cmp.Or(d.err, d.forgottenErr); err != nil {
 		return nil, fmt.Errorf("byte %d: %w", d.offset(), err)
 	}
 	return v, nil
@@ -84,10 +84,10 @@ func (d *Decoder) Rest() []byte { return d.buf[d.at:] }
 func (d *Decoder) Offset() int64 { return d.offset() }
 
 func (d *Decoder) header() {
-	if d.opened {
+	if d.headerRead {
 		return
 	}
-	d.opened = true
+	d.headerRead = true
 	if b := d.take(len(header)); b != nil && string(b) != header {
 		d.failf("it starts with % x instead of % x", b, header)
 	}
@@ -169,8 +169,8 @@ func (d *Decoder) content(tag byte, top bool) Value {
 	return nil
 }
 
-// errCut ends the reading of a value whose writer failed in the middle of it.
-var errCut = errors.New("the writer failed")
+// errWriterAborted ends the reading of a value whose writer failed in the middle of it.
+var errWriterAborted = errors.New("the writer failed")
 
 // exception reads what stopped the writer, wherever in a value that was. What
 // was read of the value is dropped, as nothing can refer to it any more.
@@ -184,7 +184,7 @@ func (d *Decoder) exception() Value {
 	v := d.content(d.byte(), false)
 	d.handles.reset()
 	d.thrown.Thrown = v
-	d.fail(errCut)
+	d.fail(errWriterAborted)
 	return nil
 }
 
@@ -205,7 +205,7 @@ func (d *Decoder) reference() Value {
 	case !known:
 		d.failf("a reference to %#x, of which nothing has the number", n)
 	case v == nil:
-		d.lost = fmt.Errorf("%w: a reference to %#x, when more than %d bytes had to be kept; the writer never resets its stream", ErrForgotten, n, d.limits.Retained)
+		d.forgottenErr = fmt.Errorf("%w: a reference to %#x, when more than %d bytes had to be kept; the writer never resets its stream", ErrForgotten, n, d.limits.Retained)
 	}
 	return v
 }

@@ -17,7 +17,7 @@ func (d *Decoder) classDesc() *Class {
 		case d.err != nil:
 		case !ok:
 			d.failf("a class that refers to something else")
-		case c.open:
+		case c.incomplete:
 			d.failf("class %.64q refers to itself", c.Name)
 		default:
 			return c
@@ -29,7 +29,7 @@ func (d *Decoder) classDesc() *Class {
 }
 
 func (d *Decoder) newClass(tag byte) *Class {
-	c := &Class{open: true}
+	c := &Class{incomplete: true}
 	at := d.handles.n
 	if !d.enter() {
 		return nil
@@ -59,8 +59,8 @@ func (d *Decoder) newClass(tag byte) *Class {
 	case c.Flags&Serializable != 0 && c.Flags&Externalizable != 0:
 		d.failf("class %.64q is both serializable and externalizable", c.Name)
 	}
-	c.open = false
-	if met := d.known.class(c); met != c && d.err == nil {
+	c.incomplete = false
+	if met := d.cache.internClass(c); met != c && d.err == nil {
 		d.handles.set(at, met)
 		return met
 	}
@@ -84,7 +84,7 @@ func (d *Decoder) fields(c *Class) {
 		d.fail(fmt.Errorf("%w: class %.64q declares %d fields, at most %d are allowed", ErrLimit, c.Name, n, maxFields))
 	}
 	references := false
-	list := d.known.fields[:0]
+	list := d.cache.fields[:0]
 	for i := 0; i < n && d.charge(costField); i++ {
 		f := Field{Type: d.byte(), Name: d.name()}
 		switch {
@@ -93,15 +93,15 @@ func (d *Decoder) fields(c *Class) {
 		case f.Type == 'L' || f.Type == '[':
 			references = true
 			f.Sig = d.signature()
-		case width(f.Type) == 0:
+		case primitiveSize(f.Type) == 0:
 			d.failf("field %.64q of class %.64q has type %02x", f.Name, c.Name, f.Type)
 		case references: // java.io.ObjectStreamClass.computeFieldOffsets refuses it as well
 			d.failf("field %.64q of class %.64q: a primitive behind a reference", f.Name, c.Name)
 		}
 		list = append(list, f)
 	}
-	c.Fields = d.known.list(c.Name, list)
-	d.known.fields = list
+	c.Fields = d.cache.internFields(c.Name, list)
+	d.cache.fields = list
 }
 
 // custom reads what a writeObject method wrote, up to its end.
@@ -198,7 +198,7 @@ func (d *Decoder) array() Value {
 	a := &Array{Class: c}
 	d.handle(a)
 	n := d.int32()
-	w := width(c.elem())
+	w := primitiveSize(c.elem())
 	cost := costGrown
 	if w > 0 {
 		cost = w

@@ -36,7 +36,7 @@ func Encode(v Value) ([]byte, error) {
 // Restart makes an encoder of a new stream that uses b's memory; the header
 // is written behind what b holds.
 func (e *Encoder) Restart(b []byte) {
-	e.forget()
+	e.resetHandles()
 	e.depth = 0
 	e.buf = append(b, header...)
 }
@@ -48,13 +48,13 @@ func (e *Encoder) Encode(v Value) error {
 	switch v := v.(type) {
 	case Reset:
 		e.buf = append(e.buf, tcReset)
-		e.forget()
+		e.resetHandles()
 		return nil
 	case *Exception:
 		e.buf = append(e.buf, tcException)
-		e.forget()
+		e.resetHandles()
 		err := e.value(v.Thrown)
-		e.forget()
+		e.resetHandles()
 		return err
 	}
 	return e.value(v)
@@ -68,16 +68,16 @@ func (e *Encoder) Take() []byte {
 	return b
 }
 
-func (e *Encoder) forget() {
+func (e *Encoder) resetHandles() {
 	clear(e.handles)
 	clear(e.classes)
 	clear(e.types)
 	e.next = firstHandle
 }
 
-// known writes a reference if v was written before; else it is given the next
+// writeBackRef writes a reference if v was written before; else it is given the next
 // handle when assign is called.
-func (e *Encoder) known(v Value) bool {
+func (e *Encoder) writeBackRef(v Value) bool {
 	h, ok := e.handles[v]
 	if ok {
 		e.buf = append(e.buf, tcReference)
@@ -113,7 +113,7 @@ func (e *Encoder) node(v Value) error {
 	case *Array:
 		return e.array(v)
 	case *Enum:
-		if e.known(v) {
+		if e.writeBackRef(v) {
 			return nil
 		}
 		e.buf = append(e.buf, tcEnum)
@@ -125,7 +125,7 @@ func (e *Encoder) node(v Value) error {
 	case *Class:
 		return e.class(v)
 	case *ClassRef:
-		if e.known(v) {
+		if e.writeBackRef(v) {
 			return nil
 		}
 		e.buf = append(e.buf, tcClass)
@@ -143,7 +143,7 @@ func (e *Encoder) string(s *String) error {
 	if s == nil {
 		return fmt.Errorf("%w: a string that is nil", ErrValue)
 	}
-	if e.known(s) {
+	if e.writeBackRef(s) {
 		return nil
 	}
 	at := len(e.buf)
@@ -205,7 +205,7 @@ func (e *Encoder) class(c *Class) error {
 		e.buf = append(e.buf, tcNull)
 		return nil
 	}
-	if c = e.same(c); e.known(c) {
+	if c = e.canonicalClass(c); e.writeBackRef(c) {
 		return nil
 	}
 	var err error
@@ -239,7 +239,7 @@ func (e *Encoder) class(c *Class) error {
 func (e *Encoder) field(f *Field) error {
 	e.buf = append(e.buf, f.Type)
 	err := e.utf(f.Name)
-	if err != nil || width(f.Type) > 0 {
+	if err != nil || primitiveSize(f.Type) > 0 {
 		return err
 	}
 	sig := f.Sig
@@ -251,9 +251,9 @@ func (e *Encoder) field(f *Field) error {
 	return e.string(sig)
 }
 
-// same returns the description that was written before of an equal class, if
+// canonicalClass returns the description that was written before of an equal class, if
 // there is one.
-func (e *Encoder) same(c *Class) *Class {
+func (e *Encoder) canonicalClass(c *Class) *Class {
 	if _, known := e.handles[c]; known {
 		return c
 	}
@@ -284,7 +284,7 @@ func (c *Class) equal(d *Class) bool {
 }
 
 func (e *Encoder) object(o *Object) error {
-	if e.known(o) {
+	if e.writeBackRef(o) {
 		return nil
 	}
 	e.buf = append(e.buf, tcObject)
@@ -321,7 +321,7 @@ func (e *Encoder) part(o *Object, p *Part) error {
 }
 
 func (e *Encoder) array(a *Array) error {
-	if e.known(a) {
+	if e.writeBackRef(a) {
 		return nil
 	}
 	e.buf = append(e.buf, tcArray)

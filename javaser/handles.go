@@ -12,7 +12,7 @@ const (
 	blockSize   = 1024     // handles that are forgotten together
 )
 
-// handles are what a reader must be able to find again: every class, object,
+// handleTable are what a reader must be able to find again: every class, object,
 // array, enum constant and string since the last reset, by number.
 //
 // A stream that is never reset would make them grow without end. So they are
@@ -22,35 +22,35 @@ const (
 // something referred to later stays: a text or a class by itself, anything else
 // with its whole value. In practice classes, region names and keys that the
 // application holds are pinned early, and what was cached goes.
-type handles struct {
+type handleTable struct {
 	blocks []*[blockSize]Value // nil: all of it is forgotten
 	n      int                 // handles given out
 	spare  *[blockSize]Value   // an empty block
 
-	values []span        // what is kept, oldest first
-	keys   map[int]Value // what is left of values that are gone: what may be a key
-	aged   []int         // the numbers of keys, oldest first; some may be pinned since
-	pins   map[int]Value // what stays
-	kept   int           // the cost of values and keys
-	pinned int           // that of what stays
-	start  int           // first handle of the value that is being read
+	values       []handleSpan  // what is kept, oldest first
+	shortStrings map[int]Value // what is left of values that are gone: what may be a key
+	shortOrder   []int         // the numbers of keys, oldest first; some may be pinned since
+	pins         map[int]Value // what stays
+	keptCost     int           // the cost of values and keys
+	pinnedCost   int           // that of what stays
+	start        int           // first handle of the value that is being read
 }
 
-// A span is the handles of one top-level value.
-type span struct {
+// A handleSpan is the handles of one top-level value.
+type handleSpan struct {
 	first, end int
 	cost       int
 	stripped   bool // only texts and classes are left
 }
 
 const (
-	costPin  = 80      // in the tables of keys and pins
-	costSeat = 16      // in a block, taken or not
-	maxText  = 1 << 10 // of a text that outlives the rest of its value
-	maxKey   = 64      // of one that outlives these
+	costPin        = 80      // in the tables of keys and pins
+	costHandleSlot = 16      // in a block, taken or not
+	maxText        = 1 << 10 // of a text that outlives the rest of its value
+	maxKey         = 64      // of one that outlives these
 )
 
-func (h *handles) add(v Value) {
+func (h *handleTable) add(v Value) {
 	if h.n%blockSize == 0 {
 		b := h.spare
 		if h.spare = nil; b == nil {
@@ -63,11 +63,11 @@ func (h *handles) add(v Value) {
 }
 
 // set gives a handle that is given out already its value.
-func (h *handles) set(i int, v Value) { h.blocks[i/blockSize][i%blockSize] = v }
+func (h *handleTable) set(i int, v Value) { h.blocks[i/blockSize][i%blockSize] = v }
 
 // get finds a value; known is false for a number not given out. What is
 // forgotten is nil.
-func (h *handles) get(i int) (v Value, known bool) {
+func (h *handleTable) get(i int) (v Value, known bool) {
 	if i < 0 || i >= h.n {
 		return nil, false
 	}
@@ -75,7 +75,7 @@ func (h *handles) get(i int) (v Value, known bool) {
 		if v, ok := h.pins[i]; ok {
 			return v, true
 		}
-		if v, ok := h.keys[i]; ok {
+		if v, ok := h.shortStrings[i]; ok {
 			h.pin(i, v)
 			return v, true
 		}
@@ -90,14 +90,14 @@ func (h *handles) get(i int) (v Value, known bool) {
 }
 
 // pin keeps v, and what it consists of.
-func (h *handles) pin(i int, v Value) {
+func (h *handleTable) pin(i int, v Value) {
 	if h.pins == nil {
 		h.pins = map[int]Value{}
 	}
-	if cost, ok := light(v); ok {
+	if cost, ok := standaloneCost(v); ok {
 		h.pins[i] = v
-		h.pinned += cost + costPin
-		h.unkey(i)
+		h.pinnedCost += cost + costPin
+		h.dropShortString(i)
 		return
 	}
 	at := sort.Search(len(h.values), func(k int) bool { return h.values[k].end > i })
@@ -110,11 +110,11 @@ func (h *handles) pin(i int, v Value) {
 			h.pins[k] = w
 		}
 	}
-	h.pinned += s.cost + costPin*(s.end-s.first)
+	h.pinnedCost += s.cost + costPin*(s.end-s.first)
 }
 
-// light reports what a value costs that stands for itself.
-func light(v Value) (cost int, ok bool) {
+// standaloneCost reports what a value costs that stands for itself.
+func standaloneCost(v Value) (cost int, ok bool) {
 	switch v := v.(type) {
 	case *String:
 		return costNode + len(v.S), true
@@ -124,40 +124,40 @@ func light(v Value) (cost int, ok bool) {
 	return 0, false
 }
 
-// close ends a top-level value that cost so much, and makes room. It returns
+// finishValue ends a top-level value that cost so much, and makes room. It returns
 // false if there is none to be had.
-func (h *handles) close(cost, limit int) bool {
+func (h *handleTable) finishValue(cost, limit int) bool {
 	if h.n > h.start {
-		cost += costSeat * (h.n - h.start)
-		h.values = append(h.values, span{first: h.start, end: h.n, cost: cost})
-		h.kept += cost
+		cost += costHandleSlot * (h.n - h.start)
+		h.values = append(h.values, handleSpan{first: h.start, end: h.n, cost: cost})
+		h.keptCost += cost
 		h.start = h.n
 	}
-	if h.kept+h.pinned <= limit {
+	if h.keptCost+h.pinnedCost <= limit {
 		return true
 	}
-	enough := max(0, limit/4*3-h.pinned)
-	for i := 0; i < len(h.values)-1 && h.kept > enough; i++ {
+	enough := max(0, limit/4*3-h.pinnedCost)
+	for i := 0; i < len(h.values)-1 && h.keptCost > enough; i++ {
 		if s := &h.values[i]; !s.stripped {
-			h.kept -= s.cost
+			h.keptCost -= s.cost
 			h.strip(s)
-			h.kept += s.cost
+			h.keptCost += s.cost
 		}
 	}
-	h.toKeys(enough)
-	for len(h.aged) > 0 && h.kept > enough {
-		h.unkey(h.aged[0])
-		h.aged = h.aged[1:]
+	h.evictOldest(enough)
+	for len(h.shortOrder) > 0 && h.keptCost > enough {
+		h.dropShortString(h.shortOrder[0])
+		h.shortOrder = h.shortOrder[1:]
 	}
-	return h.pinned <= limit
+	return h.pinnedCost <= limit
 }
 
 // strip leaves the texts and classes of a span.
-func (h *handles) strip(s *span) {
-	s.stripped, s.cost = true, costSeat*(s.end-s.first)
+func (h *handleTable) strip(s *handleSpan) {
+	s.stripped, s.cost = true, costHandleSlot*(s.end-s.first)
 	for i := s.first; i < s.end; i++ {
 		seat := &h.blocks[i/blockSize][i%blockSize]
-		if cost, ok := light(*seat); ok && cost <= costNode+maxText {
+		if cost, ok := standaloneCost(*seat); ok && cost <= costNode+maxText {
 			s.cost += cost
 		} else {
 			*seat = nil
@@ -165,24 +165,24 @@ func (h *handles) strip(s *span) {
 	}
 }
 
-// toKeys leaves of the oldest values what may be keys, and classes, until no
+// evictOldest leaves of the oldest values what may be keys, and classes, until no
 // more than enough is kept.
-func (h *handles) toKeys(enough int) {
+func (h *handleTable) evictOldest(enough int) {
 	gone := 0
-	for ; gone < len(h.values)-1 && h.kept > enough; gone++ {
+	for ; gone < len(h.values)-1 && h.keptCost > enough; gone++ {
 		s := h.values[gone]
-		h.kept -= s.cost
+		h.keptCost -= s.cost
 		for i := s.first; i < s.end; i++ {
 			var v Value
 			if b := h.blocks[i/blockSize]; b != nil {
 				v = b[i%blockSize]
 			}
-			if cost, ok := light(v); ok && cost <= costNode+maxKey && h.pins[i] == nil {
-				if h.keys == nil {
-					h.keys = map[int]Value{}
+			if cost, ok := standaloneCost(v); ok && cost <= costNode+maxKey && h.pins[i] == nil {
+				if h.shortStrings == nil {
+					h.shortStrings = map[int]Value{}
 				}
-				h.keys[i], h.aged = v, append(h.aged, i)
-				h.kept += cost + costPin
+				h.shortStrings[i], h.shortOrder = v, append(h.shortOrder, i)
+				h.keptCost += cost + costPin
 			}
 		}
 		h.forget(s)
@@ -190,17 +190,17 @@ func (h *handles) toKeys(enough int) {
 	h.values = slices.Delete(h.values, 0, gone)
 }
 
-// unkey takes a number out of the keys, if it is one.
-func (h *handles) unkey(i int) {
-	if v, ok := h.keys[i]; ok {
-		cost, _ := light(v)
-		delete(h.keys, i)
-		h.kept -= cost + costPin
+// dropShortString takes a number out of the keys, if it is one.
+func (h *handleTable) dropShortString(i int) {
+	if v, ok := h.shortStrings[i]; ok {
+		cost, _ := standaloneCost(v)
+		delete(h.shortStrings, i)
+		h.keptCost -= cost + costPin
 	}
 }
 
 // forget lets go of a span, and of blocks of which nothing is kept.
-func (h *handles) forget(s span) {
+func (h *handleTable) forget(s handleSpan) {
 	for i := s.first; i < s.end; i++ {
 		if b := h.blocks[i/blockSize]; b != nil {
 			b[i%blockSize] = nil
@@ -214,7 +214,7 @@ func (h *handles) forget(s span) {
 }
 
 // reset forgets everything but the memory of the first block.
-func (h *handles) reset() {
+func (h *handleTable) reset() {
 	var first *[blockSize]Value
 	if len(h.blocks) > 0 && h.blocks[0] != nil {
 		first = h.blocks[0]
@@ -222,5 +222,5 @@ func (h *handles) reset() {
 	}
 	clear(h.blocks)
 	clear(h.values)
-	*h = handles{blocks: h.blocks[:0], values: h.values[:0], spare: first}
+	*h = handleTable{blocks: h.blocks[:0], values: h.values[:0], spare: first}
 }

@@ -15,7 +15,7 @@ import (
 func TestHandlesForget(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.SampledFrom([]int{2 << 10, 20 << 10, 200 << 10}).Draw(t, "limit")
-		var h handles
+		var h handleTable
 		var all []Value
 		found := map[int]bool{}
 		for range rapid.IntRange(1, 300).Draw(t, "values") {
@@ -38,12 +38,12 @@ func TestHandlesForget(t *testing.T) {
 				}
 				found[i] = found[i] || v != nil && i < h.start
 			}
-			if h.close(cost, limit) != (h.pinned <= limit) {
+			if h.finishValue(cost, limit) != (h.pinnedCost <= limit) {
 				t.Fatal("it says the wrong thing of room")
 			}
 			wantReckoned(t, &h)
-			if len(h.values) > 1 && h.kept > limit {
-				t.Fatalf("%d bytes are kept, %d allowed", h.kept, limit)
+			if len(h.values) > 1 && h.keptCost > limit {
+				t.Fatalf("%d bytes are kept, %d allowed", h.keptCost, limit)
 			}
 		}
 	})
@@ -62,19 +62,19 @@ func anyHandled(t *rapid.T) (Value, int) {
 }
 
 // wantReckoned adds up what is kept.
-func wantReckoned(t *rapid.T, h *handles) {
+func wantReckoned(t *rapid.T, h *handleTable) {
 	sum := 0
 	for _, s := range h.values {
 		sum += s.cost
 	}
-	for i, v := range h.keys {
-		cost, ok := light(v)
+	for i, v := range h.shortStrings {
+		cost, ok := standaloneCost(v)
 		if !ok || h.pins[i] != nil {
 			t.Fatalf("handle %d is no key, or pinned as well", i)
 		}
 		sum += cost + costPin
 	}
-	if sum != h.kept {
-		t.Fatalf("%d bytes are kept, %d reckoned", sum, h.kept)
+	if sum != h.keptCost {
+		t.Fatalf("%d bytes are kept, %d reckoned", sum, h.keptCost)
 	}
 }

@@ -21,7 +21,7 @@ func HashString(s string) (h int32) {
 // read: a set that holds a set twice, which holds a set twice, …, or a text of a
 // megabyte that stands in a list a million times.
 func Hash(v Value, size int) (h int32, ok bool) {
-	budget := work(size)
+	budget := workBudget(size)
 	return hash(v, 0, &budget)
 }
 

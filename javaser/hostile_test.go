@@ -148,9 +148,9 @@ func TestHostile(t *testing.T) {
 		if n := allocated(func() { Plain(v, size); Hash(v, size) }); n > uint64(1<<20+200*size) {
 			t.Errorf("%s: %d bytes were allocated to see what %d mean", c.Name, n, size)
 		}
-		budget := work(size)
+		budget := workBudget(size)
 		if hash(v, 0, &budget); budget < -size {
-			t.Errorf("%s: %d more visits than %d", c.Name, -budget, work(size))
+			t.Errorf("%s: %d more visits than %d", c.Name, -budget, workBudget(size))
 		}
 		if tree := Tree(v); len(tree) > maxTree+100 {
 			t.Errorf("%s: a tree of %d bytes", c.Name, len(tree))
@@ -200,8 +200,8 @@ func TestNeverReset(t *testing.T) {
 		}
 	}
 	h := &d.handles
-	if h.kept > 64<<10 || len(h.values) > 400 {
-		t.Errorf("%d bytes in %d values are kept", h.kept, len(h.values))
+	if h.keptCost > 64<<10 || len(h.values) > 400 {
+		t.Errorf("%d bytes in %d values are kept", h.keptCost, len(h.values))
 	}
 	live := 0
 	for _, b := range h.blocks {
@@ -256,8 +256,8 @@ func TestKeysStay(t *testing.T) {
 				blocks++
 			}
 		}
-		if h.kept+h.pinned > limit || len(h.pins) > 2*len(keys) || blocks*blockSize*costSeat > limit || len(h.keys) > limit/costPin {
-			t.Errorf("%d and %d bytes are kept of a limit of %d, %d pins, %d keys, %d blocks", h.kept, h.pinned, limit, len(h.pins), len(h.keys), blocks)
+		if h.keptCost+h.pinnedCost > limit || len(h.pins) > 2*len(keys) || blocks*blockSize*costHandleSlot > limit || len(h.shortStrings) > limit/costPin {
+			t.Errorf("%d and %d bytes are kept of a limit of %d, %d pins, %d keys, %d blocks", h.keptCost, h.pinnedCost, limit, len(h.pins), len(h.shortStrings), blocks)
 		}
 	}
 }
@@ -278,7 +278,7 @@ func TestPinned(t *testing.T) {
 			}
 		}
 	}
-	t.Errorf("%d bytes are pinned", d.handles.pinned)
+	t.Errorf("%d bytes are pinned", d.handles.pinnedCost)
 }
 
 // TestReset forgets handles where the stream says so.
@@ -294,7 +294,7 @@ func TestReset(t *testing.T) {
 func TestEncodeRefuses(t *testing.T) {
 	for name, v := range map[string]Value{
 		"int":         5,
-		"no fields":   &Object{Class: intClass, Parts: []Part{{Class: number}, {Class: intClass}}},
+		"no fields":   &Object{Class: intClass, Parts: []Part{{Class: numberClass}, {Class: intClass}}},
 		"nil string":  (*String)(nil),
 		"long name":   &ClassRef{&Class{Name: strings.Repeat("x", 1<<16)}},
 		"not UTF-8":   List([]Value{&String{"\xfe"}}),

@@ -16,16 +16,16 @@ var (
 	ObjectSig = &String{"Ljava/lang/Object;"}
 	StringSig = &String{"Ljava/lang/String;"}
 
-	number = &Class{Name: "java.lang.Number", UID: -8742448824652078965, Flags: Serializable}
+	numberClass = &Class{Name: "java.lang.Number", UID: -8742448824652078965, Flags: Serializable}
 
-	boolClass   = box("Boolean", -3665804199014368530, 'Z', nil)
-	charClass   = box("Character", 3786198910865385080, 'C', nil)
-	byteClass   = box("Byte", -7183698231559129828, 'B', number)
-	shortClass  = box("Short", 7515723908773894738, 'S', number)
-	intClass    = box("Integer", 1360826667806852920, 'I', number)
-	longClass   = box("Long", 4290774380558885855, 'J', number)
-	floatClass  = box("Float", -2671257302660747028, 'F', number)
-	doubleClass = box("Double", -9172774392245257468, 'D', number)
+	boolClass   = boxClass("Boolean", -3665804199014368530, 'Z', nil)
+	charClass   = boxClass("Character", 3786198910865385080, 'C', nil)
+	byteClass   = boxClass("Byte", -7183698231559129828, 'B', numberClass)
+	shortClass  = boxClass("Short", 7515723908773894738, 'S', numberClass)
+	intClass    = boxClass("Integer", 1360826667806852920, 'I', numberClass)
+	longClass   = boxClass("Long", 4290774380558885855, 'J', numberClass)
+	floatClass  = boxClass("Float", -2671257302660747028, 'F', numberClass)
+	doubleClass = boxClass("Double", -9172774392245257468, 'D', numberClass)
 
 	bytesClass = &Class{Name: "[B", UID: -5984413125824719648, Flags: Serializable}
 	dateClass  = &Class{Name: "java.util.Date", UID: 7523967970034938905, Flags: Serializable | WriteMethod}
@@ -40,7 +40,7 @@ var (
 	EnumBase = &Class{Name: "java.lang.Enum", Flags: Serializable | IsEnum}
 )
 
-func box(name string, uid int64, t byte, super *Class) *Class {
+func boxClass(name string, uid int64, t byte, super *Class) *Class {
 	c := &Class{Name: "java.lang." + name, UID: uid, Flags: Serializable, Fields: []Field{{Type: t, Name: "value"}}, Super: super}
 	if super != nil {
 		c.depth = 1
@@ -68,7 +68,7 @@ func of(v any, depth int) (Value, error) {
 	case []byte:
 		return &Array{Class: bytesClass, Prim: v}, nil
 	case time.Time:
-		return custom(dateClass, Block(binary.BigEndian.AppendUint64(nil, uint64(v.UnixMilli())))), nil
+		return customObject(dateClass, Block(binary.BigEndian.AppendUint64(nil, uint64(v.UnixMilli())))), nil
 	case time.Duration:
 		return Duration(v), nil
 	case []any:
@@ -134,7 +134,7 @@ func instance(c *Class, prim []byte) *Object {
 	return o
 }
 
-func custom(c *Class, data ...Value) *Object {
+func customObject(c *Class, data ...Value) *Object {
 	return &Object{Class: c, Parts: []Part{{Class: c, Custom: data}}}
 }
 
@@ -152,7 +152,7 @@ func Instant(t time.Time) *Object { return javaTime(2, t.Unix(), int32(t.Nanosec
 
 func javaTime(kind byte, s int64, nanos int32) *Object {
 	b := binary.BigEndian.AppendUint64([]byte{kind}, uint64(s))
-	return custom(timeClass, Block(binary.BigEndian.AppendUint32(b, uint32(nanos))))
+	return customObject(timeClass, Block(binary.BigEndian.AppendUint32(b, uint32(nanos))))
 }
 
 func values(list []any, depth int) ([]Value, error) {
@@ -206,7 +206,7 @@ func HashSet(vs []Value) *Object {
 	b := binary.BigEndian.AppendUint32(nil, buckets(len(vs)))
 	b = binary.BigEndian.AppendUint32(b, math.Float32bits(loadFactor))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(vs)))
-	return custom(setClass, append([]Value{Block(b)}, vs...)...)
+	return customObject(setClass, append([]Value{Block(b)}, vs...)...)
 }
 
 func mapOf(m Map, depth int) (Value, error) {

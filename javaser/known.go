@@ -4,10 +4,10 @@ package javaser
 
 import "slices"
 
-// known are classes, and the texts in them, that a decoder met before: each
+// classCache are classes, and the texts in them, that a decoder met before: each
 // frame of JCS 3 describes the same six classes anew, and a Class is never
 // changed, so one serves for all.
-type known struct {
+type classCache struct {
 	classes map[string]*Class
 	types   map[string]*String
 	names   map[string]string
@@ -20,8 +20,8 @@ const (
 	maxKnownName = 256 // bytes
 )
 
-// class returns the class that was met before and says the same as c, or c.
-func (k *known) class(c *Class) *Class {
+// internClass returns the class that was met before and says the same as c, or c.
+func (k *classCache) internClass(c *Class) *Class {
 	if c.Proxy != nil || len(c.Annotation) > 0 || len(c.Name) > maxKnownName {
 		return c
 	}
@@ -37,9 +37,9 @@ func (k *known) class(c *Class) *Class {
 	return c
 }
 
-// list returns the fields of the class of that name if they are these, or a
+// internFields returns the fields of the class of that name if they are these, or a
 // copy.
-func (k *known) list(class string, fields []Field) []Field {
+func (k *classCache) internFields(class string, fields []Field) []Field {
 	if met := k.classes[class]; met != nil && slices.Equal(met.Fields, fields) {
 		return met.Fields
 	}
@@ -53,15 +53,15 @@ func (d *Decoder) name() string {
 		return d.utfOf(int64(n))
 	}
 	b := d.take(n)
-	if s, ok := d.known.names[string(b)]; ok {
+	if s, ok := d.cache.names[string(b)]; ok {
 		return s
 	}
 	s := d.text(b)
-	if d.err == nil && d.charge(n) && len(d.known.names) < maxKnown {
-		if d.known.names == nil {
-			d.known.names = map[string]string{}
+	if d.err == nil && d.charge(n) && len(d.cache.names) < maxKnown {
+		if d.cache.names == nil {
+			d.cache.names = map[string]string{}
 		}
-		d.known.names[string(b)] = s // as it is on the wire
+		d.cache.names[string(b)] = s // as it is on the wire
 	}
 	return s
 }
@@ -73,17 +73,17 @@ func (d *Decoder) signature() *String {
 	if s == nil || len(s.S) > maxKnownName {
 		return s
 	}
-	if met := d.known.types[s.S]; met != nil {
+	if met := d.cache.types[s.S]; met != nil {
 		if d.handles.n > at { // it was no reference
 			d.handles.set(at, met)
 		}
 		return met
 	}
-	if len(d.known.types) < maxKnown {
-		if d.known.types == nil {
-			d.known.types = map[string]*String{}
+	if len(d.cache.types) < maxKnown {
+		if d.cache.types == nil {
+			d.cache.types = map[string]*String{}
 		}
-		d.known.types[s.S] = s
+		d.cache.types[s.S] = s
 	}
 	return s
 }

@@ -18,11 +18,11 @@ type Map []Entry
 // An Entry is one key of a Map with its value.
 type Entry struct{ Key, Value any }
 
-// work is how many values Plain and Hash visit, and bytes they hash, of what
+// workBudget is how many values Plain and Hash visit, and bytes they hash, of what
 // came in size bytes: several times what such a stream can spell out. A list
 // that holds another one twice, which holds another one twice, … is short on
 // the wire and endless as a tree.
-func work(size int) int { return 4*size + 1<<10 }
+func workBudget(size int) int { return 4*size + 1<<10 }
 
 // Plain returns what a value means in Go: nil, string, bool, int8 … int64,
 // float32, float64, Char, time.Time (Date, Instant), time.Duration, []byte,
@@ -31,7 +31,7 @@ func work(size int) int { return 4*size + 1<<10 }
 // every other class, wherever it stands, and for what is far larger spelled out
 // than its stream.
 func Plain(v Value, size int) (p any, ok bool) {
-	budget := work(size)
+	budget := workBudget(size)
 	return plain(v, 0, &budget)
 }
 
@@ -77,7 +77,7 @@ func plain(v Value, depth int, budget *int) (any, bool) {
 		if v.Class.elem() == 'B' {
 			return v.Prim, true
 		}
-		if width(v.Class.elem()) > 0 {
+		if primitiveSize(v.Class.elem()) > 0 {
 			return nil, false
 		}
 		return plainList(v.Refs, depth, budget)
@@ -205,9 +205,9 @@ func items(o *Object) (kind string, list []Value, ok bool) { return unwrap(o, ma
 
 func unwrap(o *Object, wraps int) (kind string, list []Value, ok bool) {
 	for ; wraps > 0; wraps-- {
-		in, keys := wrapped(o)
+		in, keys := wrappedCollection(o)
 		if in == nil {
-			return held(o)
+			return collectionItems(o)
 		}
 		if keys {
 			kind, list, ok := unwrap(in, wraps-1)
@@ -218,8 +218,8 @@ func unwrap(o *Object, wraps int) (kind string, list []Value, ok bool) {
 	return "", nil, false
 }
 
-// wrapped returns the collection that another consists of; keys: of a map whose keys alone count.
-func wrapped(o *Object) (in *Object, keys bool) {
+// wrappedCollection returns the collection that another consists of; keys: of a map whose keys alone count.
+func wrappedCollection(o *Object) (in *Object, keys bool) {
 	for _, w := range []struct {
 		class, field string
 		keys         bool
@@ -246,8 +246,8 @@ func everySecond(list []Value) (out []Value) {
 	return out
 }
 
-// held is items of a collection that is no wrapper.
-func held(o *Object) (kind string, list []Value, ok bool) {
+// collectionItems is items of a collection that is no wrapper.
+func collectionItems(o *Object) (kind string, list []Value, ok bool) {
 	n, each := 0, 1
 	switch name := o.Class.Name; name {
 	case "java.util.ArrayList":
@@ -264,7 +264,7 @@ func held(o *Object) (kind string, list []Value, ok bool) {
 		size, _ := o.Field("elementCount")
 		s, _ := size.(int32)
 		v, _ := o.Field("elementData")
-		if a, is := v.(*Array); is && width(a.Class.elem()) == 0 && s >= 0 && int(s) <= len(a.Refs) {
+		if a, is := v.(*Array); is && primitiveSize(a.Class.elem()) == 0 && s >= 0 && int(s) <= len(a.Refs) {
 			return kind, a.Refs[:s], true
 		}
 		return "", nil, false
@@ -294,7 +294,7 @@ func held(o *Object) (kind string, list []Value, ok bool) {
 			list, n = p.Custom, len(p.Custom)/2 // null ends it
 		}
 	default:
-		return small(o)
+		return specialCollectionItems(o)
 	}
 	if n < 0 || n > len(list)/each || n*each != len(list) && kind != "map" {
 		return "", nil, false
@@ -305,8 +305,8 @@ func held(o *Object) (kind string, list []Value, ok bool) {
 // maxCopies bounds what a list spells out that holds one thing many times.
 const maxCopies = 1 << 16
 
-// small reads the collections that consist of one field.
-func small(o *Object) (kind string, list []Value, ok bool) {
+// specialCollectionItems reads the collections that consist of one field.
+func specialCollectionItems(o *Object) (kind string, list []Value, ok bool) {
 	switch o.Class.Name {
 	case "java.util.Collections$CopiesList":
 		size, _ := o.Field("n")
@@ -334,7 +334,7 @@ func small(o *Object) (kind string, list []Value, ok bool) {
 		return "map", []Value{k, v}, ok && ok2
 	case "java.util.Arrays$ArrayList":
 		v, _ := o.Field("a")
-		if a, ok := v.(*Array); ok && width(a.Class.elem()) == 0 {
+		if a, ok := v.(*Array); ok && primitiveSize(a.Class.elem()) == 0 {
 			return "list", a.Refs, true
 		}
 	case "java.util.CollSer": // List.of, Set.of, Map.of

@@ -21,7 +21,7 @@ const (
 // is met twice is printed once and has a number. What would be longer than
 // 1 MiB is cut, and says so.
 func Tree(v Value) string {
-	p := printer{met: map[Value]int{}, number: map[Value]int{}}
+	p := treePrinter{visits: map[Value]int{}, number: map[Value]int{}}
 	p.count(v, 0)
 	p.value(v, 0)
 	if p.full() {
@@ -30,19 +30,19 @@ func Tree(v Value) string {
 	return p.b.String()
 }
 
-type printer struct {
+type treePrinter struct {
 	b      strings.Builder
-	met    map[Value]int // how often
+	visits map[Value]int // how often
 	number map[Value]int // of what is met more than once, from 1
 }
 
-func (p *printer) full() bool { return p.b.Len() > maxTree }
+func (p *treePrinter) full() bool { return p.b.Len() > maxTree }
 
 // count finds what is met more than once.
-func (p *printer) count(v Value, depth int) {
+func (p *treePrinter) count(v Value, depth int) {
 	switch v := v.(type) {
 	case *Object:
-		if p.met[v]++; p.met[v] > 1 || depth > DefaultDepth {
+		if p.visits[v]++; p.visits[v] > 1 || depth > DefaultDepth {
 			return
 		}
 		for i := range v.Parts {
@@ -50,7 +50,7 @@ func (p *printer) count(v Value, depth int) {
 			p.countAll(v.Parts[i].Custom, depth)
 		}
 	case *Array:
-		if p.met[v]++; p.met[v] == 1 && depth <= DefaultDepth {
+		if p.visits[v]++; p.visits[v] == 1 && depth <= DefaultDepth {
 			p.countAll(v.Refs, depth)
 		}
 	case *Exception:
@@ -58,14 +58,14 @@ func (p *printer) count(v Value, depth int) {
 	}
 }
 
-func (p *printer) countAll(list []Value, depth int) {
+func (p *treePrinter) countAll(list []Value, depth int) {
 	for _, v := range list {
 		p.count(v, depth+1)
 	}
 }
 
 // value prints a node from where the line stands, to the end of its last line.
-func (p *printer) value(v Value, depth int) {
+func (p *treePrinter) value(v Value, depth int) {
 	if p.full() {
 		return
 	}
@@ -73,11 +73,11 @@ func (p *printer) value(v Value, depth int) {
 	case *Object:
 		if t, ok := scalar(v); ok {
 			p.b.WriteString(scalarText(t, v) + "\n")
-		} else if !p.again(v) {
+		} else if !p.printBackRef(v) {
 			p.object(v, depth)
 		}
 	case *Array:
-		if !p.again(v) {
+		if !p.printBackRef(v) {
 			p.array(v, depth)
 		}
 	case *Exception:
@@ -89,14 +89,14 @@ func (p *printer) value(v Value, depth int) {
 	}
 }
 
-// again prints the number of what is printed already, and gives one to what
+// printBackRef prints the number of what is printed already, and gives one to what
 // will be met again.
-func (p *printer) again(v Value) bool {
+func (p *treePrinter) printBackRef(v Value) bool {
 	if n := p.number[v]; n > 0 {
 		fmt.Fprintf(&p.b, "#%d\n", n)
 		return true
 	}
-	if p.met[v] > 1 {
+	if p.visits[v] > 1 {
 		p.number[v] = len(p.number) + 1
 	}
 	return false
@@ -172,14 +172,14 @@ func hexBytes(b []byte) string {
 }
 
 // mark is the number of an object that is met again.
-func (p *printer) mark(v Value) string {
+func (p *treePrinter) mark(v Value) string {
 	if n := p.number[v]; n > 0 {
 		return " #" + strconv.Itoa(n)
 	}
 	return ""
 }
 
-func (p *printer) object(o *Object, depth int) {
+func (p *treePrinter) object(o *Object, depth int) {
 	name := className(o.Class)
 	short := name[strings.LastIndexByte(name, '.')+1:]
 	if kind, list, ok := items(o); ok {
@@ -219,7 +219,7 @@ func scalarText(s any, o *Object) string {
 	return fmt.Sprintf("%v (%s)", s, short)
 }
 
-func (p *printer) items(o *Object, short, kind string, list []Value, depth int) {
+func (p *treePrinter) items(o *Object, short, kind string, list []Value, depth int) {
 	if kind != "map" {
 		fmt.Fprintf(&p.b, "%s [%d]%s\n", short, len(list), p.mark(o))
 		for i, v := range list {
@@ -238,7 +238,7 @@ func (p *printer) items(o *Object, short, kind string, list []Value, depth int) 
 	}
 }
 
-func (p *printer) child(depth int, label string, v Value) {
+func (p *treePrinter) child(depth int, label string, v Value) {
 	if p.full() {
 		return
 	}
@@ -246,9 +246,9 @@ func (p *printer) child(depth int, label string, v Value) {
 	p.value(v, depth)
 }
 
-func (p *printer) array(a *Array, depth int) {
+func (p *treePrinter) array(a *Array, depth int) {
 	t := a.Class.elem()
-	switch w := width(t); {
+	switch w := primitiveSize(t); {
 	case t == 'B':
 		fmt.Fprintf(&p.b, "byte%s%s\n", hexBytes(a.Prim), p.mark(a))
 	case w > 0:
@@ -274,7 +274,7 @@ func arrayName(c *Class) string {
 	name := strings.TrimLeft(c.Name, "[")
 	if t, ok := strings.CutPrefix(name, "L"); ok {
 		name = strings.TrimSuffix(t, ";")
-	} else if name != "" && width(name[0]) > 0 {
+	} else if name != "" && primitiveSize(name[0]) > 0 {
 		name = primitiveName(primitive(name[0], make([]byte, 8)))
 	}
 	return printable(name) + strings.Repeat("[]", strings.Count(c.Name[:len(c.Name)-len(strings.TrimLeft(c.Name, "["))], "[")-1)

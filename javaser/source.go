@@ -82,7 +82,7 @@ func (s *source) bytes(n int) []byte {
 		s.fail(io.ErrUnexpectedEOF)
 		return nil
 	}
-	out := make([]byte, 0, min(n, firstTake))
+	out := make([]byte, 0, min(n, initialAllocLimit))
 	for len(out) < n && s.err == nil {
 		if s.r == nil {
 			return append(out, s.take(n)...)

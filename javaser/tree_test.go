@@ -181,7 +181,7 @@ func TestSetThatIsItsOwnMap(t *testing.T) {
 
 func TestExternalizableWithFields(t *testing.T) {
 	for _, field := range []Field{{Type: 'I', Name: "value"}, {Type: 'L', Name: "value", Sig: ObjectSig}} {
-		stream, err := Encode(custom(&Class{Name: "java.lang.Integer", Flags: Externalizable | BlockData, Fields: []Field{field}}))
+		stream, err := Encode(customObject(&Class{Name: "java.lang.Integer", Flags: Externalizable | BlockData, Fields: []Field{field}}))
 		if err != nil {
 			t.Fatal(err)
 		}

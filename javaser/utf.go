@@ -12,7 +12,7 @@ import (
 
 const (
 	surrogateMin, lowMin, surrogateMax = 0xd800, 0xdc00, 0xdfff
-	beyond                             = 0x10000
+	firstSupplementary                 = 0x10000
 )
 
 // fromModified appends modified UTF-8 to dst as UTF-8. A pair of surrogates
@@ -27,7 +27,7 @@ func fromModified(dst, b []byte) ([]byte, error) {
 		i += n
 		switch {
 		case high != 0 && r >= lowMin && r <= surrogateMax:
-			dst = utf8.AppendRune(dst[:len(dst)-3], beyond+(high-surrogateMin)<<10+(r-lowMin))
+			dst = utf8.AppendRune(dst[:len(dst)-3], firstSupplementary+(high-surrogateMin)<<10+(r-lowMin))
 			high = 0
 			continue
 		case r >= surrogateMin && r < lowMin:
@@ -104,10 +104,10 @@ func appendModified(dst []byte, s string) ([]byte, error) {
 		switch {
 		case r == 0:
 			dst = append(dst, 0xc0, 0x80)
-		case r < beyond:
+		case r < firstSupplementary:
 			dst = appendUnit(dst, r)
 		default:
-			r -= beyond
+			r -= firstSupplementary
 			dst = appendUnit(appendUnit(dst, surrogateMin+r>>10), lowMin+r&0x3ff)
 		}
 	}
@@ -122,10 +122,10 @@ func utf16Units(s string, f func(unit uint16)) {
 		switch {
 		case !ok:
 			f(utf8.RuneError)
-		case r < beyond:
+		case r < firstSupplementary:
 			f(uint16(r))
 		default:
-			r -= beyond
+			r -= firstSupplementary
 			f(uint16(surrogateMin + r>>10))
 			f(uint16(lowMin + r&0x3ff))
 		}

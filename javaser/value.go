@@ -56,8 +56,8 @@ type Class struct {
 	Super      *Class   // nearest serializable one
 	Proxy      []string // not nil: a dynamic proxy of these interfaces, and nothing of the above but Annotation and Super
 
-	depth int  // superclasses, bounded by maxSupers
-	open  bool // still being read
+	depth      int  // superclasses, bounded by maxSupers
+	incomplete bool // still being read
 }
 
 // A Field is one field of a Class.
@@ -97,8 +97,8 @@ type Enum struct {
 // A ClassRef is a java.lang.Class object.
 type ClassRef struct{ Class *Class }
 
-// width is the size of a primitive on the wire, 0 for references.
-func width(t byte) int {
+// primitiveSize is the size of a primitive on the wire, 0 for references.
+func primitiveSize(t byte) int {
 	switch t {
 	case 'B', 'Z':
 		return 1
@@ -115,7 +115,7 @@ func width(t byte) int {
 // sizes returns the bytes of the primitive fields and the number of the others.
 func (c *Class) sizes() (prim, refs int) {
 	for i := range c.Fields {
-		if w := width(c.Fields[i].Type); w > 0 {
+		if w := primitiveSize(c.Fields[i].Type); w > 0 {
 			prim += w
 		} else {
 			refs++
@@ -158,7 +158,7 @@ func (p *Part) Field(name string) (v Value, ok bool) {
 	prim, refs := 0, 0
 	for i := range p.Class.Fields {
 		f := &p.Class.Fields[i]
-		w := width(f.Type)
+		w := primitiveSize(f.Type)
 		if f.Name == name {
 			switch {
 			case w > 0 && prim+w <= len(p.Prim):
@@ -189,7 +189,7 @@ func (o *Object) Field(name string) (v Value, ok bool) {
 
 // Len returns the number of an array's elements.
 func (a *Array) Len() int {
-	if w := width(a.Class.elem()); w > 0 {
+	if w := primitiveSize(a.Class.elem()); w > 0 {
 		return len(a.Prim) / w
 	}
 	return len(a.Refs)
@@ -198,7 +198,7 @@ func (a *Array) Len() int {
 // Elem returns an element.
 func (a *Array) Elem(i int) Value {
 	t := a.Class.elem()
-	if w := width(t); w > 0 {
+	if w := primitiveSize(t); w > 0 {
 		return primitive(t, a.Prim[i*w:])
 	}
 	return a.Refs[i]
